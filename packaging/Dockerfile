@@ -1,19 +1,30 @@
-# An image with nothing but Varve's programs: docker build -f packaging/Dockerfile -t varve:0.1.0 .
-# packaging/release does the work, and does it without a builder of images, too.
+# Two images that contain only Varve's binaries. packaging/release writes their file systems.
+#
+#   docker build -f packaging/Dockerfile -t varve:0.1.0 .                       non-root
+#   docker build -f packaging/Dockerfile --target etcd -t varve:0.1.0-etcd .    drop-in replacement for etcd's image
 
 FROM rust:1.95-bookworm AS build
 WORKDIR /varve
 COPY . .
-RUN packaging/release --image /image
+RUN packaging/release --image /image --etcd-image /etcd-image
 
-FROM scratch
+# Like etcd's image, this runs as root and has no entrypoint, default flags, volume or health check.
+FROM scratch AS etcd
+COPY --from=build /etcd-image /
+ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
+USER 0
+WORKDIR /var/lib/etcd
+EXPOSE 2379 2380
+CMD ["/usr/local/bin/etcd"]
+
+FROM scratch AS nonroot
 COPY --from=build /image /
 USER 65532:65532
-# The data is in default.etcd here, unless --data-dir says otherwise.
+# The default data directory, default.etcd, is relative to this.
 WORKDIR /var/lib/varve
 VOLUME /var/lib/varve
 EXPOSE 2379 2380
 HEALTHCHECK --interval=10s --timeout=5s --start-period=1m CMD ["/usr/bin/varvectl", "endpoint", "health"]
 ENTRYPOINT ["/usr/bin/varve"]
-# Not as variables: those would forbid the flags.
+# As ETCD_* variables, these would conflict with the same flags on a user's command line.
 CMD ["--listen-client-urls=http://0.0.0.0:2379", "--advertise-client-urls=http://localhost:2379"]

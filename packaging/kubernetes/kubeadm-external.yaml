@@ -1,4 +1,4 @@
-# For `kubeadm init --config`: a control plane whose store is a Varve cluster that runs elsewhere.
+# For `kubeadm init --config`: a control plane that uses a Varve cluster as its external etcd.
 apiVersion: kubeadm.k8s.io/v1beta4
 kind: ClusterConfiguration
 etcd:

@@ -1,5 +1,5 @@
-# Three members of Varve for programs in a cluster: kubectl apply -f packaging/kubernetes/statefulset.yaml
-# They serve varve-client:2379 in this namespace, without TLS. The guide says what to change (docs/guide/src/kubernetes.md).
+# A three-member Varve cluster for applications: kubectl apply -f packaging/kubernetes/statefulset.yaml
+# Clients connect to varve-client:2379 in this namespace, without TLS. See docs/guide/src/kubernetes.md.
 apiVersion: v1
 kind: Service
 metadata:
@@ -13,7 +13,7 @@ spec:
     - name: client
       port: 2379
 ---
-# Names for the members, also before they are ready: they need each other to become so.
+# Publishes DNS names before the pods are ready, because readiness requires a quorum.
 apiVersion: v1
 kind: Service
 metadata:
@@ -31,7 +31,7 @@ spec:
     - name: peer
       port: 2380
 ---
-# One member at a time: two of three have to run.
+# Evict one member at a time to keep quorum.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -51,7 +51,7 @@ metadata:
 spec:
   serviceName: varve
   replicas: 3
-  # All at once: the first alone would wait for the second for ever.
+  # Start all pods together, because the first cannot become ready without a quorum.
   podManagementPolicy: Parallel
   selector:
     matchLabels:
@@ -61,7 +61,7 @@ spec:
       labels:
         app.kubernetes.io/name: varve
     spec:
-      # Variables of services would look like flags.
+      # Service environment variables could be mistaken for configuration.
       enableServiceLinks: false
       terminationGracePeriodSeconds: 30
       securityContext:
@@ -101,7 +101,7 @@ spec:
               containerPort: 2379
             - name: peer
               containerPort: 2380
-          # A member that has much to read or to fetch may take ten minutes.
+          # Allow ten minutes to open a large database or receive a snapshot.
           startupProbe:
             httpGet:
               path: /readyz

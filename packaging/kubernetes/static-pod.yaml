@@ -1,5 +1,5 @@
-# Varve in the place of the etcd that kubeadm runs on a control plane's node: /etc/kubernetes/manifests/etcd.yaml.
-# Replace NODE_NAME and NODE_ADDRESS with what the old manifest has. Certificates and data are those of kubeadm.
+# Replaces /etc/kubernetes/manifests/etcd.yaml on a kubeadm control plane node, keeping its certificates and data.
+# Copy NODE_NAME and NODE_ADDRESS from the old manifest.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. Those written for etcd work as well; the last group is about what only Varve measures.
+# Prometheus alerting rules. Rules written for etcd also work. The last group uses metrics that only Varve exports.
 groups:
   - name: varve
     rules:
@@ -7,41 +7,41 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} knows no leader: nothing can be written through it"
-          action: "Are more than half of the members down? varvectl doctor says which."
+          summary: "Member {{ $labels.instance }} has no leader and cannot accept writes"
+          action: "Check whether the cluster has lost quorum. varvectl doctor lists unreachable members."
       - alert: VarveAlarm
         expr: etcd_debugging_server_alarms == 1
         labels: {severity: critical}
         annotations:
-          summary: "alarm {{ $labels.alarm_type }}: the cluster refuses writes"
-          action: "The guide's page on trouble has the steps for each alarm."
+          summary: "Alarm {{ $labels.alarm_type }} is active and the cluster is rejecting writes"
+          action: "Follow the steps for this alarm in the guide's Troubleshooting page."
       - alert: VarveDatabaseNearlyFull
         expr: etcd_mvcc_db_total_size_in_bytes > 0.8 * etcd_server_quota_backend_bytes > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "the database of {{ $labels.instance }} takes more than 80 % of what it may"
-          action: "Compact, delete, or raise --quota-backend-bytes on every member."
+          summary: "The database on {{ $labels.instance }} exceeds 80% of its quota"
+          action: "Delete unused keys and compact, or increase --quota-backend-bytes on every member."
       - alert: VarveLeaderChanges
         expr: increase(etcd_server_leader_changes_seen_total[1h]) > 3
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} saw {{ $value | humanize }} changes of the leader within an hour"
-          action: "Look at the disks' syncs and at the network between the members."
+          summary: "Member {{ $labels.instance }} saw {{ $value | humanize }} leader changes in the last hour"
+          action: "Check WAL fsync latency and the network between members."
       - alert: VarveSlowDisk
         expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket[5m])) > 0.05
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "one of a hundred syncs of the log of {{ $labels.instance }} takes {{ $value | humanizeDuration }}"
-          action: "Give the log a disk of its own (--wal-dir)."
+          summary: "WAL fsync p99 on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
+          action: "Move the WAL to a dedicated disk with --wal-dir."
       - alert: VarveProposalsFail
         expr: rate(etcd_server_proposals_failed_total[15m]) > 0.1
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "writes through {{ $labels.instance }} fail"
-          action: "Read its log: is there a leader, does it reach the others?"
+          summary: "Raft proposals are failing on {{ $labels.instance }}"
+          action: "Check the member's log for leader loss and unreachable peers."
   - name: varve-only
     rules:
       - alert: VarveArchiveBehind
@@ -49,18 +49,18 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "the archive of {{ $labels.instance }} lacks the last {{ $value | humanizeDuration }}"
-          action: "Does its place answer, and has it room?"
+          summary: "Archive lag on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
+          action: "Check that the archive destination is reachable and has free space."
       - alert: VarveClientsWait
         expr: varve_client_waiting_calls > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "calls at {{ $labels.instance }} wait for memory"
-          action: "Somebody lists too much at once. The log names who does not take answers; --max-in-flight-bytes gives more."
+          summary: "Requests on {{ $labels.instance }} are waiting for memory"
+          action: "Reduce concurrent large range requests or increase --max-in-flight-bytes. The log identifies clients that do not read their responses."
       - alert: VarveClientsCut
         expr: increase(varve_client_cut_connections_total[1h]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cut clients that did not take their answers"
-          action: "The log names them."
+          summary: "Member {{ $labels.instance }} disconnected clients that were not reading their responses"
+          action: "The member's log identifies the clients."

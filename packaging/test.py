@@ -1,0 +1,191 @@
+#!/usr/bin/env python3
+"""Tests what packaging/release produces: packaging/test.py BIN_DIR, or `.ci/run packaging`.
+
+Needs root, kubeadm (VARVE_KUBERNETES) and etcd 3.6 (VARVE_ETCD36). No container engine is needed: an image runs in a
+chroot with the user, environment and command of its Dockerfile stage, inside a private network namespace.
+"""
+
+import json
+import os
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+import tomllib
+import unittest
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parent.parent
+GUIDE = ROOT / "docs/guide/src"
+# kubeadm rejects loopback addresses. This one is assigned inside the private network namespace.
+NODE_ADDRESS = "192.0.2.1"
+KUBEADM_CONFIG = f"""\
+apiVersion: kubeadm.k8s.io/v1beta4
+kind: InitConfiguration
+localAPIEndpoint: {{advertiseAddress: {NODE_ADDRESS}}}
+nodeRegistration: {{name: node, criSocket: "unix:///unused.sock"}}
+---
+apiVersion: kubeadm.k8s.io/v1beta4
+kind: ClusterConfiguration
+kubernetesVersion: v1.34.0
+"""
+
+
+def run(*command: str | Path, **env: str) -> str:
+    return subprocess.check_output(command, text=True, env={**os.environ, **env})
+
+
+def find(pattern: str, text: str) -> str:
+    match = re.search(pattern, text, re.MULTILINE)
+    assert match, f"no match for {pattern} in:\n{text}"
+    return match[1]
+
+
+class Container:
+    """A private copy of the image that a Dockerfile stage describes."""
+
+    def __init__(self, work: Path, target: str) -> None:
+        stage = find(rf"^FROM scratch AS {target}\n((?:.+\n)+)", (ROOT / "packaging/Dockerfile").read_text())
+        self.config: dict[str, str] = dict(re.findall(r"^([A-Z]+) (.*)", stage, re.MULTILINE))
+        self.root = Path(tempfile.mkdtemp(dir=work), "root")
+        run("cp", "-al", work / find(r"--from=build /(\S+) /", stage), self.root)
+        (self.root / "proc").mkdir()
+        # Unlike release binaries, the binaries under test are linked dynamically.
+        for library in re.findall(r"(/\S+) \(", run("ldd", work / "bin/varve")):
+            run("install", "-D", library, f"{self.root}{library}")
+
+    def command(self, arguments: Sequence[str], env: Sequence[str] = ()) -> list[str]:
+        uid = self.config["USER"].split(":")[0]
+        return [
+            *["env", "-i", self.config.get("ENV", "PATH=/usr/bin"), *env],
+            *["unshare", "--pid", "--kill-child", "--mount-proc", f"--root={self.root}"],
+            *[f"--wd={self.config['WORKDIR']}", f"--setuid={uid}", f"--setgid={uid}", *arguments],
+        ]
+
+    def exec(self, *arguments: str) -> str:
+        return run(*self.command(arguments))
+
+    @contextmanager
+    def serving(self, arguments: Sequence[str] = (), env: Sequence[str] = (), port: int = 2379) -> Iterator[None]:
+        """Starts the container as `docker run` would, and waits until it is healthy."""
+        argv = [*json.loads(self.config.get("ENTRYPOINT", "[]")), *(arguments or json.loads(self.config["CMD"]))]
+        probe = ["curl", "-sf", "-m5", "--noproxy", "*", "-o", os.devnull, f"http://127.0.0.1:{port}/health"]
+        log = self.root.with_name("log")
+        command = self.command(argv, env)
+        with log.open("w") as output, subprocess.Popen(command, stderr=output, process_group=0) as process:
+            try:
+                deadline = time.monotonic() + 60
+                while subprocess.call(probe) != 0:
+                    assert process.poll() is None and time.monotonic() < deadline, log.read_text()
+                    time.sleep(0.1)
+                yield
+            finally:
+                # unshare does not forward signals, so signal its process group.
+                if process.poll() is None:
+                    os.killpg(process.pid, signal.SIGTERM)
+
+
+class Packages(unittest.TestCase):
+    work: Path
+
+    @classmethod
+    def setUpClass(cls) -> None:
+        cls.work = work = Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
+        (work / "bin").mkdir()
+        for binary in tomllib.loads((ROOT / "tools/Cargo.toml").read_text())["bin"] + [{"name": "varve"}]:
+            run("strip", "-o", work / "bin" / binary["name"], Path(sys.argv[1], binary["name"]))
+        options = find(r"^RUN packaging/release (.*)", (ROOT / "packaging/Dockerfile").read_text()).split()
+        options = [f"{work}{option}" if option.startswith("/") else option for option in options]
+        run(ROOT / "packaging/release", "--binaries", work / "bin", *options, CARGO_TARGET_DIR=str(work))
+
+    def test_default_image_serves_as_non_root(self) -> None:
+        last_stage = re.findall(r"^FROM .* AS (\w+)", (ROOT / "packaging/Dockerfile").read_text(), re.MULTILINE)[-1]
+        container = Container(self.work, last_stage)
+        with container.serving():
+            container.exec(*json.loads(find(r"CMD (.*)", container.config["HEALTHCHECK"])))
+        self.assertEqual((container.root / "var/lib/varve/default.etcd").stat().st_uid, 65532)
+
+    def test_etcd_image_is_configured_by_variables_and_has_the_tools(self) -> None:
+        container = Container(self.work, "etcd")
+        urls = ["ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:2379", "ETCD_ADVERTISE_CLIENT_URLS=http://127.0.0.1:2379"]
+        with container.serving(env=urls):
+            container.exec("etcdctl", "put", "key", "value")
+            container.exec("/usr/local/bin/etcdctl", "snapshot", "save", "saved.db")
+        container.exec("/usr/local/bin/etcdutl", "snapshot", "restore", "saved.db", "--data-dir=/var/etcd/restored")
+        with container.serving(env=["ETCD_DATA_DIR=/var/etcd/restored"]):
+            self.assertEqual(container.exec("etcdctl", "get", "key"), "key\nvalue\n")
+
+    def test_etcd_image_runs_a_compose_command_on_a_root_owned_volume(self) -> None:
+        container = Container(self.work, "etcd")
+        (container.root / "etcd").mkdir(mode=0o700)
+        urls = ["-advertise-client-urls=http://127.0.0.1:2379", "-listen-client-urls", "http://0.0.0.0:2379"]
+        with container.serving(["etcd", *urls, "--data-dir", "/etcd"]):
+            self.assertEqual(container.exec("etcdctl", "put", "key", "value"), "OK\n")
+
+    def test_kubeadm_recipe_migrates_a_member_and_rolls_back(self) -> None:
+        guide = (GUIDE / "kubernetes.md").read_text()
+        target, image = find(r"^docker build .*--target (\w+ -t \S+)", guide).split(" -t ")
+        container = Container(self.work, target)
+        (container.root / "kubeadm.yaml").write_text(KUBEADM_CONFIG)
+        kubeadm = Path(os.environ["VARVE_KUBERNETES"], "kubeadm")
+        certificates = [("certs", f"etcd-{name}") for name in ("ca", "server", "peer", "healthcheck-client")]
+        for phase in [*certificates, ("etcd", "local")]:
+            run(kubeadm, "--rootfs", container.root, "init", "phase", *phase, "--config=/kubeadm.yaml")
+        manifest = container.root / "etc/kubernetes/manifests/etcd.yaml"
+        run("sed", "-i", find(r"^sed -i '(.*)' /etc/kubernetes/manifests/etcd.yaml", guide), manifest)
+        self.assertEqual(find(r"image: (.*)", manifest.read_text()), image)
+
+        program, *flags = re.findall(r"- (.*)", find(r"command:\n((?: +- .*\n)+)", manifest.read_text()))
+        shutil.copy(os.environ["VARVE_ETCD36"], container.root / "real-etcd")
+        pki = "/etc/kubernetes/pki/etcd"
+        client = ["etcdctl", "--endpoints=https://127.0.0.1:2379", f"--cacert={pki}/ca.crt"]
+        client += [f"--cert={pki}/healthcheck-client.crt", f"--key={pki}/healthcheck-client.key"]
+        expected = ""
+        for step, server in enumerate(["/real-etcd", program, "/real-etcd"]):
+            with container.serving([server, *flags], port=2381):
+                container.exec(*client, "put", f"key{step}", server)
+                expected += f"key{step}\n{server}\n"
+                self.assertEqual(container.exec(*client, "get", "--prefix", "key"), expected)
+                for probe in re.findall(r"path: (/livez|/readyz)", manifest.read_text()):
+                    run("curl", "-sSf", "--noproxy", "*", f"http://127.0.0.1:2381{probe}")
+
+    def test_tarball_unit_matches_where_the_guide_unpacks_it(self) -> None:
+        host = self.work / "host"
+        prefix = host / find(r"tar -C /(\S+) --strip-components 1", (GUIDE / "installing.md").read_text())
+        prefix.mkdir(parents=True)
+        [tarball] = self.work.glob("packages/*.tar.gz")
+        run("tar", "-C", prefix, "--strip-components=1", "-xf", tarball)
+        unit = (host / "usr/local/lib/systemd/system/varve.service").read_text()
+        self.assertIn("etcd Version", run(host / find(r"^ExecStart=/(\S+)", unit), "--version"))
+        users = (host / "usr/local/lib/sysusers.d/varve.conf").read_text()
+        self.assertEqual(find(r"^u (\w+)", users), find(r"^User=(\w+)", unit))
+
+    def test_debian_configuration_is_not_world_readable(self) -> None:
+        assets = tomllib.loads((ROOT / "server/Cargo.toml").read_text())["package"]["metadata"]["deb"]["assets"]
+        self.assertEqual([mode for _, path, mode in assets if path == "etc/default/varve"], ["600"])
+
+        # An upgrade finds the file with its old mode. The stub keeps postinst from creating a user on this host.
+        host = self.work / "upgraded"
+        settings = host / "etc/default/varve"
+        run("install", "-D", "-m644", ROOT / "packaging/debian/default", settings)
+        (host / "adduser").symlink_to("/bin/true")
+        path = f"{host}:{os.environ['PATH']}"
+        run("sh", ROOT / "packaging/debian/postinst", "configure", "0.1.0", DPKG_ROOT=str(host), PATH=path)
+        self.assertEqual(settings.stat().st_mode & 0o777, 0o640)
+
+
+if __name__ == "__main__":
+    if len(sys.argv) < 2:
+        sys.exit(__doc__)
+    if "VARVE_PRIVATE_NETWORK" not in os.environ:
+        # The PID namespace ensures that no server outlives the tests.
+        isolate = ["unshare", "--net", "--pid", "--kill-child", "--mount-proc"]
+        os.execvpe("unshare", [*isolate, sys.executable, *sys.argv], {**os.environ, "VARVE_PRIVATE_NETWORK": "1"})
+    run("ip", "link", "set", "lo", "up")
+    run("ip", "address", "add", NODE_ADDRESS, "dev", "lo")
+    unittest.main(argv=[sys.argv[0], *sys.argv[2:]], verbosity=2)
