@@ -7,6 +7,7 @@ mod crates;
 mod floors;
 mod formats;
 mod links;
+mod skips;
 mod sources;
 
 use std::fmt;
@@ -56,6 +57,7 @@ pub(crate) fn run(root: &Path) -> Result<String> {
             let bytes = fs::read(&path).with_context(|| format!("cannot read {file}"))?;
             let text = String::from_utf8_lossy(&bytes);
             breaches.extend(sources::check(file, &text));
+            breaches.extend(skips::check(file, &text));
             breaches.extend(floors::check(file, &text));
             if circles::covers(file) {
                 modules.push((file.clone(), text.into_owned()));

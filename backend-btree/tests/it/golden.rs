@@ -9,15 +9,6 @@ use varve_backend_btree::BtreeOptions;
 
 use crate::common::{Content, KEY, LEASE, META, Numbers, content, open, real, revision, revisions};
 
-/// The directory of golden archives, or `None` with a word about it.
-fn golden() -> Option<PathBuf> {
-    let Some(dir) = std::env::var_os("VARVE_GOLDEN") else {
-        println!("skipped: VARVE_GOLDEN does not name the directory of golden archives");
-        return None;
-    };
-    Some(PathBuf::from(dir))
-}
-
 /// Unpacks the database files of an archive; returns their paths with the names they had.
 fn databases(archive: &Path, into: &Path) -> Vec<(String, PathBuf)> {
     let mut decoder = zstd::Decoder::new(std::fs::File::open(archive).unwrap()).unwrap();
@@ -113,8 +104,9 @@ fn has_listed_pairs(snapshot: &dyn Snapshot, expected: &Value) -> usize {
 }
 
 #[test]
+#[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]
 fn databases_of_real_etcds_hold_what_etcd_said() {
-    let Some(dir) = golden() else { return };
+    let dir = varve_testkit::golden_dir();
     let (mut opened, mut hashed, mut pairs) = (0, 0, 0);
     let mut names: Vec<_> = std::fs::read_dir(&dir)
         .unwrap()
@@ -195,20 +187,6 @@ fn keeps_its_content_when_written(path: &Path, place: &str) {
     assert_eq!(before, after, "{place}");
 }
 
-/// `etcdutl`, if there is one.
-pub(crate) fn etcdutl() -> Option<PathBuf> {
-    let mut candidates: Vec<PathBuf> = Vec::new();
-    candidates.extend(std::env::var_os("VARVE_ETCD_DIR").map(|d| PathBuf::from(d).join("etcdutl")));
-    if let Some(path) = std::env::var_os("PATH") {
-        candidates.extend(std::env::split_paths(&path).map(|dir| dir.join("etcdutl")));
-    }
-    let found = candidates.into_iter().find(|c| c.is_file());
-    if found.is_none() {
-        println!("skipped: no etcdutl in VARVE_ETCD_DIR or on PATH");
-    }
-    found
-}
-
 pub(crate) fn status(tool: &Path, db: &Path) -> Value {
     let output = Command::new(tool)
         .args(["snapshot", "status", "-w", "json"])
@@ -224,8 +202,9 @@ pub(crate) fn status(tool: &Path, db: &Path) -> Value {
 }
 
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn etcdutl_reads_our_files_and_exports() {
-    let Some(tool) = etcdutl() else { return };
+    let tool = varve_testkit::etcd35("etcdutl");
     let dir = tempfile::tempdir().unwrap();
     for (options, name) in [
         (BtreeOptions::default(), "plain"),
@@ -289,12 +268,9 @@ fn etcdutl_reads_our_files_and_exports() {
     }
 }
 
-/// The bbolt command, if somebody built one (`go install go.etcd.io/bbolt/cmd/bbolt@v1.3.12`).
-pub(crate) fn bbolt_accepts(path: &Path) -> bool {
-    let Some(tool) = std::env::var_os("VARVE_BBOLT") else {
-        println!("skipped: VARVE_BBOLT does not name a bbolt command");
-        return false;
-    };
+/// Asserts that `bbolt check` accepts the file.
+pub(crate) fn bbolt_check(path: &Path) {
+    let tool = varve_testkit::required_path("VARVE_BBOLT");
     let output = Command::new(tool).arg("check").arg(path).output().unwrap();
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(
@@ -302,12 +278,12 @@ pub(crate) fn bbolt_accepts(path: &Path) -> bool {
         "{}: {said}",
         path.display()
     );
-    true
 }
 
 /// After every few commits of a workload that splits, merges, moves and cuts, bbolt's own check agrees
 /// with ours.
 #[test]
+#[ignore = "needs bbolt (VARVE_BBOLT)"]
 fn bbolt_check_agrees_with_ours() {
     let dir = tempfile::tempdir().unwrap();
     for freelist_sync in [false, true] {
@@ -344,9 +320,7 @@ fn bbolt_check_agrees_with_ours() {
             }
             assert!(db.check().is_sound());
             drop(db);
-            if !bbolt_accepts(&path) {
-                break;
-            }
+            bbolt_check(&path);
         }
     }
 }

@@ -3,7 +3,7 @@
     clippy::unwrap_used,
     reason = "helpers of tests outside #[test] functions"
 )]
-#![expect(clippy::print_stdout, reason = "tests that skip say why")]
+#![expect(clippy::print_stdout, reason = "tests print statistics")]
 mod ahead;
 mod common;
 mod concurrency;

@@ -10,7 +10,7 @@ use varve_backend::{Batch, Bucket, Engine, MemoryEngine};
 use varve_backend_btree::{BtreeOptions, Element};
 
 use crate::common::{KEY, LEASE, META, Numbers, content, open, real, revision};
-use crate::golden::{bbolt_accepts, etcdutl, hash_of, status};
+use crate::golden::{bbolt_check, hash_of, status};
 
 const PAGE: usize = 4096;
 const NESTED: Bucket = Bucket::new("nested");
@@ -99,7 +99,8 @@ fn random_batch(numbers: &mut Numbers, next: &mut u64) -> (Batch, u64) {
     (batch, operations)
 }
 
-fn soak(operations: u64, seed: u64, options: &BtreeOptions) {
+/// Calls `inspect` with the closed file and its expected hash after every tenth commit.
+fn soak(operations: u64, seed: u64, options: &BtreeOptions, inspect: fn(&Path, u32)) {
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let path = dir.path().join("db");
     write_nested(&path);
@@ -107,8 +108,8 @@ fn soak(operations: u64, seed: u64, options: &BtreeOptions) {
     let mut seeded = Batch::new();
     seeded.put(NESTED, Bytes::from_static(b"a"), Bytes::from_static(b"1"));
     model.commit(&seeded).unwrap();
-    let (etcdutl, mut numbers) = (etcdutl(), Numbers(seed));
-    let (mut next, mut done, mut commits, mut judged) = (1, 0, 0u64, 0u64);
+    let mut numbers = Numbers(seed);
+    let (mut next, mut done, mut commits) = (1, 0, 0u64);
     let mut db = open(&real(), &path, options.clone());
     while done < operations {
         let (batch, count) = random_batch(&mut numbers, &mut next);
@@ -144,27 +145,37 @@ fn soak(operations: u64, seed: u64, options: &BtreeOptions) {
         }
         // Their tools want the lock.
         drop(db);
-        judged += u64::from(bbolt_accepts(&path));
-        if let Some(tool) = etcdutl.as_ref().filter(|_| commits % 50 == 0) {
-            let theirs = status(tool, &path);
-            assert_eq!(theirs["hash"].as_u64(), Some(u64::from(want)));
-        }
+        inspect(&path, want);
         db = open(&real(), &path, options.clone());
     }
     println!(
-        "{done} operations in {commits} commits, {judged} files accepted by bbolt check, {} bytes",
+        "{done} operations in {commits} commits, {} bytes",
         db.sizes().total_bytes
     );
 }
 
-#[test]
-fn random_operations_leave_files_that_their_tools_accept() {
+fn soak_both_freelist_modes(inspect: fn(&Path, u32)) {
     let operations =
         std::env::var("VARVE_SOAK_OPERATIONS").map_or(1_500, |text| text.parse().unwrap());
-    soak(operations, 0x5eed_0002, &BtreeOptions::default());
+    soak(operations, 0x5eed_0002, &BtreeOptions::default(), inspect);
     let synced = BtreeOptions {
         freelist_sync: true,
         ..BtreeOptions::default()
     };
-    soak(operations, 0x5eed_0003, &synced);
+    soak(operations, 0x5eed_0003, &synced, inspect);
+}
+
+#[test]
+fn random_operations_match_the_model() {
+    soak_both_freelist_modes(|_, _| {});
+}
+
+#[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR), bbolt (VARVE_BBOLT)"]
+fn random_operations_leave_files_that_their_tools_accept() {
+    soak_both_freelist_modes(|path, hash| {
+        bbolt_check(path);
+        let theirs = status(&varve_testkit::etcd35("etcdutl"), path);
+        assert_eq!(theirs["hash"].as_u64(), Some(u64::from(hash)));
+    });
 }

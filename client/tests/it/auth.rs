@@ -1,4 +1,5 @@
 //! Users, and tokens that servers forget.
+use std::path::Path;
 use std::time::Duration;
 
 use varve_client::proto::etcdserverpb::{
@@ -6,11 +7,10 @@ use varve_client::proto::etcdserverpb::{
 };
 use varve_client::{Client, Code, watch_prefix};
 
-use crate::cluster::{Cluster, with_each};
+use crate::cluster::{Cluster, test_each_server, with_cluster};
 
-#[test]
-fn a_token_that_the_server_forgot_is_renewed() {
-    with_each(1, &[], async |mut cluster: Cluster| {
+fn a_token_that_the_server_forgot_is_renewed(server: &Path) {
+    with_cluster(server, 1, &[], async |mut cluster: Cluster| {
         let nobody = cluster.client();
         let (name, password) = ("root".to_owned(), "secret".to_owned());
         let mut config = cluster.config();
@@ -52,3 +52,4 @@ fn a_token_that_the_server_forgot_is_renewed() {
         assert_eq!(seen.events[0].kv.as_ref().unwrap().value, "2");
     });
 }
+test_each_server!(a_token_that_the_server_forgot_is_renewed);

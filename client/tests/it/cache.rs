@@ -1,4 +1,5 @@
 //! The cache: what it shows and tells; `kills` has servers that die.
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -6,7 +7,7 @@ use varve_client::proto::etcdserverpb::CompactionRequest;
 use varve_client::proto::mvccpb::KeyValue;
 use varve_client::{Cache, Change, Client, range_prefix};
 
-use crate::cluster::{Cluster, put, with_each};
+use crate::cluster::{Cluster, put, test_each_server, with_cluster};
 
 /// Fails unless the cache has what the store has.
 async fn check(client: &Client, cache: &Cache) {
@@ -29,9 +30,8 @@ fn listen(cache: &Cache) -> (Arc<Mutex<Vec<Change>>>, varve_client::Subscription
     (heard, subscription)
 }
 
-#[test]
-fn a_cache_whose_history_was_compacted_shows_and_tells_the_difference() {
-    with_each(3, &[], async |mut cluster: Cluster| {
+fn a_cache_whose_history_was_compacted_shows_and_tells_the_difference(server: &Path) {
+    with_cluster(server, 3, &[], async |mut cluster: Cluster| {
         let client = cluster.client().with_timeout(Duration::from_secs(5));
         for key in ["c/deleted", "c/changed", "c/same"] {
             put(&client, key, "old".to_owned()).await;
@@ -74,10 +74,10 @@ fn a_cache_whose_history_was_compacted_shows_and_tells_the_difference() {
         drop(subscription);
     });
 }
+test_each_server!(a_cache_whose_history_was_compacted_shows_and_tells_the_difference);
 
-#[test]
-fn a_revision_that_changed_other_keys_is_waited_for_too() {
-    with_each(1, &[], async |cluster: Cluster| {
+fn a_revision_that_changed_other_keys_is_waited_for_too(server: &Path) {
+    with_cluster(server, 1, &[], async |cluster: Cluster| {
         let client = cluster.client();
         put(&client, "c/a", "1".to_owned()).await;
         let cache = Cache::new(&client, "c/").await.unwrap();
@@ -92,3 +92,4 @@ fn a_revision_that_changed_other_keys_is_waited_for_too() {
         assert!(cache.get("c/a").is_none());
     });
 }
+test_each_server!(a_revision_that_changed_other_keys_is_waited_for_too);

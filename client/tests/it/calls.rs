@@ -1,4 +1,5 @@
 //! Calls: what comes back, and what happens when a server is gone.
+use std::path::Path;
 use std::time::Duration;
 
 use varve_client::proto::etcdserverpb::{
@@ -6,7 +7,7 @@ use varve_client::proto::etcdserverpb::{
 };
 use varve_client::{Client, Code, Config, delete_prefix, range_prefix};
 
-use crate::cluster::{Cluster, with_each};
+use crate::cluster::{Cluster, test_each_server, with_cluster};
 
 /// Stores, reads and deletes some keys.
 async fn use_keys(client: &Client) {
@@ -34,9 +35,8 @@ async fn use_keys(client: &Client) {
     assert_eq!(client.get("k/1").await.unwrap().count, 0);
 }
 
-#[test]
-fn keys_members_and_snapshots_come_as_they_are() {
-    with_each(1, &[], async |cluster: Cluster| {
+fn keys_members_and_snapshots_come_as_they_are(server: &Path) {
+    with_cluster(server, 1, &[], async |cluster: Cluster| {
         let client = cluster.client();
         use_keys(&client).await;
         let members = client
@@ -65,10 +65,10 @@ fn keys_members_and_snapshots_come_as_they_are() {
         );
     });
 }
+test_each_server!(keys_members_and_snapshots_come_as_they_are);
 
-#[test]
-fn tls_without_a_certificate_of_the_client_works() {
-    with_each(1, &["--auto-tls"], async |cluster: Cluster| {
+fn tls_without_a_certificate_of_the_client_works(server: &Path) {
+    with_cluster(server, 1, &["--auto-tls"], async |cluster: Cluster| {
         use_keys(&cluster.client()).await;
         // The server's certificate comes from no authority.
         let mut config = cluster.config();
@@ -79,10 +79,10 @@ fn tls_without_a_certificate_of_the_client_works() {
         client.get("k").await.unwrap_err();
     });
 }
+test_each_server!(tls_without_a_certificate_of_the_client_works);
 
-#[test]
-fn calls_go_on_while_members_are_killed() {
-    with_each(3, &[], async |mut cluster: Cluster| {
+fn calls_go_on_while_members_are_killed(server: &Path) {
+    with_cluster(server, 3, &[], async |mut cluster: Cluster| {
         let client = cluster.client().with_timeout(Duration::from_secs(20));
         for member in 0..3 {
             cluster.kill(member);
@@ -108,6 +108,7 @@ fn calls_go_on_while_members_are_killed() {
         assert_eq!(endpoints, urls);
     });
 }
+test_each_server!(calls_go_on_while_members_are_killed);
 
 #[test]
 fn a_write_to_nobody_fails_as_unavailable() {

@@ -12,46 +12,46 @@ use varve_client::{Client, Config};
 /// How long a cluster may take to answer; far above what it takes.
 const PATIENCE: Duration = Duration::from_mins(1);
 
-/// The servers there are; prints which are not.
-fn programs() -> Vec<PathBuf> {
-    let built = || {
-        let test = std::env::current_exe().unwrap();
-        test.ancestors().nth(2).map(|dir| dir.join("varve"))
-    };
-    let named = |variable| std::env::var_os(variable).map(PathBuf::from);
-    let candidates = [
-        ("varve", named("VARVE_TEST_BINARY").or_else(built)),
-        (
-            "etcd 3.5.1 (VARVE_ETCD_DIR)",
-            named("VARVE_ETCD_DIR").map(|dir| dir.join("etcd")),
-        ),
-        ("etcd 3.6 (VARVE_ETCD36)", named("VARVE_ETCD36")),
-    ];
-    let mut found = Vec::new();
-    for (name, path) in candidates {
-        match path.filter(|path| path.is_file()) {
-            Some(path) => found.push(path),
-            None => eprintln!("skipped with {name}: there is no such program"),
-        }
-    }
-    found
+/// The Varve server: `VARVE_TEST_BINARY`, or the one in this workspace.
+pub(crate) fn varve() -> PathBuf {
+    std::env::var_os("VARVE_TEST_BINARY")
+        .map_or_else(|| varve_testkit::program("varve"), PathBuf::from)
 }
 
-/// Runs a test with a cluster of each server.
-pub(crate) fn with_each<F: Future<Output = ()>>(
+/// Defines the tests `$test::varve` and `$test::etcd`, which call `$test` with the path of each server.
+macro_rules! test_each_server {
+    ($test:ident) => {
+        mod $test {
+            #[test]
+            fn varve() {
+                super::$test(&crate::cluster::varve());
+            }
+
+            #[test]
+            #[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR), etcd 3.6 (VARVE_ETCD36)"]
+            fn etcd() {
+                super::$test(&varve_testkit::etcd35("etcd"));
+                super::$test(&varve_testkit::required_path("VARVE_ETCD36"));
+            }
+        }
+    };
+}
+pub(crate) use test_each_server;
+
+/// Runs `test` against a new cluster of `size` members.
+pub(crate) fn with_cluster<F: Future<Output = ()>>(
+    server: &Path,
     size: usize,
     flags: &[&str],
     test: impl Fn(Cluster) -> F,
 ) {
-    for program in programs() {
-        eprintln!("with {}", program.display());
-        let cluster = Cluster::start(&program, size, flags);
-        let runtime = tokio::runtime::Runtime::new().unwrap();
-        runtime.block_on(async {
-            cluster.wait().await;
-            test(cluster).await;
-        });
-    }
+    eprintln!("with {}", server.display());
+    let cluster = Cluster::start(server, size, flags);
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    runtime.block_on(async {
+        cluster.wait().await;
+        test(cluster).await;
+    });
 }
 
 /// Puts until it succeeds; the revision.

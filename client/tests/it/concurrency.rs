@@ -1,28 +1,23 @@
 //! Locks and elections among this client and Go's; `kills` has servers that die.
 use std::io::{BufRead as _, BufReader};
-use std::path::PathBuf;
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use varve_client::proto::etcdserverpb::TxnRequest;
 use varve_client::{Client, Election, Error, Mutex, Operation as _, Session, put, range_prefix};
 
-use crate::cluster::{Cluster, with_each};
+use crate::cluster::{Cluster, test_each_server, varve, with_cluster};
 
 /// A running `etcdctl`, which is killed when it is dropped.
 struct Etcdctl(Child);
 
 impl Etcdctl {
-    /// The one of the variable `VARVE_ETCD_DIR`; prints if there is none.
-    fn start(cluster: &Cluster, args: &[&str]) -> Option<Self> {
-        let Some(dir) = std::env::var_os("VARVE_ETCD_DIR") else {
-            eprintln!("skipped with etcdctl: VARVE_ETCD_DIR is not set");
-            return None;
-        };
+    fn start(ctl: &Path, cluster: &Cluster, args: &[&str]) -> Self {
         let endpoints = format!("--endpoints={}", cluster.urls().join(","));
-        let mut command = Command::new(PathBuf::from(dir).join("etcdctl"));
+        let mut command = Command::new(ctl);
         command.arg(endpoints).args(args).stdout(Stdio::piped());
-        Some(Self(command.spawn().unwrap()))
+        Self(command.spawn().unwrap())
     }
 
     fn interrupt(&self) {
@@ -58,24 +53,21 @@ async fn wanted_by(client: &Client, name: &str, count: i64) {
     }
 }
 
-#[test]
-fn a_lock_excludes_etcdctl_and_is_excluded_by_it() {
-    with_each(1, &[], async |cluster: Cluster| {
+fn share_a_lock(server: &Path, ctl: &Path) {
+    with_cluster(server, 1, &[], async |cluster: Cluster| {
         let client = cluster.client();
         let session = Session::new(&client, 60).await.unwrap();
         let mutex = Mutex::new(&session, "l");
         let held = mutex.lock().await.unwrap();
         assert_eq!(held.key(), format!("l/{:x}", session.lease()).as_str());
-        let Some(mut other) = Etcdctl::start(&cluster, &["lock", "l", "echo", "mine"]) else {
-            return;
-        };
+        let mut other = Etcdctl::start(ctl, &cluster, &["lock", "l", "echo", "mine"]);
         wanted_by(&client, "l/", 2).await;
         assert!(other.0.try_wait().unwrap().is_none());
         held.unlock().await.unwrap();
         other.prints("mine");
         wanted_by(&client, "l/", 0).await;
 
-        let other = Etcdctl::start(&cluster, &["lock", "l"]).unwrap();
+        let other = Etcdctl::start(ctl, &cluster, &["lock", "l"]);
         wanted_by(&client, "l/", 1).await;
         assert!(mutex.try_lock().await.unwrap().is_none());
         // A wait that is given up leaves no place in the queue.
@@ -92,9 +84,8 @@ fn a_lock_excludes_etcdctl_and_is_excluded_by_it() {
     });
 }
 
-#[test]
-fn an_election_is_followed_by_etcdctl_and_follows_it() {
-    with_each(1, &[], async |cluster: Cluster| {
+fn share_an_election(server: &Path, ctl: &Path) {
+    with_cluster(server, 1, &[], async |cluster: Cluster| {
         let client = cluster.client();
         let session = Session::new(&client, 60).await.unwrap();
         let election = Election::new(&session, "e");
@@ -104,15 +95,13 @@ fn an_election_is_followed_by_etcdctl_and_follows_it() {
         assert_eq!(leaders.next().await.unwrap().kvs[0].value, "ours");
         leading.proclaim("still ours").await.unwrap();
         assert_eq!(leaders.next().await.unwrap().kvs[0].value, "still ours");
-        let Some(mut other) = Etcdctl::start(&cluster, &["elect", "e", "theirs"]) else {
-            return;
-        };
+        let mut other = Etcdctl::start(ctl, &cluster, &["elect", "e", "theirs"]);
         wanted_by(&client, "e/", 2).await;
         assert_eq!(election.leader().await.unwrap().kvs[0].value, "still ours");
         leading.resign().await.unwrap();
         assert_eq!(leaders.next().await.unwrap().kvs[0].value, "theirs");
         other.prints("theirs");
-        let mut observer = Etcdctl::start(&cluster, &["elect", "-l", "e"]).unwrap();
+        let mut observer = Etcdctl::start(ctl, &cluster, &["elect", "-l", "e"]);
         observer.prints("theirs");
         other.interrupt();
         let mut leading = election.campaign("ours again").await.unwrap();
@@ -124,9 +113,8 @@ fn an_election_is_followed_by_etcdctl_and_follows_it() {
     });
 }
 
-#[test]
-fn locks_are_lost_with_their_session() {
-    with_each(1, &[], async |cluster: Cluster| {
+fn locks_are_lost_with_their_session(server: &Path) {
+    with_cluster(server, 1, &[], async |cluster: Cluster| {
         let client = cluster.client();
         let sessions = [
             Session::new(&client, 60).await.unwrap(),
@@ -151,4 +139,26 @@ fn locks_are_lost_with_their_session() {
             assert_eq!(client.txn(request).await.unwrap().succeeded, is_owner);
         }
     });
+}
+test_each_server!(locks_are_lost_with_their_session);
+
+#[test]
+fn locks_and_elections_interoperate_with_varvectl() {
+    let ctl = varve_testkit::program("varvectl");
+    share_a_lock(&varve(), &ctl);
+    share_an_election(&varve(), &ctl);
+}
+
+#[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR), etcd 3.6 (VARVE_ETCD36)"]
+fn locks_and_elections_interoperate_with_etcdctl() {
+    let ctl = varve_testkit::etcd35("etcdctl");
+    for server in [
+        varve(),
+        varve_testkit::etcd35("etcd"),
+        varve_testkit::required_path("VARVE_ETCD36"),
+    ] {
+        share_a_lock(&server, &ctl);
+        share_an_election(&server, &ctl);
+    }
 }

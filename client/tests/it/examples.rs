@@ -1,8 +1,9 @@
 //! The examples do what they say.
-use std::path::PathBuf;
+
+use std::path::Path;
 use std::process::Command;
 
-use crate::cluster::{Cluster, with_each};
+use crate::cluster::{Cluster, test_each_server, with_cluster};
 
 /// Each example and what it prints.
 const EXAMPLES: [(&str, &[&str]); 8] = [
@@ -22,21 +23,10 @@ const EXAMPLES: [(&str, &[&str]); 8] = [
     ("cached", &["is b\"on\" now", "on 1000000 times"]),
 ];
 
-/// Cargo builds them beside the tests, unless it was told not to.
-fn built(name: &str) -> Option<PathBuf> {
-    let test = std::env::current_exe().ok()?;
-    let path = test.parent()?.parent()?.join("examples").join(name);
-    path.is_file().then_some(path)
-}
-
-#[test]
-fn every_example_runs() {
-    with_each(1, &[], async |cluster: Cluster| {
+fn every_example_runs(server: &Path) {
+    with_cluster(server, 1, &[], async |cluster: Cluster| {
         for (name, expected) in EXAMPLES {
-            let Some(program) = built(name) else {
-                eprintln!("skipped {name}: it is not built");
-                continue;
-            };
+            let program = varve_testkit::example(name);
             let output = Command::new(program).args(cluster.urls()).output().unwrap();
             let said = String::from_utf8_lossy(&output.stdout);
             let complaint = String::from_utf8_lossy(&output.stderr);
@@ -47,3 +37,4 @@ fn every_example_runs() {
         }
     });
 }
+test_each_server!(every_example_runs);

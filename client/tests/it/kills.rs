@@ -1,6 +1,7 @@
 //! Everything at once while members are killed, one after another.
 //!
 //! `VARVE_KILLS` says how many kills there are; CI has few of them.
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex as StdMutex};
 use std::time::Duration;
@@ -11,7 +12,7 @@ use varve_client::{
     Cache, Client, Election, LockGuard, Mutex, Operation as _, Session, delete, put, watch_prefix,
 };
 
-use crate::cluster::{self, Cluster, with_each};
+use crate::cluster::{self, Cluster, test_each_server, with_cluster};
 use crate::watch::until_end;
 
 const KILLS: usize = 4;
@@ -129,10 +130,9 @@ fn read(cache: &Cache, is_over: &AtomicBool) -> u64 {
     reads
 }
 
-#[test]
-fn no_event_is_lost_or_doubled_and_no_lock_shared_while_members_are_killed() {
+fn no_event_is_lost_or_doubled_and_no_lock_shared_while_members_are_killed(server: &Path) {
     let kills = std::env::var("VARVE_KILLS").map_or(KILLS, |kills| kills.parse().unwrap());
-    with_each(3, &[], async |mut cluster: Cluster| {
+    with_cluster(server, 3, &[], async |mut cluster: Cluster| {
         let client = cluster.client().with_timeout(Duration::from_secs(5));
         let is_over = Arc::new(AtomicBool::new(false));
         let mut watchers = Vec::new();
@@ -223,3 +223,4 @@ fn no_event_is_lost_or_doubled_and_no_lock_shared_while_members_are_killed() {
         assert!(events > kills && visits > 0 && terms > 0 && reads > 0);
     });
 }
+test_each_server!(no_event_is_lost_or_doubled_and_no_lock_shared_while_members_are_killed);

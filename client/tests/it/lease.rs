@@ -1,14 +1,14 @@
 //! Leases that are kept alive.
+use std::path::Path;
 use std::time::Duration;
 
 use varve_client::proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest};
 use varve_client::{Error, put};
 
-use crate::cluster::{Cluster, with_each};
+use crate::cluster::{Cluster, test_each_server, with_cluster};
 
-#[test]
-fn a_lease_lives_while_it_is_kept_and_through_the_end_of_its_server() {
-    with_each(3, &[], async |mut cluster: Cluster| {
+fn a_lease_lives_while_it_is_kept_and_through_the_end_of_its_server(server: &Path) {
+    with_cluster(server, 3, &[], async |mut cluster: Cluster| {
         let client = cluster.client().with_timeout(Duration::from_secs(10));
         let grant = LeaseGrantRequest {
             ttl: 4,
@@ -48,3 +48,4 @@ fn a_lease_lives_while_it_is_kept_and_through_the_end_of_its_server() {
         assert_eq!(client.get("leased").await.unwrap().count, 0);
     });
 }
+test_each_server!(a_lease_lives_while_it_is_kept_and_through_the_end_of_its_server);

@@ -1,4 +1,5 @@
 //! Software transactions, namespaces, order, mirrors and services.
+use std::path::Path;
 use std::time::Duration;
 
 use varve_client::proto::etcdserverpb::RangeRequest;
@@ -7,7 +8,7 @@ use varve_client::{
     watch_prefix,
 };
 
-use crate::cluster::{Cluster, with_each};
+use crate::cluster::{Cluster, test_each_server, with_cluster};
 
 fn number(value: Option<bytes::Bytes>) -> i64 {
     let value = value.unwrap_or_else(|| "0".into());
@@ -29,9 +30,8 @@ async fn withdraw(client: &Client, isolation: Isolation, from: &str) {
     }
 }
 
-#[test]
-fn transactions_that_read_each_others_keys_are_serializable() {
-    with_each(1, &[], async |cluster: Cluster| {
+fn transactions_that_read_each_others_keys_are_serializable(server: &Path) {
+    with_cluster(server, 1, &[], async |cluster: Cluster| {
         let client = cluster.client();
         for isolation in [Isolation::SerializableSnapshot, Isolation::Serializable] {
             client.put("a", "10").await.unwrap();
@@ -49,11 +49,11 @@ fn transactions_that_read_each_others_keys_are_serializable() {
         }
     });
 }
+test_each_server!(transactions_that_read_each_others_keys_are_serializable);
 
-#[test]
-fn isolation_levels_notice_what_they_promise_to() {
+fn isolation_levels_notice_what_they_promise_to(server: &Path) {
     use Isolation::{ReadCommitted, RepeatableReads, Serializable, SerializableSnapshot};
-    with_each(1, &[], async |cluster: Cluster| {
+    with_cluster(server, 1, &[], async |cluster: Cluster| {
         let client = cluster.client();
         // Whether a commit is refused after what was read, or what is written blindly, has changed.
         for (isolation, read, blind) in [
@@ -82,10 +82,10 @@ fn isolation_levels_notice_what_they_promise_to() {
         }
     });
 }
+test_each_server!(isolation_levels_notice_what_they_promise_to);
 
-#[test]
-fn a_namespace_holds_keys_watches_locks_and_caches() {
-    with_each(1, &[], async |cluster: Cluster| {
+fn a_namespace_holds_keys_watches_locks_and_caches(server: &Path) {
+    with_cluster(server, 1, &[], async |cluster: Cluster| {
         let all = cluster.client();
         let team = all.clone().in_namespace("teams/").in_namespace("a/");
         let mut watcher = team.watch(watch_prefix("")).await.unwrap();
@@ -115,10 +115,10 @@ fn a_namespace_holds_keys_watches_locks_and_caches() {
         );
     });
 }
+test_each_server!(a_namespace_holds_keys_watches_locks_and_caches);
 
-#[test]
-fn in_order_a_members_own_state_is_never_older_than_an_answer_before() {
-    with_each(3, &[], async |cluster: Cluster| {
+fn in_order_a_members_own_state_is_never_older_than_an_answer_before(server: &Path) {
+    with_cluster(server, 3, &[], async |cluster: Cluster| {
         let client = cluster.client().in_order();
         for n in 0..200 {
             let written = client.put("k", n.to_string()).await.unwrap();
@@ -133,10 +133,10 @@ fn in_order_a_members_own_state_is_never_older_than_an_answer_before() {
         }
     });
 }
+test_each_server!(in_order_a_members_own_state_is_never_older_than_an_answer_before);
 
-#[test]
-fn a_mirror_has_every_key_and_every_update() {
-    with_each(1, &[], async |cluster: Cluster| {
+fn a_mirror_has_every_key_and_every_update(server: &Path) {
+    with_cluster(server, 1, &[], async |cluster: Cluster| {
         let client = cluster.client();
         let mut writes = tokio::task::JoinSet::new();
         for n in 0..2001 {
@@ -166,10 +166,10 @@ fn a_mirror_has_every_key_and_every_update() {
         }
     });
 }
+test_each_server!(a_mirror_has_every_key_and_every_update);
 
-#[test]
-fn services_are_stored_as_gos_resolver_reads_them() {
-    with_each(1, &[], async |cluster: Cluster| {
+fn services_are_stored_as_gos_resolver_reads_them(server: &Path) {
+    with_cluster(server, 1, &[], async |cluster: Cluster| {
         let client = cluster.client();
         let services = Services::new(&client, "billing");
         let mut followed = services.follow().await.unwrap();
@@ -207,3 +207,4 @@ fn services_are_stored_as_gos_resolver_reads_them() {
         assert!(wait.await.unwrap().is_empty());
     });
 }
+test_each_server!(services_are_stored_as_gos_resolver_reads_them);

@@ -1,11 +1,12 @@
 //! Watches whose owners are slow or late; `kills` has those that lose their servers.
+use std::path::Path;
 use std::time::Duration;
 
 use varve_client::proto::etcdserverpb::{CompactionRequest, WatchCreateRequest};
 use varve_client::proto::mvccpb::Event;
 use varve_client::{Error, Watcher, watch_prefix};
 
-use crate::cluster::{Cluster, with_each};
+use crate::cluster::{Cluster, test_each_server, with_cluster};
 
 /// Reads events until one of the key `end` comes; the revisions and keys of all before.
 pub(crate) async fn until_end(watcher: &mut Watcher) -> Vec<(i64, Vec<u8>)> {
@@ -22,9 +23,8 @@ pub(crate) async fn until_end(watcher: &mut Watcher) -> Vec<(i64, Vec<u8>)> {
     }
 }
 
-#[test]
-fn a_watcher_nobody_reads_misses_nothing_and_holds_nobody_up() {
-    with_each(1, &[], async |cluster: Cluster| {
+fn a_watcher_nobody_reads_misses_nothing_and_holds_nobody_up(server: &Path) {
+    with_cluster(server, 1, &[], async |cluster: Cluster| {
         let client = cluster.client();
         let mut slow = client.watch(watch_prefix("w/")).await.unwrap();
         let mut quick = client.watch(watch_prefix("w/")).await.unwrap();
@@ -41,10 +41,10 @@ fn a_watcher_nobody_reads_misses_nothing_and_holds_nobody_up() {
         assert_eq!(until_end(&mut slow).await, all);
     });
 }
+test_each_server!(a_watcher_nobody_reads_misses_nothing_and_holds_nobody_up);
 
-#[test]
-fn what_was_compacted_is_told() {
-    with_each(1, &[], async |cluster: Cluster| {
+fn what_was_compacted_is_told(server: &Path) {
+    with_cluster(server, 1, &[], async |cluster: Cluster| {
         let client = cluster.client();
         client.put("w/a", "1").await.unwrap();
         let revision = client
@@ -75,3 +75,4 @@ fn what_was_compacted_is_told() {
         );
     });
 }
+test_each_server!(what_was_compacted_is_told);

@@ -37,17 +37,6 @@ const KEYS: usize = 2_000;
 /// Everything together, files included, may have so many bytes.
 const ALL_BYTES: f64 = 200e3;
 
-/// Server and browser; `None` after saying what is missing.
-async fn start(n: u8, test: &str) -> Option<(Server, Browser)> {
-    let started = match Server::start(n).await {
-        Ok(server) => Browser::start().await.map(|browser| (server, browser)),
-        Err(reason) => Err(reason),
-    };
-    started
-        .inspect_err(|reason| eprintln!("skipped {test}: {reason}"))
-        .ok()
-}
-
 /// Opens a page and looks whether it is as it should be; its bytes.
 async fn visit(
     server: &Server,
@@ -95,10 +84,10 @@ async fn visit(
 
 /// `VARVE_CONSOLE_KEYS`: keys in the store; times are printed, never asserted.
 #[tokio::test]
+#[ignore = "needs Chromium and ChromeDriver"]
 async fn every_page_is_whole_quiet_and_harmless() {
-    let Some((server, browser)) = start(1, "the pages").await else {
-        return;
-    };
+    let server = Server::start(1).await;
+    let browser = Browser::start().await.unwrap();
     let keys = std::env::var("VARVE_CONSOLE_KEYS")
         .ok()
         .and_then(|keys| keys.parse().ok());
@@ -175,10 +164,10 @@ async fn sign_in(browser: &Browser, name: &str, password: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium and ChromeDriver"]
 async fn users_sign_in_and_see_what_they_may_see() {
-    let Some((server, browser)) = start(2, "the pages with users").await else {
-        return;
-    };
+    let server = Server::start(2).await;
+    let browser = Browser::start().await.unwrap();
     fill(&server.client(), KEYS).await;
     ask_for_users(&server.client()).await;
 
@@ -284,10 +273,7 @@ async fn users_sign_in_and_see_what_they_may_see() {
 
 #[tokio::test]
 async fn pages_of_other_sites_cannot_read_it() {
-    let server = match Server::start(3).await {
-        Ok(server) => server,
-        Err(reason) => return eprintln!("skipped: {reason}"),
-    };
+    let server = Server::start(3).await;
     let mut stream = TcpStream::connect(&server.address).unwrap();
     let address = &server.address;
     let request = format!(

@@ -19,24 +19,11 @@ impl Drop for Server {
     }
 }
 
-/// The server under test: the one that was built with this test, which `cargo test --workspace` does.
-fn binary() -> Result<PathBuf, String> {
-    if let Some(path) = std::env::var_os("VARVE_TEST_BINARY") {
-        return Ok(path.into());
-    }
-    let this = std::env::current_exe().unwrap();
-    let built = this.ancestors().nth(2).unwrap().join("varve");
-    if built.is_file() {
-        Ok(built)
-    } else {
-        Err(format!("there is no {}", built.display()))
-    }
-}
-
 impl Server {
-    /// Starts one at the `n`th address of this process; why there is none if there is no program.
-    pub(crate) async fn start(n: u8) -> Result<Self, String> {
-        let program = binary()?;
+    /// Starts a server on the `n`th loopback address reserved for this process.
+    pub(crate) async fn start(n: u8) -> Self {
+        let program = std::env::var_os("VARVE_TEST_BINARY")
+            .map_or_else(|| varve_testkit::program("varve"), PathBuf::from);
         let [.., high, low] = std::process::id().to_be_bytes();
         let address = format!("127.{}.{low}.{n}:2379", high | 0x80);
         let data = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
@@ -75,7 +62,7 @@ impl Server {
             .get("a")
             .await
             .unwrap();
-        Ok(server)
+        server
     }
 
     pub(crate) fn client(&self) -> Client {

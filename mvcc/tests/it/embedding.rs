@@ -2,20 +2,9 @@
 //! asynchronous runtime comes along.
 
 use std::error::Error;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::thread;
-
-/// An example's program, beside this test's: `cargo test` builds it, `cargo test --test it` does not.
-fn example(name: &str) -> Option<PathBuf> {
-    let this = std::env::current_exe().unwrap();
-    let path = this.parent()?.parent()?.join("examples").join(name);
-    if path.is_file() {
-        return Some(path);
-    }
-    println!("skipped: {} is not built", path.display());
-    None
-}
 
 fn run(program: &Path, argument: &Path) -> String {
     let output = Command::new(program).arg(argument).output().unwrap();
@@ -26,9 +15,7 @@ fn run(program: &Path, argument: &Path) -> String {
 
 #[test]
 fn a_dozen_lines_open_write_read_watch_and_compact() {
-    let Some(program) = example("embed") else {
-        return;
-    };
+    let program = varve_testkit::example("embed");
     let dir = tempfile::tempdir().unwrap();
     let shown = run(&program, dir.path());
     let lines: Vec<_> = shown.lines().collect();
@@ -42,9 +29,7 @@ fn a_dozen_lines_open_write_read_watch_and_compact() {
 
 #[test]
 fn a_program_follows_its_configuration() {
-    let Some(program) = example("config_watch") else {
-        return;
-    };
+    let program = varve_testkit::example("config_watch");
     let dir = tempfile::tempdir().unwrap();
     let shown = run(&program, dir.path());
     let (before, after) = shown.trim().split_once('\n').unwrap();

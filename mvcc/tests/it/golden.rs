@@ -12,15 +12,6 @@ use varve_vfs::RealFs;
 
 use crate::support::{all, decode, finish_compaction, get, manual_options, open_on, put};
 
-/// The directory of golden archives, or `None` with a word about it.
-fn golden() -> Option<PathBuf> {
-    let Some(dir) = std::env::var_os("VARVE_GOLDEN") else {
-        println!("skipped: VARVE_GOLDEN does not name the directory of golden archives");
-        return None;
-    };
-    Some(PathBuf::from(dir))
-}
-
 /// Unpacks the databases of an archive whose path there ends with `suffix`.
 fn databases(archive: &Path, suffix: &str, into: &Path) -> Vec<(String, PathBuf)> {
     let mut decoder = zstd::Decoder::new(std::fs::File::open(archive).unwrap()).unwrap();
@@ -145,8 +136,9 @@ fn check_leases(name: &str, store: &Store, leases: &Value) -> usize {
 }
 
 #[test]
+#[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]
 fn every_database_of_a_real_etcd_answers_as_it_did_there() {
-    let Some(dir) = golden() else { return };
+    let dir = varve_testkit::golden_dir();
     let (mut databases_seen, mut hashes, mut leases, mut plain) = (0, 0, 0, 0);
     for sample in std::fs::read_dir(dir.join("expected")).unwrap() {
         let sample = sample.unwrap().path();
@@ -190,8 +182,9 @@ fn every_database_of_a_real_etcd_answers_as_it_did_there() {
 }
 
 #[test]
+#[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]
 fn a_checkpointed_lease_has_the_time_that_was_left() {
-    let Some(dir) = golden() else { return };
+    let dir = varve_testkit::golden_dir();
     for version in ["3.5.30", "3.6.14"] {
         let scratch = tempfile::tempdir().unwrap();
         let archive = dir.join(format!("leasecp-{version}.tar.zst"));
@@ -205,8 +198,9 @@ fn a_checkpointed_lease_has_the_time_that_was_left() {
 }
 
 #[test]
+#[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]
 fn a_snapshot_restored_with_a_bumped_revision_is_compacted_there_and_goes_on() {
-    let Some(dir) = golden() else { return };
+    let dir = varve_testkit::golden_dir();
     for version in ["3.5.30", "3.6.14", "3.8.0-alpha.0"] {
         let scratch = tempfile::tempdir().unwrap();
         let archive = dir.join(format!("snapsave-{version}.tar.zst"));
@@ -232,8 +226,9 @@ fn a_snapshot_restored_with_a_bumped_revision_is_compacted_there_and_goes_on() {
 }
 
 #[test]
+#[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]
 fn a_restored_snapshot_answers_as_its_source_did() {
-    let Some(dir) = golden() else { return };
+    let dir = varve_testkit::golden_dir();
     let mut hashes = 0;
     for version in ["3.4.23", "3.5.1", "3.5.30", "3.6.14", "3.8.0-alpha.0"] {
         let name = format!("snapsave-{version}");

@@ -3,7 +3,6 @@
     clippy::unwrap_used,
     reason = "helpers of tests stand outside of tests"
 )]
-#![expect(clippy::print_stdout, reason = "tests that skip say why")]
 
 mod bad_input;
 mod compaction_hashes;

@@ -5,8 +5,9 @@ use varve_raft::{Changer, ConfChangeError, Index, InflightLimits, Tracker, parse
 use crate::datadriven::{corpus, run_file};
 
 #[test]
+#[ignore = "needs Raft test corpora (VARVE_RAFT_CORPORA)"]
 fn configurations_change_as_in_the_corpus() {
-    for file in corpus("confchange").unwrap_or_default() {
+    for file in corpus("confchange") {
         let mut tracker = Tracker::new(InflightLimits {
             messages: 10,
             bytes: 0,

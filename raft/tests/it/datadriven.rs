@@ -185,20 +185,12 @@ pub(crate) fn run_file(path: &Path, rewrite: bool, mut handle: impl FnMut(&Case)
     }
 }
 
-/// The corpus of this name, if the environment says where the corpora are.
-pub(crate) fn corpus(name: &str) -> Option<Vec<PathBuf>> {
-    let Ok(root) = std::env::var("VARVE_RAFT_CORPORA") else {
-        skipped();
-        return None;
-    };
-    let files = scripts(&Path::new(&root).join(name));
-    assert!(!files.is_empty(), "no corpus {name} in {root}");
-    Some(files)
-}
-
-#[expect(clippy::print_stdout, reason = "a test that skips says so")]
-fn skipped() {
-    println!("skipped: VARVE_RAFT_CORPORA does not say where etcd's raft corpora are");
+/// The scripts in one of etcd's Raft test corpora.
+pub(crate) fn corpus(name: &str) -> Vec<PathBuf> {
+    let dir = varve_testkit::required_path("VARVE_RAFT_CORPORA").join(name);
+    let files = scripts(&dir);
+    assert!(!files.is_empty(), "no scripts in {}", dir.display());
+    files
 }
 
 /// The scripts in a directory, sorted.

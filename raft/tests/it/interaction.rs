@@ -17,8 +17,9 @@ fn run_script(path: &Path, rewrite: bool) {
 }
 
 #[test]
+#[ignore = "needs Raft test corpora (VARVE_RAFT_CORPORA)"]
 fn clusters_interact_as_in_the_corpus() {
-    for file in corpus("interaction").unwrap_or_default() {
+    for file in corpus("interaction") {
         run_script(&file, false);
     }
 }

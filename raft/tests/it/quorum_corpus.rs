@@ -179,8 +179,9 @@ fn vote(input: &Input) -> String {
 }
 
 #[test]
+#[ignore = "needs Raft test corpora (VARVE_RAFT_CORPORA)"]
 fn quorums_decide_as_in_the_corpus() {
-    for file in corpus("quorum").unwrap_or_default() {
+    for file in corpus("quorum") {
         run_file(&file, false, |case| {
             let input = read(case);
             match case.cmd.as_str() {

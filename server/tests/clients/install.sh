@@ -1,6 +1,5 @@
 #!/usr/bin/env bash
-# Puts the libraries of the clients into a directory: install.sh DIR
-# A language that is missing here is left out, with a line that says so.
+# Installs the gRPC library of each client into a directory: install.sh DIR
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 mkdir -p "$1"
@@ -12,7 +11,8 @@ try() { # name of what is made, command...
     [ ! -e "$dir/$made" ] || return 0
     if ! "$@" > "$dir/$made.log" 2>&1; then
         rm -rf "${dir:?}/$made"
-        echo "no $made: $(tail -n 1 "$dir/$made.log")"
+        echo "failed to install the $made library: $(tail -n 5 "$dir/$made.log")" >&2
+        exit 1
     fi
 }
 python() { timeout 180 python3 -m pip install --target "$dir/python" grpcio==1.76.0; }

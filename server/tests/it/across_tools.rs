@@ -6,7 +6,7 @@ use varve_proto::etcdserverpb::{CompactionRequest, HashKvRequest, LeaseRevokeReq
 
 use crate::client::{Client, State, block_on, delete, op_delete, op_put, put, txn};
 use crate::golden;
-use crate::harness::{Member, Program, Server, binary, etcd_351, is_varve, scratch, skipped};
+use crate::harness::{Member, Server, binary, is_varve, scratch};
 
 /// Writes of every kind, different in every `round`.
 async fn write(client: &mut Client, round: i64) {
@@ -73,14 +73,9 @@ async fn look(server: &Server) -> (State, u32) {
 }
 
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn varve_and_etcd_take_turns_on_one_data_directory() {
-    let etcd = match etcd_351("etcd") {
-        Ok(path) => Program {
-            path,
-            flags: Vec::new(),
-        },
-        Err(reason) => return skipped("varve_and_etcd_take_turns_on_one_data_directory", &reason),
-    };
+    let etcd = crate::cluster::group::etcd().unwrap();
     let dir = scratch();
     let ours = Member::new(dir.path()).in_etcds_file();
     let theirs = Member {
@@ -123,15 +118,9 @@ fn varve_and_etcd_take_turns_on_one_data_directory() {
 }
 
 #[test]
+#[ignore = "needs etcd fixtures (VARVE_GOLDEN), Python"]
 fn an_independent_reader_replays_what_varve_wrote() {
-    const NAME: &str = "an_independent_reader_replays_what_varve_wrote";
-    let replay = match golden::dir() {
-        Ok(dir) => dir.join("reader/replay.py"),
-        Err(reason) => return skipped(NAME, &reason),
-    };
-    if let Err(error) = Command::new("python3").arg("--version").output() {
-        return skipped(NAME, &format!("python3: {error}"));
-    }
+    let replay = golden::dir().unwrap().join("reader/replay.py");
     let dir = scratch();
     let member = Member::new(dir.path()).in_etcds_file();
     for round in 0..2 {

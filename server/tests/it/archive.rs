@@ -16,7 +16,7 @@ use varve_v2store::Time;
 
 use crate::client::{Client, State, block_on, delete, op_delete, op_put, put, txn};
 use crate::cluster::group::wait_for;
-use crate::harness::{Member, Server, is_varve, scratch, skipped};
+use crate::harness::{Member, Server, require_varve, scratch};
 
 mod bucket;
 
@@ -153,11 +153,8 @@ impl Archive {
 
 #[test]
 fn every_moment_of_a_member_that_is_killed_and_restarted_comes_back() {
-    const NAME: &str = "every_moment_of_a_member_that_is_killed_and_restarted_comes_back";
-    let varveutl = Path::new(env!("CARGO_BIN_EXE_varve")).with_file_name("varveutl");
-    if !varveutl.is_file() || !is_varve() {
-        return skipped(NAME, "there is no varveutl beside varve");
-    }
+    require_varve();
+    let varveutl = varve_testkit::program("varveutl");
     let dir = scratch();
     let archive = Archive { varveutl, dir };
     std::fs::create_dir(archive.dir.path().join("archive")).unwrap();
@@ -258,10 +255,7 @@ fn metric(server: &Server, name: &str) -> u64 {
 /// Each file costs a sync of a disk, or a request to a store that wants money for it.
 #[test]
 fn a_busy_member_writes_no_more_files_than_its_lag_asks_for() {
-    const NAME: &str = "a_busy_member_writes_no_more_files_than_its_lag_asks_for";
-    if !is_varve() {
-        return skipped(NAME, "ours");
-    }
+    require_varve();
     let dir = scratch();
     let archive = Archive {
         varveutl: PathBuf::new(),
@@ -291,10 +285,7 @@ fn a_busy_member_writes_no_more_files_than_its_lag_asks_for() {
 
 #[test]
 fn a_directory_that_goes_away_costs_a_metric_and_nothing_else() {
-    const NAME: &str = "a_directory_that_goes_away_costs_a_metric_and_nothing_else";
-    if !is_varve() {
-        return skipped(NAME, "ours");
-    }
+    require_varve();
     let dir = scratch();
     let (place, away) = (dir.path().join("archive"), dir.path().join("not-mounted"));
     let member = archived(dir.path(), &format!("file://{}", place.display()), &[]);
@@ -323,11 +314,7 @@ fn a_directory_that_goes_away_costs_a_metric_and_nothing_else() {
 
 #[test]
 fn a_member_that_lost_its_disk_begins_with_its_bucket_whatever_that_went_through() {
-    const NAME: &str =
-        "a_member_that_lost_its_disk_begins_with_its_bucket_whatever_that_went_through";
-    if !is_varve() {
-        return skipped(NAME, "ours");
-    }
+    require_varve();
     let (dir, bucket) = (scratch(), Bucket::start());
     let member = archived(dir.path(), "s3://backups/of/varve", &bucket.environment());
     let lose = || std::fs::remove_dir_all(&member.data_dir).unwrap();
@@ -408,9 +395,7 @@ fn a_member_that_lost_its_disk_begins_with_its_bucket_whatever_that_went_through
 
 #[test]
 fn googles_store_keeps_an_archive_too() {
-    if !is_varve() {
-        return skipped("googles_store_keeps_an_archive_too", "ours");
-    }
+    require_varve();
     let (dir, bucket) = (scratch(), Bucket::start());
     let member = archived(
         dir.path(),

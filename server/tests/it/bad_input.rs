@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use crate::client::{Client, State, block_on};
 use crate::golden::{fingerprint, unpack};
-use crate::harness::{CLIENT_PORT, Member, Refused, is_varve, scratch, skipped};
+use crate::harness::{CLIENT_PORT, Member, Refused, is_varve, require_varve, scratch};
 
 /// Whether one of the texts is in the output.
 #[track_caller]
@@ -157,10 +157,7 @@ fn a_database_that_is_none_is_refused() {
 
 #[test]
 fn a_directory_of_something_else_is_refused() {
-    if !is_varve() {
-        let reason = "etcd 3.5.1 replaces the file";
-        return skipped("a_directory_of_something_else_is_refused", reason);
-    }
+    require_varve();
     let dir = scratch();
     let member = Member::new(dir.path());
     // Where the log's directory belongs there is a file.
@@ -183,10 +180,7 @@ fn a_log_without_its_first_segment_is_refused() {
 
 #[test]
 fn a_directory_of_a_running_member_is_refused() {
-    const NAME: &str = "a_directory_of_a_running_member_is_refused";
-    if !is_varve() {
-        return skipped(NAME, "etcd waits for the other process to exit");
-    }
+    require_varve();
     let dir = scratch();
     let member = Member::new(dir.path());
     let first = member.start();
@@ -236,15 +230,11 @@ const DAMAGED: [&str; 13] = [
 ];
 
 #[test]
+#[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]
 fn torn_logs_are_repaired_and_corrupt_ones_refused() {
     for name in DAMAGED {
         let dir = scratch();
-        let member = match golden_member(name, dir.path()) {
-            Ok(member) => member,
-            Err(reason) => {
-                return skipped("torn_logs_are_repaired_and_corrupt_ones_refused", &reason);
-            }
-        };
+        let member = golden_member(name, dir.path()).unwrap();
         let case = name.split('-').nth(1).unwrap();
         if opens(case) {
             let server = member.start();
@@ -273,22 +263,14 @@ fn torn_logs_are_repaired_and_corrupt_ones_refused() {
 }
 
 #[test]
+#[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]
 fn a_broken_page_of_the_database_is_refused_with_file_and_offset() {
-    const NAME: &str = "a_broken_page_of_the_database_is_refused_with_file_and_offset";
     const PAGE_BYTES: usize = 4096;
-    if !is_varve() {
-        return skipped(
-            NAME,
-            "etcd starts on many kinds of broken pages, or dies of a signal",
-        );
-    }
+    require_varve();
     // The two meta pages; all pages but these; the root page of the newest meta page.
     for broken in ["meta", "data"] {
         let dir = scratch();
-        let member = match golden_member("basic-3.5.1", dir.path()) {
-            Ok(member) => member,
-            Err(reason) => return skipped(NAME, &reason),
-        };
+        let member = golden_member("basic-3.5.1", dir.path()).unwrap();
         let db = member.data_dir.join("member/snap/db");
         let mut bytes = std::fs::read(&db).unwrap();
         let pages = match broken {

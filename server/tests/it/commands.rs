@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use varve_client::{Client, Config};
 
-use crate::harness::{Member, Program, binary, etcd_351, scratch, skipped};
+use crate::harness::{Member, Program, binary, scratch};
 
 const PATIENCE: Duration = Duration::from_mins(1);
 
@@ -95,23 +95,13 @@ impl Drop for Process {
     }
 }
 
-/// Runs a test with each server that has the v2 API: the one under test, and etcd 3.5.1 if it is there.
-fn with_v2_members(name: &str, test: impl Fn(&Path, &Member)) {
-    let etcd = etcd_351("etcd").map(|path| Program {
-        path,
-        flags: Vec::new(),
-    });
-    for program in [Ok(binary()), etcd] {
-        let mut program = match program {
-            Ok(program) => program,
-            Err(reason) => return skipped(name, &reason),
-        };
-        program.flags.push("--enable-v2".to_owned());
-        let dir = scratch();
-        let mut member = Member::new(dir.path());
-        member.program = program;
-        test(dir.path(), &member);
-    }
+/// Runs `test` with a member that serves the v2 API.
+fn with_v2_member(mut program: Program, test: impl Fn(&Path, &Member)) {
+    program.flags.push("--enable-v2".to_owned());
+    let dir = scratch();
+    let mut member = Member::new(dir.path());
+    member.program = program;
+    test(dir.path(), &member);
 }
 
 /// A request with a form, as curl sends it; status and body of the answer.

@@ -19,7 +19,9 @@ use varve_proto::prost::Message as _;
 
 use crate::client::{Client, block_on, everything, get, op_range, put, txn};
 use crate::frames;
-use crate::harness::{CLIENT_PORT, Member, Program, Server, etcd_351, is_varve, scratch, skipped};
+use crate::harness::{
+    CLIENT_PORT, Member, Program, Server, etcd_351, is_varve, require_varve, scratch,
+};
 
 const KEYS: i64 = 400;
 const PAGE: usize = 4096;
@@ -180,10 +182,7 @@ fn whatever_meets_a_damaged_page_the_member_ends_and_names_it() {
 /// the member is. So they are answered before it has ended.
 #[test]
 fn while_it_ends_a_member_says_that_it_is_not_healthy() {
-    const NAME: &str = "while_it_ends_a_member_says_that_it_is_not_healthy";
-    if !is_varve() {
-        return skipped(NAME, "etcd ends at once");
-    }
+    require_varve();
     let dir = scratch();
     let member = Member::new(dir.path()).in_etcds_file();
     let (answers, ended) = block_on(async {
@@ -236,11 +235,9 @@ fn while_it_ends_a_member_says_that_it_is_not_healthy() {
 
 /// The judge: etcd ends, too, wherever it looks at the page.
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn etcd_ends_at_the_same_pages() {
-    let path = match etcd_351("etcd") {
-        Ok(path) => path,
-        Err(reason) => return skipped("etcd_ends_at_the_same_pages", &reason),
-    };
+    let path = etcd_351("etcd").unwrap();
     // It copies pages into a snapshot without a look at them.
     for way in WAYS.into_iter().filter(|way| *way != Way::Snapshot) {
         let dir = scratch();

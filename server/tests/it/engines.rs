@@ -5,7 +5,7 @@ use std::process::{Command, Output};
 use varve_proto::etcdserverpb::HashKvRequest;
 
 use crate::client::{Client, State, block_on};
-use crate::harness::{Member, etcd_351, is_varve, scratch, skipped};
+use crate::harness::{Member, require_varve, scratch};
 
 fn with_engine(member: &Member, engine: &str) -> Member {
     let mut member = member.clone();
@@ -33,9 +33,7 @@ async fn hash(client: &mut Client) -> (u32, i64) {
 
 #[test]
 fn a_directory_keeps_its_engine_until_it_is_converted() {
-    if !is_varve() {
-        return skipped("a_directory_keeps_its_engine", "etcd has one engine");
-    }
+    require_varve();
     let dir = scratch();
     let member = Member::new(dir.path());
     let lsm = with_engine(&member, "lsm");
@@ -95,14 +93,10 @@ fn a_directory_keeps_its_engine_until_it_is_converted() {
 
 /// What `snapshot save` takes of this engine is a file that etcd's tool restores.
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn a_snapshot_of_the_lsm_engine_is_etcds_file() {
-    const NAME: &str = "a_snapshot_of_the_lsm_engine_is_etcds_file";
-    let tools = etcd_351("etcdctl").and_then(|ctl| Ok((ctl, etcd_351("etcdutl")?)));
-    let (etcdctl, etcdutl) = match tools {
-        Ok(tools) if is_varve() => tools,
-        Ok(_) => return skipped(NAME, "etcd has one engine"),
-        Err(reason) => return skipped(NAME, &reason),
-    };
+    require_varve();
+    let [etcdctl, etcdutl] = ["etcdctl", "etcdutl"].map(varve_testkit::etcd35);
     let dir = scratch();
     let member = Member::new(dir.path());
     let server = with_engine(&member, "lsm").start();

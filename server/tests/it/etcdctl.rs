@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::harness::{Member, Server, etcd_351, scratch, skipped};
+use crate::harness::{Member, Server, etcd_351, scratch};
 
 /// One etcdctl, pointed at one server.
 struct Ctl<'a> {
@@ -70,20 +70,9 @@ fn with_ctl(path: &Path, body: impl FnOnce(&Ctl<'_>)) {
     server.stop();
 }
 
-/// The etcdctl of version 3.4 on the path, as Debian packages it.
-pub(crate) fn etcdctl_34() -> Result<PathBuf, String> {
-    let path = PathBuf::from("etcdctl");
-    let output = Command::new(&path)
-        .env("ETCDCTL_API", "3")
-        .arg("version")
-        .output();
-    let output = output.map_err(|error| format!("etcdctl: {error}"))?;
-    let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    if text.contains("version: 3.4.") {
-        Ok(path)
-    } else {
-        Err(format!("etcdctl is {text}"))
-    }
+/// The path of etcdctl 3.4.
+pub(crate) fn etcdctl_34() -> PathBuf {
+    varve_testkit::required_path("VARVE_ETCDCTL34")
 }
 
 fn smoke(ctl: &Ctl<'_>) {
@@ -216,28 +205,26 @@ fn maintenance(ctl: &Ctl<'_>, scratch: &Path) {
     assert_eq!(fields[1], "6", "{status}");
 }
 
-#[test]
-fn etcdctl_3_5_works() {
-    match etcd_351("etcdctl") {
-        Ok(path) => {
-            with_ctl(&path, smoke);
-            with_ctl(&path, watches);
-            let dir = scratch();
-            with_ctl(&path, |ctl| maintenance(ctl, dir.path()));
-        }
-        Err(reason) => skipped("etcdctl_3_5_works", &reason),
-    }
+fn check_client(path: &Path) {
+    with_ctl(path, smoke);
+    with_ctl(path, watches);
+    let dir = scratch();
+    with_ctl(path, |ctl| maintenance(ctl, dir.path()));
 }
 
 #[test]
+fn varvectl_works() {
+    check_client(&varve_testkit::program("varvectl"));
+}
+
+#[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
+fn etcdctl_3_5_works() {
+    check_client(&etcd_351("etcdctl").unwrap());
+}
+
+#[test]
+#[ignore = "needs etcdctl 3.4 (VARVE_ETCDCTL34)"]
 fn etcdctl_3_4_works() {
-    match etcdctl_34() {
-        Ok(path) => {
-            with_ctl(&path, smoke);
-            with_ctl(&path, watches);
-            let dir = scratch();
-            with_ctl(&path, |ctl| maintenance(ctl, dir.path()));
-        }
-        Err(reason) => skipped("etcdctl_3_4_works", &reason),
-    }
+    check_client(&etcdctl_34());
 }

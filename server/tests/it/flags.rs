@@ -8,14 +8,14 @@ mod rows;
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use serde_json::Value;
 use varve_server::{Access, AutoCompaction, Config, Environment, Parsed, Url};
 
-use super::harness::{etcd_351, is_varve, own_address, skipped};
+use super::harness::{own_address, require_varve};
 use rows::{Expect, Row, rows};
 
 /// Where no directory can be made.
@@ -234,35 +234,38 @@ fn go_seconds(time: Duration, all: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs etcd 3.6 (VARVE_ETCD36)"]
 fn a_value_means_what_it_means_to_etcd() {
-    const NAME: &str = "a_value_means_what_it_means_to_etcd";
-    if !is_varve() {
-        return skipped(NAME, "it compares Varve with etcd");
-    }
-    let rows = rows();
-    let etcd = std::env::var_os("VARVE_ETCD36").map(PathBuf::from);
-    if etcd.is_none() {
-        skipped(
-            NAME,
-            "VARVE_ETCD36 is not set, so only what is ours is checked",
-        );
-    }
+    check_rows(|expect| matches!(expect, Expect::AsEtcd));
+}
+
+#[test]
+fn values_that_differ_from_etcd_have_their_documented_meaning() {
+    check_rows(|expect| matches!(expect, Expect::Ours(..)));
+}
+
+fn check_rows(selected: fn(&Expect) -> bool) {
+    require_varve();
+    let mut rows = rows();
+    rows.retain(|row| selected(&row.expect));
+    assert!(!rows.is_empty());
     let check = |rows: &[Row]| {
         let address = own_address();
         let mut wrong = Vec::new();
         for row in rows {
             let ours = ours(row, address);
-            match (&row.expect, &etcd) {
-                (Expect::Ours(outcome, reason), _) if !outcome(&ours) => {
+            match &row.expect {
+                Expect::Ours(outcome, reason) if !outcome(&ours) => {
                     wrong.push(format!("{row:?} ({reason}): {ours:?}"));
                 }
-                (Expect::AsEtcd, Some(etcd)) => {
-                    let theirs = theirs(etcd, row, address);
+                Expect::AsEtcd => {
+                    let etcd = varve_testkit::required_path("VARVE_ETCD36");
+                    let theirs = theirs(&etcd, row, address);
                     if !ours.agrees(&theirs) {
                         wrong.push(difference(row, &ours, &theirs));
                     }
                 }
-                _ => {}
+                Expect::Ours(..) => {}
             }
         }
         wrong
@@ -296,22 +299,12 @@ fn difference(row: &Row, ours: &Outcome, theirs: &Outcome) -> String {
 
 /// Scripts and charts that spell everything out ask for nothing else than those that say nothing.
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR), etcd 3.6 (VARVE_ETCD36)"]
 fn every_default_of_etcd_can_be_spelt_out() {
-    const NAME: &str = "every_default_of_etcd_can_be_spelt_out";
-    let programs = [
-        etcd_351("etcd"),
-        std::env::var("VARVE_ETCD36")
-            .map(PathBuf::from)
-            .map_err(|_| "VARVE_ETCD36 is not set".to_owned()),
-    ];
-    for program in programs {
-        let etcd = match program {
-            Ok(path) => path,
-            Err(reason) => {
-                skipped(NAME, &reason);
-                continue;
-            }
-        };
+    for etcd in [
+        varve_testkit::etcd35("etcd"),
+        varve_testkit::required_path("VARVE_ETCD36"),
+    ] {
         let help = Command::new(&etcd).arg("--help").output().unwrap();
         let help = String::from_utf8([help.stdout, help.stderr].concat()).unwrap();
         let flags = help.lines().filter_map(|line| {

@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use super::harness::{Member, Program, Server, binary, is_varve, scratch, skipped};
+use super::harness::{Member, Program, Server, binary, require_varve, scratch};
 
 /// Sends one request and gives status and body of the answer, without what differs between clusters.
 fn ask(server: &Server, request: &str, headers: &str, body: &str) -> (u16, String) {
@@ -222,9 +222,7 @@ fn calls_are_answered_as_etcd_3_5_does() {
 fn calls_are_answered_as_etcd_3_6_does() {
     let dir = scratch();
     let mut member = Member::new(dir.path());
-    if !is_varve() {
-        return skipped("calls_are_answered_as_etcd_3_6_does", "not Varve");
-    }
+    require_varve();
     member.program = Program {
         flags: Vec::new(),
         ..binary()

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::certificates::Authority;
-use crate::harness::{Member, scratch, skipped};
+use crate::harness::{Member, scratch};
 
 /// What each of them prints beside etcd 3.5.1 and 3.7.4.
 const ETCDS_ANSWERS: &str = "\
@@ -32,36 +32,29 @@ fn clients(dir: &Path) -> Vec<Command> {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients");
     let command = |program: PathBuf, library: &str, args: &[&str]| {
         let library = dir.join(library);
-        library.exists().then(|| {
-            let mut command = Command::new(program);
-            command
-                .env("PYTHONPATH", &library)
-                .env("NODE_PATH", library.join("node_modules"))
-                .env("CLASSPATH", library.join("*"))
-                .current_dir(&source)
-                .args(args);
-            command
-        })
+        assert!(library.exists(), "{} is not installed", library.display());
+        let mut command = Command::new(program);
+        command
+            .env("PYTHONPATH", &library)
+            .env("NODE_PATH", library.join("node_modules"))
+            .env("CLASSPATH", library.join("*"))
+            .current_dir(&source)
+            .args(args);
+        command
     };
-    let all = [
+    vec![
         command("python3".into(), "python", &["client.py"]),
         command("node".into(), "node", &["client.js"]),
         command("java".into(), "java", &["Client.java"]),
         command(dir.join("go"), "go", &[]),
-    ];
-    all.into_iter().flatten().collect()
+    ]
 }
 
 #[test]
+#[ignore = "needs gRPC libraries (VARVE_GRPC_CLIENTS)"]
 fn clients_of_every_grpc_library_get_etcds_answers() {
-    const NAME: &str = "clients_of_every_grpc_library";
     const SECURE_PORT: u16 = 2378;
-    let Some(libraries) = std::env::var_os("VARVE_GRPC_CLIENTS") else {
-        return skipped(NAME, "VARVE_GRPC_CLIENTS is not set");
-    };
-    if clients(libraries.as_ref()).is_empty() {
-        return skipped(NAME, "no library could be installed");
-    }
+    let libraries = varve_testkit::required_path("VARVE_GRPC_CLIENTS");
     let dir = scratch();
     let mut member = Member::new(dir.path());
     let authority = Authority::new(&dir.path().join("authority"));
@@ -80,7 +73,7 @@ fn clients_of_every_grpc_library_get_etcds_answers() {
     let server = member.start();
     let with_certificate = [secure, authority.ca(), issued.cert, issued.key];
     for args in [&[plain][..], &with_certificate] {
-        for mut client in clients(libraries.as_ref()) {
+        for mut client in clients(&libraries) {
             let output = client.args(args).output().unwrap();
             let (said, complained) = (
                 String::from_utf8_lossy(&output.stdout),

@@ -71,7 +71,8 @@ pub(crate) struct Program {
 
 /// A program of etcd 3.5.1 (`etcd`, `etcdctl`, `etcdutl`), or the reason why there is none.
 pub(crate) fn etcd_351(name: &str) -> Result<PathBuf, String> {
-    let dir = std::env::var_os("VARVE_ETCD_DIR").ok_or("VARVE_ETCD_DIR is not set")?;
+    let dir = std::env::var_os("VARVE_ETCD_DIR")
+        .ok_or("VARVE_ETCD_DIR is not set; see CONTRIBUTING.md")?;
     let path = PathBuf::from(dir).join(name);
     if path.is_file() {
         Ok(path)
@@ -80,10 +81,33 @@ pub(crate) fn etcd_351(name: &str) -> Result<PathBuf, String> {
     }
 }
 
-/// Says that a test did nothing, and why.
-pub(crate) fn skipped(test: &str, reason: &str) {
-    eprintln!("skipped {test}: {reason}");
+/// Fails a test of Varve-specific behavior if `VARVE_TEST_BINARY` selects another server.
+#[track_caller]
+pub(crate) fn require_varve() {
+    assert!(
+        is_varve(),
+        "this test is specific to Varve; unset VARVE_TEST_BINARY"
+    );
 }
+
+/// Defines the tests `$test::varve` and `$test::etcd`, which call `$test` with each server.
+macro_rules! test_varve_and_etcd {
+    ($test:ident) => {
+        mod $test {
+            #[test]
+            fn varve() {
+                super::$test(crate::harness::binary());
+            }
+
+            #[test]
+            #[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
+            fn etcd() {
+                super::$test(crate::cluster::group::etcd().unwrap());
+            }
+        }
+    };
+}
+pub(crate) use test_varve_and_etcd;
 
 /// A directory on the disk that the build uses (a temporary directory may be in memory, where
 /// fsync means nothing).

@@ -13,7 +13,7 @@ use varve_proto::etcdserverpb::{
 };
 
 use crate::client::{Client, block_on, revision};
-use crate::harness::{Member, Program, etcd_351, scratch, skipped};
+use crate::harness::{Member, Program, etcd_351, scratch};
 
 const OPERATIONS: usize = 2_000;
 /// Operations between two compactions, about.
@@ -165,11 +165,9 @@ async fn compact(client: &mut Client, revision: i64) {
 }
 
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn every_hash_after_random_operations_is_that_of_etcd_3_5_1() {
-    let etcd = match etcd_351("etcd") {
-        Ok(path) => path,
-        Err(reason) => return skipped("hashes beside etcd 3.5.1", &reason),
-    };
+    let etcd = etcd_351("etcd").unwrap();
     let dir = scratch();
     let ours = Member::new(&dir.path().join("ours"));
     let mut theirs = Member::new(&dir.path().join("theirs"));

@@ -15,7 +15,7 @@ use crate::frames::{
     CONTINUATION, DATA, END_HEADERS, Frame, HEADERS, INITIAL_WINDOW, PING, PREFACE, RESET,
     SETTINGS, WINDOW_UPDATE, call, frame, head, hello, read,
 };
-use crate::harness::{CLIENT_PORT, Member, Server, is_varve, scratch, skipped};
+use crate::harness::{CLIENT_PORT, Member, Server, require_varve, scratch};
 
 const SECURE_PORT: u16 = 2378;
 /// Longer than anything here takes; only a test that fails waits so long.
@@ -102,10 +102,8 @@ impl Target {
     }
 }
 
-fn hostile(name: &str, test: impl AsyncFnOnce(&Target)) {
-    if !is_varve() {
-        return skipped(name, "etcd has none of these bounds");
-    }
+fn hostile(test: impl AsyncFnOnce(&Target)) {
+    require_varve();
     let target = Target::new();
     block_on(test(&target));
     target.server.stop();
@@ -162,7 +160,7 @@ fn malformed_frames_end_their_connection_and_no_other() {
             [request(), frame(RESET, 0, 0, &[0; 4])].concat(),
         ),
     ];
-    hostile("malformed_frames", async |target| {
+    hostile(async |target| {
         for secure in [false, true] {
             for (name, bytes) in &cases {
                 let mut stream = target.connect(secure).await;
@@ -186,7 +184,7 @@ fn malformed_frames_end_their_connection_and_no_other() {
 #[test]
 fn heads_that_never_end_are_bounded_together() {
     const CONNECTIONS: usize = 20;
-    hostile("heads_that_never_end", async |target| {
+    hostile(async |target| {
         let before = target.resident_bytes();
         for secure in [false, true] {
             let mut open = Vec::new();
@@ -213,7 +211,7 @@ fn heads_that_never_end_are_bounded_together() {
 
 #[test]
 fn requests_that_are_reset_at_once_leave_nothing_behind() {
-    hostile("requests_that_are_reset_at_once", async |target| {
+    hostile(async |target| {
         let before = target.resident_bytes();
         for secure in [false, true] {
             let mut stream = target.connect(secure).await;
@@ -245,7 +243,7 @@ fn requests_that_are_reset_at_once_leave_nothing_behind() {
 #[test]
 fn secure_answers_that_nobody_reads_are_bounded_together() {
     const CONNECTIONS: usize = 20;
-    hostile("answers_that_nobody_reads", async |target| {
+    hostile(async |target| {
         let mut client = Client::connect(&target.server).await;
         client.fill(8000, 1500).await;
         let list = everything().encode_to_vec();
@@ -278,15 +276,15 @@ fn secure_answers_that_nobody_reads_are_bounded_together() {
 #[test]
 fn half_open_connections_keep_nobody_out() {
     const CONNECTIONS: usize = 2000;
-    const NAME: &str = "half_open_connections";
     // The test's own files: a shell allows 1,024. The server raises its limit by itself.
     let mut limit = getrlimit(Resource::Nofile);
-    if limit.maximum.is_some_and(|files| files < 4096) {
-        return skipped(NAME, "too few open files are allowed here");
-    }
+    assert!(
+        limit.maximum.is_none_or(|files| files >= 4096),
+        "raise the hard limit on open files (ulimit -Hn) to 4096"
+    );
     limit.current = limit.maximum;
     setrlimit(Resource::Nofile, limit).unwrap();
-    hostile(NAME, async |target| {
+    hostile(async |target| {
         let before = target.resident_bytes();
         for port in [CLIENT_PORT, SECURE_PORT] {
             let mut open = Vec::new();

@@ -18,7 +18,7 @@ use crate::client::{
     Client, assert_refused, block_on, delete, everything, get, op_delete, op_put, op_range, op_txn,
     put, revision, txn,
 };
-use crate::harness::{Member, is_varve, scratch, skipped};
+use crate::harness::{Member, require_varve, scratch};
 
 const MAX_REQUEST_BYTES: usize = 3 << 19;
 const GRPC_OVERHEAD_BYTES: usize = 512 << 10;
@@ -386,12 +386,7 @@ fn a_watch_from_a_compacted_revision_is_created_and_canceled() {
 
 #[test]
 fn unknown_sort_options_are_refused() {
-    if !is_varve() {
-        return skipped(
-            "unknown_sort_options_are_refused",
-            "etcd 3.5.1 does not check them yet",
-        );
-    }
+    require_varve();
     const TEXT: &str = "etcdserver: invalid sort option";
     with_server(async |client| {
         for request in [

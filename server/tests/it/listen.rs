@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
 
-use super::harness::{Member, Program, binary, etcd_351, is_varve, scratch, skipped};
+use super::harness::{Member, Program, binary, scratch};
 
 /// Whether somebody takes connections at each of these addresses of this machine.
 fn taken(port: u16) -> [bool; 3] {
@@ -41,28 +41,20 @@ fn reached(program: &Program, host: &str) -> [[bool; 3]; 2] {
     reached
 }
 
-#[test]
-fn a_wildcard_stands_for_all_addresses_of_both_families() {
-    const NAME: &str = "a_wildcard_stands_for_all_addresses_of_both_families";
-    if TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_err() {
-        return skipped(NAME, "this machine has no IPv6");
-    }
-    let etcd = match etcd_351("etcd") {
-        Ok(path) if is_varve() => Some(Program {
-            path,
-            flags: Vec::new(),
-        }),
-        Ok(_) => None,
-        Err(reason) => {
-            skipped(NAME, &format!("its judge: {reason}"));
-            None
-        }
-    };
+fn check_wildcards(program: &Program) {
     for host in ["[::]", "0.0.0.0"] {
-        let ours = reached(&binary(), host);
-        assert_eq!(ours, [[true; 3]; 2], "{host}");
-        if let Some(etcd) = &etcd {
-            assert_eq!(ours, reached(etcd, host), "{host}");
-        }
+        assert_eq!(reached(program, host), [[true; 3]; 2], "{host}");
     }
+}
+
+#[test]
+#[ignore = "needs IPv6"]
+fn a_wildcard_stands_for_all_addresses_of_both_families() {
+    check_wildcards(&binary());
+}
+
+#[test]
+#[ignore = "needs IPv6, etcd 3.5 (VARVE_ETCD_DIR)"]
+fn etcd_also_binds_wildcards_to_both_families() {
+    check_wildcards(&crate::cluster::group::etcd().unwrap());
 }

@@ -15,7 +15,7 @@ use varve_wal::{RecordKind, SegmentName, Wal, WalOptions};
 
 use crate::client::{Client, State, block_on, put};
 use crate::golden;
-use crate::harness::{Member, Program, Server, etcd_351, scratch, skipped};
+use crate::harness::{Member, Server, scratch};
 
 /// One put; a segment of 64 MB takes 46 of them.
 const VALUE_BYTES: usize = 1_400_000;
@@ -90,14 +90,9 @@ async fn write(server: &Server, turn: u8) -> State {
 }
 
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn logs_of_several_segments_pass_between_varve_and_etcd_through_kill_9_and_torn_tails() {
-    let etcd = match etcd_351("etcd") {
-        Ok(path) => Program {
-            path,
-            flags: Vec::new(),
-        },
-        Err(reason) => return skipped("logs_of_several_segments_pass_between", &reason),
-    };
+    let etcd = crate::cluster::group::etcd().unwrap();
     let dir = scratch();
     let mut ours = Member::new(dir.path()).in_etcds_file();
     // Everything is kept, so that the whole chain can be verified at the end.
@@ -161,15 +156,9 @@ fn rewrite(from: &Path, to: &Path, options: WalOptions) {
 }
 
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR), etcd fixtures (VARVE_GOLDEN), Python"]
 fn etcd_starts_on_a_log_and_snapshots_that_our_crates_alone_wrote_tore_and_repaired() {
-    const NAME: &str = "etcd_starts_on_a_log_and_snapshots_that_our_crates_alone_wrote";
-    let etcd = match etcd_351("etcd") {
-        Ok(path) => Program {
-            path,
-            flags: Vec::new(),
-        },
-        Err(reason) => return skipped(NAME, &reason),
-    };
+    let etcd = crate::cluster::group::etcd().unwrap();
     let dir = scratch();
     let mut ours = Member::new(dir.path()).in_etcds_file();
     let keep = ["--snapshot-count=20", "--max-wals=0", "--max-snapshots=0"];
@@ -210,9 +199,7 @@ fn etcd_starts_on_a_log_and_snapshots_that_our_crates_alone_wrote_tore_and_repai
     let fs = RealFs::shared();
     tear(&wal);
     assert!(Wal::repair(&fs, &wal).unwrap());
-    if let Ok(golden) = golden::dir() {
-        independently(&golden, &ours.data_dir, written.revision);
-    }
+    independently(&golden::dir().unwrap(), &ours.data_dir, written.revision);
 
     for member in [&theirs, &ours, &theirs] {
         let server = member.start();
@@ -232,15 +219,13 @@ fn etcd_starts_on_a_log_and_snapshots_that_our_crates_alone_wrote_tore_and_repai
 /// The reader that was written without ours replays the log to the same revision. (The database of a
 /// killed member is behind its log.)
 fn independently(golden: &Path, data_dir: &Path, revision: i64) {
-    let replay = Command::new("python3")
+    let output = Command::new("python3")
         .arg(golden.join("reader/replay.py"))
         .arg(data_dir)
         .arg("old")
         .env("PYTHONDONTWRITEBYTECODE", "1")
-        .output();
-    let Ok(output) = replay else {
-        return skipped("the independent reader", "there is no python3");
-    };
+        .output()
+        .unwrap();
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     let errors = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(output.status.success(), "{text}{errors}");

@@ -1,9 +1,7 @@
 //! Black-box tests of the server: the real binary, real sockets, real files.
 //!
-//! The binary is `varve`, or the one that `VARVE_TEST_BINARY` names: pointing it at an etcd 3.5.1
-//! checks the tests themselves, since everything they ask of Varve holds for etcd too, save what
-//! they mark as ours. Golden directories come from `VARVE_GOLDEN`, etcd 3.5.1 and its tools from
-//! `VARVE_ETCD_DIR`; what needs them prints that it skipped when they are not set.
+//! Tests that need an external program or fixture are ignored by default; CONTRIBUTING.md explains how to run them.
+//! To validate a test itself, set `VARVE_TEST_BINARY` to etcd 3.5.1. Tests that call `require_varve` then fail.
 #![expect(
     clippy::unwrap_used,
     clippy::print_stderr,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpStream};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use serde_json::Value;
 use varve_proto::etcdserverpb::{
@@ -11,7 +11,7 @@ use varve_proto::etcdserverpb::{
 };
 
 use super::client::{Client, block_on, delete, get as get_key, op_put, op_range, put, txn};
-use super::harness::{CLIENT_PORT, Member, Program, binary, etcd_351, is_varve, scratch, skipped};
+use super::harness::{CLIENT_PORT, Member, Program, binary, require_varve, scratch};
 
 /// Families of etcd that have no counterpart here, by the beginning of their names.
 const ABSENT: &[&str] = &[
@@ -132,27 +132,14 @@ pub(crate) fn families(text: &str) -> BTreeMap<String, Family> {
 }
 
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR), etcd 3.6 (VARVE_ETCD36), etcd 3.7 (VARVE_ETCD37)"]
 fn what_is_scraped_is_what_etcd_shows() {
-    const NAME: &str = "what_is_scraped_is_what_etcd_shows";
-    if !is_varve() {
-        return skipped(NAME, "it compares Varve with etcd");
-    }
-    let named_by = |variable: &str| {
-        let path = std::env::var_os(variable).map(PathBuf::from);
-        path.ok_or(format!("{variable} is not set"))
-    };
-    for (release, etcd) in [
-        ("3.5", etcd_351("etcd")),
-        ("3.6", named_by("VARVE_ETCD36")),
-        ("3.7", named_by("VARVE_ETCD37")),
+    require_varve();
+    for (release, path) in [
+        ("3.5", varve_testkit::etcd35("etcd")),
+        ("3.6", varve_testkit::required_path("VARVE_ETCD36")),
+        ("3.7", varve_testkit::required_path("VARVE_ETCD37")),
     ] {
-        let path = match etcd {
-            Ok(path) => path,
-            Err(reason) => {
-                skipped(NAME, &reason);
-                continue;
-            }
-        };
         let flags = vec![format!("--compat-version={release}")];
         let (ours, our_vars) = scraped(Program { flags, ..binary() });
         let flags = Vec::new();
@@ -187,10 +174,7 @@ fn what_is_scraped_is_what_etcd_shows() {
 
 #[test]
 fn the_dashboard_and_the_alerts_ask_for_what_is_there() {
-    if !is_varve() {
-        let reason = "they are about Varve";
-        return skipped("the_dashboard_and_the_alerts_ask_for_what_is_there", reason);
-    }
+    require_varve();
     let archive = scratch();
     let flags = vec![format!("--archive=file://{}", archive.path().display())];
     let (families, _) = scraped(Program { flags, ..binary() });

@@ -10,7 +10,7 @@ use tonic::{Code, Request, Status};
 use varve_proto::wire;
 
 use crate::client::{Client, assert_refused, block_on};
-use crate::harness::{Member, Program, etcd_351, scratch, skipped};
+use crate::harness::{Member, Program, etcd_351, scratch};
 
 /// Levels etcd takes by default, each with one operation.
 const MAX_DEPTH: usize = 128;
@@ -129,11 +129,9 @@ fn a_transaction_of_any_depth_that_is_accepted_outlives_a_restart() {
 }
 
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn a_directory_with_nested_transactions_in_its_log_passes_between_varve_and_etcd() {
-    let path = match etcd_351("etcd") {
-        Ok(path) => path,
-        Err(reason) => return skipped("a_directory_with_nested_transactions", &reason),
-    };
+    let path = etcd_351("etcd").unwrap();
     let dir = scratch();
     let depths = [49, 60, 127, MAX_DEPTH, 300];
     for turn in ["theirs first", "ours first"] {

@@ -15,7 +15,7 @@ use varve_proto::mvccpb::KeyValue;
 
 use crate::client::{Client, State, block_on, everything, revision};
 use crate::golden;
-use crate::harness::{Member, Program, etcd_351, is_varve, scratch, skipped};
+use crate::harness::{Member, Program, etcd_351, is_varve, require_varve, scratch};
 
 /// Directories of one member without authentication; all kinds of history.
 const SAMPLES: [&str; 22] = [
@@ -214,19 +214,16 @@ async fn check(sample: &str, expected: &Expected, client: &mut Client) {
 }
 
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR), etcd fixtures (VARVE_GOLDEN)"]
 fn directories_of_etcd_3_4_to_3_7_open_with_all_that_is_in_them() {
-    const NAME: &str = "directories_of_etcd_3_4_to_3_7_open_with_all_that_is_in_them";
-    let etcd = etcd_351("etcd").ok();
+    let etcd = etcd_351("etcd").unwrap();
     for sample in SAMPLES {
         if !is_varve() && !sample.ends_with("-3.5.1") {
             continue;
         }
         let dir = scratch();
-        let (expected, data_dir) = match (Expected::of(sample), golden::unpack(sample, dir.path()))
-        {
-            (Ok(expected), Ok(data_dir)) => (expected, data_dir),
-            (Err(reason), _) | (_, Err(reason)) => return skipped(NAME, &reason),
-        };
+        let expected = Expected::of(sample).unwrap();
+        let data_dir = golden::unpack(sample, dir.path()).unwrap();
         let mut member = Member::new(dir.path());
         member.data_dir = data_dir;
         // Without a word about releases it stands in for the one that wrote the directory.
@@ -245,7 +242,7 @@ fn directories_of_etcd_3_4_to_3_7_open_with_all_that_is_in_them() {
             server.stop();
         }
         // And back: the etcd that wrote it still finds everything.
-        if let Some(etcd) = etcd.as_ref().filter(|_| sample.ends_with("-3.5.1")) {
+        if sample.ends_with("-3.5.1") {
             member.program = Program {
                 path: etcd.clone(),
                 flags: Vec::new(),
@@ -261,16 +258,11 @@ fn directories_of_etcd_3_4_to_3_7_open_with_all_that_is_in_them() {
 }
 
 #[test]
+#[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]
 fn a_lease_keeps_the_time_that_was_left_when_it_was_checkpointed() {
-    const NAME: &str = "a_lease_keeps_the_time_that_was_left_when_it_was_checkpointed";
-    if !is_varve() {
-        return skipped(NAME, "etcd 3.5.1 does not know persisted checkpoints");
-    }
+    require_varve();
     let dir = scratch();
-    let data_dir = match golden::unpack("leasecp-3.6.14", dir.path()) {
-        Ok(data_dir) => data_dir,
-        Err(reason) => return skipped(NAME, &reason),
-    };
+    let data_dir = golden::unpack("leasecp-3.6.14", dir.path()).unwrap();
     let mut member = Member::new(dir.path());
     member.program.flags = vec!["--compat-version=3.6".to_owned()];
     member.data_dir = data_dir;

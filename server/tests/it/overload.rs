@@ -8,7 +8,7 @@ use varve_proto::prost::Message as _;
 
 use crate::client::{Client, block_on, everything};
 use crate::frames::{INITIAL_WINDOW, call, hello};
-use crate::harness::{Member, Server, is_varve, scratch, skipped};
+use crate::harness::{Member, Server, require_varve, scratch};
 
 /// Longer than anything here takes; only a test that fails waits so long.
 const PATIENCE: Duration = Duration::from_mins(1);
@@ -24,10 +24,8 @@ const BESIDE_BYTES: u64 = 4 * LIST_BYTES + (64 << 20);
 const LISTS: usize = 20;
 
 /// A member with [`KEYS`] keys.
-fn filled(name: &str, test: impl AsyncFnOnce(&Server)) {
-    if !is_varve() {
-        return skipped(name, "etcd makes all answers at once");
-    }
+fn filled(test: impl AsyncFnOnce(&Server)) {
+    require_varve();
     let dir = scratch();
     let mut member = Member::new(dir.path());
     member
@@ -45,12 +43,9 @@ fn filled(name: &str, test: impl AsyncFnOnce(&Server)) {
 /// Lists of small pairs, all at once and read by their clients, hold a few parts each.
 #[test]
 fn long_lists_of_small_pairs_take_little_memory() {
-    const NAME: &str = "long_lists_of_small_pairs_take_little_memory";
     const PAIRS: usize = 100_000;
     const GROWN_BYTES: u64 = 64 << 20;
-    if !is_varve() {
-        return skipped(NAME, "etcd makes all answers at once");
-    }
+    require_varve();
     let dir = scratch();
     let server = Member::new(dir.path()).start();
     block_on(async {
@@ -86,7 +81,7 @@ async fn serves_small_requests(server: &Server) {
 
 #[test]
 fn long_lists_asked_for_at_once_are_all_served_in_turn() {
-    filled("long_lists_asked_for_at_once", async |server| {
+    filled(async |server| {
         let before = server.peak_bytes();
         let lists = (0..LISTS).map(|_| async {
             let mut client = Client::connect(server).await;
@@ -111,7 +106,7 @@ fn clients_that_do_not_read_hold_no_more_than_their_share() {
         }
         bytes
     });
-    check_silent("clients_that_do_not_read", &windows);
+    check_silent(&windows);
 }
 
 #[test]
@@ -120,15 +115,12 @@ fn clients_of_the_gateway_that_do_not_read_hold_no_more_than_their_share() {
     let length = body.len();
     let list =
         format!("POST /v3/kv/range HTTP/1.1\r\nHost: a\r\nContent-Length: {length}\r\n\r\n{body}");
-    check_silent(
-        "clients_of_the_gateway_that_do_not_read",
-        &[list.into_bytes()],
-    );
+    check_silent(&[list.into_bytes()]);
 }
 
 /// Clients that send these bytes, some the first and some the next, and never read what they asked for.
-fn check_silent(name: &str, requests: &[Vec<u8>]) {
-    filled(name, async |server| {
+fn check_silent(requests: &[Vec<u8>]) {
+    filled(async |server| {
         let before = server.peak_bytes();
         let address = server.url();
         let address = address.trim_start_matches("http://");
@@ -166,7 +158,7 @@ fn is_waiting(server: &Server) -> bool {
 /// Their length is promised before they are made.
 #[test]
 fn long_lists_are_whole_while_pairs_get_longer_and_shorter() {
-    filled("long_lists_are_whole", async |server| {
+    filled(async |server| {
         let lists = async {
             let mut client = Client::connect(server).await;
             for _ in 0..LISTS {

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use super::harness::{Member, Server, is_varve, scratch, skipped};
+use super::harness::{Member, Server, require_varve, scratch};
 
 /// Status and body of the answer to a GET.
 fn get(server: &Server, path: &str) -> (u16, Vec<u8>) {
@@ -27,9 +27,7 @@ fn get(server: &Server, path: &str) -> (u16, Vec<u8>) {
 
 #[test]
 fn a_profile_is_there_when_it_is_switched_on() {
-    if !is_varve() {
-        return skipped("a_profile_is_there_when_it_is_switched_on", "not Varve");
-    }
+    require_varve();
     let dir = scratch();
     let mut member = Member::new(dir.path());
     member.flags.push("--enable-pprof".to_owned());

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 use std::net::Ipv4Addr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use serde_json::Value;
@@ -10,23 +10,11 @@ use serde_json::Value;
 use super::client::{Client, block_on};
 use super::cluster::group::wait_for;
 use super::commands::Process;
-use super::harness::{CLIENT_PORT, Member, is_varve, own_address, scratch, skipped};
+use super::harness::{CLIENT_PORT, Member, own_address, require_varve, scratch};
 use super::metrics::get;
 
 /// What a healthy member without failed requests has nothing of.
-const EMPTY: [&str; 2] = ["Alarms", "Failed requests"];
-
-/// The program, or the reason why there is none.
-fn program() -> Result<PathBuf, String> {
-    if let Some(path) = std::env::var_os("VARVE_PROMETHEUS") {
-        return Ok(path.into());
-    }
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&path)
-        .map(|directory| directory.join("prometheus"))
-        .find(|program| program.is_file())
-        .ok_or_else(|| "there is no prometheus on PATH".to_owned())
-}
+const EMPTY: [&str; 2] = ["Alarms", "Error rate"];
 
 /// A running Prometheus.
 struct Prometheus {
@@ -80,15 +68,10 @@ impl Prometheus {
 }
 
 #[test]
+#[ignore = "needs Prometheus (VARVE_PROMETHEUS)"]
 fn prometheus_answers_the_dashboard_and_follows_the_alerts() {
-    const NAME: &str = "prometheus_answers_the_dashboard_and_follows_the_alerts";
-    if !is_varve() {
-        return skipped(NAME, "they are about Varve");
-    }
-    let program = match program() {
-        Ok(program) => program,
-        Err(reason) => return skipped(NAME, &reason),
-    };
+    require_varve();
+    let program = varve_testkit::required_path("VARVE_PROMETHEUS");
     let (dir, archive) = (scratch(), scratch());
     let mut member = Member::new(dir.path());
     let archive = format!("--archive=file://{}", archive.path().display());

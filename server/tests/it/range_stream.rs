@@ -6,7 +6,7 @@ use varve_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use varve_proto::etcdserverpb::{CompactionRequest, PutRequest, RangeRequest, RangeResponse};
 
 use crate::client::{Client, assert_refused, block_on, everything, get, op_put, put, txn};
-use crate::harness::{Member, is_varve, scratch, skipped};
+use crate::harness::{Member, scratch};
 
 /// The pieces of an answer, as they came.
 async fn pieces(client: &mut Client, request: RangeRequest) -> Result<Vec<RangeResponse>, Status> {
@@ -37,10 +37,7 @@ fn the_pieces_make_up_the_answer_of_a_range() {
     let server = member.start();
     block_on(async {
         let mut client = Client::connect(&server).await;
-        if let Err(status) = pieces(&mut client, get("k")).await {
-            assert!(!is_varve(), "{status}");
-            return skipped("the_pieces_make_up_the_answer", status.message());
-        }
+        pieces(&mut client, get("k")).await.unwrap();
         for n in 0..30 {
             let pairs = (0..100).map(|m| {
                 op_put(PutRequest {

@@ -3,7 +3,7 @@
 use varve_proto::etcdserverpb::{CompactionRequest, DeleteRangeRequest, StatusRequest};
 
 use crate::client::{Client, block_on, everything};
-use crate::harness::{Member, Server, scratch, skipped};
+use crate::harness::{Member, Server, scratch};
 
 const MEBIBYTE: usize = 1 << 20;
 
@@ -18,18 +18,12 @@ fn unused(server: &Server) -> i64 {
 }
 
 #[test]
+#[ignore = "needs root, to lock memory"]
 fn a_database_can_be_kept_in_memory() {
-    const NAME: &str = "a_database_can_be_kept_in_memory";
     let dir = scratch();
     let mut member = Member::new(dir.path()).in_etcds_file();
     member.flags.push("--experimental-memory-mlock".to_owned());
-    let server = match member.try_start() {
-        Ok(server) => server,
-        Err(refused) => {
-            assert!(refused.output.contains("lock"), "{}", refused.output);
-            return skipped(NAME, "processes may not lock memory here");
-        }
-    };
+    let server = member.start();
     let status = std::fs::read_to_string(format!("/proc/{}/status", server.id())).unwrap();
     let locked = status.lines().find_map(|line| line.strip_prefix("VmLck:"));
     assert_ne!(locked.unwrap().trim(), "0 kB");

@@ -1,11 +1,10 @@
 //! Snapshots restored by `varveutl` and by etcdutl, each opened by Varve and by etcd.
-use std::path::Path;
 use std::process::Command;
 
 use varve_proto::etcdserverpb::HashKvRequest;
 
 use crate::client::{Client, State, block_on};
-use crate::harness::{Member, Program, Server, etcd_351, is_varve, scratch, skipped};
+use crate::harness::{Member, Program, Server, require_varve, scratch};
 
 /// What a client sees, and the hash of the key space.
 fn look(server: &Server) -> (State, u32) {
@@ -25,19 +24,11 @@ fn run(command: &mut Command) {
 }
 
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn clusters_restored_by_either_tool_answer_alike_on_either_server() {
-    const NAME: &str = "clusters_restored_by_either_tool_answer_alike_on_either_server";
-    // Of the same build: a test of the whole workspace makes both.
-    let varveutl = Path::new(env!("CARGO_BIN_EXE_varve")).with_file_name("varveutl");
-    if !varveutl.is_file() || !is_varve() {
-        return skipped(NAME, "there is no varveutl beside varve");
-    }
-    let [etcd, etcdctl, etcdutl] = match ["etcd", "etcdctl", "etcdutl"].map(etcd_351) {
-        [Ok(etcd), Ok(etcdctl), Ok(etcdutl)] => [etcd, etcdctl, etcdutl],
-        [Err(reason), ..] | [_, Err(reason), _] | [.., Err(reason)] => {
-            return skipped(NAME, &reason);
-        }
-    };
+    require_varve();
+    let varveutl = varve_testkit::program("varveutl");
+    let [etcd, etcdctl, etcdutl] = ["etcd", "etcdctl", "etcdutl"].map(varve_testkit::etcd35);
     let dir = scratch();
     let server = Member::new(dir.path()).in_etcds_file().start();
     block_on(async {

@@ -18,7 +18,7 @@ use varve_proto::etcdserverpb::{
 };
 
 use crate::client::{Client, everything};
-use crate::harness::{Member, Server, is_varve, scratch};
+use crate::harness::{Member, Server, is_varve, require_varve, scratch};
 
 /// What a stop may take where nobody waits for anything: far above the 0.1 s that it takes, since the machine
 /// may be busy.
@@ -157,9 +157,7 @@ fn answers_that_nobody_reads_hold_a_stop_up_for_a_moment_only() {
 
 #[test]
 fn a_second_signal_ends_the_server_at_once() {
-    if !is_varve() {
-        return;
-    }
+    require_varve();
     let dir = scratch();
     let member = Member::new(dir.path());
     let mut server = member.start();

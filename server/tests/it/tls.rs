@@ -2,26 +2,28 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::{IpAddr, Ipv4Addr, TcpStream};
+use std::path::PathBuf;
 use std::process::{Command, Output};
 use std::time::Duration;
 
 use tempfile::TempDir;
 
 use crate::certificates::{Authority, Issued};
-use crate::harness::{Member, etcd_351, scratch, skipped};
+use crate::harness::{Member, etcd_351, scratch};
 
 /// Where the member of these tests speaks TLS alone; its usual port is there for the harness.
 const SECURE_PORT: u16 = 2378;
 
 /// A member with a certificate, and an authority that vouches for it and its clients.
 struct Secure {
+    ctl: PathBuf,
     dir: TempDir,
     member: Member,
     authority: Authority,
 }
 
 impl Secure {
-    fn new() -> Self {
+    fn new(ctl: PathBuf) -> Self {
         let dir = scratch();
         let mut member = Member::new(dir.path());
         let authority = Authority::new(&dir.path().join("authority"));
@@ -37,6 +39,7 @@ impl Secure {
             format!("--key-file={}", served.key),
         ]);
         Self {
+            ctl,
             dir,
             member,
             authority,
@@ -57,9 +60,9 @@ impl Secure {
         self.authority.issue(name, serial, &[elsewhere])
     }
 
-    /// etcdctl at the secure port.
+    /// Runs the client against the TLS port.
     fn ctl(&self, client: Option<&Issued>, args: &[&str]) -> Output {
-        let mut command = Command::new(etcd_351("etcdctl").unwrap());
+        let mut command = Command::new(&self.ctl);
         command
             .env("ETCDCTL_API", "3")
             .arg(format!("--endpoints={}", self.url()))
@@ -100,17 +103,28 @@ fn curl(args: &[&str]) -> String {
     text(&output.stdout) + &text(&output.stderr)
 }
 
-fn no_etcdctl(test: &str) -> bool {
-    let reason = etcd_351("etcdctl").err();
-    reason.inspect(|reason| skipped(test, reason)).is_some()
+/// Defines the tests `$test::varvectl` and `$test::etcdctl`, which call `$test` with each client.
+macro_rules! test_both_clients {
+    ($test:ident) => {
+        mod $test {
+            #[test]
+            fn varvectl() {
+                super::$test(varve_testkit::program("varvectl"));
+            }
+
+            #[test]
+            #[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
+            fn etcdctl() {
+                super::$test(varve_testkit::etcd35("etcdctl"));
+            }
+        }
+    };
 }
 
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR), curl"]
 fn one_secure_port_serves_grpc_and_both_versions_of_http() {
-    if no_etcdctl("one_secure_port_serves_grpc_and_both_versions_of_http") {
-        return;
-    }
-    let secure = Secure::new();
+    let secure = Secure::new(etcd_351("etcdctl").unwrap());
     let server = secure.member.start();
     secure.put(None);
     let output = secure.ctl(None, &["endpoint", "status"]);
@@ -125,12 +139,8 @@ fn one_secure_port_serves_grpc_and_both_versions_of_http() {
     server.stop();
 }
 
-#[test]
-fn a_certificate_is_renewed_without_a_restart() {
-    if no_etcdctl("a_certificate_is_renewed_without_a_restart") {
-        return;
-    }
-    let mut secure = Secure::new();
+fn a_certificate_is_renewed_without_a_restart(ctl: PathBuf) {
+    let mut secure = Secure::new(ctl);
     let server = secure.member.start();
     secure.put(None);
     // One of another authority: whoever trusts the old one alone does not take it.
@@ -143,13 +153,10 @@ fn a_certificate_is_renewed_without_a_restart() {
     secure.put(None);
     server.stop();
 }
+test_both_clients!(a_certificate_is_renewed_without_a_restart);
 
-#[test]
-fn clients_must_show_a_certificate_that_is_trusted_and_not_revoked() {
-    if no_etcdctl("clients_must_show_a_certificate_that_is_trusted_and_not_revoked") {
-        return;
-    }
-    let mut secure = Secure::new();
+fn clients_must_show_a_certificate_that_is_trusted_and_not_revoked(ctl: PathBuf) {
+    let mut secure = Secure::new(ctl);
     let list = secure.authority.revoke(&[]);
     let ca = secure.authority.ca();
     secure.flag("client-cert-auth", "true");
@@ -173,13 +180,10 @@ fn clients_must_show_a_certificate_that_is_trusted_and_not_revoked() {
     );
     server.stop();
 }
+test_both_clients!(clients_must_show_a_certificate_that_is_trusted_and_not_revoked);
 
-#[test]
-fn a_client_is_the_user_whom_its_certificate_names() {
-    if no_etcdctl("a_client_is_the_user_whom_its_certificate_names") {
-        return;
-    }
-    let mut secure = Secure::new();
+fn a_client_is_the_user_whom_its_certificate_names(ctl: PathBuf) {
+    let mut secure = Secure::new(ctl);
     let ca = secure.authority.ca();
     secure.flag("client-cert-auth", "true");
     secure.flag("trusted-ca-file", &ca);
@@ -205,13 +209,12 @@ fn a_client_is_the_user_whom_its_certificate_names() {
     assert!(secure.ctl(Some(&root), &elsewhere).status.success());
     server.stop();
 }
+test_both_clients!(a_client_is_the_user_whom_its_certificate_names);
 
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR), curl"]
 fn one_port_can_speak_with_and_without_tls() {
-    if no_etcdctl("one_port_can_speak_with_and_without_tls") {
-        return;
-    }
-    let mut secure = Secure::new();
+    let mut secure = Secure::new(etcd_351("etcdctl").unwrap());
     let both = format!("{0}:{SECURE_PORT}", secure.member.address);
     let usual = format!("http://{}:2379", secure.member.address);
     secure.flag(
@@ -225,11 +228,9 @@ fn one_port_can_speak_with_and_without_tls() {
 }
 
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR), curl"]
 fn http_can_have_urls_of_its_own() {
-    if no_etcdctl("http_can_have_urls_of_its_own") {
-        return;
-    }
-    let mut secure = Secure::new();
+    let mut secure = Secure::new(etcd_351("etcdctl").unwrap());
     let address = secure.member.address;
     // The harness asks for health at the usual port.
     secure.flag(
@@ -251,11 +252,7 @@ fn http_can_have_urls_of_its_own() {
     server.stop();
 }
 
-#[test]
-fn clients_can_do_without_any_authority() {
-    if no_etcdctl("clients_can_do_without_any_authority") {
-        return;
-    }
+fn clients_can_do_without_any_authority(ctl: PathBuf) {
     let dir = scratch();
     let mut member = Member::new(dir.path());
     let (plain, secure) = (
@@ -268,7 +265,7 @@ fn clients_can_do_without_any_authority() {
     ]);
     let server = member.start();
     assert!(member.data_dir.join("fixtures/client/cert.pem").is_file());
-    let output = Command::new(etcd_351("etcdctl").unwrap())
+    let output = Command::new(ctl)
         .env("ETCDCTL_API", "3")
         .args(["--endpoints", &secure, "--insecure-transport=false"])
         .args(["--insecure-skip-tls-verify", "put", "k", "v"])
@@ -277,16 +274,13 @@ fn clients_can_do_without_any_authority() {
     assert_eq!(text(&output.stdout), "OK\n", "{}", text(&output.stderr));
     server.stop();
 }
+test_both_clients!(clients_can_do_without_any_authority);
 
 /// More connections than handshakes are waited for.
 const HALF_OPEN: usize = 1500;
 
-#[test]
-fn connections_that_never_become_secure_keep_nobody_out() {
-    if no_etcdctl("connections_that_never_become_secure_keep_nobody_out") {
-        return;
-    }
-    let secure = Secure::new();
+fn connections_that_never_become_secure_keep_nobody_out(ctl: PathBuf) {
+    let secure = Secure::new(ctl);
     let server = secure.member.start();
     let address = (secure.member.address, SECURE_PORT);
     let connect = |begin: &[u8]| {
@@ -328,3 +322,4 @@ fn connections_that_never_become_secure_keep_nobody_out() {
     secure.put(None);
     server.stop();
 }
+test_both_clients!(connections_that_never_become_secure_keep_nobody_out);

@@ -21,7 +21,7 @@ use varve_proto::etcdserverpb::{Compare, RangeRequest, RequestOp, TxnRequest};
 use varve_proto::wire::{Fields, Value};
 
 use crate::client::{Client, block_on, put};
-use crate::harness::{Member, Program, is_varve, own_address, scratch, skipped};
+use crate::harness::{Member, Program, own_address, require_varve, scratch};
 
 const PATH: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
 const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
@@ -193,12 +193,9 @@ fn told(program: Option<PathBuf>, flags: &[String]) -> BTreeMap<String, BTreeMap
 
 #[test]
 fn a_collector_is_told_of_calls_whose_client_is_traced() {
-    const NAME: &str = "a_collector_is_told_of_calls_whose_client_is_traced";
-    if !is_varve() {
-        return skipped(NAME, "the flags are those of etcd 3.6");
-    }
-    for (release, etcd) in [("3.6", "VARVE_ETCD36"), ("3.7", "VARVE_ETCD37")] {
-        let mut ours = told(None, &[format!("--compat-version={release}")]);
+    require_varve();
+    for release in ["3.6", "3.7"] {
+        let ours = told(None, &[format!("--compat-version={release}")]);
         let read = &ours["etcdserverpb.KV/Range"];
         for (name, value) in [
             ("trace", "0af7651916cd43dd8448eb211c80319c"),
@@ -211,12 +208,17 @@ fn a_collector_is_told_of_calls_whose_client_is_traced() {
         }
         // What a call does is told since 3.7, if it is valid.
         assert_eq!(ours.contains_key("txn"), release == "3.7", "{ours:?}");
+    }
+}
 
-        let Some(etcd) = std::env::var_os(etcd) else {
-            skipped(NAME, &format!("{etcd} is not set: nothing to compare with"));
-            continue;
-        };
-        let mut theirs = told(Some(etcd.into()), &[]);
+#[test]
+#[ignore = "needs etcd 3.6 (VARVE_ETCD36), etcd 3.7 (VARVE_ETCD37)"]
+fn spans_match_those_of_etcd() {
+    require_varve();
+    for (release, variable) in [("3.6", "VARVE_ETCD36"), ("3.7", "VARVE_ETCD37")] {
+        let etcd = varve_testkit::required_path(variable);
+        let mut ours = told(None, &[format!("--compat-version={release}")]);
+        let mut theirs = told(Some(etcd), &[]);
         for span in ours.values_mut().chain(theirs.values_mut()) {
             // The system's choice; and etcd leaves it out where a call fails.
             span.remove("net.sock.peer.addr");

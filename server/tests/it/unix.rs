@@ -5,16 +5,12 @@ use std::process::Command;
 
 use crate::certificates::Authority;
 use crate::cluster::group::{Group, varve};
-use crate::harness::{Member, etcd_351, is_varve, scratch, skipped};
+use crate::harness::{Member, etcd_351, require_varve, scratch};
 
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR), curl"]
 fn clients_come_in_at_sockets_of_the_file_system() {
-    let ctl = match etcd_351("etcdctl") {
-        Ok(ctl) => ctl,
-        Err(reason) => {
-            return skipped("clients_come_in_at_sockets_of_the_file_system", &reason);
-        }
-    };
+    let ctl = etcd_351("etcdctl").unwrap();
     let dir = scratch();
     let mut member = Member::new(dir.path());
     let socket = |name: &str| dir.path().join(name).display().to_string();
@@ -62,17 +58,8 @@ fn clients_come_in_at_sockets_of_the_file_system() {
 
 #[test]
 fn members_reach_each_other_at_sockets_of_the_file_system() {
-    const NAME: &str = "members_reach_each_other_at_sockets_of_the_file_system";
-    if !is_varve() {
-        return skipped(
-            NAME,
-            "etcd's members listen at sockets in their working directory alone",
-        );
-    }
-    let mut group = match Group::new(vec![varve("3.6"), varve("3.6")]) {
-        Ok(group) => group,
-        Err(reason) => return skipped(NAME, &reason),
-    };
+    require_varve();
+    let mut group = Group::new(vec![varve("3.6"), varve("3.6")]).unwrap();
     for seat in &mut group.seats {
         seat.socket = true;
     }

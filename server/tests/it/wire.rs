@@ -7,16 +7,9 @@
 mod cases;
 mod forge;
 
-use std::path::PathBuf;
-
-use super::harness::{Member, Program, binary, etcd_351, is_varve, scratch, skipped};
+use super::cluster::group::{etcd, etcd_36};
+use super::harness::{Member, Program, binary, require_varve, scratch};
 use cases::{Case, Expect, cases};
-
-/// The newest etcd at hand, or the reason why there is none.
-fn etcd_36() -> Result<PathBuf, String> {
-    let path = std::env::var_os("VARVE_ETCD36").ok_or("VARVE_ETCD36 is not set")?;
-    Ok(path.into())
-}
 
 /// How each request of each case ended at a server of this program.
 fn answers(program: Program, cases: &[Case]) -> Vec<Vec<String>> {
@@ -49,11 +42,8 @@ fn answers(program: Program, cases: &[Case]) -> Vec<Vec<String>> {
 }
 
 #[test]
-fn what_etcd_takes_from_a_client_is_taken() {
-    const NAME: &str = "what_etcd_takes_from_a_client_is_taken";
-    if !is_varve() {
-        return skipped(NAME, "it compares Varve with etcd");
-    }
+fn frames_handled_differently_from_etcd_get_their_documented_response() {
+    require_varve();
     let cases = cases();
     let ours = answers(binary(), &cases);
     let mut wrong = Vec::new();
@@ -65,32 +55,29 @@ fn what_etcd_takes_from_a_client_is_taken() {
             wrong.push(format!("{name}: {ours:?}, not {answer:?} ({reason})"));
         }
     }
-    let etcd = |path| Program {
-        path,
-        flags: Vec::new(),
-    };
-    match etcd_36() {
-        Err(reason) => skipped(NAME, &reason),
-        Ok(path) => {
-            let theirs = answers(etcd(path), &cases);
-            for ((case, ours), theirs) in cases.iter().zip(&ours).zip(&theirs) {
-                if matches!(case.expect, Expect::AsEtcd) && ours != theirs {
-                    wrong.push(format!("{}: {ours:?}, etcd {theirs:?}", case.name));
-                }
-            }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR), etcd 3.6 (VARVE_ETCD36)"]
+fn what_etcd_takes_from_a_client_is_taken() {
+    require_varve();
+    let mut cases = cases();
+    cases.retain(|case| matches!(case.expect, Expect::AsEtcd));
+    let ours = answers(binary(), &cases);
+    let mut wrong = Vec::new();
+    let theirs = answers(etcd_36().unwrap(), &cases);
+    for ((case, ours), theirs) in cases.iter().zip(&ours).zip(&theirs) {
+        if ours != theirs {
+            wrong.push(format!("{}: {ours:?}, etcd {theirs:?}", case.name));
         }
     }
     // What an older server took its clients still send.
-    match etcd_351("etcd") {
-        Err(reason) => skipped(NAME, &reason),
-        Ok(path) => {
-            let theirs = answers(etcd(path), &cases);
-            for ((case, ours), theirs) in cases.iter().zip(&ours).zip(&theirs) {
-                let served = |all: &[String]| all.iter().all(|one| one.contains("served"));
-                if served(theirs) && !served(ours) && matches!(case.expect, Expect::AsEtcd) {
-                    wrong.push(format!("{}: {ours:?}, etcd 3.5.1 {theirs:?}", case.name));
-                }
-            }
+    let theirs = answers(etcd().unwrap(), &cases);
+    for ((case, ours), theirs) in cases.iter().zip(&ours).zip(&theirs) {
+        let served = |all: &[String]| all.iter().all(|one| one.contains("served"));
+        if served(theirs) && !served(ours) {
+            wrong.push(format!("{}: {ours:?}, etcd 3.5.1 {theirs:?}", case.name));
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));

@@ -8,10 +8,7 @@ use varve_vfs::{Fs, OpenOptions, SimFs};
 
 /// Name and bytes of every `.snap` file in the archives that `VARVE_GOLDEN` names.
 fn snaps() -> Vec<(String, PathBuf, Vec<u8>)> {
-    let Some(dir) = std::env::var_os("VARVE_GOLDEN") else {
-        eprintln!("skipped: VARVE_GOLDEN does not name the directory of golden archives");
-        return Vec::new();
-    };
+    let dir = varve_testkit::golden_dir();
     let mut found = Vec::new();
     for entry in std::fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
@@ -36,6 +33,7 @@ fn snaps() -> Vec<(String, PathBuf, Vec<u8>)> {
 }
 
 #[test]
+#[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]
 fn every_snapshot_decodes_and_encodes_to_the_same_bytes() {
     for (archive, path, bytes) in snaps() {
         let snapshot = decode(Bytes::from(bytes.clone()), &path).unwrap();
@@ -60,6 +58,7 @@ fn every_snapshot_decodes_and_encodes_to_the_same_bytes() {
 }
 
 #[test]
+#[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]
 fn saving_a_snapshot_of_etcd_writes_its_bytes_under_its_name() {
     let sim = SimFs::new();
     sim.create_dir_all(Path::new("/snap"), 0o700).unwrap();

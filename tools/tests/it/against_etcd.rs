@@ -113,12 +113,17 @@ impl Drop for Etcd {
 }
 
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn every_request_reaches_the_server_and_is_reported() {
-    let Some(dir) = std::env::var_os("VARVE_ETCD_DIR") else {
-        eprintln!("skipped: VARVE_ETCD_DIR is not set");
-        return;
-    };
-    let etcd = Etcd::start(&PathBuf::from(dir).join("etcd"), 1);
+    check_benchmarks(&Etcd::start(&varve_testkit::etcd35("etcd"), 1));
+}
+
+#[test]
+fn every_request_reaches_varve_and_is_reported() {
+    check_benchmarks(&Etcd::start(&varve_testkit::program("varve"), 201));
+}
+
+fn check_benchmarks(etcd: &Etcd) {
     let good = |args: &[&str], requests: u64| {
         let (code, json) = etcd.bench(args);
         assert_eq!(code, Some(0), "{args:?}: {json}");

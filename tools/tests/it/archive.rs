@@ -9,10 +9,7 @@ const CHUNK: usize = 64 << 10;
 
 /// Members' data directories in the archives whose name begins with `prefix`, with the name.
 pub(crate) fn members(prefix: &str, mut each: impl FnMut(&str, &Path)) {
-    let Some(golden) = std::env::var_os("VARVE_GOLDEN") else {
-        eprintln!("skipped: VARVE_GOLDEN does not name the directory of golden archives");
-        return;
-    };
+    let golden = varve_testkit::golden_dir();
     let mut seen = 0;
     for entry in std::fs::read_dir(golden).unwrap() {
         let path = entry.unwrap().path();

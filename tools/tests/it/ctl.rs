@@ -2,7 +2,6 @@
 //!
 //! `.ci/run differ` holds its output against etcdctl's, with the cases in `tests/data/ctl`.
 use std::io::Write as _;
-use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
@@ -33,12 +32,17 @@ impl Ctl {
 }
 
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn a_cluster_is_used_looked_at_and_saved() {
-    let Some(dir) = std::env::var_os("VARVE_ETCD_DIR") else {
-        eprintln!("skipped: VARVE_ETCD_DIR is not set");
-        return;
-    };
-    let etcd = Etcd::start(&PathBuf::from(dir).join("etcd"), 3);
+    check_commands(&Etcd::start(&varve_testkit::etcd35("etcd"), 3));
+}
+
+#[test]
+fn varvectl_uses_inspects_and_saves_a_varve_cluster() {
+    check_commands(&Etcd::start(&varve_testkit::program("varve"), 203));
+}
+
+fn check_commands(etcd: &Etcd) {
     let ctl = Ctl {
         endpoint: etcd.endpoint(),
     };
@@ -89,11 +93,7 @@ fn a_cluster_is_used_looked_at_and_saved() {
 /// The server that this workspace builds beside the tools.
 #[test]
 fn a_value_comes_back_as_it_was_at_a_time() {
-    let varve = PathBuf::from(env!("CARGO_BIN_EXE_varvectl")).with_file_name("varve");
-    if !varve.is_file() {
-        eprintln!("skipped: there is no {}", varve.display());
-        return;
-    }
+    let varve = varve_testkit::program("varve");
     let server = Etcd::start(&varve, 4);
     let ctl = Ctl {
         endpoint: server.endpoint(),

@@ -1,6 +1,6 @@
 //! `etcd-dump-db`, as a program: answers, damage, and a file that is being written.
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
@@ -37,14 +37,12 @@ fn hash_kv(path: &Path, revision: i64) -> Result<(u32, i64), String> {
 }
 
 #[test]
+#[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]
 fn hashes_are_those_the_servers_gave_after_a_restart() {
-    let golden = std::env::var_os("VARVE_GOLDEN").map(PathBuf::from);
+    let golden = varve_testkit::golden_dir();
     let mut compared = 0;
     members("", |name, dir| {
-        let expected = golden
-            .as_ref()
-            .unwrap()
-            .join(format!("expected/{name}.json"));
+        let expected = golden.join(format!("expected/{name}.json"));
         let Ok(expected) = std::fs::read(expected) else {
             return;
         };
@@ -76,7 +74,7 @@ fn hashes_are_those_the_servers_gave_after_a_restart() {
             }
         }
     });
-    assert!(golden.is_none() || compared > 100, "{compared}");
+    assert!(compared > 100, "{compared}");
 }
 
 #[test]
@@ -426,6 +424,7 @@ fn files_that_are_no_database_are_told() {
 }
 
 #[test]
+#[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]
 fn the_digest_of_a_saved_snapshot_is_checked() {
     members("snapsave-3.5.30", |_, dir| {
         let saved = dir.parent().unwrap().join("snapshot.db");

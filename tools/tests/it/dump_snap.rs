@@ -29,6 +29,7 @@ fn json(path: &Path, args: &[&str]) -> Vec<Json> {
 }
 
 #[test]
+#[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]
 fn every_snapshot_of_every_archive_is_sound_and_names_its_members() {
     let mut seen = 0;
     members("", |name, dir| {
@@ -49,10 +50,11 @@ fn every_snapshot_of_every_archive_is_sound_and_names_its_members() {
         }
         assert!(dump(&["-verify"], dir).status.success(), "{name}");
     });
-    assert!(seen == 0 || seen >= 57, "{seen}");
+    assert!(seen >= 57, "{seen}");
 }
 
 #[test]
+#[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]
 fn the_v2_store_is_shown_on_demand_with_its_times() {
     members("v2store-", |_, dir| {
         let text = String::from_utf8(dump(&["--v2-store"], dir).stdout).unwrap();
@@ -187,6 +189,7 @@ fn every_kind_of_damage_is_told_with_file_and_cause_and_changes_nothing() {
 }
 
 #[test]
+#[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]
 fn received_databases_are_summed_up() {
     let (scratch, snapshotter) = directory();
     members("basic-3.6", |_, dir| {

@@ -49,6 +49,7 @@ fn state_of(dir: &Path) -> Vec<(String, u64, i64, i64, u32)> {
 }
 
 #[test]
+#[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]
 fn listings_are_those_of_etcd_s_tool_and_change_nothing() {
     let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/dump-logs");
     for entry in std::fs::read_dir(data).unwrap() {
@@ -73,6 +74,7 @@ fn listings_are_those_of_etcd_s_tool_and_change_nothing() {
 }
 
 #[test]
+#[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]
 fn every_entry_of_every_archive_is_decoded_without_a_remainder() {
     members("", |name, dir| {
         if name.starts_with("torn-") {
@@ -93,6 +95,7 @@ fn every_entry_of_every_archive_is_decoded_without_a_remainder() {
 }
 
 #[test]
+#[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]
 fn damaged_logs_are_shown_up_to_the_damage_and_fail_to_verify() {
     members("torn-", |name, dir| {
         let case = name.split('-').nth(1).unwrap();

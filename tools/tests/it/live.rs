@@ -1,5 +1,4 @@
 //! The tools beside a member at work: they never fail, never keep it from working, and see what it did.
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -28,12 +27,17 @@ const COMMANDS: [(&str, &[&str]); 12] = [
 ];
 
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn an_etcd_under_writes_is_looked_at_and_does_not_notice() {
-    let Some(dir) = std::env::var_os("VARVE_ETCD_DIR") else {
-        eprintln!("skipped: VARVE_ETCD_DIR is not set");
-        return;
-    };
-    let etcd = Etcd::start(&PathBuf::from(dir).join("etcd"), 2);
+    inspect_under_load(&Etcd::start(&varve_testkit::etcd35("etcd"), 2));
+}
+
+#[test]
+fn dump_tools_read_a_varve_member_under_load() {
+    inspect_under_load(&Etcd::start(&varve_testkit::program("varve"), 202));
+}
+
+fn inspect_under_load(etcd: &Etcd) {
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let load = scope.spawn(|| {

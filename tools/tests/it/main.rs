@@ -1,9 +1,5 @@
 //! Black-box tests of the tools' binaries.
-#![expect(
-    clippy::unwrap_used,
-    clippy::print_stderr,
-    reason = "tests, and their word when they skip"
-)]
+#![expect(clippy::unwrap_used, reason = "tests and their helpers")]
 
 mod against_etcd;
 mod archive;

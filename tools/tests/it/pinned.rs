@@ -53,6 +53,7 @@ const COMMANDS: [(&str, &[&str]); 17] = [
 ];
 
 #[test]
+#[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]
 fn outputs_on_every_golden_directory_are_as_pinned() {
     let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/dumps");
     let rewrite = std::env::var_os("REWRITE").is_some();
@@ -78,9 +79,8 @@ fn outputs_on_every_golden_directory_are_as_pinned() {
         seen.push(file);
     });
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    if !seen.is_empty() {
-        assert_eq!(stale(&data, &seen), Vec::<PathBuf>::new());
-    }
+
+    assert_eq!(stale(&data, &seen), Vec::<PathBuf>::new());
 }
 
 /// Pinned outputs of what is no golden directory.

@@ -49,6 +49,7 @@ fn log(dir: &Path) -> Vec<(RecordKind, Vec<u8>)> {
 }
 
 #[test]
+#[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]
 fn a_restored_directory_is_what_etcdutl_makes() {
     archive::members("snapsave-", |name, theirs| {
         let kind = theirs.file_name().unwrap().to_str().unwrap();
@@ -105,6 +106,7 @@ fn snapshots(mut each: impl FnMut(&str, &Path)) {
 }
 
 #[test]
+#[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]
 fn status_and_hash_are_printed_as_by_etcdutl() {
     let scratch = tempfile::tempdir().unwrap();
     snapshots(|name, file| {
@@ -153,6 +155,7 @@ fn status_and_hash_are_printed_as_by_etcdutl() {
 }
 
 #[test]
+#[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]
 fn a_snapshot_without_its_checksum_is_refused() {
     snapshots(|name, file| {
         let scratch = tempfile::tempdir().unwrap();

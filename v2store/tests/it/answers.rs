@@ -43,10 +43,9 @@ fn every_request_is_answered_as_recorded() {
 
 /// With `REWRITE=1` in the environment, etcd's answers are recorded anew. Read the difference before you commit it.
 #[test]
+#[ignore = "needs etcd 3.4 (VARVE_ETCD34)"]
 fn etcd_answers_as_recorded_and_saves_the_same_store() {
-    let Some(mut etcd) = Etcd::start(SNAPSHOT_COUNT) else {
-        return;
-    };
+    let mut etcd = Etcd::start(SNAPSHOT_COUNT);
     let mut ours = Ours::new(&etcd.member(), &etcd.peer_url, &etcd.client_url);
     let answers = run(SCRIPT, &mut etcd);
     if std::env::var_os("REWRITE").is_some() {

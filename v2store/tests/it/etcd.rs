@@ -2,7 +2,6 @@
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
-use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::Duration;
@@ -22,16 +21,6 @@ pub(crate) struct Etcd {
     waiting: BTreeMap<String, BufReader<TcpStream>>,
 }
 
-/// The program that `VARVE_ETCD34` names, or `etcd` on the path if it is of 3.4.
-fn program() -> Option<PathBuf> {
-    if let Some(named) = std::env::var_os("VARVE_ETCD34") {
-        return Some(named.into());
-    }
-    let output = Command::new("etcd").arg("--version").output().ok()?;
-    let is_34 = String::from_utf8_lossy(&output.stdout).contains("etcd Version: 3.4.");
-    is_34.then(|| "etcd".into())
-}
-
 fn free_url() -> String {
     let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr();
     format!("http://{}", address.unwrap())
@@ -39,12 +28,9 @@ fn free_url() -> String {
 
 impl Etcd {
     /// Starts a cluster of one that takes a snapshot after so many entries, and waits until it has published
-    /// itself. `None`, and a word on it, if there is no etcd 3.4.
-    pub(crate) fn start(snapshot_count: u32) -> Option<Self> {
-        let Some(program) = program() else {
-            eprintln!("skipped: no etcd 3.4; name one in VARVE_ETCD34");
-            return None;
-        };
+    /// itself.
+    pub(crate) fn start(snapshot_count: u32) -> Self {
+        let program = varve_testkit::required_path("VARVE_ETCD34");
         let scratch = tempfile::tempdir().unwrap();
         let (client_url, peer_url) = (free_url(), free_url());
         let process = Command::new(program)
@@ -79,7 +65,7 @@ impl Etcd {
         while !etcd.request("GET", "/", "").starts_with("200 3 ") {
             thread::sleep(Duration::from_millis(50));
         }
-        Some(etcd)
+        etcd
     }
 
     /// The member's id.

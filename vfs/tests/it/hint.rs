@@ -131,16 +131,14 @@ fn a_hint_stays_until_the_next_one_is_whole() {
 }
 
 #[test]
+#[ignore = "needs root, to mount a tmpfs"]
 fn a_hint_leaves_the_last_space_of_a_disk_to_others() {
     let dir = tempfile::tempdir().unwrap();
     let mount = Command::new("mount")
         .args(["-t", "tmpfs", "-o", "size=32m", "tmpfs"])
         .arg(dir.path())
         .status();
-    if !mount.is_ok_and(|status| status.success()) {
-        println!("skipped: a small file system cannot be mounted here");
-        return;
-    }
+    assert!(mount.unwrap().success(), "failed to mount a tmpfs");
     let path = dir.path().join("hint");
     let kept = replace_hint(&RealFs, &path, &mut blocks(1).into_iter().map(Ok));
     let left = std::fs::read_dir(dir.path()).unwrap().count();

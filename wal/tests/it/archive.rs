@@ -21,25 +21,20 @@ pub(crate) struct Archive {
 
 /// The archives whose name begins with `prefix`, one after the other; none without `VARVE_GOLDEN`.
 pub(crate) fn archives(prefix: &str) -> impl Iterator<Item = Archive> {
-    let dir = std::env::var_os("VARVE_GOLDEN").map(PathBuf::from);
+    let dir = varve_testkit::golden_dir();
     let mut paths = Vec::new();
-    match &dir {
-        None => eprintln!("skipped: VARVE_GOLDEN does not name the directory of golden archives"),
-        Some(dir) => {
-            for entry in std::fs::read_dir(dir).unwrap() {
-                let path = entry.unwrap().path();
-                let name = path.file_name().unwrap().to_str().unwrap();
-                if name.starts_with(prefix) && name.ends_with(".tar.zst") {
-                    paths.push(path);
-                }
-            }
-            assert!(
-                !paths.is_empty(),
-                "no archive {prefix}* in {}",
-                dir.display()
-            );
+    for entry in std::fs::read_dir(&dir).unwrap() {
+        let path = entry.unwrap().path();
+        let name = path.file_name().unwrap().to_str().unwrap();
+        if name.starts_with(prefix) && name.ends_with(".tar.zst") {
+            paths.push(path);
         }
     }
+    assert!(
+        !paths.is_empty(),
+        "no archive {prefix}* in {}",
+        dir.display()
+    );
     paths.sort();
     paths.into_iter().map(|path| unpack(&path))
 }

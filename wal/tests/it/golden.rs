@@ -41,6 +41,7 @@ fn frame(record: &Record, data: &[u8]) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]
 fn every_record_of_every_archive_encodes_to_the_bytes_it_was_read_from() {
     let mut count = 0;
     for archive in sound() {
@@ -123,6 +124,7 @@ fn save_again(ours: &mut Appender, records: &[Record]) {
 const HEAD_BYTES: u64 = 64;
 
 #[test]
+#[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]
 fn saving_what_a_log_of_etcd_holds_writes_the_same_bytes() {
     let mut segments = 0;
     for archive in sound().filter(|a| {
@@ -163,10 +165,8 @@ fn saving_what_a_log_of_etcd_holds_writes_the_same_bytes() {
 
 /// The column `raftIndex at stop` of the manifest, by name of the archive.
 fn raft_indexes() -> BTreeMap<String, u64> {
-    let Some(dir) = std::env::var_os("VARVE_GOLDEN") else {
-        return BTreeMap::new();
-    };
-    let text = std::fs::read_to_string(Path::new(&dir).join("manifest.md")).unwrap();
+    let dir = varve_testkit::golden_dir();
+    let text = std::fs::read_to_string(dir.join("manifest.md")).unwrap();
     let rows = text.lines().filter_map(|line| {
         let cells: Vec<_> = line.split('|').map(str::trim).collect();
         let index = cells.get(8)?.split(' ').next()?.parse().ok()?;
@@ -176,6 +176,7 @@ fn raft_indexes() -> BTreeMap<String, u64> {
 }
 
 #[test]
+#[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]
 fn a_log_ends_where_the_manifest_says_its_member_stopped() {
     let expected = raft_indexes();
     let mut checked = 0;
@@ -208,10 +209,11 @@ fn a_log_ends_where_the_manifest_says_its_member_stopped() {
         assert_eq!(commit, last - u64::from(behind), "{}", archive.name);
         checked += 1;
     }
-    assert!(expected.is_empty() || checked >= 35, "{checked}");
+    assert!(checked >= 35, "{checked}");
 }
 
 #[test]
+#[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]
 fn a_log_of_etcd_opens_continues_and_opens_again() {
     for archive in sound() {
         for dir in &archive.wal_dirs {
@@ -304,6 +306,7 @@ fn verdict(archive: &Archive) -> Verdict {
 }
 
 #[test]
+#[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]
 fn damaged_logs_are_repaired_or_refused_as_by_etcd_3_6() {
     let expected = |name: &str| match name {
         "A" | "B2" | "D" => Verdict::Repaired { log_end: 13088 },
@@ -319,10 +322,11 @@ fn damaged_logs_are_repaired_or_refused_as_by_etcd_3_6() {
         assert_eq!(verdict(&archive), expected(case), "{}", archive.name);
         seen += 1;
     }
-    assert!(seen == 0 || seen == 13, "{seen} of 13 damaged logs");
+    assert_eq!(seen, 13, "{seen} of 13 damaged logs");
 }
 
 #[test]
+#[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]
 fn the_snapshots_a_start_may_use_are_those_below_the_commit() {
     for archive in archives("snap10-") {
         let fs = archive.disk.shared();

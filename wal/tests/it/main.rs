@@ -1,9 +1,5 @@
 //! Integration tests of the log.
-#![expect(
-    clippy::unwrap_used,
-    clippy::print_stderr,
-    reason = "helpers of tests, and their word when they skip"
-)]
+#![expect(clippy::unwrap_used, reason = "tests and their helpers")]
 
 mod append;
 mod archive;

@@ -8,7 +8,7 @@
 //! - `sh elsewhere`: not run, because it needs another machine or its administrator.
 //! - `text`: what the block before it prints. Its lines have to be there in this order; `...` stands for anything.
 //!
-//! `<!-- needs: etcd kubectl -->` names programs without which a page is left out.
+//! `<!-- needs: etcd kubectl -->` names external programs that a page requires.
 
 use std::ffi::{OsStr, OsString};
 use std::fs;
@@ -33,7 +33,7 @@ pub(super) fn check(root: &Path, target: &Path, only: Option<&str>) -> Result<St
     let path = search_path(target)?;
     let began = Instant::now();
     let mut run = 0;
-    let mut left_out = Vec::new();
+
     for page in pages(&root.join(PAGES))? {
         let name = page
             .strip_prefix(root)
@@ -49,8 +49,7 @@ pub(super) fn check(root: &Path, target: &Path, only: Option<&str>) -> Result<St
             continue;
         }
         if let Some(missing) = needs(&text).find(|program| !is_in(&path, program)) {
-            left_out.push(format!("\nskipped: {name}: there is no {missing}"));
-            continue;
+            bail!("{name} needs {missing}; CONTRIBUTING.md explains how to install it");
         }
         let output =
             session::run(&steps, &path, &root.join("packaging")).with_context(|| name.clone())?;
@@ -59,11 +58,10 @@ pub(super) fn check(root: &Path, target: &Path, only: Option<&str>) -> Result<St
         }
         run += 1;
     }
-    ensure!(run > 0 || !left_out.is_empty(), "no page has commands");
+    ensure!(run > 0, "no page has commands");
     let seconds = began.elapsed().as_secs();
     Ok(format!(
-        "the commands of {run} pages of the guide do what they say, in {seconds} s{}",
-        left_out.concat()
+        "the commands of {run} pages of the guide do what they say, in {seconds} s"
     ))
 }
 

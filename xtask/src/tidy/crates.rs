@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::Breach;
 
 /// A crate's directory and the directories of those it may use. `None`: all of them.
-const EDGES: [(&str, Option<&[&str]>); 20] = [
+const EDGES: [(&str, Option<&[&str]>); 21] = [
     ("proto", Some(&[])),
     ("vfs", Some(&[])),
     ("wal", Some(&["proto", "vfs"])),
@@ -31,6 +31,7 @@ const EDGES: [(&str, Option<&[&str]>); 20] = [
     ("tools", None),
     ("benches", None),
     ("sim", None),
+    ("testkit", Some(&[])),
     ("xtask", None),
 ];
 

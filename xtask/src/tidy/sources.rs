@@ -20,7 +20,6 @@ const UNFINISHED: [&str; 4] = [
     concat!("FIX", "ME"),
     concat!("XX", "X"),
 ];
-const IGNORED: &str = concat!("#[", "ignore");
 const BARE_MATCHES: &str = concat!("matches", "!(");
 
 /// Whether `file` is a source file that people write.
@@ -77,9 +76,7 @@ fn check_rust(file: &str, text: &str, breach: &mut impl FnMut(usize, &str)) {
                 );
             }
         }
-        if code.starts_with(IGNORED) {
-            breach(number, "an ignored test tests nothing");
-        }
+
         if code.starts_with(BARE_MATCHES) && code.ends_with(");") {
             breach(
                 number,

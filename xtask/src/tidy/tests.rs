@@ -62,9 +62,7 @@ fn unfinished_work_is_found_and_parts_of_words_are_not() {
 }
 
 #[test]
-fn tests_run_and_assert() {
-    let ignored = concat!("#[", "ignore = \"slow\"]");
-    assert_eq!(lines("a/src/b.rs", &format!("{DOC}    {ignored}\n")), [2]);
+fn the_result_of_matches_is_used() {
     let bare = concat!("matches", "!(x, Some(_));");
     assert_eq!(lines("a/src/b.rs", &format!("{DOC}    {bare}\n")), [2]);
     assert_eq!(

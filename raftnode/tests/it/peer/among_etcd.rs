@@ -116,6 +116,7 @@ async fn follow(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR), etcd 3.6 (VARVE_ETCD36)"]
 async fn a_real_leader_streams_to_us_and_exchanges_snapshots_with_us() {
     for release in releases() {
         let (etcd, mut member, leader) = joined(&release).await;
@@ -203,10 +204,7 @@ async fn a_real_leader_streams_to_us_and_exchanges_snapshots_with_us() {
 fn check_database(path: &std::path::Path) {
     let bytes = std::fs::read(path).unwrap();
     assert_eq!(bytes[16..20], 0xED0C_DAED_u32.to_le_bytes());
-    let Some(dir) = std::env::var_os("VARVE_ETCD_DIR") else {
-        return;
-    };
-    let status = Command::new(std::path::Path::new(&dir).join("etcdutl"))
+    let status = Command::new(varve_testkit::etcd35("etcdutl"))
         .args(["snapshot", "status", "-w", "json"])
         .arg(path)
         .output()

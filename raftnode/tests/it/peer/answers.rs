@@ -273,6 +273,7 @@ async fn requests_are_answered_as_the_protocol_says() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR), etcd 3.6 (VARVE_ETCD36)"]
 async fn real_members_answer_every_request_as_ours_do() {
     for release in releases() {
         // Of two members one runs: the other is known, and not there.

@@ -1,7 +1,6 @@
 //! Real members of etcd for the tests of this folder.
 //!
 //! etcd 3.5.1 is found by `VARVE_ETCD_DIR`, a server of 3.6 by `VARVE_ETCD36` (the binary).
-#![expect(clippy::print_stdout, reason = "a test that skips says so")]
 use std::fs::File;
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
@@ -23,22 +22,18 @@ pub(crate) struct Release {
     pub(crate) version: &'static str,
 }
 
-/// The releases that are there; says which are not.
+/// The etcd releases to test against.
 pub(crate) fn releases() -> Vec<Release> {
-    let of_3_5 = std::env::var_os("VARVE_ETCD_DIR").map(|dir| PathBuf::from(dir).join("etcd"));
-    let of_3_6 = std::env::var_os("VARVE_ETCD36").map(PathBuf::from);
-    let candidates = [
-        ("VARVE_ETCD_DIR", "3.5.1", of_3_5),
-        ("VARVE_ETCD36", "3.6.17", of_3_6),
-    ];
-    let mut found = Vec::new();
-    for (variable, version, binary) in candidates {
-        match binary {
-            Some(binary) => found.push(Release { binary, version }),
-            None => println!("skipped etcd {version}: {variable} is not set"),
-        }
-    }
-    found
+    vec![
+        Release {
+            binary: varve_testkit::etcd35("etcd"),
+            version: "3.5.1",
+        },
+        Release {
+            binary: varve_testkit::required_path("VARVE_ETCD36"),
+            version: "3.6.17",
+        },
+    ]
 }
 
 /// A free address of the loopback.

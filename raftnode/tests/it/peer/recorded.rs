@@ -29,6 +29,7 @@ struct Found {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR), etcd 3.6 (VARVE_ETCD36)"]
 async fn what_real_members_say_comes_back_from_our_codecs_byte_for_byte() {
     for release in releases() {
         let conversations = record(&release).await;

@@ -1,6 +1,6 @@
 //! tonic's clients and etcdctl.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use tokio_stream::StreamExt;
@@ -222,19 +222,13 @@ fn a_stopping_server_cuts_what_does_not_end() {
     });
 }
 
-/// etcdctl of each release that the environment names.
-fn etcdctls() -> Vec<PathBuf> {
-    let directory = std::env::var_os("VARVE_ETCD_DIR").map(|dir| Path::new(&dir).join("etcdctl"));
-    let other = std::env::var_os("VARVE_ETCDCTL").map(PathBuf::from);
-    directory.into_iter().chain(other).collect()
-}
-
 #[test]
+#[ignore = "needs etcdctl 3.4 (VARVE_ETCDCTL34), etcd 3.5 (VARVE_ETCD_DIR)"]
 fn etcdctl_works_on_it() {
-    let etcdctls = etcdctls();
-    if etcdctls.is_empty() {
-        eprintln!("skipped: neither VARVE_ETCD_DIR nor VARVE_ETCDCTL names an etcdctl");
-    }
+    let etcdctls = [
+        varve_testkit::etcd35("etcdctl"),
+        varve_testkit::required_path("VARVE_ETCDCTL34"),
+    ];
     run(async {
         let served = toy::serve(ConnOptions::default()).await;
         for etcdctl in etcdctls {

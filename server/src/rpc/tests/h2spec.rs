@@ -10,10 +10,7 @@ use crate::rpc::{ConnOptions, Port};
 
 /// Runs all of it, strict tests included, if the environment names it.
 fn check(address: SocketAddr, more: &[&str]) {
-    let Some(h2spec) = std::env::var_os("VARVE_H2SPEC") else {
-        eprintln!("skipped: VARVE_H2SPEC names no h2spec");
-        return;
-    };
+    let h2spec = varve_testkit::required_path("VARVE_H2SPEC");
     let output = Command::new(h2spec)
         .args(["--strict", "--timeout", "5", "--host", "127.0.0.1"])
         .args(["--port", &address.port().to_string()])
@@ -36,6 +33,7 @@ fn options() -> ConnOptions {
 }
 
 #[test]
+#[ignore = "needs h2spec (VARVE_H2SPEC)"]
 fn h2spec_finds_nothing() {
     run(async {
         let served = toy::serve(options()).await;
@@ -47,6 +45,7 @@ fn h2spec_finds_nothing() {
 }
 
 #[test]
+#[ignore = "needs h2spec (VARVE_H2SPEC)"]
 fn h2spec_finds_nothing_behind_tls() {
     run(async {
         let directory = tempfile::tempdir().unwrap();

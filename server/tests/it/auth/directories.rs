@@ -15,7 +15,7 @@ use super::{Api, permission};
 use crate::client::{block_on, get};
 use crate::cluster::group::{etcd, etcd_36};
 use crate::golden;
-use crate::harness::{Member, Program, Server, is_varve, scratch, skipped};
+use crate::harness::{Member, Program, Server, is_varve, scratch};
 
 /// Everything that the service tells of users and roles.
 #[derive(Debug, PartialEq)]
@@ -191,6 +191,7 @@ fn there_and_back(archive: &str, etcd: Program) -> Result<(), String> {
 }
 
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR), etcd 3.6 (VARVE_ETCD36), etcd fixtures (VARVE_GOLDEN)"]
 fn directories_with_users_open_in_both_directions() {
     for (archive, etcd) in [
         ("auth-3.4.23", etcd()),
@@ -200,8 +201,6 @@ fn directories_with_users_open_in_both_directions() {
         if !is_varve() && archive != "auth-3.5.1" {
             continue;
         }
-        if let Err(reason) = etcd.and_then(|etcd| there_and_back(archive, etcd)) {
-            skipped(archive, &reason);
-        }
+        etcd.and_then(|etcd| there_and_back(archive, etcd)).unwrap();
     }
 }

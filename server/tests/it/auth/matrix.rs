@@ -21,7 +21,7 @@ use varve_proto::etcdserverpb::{
 
 use super::{Api, jwt, jwt_flag, populate};
 use crate::client::{block_on, delete, get, op_put, op_range, op_txn, put, txn};
-use crate::harness::{Member, Program, Server, binary, is_varve, scratch, skipped};
+use crate::harness::{Member, Program, Server, binary, is_varve, scratch};
 
 /// Far in the future, in seconds since 1970.
 const NEVER: u64 = 4_102_444_800;
@@ -559,17 +559,11 @@ fn every_caller_gets_what_the_table_says() {
 }
 
 #[test]
+#[ignore = "needs etcd 3.6 (VARVE_ETCD36), etcd 3.7 (VARVE_ETCD37)"]
 fn the_table_is_etcds() {
     for (variable, table) in [("VARVE_ETCD36", TABLE), ("VARVE_ETCD37", &table_of_37())] {
-        match std::env::var_os(variable) {
-            Some(path) => check(
-                Program {
-                    path: path.into(),
-                    flags: Vec::new(),
-                },
-                table,
-            ),
-            None => skipped("the_table_is_etcds", &format!("{variable} is not set")),
-        }
+        let path = varve_testkit::required_path(variable);
+        let flags = Vec::new();
+        check(Program { path, flags }, table);
     }
 }

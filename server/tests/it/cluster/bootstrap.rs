@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::group::{Group, varve, wait_for};
-use crate::harness::skipped;
+use crate::harness::require_varve;
 
 /// A group of three new members of the server under test, all serving.
 pub(super) fn three() -> Result<Group, String> {
@@ -14,10 +14,7 @@ pub(super) fn three() -> Result<Group, String> {
 
 #[test]
 fn a_cluster_starts_from_its_flags_and_every_member_serves() {
-    let mut group = match three() {
-        Ok(group) => group,
-        Err(reason) => return skipped("a_cluster_starts_from_its_flags", &reason),
-    };
+    let mut group = three().unwrap();
     let all = [0, 1, 2];
     let list = group.ctl(&[1], &["member", "list"]);
     assert_eq!(list.matches(", started, ").count(), 3, "{list}");
@@ -58,13 +55,8 @@ fn a_cluster_starts_from_its_flags_and_every_member_serves() {
 /// An election timeout is a minute here, nearly; all members are there within a second.
 #[test]
 fn a_new_cluster_waits_for_no_timeout() {
-    let mut group = match Group::new(vec![varve("3.6"), varve("3.6"), varve("3.6")]) {
-        Ok(group) => group,
-        Err(reason) => return skipped("a_new_cluster_waits_for_no_timeout", &reason),
-    };
-    if !crate::harness::is_varve() {
-        return;
-    }
+    let mut group = Group::new(vec![varve("3.6"), varve("3.6"), varve("3.6")]).unwrap();
+    require_varve();
     let timeout = Duration::from_secs(50);
     group.flags = vec![
         "--heartbeat-interval=5000".to_owned(),
@@ -79,10 +71,7 @@ fn a_new_cluster_waits_for_no_timeout() {
 
 #[test]
 fn members_that_do_not_belong_are_refused_and_harm_nobody() {
-    let mut group = match three() {
-        Ok(group) => group,
-        Err(reason) => return skipped("members_that_do_not_belong_are_refused", &reason),
-    };
+    let mut group = three().unwrap();
     let extra = group.add_seat(varve("3.6"));
     let refused = |group: &mut Group, cluster: &str, state: &str, why: &str| {
         group.start_with(extra, cluster, state);
@@ -146,10 +135,7 @@ fn members_that_do_not_belong_are_refused_and_harm_nobody() {
 
 #[test]
 fn one_member_can_be_made_the_whole_cluster() {
-    let mut group = match three() {
-        Ok(group) => group,
-        Err(reason) => return skipped("one_member_can_be_made_the_whole_cluster", &reason),
-    };
+    let mut group = three().unwrap();
     group.ctl(&[0], &["put", "k", "v"]);
     group.equal_hashes();
     for seat in [0, 1, 2] {

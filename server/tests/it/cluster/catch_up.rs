@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 use super::group::{Group, varve};
 use super::load::{Load, Measure, Writers, fill, revision};
 use super::long;
-use crate::harness::skipped;
 
 /// How a member is made to lag, and beside what it catches up.
 #[derive(Clone, Copy, Debug)]
@@ -130,16 +129,19 @@ fn a_member_far_behind_catches_up_while_others_write() {
         rate: None,
         apart: false,
     };
-    if !long() {
-        if let Err(reason) = catch_up(&short) {
-            skipped("a_member_far_behind_catches_up", &reason);
-        }
-        return;
+    if long() {
+        measure_all(&short);
+    } else {
+        catch_up(&short).unwrap();
     }
+}
+
+/// Measures the cost of catching up at several write rates.
+fn measure_all(short: &Setting) {
     let shared = Setting {
         missed: 100_000,
         window: Duration::from_secs(3),
-        ..short
+        ..*short
     };
     let apart = Setting {
         apart: true,
@@ -148,7 +150,7 @@ fn a_member_far_behind_catches_up_while_others_write() {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let peak = measure(&shared);
     let apart_peak = (cores > 1).then(|| measure(&apart));
-    for (setting, peak) in [(shared, peak), (apart, apart_peak.flatten())] {
+    for (setting, peak) in [(shared, Some(peak)), (apart, apart_peak)] {
         let Some(peak) = peak else { continue };
         for share in [0.3, 0.5] {
             #[expect(
@@ -163,20 +165,14 @@ fn a_member_far_behind_catches_up_while_others_write() {
 }
 
 /// Does it some times over, and shows what it cost; the rate of puts before.
-fn measure(setting: &Setting) -> Option<f64> {
+fn measure(setting: &Setting) -> f64 {
     const ROUNDS: u32 = 2;
     let mut cost = Cost::default();
     for _ in 0..ROUNDS {
-        match catch_up(setting) {
-            Ok(one) => cost.add(one),
-            Err(reason) => {
-                skipped("a_member_far_behind_catches_up", &reason);
-                return None;
-            }
-        }
+        cost.add(catch_up(setting).unwrap());
     }
     cost.show(setting, ROUNDS);
-    Some(cost.before.rate())
+    cost.before.rate()
 }
 
 /// Whether a time is over.

@@ -7,7 +7,6 @@ use varve_proto::etcdserverpb::cluster_client::ClusterClient;
 use super::bootstrap::three;
 use super::group::{Group, varve};
 use crate::client::block_on;
-use crate::harness::skipped;
 
 /// Adds a member at a new seat with etcdctl and starts it as etcdctl says. Its seat.
 pub(super) fn add(group: &mut Group, at: &[usize], learner: bool, seat: usize) {
@@ -45,10 +44,7 @@ fn learns(group: &Group, of: usize, id: &str) -> bool {
 
 #[test]
 fn members_are_added_promoted_updated_removed_and_replaced() {
-    let mut group = match three() {
-        Ok(group) => group,
-        Err(reason) => return skipped("members_are_added_promoted_updated", &reason),
-    };
+    let mut group = three().unwrap();
     let all = [0, 1, 2];
     for i in 0..20 {
         group.ctl(&[0], &["put", &format!("k{i}"), "v"]);
@@ -154,10 +150,7 @@ fn members_are_added_promoted_updated_removed_and_replaced() {
 
 #[test]
 fn a_change_that_endangers_the_quorum_is_refused() {
-    let mut group = match three() {
-        Ok(group) => group,
-        Err(reason) => return skipped("a_change_that_endangers_the_quorum", &reason),
-    };
+    let mut group = three().unwrap();
     let down = (group.leader() + 1) % 3;
     let up: Vec<usize> = (0..3).filter(|&i| i != down).collect();
     let ids: Vec<String> = (0..3).map(|i| group.id(0, i)).collect();

@@ -10,7 +10,7 @@ use varve_proto::etcdserverpb::{DowngradeRequest, StatusRequest, StatusResponse}
 
 use super::group::{Group, etcd, etcd_36, etcd_37, varve, wait_for};
 use crate::client::block_on;
-use crate::harness::{Program, binary, get, skipped};
+use crate::harness::{Program, binary, get};
 
 /// The server under test without a word about releases.
 fn varve_without_flags() -> Program {
@@ -154,29 +154,27 @@ fn release(name: &'static str) -> Release {
 }
 
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR), etcd 3.6 (VARVE_ETCD36)"]
 fn a_cluster_is_downgraded_while_this_server_leads() {
-    if let Err(reason) = there_and_back(1, release("3.6"), release("3.5"), "3.4") {
-        skipped("a_cluster_is_downgraded_while_this_server_leads", &reason);
-    }
+    there_and_back(1, release("3.6"), release("3.5"), "3.4").unwrap();
 }
 
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR), etcd 3.6 (VARVE_ETCD36)"]
 fn a_downgraded_cluster_stays_so_when_this_server_takes_the_lead() {
-    if let Err(reason) = there_and_back(0, release("3.6"), release("3.5"), "3.4") {
-        skipped("a_downgraded_cluster_stays_so", &reason);
-    }
+    there_and_back(0, release("3.6"), release("3.5"), "3.4").unwrap();
 }
 
 #[test]
+#[ignore = "needs etcd 3.6 (VARVE_ETCD36), etcd 3.7 (VARVE_ETCD37)"]
 fn a_cluster_goes_from_3_7_to_3_6_and_back() {
     for leader in [0, 1] {
-        if let Err(reason) = there_and_back(leader, release("3.7"), release("3.6"), "3.5") {
-            return skipped("a_cluster_goes_from_3_7_to_3_6_and_back", &reason);
-        }
+        there_and_back(leader, release("3.7"), release("3.6"), "3.5").unwrap();
     }
 }
 
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR), etcd 3.6 (VARVE_ETCD36), etcd 3.7 (VARVE_ETCD37)"]
 fn downgrade_requests_are_answered_as_by_etcd() {
     for compat in ["3.5", "3.6", "3.7"] {
         let etcd = release(compat).etcd;
@@ -189,10 +187,7 @@ fn downgrade_requests_are_answered_as_by_etcd() {
             }
             Ok([one, other])
         });
-        let groups = match both {
-            Ok(groups) => groups,
-            Err(reason) => return skipped("downgrade_requests_are_answered_as_by_etcd", &reason),
-        };
+        let groups = both.unwrap();
         let (validate, enable, cancel) = (0, 1, 2);
         for (action, version) in [
             (validate, "3.4"),
@@ -227,11 +222,9 @@ fn downgrade_requests_are_answered_as_by_etcd() {
 }
 
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn a_directory_of_3_5_goes_back_to_etcd_3_5_unless_told_otherwise() {
-    let mut group = match etcd().and_then(|etcd| Group::new(vec![etcd])) {
-        Ok(group) => group,
-        Err(reason) => return skipped("a_directory_of_3_5_goes_back", &reason),
-    };
+    let mut group = etcd().and_then(|etcd| Group::new(vec![etcd])).unwrap();
     let etcd = group.seats[0].program.clone();
     group.start_all();
     group.ctl(&[0], &["put", "by", "etcd"]);
@@ -256,11 +249,9 @@ fn a_directory_of_3_5_goes_back_to_etcd_3_5_unless_told_otherwise() {
 }
 
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn a_member_becomes_what_the_cluster_that_it_joins_is_of() {
-    let mut group = match etcd().and_then(|etcd| Group::new(vec![etcd])) {
-        Ok(group) => group,
-        Err(reason) => return skipped("a_member_becomes_what_the_cluster_is_of", &reason),
-    };
+    let mut group = etcd().and_then(|etcd| Group::new(vec![etcd])).unwrap();
     group.start_all();
     wait_version(&group, "3.5.0");
     let joining = group.add_seat(varve_without_flags());
@@ -270,11 +261,9 @@ fn a_member_becomes_what_the_cluster_that_it_joins_is_of() {
 }
 
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn a_downgraded_cluster_takes_new_members_of_both_kinds() {
-    let mut group = match etcd().and_then(|_| Group::new(vec![varve("3.6")])) {
-        Ok(group) => group,
-        Err(reason) => return skipped("a_downgraded_cluster_takes_new_members", &reason),
-    };
+    let mut group = Group::new(vec![varve("3.6")]).unwrap();
     group.start_all();
     wait_version(&group, "3.6.0");
     let enable = DowngradeAction::Enable.into();
@@ -296,12 +285,11 @@ fn a_downgraded_cluster_takes_new_members_of_both_kinds() {
 
 /// Members that stop together, as after a power cut, and one that goes on alone.
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn a_cluster_forced_anew_is_of_the_release_it_was_of() {
-    let mut group = match etcd().and_then(|etcd| Group::new(vec![etcd.clone(), etcd.clone(), etcd]))
-    {
-        Ok(group) => group,
-        Err(reason) => return skipped("a_cluster_forced_anew_is_of_the_release", &reason),
-    };
+    let mut group = etcd()
+        .and_then(|etcd| Group::new(vec![etcd.clone(), etcd.clone(), etcd]))
+        .unwrap();
     let etcd = group.seats[0].program.clone();
     group.start_all();
     wait_version(&group, "3.5.0");

@@ -10,13 +10,11 @@ use super::load::fill;
 use super::processes::finish;
 use super::traffic::{Plan, Traffic};
 use crate::client::{Client, block_on, delete, get, op_delete, op_put, put, revision, txn};
-use crate::harness::{is_varve, skipped};
+use crate::harness::require_varve;
 
 /// A running cluster of three, or why there is none.
 fn of_both_engines() -> Result<Group, String> {
-    if !is_varve() {
-        return Err("etcd has one engine".to_owned());
-    }
+    require_varve();
     let mut group = Group::new(vec![varve("3.6"), varve("3.6"), varve("3.6")])?;
     for (seat, engine) in [(0, "lsm"), (1, "btree"), (2, "lsm")] {
         group.seats[seat].flags.push(format!("--backend={engine}"));
@@ -27,16 +25,12 @@ fn of_both_engines() -> Result<Group, String> {
 
 /// One member's database comes from etcd, one is a btree, one is not; each gets the state as a snapshot once.
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn members_of_different_engines_agree_through_snapshots_and_compactions() {
-    const NAME: &str = "members_of_different_engines_agree";
-    if !is_varve() {
-        return skipped(NAME, "etcd has one engine");
-    }
-    let group = etcd().and_then(|etcd| Group::new(vec![varve("3.5"), varve("3.5"), etcd]));
-    let mut group = match group {
-        Ok(group) => group,
-        Err(reason) => return skipped(NAME, &reason),
-    };
+    require_varve();
+    let mut group = etcd()
+        .and_then(|etcd| Group::new(vec![varve("3.5"), varve("3.5"), etcd]))
+        .unwrap();
     group.flags = vec!["--snapshot-count=50".to_owned()];
     for (seat, engine) in [(0, "lsm"), (1, "btree")] {
         let flags = &mut group.seats[seat].flags;
@@ -77,11 +71,7 @@ fn members_of_different_engines_agree_through_snapshots_and_compactions() {
 
 #[test]
 fn a_cluster_of_both_engines_serves_while_members_are_killed_and_replaced() {
-    const NAME: &str = "a_cluster_of_both_engines_serves";
-    let mut group = match of_both_engines() {
-        Ok(group) => group,
-        Err(reason) => return skipped(NAME, &reason),
-    };
+    let mut group = of_both_engines().unwrap();
     let traffic = Traffic::start(group.urls(), Plan::default());
     for seat in [0, 1, 2, 0] {
         traffic.wait_progress(&group.urls());
@@ -100,14 +90,10 @@ fn a_cluster_of_both_engines_serves_while_members_are_killed_and_replaced() {
 /// Puts and deletions on keys that few have to share, compacted at places that members reach at different times.
 #[test]
 fn members_of_different_engines_have_equal_hashes_after_every_compaction() {
-    const NAME: &str = "members_of_different_engines_have_equal_hashes";
     const OPERATIONS: u64 = 100_000;
     const PER_TXN: u64 = 100;
     const COMPACTIONS: u64 = 20;
-    let group = match of_both_engines() {
-        Ok(group) => group,
-        Err(reason) => return skipped(NAME, &reason),
-    };
+    let group = of_both_engines().unwrap();
     block_on(async {
         let urls = group.seats.iter().map(Seat::client_url);
         let mut members = join_all(urls.map(Client::connect_to)).await;

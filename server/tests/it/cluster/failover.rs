@@ -7,14 +7,10 @@ use rustix::process::Signal;
 use super::bootstrap::three;
 use super::long;
 use super::traffic::{Plan, Traffic};
-use crate::harness::skipped;
 
 #[test]
 fn no_acknowledged_write_is_lost_when_leaders_are_killed() {
-    let mut group = match three() {
-        Ok(group) => group,
-        Err(reason) => return skipped("no_acknowledged_write_is_lost", &reason),
-    };
+    let mut group = three().unwrap();
     let urls = group.urls();
     let traffic = Traffic::start(urls.clone(), Plan::default());
     traffic.wait_progress(&urls);
@@ -43,10 +39,7 @@ fn no_acknowledged_write_is_lost_when_leaders_are_killed() {
 
 #[test]
 fn a_leader_that_stood_still_answers_no_stale_read() {
-    let group = match three() {
-        Ok(group) => group,
-        Err(reason) => return skipped("a_leader_that_stood_still", &reason),
-    };
+    let group = three().unwrap();
     let old = group.leader();
     let others: Vec<usize> = (0..3).filter(|&i| i != old).collect();
     group.ctl(&others, &["put", "k", "before"]);
@@ -71,10 +64,7 @@ fn a_leader_that_stood_still_answers_no_stale_read() {
 
 #[test]
 fn a_leader_that_stood_still_for_three_seconds_tells_nobody_of_its_past() {
-    let group = match three() {
-        Ok(group) => group,
-        Err(reason) => return skipped("a_leader_that_stood_still_for_three_seconds", &reason),
-    };
+    let group = three().unwrap();
     let urls = group.urls();
     let traffic = Traffic::start(urls.clone(), Plan::default());
     // Clients of all members have requests in the sockets of the one that stands still; those of the

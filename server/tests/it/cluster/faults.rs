@@ -5,14 +5,10 @@ use std::time::Duration;
 use super::disturbed::Disturbed;
 use super::long;
 use super::proxy::{Faults, Proxy};
-use crate::harness::skipped;
 
 #[test]
 fn a_partitioned_cluster_goes_on_with_its_majority_and_comes_together_again() {
-    let mut disturbed = match Disturbed::start(3) {
-        Ok(disturbed) => disturbed,
-        Err(reason) => return skipped("a_partitioned_cluster", &reason),
-    };
+    let mut disturbed = Disturbed::start(3).unwrap();
     let traffic = disturbed.traffic();
     for _ in 0..if long() { 10 } else { 1 } {
         // The leader alone: the others elect one and go on, it acknowledges nothing.
@@ -50,10 +46,7 @@ fn a_partitioned_cluster_goes_on_with_its_majority_and_comes_together_again() {
 
 #[test]
 fn five_members_cut_in_two_go_on_in_the_larger_part() {
-    let mut disturbed = match Disturbed::start(5) {
-        Ok(disturbed) => disturbed,
-        Err(reason) => return skipped("five_members_cut_in_two", &reason),
-    };
+    let mut disturbed = Disturbed::start(5).unwrap();
     let traffic = disturbed.traffic();
     for round in 0..if long() { 10 } else { 1 } {
         traffic.wait_progress(&disturbed.urls());
@@ -74,10 +67,7 @@ fn five_members_cut_in_two_go_on_in_the_larger_part() {
 
 #[test]
 fn a_cluster_recovers_from_one_way_cuts() {
-    let mut disturbed = match Disturbed::start(3) {
-        Ok(disturbed) => disturbed,
-        Err(reason) => return skipped("a_cluster_recovers_from_one_way_cuts", &reason),
-    };
+    let mut disturbed = Disturbed::start(3).unwrap();
     let traffic = disturbed.traffic();
     for round in 0..if long() { 12 } else { 2 } {
         let leader = disturbed.group.leader();
@@ -101,10 +91,7 @@ fn a_cluster_recovers_from_one_way_cuts() {
 
 #[test]
 fn a_cluster_works_over_slow_and_lossy_links() {
-    let mut disturbed = match Disturbed::start(3) {
-        Ok(disturbed) => disturbed,
-        Err(reason) => return skipped("a_cluster_works_over_slow_and_lossy_links", &reason),
-    };
+    let mut disturbed = Disturbed::start(3).unwrap();
     let traffic = disturbed.traffic();
     let faults = [
         Faults {

@@ -9,8 +9,9 @@ use varve_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use varve_proto::etcdserverpb::{LeaseGrantRequest, StatusRequest};
 
 use super::group::Group;
-use super::refusals::each;
+use super::refusals::with_three;
 use crate::client::{block_on, put};
+use crate::harness::{Program, test_varve_and_etcd};
 
 async fn connect(group: &Group, seat: usize) -> Channel {
     let endpoint = Endpoint::from_shared(group.seats[seat].client_url()).unwrap();
@@ -47,45 +48,42 @@ async fn write_in_vain(group: &Group, seat: usize) {
     }
 }
 
-#[test]
-fn a_write_that_was_refused_without_a_leader_does_not_happen_when_there_is_one() {
-    each(
-        "a_write_that_was_refused_without_a_leader",
-        |mut group, _| {
-            // All three of them: who is left may have led, or have followed.
-            for left in 0..3 {
-                let others: Vec<usize> = (0..3).filter(|&i| i != left).collect();
-                for &other in &others {
-                    group.seats[other].kill();
-                }
-                block_on(async {
-                    let mut client = MaintenanceClient::new(connect(&group, left).await);
-                    while client
-                        .status(StatusRequest {})
-                        .await
-                        .unwrap()
-                        .into_inner()
-                        .leader
-                        != 0
-                    {
-                        tokio::time::sleep(Duration::from_millis(50)).await;
-                    }
-                    write_in_vain(&group, left).await;
-                });
-                for &other in &others {
-                    group.start(other, &[other], "existing");
-                }
-                for seat in 0..3 {
-                    group.wait_healthy(seat);
-                }
-                group.ctl(&[left], &["put", "after", "v"]);
-                let keys = group.ctl(&[left], &["get", "", "--prefix", "--keys-only"]);
-                assert_eq!(keys, "after\n\n");
-                let leases = group.ctl(&[left], &["lease", "list"]);
-                assert_eq!(leases, "found 0 leases\n");
+fn a_write_that_was_refused_without_a_leader_does_not_happen_when_there_is_one(program: Program) {
+    with_three(program, |mut group, _| {
+        // All three of them: who is left may have led, or have followed.
+        for left in 0..3 {
+            let others: Vec<usize> = (0..3).filter(|&i| i != left).collect();
+            for &other in &others {
+                group.seats[other].kill();
             }
-            group.equal_hashes();
-            group.assert_no_damage();
-        },
-    );
+            block_on(async {
+                let mut client = MaintenanceClient::new(connect(&group, left).await);
+                while client
+                    .status(StatusRequest {})
+                    .await
+                    .unwrap()
+                    .into_inner()
+                    .leader
+                    != 0
+                {
+                    tokio::time::sleep(Duration::from_millis(50)).await;
+                }
+                write_in_vain(&group, left).await;
+            });
+            for &other in &others {
+                group.start(other, &[other], "existing");
+            }
+            for seat in 0..3 {
+                group.wait_healthy(seat);
+            }
+            group.ctl(&[left], &["put", "after", "v"]);
+            let keys = group.ctl(&[left], &["get", "", "--prefix", "--keys-only"]);
+            assert_eq!(keys, "after\n\n");
+            let leases = group.ctl(&[left], &["lease", "list"]);
+            assert_eq!(leases, "found 0 leases\n");
+        }
+        group.equal_hashes();
+        group.assert_no_damage();
+    });
 }
+test_varve_and_etcd!(a_write_that_was_refused_without_a_leader_does_not_happen_when_there_is_one);

@@ -1,4 +1,4 @@
-//! Members of one cluster, started and stopped one by one, and etcdctl pointed at them.
+//! Members of one cluster, started and stopped one by one, and a command-line client for them.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -42,7 +42,8 @@ pub(crate) fn etcd_37() -> Result<Program, String> {
 }
 
 fn named_by(variable: &str) -> Result<Program, String> {
-    let path = std::env::var_os(variable).ok_or_else(|| format!("{variable} is not set"))?;
+    let path = std::env::var_os(variable)
+        .ok_or_else(|| format!("{variable} is not set; see CONTRIBUTING.md"))?;
     Ok(Program {
         path: path.into(),
         flags: Vec::new(),
@@ -183,9 +184,16 @@ pub(crate) struct Group {
 }
 
 impl Group {
-    /// Seats for one member per program; nothing runs yet. An error says why it cannot be.
+    /// Prepares one member per program without starting any. Commands run through `varvectl`, or through etcd 3.5's
+    /// `etcdctl` if that release is among the programs.
     pub(crate) fn new(programs: Vec<Program>) -> Result<Self, String> {
-        let ctl = etcd_351("etcdctl")?;
+        let has_etcd_35 =
+            etcd_351("etcd").is_ok_and(|etcd| programs.iter().any(|program| program.path == etcd));
+        let ctl = if has_etcd_35 {
+            etcd_351("etcdctl")?
+        } else {
+            varve_testkit::program("varvectl")
+        };
         let mut group = Self {
             dir: scratch(),
             seats: Vec::new(),

@@ -11,7 +11,6 @@ use varve_proto::etcdserverpb::{MemberAddRequest, MemberRemoveRequest};
 use super::bootstrap::three;
 use super::group::{Group, etcd, varve};
 use crate::client::block_on;
-use crate::harness::skipped;
 
 const ROUNDS: usize = 40;
 /// How often the leader moves during the changes.
@@ -61,10 +60,7 @@ async fn come_and_go(group: &Group, pairs: &[(usize, usize)]) {
 
 #[test]
 fn a_change_right_after_another_is_not_lost_at_any_member() {
-    let group = match three() {
-        Ok(group) => group,
-        Err(reason) => return skipped("a_change_right_after_another", &reason),
-    };
+    let group = three().unwrap();
     wait_for_health(&group);
     let leader = group.leader();
     let [one, other] = [(leader + 1) % 3, (leader + 2) % 3];
@@ -81,10 +77,7 @@ fn a_change_right_after_another_is_not_lost_at_any_member() {
 
 #[test]
 fn a_change_right_after_another_is_not_lost_while_the_leader_moves() {
-    let group = match three() {
-        Ok(group) => group,
-        Err(reason) => return skipped("a_change_right_after_another", &reason),
-    };
+    let group = three().unwrap();
     wait_for_health(&group);
     let ids: Vec<String> = (0..3).map(|seat| group.id(0, seat)).collect();
     let done = AtomicBool::new(false);
@@ -120,16 +113,14 @@ fn a_change_right_after_another_is_not_lost_while_the_leader_moves() {
 
 /// An etcd that leads puts an empty entry in the place of a change that comes too early: ours asks again.
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn a_change_right_after_another_is_not_lost_under_a_leader_of_etcd() {
     let started = etcd().and_then(|etcd| {
         let mut group = Group::new(vec![etcd.clone(), varve("3.5"), etcd])?;
         group.start_all();
         Ok(group)
     });
-    let group = match started {
-        Ok(group) => group,
-        Err(reason) => return skipped("a_change_right_after_another", &reason),
-    };
+    let group = started.unwrap();
     wait_for_health(&group);
     if group.leader() == 1 {
         let id = group.id(0, 0);

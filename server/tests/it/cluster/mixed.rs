@@ -4,7 +4,7 @@ use super::changes::add;
 use super::group::{Group, etcd, etcd_36, etcd_37, varve, wait_for};
 use super::long;
 use super::traffic::{Plan, Traffic};
-use crate::harness::{Program, skipped};
+use crate::harness::Program;
 use crate::metrics::{families, get as scrape};
 use crate::nesting::put_nested;
 
@@ -90,36 +90,37 @@ fn lead_and_follow(etcd: Program, compat: &str) -> Result<(), String> {
 }
 
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn members_of_both_kinds_lead_and_follow_each_other() {
     for compat in ["3.5", "3.6"] {
-        if let Err(reason) = etcd().and_then(|etcd| lead_and_follow(etcd, compat)) {
-            return skipped("members_of_both_kinds", &reason);
-        }
+        etcd()
+            .and_then(|etcd| lead_and_follow(etcd, compat))
+            .unwrap();
     }
 }
 
 #[test]
+#[ignore = "needs etcd 3.6 (VARVE_ETCD36)"]
 fn members_of_both_kinds_lead_and_follow_each_other_at_3_6() {
-    if let Err(reason) = etcd_36().and_then(|etcd| lead_and_follow(etcd, "3.6")) {
-        skipped("members_of_both_kinds_at_3_6", &reason);
-    }
+    etcd_36()
+        .and_then(|etcd| lead_and_follow(etcd, "3.6"))
+        .unwrap();
 }
 
 #[test]
+#[ignore = "needs etcd 3.7 (VARVE_ETCD37)"]
 fn members_of_both_kinds_lead_and_follow_each_other_at_3_7() {
-    if let Err(reason) = etcd_37().and_then(|etcd| lead_and_follow(etcd, "3.7")) {
-        skipped("members_of_both_kinds_at_3_7", &reason);
-    }
+    etcd_37()
+        .and_then(|etcd| lead_and_follow(etcd, "3.7"))
+        .unwrap();
 }
 
 /// Transactions that an etcd takes reach its neighbour through the log, whatever their depth.
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn what_an_etcd_member_accepts_is_applied_and_replayed_beside_it() {
     let programs = etcd().map(|etcd| vec![etcd.clone(), varve("3.5"), etcd]);
-    let mut group = match programs.and_then(Group::new) {
-        Ok(group) => group,
-        Err(reason) => return skipped("what_an_etcd_member_accepts", &reason),
-    };
+    let mut group = programs.and_then(Group::new).unwrap();
     group.flags.push("--max-txn-ops=1000000".to_owned());
     group.start_all();
     put_nested(&group.seats[0].client_url(), &[49, 60, 127, 128, 300]);
@@ -174,15 +175,17 @@ fn replace_and_back(etcd: Program, compat: &str) -> Result<(), String> {
 }
 
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn a_rolling_replacement_of_etcd_and_back_loses_nothing() {
-    if let Err(reason) = etcd().and_then(|etcd| replace_and_back(etcd, "3.5")) {
-        skipped("a_rolling_replacement", &reason);
-    }
+    etcd()
+        .and_then(|etcd| replace_and_back(etcd, "3.5"))
+        .unwrap();
 }
 
 #[test]
+#[ignore = "needs etcd 3.6 (VARVE_ETCD36)"]
 fn a_rolling_replacement_of_etcd_3_6_and_back_loses_nothing() {
-    if let Err(reason) = etcd_36().and_then(|etcd| replace_and_back(etcd, "3.6")) {
-        skipped("a_rolling_replacement_at_3_6", &reason);
-    }
+    etcd_36()
+        .and_then(|etcd| replace_and_back(etcd, "3.6"))
+        .unwrap();
 }

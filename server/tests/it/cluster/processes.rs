@@ -12,7 +12,6 @@ use super::changes::add;
 use super::group::{Group, varve};
 use super::long;
 use super::traffic::{Plan, Traffic};
-use crate::harness::skipped;
 
 /// Judges the clients, and that the members agree.
 pub(crate) fn finish(group: &Group, traffic: Traffic) {
@@ -24,10 +23,7 @@ pub(crate) fn finish(group: &Group, traffic: Traffic) {
 
 #[test]
 fn members_that_are_killed_at_random_come_back_with_everything() {
-    let mut group = match three() {
-        Ok(group) => group,
-        Err(reason) => return skipped("members_that_are_killed_at_random", &reason),
-    };
+    let mut group = three().unwrap();
     let urls = group.urls();
     let traffic = Traffic::start(urls.clone(), Plan::default());
     let mut rng = Rng::new(7);
@@ -54,10 +50,7 @@ fn members_that_are_killed_at_random_come_back_with_everything() {
 #[test]
 fn five_members_go_on_with_two_down() {
     let programs = (0..5).map(|_| varve("3.6")).collect();
-    let mut group = match Group::new(programs) {
-        Ok(group) => group,
-        Err(reason) => return skipped("five_members_go_on_with_two_down", &reason),
-    };
+    let mut group = Group::new(programs).unwrap();
     group.start_all();
     let plan = Plan {
         clients: 2,
@@ -84,10 +77,7 @@ fn five_members_go_on_with_two_down() {
 /// Pauses: the whole process stands still most of the time, in short beats.
 #[test]
 fn a_member_that_pauses_holds_nobody_up_for_long_and_loses_nothing() {
-    let group = match three() {
-        Ok(group) => group,
-        Err(reason) => return skipped("a_member_that_pauses", &reason),
-    };
+    let group = three().unwrap();
     let urls = group.urls();
     let traffic = Traffic::start(urls.clone(), Plan::default());
     for round in 0..if long() { 10 } else { 2 } {
@@ -116,10 +106,7 @@ fn a_member_that_pauses_holds_nobody_up_for_long_and_loses_nothing() {
 
 #[test]
 fn a_member_is_removed_and_added_again_under_load() {
-    let mut group = match three() {
-        Ok(group) => group,
-        Err(reason) => return skipped("a_member_is_removed_and_added_again", &reason),
-    };
+    let mut group = three().unwrap();
     let traffic = Traffic::start(group.urls(), Plan::default());
     for round in 0..if long() { 10 } else { 2 } {
         traffic.wait_progress(&group.urls());
@@ -205,17 +192,12 @@ impl Drop for SmallDisk {
 }
 
 #[test]
+#[ignore = "needs root, to mount a tmpfs"]
 fn a_member_whose_disk_is_full_stops_and_comes_back_when_there_is_space() {
-    let mut group = match Group::new(vec![varve("3.6"), varve("3.6"), varve("3.6")]) {
-        Ok(group) => group,
-        Err(reason) => return skipped("a_member_whose_disk_is_full", &reason),
-    };
+    let mut group = Group::new(vec![varve("3.6"), varve("3.6"), varve("3.6")]).unwrap();
     // Segments of the log are 64 MiB each; the database grows.
     let megabytes = if long() { 2000 } else { 600 };
-    let disk = match SmallDisk::mount(&group.dir.path().join("small"), megabytes) {
-        Ok(disk) => disk,
-        Err(reason) => return skipped("a_member_whose_disk_is_full", &reason),
-    };
+    let disk = SmallDisk::mount(&group.dir.path().join("small"), megabytes).unwrap();
     let seat = 1;
     group.seats[seat].data_dir = disk.0.join("data");
     group.start_all();

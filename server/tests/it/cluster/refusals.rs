@@ -2,22 +2,14 @@
 //!
 //! Each test runs against both, with the same expectations. What only one of them says is left out.
 
-use super::group::{Group, etcd, varve, wait_for};
-use crate::harness::{Program, skipped};
+use super::group::{Group, wait_for};
+use crate::harness::{Program, test_varve_and_etcd};
 
-/// Runs a test against three members of each kind.
-pub(super) fn each(test: &str, body: impl Fn(Group, Program)) {
-    for program in [Ok(varve("3.5")), etcd()] {
-        let started = program.and_then(|program| {
-            let mut group = Group::new(vec![program.clone(), program.clone(), program.clone()])?;
-            group.start_all();
-            Ok((group, program))
-        });
-        match started {
-            Ok((group, program)) => body(group, program),
-            Err(reason) => return skipped(test, &reason),
-        }
-    }
+/// Runs `body` against a new cluster of three members.
+pub(super) fn with_three(program: Program, body: impl Fn(Group, Program)) {
+    let mut group = Group::new(vec![program.clone(); 3]).unwrap();
+    group.start_all();
+    body(group, program);
 }
 
 /// The cluster serves, and its members agree.
@@ -30,9 +22,8 @@ fn unharmed(group: &Group, seats: &[usize]) {
     group.assert_no_damage();
 }
 
-#[test]
-fn a_member_of_another_token_is_not_let_in() {
-    each("a_member_of_another_token", |mut group, _| {
+fn a_member_of_another_token_is_not_let_in(program: Program) {
+    with_three(program, |mut group, _| {
         // The third begins again with another token, as it might by a mistake in its flags.
         let lost = (group.leader() + 1) % 3;
         let others: Vec<usize> = (0..3).filter(|&i| i != lost).collect();
@@ -50,10 +41,10 @@ fn a_member_of_another_token_is_not_let_in() {
         group.seats[lost].kill();
     });
 }
+test_varve_and_etcd!(a_member_of_another_token_is_not_let_in);
 
-#[test]
-fn a_url_that_the_flags_contradict_is_refused() {
-    each("a_url_that_the_flags_contradict", |mut group, program| {
+fn a_url_that_the_flags_contradict_is_refused(program: Program) {
+    with_three(program, |mut group, program| {
         let extra = group.add_seat(program);
         let members = group.initial_cluster(&[0, 1, 2]);
         let own = group.initial_cluster(&[extra]);
@@ -66,7 +57,7 @@ fn a_url_that_the_flags_contradict_is_refused() {
             ("m0", members),
         ];
         for (name, cluster) in clusters {
-            group.seats[extra].name = name.to_owned();
+            name.clone_into(&mut group.seats[extra].name);
             group.start_with(extra, &cluster, "new");
             let status = group.seats[extra].wait_end();
             let output = group.seats[extra].output();
@@ -76,61 +67,52 @@ fn a_url_that_the_flags_contradict_is_refused() {
         unharmed(&group, &[0, 1, 2]);
     });
 }
+test_varve_and_etcd!(a_url_that_the_flags_contradict_is_refused);
 
-#[test]
-fn a_further_member_that_takes_the_cluster_for_new_is_not_let_in() {
-    each(
-        "a_further_member_that_takes_the_cluster",
-        |mut group, program| {
-            let extra = group.add_seat(program);
-            group.start(extra, &[0, 1, 2, extra], "new");
-            wait_for("a refusal", || {
-                let output = group.seats[extra].output();
-                output.contains("cluster ID mismatch").then_some(())
-            });
-            unharmed(&group, &[0, 1, 2]);
-            let list = group.ctl(&[0], &["member", "list"]);
-            assert_eq!(list.lines().count(), 3, "{list}");
-            group.seats[extra].kill();
-            // Nor if it takes it for what it is, but nobody added it: the cluster is complete without it.
-            std::fs::remove_dir_all(&group.seats[extra].data_dir).unwrap();
-            group.start(extra, &[0, 1, 2, extra], "existing");
-            assert!(!group.seats[extra].wait_end().success());
-            let output = group.seats[extra].output();
-            assert!(output.contains("member count is unequal"), "{output}");
-            unharmed(&group, &[0, 1, 2]);
-        },
-    );
-}
-
-#[test]
-fn a_member_that_is_too_old_for_the_cluster_is_refused() {
-    for program in [Ok(varve("3.5")), etcd()] {
-        let started = program.and_then(|program| Ok((super::bootstrap::three()?, program)));
-        let (mut group, program) = match started {
-            Ok(started) => started,
-            Err(reason) => return skipped("a_member_that_is_too_old", &reason),
-        };
+fn a_further_member_that_takes_the_cluster_for_new_is_not_let_in(program: Program) {
+    with_three(program, |mut group, program| {
         let extra = group.add_seat(program);
-        let url = group.seats[extra].peer_url();
-        let all = [0, 1, 2];
-        group.ctl_at_last(&all, &["member", "add", "m3", "--peer-urls", &url]);
+        group.start(extra, &[0, 1, 2, extra], "new");
+        wait_for("a refusal", || {
+            let output = group.seats[extra].output();
+            output.contains("cluster ID mismatch").then_some(())
+        });
+        unharmed(&group, &[0, 1, 2]);
+        let list = group.ctl(&[0], &["member", "list"]);
+        assert_eq!(list.lines().count(), 3, "{list}");
+        group.seats[extra].kill();
+        // Nor if it takes it for what it is, but nobody added it: the cluster is complete without it.
+        std::fs::remove_dir_all(&group.seats[extra].data_dir).unwrap();
         group.start(extra, &[0, 1, 2, extra], "existing");
         assert!(!group.seats[extra].wait_end().success());
         let output = group.seats[extra].output();
-        let why = "incompatible with current running cluster";
-        assert!(output.contains(why), "{output}");
-        unharmed(&group, &all);
-        // The one that is added in vain can be taken out again.
-        let id = group.id(0, extra);
-        group.ctl_at_last(&all, &["member", "remove", &id]);
-        unharmed(&group, &all);
-    }
+        assert!(output.contains("member count is unequal"), "{output}");
+        unharmed(&group, &[0, 1, 2]);
+    });
 }
+test_varve_and_etcd!(a_further_member_that_takes_the_cluster_for_new_is_not_let_in);
 
-#[test]
-fn a_directory_of_a_removed_member_is_not_used_for_the_one_that_takes_its_place() {
-    each("a_directory_of_a_removed_member", |mut group, _| {
+fn a_member_that_is_too_old_for_the_cluster_is_refused(program: Program) {
+    let mut group = super::bootstrap::three().unwrap();
+    let extra = group.add_seat(program);
+    let url = group.seats[extra].peer_url();
+    let all = [0, 1, 2];
+    group.ctl_at_last(&all, &["member", "add", "m3", "--peer-urls", &url]);
+    group.start(extra, &[0, 1, 2, extra], "existing");
+    assert!(!group.seats[extra].wait_end().success());
+    let output = group.seats[extra].output();
+    let why = "incompatible with current running cluster";
+    assert!(output.contains(why), "{output}");
+    unharmed(&group, &all);
+    // The one that is added in vain can be taken out again.
+    let id = group.id(0, extra);
+    group.ctl_at_last(&all, &["member", "remove", &id]);
+    unharmed(&group, &all);
+}
+test_varve_and_etcd!(a_member_that_is_too_old_for_the_cluster_is_refused);
+
+fn a_directory_of_a_removed_member_is_not_used_for_the_one_that_takes_its_place(program: Program) {
+    with_three(program, |mut group, _| {
         let gone = (group.leader() + 1) % 3;
         let others: Vec<usize> = (0..3).filter(|&i| i != gone).collect();
         let id = group.id(others[0], gone);
@@ -156,38 +138,35 @@ fn a_directory_of_a_removed_member_is_not_used_for_the_one_that_takes_its_place(
         group.equal_hashes();
     });
 }
+test_varve_and_etcd!(a_directory_of_a_removed_member_is_not_used_for_the_one_that_takes_its_place);
 
-#[test]
-fn a_member_that_joins_without_a_quorum_waits_for_it() {
-    each(
-        "a_member_that_joins_without_a_quorum",
-        |mut group, program| {
-            let extra = group.add_seat(program);
-            let url = group.seats[extra].peer_url();
-            group.ctl_at_last(&[0], &["member", "add", "m3", "--peer-urls", &url]);
-            for down in [1, 2] {
-                group.seats[down].kill();
-            }
-            group.start(extra, &[0, 1, 2, extra], "existing");
-            // Neither lets anybody change anything, and nobody ends.
-            let put = ["--command-timeout=3s", "put", "k", "v"];
-            group.ctl_fails(&[0], &put);
-            group.ctl_fails(&[extra], &put);
-            for back in [1, 2] {
-                group.start(back, &[back], "existing");
-            }
-            for seat in 0..4 {
-                group.wait_healthy(seat);
-            }
-            unharmed(&group, &[0, 1, 2, extra]);
-            group.equal_hashes();
-        },
-    );
+fn a_member_that_joins_without_a_quorum_waits_for_it(program: Program) {
+    with_three(program, |mut group, program| {
+        let extra = group.add_seat(program);
+        let url = group.seats[extra].peer_url();
+        group.ctl_at_last(&[0], &["member", "add", "m3", "--peer-urls", &url]);
+        for down in [1, 2] {
+            group.seats[down].kill();
+        }
+        group.start(extra, &[0, 1, 2, extra], "existing");
+        // Neither lets anybody change anything, and nobody ends.
+        let put = ["--command-timeout=3s", "put", "k", "v"];
+        group.ctl_fails(&[0], &put);
+        group.ctl_fails(&[extra], &put);
+        for back in [1, 2] {
+            group.start(back, &[back], "existing");
+        }
+        for seat in 0..4 {
+            group.wait_healthy(seat);
+        }
+        unharmed(&group, &[0, 1, 2, extra]);
+        group.equal_hashes();
+    });
 }
+test_varve_and_etcd!(a_member_that_joins_without_a_quorum_waits_for_it);
 
-#[test]
-fn a_member_that_went_back_in_time_harms_nobody_and_is_replaced() {
-    each("a_member_that_went_back_in_time", |mut group, _| {
+fn a_member_that_went_back_in_time_harms_nobody_and_is_replaced(program: Program) {
+    with_three(program, |mut group, _| {
         // What one had some writes ago is put in the place of what it has: it lost what it acknowledged.
         let back = (group.leader() + 1) % 3;
         let others: Vec<usize> = (0..3).filter(|&i| i != back).collect();
@@ -227,6 +206,7 @@ fn a_member_that_went_back_in_time_harms_nobody_and_is_replaced() {
         group.equal_hashes();
     });
 }
+test_varve_and_etcd!(a_member_that_went_back_in_time_harms_nobody_and_is_replaced);
 
 /// Copies a directory.
 fn copy(from: &std::path::Path, to: &std::path::Path) {

@@ -5,14 +5,10 @@ use std::process::Stdio;
 
 use super::bootstrap::three;
 use super::group::{Group, varve, wait_for};
-use crate::harness::skipped;
 
 #[test]
 fn leases_are_kept_by_the_leader_and_served_by_everybody() {
-    let group = match three() {
-        Ok(group) => group,
-        Err(reason) => return skipped("leases_are_kept_by_the_leader", &reason),
-    };
+    let group = three().unwrap();
     let leader = group.leader();
     let follower = (leader + 1) % 3;
     let granted = group.ctl(&[follower], &["lease", "grant", "600"]);
@@ -50,10 +46,7 @@ fn leases_are_kept_by_the_leader_and_served_by_everybody() {
 
 #[test]
 fn a_watch_on_a_follower_sees_what_others_write() {
-    let group = match three() {
-        Ok(group) => group,
-        Err(reason) => return skipped("a_watch_on_a_follower", &reason),
-    };
+    let group = three().unwrap();
     let leader = group.leader();
     let follower = (leader + 1) % 3;
     let mut watch = group
@@ -76,10 +69,7 @@ fn a_watch_on_a_follower_sees_what_others_write() {
 
 #[test]
 fn an_alarm_of_one_member_holds_for_all() {
-    let mut group = match Group::new(vec![varve("3.6"), varve("3.6"), varve("3.6")]) {
-        Ok(group) => group,
-        Err(reason) => return skipped("an_alarm_of_one_member_holds_for_all", &reason),
-    };
+    let mut group = Group::new(vec![varve("3.6"), varve("3.6"), varve("3.6")]).unwrap();
     let small = 1;
     group.seats[small]
         .flags
@@ -109,10 +99,7 @@ fn an_alarm_of_one_member_holds_for_all() {
 
 #[test]
 fn a_follower_whose_database_is_full_tells_everybody_unasked() {
-    let mut group = match Group::new(vec![varve("3.6"), varve("3.6"), varve("3.6")]) {
-        Ok(group) => group,
-        Err(reason) => return skipped("a_follower_whose_database_is_full", &reason),
-    };
+    let mut group = Group::new(vec![varve("3.6"), varve("3.6"), varve("3.6")]).unwrap();
     let small = 1;
     group.seats[small]
         .flags
@@ -133,10 +120,7 @@ fn a_follower_whose_database_is_full_tells_everybody_unasked() {
 
 #[test]
 fn members_with_equal_contents_pass_the_checks() {
-    let mut group = match Group::new(vec![varve("3.6"), varve("3.6"), varve("3.6")]) {
-        Ok(group) => group,
-        Err(reason) => return skipped("members_with_equal_contents_pass", &reason),
-    };
+    let mut group = Group::new(vec![varve("3.6"), varve("3.6"), varve("3.6")]).unwrap();
     group.flags = [
         "--feature-gates=InitialCorruptCheck=true,CompactHashCheck=true",
         "--corrupt-check-time=500ms",

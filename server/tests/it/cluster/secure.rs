@@ -15,7 +15,7 @@ use super::group::{Group, etcd, etcd_36, varve};
 use super::long;
 use super::traffic::{Plan, Traffic};
 use crate::certificates::{Authority, Issued};
-use crate::harness::{Program, skipped};
+use crate::harness::Program;
 
 /// Makes the connections of a client that has a certificate.
 #[derive(Clone)]
@@ -160,16 +160,12 @@ fn exchange_and_back(etcd: Program, compat: &str) -> Result<(), String> {
 }
 
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR), etcd 3.6 (VARVE_ETCD36)"]
 fn a_rolling_exchange_with_certificates_and_users_loses_nothing() {
-    if let Err(reason) = etcd().and_then(|etcd| exchange_and_back(etcd, "3.5")) {
-        skipped("a_rolling_exchange_with_certificates_and_users", &reason);
-    }
-    if long()
-        && let Err(reason) = etcd_36().and_then(|etcd| exchange_and_back(etcd, "3.6"))
-    {
-        skipped(
-            "a_rolling_exchange_with_certificates_and_users_at_3_6",
-            &reason,
-        );
+    etcd()
+        .and_then(|etcd| exchange_and_back(etcd, "3.5"))
+        .unwrap();
+    if long() {
+        exchange_and_back(etcd_36().unwrap(), "3.6").unwrap();
     }
 }

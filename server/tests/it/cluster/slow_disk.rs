@@ -8,7 +8,6 @@ use super::long;
 use super::processes::finish;
 use super::throttle::Throttle;
 use super::traffic::{Plan, Traffic};
-use crate::harness::skipped;
 
 /// A cluster, and a throttle for the disk that all its members are on.
 fn three_on_a_disk(name: &str) -> Result<(Group, Throttle), String> {
@@ -39,11 +38,9 @@ fn chosen(group: &Group, round: usize) -> usize {
 }
 
 #[test]
+#[ignore = "needs root, to throttle a block device with cgroups"]
 fn a_member_whose_disk_is_slow_holds_nobody_up_and_loses_nothing() {
-    let (group, throttle) = match three_on_a_disk("slow") {
-        Ok(both) => both,
-        Err(reason) => return skipped("a_member_whose_disk_is_slow", &reason),
-    };
+    let (group, throttle) = three_on_a_disk("slow").unwrap();
     let urls = group.urls();
     let traffic = Traffic::start(urls.clone(), Plan::default());
     for round in 0..if long() { 10 } else { 2 } {
@@ -73,11 +70,9 @@ fn a_member_whose_disk_is_slow_holds_nobody_up_and_loses_nothing() {
 }
 
 #[test]
+#[ignore = "needs root, to throttle a block device with cgroups"]
 fn a_leader_whose_disk_stands_still_hands_over_and_nothing_is_lost() {
-    let (mut group, throttle) = match three_on_a_disk("stalled") {
-        Ok(both) => both,
-        Err(reason) => return skipped("a_leader_whose_disk_stands_still", &reason),
-    };
+    let (mut group, throttle) = three_on_a_disk("stalled").unwrap();
     let urls = group.urls();
     let traffic = Traffic::start(urls.clone(), Plan::default());
     for _ in 0..if long() { 10 } else { 2 } {
@@ -105,11 +100,9 @@ fn a_leader_whose_disk_stands_still_hands_over_and_nothing_is_lost() {
 }
 
 #[test]
+#[ignore = "needs root, to throttle a block device with cgroups"]
 fn a_follower_whose_disk_stands_still_is_not_noticed() {
-    let (group, throttle) = match three_on_a_disk("follower") {
-        Ok(both) => both,
-        Err(reason) => return skipped("a_follower_whose_disk_stands_still", &reason),
-    };
+    let (group, throttle) = three_on_a_disk("follower").unwrap();
     let urls = group.urls();
     let traffic = Traffic::start(urls.clone(), Plan::default());
     traffic.wait_progress(&urls);

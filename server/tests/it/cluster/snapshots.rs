@@ -5,7 +5,7 @@ use std::process::Command;
 use super::changes::add;
 use super::group::{Group, etcd, varve};
 use super::load::fill;
-use crate::harness::{Program, etcd_351, scratch, skipped};
+use crate::harness::{Program, etcd_351, scratch};
 
 /// A member is down while the others write past their log, and catches up by snapshot.
 fn lag_and_catch_up(programs: Vec<Program>, lags: usize, leads: usize) -> Result<(), String> {
@@ -51,40 +51,39 @@ fn lag_and_catch_up(programs: Vec<Program>, lags: usize, leads: usize) -> Result
 #[test]
 fn a_member_that_lags_gets_a_snapshot() {
     let programs = vec![varve("3.6"), varve("3.6"), varve("3.6")];
-    if let Err(reason) = lag_and_catch_up(programs, 2, 0) {
-        skipped("a_member_that_lags_gets_a_snapshot", &reason);
-    }
+    lag_and_catch_up(programs, 2, 0).unwrap();
 }
 
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn a_member_gets_a_snapshot_from_etcd() {
-    let outcome =
-        etcd().and_then(|etcd| lag_and_catch_up(vec![etcd.clone(), etcd, varve("3.6")], 2, 0));
-    if let Err(reason) = outcome {
-        skipped("a_member_gets_a_snapshot_from_etcd", &reason);
-    }
+    etcd()
+        .and_then(|etcd| lag_and_catch_up(vec![etcd.clone(), etcd, varve("3.6")], 2, 0))
+        .unwrap();
 }
 
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn a_member_sends_a_snapshot_to_etcd() {
-    let outcome =
-        etcd().and_then(|etcd| lag_and_catch_up(vec![varve("3.5"), etcd.clone(), etcd], 2, 0));
-    if let Err(reason) = outcome {
-        skipped("a_member_sends_a_snapshot_to_etcd", &reason);
-    }
+    etcd()
+        .and_then(|etcd| lag_and_catch_up(vec![varve("3.5"), etcd.clone(), etcd], 2, 0))
+        .unwrap();
 }
 
 /// What `etcdctl snapshot save` takes of a cluster, etcdutl makes into new members' directories.
 #[test]
 fn a_saved_snapshot_becomes_a_new_cluster() {
-    let outcome = etcd_351("etcdutl").and_then(|etcdutl| {
-        let old = super::bootstrap::three()?;
-        Ok((etcdutl, old))
-    });
-    let (etcdutl, old) = match outcome {
-        Ok(both) => both,
-        Err(reason) => return skipped("a_saved_snapshot_becomes_a_new_cluster", &reason),
-    };
+    restore_cluster(&varve_testkit::program("varveutl"));
+}
+
+#[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
+fn etcdutl_restores_a_saved_snapshot_as_a_new_cluster() {
+    restore_cluster(&etcd_351("etcdutl").unwrap());
+}
+
+fn restore_cluster(utl: &std::path::Path) {
+    let old = super::bootstrap::three().unwrap();
     fill(&old.seats[0].client_url(), "fill/", 100, 100);
     let lease = old.ctl(&[0], &["lease", "grant", "6000"]);
     let lease = lease.split(' ').nth(1).unwrap();
@@ -99,7 +98,7 @@ fn a_saved_snapshot_becomes_a_new_cluster() {
     let mut group = Group::new(programs).unwrap();
     let cluster = group.initial_cluster(&[0, 1, 2]);
     for seat in &group.seats {
-        let output = Command::new(&etcdutl)
+        let output = Command::new(utl)
             .args(["snapshot", "restore"])
             .arg(&saved)
             .args(["--name", &seat.name, "--initial-cluster", &cluster])
@@ -138,10 +137,7 @@ fn a_saved_snapshot_becomes_a_new_cluster() {
 
 #[test]
 fn a_new_member_of_a_long_lived_cluster_starts_from_a_snapshot() {
-    let mut group = match Group::new(vec![varve("3.6")]) {
-        Ok(group) => group,
-        Err(reason) => return skipped("a_new_member_of_a_long_lived_cluster", &reason),
-    };
+    let mut group = Group::new(vec![varve("3.6")]).unwrap();
     group.flags = ["--snapshot-count=50", "--snapshot-catchup-entries=10"]
         .map(str::to_owned)
         .into();

@@ -10,7 +10,7 @@ use super::bootstrap::three;
 use super::group::{Group, varve, wait_for};
 use super::processes::SmallDisk;
 use crate::client::{block_on, put};
-use crate::harness::{get_from_peer, is_varve, skipped};
+use crate::harness::{get_from_peer, is_varve};
 
 /// Far above what a stop takes: 0.1 s, and 1.2 s more where requests wait in vain or a member does not answer.
 const LIMIT: Duration = Duration::from_secs(4);
@@ -31,10 +31,7 @@ fn stop(group: &mut Group, seat: usize, what: &str) {
 
 #[test]
 fn the_members_of_a_cluster_stop_one_after_the_other_in_no_time() {
-    let mut group = match three() {
-        Ok(group) => group,
-        Err(reason) => return skipped("the_members_of_a_cluster_stop", &reason),
-    };
+    let mut group = three().unwrap();
     let leader = group.leader();
     stop(&mut group, leader, "the leader");
     // With two left the next one hands over to the last; that one knows no leader then.
@@ -63,10 +60,7 @@ fn the_members_of_a_cluster_stop_one_after_the_other_in_no_time() {
 
 #[test]
 fn a_leader_stops_although_a_follower_stands_still() {
-    let mut group = match three() {
-        Ok(group) => group,
-        Err(reason) => return skipped("a_leader_stops_although", &reason),
-    };
+    let mut group = three().unwrap();
     let leader = group.leader();
     let followers = [(leader + 1) % 3, (leader + 2) % 3];
     for still in followers {
@@ -80,10 +74,7 @@ fn a_leader_stops_although_a_follower_stands_still() {
 
 #[test]
 fn a_member_without_a_leader_stops() {
-    let mut group = match Group::new(vec![varve("3.6"), varve("3.6"), varve("3.6")]) {
-        Ok(group) => group,
-        Err(reason) => return skipped("a_member_without_a_leader", &reason),
-    };
+    let mut group = Group::new(vec![varve("3.6"), varve("3.6"), varve("3.6")]).unwrap();
     group.start(0, &[0, 1, 2], "new");
     wait_for("its answer to other members", || {
         get_from_peer(group.seats[0].address, "/version")
@@ -92,15 +83,10 @@ fn a_member_without_a_leader_stops() {
 }
 
 #[test]
+#[ignore = "needs root, to mount a tmpfs"]
 fn a_member_whose_disk_is_full_stops_when_it_is_told_to() {
-    let mut group = match Group::new(vec![varve("3.6")]) {
-        Ok(group) => group,
-        Err(reason) => return skipped("a_member_whose_disk_is_full_stops", &reason),
-    };
-    let disk = match SmallDisk::mount(&group.dir.path().join("small"), 300) {
-        Ok(disk) => disk,
-        Err(reason) => return skipped("a_member_whose_disk_is_full_stops", &reason),
-    };
+    let mut group = Group::new(vec![varve("3.6")]).unwrap();
+    let disk = SmallDisk::mount(&group.dir.path().join("small"), 300).unwrap();
     group.seats[0].data_dir = disk.0.join("data");
     group.start_all();
     disk.fill(0);

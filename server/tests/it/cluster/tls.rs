@@ -5,7 +5,6 @@ use std::path::Path;
 
 use super::group::{Group, etcd, varve, wait_for};
 use crate::certificates::Authority;
-use crate::harness::skipped;
 
 /// Makes an authority and a certificate for these addresses in `dir`; the flags that name them.
 fn certificates(dir: &Path, addresses: &[IpAddr]) -> Vec<String> {
@@ -20,12 +19,11 @@ fn certificates(dir: &Path, addresses: &[IpAddr]) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn members_of_both_kinds_reach_each_other_over_tls_and_others_do_not() {
-    let group = etcd().and_then(|etcd| Group::new(vec![varve("3.5"), etcd, varve("3.5")]));
-    let mut group = match group {
-        Ok(group) => group,
-        Err(reason) => return skipped("members_of_both_kinds_reach_each_other_over_tls", &reason),
-    };
+    let mut group = etcd()
+        .and_then(|etcd| Group::new(vec![varve("3.5"), etcd, varve("3.5")]))
+        .unwrap();
     let mut addresses: Vec<IpAddr> = group.seats.iter().map(|s| s.address.into()).collect();
     // Where all of them connect from, which a certificate must be good for.
     addresses.push(Ipv4Addr::LOCALHOST.into());
@@ -62,12 +60,11 @@ fn members_of_both_kinds_reach_each_other_over_tls_and_others_do_not() {
 }
 
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn members_of_both_kinds_make_their_own_certificates() {
-    let group = etcd().and_then(|etcd| Group::new(vec![varve("3.5"), etcd, varve("3.5")]));
-    let mut group = match group {
-        Ok(group) => group,
-        Err(reason) => return skipped("members_of_both_kinds_make_their_own", &reason),
-    };
+    let mut group = etcd()
+        .and_then(|etcd| Group::new(vec![varve("3.5"), etcd, varve("3.5")]))
+        .unwrap();
     group.flags = vec!["--peer-auto-tls".to_owned()];
     for seat in &mut group.seats {
         seat.secure = true;

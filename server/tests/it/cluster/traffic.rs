@@ -176,10 +176,7 @@ impl Traffic {
 
 #[test]
 fn a_write_of_somebody_else_is_objected_to() {
-    let mut group = match super::group::Group::new(vec![super::group::varve("3.6")]) {
-        Ok(group) => group,
-        Err(reason) => return crate::harness::skipped("a_write_of_somebody_else", &reason),
-    };
+    let mut group = super::group::Group::new(vec![super::group::varve("3.6")]).unwrap();
     group.start_all();
     let traffic = Traffic::start(group.urls(), Plan::default());
     traffic.wait_progress(&group.urls());

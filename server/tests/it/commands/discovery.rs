@@ -7,8 +7,10 @@ use std::time::{Duration, Instant};
 use varve_client::proto::etcdserverpb::MemberListRequest;
 
 use super::dns::{DOMAIN, NameServer};
-use super::{PATIENCE, Process, ask, block_on, client, with_v2_members};
-use crate::harness::{CLIENT_PORT, Member, binary, own_address, scratch, skipped};
+use super::{PATIENCE, Process, ask, block_on, client, with_v2_member};
+use crate::harness::{
+    CLIENT_PORT, Member, Program, binary, own_address, scratch, test_varve_and_etcd,
+};
 
 /// Starts a member that advertises `host` and finds the others by `how`.
 fn member(
@@ -92,10 +94,10 @@ fn by_keys_at_another_cluster() {
     check(dir.path(), &how("right"));
 }
 
-#[test]
-fn by_a_directory_of_the_v2_api() {
-    with_v2_members("by_a_directory_of_the_v2_api", by_a_directory);
+fn by_a_directory_of_the_v2_api(program: Program) {
+    with_v2_member(program, by_a_directory);
 }
+test_varve_and_etcd!(by_a_directory_of_the_v2_api);
 
 fn by_a_directory(dir: &Path, service: &Member) {
     let _running = service.start();
@@ -134,6 +136,7 @@ fn by_a_directory(dir: &Path, service: &Member) {
 }
 
 #[test]
+#[ignore = "needs root, to create a mount namespace"]
 fn by_srv_records() {
     let dir = scratch();
     let addresses: Vec<Ipv4Addr> = (0..3).map(|_| own_address()).collect();
@@ -141,10 +144,7 @@ fn by_srv_records() {
         ("_etcd-server-x._tcp", 2380),
         ("_etcd-client._tcp", CLIENT_PORT),
     ];
-    let names = match NameServer::start(dir.path(), addresses.clone(), &services) {
-        Ok(names) => names,
-        Err(reason) => return skipped("by_srv_records", &reason),
-    };
+    let names = NameServer::start(dir.path(), addresses.clone(), &services).unwrap();
     let how = |suffix: &str| {
         vec![
             format!("--discovery-srv={DOMAIN}"),

@@ -2,16 +2,13 @@
 use std::path::Path;
 use std::process::Command;
 
-use super::{Process, ask, with_v2_members};
-use crate::harness::{Member, binary, own_address};
+use super::{Process, ask, with_v2_member};
+use crate::harness::{Member, Program, binary, own_address, test_varve_and_etcd};
 
-#[test]
-fn a_proxy_of_the_v2_api_passes_requests_on() {
-    with_v2_members(
-        "a_proxy_of_the_v2_api_passes_requests_on",
-        passes_requests_on,
-    );
+fn a_proxy_of_the_v2_api_passes_requests_on(program: Program) {
+    with_v2_member(program, passes_requests_on);
 }
+test_varve_and_etcd!(a_proxy_of_the_v2_api_passes_requests_on);
 
 fn passes_requests_on(dir: &Path, member: &Member) {
     let server = member.start();

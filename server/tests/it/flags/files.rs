@@ -1,9 +1,8 @@
 //! Configuration files, beside a genuine etcd, and one with every key of etcd's own sample.
 
 use std::net::Ipv4Addr;
-use std::path::PathBuf;
 
-use super::super::harness::{Member, is_varve, own_address, scratch, skipped};
+use super::super::harness::{Member, is_varve, own_address, require_varve, scratch};
 use super::rows::{Expect, Row};
 use super::{Outcome, difference, ours, theirs};
 
@@ -137,14 +136,10 @@ tls-max-version: 'TLS1.3'
 }
 
 #[test]
+#[ignore = "needs etcd 3.6 (VARVE_ETCD36)"]
 fn a_file_means_what_it_means_to_etcd() {
-    const NAME: &str = "a_file_means_what_it_means_to_etcd";
-    let Some(etcd) = std::env::var_os("VARVE_ETCD36").map(PathBuf::from) else {
-        return skipped(NAME, "VARVE_ETCD36 is not set");
-    };
-    if !is_varve() {
-        return skipped(NAME, "it compares Varve with etcd");
-    }
+    let etcd = varve_testkit::required_path("VARVE_ETCD36");
+    require_varve();
     let dir = scratch();
     let address = own_address();
     let path = dir.path().join("etcd.yml");

@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 use super::http::ask;
 use super::member;
 use crate::cluster::group::etcd_34;
-use crate::harness::{Member, scratch, skipped};
+use crate::harness::{Member, scratch};
 
 /// Method, target, body and credentials. A body that begins with a brace is JSON, any other a form. Users: `root:pw` is
 /// `cm9vdDpwdw==`, `u:pw` is `dTpwdw==`.
@@ -219,11 +219,9 @@ fn answer(at: Ipv4Addr, request: &(&str, &str, &str, &str)) -> String {
 }
 
 #[test]
+#[ignore = "needs etcd 3.4 (VARVE_ETCD34)"]
 fn answers_are_those_of_etcd_3_4_to_the_last_header() {
-    let etcd = match etcd_34() {
-        Ok(etcd) => etcd,
-        Err(reason) => return skipped("answers_are_those_of_etcd_3_4", &reason),
-    };
+    let etcd = etcd_34().unwrap();
     let dirs = [scratch(), scratch()];
     let ours = member(dirs[0].path());
     let theirs = Member {

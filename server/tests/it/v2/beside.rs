@@ -7,7 +7,7 @@ use varve_v2store::Store;
 
 use super::http::keys;
 use crate::cluster::group::{Group, etcd, etcd_34, varve, wait_for};
-use crate::harness::{Program, skipped};
+use crate::harness::Program;
 
 /// Entries between two snapshots.
 pub(super) const SNAPSHOT_COUNT: u64 = 3;
@@ -107,15 +107,17 @@ fn leads_each_other(etcd: &Program, compat: &str) -> Result<(), String> {
 }
 
 #[test]
+#[ignore = "needs etcd 3.4 (VARVE_ETCD34)"]
 fn members_of_etcd_3_4_and_ours_hold_equal_stores() {
-    if let Err(reason) = etcd_34().and_then(|etcd| leads_each_other(&etcd, "3.4")) {
-        skipped("members_of_etcd_3_4_and_ours_hold_equal_stores", &reason);
-    }
+    etcd_34()
+        .and_then(|etcd| leads_each_other(&etcd, "3.4"))
+        .unwrap();
 }
 
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn members_of_etcd_3_5_and_ours_hold_equal_stores() {
-    if let Err(reason) = etcd().and_then(|etcd| leads_each_other(&etcd, "3.5")) {
-        skipped("members_of_etcd_3_5_and_ours_hold_equal_stores", &reason);
-    }
+    etcd()
+        .and_then(|etcd| leads_each_other(&etcd, "3.5"))
+        .unwrap();
 }

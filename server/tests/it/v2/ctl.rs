@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 use super::member;
 use crate::cluster::group::wait_for;
 use crate::etcdctl::etcdctl_34;
-use crate::harness::{Server, scratch, skipped};
+use crate::harness::{Server, scratch};
 
 struct Ctl<'a> {
     path: std::path::PathBuf,
@@ -42,11 +42,9 @@ impl Ctl<'_> {
 }
 
 #[test]
+#[ignore = "needs etcdctl 3.4 (VARVE_ETCDCTL34)"]
 fn the_old_etcdctl_does_all_that_it_can() {
-    let path = match etcdctl_34() {
-        Ok(path) => path,
-        Err(reason) => return skipped("the_old_etcdctl_does_all_that_it_can", &reason),
-    };
+    let path = etcdctl_34();
     let dir = scratch();
     let member = member(dir.path());
     let server = member.start();

@@ -5,7 +5,7 @@ use super::http::keys;
 use super::member;
 use crate::cluster::group::wait_for;
 use crate::golden;
-use crate::harness::{is_varve, scratch, skipped};
+use crate::harness::{is_varve, scratch};
 
 #[test]
 fn keys_and_ttls_survive_every_end() {
@@ -48,14 +48,11 @@ fn keys_and_ttls_survive_every_end() {
 
 /// `v2store-3.4.23` has a key of every kind.
 #[test]
+#[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]
 fn a_directory_of_etcd_3_4_opens_with_its_v2_keys() {
-    const NAME: &str = "a_directory_of_etcd_3_4_opens_with_its_v2_keys";
     let dir = scratch();
     let mut member = member(dir.path());
-    member.data_dir = match golden::unpack("v2store-3.4.23", dir.path()) {
-        Ok(data_dir) => data_dir,
-        Err(reason) => return skipped(NAME, &reason),
-    };
+    member.data_dir = golden::unpack("v2store-3.4.23", dir.path()).unwrap();
     for _ in 0..2 {
         let server = member.start();
         let at = member.address;

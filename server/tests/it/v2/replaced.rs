@@ -8,7 +8,7 @@ use super::beside::{SNAPSHOT_COUNT, compare_snapshots};
 use super::http::{keys, try_put};
 use crate::cluster::group::{Group, etcd, etcd_34, varve, wait_for};
 use crate::cluster::long;
-use crate::harness::{Program, skipped};
+use crate::harness::Program;
 
 /// What a client waits between two writes.
 const PAUSE: Duration = Duration::from_millis(5);
@@ -97,15 +97,15 @@ fn replace_all(etcd: &Program, compat: &str) -> Result<(), String> {
 }
 
 #[test]
+#[ignore = "needs etcd 3.4 (VARVE_ETCD34)"]
 fn etcds_of_3_4_are_replaced_one_by_one_without_loss() {
-    if let Err(reason) = etcd_34().and_then(|etcd| replace_all(&etcd, "3.4")) {
-        skipped("etcds_of_3_4_are_replaced_one_by_one", &reason);
-    }
+    etcd_34()
+        .and_then(|etcd| replace_all(&etcd, "3.4"))
+        .unwrap();
 }
 
 #[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn etcds_of_3_5_are_replaced_one_by_one_without_loss() {
-    if let Err(reason) = etcd().and_then(|etcd| replace_all(&etcd, "3.5")) {
-        skipped("etcds_of_3_5_are_replaced_one_by_one", &reason);
-    }
+    etcd().and_then(|etcd| replace_all(&etcd, "3.5")).unwrap();
 }
