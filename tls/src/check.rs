@@ -1,13 +1,12 @@
 //! What a certificate must say beyond being signed by an authority we trust.
 use std::net::IpAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
+use rustls::pki_types::CertificateDer;
 
-use super::der::{self, Identity};
 use super::error::TlsError;
-use super::files;
+use super::x509::certificate::Certificate;
+use super::{address, crl};
 
 /// Whose certificates are taken; with both lists empty, anybody's.
 #[derive(Debug)]
@@ -22,16 +21,13 @@ impl Allowed {
             return Ok(());
         }
         let first = chain.first().ok_or(TlsError::NotAllowed)?;
-        let identity = der::identity(first).ok_or(TlsError::Certificate)?;
-        let by_name = identity
-            .common_name
-            .as_ref()
-            .is_some_and(|name| self.cns.contains(name));
-        if by_name
+        let leaf = Certificate::from_der(first).ok_or(TlsError::Certificate)?;
+        let names = &leaf.extensions.names;
+        if self.cns.iter().any(|cn| leaf.common_name() == Some(cn))
             || self
                 .hostnames
                 .iter()
-                .any(|host| identity.is_valid_for(host))
+                .any(|host| names.verify_host(host).is_ok())
         {
             Ok(())
         } else {
@@ -57,69 +53,18 @@ impl Checks {
         remote: Option<IpAddr>,
     ) -> Result<(), TlsError> {
         self.allowed.check(chain)?;
-        if let Some(crl) = &self.crl {
-            check_revoked(crl, chain)?;
-        }
-        let (Some(first), Some(remote), true) = (chain.first(), remote, self.compare_address)
-        else {
+        let Some(first) = chain.first() else {
             return Ok(());
         };
-        let identity = der::identity(first).ok_or(TlsError::Certificate)?;
-        check_address(&identity, remote).await
-    }
-}
-
-/// Whether one of the certificates is on the list (by serial number alone, as etcd has it).
-fn check_revoked(path: &Path, chain: &[CertificateDer<'_>]) -> Result<(), TlsError> {
-    let no_list = |reason: &str| TlsError::Content {
-        path: path.to_path_buf(),
-        what: "revocation list",
-        reason: reason.to_owned(),
-    };
-    let bytes = files::read(path)?;
-    let list = match CertificateRevocationListDer::from_pem_slice(&bytes) {
-        Ok(list) => list.to_vec(),
-        Err(_) => bytes,
-    };
-    let revoked = der::revoked(&list).ok_or_else(|| no_list("it is neither PEM nor DER"))?;
-    for certificate in chain {
-        let identity = der::identity(certificate).ok_or(TlsError::Certificate)?;
-        if revoked.contains(&identity.serial) {
-            let serial = hex(&identity.serial);
-            return Err(TlsError::Revoked { serial });
+        if let Some(path) = &self.crl {
+            crl::check(path, chain)?;
         }
-    }
-    Ok(())
-}
-
-/// A certificate without names is good for any address; one with addresses for those; one with names for
-/// the addresses they resolve to. (etcd also looks up the names of the address, which is the only way for
-/// a wildcard; this member does not.)
-async fn check_address(identity: &Identity, remote: IpAddr) -> Result<(), TlsError> {
-    let remote = remote.to_canonical();
-    if identity.addresses.is_empty() && identity.names.is_empty()
-        || identity.addresses.contains(&remote)
-    {
-        return Ok(());
-    }
-    for name in identity.names.iter().filter(|n| !n.starts_with("*.")) {
-        if let Ok(mut found) = tokio::net::lookup_host((name.as_str(), 0)).await
-            && found.any(|address| address.ip().to_canonical() == remote)
+        if let Some(remote) = remote
+            && self.compare_address
         {
-            return Ok(());
+            let leaf = Certificate::from_der(first).ok_or(TlsError::Certificate)?;
+            address::check(&leaf, remote).await?;
         }
+        Ok(())
     }
-    Err(TlsError::WrongAddress {
-        remote: remote.to_string(),
-        names: identity.names.clone(),
-    })
-}
-
-fn hex(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    let digit = |half: u8| char::from(DIGITS[usize::from(half)]);
-    bytes
-        .iter()
-        .flat_map(|&b| [digit(b >> 4), digit(b & 15)])
-        .collect()
 }

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 #[non_exhaustive]
 pub enum TlsError {
     /// A file could not be read.
-    #[error("cannot read {}: {source}", path.display())]
+    #[error("failed to read {}: {source}", path.display())]
     Read {
         /// The file.
         path: PathBuf,
@@ -15,7 +15,7 @@ pub enum TlsError {
         source: io::Error,
     },
     /// A file or directory could not be written.
-    #[error("cannot write {}: {source}", path.display())]
+    #[error("failed to write {}: {source}", path.display())]
     Write {
         /// The file.
         path: PathBuf,
@@ -23,7 +23,7 @@ pub enum TlsError {
         source: io::Error,
     },
     /// A file that does not hold what it should.
-    #[error("{} holds no {what}: {reason}", path.display())]
+    #[error("failed to load {what} from {}: {reason}", path.display())]
     Content {
         /// The file.
         path: PathBuf,
@@ -33,16 +33,16 @@ pub enum TlsError {
         reason: String,
     },
     /// Neither a file of authorities was named, nor has the system one.
-    #[error("the system has no file of trusted authorities; name one")]
+    #[error("no system CA certificates found; specify a CA file")]
     NoRoots,
     /// Common names and host names were both given.
     #[error("AllowedCNs and AllowedHostnames are mutually exclusive")]
     BothAllowed,
     /// rustls refused the configuration.
-    #[error("cannot set up TLS: {0}")]
+    #[error("failed to configure TLS: {0}")]
     Setup(#[source] rustls::Error),
     /// rustls refused the authorities.
-    #[error("cannot set up the verification of clients: {0}")]
+    #[error("failed to configure client certificate verification: {0}")]
     Verifier(String),
     /// A certificate of our own was to be valid for no time, or beyond the calendar.
     #[error(
@@ -50,7 +50,7 @@ pub enum TlsError {
     )]
     Validity(u32),
     /// A certificate of our own could not be made.
-    #[error("cannot make a certificate: {0}")]
+    #[error("failed to generate a certificate: {0}")]
     Make(#[source] rcgen::Error),
     /// The handshake failed.
     #[error("TLS handshake failed: {0}")]
@@ -73,7 +73,7 @@ pub enum TlsError {
         names: Vec<String>,
     },
     /// A certificate whose inside cannot be read.
-    #[error("a certificate of the client cannot be read")]
+    #[error("failed to parse the peer's certificate")]
     Certificate,
 }
 

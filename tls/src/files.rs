@@ -2,26 +2,16 @@
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use rustls::RootCertStore;
 use rustls::SignatureScheme;
 use rustls::client::ResolvesClientCert;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ClientHello, ResolvesServerCert};
-use rustls::sign::CertifiedKey;
+use rustls::sign::{CertifiedKey, SigningKey};
 
 use super::error::TlsError;
-
-/// Where systems keep the authorities they trust (Go looks there too).
-const SYSTEM_ROOTS: [&str; 6] = [
-    "/etc/ssl/certs/ca-certificates.crt",
-    "/etc/pki/tls/certs/ca-bundle.crt",
-    "/etc/ssl/ca-bundle.pem",
-    "/etc/pki/tls/cacert.pem",
-    "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
-    "/etc/ssl/cert.pem",
-];
+use super::pem::PemBlock;
+use super::x509::certificate::Certificate;
 
 pub(super) fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
     std::fs::read(path).map_err(|source| TlsError::Read {
@@ -30,7 +20,7 @@ pub(super) fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
     })
 }
 
-fn content(path: &Path, what: &'static str, reason: impl ToString) -> TlsError {
+pub(super) fn content(path: &Path, what: &'static str, reason: impl ToString) -> TlsError {
     TlsError::Content {
         path: path.to_path_buf(),
         what,
@@ -38,36 +28,66 @@ fn content(path: &Path, what: &'static str, reason: impl ToString) -> TlsError {
     }
 }
 
-fn certificates(path: &Path, bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    const WHAT: &str = "certificates";
-    let chain = CertificateDer::pem_slice_iter(bytes)
-        .collect::<Result<Vec<_>, _>>()
-        .map_err(|e| content(path, WHAT, e))?;
-    if chain.is_empty() {
-        return Err(content(path, WHAT, "there is none in PEM"));
-    }
-    Ok(chain)
+const NO_CERTIFICATE: &str = "no PEM block of type CERTIFICATE found";
+
+/// Reads the certificates in a PEM file, in order. Fails if there is none or one is malformed.
+pub fn read_certificates(path: &Path) -> Result<Vec<Certificate>, TlsError> {
+    certificates(path, &read(path)?)
 }
 
-/// The authorities in `file`, or the system's.
-pub(super) fn roots(file: Option<&Path>) -> Result<RootCertStore, TlsError> {
-    let mut roots = RootCertStore::empty();
-    if let Some(file) = file {
-        for certificate in certificates(file, &read(file)?)? {
-            roots
-                .add(certificate)
-                .map_err(|e| content(file, "authorities", e))?;
+/// As in an etcd CA file, a certificate counts under any PEM label.
+pub(super) fn certificates(path: &Path, text: &[u8]) -> Result<Vec<Certificate>, TlsError> {
+    let mut found = Vec::new();
+    for block in PemBlock::decode_all(text) {
+        match Certificate::parse(block.der()) {
+            Ok(certificate) => found.push(certificate),
+            Err(error) if block.label() == "CERTIFICATE" => {
+                return Err(content(path, "certificates", error));
+            }
+            Err(_) => {}
         }
-        return Ok(roots);
     }
-    let system = SYSTEM_ROOTS
+    if found.is_empty() {
+        return Err(content(path, "certificates", NO_CERTIFICATE));
+    }
+    Ok(found)
+}
+
+/// Returns the chain to present and its decoded leaf.
+fn chain(text: &[u8]) -> Result<(Vec<CertificateDer<'static>>, Certificate), String> {
+    let chain: Vec<_> = PemBlock::decode_all(text)
         .iter()
-        .map(Path::new)
-        .find(|path| path.exists());
-    let system = system.ok_or(TlsError::NoRoots)?;
-    // Some of what systems trust rustls does not take; the others are no worse for it.
-    let (_added, _ignored) = roots.add_parsable_certificates(certificates(system, &read(system)?)?);
-    Ok(roots)
+        .filter(|block| block.label() == "CERTIFICATE")
+        .map(|block| CertificateDer::from(block.der().to_vec()))
+        .collect();
+    let leaf =
+        Certificate::parse(chain.first().ok_or(NO_CERTIFICATE)?).map_err(|e| e.to_string())?;
+    leaf.key().map_err(|e| e.to_string())?;
+    Ok((chain, leaf))
+}
+
+/// Loads the first private key. As in Go, its content decides the encoding, not its label.
+fn private_key(
+    text: &[u8],
+    provider: &CryptoProvider,
+) -> Result<Arc<dyn SigningKey>, &'static str> {
+    let block = PemBlock::decode_all(text)
+        .into_iter()
+        .find(PemBlock::is_private_key)
+        .ok_or("no PEM block of type PRIVATE KEY found")?;
+    let der = || block.der().to_vec();
+    [
+        PrivateKeyDer::Pkcs8(der().into()),
+        PrivateKeyDer::Pkcs1(der().into()),
+        PrivateKeyDer::Sec1(der().into()),
+    ]
+    .into_iter()
+    .find_map(|key| provider.key_provider.load_private_key(key).ok())
+    .ok_or(if block.is_encrypted() {
+        "the key is encrypted; remove its passphrase with `openssl pkey`"
+    } else {
+        "expected a two-prime RSA (2048 to 8192 bits), ECDSA (P-256, P-384, P-521) or Ed25519 key"
+    })
 }
 
 /// A chain and its key, read again for every handshake.
@@ -114,12 +134,17 @@ impl CertifiedFiles {
         {
             return Ok(Arc::clone(&last.certified));
         }
-        let chain = certificates(&self.cert, &cert)?;
-        let private = PrivateKeyDer::from_pem_slice(&key)
-            .map_err(|e| content(&self.key, "private key", e))?;
-        let certified = CertifiedKey::from_der(chain, private, &self.provider)
-            .map_err(|e| content(&self.key, "key of the certificate", e))?;
-        let certified = Arc::new(certified);
+        let (chain, leaf) = chain(&cert).map_err(|e| content(&self.cert, "certificates", e))?;
+        let private =
+            private_key(&key, &self.provider).map_err(|e| content(&self.key, "private key", e))?;
+        if private.public_key().as_deref() != Some(leaf.public_key_der()) {
+            let cause = format!(
+                "private key does not match public key in {}",
+                self.cert.display()
+            );
+            return Err(content(&self.key, "private key", cause));
+        }
+        let certified = Arc::new(CertifiedKey::new(chain, private));
         *last = Some(Loaded {
             cert,
             key,

@@ -2,25 +2,36 @@
 //!
 //! [`TlsFiles`] says which files and rules one kind of connection has (the flags `--cert-file` and so on, or those
 //! with `--peer-`). [`ClientTls`] makes connections secure that we make, [`ServerTls`] those that others make to us.
-//! Certificates and keys are read again for every handshake, so that they can be renewed while the member runs; the
-//! trusted authorities are read once. [`self_signed`] makes certificates for those who have none.
+//! Certificates, keys, CA bundles and CRLs are reloaded for every handshake, so they can be rotated without a restart.
+//! Certificates are verified by the rules of Go's `crypto/x509`. [`self_signed`] generates a certificate.
 //!
 //! # Not here
 //! Sockets, time limits, HTTP (the callers).
 #![forbid(unsafe_code)]
 
+mod address;
 mod check;
-mod der;
+mod crl;
 mod error;
 mod files;
+#[cfg(feature = "fuzzing")]
+pub mod fuzzing;
 mod own;
+mod pem;
+mod sessions;
 mod settings;
 mod sides;
-mod skip;
 mod suites;
+mod trust;
+mod verifier;
+mod x509;
 
+pub use crl::validate_crl;
 pub use error::TlsError;
+pub use files::read_certificates;
 pub use own::self_signed;
+pub use pem::PemBlock;
 pub use settings::TlsFiles;
 pub use sides::{ClientTls, ServerTls};
 pub use suites::{CipherSuite, TlsVersion};
+pub use x509::certificate::Certificate;

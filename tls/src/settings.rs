@@ -2,17 +2,20 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use rustls::client::Resumption;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
-use rustls::server::WebPkiClientVerifier;
-use rustls::{ClientConfig, ServerConfig};
-use tokio_rustls::TlsAcceptor;
+use rustls::server::ServerSessionMemoryCache;
+use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 use super::check::{Allowed, Checks};
 use super::error::TlsError;
-use super::files::{self, CertifiedFiles};
-use super::sides::{ClientTls, ServerTls};
-use super::skip::SkipVerification;
+use super::files::CertifiedFiles;
+use super::sides::{ClientTls, Listener, ServerTls};
 use super::suites::{self, TlsVersion};
+use super::trust::TrustStore;
+
+/// Resumable sessions kept per listener.
+const CACHED_SESSIONS: usize = 256;
 
 /// The files and rules of one side of a member (`--peer-cert-file` and so on).
 #[derive(Clone, Debug, Default)]
@@ -23,7 +26,7 @@ pub struct TlsFiles {
     pub key: PathBuf,
     /// Chain and key to dial with, if they differ.
     pub client: Option<(PathBuf, PathBuf)>,
-    /// Authorities, PEM; `None`: the system's.
+    /// CA bundle in PEM, reloaded when it changes. `None` selects the system's roots.
     pub trusted_ca: Option<PathBuf>,
     /// Demand a certificate of whoever connects. So does `trusted_ca`.
     pub client_cert_auth: bool,
@@ -64,19 +67,19 @@ impl TlsFiles {
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&versions)
             .map_err(TlsError::Setup)?;
-        let builder = if self.skip_server_verification {
-            let verifier = SkipVerification::new(&provider);
-            builder
-                .dangerous()
-                .with_custom_certificate_verifier(Arc::new(verifier))
-        } else {
-            builder.with_root_certificates(files::roots(self.trusted_ca.as_deref())?)
-        };
-        let config = match certificate {
+        let trust = (!self.skip_server_verification)
+            .then(|| TrustStore::open(self.trusted_ca.as_deref()))
+            .transpose()?;
+        // Trusts nothing. Each connection installs its own verifier.
+        let builder = builder.with_root_certificates(RootCertStore::empty());
+        let mut config = match certificate {
             Some(certificate) => builder.with_client_cert_resolver(Arc::new(certificate)),
             None => builder.with_no_client_auth(),
         };
+        // As in etcd's clients, every connection verifies the server.
+        config.resumption = Resumption::disabled();
         Ok(ClientTls {
+            trust: trust.map(Arc::new),
             config: Arc::new(config),
             allowed: Arc::new(allowed),
             server_name: self.server_name.clone(),
@@ -97,22 +100,21 @@ impl TlsFiles {
         let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&versions)
             .map_err(TlsError::Setup)?;
-        let builder = if self.trusted_ca.is_some() || self.client_cert_auth {
-            let roots = Arc::new(files::roots(self.trusted_ca.as_deref())?);
-            let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider)
-                .build()
-                .map_err(|e| TlsError::Verifier(e.to_string()))?;
-            builder.with_client_cert_verifier(verifier)
-        } else {
-            builder.with_no_client_auth()
+        let trust = (self.trusted_ca.is_some() || self.client_cert_auth)
+            .then(|| TrustStore::open(self.trusted_ca.as_deref()))
+            .transpose()?;
+        let listener = Listener {
+            builder,
+            certificate: Arc::new(certificate),
+            protocols: protocols
+                .iter()
+                .map(|name| name.as_bytes().to_vec())
+                .collect(),
+            trust,
+            sessions: ServerSessionMemoryCache::new(CACHED_SESSIONS),
         };
-        let mut config = builder.with_cert_resolver(Arc::new(certificate));
-        config.alpn_protocols = protocols
-            .iter()
-            .map(|name| name.as_bytes().to_vec())
-            .collect();
         Ok(ServerTls {
-            acceptor: TlsAcceptor::from(Arc::new(config)),
+            listener: Arc::new(listener),
             checks: Arc::new(checks),
             names_clients: self.client_cert_auth,
         })

@@ -1,22 +1,29 @@
 //! Both ends of a connection that becomes secure.
 use std::fmt;
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
+use rustls::server::StoresServerSessions;
+use rustls::{ClientConfig, ConfigBuilder, ServerConfig, WantsVerifier};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 
 use super::check::{Allowed, Checks};
-use super::der;
 use super::error::TlsError;
+use super::files::CertifiedFiles;
+use super::sessions::Sessions;
+use super::trust::TrustStore;
+use super::verifier::{ClientVerifier, RejectionSlot, ServerVerifier};
+use super::x509::certificate::Certificate;
 
 /// TLS for connections that this member makes.
 #[derive(Clone)]
 pub struct ClientTls {
     pub(super) config: Arc<ClientConfig>,
+    /// `None` skips server verification.
+    pub(super) trust: Option<Arc<TrustStore>>,
     pub(super) allowed: Arc<Allowed>,
     pub(super) server_name: Option<String>,
 }
@@ -46,19 +53,66 @@ impl ClientTls {
         S: AsyncRead + AsyncWrite + Unpin,
     {
         let host = self.server_name.as_deref().unwrap_or(host);
-        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-        let connector = TlsConnector::from(Arc::clone(&self.config));
-        let stream = connector.connect(name, stream).await?;
+        // Go also accepts names that are invalid in SNI. An IP address makes rustls omit SNI.
+        let sni = ServerName::try_from(host.to_owned()).unwrap_or(Ipv4Addr::UNSPECIFIED.into());
+        let rejection = RejectionSlot::default();
+        let verifier = ServerVerifier {
+            roots: self.trust.as_deref().map(TrustStore::current),
+            host: host.to_owned(),
+            rejection: rejection.clone(),
+        };
+        let mut config = ClientConfig::clone(&self.config);
+        config
+            .dangerous()
+            .set_certificate_verifier(Arc::new(verifier));
+        let connected = TlsConnector::from(Arc::new(config))
+            .connect(sni, stream)
+            .await;
+        let stream = connected.map_err(|error| rejection.explain(error))?;
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
         self.allowed.check(chain).map_err(io::Error::other)?;
         Ok(stream)
     }
 }
 
+/// The state that a listener's handshakes share.
+pub(super) struct Listener {
+    pub(super) builder: ConfigBuilder<ServerConfig, WantsVerifier>,
+    pub(super) certificate: Arc<CertifiedFiles>,
+    pub(super) protocols: Vec<Vec<u8>>,
+    /// `None` if clients need no certificate.
+    pub(super) trust: Option<TrustStore>,
+    pub(super) sessions: Arc<dyn StoresServerSessions>,
+}
+
+impl Listener {
+    /// Configures one handshake with the current CA bundle.
+    fn acceptor(&self, rejection: RejectionSlot) -> TlsAcceptor {
+        let builder = self.builder.clone();
+        let mut storage = Arc::clone(&self.sessions);
+        let builder = match self.trust.as_ref().map(TrustStore::current) {
+            Some(roots) => {
+                let sessions = Arc::new(Sessions::new(storage, roots.generation));
+                storage = sessions.clone();
+                builder.with_client_cert_verifier(Arc::new(ClientVerifier {
+                    roots,
+                    sessions,
+                    rejection,
+                }))
+            }
+            None => builder.with_no_client_auth(),
+        };
+        let mut config = builder.with_cert_resolver(self.certificate.clone());
+        config.session_storage = storage;
+        config.alpn_protocols.clone_from(&self.protocols);
+        Arc::new(config).into()
+    }
+}
+
 /// TLS for connections that others make to this member.
 #[derive(Clone)]
 pub struct ServerTls {
-    pub(super) acceptor: TlsAcceptor,
+    pub(super) listener: Arc<Listener>,
     pub(super) checks: Arc<Checks>,
     pub(super) names_clients: bool,
 }
@@ -80,7 +134,13 @@ impl ServerTls {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let stream = self.acceptor.accept(stream).await?;
+        let rejection = RejectionSlot::default();
+        let accepted = self
+            .listener
+            .acceptor(rejection.clone())
+            .accept(stream)
+            .await;
+        let stream = accepted.map_err(|error| rejection.explain(error))?;
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
         self.checks.check(chain, remote).await?;
         Ok(stream)
@@ -91,6 +151,8 @@ impl ServerTls {
     pub fn common_name<S>(&self, stream: &server::TlsStream<S>) -> Option<String> {
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
         let first = chain.first().filter(|_| self.names_clients)?;
-        der::identity(first)?.common_name
+        Certificate::from_der(first)?
+            .common_name()
+            .map(str::to_owned)
     }
 }

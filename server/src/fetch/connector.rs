@@ -75,7 +75,7 @@ impl Connector {
         let io: Box<dyn Io> = if is_secure {
             let tls = self
                 .tls
-                .ok_or_else(|| io::Error::other("there are no TLS settings"))?;
+                .ok_or_else(|| io::Error::other("TLS is not configured for this https URL"))?;
             Box::new(tls.connect(host, stream).await?)
         } else {
             Box::new(stream)
@@ -94,7 +94,9 @@ async fn tunnel(stream: &mut TcpStream, host: &str, port: u16) -> io::Result<()>
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         if head.len() == MAX_HEAD_BYTES {
-            return Err(io::Error::other("the proxy's answer does not end"));
+            return Err(io::Error::other(
+                "the proxy's response headers are too long",
+            ));
         }
         // Not one byte more: what follows belongs to the tunnel.
         head.push(stream.read_u8().await?);

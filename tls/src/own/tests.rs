@@ -1,10 +1,7 @@
 use std::os::unix::fs::PermissionsExt as _;
 
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
-
 use super::*;
-use crate::der;
+use crate::read_certificates;
 
 fn hosts() -> Vec<String> {
     ["127.0.0.1", "localhost"].map(str::to_owned).to_vec()
@@ -21,10 +18,11 @@ fn a_certificate_is_made_once_and_kept() {
     assert_eq!(mode(&files.key), 0o600);
     assert_eq!(mode(&parent.path().join("data")), 0o700);
 
-    let certificate = CertificateDer::from_pem_file(&files.cert).unwrap();
-    let identity = der::identity(&certificate).unwrap();
-    assert_eq!(identity.common_name, None);
-    assert!(identity.is_valid_for("127.0.0.1") && identity.is_valid_for("localhost"));
+    let certificate = read_certificates(&files.cert).unwrap().remove(0);
+    assert_eq!(certificate.common_name(), None);
+    for host in hosts() {
+        certificate.extensions.names.verify_host(&host).unwrap();
+    }
 
     let before = fs::read(&files.cert).unwrap();
     self_signed(&dir, &[], 9).unwrap();

@@ -2,18 +2,20 @@
 
 use std::path::Path;
 
-use aws_lc_rs::hmac;
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{
     ED25519, EcdsaKeyPair, Ed25519KeyPair, KeyPair as _, ParsedPublicKey, RsaEncoding, RsaKeyPair,
     VerificationAlgorithm,
 };
-use rustls_pki_types::pem::PemObject as _;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, SubjectPublicKeyInfoDer};
+use aws_lc_rs::{hmac, rsa};
+use varve_tls::{Certificate, PemBlock};
 
 use super::method::{Algorithm, Method};
 use crate::config::JwtConfig;
 use crate::error::StartError;
+
+const UNUSABLE: &str =
+    "expected a key of the type that sign-method requires (for RSA, 2048 to 8192 bits)";
 
 /// What tokens are signed and verified with.
 pub(super) enum Key {
@@ -61,10 +63,16 @@ impl Key {
         let verifier = match (public, &signer) {
             (Some(path), _) => {
                 let der = public_key(path)?;
-                ParsedPublicKey::new(verification, &der).map_err(|e| bad(path, &e))?
+                // A short RSA key would parse and then reject every token.
+                if let Algorithm::Rsa(..) = algorithm
+                    && !matches!(rsa_bits(&der), Some(2048..=8192))
+                {
+                    return Err(bad(path, &UNUSABLE));
+                }
+                ParsedPublicKey::new(verification, &der).map_err(|_| bad(path, &UNUSABLE))?
             }
             (None, Some(signer)) => ParsedPublicKey::new(verification, signer.public_key())
-                .map_err(|e| StartError::Other(format!("the key for tokens is refused: {e}")))?,
+                .map_err(|e| StartError::Other(format!("failed to load the JWT key: {e}")))?,
             (None, None) => return Err(missing()),
         };
         let key = Self::Pair { signer, verifier };
@@ -104,32 +112,29 @@ impl Key {
 
 impl Signer {
     fn load(algorithm: &Algorithm, path: &Path) -> Result<Self, StartError> {
-        let pem = read(path)?;
-        let key = PrivateKeyDer::from_pem_slice(&pem).map_err(|e| bad(path, &e))?;
-        let der = key.secret_der();
-        let pkcs8 = matches!(key, PrivateKeyDer::Pkcs8(_));
+        let blocks = PemBlock::decode_all(&read(path)?);
+        let block = blocks
+            .iter()
+            .find(|block| block.is_private_key())
+            .or(blocks.first())
+            .ok_or_else(|| bad(path, &"no PEM block found"))?;
+        if block.is_encrypted() {
+            return Err(bad(path, &"the key is encrypted; remove its passphrase"));
+        }
+        // As in etcd, the content decides the encoding, not the PEM label.
+        let der = block.der();
         let signer = match algorithm {
-            Algorithm::Rsa(encoding, _) => {
-                let pair = if pkcs8 {
-                    RsaKeyPair::from_pkcs8(der)
-                } else {
-                    RsaKeyPair::from_der(der)
-                };
-                pair.map(|pair| Self::Rsa(pair, *encoding))
-            }
+            Algorithm::Rsa(encoding, _) => RsaKeyPair::from_pkcs8(der)
+                .or_else(|_| RsaKeyPair::from_der(der))
+                .map(|pair| Self::Rsa(pair, *encoding)),
             Algorithm::Ecdsa(signing, _) => {
-                let pair = if pkcs8 {
-                    EcdsaKeyPair::from_pkcs8(signing, der)
-                } else {
-                    EcdsaKeyPair::from_private_key_der(signing, der)
-                };
-                pair.map(Self::Ecdsa)
+                EcdsaKeyPair::from_private_key_der(signing, der).map(Self::Ecdsa)
             }
             Algorithm::Ed25519 | Algorithm::Hmac(_) => {
                 Ed25519KeyPair::from_pkcs8_maybe_unchecked(der).map(Self::Ed25519)
             }
         };
-        signer.map_err(|e| bad(path, &e))
+        signer.map_err(|_| bad(path, &UNUSABLE))
     }
 
     /// In the form that verifiers of the same algorithm read.
@@ -142,7 +147,7 @@ impl Signer {
     }
 
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>, String> {
-        let failed = |_| "could not sign a token".to_owned();
+        let failed = |_| "failed to sign the JWT".to_owned();
         let random = SystemRandom::new();
         match self {
             Self::Rsa(pair, encoding) => {
@@ -162,13 +167,21 @@ impl Signer {
 
 /// The public key in a file, which may be that of a certificate.
 fn public_key(path: &Path) -> Result<Vec<u8>, StartError> {
-    let pem = read(path)?;
-    if let Ok(key) = SubjectPublicKeyInfoDer::from_pem_slice(&pem) {
-        return Ok(key.to_vec());
-    }
-    let certificate = CertificateDer::from_pem_slice(&pem).map_err(|e| bad(path, &e))?;
-    let parsed = webpki::EndEntityCert::try_from(&certificate).map_err(|e| bad(path, &e))?;
-    Ok(parsed.subject_public_key_info().to_vec())
+    let blocks = PemBlock::decode_all(&read(path)?);
+    let labelled = |suffix| blocks.iter().find(|block| block.label().ends_with(suffix));
+    let block = labelled("PUBLIC KEY")
+        .or_else(|| labelled("CERTIFICATE"))
+        .or(blocks.first())
+        .ok_or_else(|| bad(path, &"no PEM block found"))?;
+    Ok(match Certificate::from_der(block.der()) {
+        Some(certificate) => certificate.public_key_der().to_vec(),
+        None => block.der().to_vec(),
+    })
+}
+
+fn rsa_bits(der: &[u8]) -> Option<u32> {
+    let key = rsa::PublicKey::from_der(der).ok()?;
+    rsa::RsaParameters::public_modulus_len(key.as_ref()).ok()
 }
 
 fn verification(algorithm: &Algorithm) -> &'static dyn VerificationAlgorithm {
@@ -179,15 +192,12 @@ fn verification(algorithm: &Algorithm) -> &'static dyn VerificationAlgorithm {
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, StartError> {
-    std::fs::read(path).map_err(|source| StartError::DataDir {
-        path: path.to_path_buf(),
-        source,
-    })
+    std::fs::read(path).map_err(|e| bad(path, &e))
 }
 
 fn bad(path: &Path, error: &dyn std::fmt::Display) -> StartError {
     StartError::Other(format!(
-        "{} holds no key for tokens: {error}",
+        "failed to load the JWT key from {}: {error}",
         path.display()
     ))
 }
