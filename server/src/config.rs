@@ -101,6 +101,8 @@ pub struct Config {
     pub peer_tls: Option<varve_tls::TlsFiles>,
     /// Make a certificate for them if none is named.
     pub peer_auto_tls: bool,
+    /// TLS version and cipher suite limits, to be applied to generated certificates.
+    pub(crate) tls_limits: varve_tls::TlsFiles,
     /// Years that certificates made at start are valid.
     pub self_signed_cert_validity: u32,
     /// How long a read on a connection between members may wait.

@@ -168,6 +168,7 @@ pub(crate) fn build(
         auto_tls: tls.auto_client,
         peer_tls: tls.peer,
         peer_auto_tls: tls.auto_peer,
+        tls_limits: tls.limits,
         self_signed_cert_validity: flags.self_signed_cert_validity.unwrap_or(1),
         raft_read_timeout: flags
             .raft_read_timeout

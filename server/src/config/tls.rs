@@ -18,6 +18,8 @@ pub(super) struct Tls {
     /// Make a certificate, since none is named.
     pub(super) auto_client: bool,
     pub(super) auto_peer: bool,
+    /// Version and cipher suite limits only.
+    pub(super) limits: TlsFiles,
 }
 
 /// One side's flags as they were given.
@@ -75,6 +77,7 @@ pub(super) fn read(flags: &Flags, warnings: &mut Vec<Warning>) -> Result<Tls, Co
         auto_peer: auto(flags.peer_auto_tls, peer.is_some(), "peer"),
         client,
         peer,
+        limits: common,
     })
 }
 
@@ -107,7 +110,7 @@ fn common(flags: &Flags, warnings: &mut Vec<Warning>) -> Result<TlsFiles, Config
         match CipherSuite::named(name) {
             CipherSuite::Spoken => {}
             CipherSuite::Outdated => warnings.push(Warning::Unwise(format!(
-                "the cipher suite {name} is outdated and never used"
+                "cipher suite {name} is insecure and will not be negotiated"
             ))),
             _ => return Err(invalid(format!("unexpected TLS cipher suite {name:?}"))),
         }

@@ -1,5 +1,5 @@
 //! `--auto-tls` and `--peer-auto-tls`: certificates that the member makes for its listeners, kept in the data directory.
-use varve_tls::{TlsError, self_signed};
+use varve_tls::{TlsError, TlsFiles, self_signed};
 
 use crate::config::{Config, Url};
 
@@ -20,7 +20,7 @@ pub(crate) fn complete(config: &mut Config) -> Result<(), TlsError> {
             &hosts(&urls),
             config.self_signed_cert_validity,
         )?;
-        config.client_tls = Some(files);
+        config.client_tls = Some(with_limits(files, config));
     }
     if config.peer_auto_tls && config.peer_tls.is_none() {
         let files = self_signed(
@@ -28,9 +28,19 @@ pub(crate) fn complete(config: &mut Config) -> Result<(), TlsError> {
             &hosts(&config.listen_peer_urls),
             config.self_signed_cert_validity,
         )?;
-        config.peer_tls = Some(files);
+        config.peer_tls = Some(with_limits(files, config));
     }
     Ok(())
+}
+
+fn with_limits(generated: TlsFiles, config: &Config) -> TlsFiles {
+    let limits = &config.tls_limits;
+    TlsFiles {
+        min_version: limits.min_version,
+        max_version: limits.max_version,
+        cipher_suites: limits.cipher_suites.clone(),
+        ..generated
+    }
 }
 
 fn hosts(urls: &[Url]) -> Vec<String> {
