@@ -112,6 +112,7 @@ mod apply_thread;
 mod bootstrap;
 mod clock;
 mod config;
+mod deprecated_tls;
 mod driver;
 mod error;
 mod event;
@@ -136,6 +137,8 @@ mod wal_thread;
 pub use applied::AppliedIndex;
 pub use bootstrap::{Bootstrapped, create, has_wal, open};
 pub use config::NodeConfig;
+#[expect(deprecated, reason = "re-exported for compatibility")]
+pub use deprecated_tls::{PeerTls, ServerTls, TlsError, TlsFiles};
 pub use error::{Error, RequestError, Result};
 pub use event::Done;
 pub use log_store::LogStore;

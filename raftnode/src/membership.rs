@@ -1,10 +1,13 @@
 //! Who belongs to the cluster: ids, members, the rules of change, and what etcd's v2 store holds of it.
 mod cluster;
+mod deprecated_v2;
 mod id;
 mod member;
 mod records;
 
 pub use cluster::{Cluster, MembershipChange, MembershipError};
+#[expect(deprecated, reason = "re-exported for compatibility")]
+pub use deprecated_v2::V2Store;
 pub use id::{cluster_id, member_id};
 pub use member::{Attributes, ConfChangeContext, Member, RaftAttributes, conf_state_json, to_json};
 pub use records::{record_attributes, record_change, record_version, stored_version};

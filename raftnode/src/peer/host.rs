@@ -14,8 +14,8 @@ pub trait PeerHost: Send + Sync + 'static {
     /// which a real member stops itself.
     fn is_removed(&self, id: u64) -> bool;
 
-    /// This member is reached, and was not before.
-    fn report_reached(&self, id: u64);
+    /// Called when a peer becomes reachable. Forwarding this to the node speeds up a new cluster's first election.
+    fn report_reached(&self, _id: u64) {}
 
     /// Something for this member was dropped, or could not be sent.
     fn report_unreachable(&self, id: u64);

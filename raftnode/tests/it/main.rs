@@ -11,6 +11,7 @@
 mod cluster;
 mod counter;
 mod crash;
+mod deprecated_api;
 mod errors;
 mod peer;
 mod single;
