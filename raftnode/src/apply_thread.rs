@@ -150,12 +150,17 @@ impl ApplyWork {
         let mut remember = Remember {
             inner: reconfigure,
             conf_state: &mut self.conf_state,
+            called: false,
         };
         self.state_machine.apply(entries, &mut remember)?;
-        self.applied(entries)?;
         let changes = entries
             .iter()
             .any(|e| e.r#type != EntryType::EntryNormal as i32);
+        if changes && !remember.called && self.conf_state.voters.is_empty() {
+            // Without voters there is never a leader, and proposals would wait forever.
+            return Err("the state machine ignored a conf change: pass it to Reconfigure::apply_conf_change".into());
+        }
+        self.applied(entries)?;
         let bytes = entries
             .iter()
             .map(|e| e.data.as_ref().map_or(0, bytes::Bytes::len))
@@ -268,10 +273,12 @@ impl ApplyWork {
 struct Remember<'a> {
     inner: &'a mut dyn Reconfigure,
     conf_state: &'a mut ConfState,
+    called: bool,
 }
 
 impl Reconfigure for Remember<'_> {
     fn apply_conf_change(&mut self, index: u64, change: ConfChangeV2) -> Result<ConfState, Fatal> {
+        self.called = true;
         let conf_state = self.inner.apply_conf_change(index, change)?;
         self.conf_state.clone_from(&conf_state);
         Ok(conf_state)

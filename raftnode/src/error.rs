@@ -65,6 +65,30 @@ pub enum Error {
         /// What the decoder says.
         source: varve_proto::prost::DecodeError,
     },
+    /// The state machine is behind the snapshot and could not be restored from it.
+    #[error(
+        "failed to restore the state machine (durable index {durable_index}) from the snapshot at index {snapshot_index}: {source}"
+    )]
+    #[non_exhaustive]
+    Restore {
+        /// The state machine's durable index.
+        durable_index: u64,
+        /// The snapshot's index.
+        snapshot_index: u64,
+        /// The error returned by the state machine.
+        source: Box<dyn std::error::Error + Send + Sync>,
+    },
+    /// The state machine is ahead of the WAL, so it would skip new entries as already applied.
+    #[error(
+        "the state machine is at index {durable_index}, but the WAL ends at index {last_index}: the WAL was truncated or belongs to a different state machine"
+    )]
+    #[non_exhaustive]
+    StateAhead {
+        /// The state machine's durable index.
+        durable_index: u64,
+        /// The last index in the WAL.
+        last_index: u64,
+    },
     /// A thread could not be started.
     #[error("could not start a thread: {0}")]
     Thread(#[source] std::io::Error),

@@ -6,7 +6,7 @@
 //! see [`Node`].
 //!
 //! # Example
-//! Paste this into a new project that stands beside a checkout of this repository called `varve`:
+//! Paste this into a new project next to a checkout of this repository named `varve`:
 //!
 //! ```toml
 //! [dependencies]
@@ -33,26 +33,26 @@
 //! use varve_vfs::{RealFs, durable};
 //! use varve_wal::WalOptions;
 //!
-//! /// The replicated state: everything that was ever proposed, in one string.
-//! struct Story {
+//! /// The replicated state: all proposals, concatenated.
+//! struct Text {
 //!     text: String,
-//!     told: Sender<String>,
+//!     updates: Sender<String>,
 //! }
 //!
-//! impl StateMachine for Story {
+//! impl StateMachine for Text {
 //!     fn apply(&mut self, entries: &[Entry], raft: &mut dyn Reconfigure) -> Result<(), Fatal> {
 //!         for entry in entries {
 //!             if let Some(change) = decode_conf_change(entry)? {
 //!                 raft.apply_conf_change(entry.index, change)?;
-//!             } else if let Some(data) = &entry.data {
+//!             } else if let Some(data) = entry.data.as_ref().filter(|data| !data.is_empty()) {
 //!                 self.text += std::str::from_utf8(data)?;
-//!                 self.told.send(self.text.clone())?;
+//!                 self.updates.send(self.text.clone())?;
 //!             }
 //!         }
 //!         Ok(())
 //!     }
 //!
-//!     /// Nothing is kept on disk but the log, which is applied again at every start.
+//!     /// The state is in memory only. At startup the node rebuilds it from the snapshot and the WAL.
 //!     fn durable_index(&self) -> u64 {
 //!         0
 //!     }
@@ -61,24 +61,26 @@
 //!         Ok(PendingSnapshot::whole(self.text.clone()))
 //!     }
 //!
-//!     fn export(&mut self) -> Result<StateExport, Fatal> {
-//!         Err("a sole member has nobody to send its state to".into())
+//!     fn restore(&mut self, snapshot: &Snapshot, _: &Path) -> Result<(), Fatal> {
+//!         self.text = String::from_utf8(snapshot.data.as_deref().unwrap_or_default().to_vec())?;
+//!         Ok(())
 //!     }
 //!
-//!     fn restore(&mut self, _: &Snapshot, _: &Path) -> Result<(), Fatal> {
-//!         Err("a sole member gets its state from nobody".into())
+//!     /// Called when a follower needs a snapshot. There is no database file to send with it.
+//!     fn export(&mut self) -> Result<StateExport, Fatal> {
+//!         Ok(StateExport { data: self.text.clone().into(), len: 0, reader: Box::new(std::io::empty()) })
 //!     }
 //! }
 //!
-//! struct Log;
+//! struct Logger;
 //!
-//! impl Observer for Log {
+//! impl Observer for Logger {
 //!     fn proposal_dropped(&self, id: u64) {
-//!         eprintln!("proposal {id} never entered the log; propose it again");
+//!         eprintln!("proposal {id} was dropped and can be retried");
 //!     }
 //!
 //!     fn failed(&self, error: &(dyn std::error::Error + Send + Sync)) {
-//!         eprintln!("the member stops: {error}");
+//!         eprintln!("the node failed: {error}");
 //!     }
 //! }
 //!
@@ -87,16 +89,23 @@
 //!     durable::create_dir_all(&*fs, snap, 0o700)?;
 //!     let members = [Member { id: 1, ..Member::default() }];
 //!     let options = WalOptions::default();
-//!     let state = varve_raftnode::create(&fs, wal, snap, &members, 1, cluster_id([1]), options)?;
+//!     let mut boot = if varve_raftnode::has_wal(&fs, wal)? {
+//!         varve_raftnode::open(&fs, wal, snap, options)?
+//!     } else {
+//!         varve_raftnode::create(&fs, wal, snap, &members, 1, cluster_id([1]), options)?
+//!     };
+//!     if boot.is_unfinished() {
+//!         boot.write_initial_members(&members)?; // the first start was interrupted
+//!     }
+//!     let line = format!("started at index {}\n", boot.last_index());
 //!
-//!     let (told, news) = channel();
-//!     let story = Box::new(Story { text: String::new(), told });
+//!     let (updates, applied) = channel();
+//!     let state = Box::new(Text { text: String::new(), updates });
 //!     let config = NodeConfig::new(SystemTime::now());
-//!     let node = Node::start(state, &config, story, Arc::new(NoPeers), Arc::new(Log))?;
-//!     node.propose(1, "once ".into())?;
-//!     node.propose(2, "upon a time".into())?;
-//!     assert_eq!(news.recv()?, "once ");
-//!     assert_eq!(news.recv()?, "once upon a time");
+//!     let node = Node::start(boot, &config, state, Arc::new(NoPeers), Arc::new(Logger))?;
+//!     node.propose(1, line.clone().into())?;
+//!     let text = applied.iter().find(|text| text.ends_with(&line)).ok_or("the node stopped")?;
+//!     print!("{text}"); // one line for each run of this program
 //!     node.stop();
 //!     Ok(())
 //! }

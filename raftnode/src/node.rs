@@ -69,7 +69,10 @@ impl std::fmt::Debug for Node {
 impl Node {
     /// Starts the threads of a member whose disk state was opened by [`open`](crate::open) or made by
     /// [`create`](crate::create).
-    /// Errors: the log cannot be continued by a node of this configuration, or a thread cannot be started.
+    /// A state machine that is behind the newest snapshot is restored from it first.
+    ///
+    /// # Errors
+    /// [`Error::Restore`], [`Error::StateAhead`], an invalid Raft configuration, or a failure to spawn a thread.
     pub fn start(
         boot: Bootstrapped,
         config: &NodeConfig,

@@ -56,11 +56,12 @@ impl Roles {
     pub(crate) fn new(
         boot: Bootstrapped,
         config: &NodeConfig,
-        state_machine: Box<dyn StateMachine>,
+        mut state_machine: Box<dyn StateMachine>,
         transport: Arc<dyn Transport>,
         observer: Arc<dyn Observer>,
         clock: Clock,
     ) -> Result<Self> {
+        recover_state(&boot, &mut *state_machine)?;
         let id = boot.node_id;
         let clock = Arc::new(clock);
         let published = Arc::new(Published::new(Arc::clone(&clock), config.tick));
@@ -157,6 +158,32 @@ impl Roles {
             },
         })
     }
+}
+
+/// Ensures that replaying the WAL after the snapshot brings the state machine up to date.
+fn recover_state(boot: &Bootstrapped, state_machine: &mut dyn StateMachine) -> Result<()> {
+    let durable_index = state_machine.durable_index();
+    let (snapshot_index, last_index) = (boot.snapshot_index, boot.last_index());
+    if durable_index > last_index {
+        return Err(Error::StateAhead {
+            durable_index,
+            last_index,
+        });
+    }
+    if durable_index >= snapshot_index {
+        return Ok(());
+    }
+    let restored = match &boot.snapshot {
+        Some(snapshot) => {
+            state_machine.restore(snapshot, &boot.snapshotter.db_path(snapshot_index))
+        }
+        None => Err("the snapshot was removed from `Bootstrapped`".into()),
+    };
+    restored.map_err(|source| Error::Restore {
+        durable_index,
+        snapshot_index,
+        source,
+    })
 }
 
 fn limits(config: &NodeConfig) -> Limits {

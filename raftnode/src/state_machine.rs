@@ -23,7 +23,8 @@ pub trait Reconfigure {
 /// the one that takes a turn of the raft role.
 pub trait StateMachine: Send + 'static {
     /// Applies committed entries. Entries up to [`durable_index`](Self::durable_index) may come again
-    /// after a restart and must not take effect twice.
+    /// after a restart and must not take effect twice. Every conf change, including a replayed one, must be
+    /// passed to `raft`.
     fn apply(&mut self, entries: &[Entry], raft: &mut dyn Reconfigure) -> Result<(), Fatal>;
 
     /// Whether applying these takes microseconds and waits for nothing: then they may be applied in a turn of
@@ -32,7 +33,10 @@ pub trait StateMachine: Send + 'static {
         false
     }
 
-    /// The index that the state found on disk at start contains.
+    /// The index of the last entry that the state contains at startup; 0 for an empty state.
+    ///
+    /// If it is below the newest snapshot, the node calls [`restore`](Self::restore) before it applies any
+    /// entry. If it is past the end of the WAL, the node fails to start.
     fn durable_index(&self) -> u64;
 
     /// Whether a raft snapshot is due now, however few entries there were since the last one. Asked after
@@ -53,6 +57,9 @@ pub trait StateMachine: Send + 'static {
     /// [`export`](Self::export) read, durably. When this returns, a restart must find the new state: one
     /// that stops before is started with [`Bootstrapped::snapshot_index`](crate::Bootstrapped) above the
     /// index of the state on disk, and the received database still in place.
+    ///
+    /// Also called at startup if [`durable_index`](Self::durable_index) is below the newest snapshot. For a
+    /// snapshot taken locally, `database` does not exist. An error fails the start.
     fn restore(&mut self, snapshot: &Snapshot, database: &Path) -> Result<(), Fatal>;
 }
 

@@ -73,8 +73,9 @@ impl StateMachine for Counter {
         Err("one member has nobody to send its state to".into())
     }
 
-    fn restore(&mut self, _: &Snapshot, _: &Path) -> Result<(), Fatal> {
-        Err("one member has nobody to send it a snapshot".into())
+    fn restore(&mut self, snapshot: &Snapshot, _: &Path) -> Result<(), Fatal> {
+        *self.applied.lock() = parse(snapshot.data.as_deref().unwrap_or_default());
+        Ok(())
     }
 }
 
@@ -129,9 +130,6 @@ pub(crate) fn start(fs: &DynFs, snapshot_count: u64) -> varve_raftnode::Result<R
         varve_raftnode::create(fs, wal, snap, &[member], ID, cluster_id([ID]), options)?
     };
     let applied = Applied::default();
-    if let Some(snapshot) = &boot.snapshot {
-        *applied.lock() = parse(snapshot.data.as_deref().unwrap_or_default());
-    }
     let commit_at_start = boot.commit_index();
     let (told, hear) = channel();
     let (snapshots, saved) = channel();

@@ -14,4 +14,5 @@ mod crash;
 mod deprecated_api;
 mod errors;
 mod peer;
+mod recovery;
 mod single;

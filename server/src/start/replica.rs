@@ -63,9 +63,17 @@ impl Stored {
             mut boot,
             remotes,
         } = opened;
-        let durable_index = consistent_index(&*engine)?;
+        let mut durable_index = consistent_index(&*engine)?;
         let store = Store::open(Backend::open(engine, backend)?, options)?;
         init_auth_revision(&store)?;
+        if durable_index < boot.snapshot_index {
+            // This start installed a received database. Older etcd leaders do not advance the consistent
+            // index for every entry, but the database does contain everything up to its snapshot.
+            durable_index = boot.snapshot_index;
+            let mut txn = store.write();
+            txn.set_applied(durable_index, boot.snapshot_term());
+            txn.end_durable()?;
+        }
         if durable_index > boot.last_index() {
             continue_behind(&mut boot, &store, (dir, database), durable_index)?;
         }
