@@ -206,6 +206,8 @@ struct Writer {
     frozen_tag: u64,
     /// Batches frozen so far.
     generation: u64,
+    /// Set before the final commit, so every guard either is part of that commit or sees this flag.
+    closed: bool,
 }
 
 /// A batch on its way to the engine.
@@ -271,6 +273,7 @@ impl Backend {
                 tag: 0,
                 frozen_tag: 0,
                 generation: 0,
+                closed: false,
             }),
             queue: Mutex::new(Queue {
                 frozen: Vec::new(),
@@ -393,10 +396,8 @@ impl Backend {
         let commit = shared.commit.lock();
         let mut writer = shared.writer.lock();
         let mut queue = shared.queue.lock();
-        if let Some(error) = queue.failure.clone()
-            && error.is_closed()
-        {
-            return Err(error);
+        if writer.closed {
+            return Err(ErrorKind::Closed.into());
         }
         *writer = Writer {
             ops: 0,
@@ -404,6 +405,7 @@ impl Backend {
             tag: 0,
             frozen_tag: 0,
             generation: writer.generation + 1,
+            closed: false,
         };
         queue.frozen.clear();
         queue.deadline = None;
@@ -467,7 +469,7 @@ impl Backend {
     }
 
     /// Commits what is pending, stops the committer and refuses further commits with
-    /// [`ErrorKind::Closed`]. Closing twice is no error.
+    /// [`ErrorKind::Closed`]. Closing again is an error only if there were writes after the first close.
     pub fn close(&self) -> Result<()> {
         self.handle.close()
     }
@@ -475,8 +477,9 @@ impl Backend {
 
 impl Handle {
     fn close(&self) -> Result<()> {
+        self.shared.writer.lock().closed = true;
         let result = match self.shared.force_commit() {
-            Err(error) if error.is_closed() => Ok(()),
+            Err(error) if error.is_closed() && self.shared.queue.lock().frozen.is_empty() => Ok(()),
             other => other,
         };
         self.stop();

@@ -33,6 +33,11 @@ impl Signal {
         self.changed.notify_all();
     }
 
+    /// Whether the store was closed or dropped.
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.state.lock().stop
+    }
+
     /// Sleeps until there may be work or `until` has come; false when the thread should end.
     pub(crate) fn wait(&self, until: Option<Instant>) -> bool {
         let mut state = self.state.lock();

@@ -356,6 +356,7 @@ impl Store {
     }
 
     /// Stops the background thread, commits, leaves a hint that makes the next opening quick, and closes the backend.
+    /// Later writes and new watchers are rejected; reads still work.
     /// Errors: those of the last commit.
     pub fn close(&self) -> Result<()> {
         self.handle.stop();

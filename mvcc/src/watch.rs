@@ -90,6 +90,9 @@ impl WatchStream {
     /// events may be in the queue before this returns.
     /// [`WatchError`] says why not; nothing is watched then.
     pub fn watch(&self, options: WatchOptions) -> Result<(i64, i64), WatchError> {
+        if self.core.signal.is_stopped() {
+            return Err(WatchError::Closed);
+        }
         let created = self.core.hub.add_watcher(self.id, options)?;
         if !created.synced {
             self.core.signal.notify();

@@ -34,6 +34,9 @@ const MANY_KEYS: usize = 64;
 /// The exclusive writer of a store. What one transaction does has one revision, and readers see all of it or
 /// nothing.
 ///
+/// There is no rollback: dropping a transaction ends it with the changes made so far. On a closed or failed store,
+/// puts, deletes, lease grants and revocations, and compactions return [`Error::Backend`] and change nothing.
+///
 /// ```
 /// # use std::sync::Arc;
 /// # use varve_backend::MemoryEngine;
@@ -56,6 +59,8 @@ pub struct WriteTxn<'a> {
     changes: Vec<Change>,
     operations: u32,
     compaction: Option<Job>,
+    /// Checked once at the start, so that a transaction is never rejected halfway.
+    writable: varve_backend::Result<()>,
 }
 
 impl Rows for Guard<'_> {
@@ -70,9 +75,11 @@ impl<'a> WriteTxn<'a> {
         // moment must not wait for.
         core.backend.wait_for_room();
         let writer = core.writer.lock();
+        let guard = core.backend.begin();
         Self {
             core,
-            guard: Some(core.backend.begin()),
+            writable: guard.check_writable(),
+            guard: Some(guard),
             writer,
             changes: Vec::new(),
             operations: 0,
@@ -131,6 +138,7 @@ impl<'a> WriteTxn<'a> {
     /// Stores a pair and attaches it to `lease`, or to none for 0; an earlier lease releases the key.
     /// [`Error::EmptyKey`], [`Error::TooLarge`] and [`Error::LeaseNotFound`] leave everything as it was.
     pub fn put(&mut self, key: Bytes, value: Bytes, lease: i64) -> Result<Revision> {
+        self.writable.clone()?;
         record::check_size(&key, &value)?;
         let revision = self.next()?;
         self.core.lessor.attach(&key, lease)?;
@@ -182,6 +190,7 @@ impl<'a> WriteTxn<'a> {
     /// were; with none the revision does not move.
     /// [`Error::RevisionsExhausted`] at the very end of a store's life.
     pub fn delete_range(&mut self, key: &Bytes, end: &Bytes) -> Result<i64> {
+        self.writable.clone()?;
         self.operations += 1;
         let deleted = match Keys::of(key, end) {
             Keys::One(_) => i64::from(self.delete_one(key)?),
@@ -239,6 +248,7 @@ impl<'a> WriteTxn<'a> {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn lease_grant(&mut self, id: i64, ttl: i64) -> Result<Lease> {
+        self.writable.clone()?;
         let ttl = self.core.lessor.check_grant(id, ttl)?;
         self.put_lease(id, ttl, 0);
         self.core.lessor.grant(id, ttl);
@@ -258,6 +268,7 @@ impl<'a> WriteTxn<'a> {
     /// Removes a lease and deletes the keys that are attached to it, ascending, in this transaction's
     /// revision. [`Error::LeaseNotFound`].
     pub fn lease_revoke(&mut self, id: i64) -> Result<()> {
+        self.writable.clone()?;
         self.next()?;
         for key in self.core.lessor.revoke(id)? {
             self.delete_one(&key)?;
@@ -296,6 +307,7 @@ impl<'a> WriteTxn<'a> {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn compact(&mut self, revision: i64) -> Result<()> {
+        self.writable.clone()?;
         if revision <= self.writer.compacted {
             return Err(Error::Compacted);
         }
@@ -354,6 +366,7 @@ impl<'a> WriteTxn<'a> {
     /// in the engine. On an error it is visible but may be lost; the backend accepts nothing more.
     pub fn end_with(mut self, durability: Durability) -> Result<i64> {
         let revision = self.finish();
+        self.writable.clone()?;
         let core = self.core;
         drop(self);
         if durability == Durability::Immediate {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use parking_lot::MutexGuard;
 
 use super::{Published, Shared, View, Writer};
-use crate::{Bucket, Direction, KeyRange, Op, Result};
+use crate::{Bucket, Direction, ErrorKind, KeyRange, Op, Result};
 
 /// The one writer of a [`Backend`](super::Backend), until it is ended or dropped. Operations become
 /// visible to new views together, when it ends, and reach the engine in one commit.
@@ -43,6 +43,21 @@ impl<'a> Guard<'a> {
             seq: seq + 1,
             ops_before,
             dirty: false,
+        }
+    }
+
+    /// Checks that this guard's writes can still be committed.
+    ///
+    /// The write methods are infallible: on a closed or failed backend their effect stays in memory, and only
+    /// [`force_commit`](super::Backend::force_commit) and [`close`](super::Backend::close) report it.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Closed`], or the error that made the backend fail.
+    pub fn check_writable(&self) -> Result<()> {
+        match &self.shared.queue.lock().failure {
+            Some(error) => Err(error.clone()),
+            None if self.writer.closed => Err(ErrorKind::Closed.into()),
+            None => Ok(()),
         }
     }
 

@@ -78,6 +78,9 @@ pub enum WatchError {
     /// The start revision is negative.
     #[error("etcdserver: mvcc: required revision has been compacted")]
     NegativeRevision,
+    /// The store was closed or dropped.
+    #[error("mvcc: store is closed")]
+    Closed,
 }
 
 /// One thing to tell a client.

@@ -5,6 +5,7 @@
 )]
 
 mod bad_input;
+mod closed;
 mod compaction_hashes;
 mod crash;
 mod damage;
