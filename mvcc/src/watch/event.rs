@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::error::Result;
-use crate::record;
+use crate::record::{self, Record};
 use crate::revision::RowKey;
 
 /// One write of a transaction.
@@ -13,6 +13,13 @@ pub(crate) struct Change {
     pub key: Bytes,
     /// The row's value, as stored.
     pub stored: Bytes,
+}
+
+impl Change {
+    fn is_create(&self) -> Result<bool> {
+        Ok(!self.row.tombstone
+            && Record::of_row(self.row, &self.stored)?.created == self.row.revision.main)
+    }
 }
 
 /// A change and its encodings, made when somebody first wants them.
@@ -58,8 +65,9 @@ impl<'a> SharedEvent<'a> {
             return Ok(event.clone());
         }
         let event = match look_up(self.change)? {
-            Some(previous) => self.encode(Some(&previous)),
-            None => self.plain(),
+            // As in etcd, a create event has no `prev_kv`, even if the same transaction deleted the key.
+            Some(previous) if !self.change.is_create()? => self.encode(Some(&previous)),
+            _ => self.plain(),
         };
         Ok(self.with_previous.insert(event).clone())
     }

@@ -16,6 +16,7 @@ mod model;
 mod watch;
 mod watch_crowd;
 mod watch_model;
+mod watch_prev_kv;
 
 mod kv;
 mod leases;

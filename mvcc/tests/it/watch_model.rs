@@ -144,7 +144,9 @@ fn expected(history: &EtcdModel, watched: &Watched) -> Vec<Event> {
             continue;
         }
         kv.mod_revision = main;
-        let previous = history.get(&key, main - 1).filter(|_| options.prev_kv);
+        let previous = history
+            .get(&key, main - 1)
+            .filter(|_| options.prev_kv && kv.create_revision != main);
         events.push(Event {
             r#type: if row.tombstone {
                 EventType::Delete
