@@ -33,7 +33,7 @@ pub(crate) fn purge(fs: &DynFs, dir: &Path, keep: usize, newest: SnapName) -> Re
     let names = names(fs, dir)?;
     let counts = |name: &&String| SnapName::parse(name).is_some_and(|name| name <= newest);
     let snapshots: Vec<_> = names.iter().filter(counts).collect();
-    snapshots[..snapshots.len().saturating_sub(keep)]
+    snapshots[..snapshots.len().saturating_sub(keep.max(1))]
         .iter()
         .map(|name| remove_one(fs, dir, name))
         .collect()

@@ -35,6 +35,8 @@ pub struct DbReceiver {
     path: PathBuf,
     len_bytes: u64,
     unsynced_bytes: u64,
+    /// A write or sync failed, so the file is incomplete.
+    failed: bool,
 }
 
 impl Snapshotter {
@@ -69,11 +71,25 @@ impl DbReceiver {
             path,
             len_bytes: 0,
             unsynced_bytes: 0,
+            failed: false,
         })
     }
 
-    /// Appends a piece.
+    /// Appends a piece. After an error, later writes and [`commit`](Self::commit) fail too.
     pub fn write(&mut self, piece: &[u8]) -> Result<()> {
+        self.check_intact()?;
+        self.append(piece).inspect_err(|_| self.failed = true)
+    }
+
+    fn check_intact(&self) -> Result<()> {
+        if self.failed {
+            let cause = std::io::Error::other("an earlier write failed");
+            return Err(Error::io("write", &self.temporary)(cause));
+        }
+        Ok(())
+    }
+
+    fn append(&mut self, piece: &[u8]) -> Result<()> {
         if let Some(file) = &self.file {
             for piece in piece.chunks(WRITE_BYTES) {
                 file.write_all_at(piece, self.len_bytes)
@@ -102,6 +118,7 @@ impl DbReceiver {
 
     /// Makes the whole durable under its name and gives the path.
     pub fn commit(mut self) -> Result<PathBuf> {
+        self.check_intact()?;
         if let Some(file) = &self.file {
             file.sync_all()
                 .map_err(Error::io("sync", &self.temporary))?;

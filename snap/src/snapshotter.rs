@@ -159,7 +159,7 @@ impl Snapshotter {
     /// Removes old snapshots until `keep` are left up to `newest`, the last one that the log knows of. Files behind
     /// that one are not counted, and stay: a crash left them before the log could know of them, and no start uses
     /// them. Received databases stay, however many there are: each may still wait to replace the member's own,
-    /// behind a slow disk. [`Self::release_snap_dbs`] says which do not.
+    /// behind a slow disk. [`Self::release_snap_dbs`] says which do not. A `keep` of 0 is treated as 1.
     /// Errors: the system's.
     pub fn purge(&self, keep: usize, newest: SnapName) -> Result<Vec<PathBuf>> {
         dir::purge(&self.fs, &self.dir, keep, newest)

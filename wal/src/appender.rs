@@ -25,7 +25,7 @@ use crate::error::{Error, Result};
 use crate::options::WalOptions;
 use crate::pipeline::Pipeline;
 use crate::records::End;
-use crate::replay::Replay;
+use crate::replay::{Replay, check_entry};
 
 mod cut;
 
@@ -69,6 +69,8 @@ pub struct Appender {
     metadata: Bytes,
     state: HardState,
     last_index: u64,
+    /// The highest snapshot index that the WAL was opened at or that was saved since.
+    pub(crate) snapshot_index: u64,
     pipeline: Pipeline,
     observer: Option<Box<dyn SyncObserver>>,
     poison: Option<String>,
@@ -98,6 +100,7 @@ impl Appender {
             metadata,
             state: HardState::default(),
             last_index: 0,
+            snapshot_index: 0,
             pipeline,
             observer: None,
             poison: None,
@@ -126,6 +129,7 @@ impl Appender {
             metadata: replay.metadata.clone(),
             state: replay.hard_state.unwrap_or_default(),
             last_index,
+            snapshot_index: 0,
             pipeline,
             observer: None,
             poison: None,
@@ -141,8 +145,9 @@ impl Appender {
     ///
     /// One write for the whole batch and, with `must_sync`, one `fdatasync`: then everything saved so
     /// far is durable. When the segment has reached its size a new one is begun, which syncs in any
-    /// case. Nothing to save and no `must_sync` costs nothing. Errors are final, see
-    /// [`Error::Poisoned`].
+    /// case. Nothing to save and no `must_sync` costs nothing. I/O errors are final, see
+    /// [`Error::Poisoned`]. A batch that could not be read back, such as one that skips an index, is rejected
+    /// with [`Error::InvalidEntry`] or [`Error::VoteWithoutTerm`], and the WAL stays usable.
     pub fn save<'a>(
         &mut self,
         state: Option<&HardState>,
@@ -151,6 +156,8 @@ impl Appender {
     ) -> Result<SaveStats> {
         self.check_sound()?;
         let state = state.filter(|state| **state != HardState::default());
+        let entries: Vec<&Entry> = entries.into_iter().collect();
+        self.check_batch(state, &entries)?;
         let began = self.offset;
         for entry in entries {
             self.encoder.entry(entry);
@@ -205,6 +212,7 @@ impl Appender {
             return Err(Error::ConfStateMissing { index: snap.index });
         }
         self.encoder.snapshot(snap);
+        self.snapshot_index = self.snapshot_index.max(snap.index);
         self.last_index = self.last_index.max(snap.index);
         self.flush()?;
         self.sync()
@@ -292,6 +300,28 @@ impl Appender {
         self.unsynced = true;
         self.offset += len;
         self.pipeline.advance(self.offset);
+        Ok(())
+    }
+
+    fn check_batch(&self, state: Option<&HardState>, entries: &[&Entry]) -> Result<()> {
+        if state.is_some_and(|state| state.term == 0 && state.vote != 0) {
+            return Err(Error::VoteWithoutTerm);
+        }
+        let mut last = self.last_index;
+        for entry in entries {
+            let (index, previous) = (entry.index, last.max(self.snapshot_index));
+            let invalid = |what| Error::InvalidEntry {
+                index,
+                previous,
+                what,
+            };
+            check_entry(entry).map_err(invalid)?;
+            // An empty WAL can start at any index, since readers choose their starting point.
+            if previous > 0 && index - 1 > previous {
+                return Err(invalid("entries in between are missing"));
+            }
+            last = index;
+        }
         Ok(())
     }
 

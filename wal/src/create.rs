@@ -1,11 +1,9 @@
 //! A new log.
 //!
 //! # Failure model
-//! The first segment is written and synced in `<dir>.tmp`, which then takes the place of `<dir>`: a
-//! crash leaves no log or a whole one. Unlike etcd we sync the name of the segment before the
-//! directory is renamed, without which a crash could leave the directory empty.
-use std::ffi::OsString;
-use std::path::{Path, PathBuf};
+//! The first segment is written and synced under a temporary name, then renamed: a crash leaves either no WAL
+//! or a complete one. etcd replaces the entire directory instead, which deletes any other files in it.
+use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -21,36 +19,26 @@ use crate::options::WalOptions;
 
 const DIR_MODE: u32 = 0o700;
 
+/// The first segment until it is durable. etcd ignores `*.tmp` files in the WAL directory.
+const TEMPORARY: &str = "create.tmp";
+
 pub(crate) fn create(
     fs: &DynFs,
     dir: &Path,
     metadata: &[u8],
     options: WalOptions,
 ) -> Result<Appender> {
-    if dir::holds_log(fs.as_ref(), dir)? {
-        return Err(Error::AlreadyExists {
-            dir: dir.to_path_buf(),
-        });
-    }
+    check_absent(fs, dir)?;
+    durable::create_dir_all(fs.as_ref(), dir, DIR_MODE).map_err(Error::io("create", dir))?;
+    // An interrupted attempt may have created the directory without syncing its parent.
     let parent = parent_dir(dir);
-    durable::create_dir_all(fs.as_ref(), &parent, DIR_MODE)
-        .map_err(Error::io("create", &parent))?;
-    let building = beside(dir);
-    remove_leftover(fs, &building)?;
-    fs.create_dir_all(&building, DIR_MODE)
-        .map_err(Error::io("create", &building))?;
+    fs.sync_dir(&parent).map_err(Error::io("sync", &parent))?;
 
     let mut encoder = Encoder::default();
     encoder.crc_record();
     encoder.metadata(metadata);
     encoder.snapshot(&Snapshot::default());
-    let mut segment = first_segment(fs, &building, &encoder, options)?;
-
-    remove_leftover(fs, dir)?;
-    fs.rename(&building, dir)
-        .map_err(Error::io("rename", &building))?;
-    fs.sync_dir(&parent).map_err(Error::io("sync", &parent))?;
-    segment.path = segment.name.path_in(dir).into();
+    let segment = first_segment(fs, dir, &encoder, options)?;
     Appender::fresh(
         Arc::clone(fs),
         dir.to_path_buf(),
@@ -61,43 +49,43 @@ pub(crate) fn create(
     )
 }
 
+fn check_absent(fs: &DynFs, dir: &Path) -> Result<()> {
+    if dir::holds_log(fs.as_ref(), dir)? {
+        return Err(Error::AlreadyExists {
+            dir: dir.to_path_buf(),
+        });
+    }
+    Ok(())
+}
+
 fn first_segment(
     fs: &DynFs,
     dir: &Path,
     encoder: &Encoder,
     options: WalOptions,
 ) -> Result<Segment> {
-    let path = SegmentName::FIRST.path_in(dir);
+    let temporary = dir.join(TEMPORARY);
     let file = fs
-        .open(&path, OpenOptions::create_new())
-        .map_err(Error::io("create", &path))?;
-    dir::lock(file.as_ref(), &path)?;
-    let reserve = file.allocate(options.segment_size_bytes);
-    reserve.map_err(Error::io("reserve space in", &path))?;
+        .open(&temporary, OpenOptions::create())
+        .map_err(Error::io("create", &temporary))?;
+    dir::lock(file.as_ref(), &temporary)?;
+    // Another process may have created the WAL before this one acquired the lock.
+    check_absent(fs, dir)?;
+    file.set_len(0)
+        .and_then(|()| file.allocate(options.segment_size_bytes))
+        .map_err(Error::io("preallocate", &temporary))?;
     file.write_all_at(encoder.bytes(), 0)
-        .map_err(Error::io_at("write", &path, 0))?;
+        .map_err(Error::io_at("write", &temporary, 0))?;
     if !options.unsafe_no_fsync {
-        file.sync_data().map_err(Error::io("sync", &path))?;
+        file.sync_data().map_err(Error::io("sync", &temporary))?;
     }
+    let path = SegmentName::FIRST.path_in(dir);
+    fs.rename(&temporary, &path)
+        .map_err(Error::io("rename", &temporary))?;
     fs.sync_dir(dir).map_err(Error::io("sync", dir))?;
     Ok(Segment {
         name: SegmentName::FIRST,
         path: path.into(),
         file: file.into(),
     })
-}
-
-/// `<dir>.tmp`, also when the path was given with a slash at its end.
-fn beside(dir: &Path) -> PathBuf {
-    let mut name = dir.file_name().map(OsString::from).unwrap_or_default();
-    name.push(".tmp");
-    dir.with_file_name(name)
-}
-
-fn remove_leftover(fs: &DynFs, dir: &Path) -> Result<()> {
-    match fs.remove_dir_all(dir) {
-        Ok(()) => Ok(()),
-        Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(()),
-        Err(e) => Err(Error::io("remove", dir)(e)),
-    }
 }

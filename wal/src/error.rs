@@ -148,6 +148,20 @@ pub enum Error {
         /// Index of the snapshot.
         index: u64,
     },
+    /// Appending this entry would make the WAL unreadable. Nothing in the batch was written.
+    #[error("failed to append entry {index} after index {previous}: {what}")]
+    #[non_exhaustive]
+    InvalidEntry {
+        /// The entry's index.
+        index: u64,
+        /// The index of the preceding entry or snapshot.
+        previous: u64,
+        /// Why the entry is invalid.
+        what: &'static str,
+    },
+    /// The hard state has a vote but no term. Nothing in the batch was written.
+    #[error("failed to save the hard state: a vote requires a term above 0")]
+    VoteWithoutTerm,
     /// An earlier write or sync failed; what is on disk is unknown until the log is reopened.
     #[error("{} takes no more writes since: {cause}", dir.display())]
     Poisoned {

@@ -8,6 +8,9 @@ use crate::error::{Error, Result};
 
 /// Removes the oldest segments until `keep` are left, and names what it removed.
 ///
+/// The newest segment is always kept. Call this while the WAL is open: on a closed WAL no segment is locked, so
+/// only `keep` limits what is removed.
+///
 /// A segment an appender still holds is locked; the first such ends the purge, as in etcd. Each
 /// removal is durable before the next, so that a crash never leaves a hole in the sequence. Called now
 /// and then by the server, on any thread.
@@ -15,7 +18,7 @@ use crate::error::{Error, Result};
 pub fn purge(fs: &DynFs, dir: &Path, keep: usize) -> Result<Vec<PathBuf>> {
     let names = dir::list(fs.as_ref(), dir)?;
     let mut removed = Vec::new();
-    for name in &names[..names.len().saturating_sub(keep)] {
+    for name in &names[..names.len().saturating_sub(keep.max(1))] {
         let path = name.path_in(dir);
         let file = fs
             .open(&path, OpenOptions::read_write())

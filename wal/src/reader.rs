@@ -80,6 +80,7 @@ impl Reader {
             &replay,
             last_index,
         )?;
+        appender.snapshot_index = self.start.index;
         appender.complete_head(head_records)?;
         Ok((replay, appender))
     }

@@ -184,15 +184,21 @@ impl Accumulator {
 fn entry(record: Located, file: &Path) -> Result<Entry> {
     let offset = record.frame.offset;
     let entry = decode_entry(record.data).ok_or_else(|| malformed(offset, file, "entry"))?;
-    let sane = match entry.r#type {
-        0 | 2 => true,
-        1 => entry.data.is_some(),
-        _ => false,
-    };
-    if entry.term == 0 || entry.index == 0 || !sane {
+    if check_entry(&entry).is_err() {
         return Err(malformed(offset, file, "entry that no raft makes"));
     }
     Ok(entry)
+}
+
+/// The rules for a single entry, shared by the reader and the appender.
+#[inline]
+pub(crate) fn check_entry(entry: &Entry) -> Result<(), &'static str> {
+    match entry.r#type {
+        _ if entry.term == 0 || entry.index == 0 => Err("term and index must be above 0"),
+        1 if entry.data.is_none() => Err("the conf change has no data"),
+        0..=2 => Ok(()),
+        _ => Err("unknown entry type"),
+    }
 }
 
 /// The hard state of a record: exactly its three fields, which every version writes, and no vote

@@ -25,7 +25,7 @@ impl Wal {
 
     /// Creates a log whose every segment begins with `metadata`, durably, and opens it for append.
     ///
-    /// Missing parents of `dir` are created; what `dir` holds beside segments is removed. Errors:
+    /// Missing parents of `dir` are created; other files in `dir` are kept. Errors:
     /// [`Error::AlreadyExists`](crate::Error::AlreadyExists), or the system's.
     ///
     /// ```

@@ -384,7 +384,7 @@ impl Opening<'_> {
         for name in names {
             let is_remains = match parse_name(name) {
                 Some((number, is_log)) => !is_needed(number, is_log),
-                None => name.starts_with(durable::TEMPORARY_PREFIX),
+                None => name.split_once('.') == Some((durable::TEMPORARY_PREFIX, NAME)),
             };
             if is_remains {
                 let path = self.dir.join(name);

@@ -5,6 +5,7 @@
 )]
 mod any_bytes;
 mod checkpoint;
+mod cleanup;
 mod common;
 mod conformance;
 mod crash;

@@ -4,4 +4,5 @@
 mod crash;
 mod dir;
 mod golden;
+mod misuse;
 mod receive;

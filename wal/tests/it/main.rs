@@ -9,6 +9,7 @@ mod faults;
 mod golden;
 mod life;
 mod long;
+mod misuse;
 mod real;
 mod segments;
 mod support;
