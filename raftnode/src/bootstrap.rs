@@ -10,6 +10,7 @@ use varve_proto::raftpb::{
     ConfChange, ConfChangeType, ConfState, Entry, EntryType, HardState, Snapshot, SnapshotMetadata,
 };
 use varve_proto::walpb;
+use varve_raft::Storage as _;
 use varve_snap::Snapshotter;
 use varve_vfs::DynFs;
 use varve_wal::{Appender, Wal, WalOptions};
@@ -46,7 +47,7 @@ pub struct Bootstrapped {
 impl Bootstrapped {
     /// Index of the last entry in the log.
     pub fn last_index(&self) -> u64 {
-        varve_raft::Storage::last_index(&self.log).unwrap_or(self.snapshot_index)
+        self.log.last_index().unwrap_or(self.snapshot_index)
     }
 
     /// Term of the entry at the snapshot's index, 0 without one.
@@ -125,6 +126,38 @@ impl Bootstrapped {
         self.appender.save_snapshot(&record)?;
         self.hard_state = state;
         self.log = LogStore::new(snapshot.clone(), state, Vec::new());
+        self.snapshot = Some(snapshot);
+        self.snapshot_index = index;
+        self.conf_state = conf_state;
+        Ok(())
+    }
+
+    /// Starts the replay after `index`, as if there were a snapshot with `conf_state` and `data` at that index.
+    /// The caller's durable state must include all entries up to it. Nothing is written to disk.
+    ///
+    /// # Errors
+    /// [`Error::Raft`] if `index` is before the current snapshot or past the end of the WAL.
+    pub fn skip_applied(&mut self, index: u64, conf_state: ConfState, data: Bytes) -> Result<()> {
+        let out_of_range = |e| Error::Raft(format!("applied index {index}: {e}"));
+        let term = self.log.term(index).map_err(out_of_range)?;
+        let remaining = index + 1..self.last_index() + 1;
+        let entries = if remaining.is_empty() {
+            Vec::new()
+        } else {
+            self.log
+                .entries(remaining, u64::MAX)
+                .map_err(out_of_range)?
+        };
+        self.note_committed(index);
+        let snapshot = Snapshot {
+            data: Some(data),
+            metadata: SnapshotMetadata {
+                conf_state: conf_state.clone(),
+                index,
+                term,
+            },
+        };
+        self.log = LogStore::new(snapshot.clone(), self.hard_state, entries);
         self.snapshot = Some(snapshot);
         self.snapshot_index = index;
         self.conf_state = conf_state;
@@ -220,9 +253,43 @@ pub fn open(
     snap_dir: &Path,
     options: WalOptions,
 ) -> Result<Bootstrapped> {
+    open_with_durable_state(fs, wal_dir, snap_dir, options, |_| false)
+}
+
+/// Like [`open`], for a state machine that persists its own state and so does not depend on `.snap` files.
+///
+/// A snapshot record in the WAL that has no `.snap` file is used if `is_durable` returns true for its index,
+/// meaning that the caller's state includes all entries up to it. Such a snapshot has no data.
+///
+/// # Errors
+/// The same as [`open`].
+pub fn open_with_durable_state(
+    fs: &DynFs,
+    wal_dir: &Path,
+    snap_dir: &Path,
+    options: WalOptions,
+    is_durable: impl Fn(u64) -> bool,
+) -> Result<Bootstrapped> {
     let snapshotter = Snapshotter::new(fs.clone(), snap_dir);
     let known = Wal::valid_snapshot_entries(fs, wal_dir)?;
-    let snapshot = snapshotter.load_newest_valid(&known)?;
+    let from_file = snapshotter.load_newest_valid(&known)?;
+    let file_index = from_file.as_ref().map_or(0, |s| s.metadata.index);
+    let snapshot = known
+        .into_iter()
+        .filter(|record| record.index > file_index && is_durable(record.index))
+        .filter_map(|record| {
+            Some(SnapshotMetadata {
+                conf_state: record.conf_state?,
+                index: record.index,
+                term: record.term,
+            })
+        })
+        .max_by_key(|metadata| metadata.index)
+        .map(|metadata| Snapshot {
+            data: None,
+            metadata,
+        })
+        .or(from_file);
     let metadata = snapshot
         .as_ref()
         .map(|s| s.metadata.clone())

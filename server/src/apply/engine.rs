@@ -149,11 +149,7 @@ impl Database {
             self.fs.sync_dir(&self.dir).map_err(io)?;
             return self.open();
         }
-        let options = BtreeOptions {
-            read_only: true,
-            ..self.options.btree.clone()
-        };
-        let received = BtreeEngine::open(self.fs.clone(), image, options)?;
+        let received = self.open_read_only(image)?;
         let engine = self.stores().replace(|new| {
             let snapshot = received.snapshot()?;
             Ok(copy(&*snapshot, new, &mut |_| ())?)
@@ -172,6 +168,15 @@ impl Database {
         {
             tracing::warn!(%error, "could not remove the database that was replaced");
         }
+    }
+
+    /// Opens and locks a B+tree file without modifying it.
+    pub(crate) fn open_read_only(&self, path: &Path) -> Result<BtreeEngine, StartError> {
+        let options = BtreeOptions {
+            read_only: true,
+            ..self.options.btree.clone()
+        };
+        Ok(BtreeEngine::open(self.fs.clone(), path, options)?)
     }
 
     fn open_file(&self, path: &Path) -> Result<BtreeEngine, StartError> {

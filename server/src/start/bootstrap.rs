@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use varve_backend::Engine;
 use varve_mvcc::{Store, schema};
-use varve_proto::raftpb::ConfState;
+use varve_proto::raftpb::{ConfState, Snapshot};
 use varve_raftnode::Bootstrapped;
 use varve_raftnode::membership::Member;
 use varve_v2store::Store as V2Store;
@@ -54,7 +54,7 @@ pub(crate) fn open(opening: &Opening<'_>) -> Result<Opened, StartError> {
     let has_wal = varve_raftnode::has_wal(fs, &dir.wal)?;
     let engine = database.open()?;
     let (mut boot, remotes) = if has_wal {
-        let boot = varve_raftnode::open(fs, &dir.wal, &dir.snap, opening.wal)?;
+        let boot = open_wal(opening, &*engine)?;
         (finish_first_start(boot, opening)?, Vec::new())
     } else {
         refuse_orphan(&*engine, opening)?;
@@ -77,6 +77,66 @@ pub(crate) fn open(opening: &Opening<'_>) -> Result<Opened, StartError> {
         boot,
         remotes,
     })
+}
+
+/// Opens the WAL. From storage version 3.6 on, the database holds the entire state, so `.snap` files are optional;
+/// etcd 3.8 does not write them.
+fn open_wal(opening: &Opening<'_>, engine: &dyn Engine) -> Result<Bootstrapped, StartError> {
+    let Opening {
+        fs,
+        dir,
+        database,
+        wal,
+        ..
+    } = *opening;
+    let self_contained_index = |engine: &dyn Engine| match engine
+        .snapshot()?
+        .get(schema::META, schema::META_STORAGE_VERSION.as_bytes())?
+    {
+        Some(_) => consistent_index(engine),
+        None => Ok(0),
+    };
+    let durable_index = self_contained_index(engine)?;
+    let is_durable = |index| {
+        index <= durable_index
+            || database
+                .open_read_only(&dir.received_db(index))
+                .and_then(|received| self_contained_index(&received))
+                .is_ok_and(|received_index| index <= received_index)
+    };
+    Ok(varve_raftnode::open_with_durable_state(
+        fs, &dir.wal, &dir.snap, wal, is_durable,
+    )?)
+}
+
+/// If the snapshot has no v2 store, starts the replay at the database's index with the database's membership.
+///
+/// The membership at the snapshot's index is unknown in that case, so replaying conf changes from there could not
+/// distinguish the accepted ones from the rejected ones.
+pub(crate) fn recover_membership(
+    boot: &mut Bootstrapped,
+    store: &Store,
+    durable_index: u64,
+) -> Result<(), StartError> {
+    let lacks_v2_store = |s: &Snapshot| s.data.as_deref().is_none_or(<[u8]>::is_empty);
+    if !boot.snapshot.as_ref().is_some_and(lacks_v2_store) {
+        return Ok(());
+    }
+    let cluster = stored_cluster::read(store, boot.cluster_id, boot.node_id)?;
+    let conf_state = ConfState {
+        voters: cluster.voters().map(|m| m.id).collect(),
+        learners: cluster
+            .members()
+            .filter(|m| m.is_learner)
+            .map(|m| m.id)
+            .collect(),
+        ..ConfState::default()
+    };
+    let mut v2 = V2Store::new();
+    cluster
+        .complete_v2(&mut v2)
+        .map_err(|e| StartError::Other(e.to_string()))?;
+    Ok(boot.skip_applied(durable_index, conf_state, v2.to_json().into())?)
 }
 
 /// Makes this member the only one of its cluster: the others' removals enter its log as committed.
@@ -221,8 +281,7 @@ fn recover_received_db(
     if boot.snapshot_index <= index {
         return Ok(None);
     }
-    let received = format!("{:016x}.snap.db", boot.snapshot_index);
-    let received = opening.dir.snap.join(received);
+    let received = opening.dir.received_db(boot.snapshot_index);
     let unusable = |source| StartError::DataDir {
         path: received.clone(),
         source,

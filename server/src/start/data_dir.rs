@@ -33,6 +33,11 @@ impl DataDir {
         }
     }
 
+    /// The path of the database received with the snapshot at `index`.
+    pub(crate) fn received_db(&self, index: u64) -> PathBuf {
+        self.snap.join(format!("{index:016x}.snap.db"))
+    }
+
     /// Makes the directories and proves that they can be written.
     ///
     /// # Errors

@@ -26,7 +26,9 @@ use crate::error::StartError;
 use crate::observe::metrics::Metrics;
 use crate::peers::links::MemberLinks;
 use crate::seeded::Seeded;
-use crate::start::bootstrap::{Opened, consistent_index, continue_behind, v2_store};
+use crate::start::bootstrap::{
+    Opened, consistent_index, continue_behind, recover_membership, v2_store,
+};
 use crate::start::data_dir::DataDir;
 
 /// A store and the log that goes with it.
@@ -77,6 +79,7 @@ impl Stored {
         if durable_index > boot.last_index() {
             continue_behind(&mut boot, &store, (dir, database), durable_index)?;
         }
+        recover_membership(&mut boot, &store, durable_index)?;
         Ok(Self {
             store,
             boot,
