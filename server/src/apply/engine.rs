@@ -9,6 +9,7 @@ use std::time::Duration;
 use varve_backend::{Engine, copy};
 use varve_backend_btree::{BtreeEngine, BtreeOptions, FreelistType};
 use varve_backend_lsm::LsmOptions;
+use varve_mvcc::schema;
 use varve_vfs::{DynFs, parent_dir};
 
 use crate::config::{Config, EngineKind, FreelistKind};
@@ -18,6 +19,7 @@ use generations::Generations;
 
 pub(crate) mod conversion;
 pub(crate) mod generations;
+mod leftovers;
 
 /// How long a database that another process holds is waited for: a restart may overlap the old one.
 const LOCK_WAIT: Duration = Duration::from_secs(2);
@@ -29,6 +31,11 @@ const MIN_MAP_BYTES: u64 = 10 << 30;
 const FILE: &str = "db";
 /// The stores of the other engine.
 const STORES: &str = "lsm";
+
+/// The B+tree file that a conversion is writing.
+const NEW_FILE: &str = "db.tmp-converted";
+/// The LSM directory after a conversion has replaced it.
+const OLD_STORES: &str = "tmp-lsm";
 
 /// The member's database.
 #[derive(Clone, Debug)]
@@ -88,7 +95,7 @@ impl Database {
         asked: Option<EngineKind>,
         options: EngineOptions,
     ) -> Result<Self, StartError> {
-        // Both are there after a conversion that ended before it had removed the old one.
+        // Both exist after an interrupted conversion, or if etcd was started on an LSM directory. See `leftovers`.
         let present = if stores(fs, dir, &options).newest()?.is_some() {
             Some(EngineKind::Lsm)
         } else if exists(fs, &dir.join(FILE))? {
@@ -129,7 +136,12 @@ impl Database {
     /// Opens it, waiting for a moment if another process holds it.
     pub(crate) fn open(&self) -> Result<Arc<dyn Engine>, StartError> {
         match self.kind {
-            EngineKind::Btree => Ok(Arc::new(self.open_file(&self.path())?)),
+            EngineKind::Btree => {
+                let engine = self.open_file(&self.path())?;
+                // A conversion may have finished, and unlinked the file, while this process waited for the lock.
+                Self::find(&self.fs, &self.dir, Some(self.kind), self.options.clone())?;
+                Ok(Arc::new(engine))
+            }
             EngineKind::Lsm => self.stores().open(),
         }
     }
@@ -195,6 +207,20 @@ fn stores(fs: &DynFs, dir: &Path, options: &EngineOptions) -> Generations {
         dir: dir.join(STORES),
         options: options.lsm.clone(),
     }
+}
+
+/// The Raft index of the last entry applied to a database.
+pub(crate) fn consistent_index(engine: &dyn Engine) -> Result<u64, StartError> {
+    let snapshot = engine.snapshot()?;
+    let value = snapshot.get(schema::META, b"consistent_index")?;
+    let Some(value) = value else { return Ok(0) };
+    let bytes = <[u8; 8]>::try_from(value.as_ref()).map_err(|_| {
+        StartError::Other(format!(
+            "consistent_index has {} bytes, expected 8",
+            value.len()
+        ))
+    })?;
+    Ok(u64::from_be_bytes(bytes))
 }
 
 fn exists(fs: &DynFs, path: &Path) -> Result<bool, StartError> {

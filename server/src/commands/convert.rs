@@ -16,17 +16,17 @@ use crate::config::EngineKind;
 use crate::error::StartError;
 use crate::start::data_dir::DataDir;
 
-/// Puts the database of a stopped member under another storage engine.
+/// Convert a stopped member's database to another storage engine.
 ///
-/// The new database is written beside the old one, compared with it, and only then takes its place: the disk needs room
-/// for both. If this is cut off, run it again.
+/// The new database is written next to the old one and replaces it only after their hashes match, so the disk needs
+/// space for both. If the conversion is interrupted, run it again.
 #[derive(Debug, Parser)]
 #[command(name = "varve convert")]
 pub(super) struct Args {
-    /// Engine that the member shall have: btree (etcd's own file) or lsm (for databases of many gibibytes).
+    /// Target storage engine: btree (etcd's file format) or lsm (for databases of many GiB).
     #[arg(long, value_name = "ENGINE", value_parser = engine)]
     to: EngineKind,
-    /// The member's --data-dir.
+    /// Path to the member's data directory.
     data_dir: PathBuf,
 }
 
@@ -65,15 +65,14 @@ fn convert(data_dir: &Path, to: EngineKind) -> Result<String, StartError> {
     database.options.btree.lock_wait = Duration::ZERO;
     database.options.lsm.lock_wait = Duration::ZERO;
     if database.kind == to {
-        drop(database.open()?);
-        let left = database.remove_leftovers(to)?;
+        let left = database.remove_leftovers(&*database.open()?)?;
         let removed = if left {
-            "; removed what an earlier conversion had left"
+            "; removed redundant files"
         } else {
             ""
         };
         return Ok(format!(
-            "{} is of engine {to} already{removed}",
+            "{} already uses the {to} engine{removed}",
             path.display()
         ));
     }
@@ -81,7 +80,7 @@ fn convert(data_dir: &Path, to: EngineKind) -> Result<String, StartError> {
     let done = database.convert(to, &mut |step| bar.show(step))?;
     bar.0.finish_and_clear();
     Ok(format!(
-        "{} is of engine {to} now, with the same hash {:08x}: {} before, {} after",
+        "converted {} to the {to} engine (hash {:08x} verified): {} before, {} after",
         database.dir.display(),
         done.hash,
         HumanBytes(done.bytes_before),
@@ -107,7 +106,7 @@ impl Bar {
             ConversionStep::Comparing => {
                 let style = ProgressStyle::with_template("{spinner} {msg}, {elapsed}");
                 self.0.set_style(style.expect("the template is right"));
-                self.0.set_message("comparing the content of both");
+                self.0.set_message("verifying the copy");
                 self.0.enable_steady_tick(Duration::from_millis(100));
             }
         }

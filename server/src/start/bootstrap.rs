@@ -14,6 +14,7 @@ use varve_v2store::Store as V2Store;
 use varve_vfs::DynFs;
 use varve_wal::WalOptions;
 
+pub(crate) use crate::apply::engine::consistent_index;
 use crate::apply::{Database, stored_cluster};
 use crate::config::Config;
 use crate::error::StartError;
@@ -52,12 +53,14 @@ pub(crate) fn open(opening: &Opening<'_>) -> Result<Opened, StartError> {
         ..
     } = *opening;
     let has_wal = varve_raftnode::has_wal(fs, &dir.wal)?;
-    let engine = database.open()?;
+    let engine = database.open_and_clean()?;
     let (mut boot, remotes) = if has_wal {
         let boot = open_wal(opening, &*engine)?;
+        database.check_unused_file(&*engine, recoverable_index(opening, &*engine, &boot)?)?;
         (finish_first_start(boot, opening)?, Vec::new())
     } else {
         refuse_orphan(&*engine, opening)?;
+        database.check_unused_file(&*engine, 0)?;
         first(opening)?
     };
     let engine = match recover_received_db(opening, &*engine, &boot)? {
@@ -107,6 +110,22 @@ fn open_wal(opening: &Opening<'_>, engine: &dyn Engine) -> Result<Bootstrapped, 
     Ok(varve_raftnode::open_with_durable_state(
         fs, &dir.wal, &dir.snap, wal, is_durable,
     )?)
+}
+
+/// The index that the database can reach from the WAL and from a received snapshot.
+fn recoverable_index(
+    opening: &Opening<'_>,
+    engine: &dyn Engine,
+    boot: &Bootstrapped,
+) -> Result<u64, StartError> {
+    let index = consistent_index(engine)?;
+    let received = opening.dir.received_db(boot.snapshot_index);
+    let can_replay = boot.snapshot_index <= index || opening.fs.exists(&received).unwrap_or(false);
+    Ok(if can_replay {
+        index.max(boot.last_index())
+    } else {
+        index
+    })
 }
 
 /// If the snapshot has no v2 store, starts the replay at the database's index with the database's membership.
@@ -298,19 +317,6 @@ fn recover_received_db(
         });
     }
     opening.database.receive(&received).map(Some)
-}
-
-pub(crate) fn consistent_index(engine: &dyn Engine) -> Result<u64, StartError> {
-    let snapshot = engine.snapshot()?;
-    let value = snapshot.get(schema::META, b"consistent_index")?;
-    let Some(value) = value else { return Ok(0) };
-    let bytes = <[u8; 8]>::try_from(value.as_ref()).map_err(|_| {
-        StartError::Other(format!(
-            "consistent_index has {} bytes, expected 8",
-            value.len()
-        ))
-    })?;
-    Ok(u64::from_be_bytes(bytes))
 }
 
 /// How the flags want the log.

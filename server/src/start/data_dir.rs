@@ -57,23 +57,6 @@ impl DataDir {
             let parent = varve_vfs::parent_dir(dir);
             fs.sync_dir(&parent).map_err(|e| unusable(&parent, e))?;
         }
-        // Names that a crash left behind mean nothing: a database that was being received or copied.
-        for name in fs
-            .read_dir(&self.snap)
-            .map_err(|e| unusable(&self.snap, e))?
-        {
-            if name.starts_with("tmp") || name.starts_with("db.tmp") {
-                let path = self.snap.join(name);
-                tracing::info!(path = %path.display(), "removing what an interrupted write left");
-                let is_dir = fs.metadata(&path).is_ok_and(|found| found.is_dir);
-                let removed = if is_dir {
-                    fs.remove_dir_all(&path)
-                } else {
-                    fs.remove_file(&path)
-                };
-                removed.map_err(|e| unusable(&path, e))?;
-            }
-        }
         Ok(())
     }
 

@@ -79,13 +79,13 @@ fn a_directory_keeps_its_engine_until_it_is_converted() {
         assert!(done.status.success(), "{}", text(&done.stderr));
         let said = text(&done.stdout);
         assert!(
-            said.contains(&format!("is of engine {to} now, with the same hash")),
+            said.contains(&format!("to the {to} engine (hash")),
             "{said}"
         );
         check(&with_engine(&member, to));
         let again = text(&convert(&member.data_dir, to).stdout);
         assert!(
-            again.contains(&format!("is of engine {to} already")),
+            again.contains(&format!("already uses the {to} engine")),
             "{again}"
         );
     }

@@ -1,26 +1,20 @@
 //! A database under another engine: written aside, compared, then put in the place of the old one.
 //!
-//! One rename is the moment in which the new one counts. A process that ends before it leaves the old database as it was,
-//! and one that ends behind it leaves the old one as a file that nobody reads. What is left over goes with the next
-//! conversion, or with the next start of the member.
-use std::io;
-use std::path::{Path, PathBuf};
+//! A single rename is the commit point. A crash before it leaves the old database in use, and a crash after it leaves
+//! a redundant copy, which the next conversion verifies and removes.
+use std::path::PathBuf;
 
 use varve_backend::{Engine, copy};
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_mvcc::hash_snapshot;
 
-use super::{Database, FILE, STORES};
+use super::leftovers::{remove, unusable};
+use super::{Database, FILE, NEW_FILE, OLD_STORES, STORES};
 use crate::config::EngineKind;
 use crate::error::StartError;
 
 #[cfg(test)]
 mod tests;
-
-/// A database file that is being written; a member that starts removes it.
-const NEW_FILE: &str = "db.tmp-converted";
-/// Stores that a file has replaced; a member that starts removes them.
-const OLD_STORES: &str = "tmp-lsm";
 
 /// How far a conversion is.
 #[derive(Clone, Copy, Debug)]
@@ -59,6 +53,10 @@ impl Database {
     ) -> Result<Converted, StartError> {
         // Open for writing: no other process has it.
         let old = self.open()?;
+        self.remove_leftovers(&*old)?;
+        if to == EngineKind::Btree {
+            self.stores().check_no_foreign_files()?;
+        }
         let mut fill = |new: &dyn Engine| -> Result<(), StartError> {
             let mut copied = |bytes| observe(ConversionStep::Copying { bytes });
             Ok(copy(&*old.snapshot()?, new, &mut copied)?)
@@ -79,6 +77,8 @@ impl Database {
                 let path = self.path();
                 return Err(StartError::Mismatch { path, what });
             }
+            // etcd does not honor the LSM lock, so it may have created its file during the copy.
+            self.remove_redundant_file(&*old)?;
             Ok(Converted {
                 from: self.kind,
                 hash,
@@ -95,36 +95,20 @@ impl Database {
             }
         };
         match to {
-            EngineKind::Lsm => drop(self.stores().install_new()?),
-            EngineKind::Btree => self.install_file()?,
+            EngineKind::Lsm => {
+                let _locked = self.stores().install_new()?;
+                // Unlink the file while it is still locked: it is known to equal the copy only until then.
+                self.remove_names(&[FILE])?;
+                drop(old);
+                self.remove_sidecars()?;
+            }
+            EngineKind::Btree => {
+                self.install_file()?;
+                drop(old);
+                self.remove_names(&[OLD_STORES])?;
+            }
         }
-        drop(old);
-        self.remove_leftovers(to)?;
         Ok(outcome)
-    }
-
-    /// Removes what conversions that were cut off left beside the database of the engine that counts. Returns whether
-    /// there was anything.
-    pub(crate) fn remove_leftovers(&self, counts: EngineKind) -> Result<bool, StartError> {
-        let leftovers = match counts {
-            EngineKind::Btree => vec![OLD_STORES.into(), STORES.into(), NEW_FILE.into()],
-            EngineKind::Lsm => vec![
-                FILE.into(),
-                format!("{FILE}.freelist"),
-                format!("{FILE}.hint"),
-                format!("{FILE}.hint.new"),
-                NEW_FILE.into(),
-                OLD_STORES.into(),
-            ],
-        };
-        let mut any = false;
-        for path in leftovers.iter().map(|name: &String| self.dir.join(name)) {
-            any |= remove(&self.fs, &path).map_err(|e| unusable(&path, e))?;
-        }
-        self.fs
-            .sync_dir(&self.dir)
-            .map_err(|e| unusable(&self.dir, e))?;
-        Ok(any)
     }
 
     fn write_file(
@@ -173,8 +157,6 @@ impl Database {
             (self.new_file(), self.dir.join(FILE)),
             (self.dir.join(STORES), self.dir.join(OLD_STORES)),
         ];
-        let old = &steps[1].1;
-        remove(&self.fs, old).map_err(|e| unusable(old, e))?;
         for (from, to) in &steps {
             let renamed = self.fs.rename(from, to);
             renamed
@@ -186,27 +168,5 @@ impl Database {
 
     fn new_file(&self) -> PathBuf {
         self.dir.join(NEW_FILE)
-    }
-}
-
-/// Removes a file or a directory with all that it holds. Returns whether it was there.
-fn remove(fs: &varve_vfs::DynFs, path: &Path) -> io::Result<bool> {
-    let found = match fs.metadata(path) {
-        Ok(found) => found,
-        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(false),
-        Err(e) => return Err(e),
-    };
-    let removed = if found.is_dir {
-        fs.remove_dir_all(path)
-    } else {
-        fs.remove_file(path)
-    };
-    removed.map(|()| true)
-}
-
-fn unusable(path: &Path, source: io::Error) -> StartError {
-    StartError::DataDir {
-        path: path.to_owned(),
-        source,
     }
 }

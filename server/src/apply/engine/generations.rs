@@ -31,6 +31,19 @@ impl Generations {
         let Some(newest) = self.newest()? else {
             return self.replace(|_| Ok(()));
         };
+        // A store gets its number only when it is complete. Opening an empty directory, such as one from an
+        // interrupted copy, would create an empty store that replaces the older ones.
+        let path = self.dir.join(name(newest));
+        if self
+            .fs
+            .read_dir(&path)
+            .map_err(|e| self.unusable(e))?
+            .iter()
+            .all(|file| file == "lock")
+        {
+            let what = "the database directory is empty; restore its files or remove it".to_owned();
+            return Err(StartError::Mismatch { path, what });
+        }
         // Whoever holds it may be about to replace it: nothing is removed before it is ours.
         let engine = self.open_store(&name(newest))?;
         self.discard_replaced()?;
@@ -90,12 +103,36 @@ impl Generations {
     pub(crate) fn discard_replaced(&self) -> Result<(), StartError> {
         let newest = self.newest()?.map(name);
         for other in self.names()? {
-            if Some(&other) != newest.as_ref() {
+            if is_store(&other) && Some(&other) != newest.as_ref() {
                 let removed = self.fs.remove_dir_all(&self.dir.join(other));
                 removed.map_err(|e| self.unusable(e))?;
             }
         }
         Ok(())
+    }
+
+    /// Removes an unfinished store, and then the directory if it is empty. Returns whether it removed the directory.
+    pub(crate) fn remove_if_unused(&self) -> Result<bool, StartError> {
+        self.discard_new()?;
+        let unused =
+            self.fs.exists(&self.dir).map_err(|e| self.unusable(e))? && self.names()?.is_empty();
+        if unused {
+            self.fs
+                .remove_dir_all(&self.dir)
+                .map_err(|e| self.unusable(e))?;
+        }
+        Ok(unused)
+    }
+
+    /// Fails if removing the directory would delete anything other than stores.
+    pub(crate) fn check_no_foreign_files(&self) -> Result<(), StartError> {
+        match self.names()?.into_iter().find(|name| !is_store(name)) {
+            Some(name) => Err(StartError::Mismatch {
+                path: self.dir.join(name),
+                what: "not part of the database, and the conversion would delete it; move it elsewhere and retry".to_owned(),
+            }),
+            None => Ok(()),
+        }
     }
 
     fn open_store(&self, name: &str) -> Result<LsmEngine, StartError> {
@@ -133,4 +170,8 @@ fn name(number: u64) -> String {
 fn number(name: &str) -> Option<u64> {
     let number = u64::from_str_radix(name, 16).ok()?;
     (self::name(number) == name).then_some(number)
+}
+
+fn is_store(name: &str) -> bool {
+    name == UNFINISHED || number(name).is_some()
 }

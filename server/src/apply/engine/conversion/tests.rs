@@ -1,3 +1,5 @@
+use std::path::Path;
+
 use varve_backend::Batch;
 use varve_mvcc::schema;
 use varve_vfs::{CrashRule, Fault, SimFs};
@@ -105,7 +107,7 @@ fn a_crash_at_any_operation_leaves_one_whole_database() {
                 drop(engine);
                 // Asked again, it is carried out, or what it left is removed.
                 if found.kind == to {
-                    found.remove_leftovers(to).unwrap();
+                    found.remove_leftovers(&*found.open().unwrap()).unwrap();
                 } else {
                     let again = found.convert(to, &mut |_| ());
                     assert_eq!(again.unwrap().hash, hash, "{what}");
