@@ -51,3 +51,4 @@ mod unix;
 mod v2;
 mod watch;
 mod wire;
+mod without_snap_files;
