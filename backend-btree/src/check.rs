@@ -109,7 +109,7 @@ impl Check<'_> {
         while let Some((node, index)) = cursor.current() {
             if !node.flags(index)?.is_bucket() {
                 let (at, found) = (16 + 16 * index, node.key(index)?.escape_ascii());
-                return Err(node.corrupt(at, "bucket of buckets", "buckets only", found));
+                return Err(node.corrupt(at, "root bucket", "buckets only", found));
             }
             cursor.forward()?;
         }
@@ -137,7 +137,7 @@ impl Check<'_> {
                 return Err(node.corrupt(10, "leaf below a branch", "at least one key", "none"));
             }
             if *leaf_depth.get_or_insert(depth) != depth {
-                return Err(node.corrupt(0, "leaf depth", "the same everywhere", depth));
+                return Err(node.corrupt(0, "leaf depth", "the same depth for all leaves", depth));
             }
             return self.elements(&node, depth);
         }
@@ -181,7 +181,12 @@ impl Check<'_> {
         for index in 0..inline.count() {
             if inline.flags(index)?.is_bucket() {
                 let at = 16 + 16 * index;
-                return Err(inline.corrupt(at, "inline bucket", "pairs only", "a bucket inside"));
+                return Err(inline.corrupt(
+                    at,
+                    "inline bucket",
+                    "key-value pairs only",
+                    "a nested bucket",
+                ));
             }
         }
         self.elements(&inline, depth + 1)
@@ -195,9 +200,9 @@ impl Check<'_> {
             .find(|(a, b)| a != b)
             .map(|(a, _)| *a);
         if listed.len() != free.len() || wrong.is_some() {
-            let expected = format!("the {} pages nothing reaches", free.len());
+            let expected = format!("the {} unreachable pages", free.len());
             let found = match wrong {
-                Some(id) => format!("{} ids, the first wrong one is {id}", listed.len()),
+                Some(id) => format!("{} IDs, first mismatch at {id}", listed.len()),
                 None => format!("{} ids", listed.len()),
             };
             return Err(corrupt(
@@ -223,7 +228,7 @@ fn keys(node: &Node<'_>, limits: &Limits) -> Result<()> {
         if let Some(last) = &last
             && key <= *last
         {
-            return bad(format!("a key behind {}", last.escape_ascii()));
+            return bad(format!("a key after {}", last.escape_ascii()));
         }
         if let Some(from) = &limits.from
             && key < *from

@@ -216,7 +216,7 @@ impl<'a> Tx<'a> {
         let Ok(index) = place else { return Ok(None) };
         if !leaf.leaf(index)?.is_bucket() {
             let found = format!("a value under {}", name.escape_ascii());
-            return Err(leaf.corrupt(16 + 16 * index, "bucket of buckets", "buckets only", found));
+            return Err(leaf.corrupt(16 + 16 * index, "root bucket", "buckets only", found));
         }
         Ok(Some((leaf, index)))
     }

@@ -389,12 +389,11 @@ fn make_source(
             .max(options.initial_map_bytes)
             .max(1 << 15);
         let len = usize::try_from(len)
-            .map_err(|_| Error::invalid(format!("a map of {len} bytes has no address space")))?;
+            .map_err(|_| Error::invalid(format!("not enough address space to map {len} bytes")))?;
         let map = Map::new(real, len, &path).map_err(|e| Error::io("map", &path, e))?;
         if options.lock_memory {
             let filled = usize::try_from(end.min(file_len.load(Ordering::Acquire))).unwrap_or(len);
-            map.lock(filled)
-                .map_err(|e| Error::io("lock in memory", &path, e))?;
+            map.lock(filled).map_err(|e| Error::io("mlock", &path, e))?;
         }
         return Ok(Arc::new(MappedSource {
             map,

@@ -33,20 +33,20 @@ pub(crate) fn open(fs: &DynFs, path: &Path, options: &BtreeOptions) -> Result<Op
     } else {
         OpenOptions::create()
     };
-    let existed = fs.exists(path).map_err(|e| Error::io("look up", path, e))?;
+    let existed = fs.exists(path).map_err(|e| Error::io("stat", path, e))?;
     let file = fs.open(path, how).map_err(|e| Error::io("open", path, e))?;
     lock(&*file, path, options.lock_wait)?;
-    let mut len = file.len().map_err(|e| Error::io("measure", path, e))?;
+    let mut len = file.len().map_err(|e| Error::io("stat", path, e))?;
     if !options.read_only && (len == 0 || is_interrupted_creation(&*file, path, len, options)?) {
         let image = fresh_image(options.page_size);
         file.write_all_at(&image, 0)
             .map_err(|e| Error::io("write", path, e))?;
         file.sync_data().map_err(|e| Error::io("sync", path, e))?;
-        len = file.len().map_err(|e| Error::io("measure", path, e))?;
+        len = file.len().map_err(|e| Error::io("stat", path, e))?;
     }
     if !existed {
         fs.sync_dir(&parent_dir(path))
-            .map_err(|e| Error::io("sync directory of", path, e))?;
+            .map_err(|e| Error::io("sync the parent directory of", path, e))?;
     }
     let meta = choose_meta(&*file, path, len)?;
     check_meta(&meta, path, len)?;

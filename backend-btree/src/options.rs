@@ -106,7 +106,7 @@ impl BtreeOptions {
     pub(crate) fn validate(&self) -> Result<(), String> {
         if !valid_page_size(self.page_size) {
             return Err(format!(
-                "page size {}: a power of two from 512 to 65536",
+                "page size {} must be a power of two from 512 to 65536",
                 self.page_size
             ));
         }
@@ -116,7 +116,7 @@ impl BtreeOptions {
             .map(|(_, p)| *p)
             .chain([self.default_fill_percent]);
         match all.into_iter().find(|p| !(50..=100).contains(p)) {
-            Some(bad) => Err(format!("fill percent {bad}: 50 to 100")),
+            Some(bad) => Err(format!("fill percent {bad} must be between 50 and 100")),
             None => Ok(()),
         }
     }

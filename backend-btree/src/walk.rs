@@ -76,7 +76,7 @@ pub(crate) fn claim(pages: &Pages, seen: &mut PageSet, run: Run) -> Result<()> {
                 at,
                 "page",
                 "one reference",
-                format!("a second to {id}"),
+                format!("a second reference to page {id}"),
             ));
         }
     }
@@ -145,7 +145,7 @@ pub(crate) fn freelist_run(pages: &Pages, id: u64) -> Result<Run> {
                 at,
                 "freelist page",
                 "a freelist",
-                "another page",
+                "a different page type",
             )
         })?;
     let run = Run {

@@ -71,7 +71,8 @@ impl Appender {
             .into();
         handle.write_all_at(&bytes, 0).map_err(io("write"))?;
         handle.sync_data().map_err(io("sync"))?;
-        fs.sync_dir(dir).map_err(io("sync directory of"))?;
+        fs.sync_dir(dir)
+            .map_err(io("sync the parent directory of"))?;
         let len = bytes.len() as u64;
         let data = DataFile::new(number, path, &handle, len, mmap.then_some(capacity))?;
         Ok(Self {

@@ -399,7 +399,7 @@ fn seal(store: &Store, buckets: &Buckets, log: &Appender) -> Result<FileState> {
     let len = log.end + bytes.len() as u64;
     let io = |op| move |e| (op, e);
     let cut = if log.len > log.end {
-        log.handle.set_len(log.end).map_err(io("cut"))
+        log.handle.set_len(log.end).map_err(io("truncate"))
     } else {
         Ok(())
     };

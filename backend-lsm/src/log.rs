@@ -99,12 +99,12 @@ impl<'a> Log<'a> {
         let head = match (record.header.kind, record.header.count) {
             (Kind::Head, FORMAT) => body.u64().zip(body.u32()),
             (Kind::Head, other) => {
-                return Err(file.corrupt(0, "version of the format", FORMAT, other));
+                return Err(file.corrupt(0, "format version", FORMAT, other));
             }
             _ => None,
         };
         let Some((previous, previous_commits)) = head else {
-            return Err(file.corrupt(0, "first block", "the head of a file", "another"));
+            return Err(file.corrupt(0, "first block", "a file header", "another"));
         };
         log.end = record.header.span();
         log.last = log.end;
@@ -167,11 +167,11 @@ impl<'a> Log<'a> {
             let found = if head.iter().all(|byte| *byte == 0) {
                 "zeros"
             } else {
-                "other bytes"
+                "invalid data"
             };
             stop(
-                "header of a block",
-                "one of this place".into(),
+                "block header",
+                "a valid header for this file and offset".into(),
                 found.into(),
             );
             return Ok(None);
@@ -184,7 +184,7 @@ impl<'a> Log<'a> {
         let bytes = self.file.read(offset, header.block_len())?;
         if let Err((found, expected)) = verify(&bytes, place) {
             let (expected, found) = (format!("{expected:#010x}"), format!("{found:#010x}"));
-            stop("checksum of a block", expected, found);
+            stop("block checksum", expected, found);
             return Ok(None);
         }
         Ok(Some(Record {

@@ -213,10 +213,10 @@ impl Loaded {
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             Err(e) => return Err(Error::io("open", &path, e)),
         };
-        let len = file.len().map_err(|e| Error::io("measure", &path, e))?;
+        let len = file.len().map_err(|e| Error::io("stat", &path, e))?;
         let file = DataFile::new(0, path, &file, len, None)?;
         let Some((mut log, _)) = Log::open(&file)? else {
-            return Err(file.corrupt(0, "first block", "the head of a file", "none"));
+            return Err(file.corrupt(0, "first block", "a file header", "none"));
         };
         let mut loaded = Self::default();
         while let Some(records) = log.next()? {
@@ -274,14 +274,8 @@ impl Loaded {
         let chunks = self.dead.get(&id).into_iter().flatten();
         let chunks = chunks.map(|(number, words)| (*number, *words));
         Dead::restore(chunks, part.entries, part.dead, part.dead_bytes).ok_or_else(|| {
-            let expected = format!("{} of {} pairs", part.dead, part.entries);
-            corrupt(
-                &dir.join(NAME),
-                0,
-                "marks of dead pairs",
-                expected,
-                "others",
-            )
+            let expected = format!("{} with {} entries", part.dead, part.entries);
+            corrupt(&dir.join(NAME), 0, "deletion bitmap", expected, "others")
         })
     }
 }

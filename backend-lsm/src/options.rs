@@ -72,16 +72,26 @@ impl LsmOptions {
     pub(crate) fn validate(&self) -> Result<(), String> {
         if self.segment_bytes < MIN_SEGMENT_BYTES {
             let (have, least) = (self.segment_bytes, MIN_SEGMENT_BYTES);
-            return Err(format!("segments of {have} bytes: at least {least}"));
+            return Err(format!(
+                "segment size of {have} bytes is below the minimum of {least}"
+            ));
         }
         if !(0..=22).contains(&self.compression) {
-            return Err(format!("compression {}: 0 to 22", self.compression));
+            return Err(format!(
+                "compression level {} must be between 0 and 22",
+                self.compression
+            ));
         }
         if !(5..=90).contains(&self.dead_percent) {
-            return Err(format!("{} percent dead: 5 to 90", self.dead_percent));
+            return Err(format!(
+                "dead data threshold of {} percent must be between 5 and 90",
+                self.dead_percent
+            ));
         }
         if self.rewrite_bytes_per_second == Some(0) {
-            return Err("rewriting 0 bytes per second: at least 1, or no limit".into());
+            return Err(
+                "the rewrite rate limit must be at least 1 byte per second, or unset".into(),
+            );
         }
         Ok(())
     }

@@ -217,7 +217,7 @@ impl Batch {
                 check_key("key", key)?;
                 if cost(op) > crate::MAX_VALUE_LEN {
                     return Err(crate::Error::invalid(format!(
-                        "value of {} bytes in bucket {}, at most {} are possible",
+                        "value of {} bytes in bucket {} exceeds the limit of {} bytes",
                         cost(op),
                         b.bucket,
                         crate::MAX_VALUE_LEN
@@ -236,7 +236,7 @@ fn fits_key(key: &[u8]) -> bool {
 fn check_key(what: &str, key: &[u8]) -> crate::Result<()> {
     if !fits_key(key) {
         return Err(crate::Error::invalid(format!(
-            "{what} of {} bytes, 1 to {} are possible",
+            "{what} of {} bytes must be 1 to {} bytes long",
             key.len(),
             crate::MAX_KEY_LEN
         )));

@@ -52,7 +52,7 @@ pub fn run_all(mut make: impl FnMut() -> Box<dyn TestBed>) {
         let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| test(&mut *bed)));
         assert!(
             outcome.is_ok(),
-            "guarantee {name} does not hold (see the panic above)"
+            "guarantee {name} was violated (see the panic above)"
         );
     }
 }
@@ -89,7 +89,11 @@ fn pairs(
     while let Some(pair) = scan.next().unwrap() {
         out.push(pair);
     }
-    assert_eq!(scan.next().unwrap(), None, "a scan that ended stays ended");
+    assert_eq!(
+        scan.next().unwrap(),
+        None,
+        "an exhausted scan must keep returning None"
+    );
     out
 }
 

@@ -92,7 +92,7 @@ pub trait Engine: Send + Sync + Debug + 'static {
     /// copy everything. The default is for engines without files and says
     /// [`Unsupported`](crate::ErrorKind::Unsupported).
     fn checkpoint(&self, _to: &Path) -> Result<Checkpoint> {
-        let what = "a copy as files";
+        let what = "checkpoints";
         Err(ErrorKind::Unsupported { what }.into())
     }
 

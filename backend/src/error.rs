@@ -17,7 +17,7 @@ pub struct Error(#[source] Arc<ErrorKind>);
 #[non_exhaustive]
 pub enum ErrorKind {
     /// The operating system refused an operation on a file.
-    #[error("{op} {}: {source}", path.display())]
+    #[error("failed to {op} {}: {source}", path.display())]
     Io {
         /// The operation, as a verb ("read", "sync").
         op: &'static str,
@@ -42,28 +42,28 @@ pub enum ErrorKind {
     },
     /// The format is right, and yet this cannot be what the store's user wrote. Only the user can tell
     /// ([`Backend::report_damage`](crate::Backend::report_damage)).
-    #[error("the database is damaged: {what}")]
+    #[error("the database is corrupt: {what}")]
     Content {
         /// What was found, and where.
         what: String,
     },
     /// Another process or handle has the file.
-    #[error("{}: locked by another handle", path.display())]
+    #[error("{}: locked by another process or handle", path.display())]
     Locked {
         /// The file.
         path: PathBuf,
     },
     /// An earlier write failed; nothing is written any more until the engine is opened again.
-    #[error("refused after an earlier failure: {first}")]
+    #[error("rejected because of an earlier failure: {first}")]
     Poisoned {
         /// The failure that came first.
         first: Error,
     },
     /// The engine or backend was closed.
-    #[error("closed")]
+    #[error("the database is closed")]
     Closed,
     /// The batch was dropped because another engine took the place of this one.
-    #[error("dropped: another engine was put in place before this batch was committed")]
+    #[error("batch discarded: the engine was replaced before the batch was committed")]
     Superseded,
     /// The engine was opened for reading only.
     #[error("{}: opened read-only", path.display())]

@@ -159,14 +159,14 @@ fn leaf_pairs(
     let mut pairs = Vec::with_capacity(plan.count);
     while pairs.len() < plan.count {
         let pair = scan.next()?;
-        pairs.push(pair.ok_or_else(|| Error::invalid("a snapshot changed while it was exported"))?);
+        pairs.push(pair.ok_or_else(|| Error::invalid("the snapshot changed during the export"))?);
     }
     Ok(pairs)
 }
 
 fn leaf_builder(pairs: &[(Bytes, Bytes)], flags: u32) -> Result<PageBuilder> {
     let count = u16::try_from(pairs.len())
-        .map_err(|_| Error::invalid(format!("{} pairs on one page", pairs.len())))?;
+        .map_err(|_| Error::invalid(format!("too many entries for one page: {}", pairs.len())))?;
     let data = pairs.iter().map(|(k, v)| k.len() + v.len()).sum();
     let mut builder = PageBuilder::leaf(count, data);
     for (key, value) in pairs {
@@ -258,8 +258,9 @@ impl Layout {
                 let (now, later) = rest.split_at(take);
                 rest = later;
                 let data: usize = now.iter().map(|(key, _)| key.len()).sum();
-                let count = u16::try_from(take)
-                    .map_err(|_| Error::invalid(format!("{take} children on one page")))?;
+                let count = u16::try_from(take).map_err(|_| {
+                    Error::invalid(format!("too many children for one page: {take}"))
+                })?;
                 let mut builder = PageBuilder::branch(count, data);
                 for (key, page) in now {
                     builder.push_branch(key, *page);

@@ -20,7 +20,7 @@ pub enum Error {
     #[error("key is not provided")]
     EmptyKey,
     /// A pair is larger than any engine stores.
-    #[error("a pair of {len} bytes is larger than {limit}")]
+    #[error("key-value pair of {len} bytes exceeds the limit of {limit} bytes")]
     TooLarge {
         /// Bytes of key and value, and of the numbers stored with them.
         len: usize,
@@ -88,13 +88,13 @@ pub enum Error {
         revision: crate::Revision,
     },
     /// A watcher ended because the store is damaged where it has to read.
-    #[error("the watcher ended: the store is damaged where it has to read")]
+    #[error("watcher canceled: the store is corrupt")]
     WatchFailed,
     /// The revision counter stands at its maximum.
-    #[error("the store has used up its revisions")]
+    #[error("the store has reached the maximum revision")]
     RevisionsExhausted,
     /// The background thread could not be started.
-    #[error("starting the background thread: {0}")]
+    #[error("failed to start the background thread: {0}")]
     Thread(#[source] std::io::Error),
     /// The storage engine failed; it refuses all further writes until it is reopened.
     #[error(transparent)]

@@ -140,14 +140,16 @@ impl<'a, P: FnMut() -> bool> Blocks<'a, P> {
         let writer = self.core.writer.lock();
         let seen = writer.revision;
         if (writer.compacted, writer.epoch) != (self.moment.compacted, self.moment.epoch) {
-            return Err(std::io::Error::other("the store was compacted meanwhile"));
+            return Err(std::io::Error::other(
+                "the store was compacted while the index was being saved",
+            ));
         }
         drop(writer);
         let commit = self.core.backend.force_commit();
         commit.map_err(std::io::Error::other)?;
         let view = self.core.backend.view();
         let newest = newest_row(&view, self.moment.revision);
-        let (_, sum) = newest.ok_or_else(|| std::io::Error::other("there are no rows"))?;
+        let (_, sum) = newest.ok_or_else(|| std::io::Error::other("the key bucket is empty"))?;
         let mut block = Vec::new();
         encode_varint(seen.cast_unsigned(), &mut block);
         encode_varint(u64::from(sum), &mut block);

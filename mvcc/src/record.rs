@@ -58,7 +58,7 @@ impl Fields<'_> {
         let left = self.bytes.len() - self.at;
         let len = usize::try_from(len).ok().filter(|len| *len <= left);
         let start = self.at;
-        self.at += len.ok_or("expected more bytes than there are")?;
+        self.at += len.ok_or("unexpected end of data")?;
         Ok(start..self.at)
     }
 
@@ -111,7 +111,7 @@ impl Record {
                         _ => record.lease = number_read,
                     }
                 }
-                (1..=6, _) => return Err((start, "expected the field's wire type")),
+                (1..=6, _) => return Err((start, "wrong wire type for this field")),
                 _ => fields.skip_field(wire).map_err(at)?,
             }
         }
@@ -265,7 +265,7 @@ pub(crate) fn event_parts(bytes: &[u8]) -> Result<EventParts, (usize, &'static s
             (1, 0) => parts.deleted = fields.varint().map_err(at)? == u64::from(DELETE),
             (2, 2) => parts.kv = fields.message().map_err(at)?,
             (3, 2) => parts.previous = Some(fields.message().map_err(at)?),
-            (1..=3, _) => return Err((start, "expected the field's wire type")),
+            (1..=3, _) => return Err((start, "wrong wire type for this field")),
             (_, wire) => fields.skip_field(wire).map_err(at)?,
         }
     }

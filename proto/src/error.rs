@@ -52,7 +52,7 @@ impl fmt::Display for Error {
                 "truncated at offset {offset}: {expected} more bytes expected, {found} left"
             ),
             Error::VarintTooLong { offset } => {
-                write!(f, "varint at offset {offset} holds more than 64 bits")
+                write!(f, "varint at offset {offset} overflows 64 bits")
             }
             Error::FieldNumber { offset, found } => {
                 write!(f, "field number {found} at offset {offset} is out of range")

@@ -99,11 +99,11 @@ impl fmt::Display for ConfChangeError {
                 f.write_str("AutoLeave must be false when not joint")
             }
             ConfChangeError::Undecodable(value) => {
-                write!(f, "configuration change does not decode: {value}")
+                write!(f, "failed to decode configuration change: {value}")
             }
             ConfChangeError::NotEquivalent { recorded, restored } => write!(
                 f,
-                "configuration {recorded} cannot be restored, it becomes {restored}"
+                "failed to restore configuration {recorded}: the result is {restored}"
             ),
         }
     }

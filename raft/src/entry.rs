@@ -89,11 +89,11 @@ pub(crate) fn malformed_run(
             return Some("entries are not consecutive");
         }
         if id.term < before.term {
-            return Some("terms of entries decrease");
+            return Some("entry terms decrease");
         }
         before = id;
     }
-    (before.term > leader_term).then_some("an entry is of a later term than its leader")
+    (before.term > leader_term).then_some("an entry's term is higher than the leader's")
 }
 
 #[cfg(test)]

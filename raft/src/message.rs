@@ -211,17 +211,17 @@ pub(crate) fn check_incoming(message: &Message, id: NodeId) -> Result<(), Error>
         | T::MsgPreVote
         | T::MsgTimeoutNow => {
             if message.from == NONE || from_itself {
-                return malformed("the sender cannot be right");
+                return malformed("invalid sender ID");
             }
             if message.term == 0 {
                 return malformed("the term is missing");
             }
         }
         T::MsgAppResp if from_itself && message.reject => {
-            return malformed("a node does not refuse its own entries");
+            return malformed("a node cannot reject its own entries");
         }
         T::MsgHeartbeatResp | T::MsgReadIndexResp if from_itself => {
-            return malformed("the sender cannot be right");
+            return malformed("invalid sender ID");
         }
         T::MsgAppResp
         | T::MsgVoteResp
@@ -232,9 +232,11 @@ pub(crate) fn check_incoming(message: &Message, id: NodeId) -> Result<(), Error>
         {
             return malformed("the term is missing");
         }
-        T::MsgProp if message.entries.is_empty() => return malformed("there is no proposal in it"),
+        T::MsgProp if message.entries.is_empty() => {
+            return malformed("the message contains no proposal");
+        }
         T::MsgReadIndex if message.entries.len() != 1 => {
-            return malformed("there is not exactly one request in it");
+            return malformed("the message must contain exactly one request");
         }
         _ => {}
     }

@@ -147,7 +147,7 @@ impl<S: Storage> RawNode<S> {
         self.raft
             .config
             .logger
-            .error(format_args!("{} stops: {error}", self.raft.id));
+            .error(format_args!("{} stopped: {error}", self.raft.id));
         self.failed.get_or_insert(error);
     }
 
@@ -160,7 +160,7 @@ impl<S: Storage> RawNode<S> {
                 self.raft
                     .config
                     .logger
-                    .debug(format_args!("{} refused: {error}", self.raft.id));
+                    .debug(format_args!("{} rejected input: {error}", self.raft.id));
             }
         }
     }
@@ -359,7 +359,7 @@ impl<S: Storage> RawNode<S> {
     pub fn ready(&mut self) -> Ready {
         assert!(
             self.on_advance.is_empty() && self.applied_on_advance.is_none(),
-            "the Ready before has to be advanced first"
+            "the previous Ready must be advanced first"
         );
         if self.failed.is_some() {
             return Ready::default();

@@ -247,7 +247,10 @@ impl ApplyWork {
         if index < chosen || index < self.state_machine.durable_index() {
             // Replaying what an earlier run had applied: the database is ahead of the index, and the
             // receiver would apply the entries between them twice.
-            tracing::info!(index, "no snapshot to send before the log is replayed");
+            tracing::info!(
+                index,
+                "skipped sending snapshot: WAL replay is still in progress"
+            );
             return Ok(Outcome {
                 not_sent: Some(to),
                 ..Outcome::default()
@@ -308,6 +311,6 @@ struct NoConfChange;
 
 impl Reconfigure for NoConfChange {
     fn apply_conf_change(&mut self, _: u64, _: ConfChangeV2) -> Result<ConfState, Fatal> {
-        Err("a normal entry asked for a conf change".into())
+        Err("apply_conf_change was called for a normal entry".into())
     }
 }

@@ -301,7 +301,7 @@ pub fn open_with_durable_state(
     };
     let (replay, appender) = match read_all(fs, wal_dir, &start, options) {
         Err(error) if error.is_repairable() => {
-            tracing::warn!(%error, "the log ends in a torn record; repairing it");
+            tracing::warn!(%error, "repairing torn write at the end of the WAL");
             Wal::repair(fs, wal_dir)?;
             read_all(fs, wal_dir, &start, options)?
         }

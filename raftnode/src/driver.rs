@@ -477,7 +477,7 @@ impl Driver {
             return;
         }
         let result = self.raw.campaign();
-        self.check(result, "could not campaign");
+        self.check(result, "failed to start an election");
     }
 
     fn step(&mut self, message: Message) {
@@ -511,7 +511,7 @@ impl Driver {
         if self.outgoing.hold(self.ticks) {
             tracing::info!(
                 index,
-                "the log is kept: a snapshot is on its way to a member"
+                "skipped Raft log compaction: a snapshot transfer is in progress"
             );
             self.unreleased = Some(index);
         } else {

@@ -12,10 +12,10 @@ pub enum Error {
     #[error(transparent)]
     Snap(#[from] varve_snap::Error),
     /// The consensus core refused its configuration or the state found on disk.
-    #[error("raft refused the state on disk: {0}")]
+    #[error("invalid Raft configuration or stored state: {0}")]
     Raft(String),
     /// The metadata record of the log is not what etcd writes.
-    #[error("{}: the metadata record does not decode: {source}", dir.display())]
+    #[error("failed to decode the WAL metadata in {}: {source}", dir.display())]
     Metadata {
         /// The log's directory.
         dir: PathBuf,
@@ -24,7 +24,7 @@ pub enum Error {
     },
     /// The state says that entries were committed which the log does not hold.
     #[error(
-        "{}: the log ends at index {last}, but its state record says that {commit} was committed",
+        "{}: the WAL ends at index {last}, but its hard state has commit index {commit}",
         dir.display()
     )]
     CommitPastEnd {
@@ -36,15 +36,14 @@ pub enum Error {
         last: u64,
     },
     /// A log exists where a new one was to be made.
-    #[error("{}: a write-ahead log exists already", dir.display())]
+    #[error("{}: a WAL already exists", dir.display())]
     LogExists {
         /// The log's directory.
         dir: PathBuf,
     },
     /// The log belongs to a member that the initial cluster does not have.
     #[error(
-        "{}: the log belongs to member {node_id:x} of cluster {cluster_id:x}, which is not in the initial \
-         cluster",
+        "{}: the WAL belongs to member {node_id:x} of cluster {cluster_id:x}, which is not in the initial cluster",
         dir.display()
     )]
     NotInitialMember {
@@ -56,7 +55,7 @@ pub enum Error {
         cluster_id: u64,
     },
     /// A conf change in the log does not decode.
-    #[error("{}: the conf change in entry {index} does not decode: {source}", dir.display())]
+    #[error("{}: failed to decode the conf change in entry {index}: {source}", dir.display())]
     ConfChange {
         /// The log's directory.
         dir: PathBuf,
@@ -90,7 +89,7 @@ pub enum Error {
         last_index: u64,
     },
     /// A thread could not be started.
-    #[error("could not start a thread: {0}")]
+    #[error("failed to start a thread: {0}")]
     Thread(#[source] std::io::Error),
 }
 
@@ -111,10 +110,10 @@ pub enum RequestError {
     #[error("no leader")]
     NoLeader,
     /// The member that should take over is no voter, or there is none that could.
-    #[error("no member can take over")]
+    #[error("no eligible member for leadership transfer")]
     NoTransferee,
     /// The other member did not take over in time; this one goes on leading.
-    #[error("leadership was not handed over in time")]
+    #[error("leadership transfer timed out")]
     TransferTimedOut,
     /// The change was refused by the consensus core (one is in progress already).
     #[error("proposal dropped")]

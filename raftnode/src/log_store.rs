@@ -211,7 +211,7 @@ impl LogStore {
         let read = tail.read(lo, hi, max_size, |index| self.log.read().terms.get(index));
         read.map_err(|error| {
             // A follower that lags is no reason to stop: it gets a snapshot instead.
-            tracing::warn!(from = lo, to = hi, %error, "old entries cannot be read from the log");
+            tracing::warn!(from = lo, to = hi, %error, "failed to read old entries from the WAL");
             let mut log = self.log.write();
             let base = log.base;
             log.raise_floor(base);

@@ -246,7 +246,7 @@ impl Node {
         let threads = std::mem::take(&mut *self.shared.threads.lock());
         for thread in threads {
             if thread.join().is_err() {
-                tracing::error!("a thread of the member panicked");
+                tracing::error!("a Raft node thread panicked");
             }
         }
     }

@@ -132,11 +132,18 @@ pub struct NoPeers;
 
 impl Transport for NoPeers {
     fn send(&self, messages: Vec<Message>) {
-        debug_assert!(messages.is_empty(), "a sole member has nobody to write to");
+        debug_assert!(
+            messages.is_empty(),
+            "NoPeers cannot send messages; a cluster needs a Transport"
+        );
     }
 
     fn send_snapshot(&self, message: Message, _: StateExport) {
-        debug_assert!(false, "a sole member has no follower {:x}", message.to);
+        debug_assert!(
+            false,
+            "NoPeers cannot send a snapshot to member {:x}",
+            message.to
+        );
     }
 }
 

@@ -198,6 +198,6 @@ impl Reconfigure for Direct<'_> {
     ) -> std::result::Result<ConfState, Fatal> {
         self.driver
             .apply_conf_change(index, &change)
-            .ok_or_else(|| "the conf change cannot be carried out".into())
+            .ok_or_else(|| "failed to apply the conf change".into())
     }
 }

@@ -8,7 +8,7 @@ use crate::config::EngineKind;
 #[non_exhaustive]
 pub enum StartError {
     /// A directory cannot be made, read or written.
-    #[error("cannot use {}: {source}", path.display())]
+    #[error("failed to access {}: {source}", path.display())]
     DataDir {
         /// The directory or file.
         path: PathBuf,
@@ -16,13 +16,13 @@ pub enum StartError {
         source: std::io::Error,
     },
     /// The data directory is something else.
-    #[error("cannot use {} as data directory: it is not a directory", path.display())]
+    #[error("invalid data directory {}: not a directory", path.display())]
     NotADirectory {
         /// The path.
         path: PathBuf,
     },
     /// The directory belongs to a v2 proxy.
-    #[error("cannot use {} as data directory: an etcd v2 proxy left it", path.display())]
+    #[error("invalid data directory {}: it belongs to an etcd v2 proxy", path.display())]
     ProxyDir {
         /// The path.
         path: PathBuf,
@@ -44,8 +44,8 @@ pub enum StartError {
     Tls(#[from] varve_tls::TlsError),
     /// The data directory has another storage engine than the one asked for.
     #[error(
-        "{} holds a database of the engine {present}, and --backend asks for {asked}: start with --backend {present}, or \
-         convert it first: varve convert --to {asked} DATA_DIR",
+        "the database in {} uses the {present} engine, but --backend is {asked}: start with --backend {present}, \
+         or convert it first: varve convert --to {asked} DATA_DIR",
         path.display()
     )]
     OtherEngine {
@@ -68,7 +68,7 @@ pub enum StartError {
     #[error("{0}, which this version of varve does not support yet")]
     Unsupported(String),
     /// A listener.
-    #[error("cannot listen on {url}: {source}")]
+    #[error("failed to listen on {url}: {source}")]
     Listen {
         /// The URL.
         url: String,
@@ -87,10 +87,10 @@ pub enum StartError {
 }
 
 /// For a member whose database is damaged: it ends so at every start.
-const REPLACE_DATABASE: &str = "the database of this member is damaged and stays so; keep its data directory \
-     for an inquiry and do not start it again. If other members run, they have everything: remove this member \
-     (etcdctl member remove), add it again (etcdctl member add) and start it with an empty data directory and \
-     --initial-cluster-state=existing. A cluster of one begins anew from a backup (etcdutl snapshot restore)";
+const REPLACE_DATABASE: &str = "this member's database is corrupt, and a restart will not repair it. Keep the data directory for analysis. If \
+ the other members are healthy, they have all the data: remove this member (etcdctl member remove), add it again \
+ (etcdctl member add) and start it with an empty data directory and --initial-cluster-state=existing. Restore a \
+ single-member cluster from a backup (etcdutl snapshot restore)";
 
 impl StartError {
     /// What an operator can do about it, where starting again will not help.

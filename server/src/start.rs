@@ -87,7 +87,7 @@ impl Running {
         // It waits for writes under way.
         let ended = tokio::task::spawn_blocking(move || node.stop()).await;
         if let Err(error) = ended {
-            tracing::error!(%error, "could not end the member's threads");
+            tracing::error!(%error, "failed to stop the member's threads");
         }
         self.core.waiters().fail_all(RpcError::Stopped);
     }

@@ -17,25 +17,23 @@ pub enum Bug {
     CommitOldTermByCounting,
     /// Overwriting the middle of the log on disk leaves the old end behind.
     ForgottenTruncation,
-    /// The driver releases answers when a write begins.
+    /// The driver sends responses as soon as a write begins.
     AckBeforeSync,
-    /// A leader answers reads without asking anybody.
+    /// A leader serves reads without confirming its quorum.
     ReadWithoutQuorum,
-    /// A leader answers reads before it has committed anything in its term.
+    /// A leader serves reads before it has committed anything in its term.
     ReadBeforeFirstCommit,
     /// A member that restarts does not remember whom it voted for.
     DoubleVoteAfterRestart,
-    /// Changes of members that a snapshot has already are applied once more.
+    /// Membership changes that a snapshot already contains are applied again.
     ConfChangeAppliedTwice,
-    /// The core takes over a snapshot of less than it has committed.
+    /// The core restores a snapshot older than its commit index.
     SnapshotBehindCommit,
-    /// A member that restarts loses the end of what it had synced.
+    /// A member that restarts loses the synced tail of its log.
     SyncedTailLost,
-    /// A candidate leads as soon as others have elected it, its own vote durable or not. Ours did, until
-    /// the simulator found it.
+    /// A candidate becomes leader before its own vote is durable.
     LeadBeforeOwnVote,
-    /// A leader that was removed takes itself for the one voter that is left, and answers reads. Ours
-    /// did, until the simulator found it.
+    /// A removed leader treats itself as the only remaining voter and serves reads.
     ReadAloneWhenRemoved,
 }
 

@@ -120,8 +120,8 @@ impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} writes, {} linearizable and {} other reads, {} unknown ({} took effect), {} refused, \
-             {} watches of {} events, {} leases, revision {}",
+            "{} writes, {} linearizable and {} other reads, {} unknown ({} took effect), {} rejected, {} watches \
+             with {} events, {} leases, revision {}",
             self.writes,
             self.reads,
             self.stale_reads,

@@ -25,18 +25,18 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Level {
-    /// Consensus cores with a driver and a log, five members each.
+    /// Simulate five-member groups of Raft cores with their logs.
     Raft(RaftArgs),
-    /// Whole members and their clients.
+    /// Simulate complete servers and their clients.
     Cluster(ClusterArgs),
 }
 
-/// What holds the logs.
+/// Raft log storage.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Log {
-    /// Drawn: mostly the journal, one in eight the real log.
+    /// Chosen per seed: the real WAL for one seed in eight, otherwise the journal.
     Drawn,
-    /// A journal.
+    /// A lightweight journal.
     Lean,
     /// The server's write-ahead log and snapshot files.
     Wal,
@@ -44,22 +44,22 @@ enum Log {
 
 #[derive(Debug, clap::Args)]
 struct Sweep {
-    /// Seeds, `A..B` without B, or one.
+    /// A single seed, or a range `A..B` that excludes B.
     #[arg(long, value_parser = parse_seeds)]
     seeds: Range<u64>,
-    /// Threads to spread the seeds over.
+    /// Number of worker threads.
     #[arg(long, default_value_t = 1)]
     threads: u64,
-    /// Go on after a failing seed; the first ones are listed.
+    /// Continue after a seed fails, and list the first failures.
     #[arg(long)]
     keep_going: bool,
     /// Lines of trace to print for a failing seed.
     #[arg(long, default_value_t = 60)]
     lines: usize,
-    /// Shorter plans to try for a failing seed.
+    /// Maximum shrink attempts for a failing seed.
     #[arg(long, default_value_t = 1000)]
     tries: usize,
-    /// Seeds between two lines of progress.
+    /// Number of seeds between progress reports.
     #[arg(long, default_value_t = 50_000)]
     report_every: u64,
 }
@@ -68,10 +68,10 @@ struct Sweep {
 struct RaftArgs {
     #[command(flatten)]
     sweep: Sweep,
-    /// What holds the logs.
+    /// Raft log storage.
     #[arg(long, value_enum, default_value = "drawn")]
     log: Log,
-    /// A mistake to switch on.
+    /// Seeded bug to enable.
     #[cfg(feature = "seeded-bugs")]
     #[arg(long, value_enum)]
     bug: Option<varve_sim::Bug>,
@@ -81,7 +81,7 @@ struct RaftArgs {
 struct ClusterArgs {
     #[command(flatten)]
     sweep: Sweep,
-    /// A mistake to switch on, by its number from 1.
+    /// Seeded bug to enable, numbered from 1.
     #[cfg(feature = "seeded-bugs")]
     #[arg(long)]
     bug: Option<usize>,
@@ -231,7 +231,7 @@ impl Sweep {
                     add(&mut total, &stats);
                     failed.extend(seeds);
                 }
-                Err(_) => println!("a thread ended in a panic"),
+                Err(_) => println!("a worker thread panicked"),
             }
         }
         println!("{total}");

@@ -105,7 +105,7 @@ pub struct Failure<P> {
 impl<P: fmt::Display> fmt::Display for Failure<P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}", self.violation)?;
-        writeln!(f, "trace, its last {} lines:", self.lines.len())?;
+        writeln!(f, "trace, last {} lines:", self.lines.len())?;
         for line in &self.lines {
             writeln!(f, "  {line}")?;
         }

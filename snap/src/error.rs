@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 #[non_exhaustive]
 pub enum Error {
     /// The operating system refused an operation.
-    #[error("cannot {op} {}: {source}", path.display())]
+    #[error("failed to {op} {}: {source}", path.display())]
     Io {
         /// What was attempted, as a verb.
         op: &'static str,
@@ -17,7 +17,7 @@ pub enum Error {
         source: io::Error,
     },
     /// The file is empty, or lacks its checksum or its data.
-    #[error("{} is no snapshot: {what}", file.display())]
+    #[error("{} is not a valid snapshot: {what}", file.display())]
     Empty {
         /// The file.
         file: PathBuf,
@@ -25,7 +25,7 @@ pub enum Error {
         what: &'static str,
     },
     /// The data is not what was written.
-    #[error("checksum of the data of {} is {found:08x}, the file says {expected:08x}", file.display())]
+    #[error("checksum mismatch in {}: computed {found:08x}, stored {expected:08x}", file.display())]
     CrcMismatch {
         /// The file.
         file: PathBuf,
@@ -35,7 +35,7 @@ pub enum Error {
         found: u32,
     },
     /// The bytes do not form the message they should.
-    #[error("{} does not hold a {message}: {source}", file.display())]
+    #[error("{}: failed to decode {message}: {source}", file.display())]
     Malformed {
         /// The file.
         file: PathBuf,
@@ -46,7 +46,7 @@ pub enum Error {
     },
     /// The file holds another snapshot than its name says.
     #[error(
-        "{} holds the snapshot of term {found_term} at index {found_index}",
+        "{}: the file name does not match its snapshot (term {found_term}, index {found_index})",
         file.display()
     )]
     Misnamed {

@@ -46,15 +46,15 @@ pub fn decode(bytes: Bytes, file: &Path) -> Result<raftpb::Snapshot> {
         what,
     };
     if bytes.is_empty() {
-        return Err(empty("it has no bytes"));
+        return Err(empty("the file is empty"));
     }
     let container = snappb::Snapshot::decode(bytes).map_err(malformed(file, "snappb.snapshot"))?;
     let data = container.data.filter(|data| !data.is_empty());
     let Some(data) = data else {
-        return Err(empty("it has no data"));
+        return Err(empty("missing data"));
     };
     if container.crc == 0 {
-        return Err(empty("it has no checksum"));
+        return Err(empty("missing checksum"));
     }
     let found = crc32c::crc32c(&data);
     if found != container.crc {

@@ -126,7 +126,7 @@ impl DbReceiver {
         let exists = self
             .fs
             .exists(&self.path)
-            .map_err(Error::io("look at", &self.path))?;
+            .map_err(Error::io("stat", &self.path))?;
         if !exists {
             self.fs
                 .rename(&self.temporary, &self.path)

@@ -109,7 +109,7 @@ impl SyncAhead {
         drop(again);
         match thread.join() {
             Ok(synced) => synced,
-            Err(_) => Err(io::Error::other("the thread that syncs panicked")),
+            Err(_) => Err(io::Error::other("the sync thread panicked")),
         }
     }
 }

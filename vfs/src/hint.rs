@@ -253,7 +253,7 @@ impl Hint {
             Err(io::Error::new(io::ErrorKind::InvalidData, text))
         };
         if end > self.len {
-            return fault("its end in the file", format!("{len} bytes"));
+            return fault("a block that ends within the file", format!("{len} bytes"));
         }
         let mut bytes = vec![0; len as usize];
         self.file
@@ -265,7 +265,7 @@ impl Hint {
         if bytes.is_empty() && end != self.len {
             return fault(
                 "the end of the file",
-                format!("{} bytes more", self.len - end),
+                format!("{} trailing bytes", self.len - end),
             );
         }
         self.at = end;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 #[non_exhaustive]
 pub enum Error {
     /// The operating system refused an operation.
-    #[error("cannot {op} {}: {source}", path.display())]
+    #[error("failed to {op} {}: {source}", path.display())]
     Io {
         /// What was attempted, as a verb.
         op: &'static str,
@@ -17,7 +17,7 @@ pub enum Error {
         source: io::Error,
     },
     /// A read or write of bytes failed.
-    #[error("cannot {op} {} at offset {offset}: {source}", path.display())]
+    #[error("failed to {op} {} at offset {offset}: {source}", path.display())]
     IoAt {
         /// What was attempted, as a verb.
         op: &'static str,
@@ -29,7 +29,7 @@ pub enum Error {
         source: io::Error,
     },
     /// [`Wal::create`](crate::Wal::create) found a log in its place.
-    #[error("{} already holds a log", dir.display())]
+    #[error("{} already contains a WAL", dir.display())]
     AlreadyExists {
         /// The directory.
         dir: PathBuf,
@@ -41,7 +41,7 @@ pub enum Error {
         path: PathBuf,
     },
     /// No segment can hold the entries after the start, or one between is missing.
-    #[error("{} has no unbroken run of segments from index {index} on", dir.display())]
+    #[error("{} is missing WAL segments needed to read from index {index}", dir.display())]
     NoSegment {
         /// The directory.
         dir: PathBuf,
@@ -49,7 +49,7 @@ pub enum Error {
         index: u64,
     },
     /// The log ends inside a record.
-    #[error("{} ends inside the record at offset {offset}: {what}", file.display())]
+    #[error("{} has an incomplete record at offset {offset}: {what}", file.display())]
     UnexpectedEof {
         /// The segment.
         file: PathBuf,
@@ -61,7 +61,7 @@ pub enum Error {
         last_segment: bool,
     },
     /// A record is not what was written.
-    #[error("checksum of the record at {}:{offset} is {found:08x}, the log says {expected:08x}", file.display())]
+    #[error("checksum mismatch in the record at {}:{offset}: computed {found:08x}, stored {expected:08x}", file.display())]
     CrcMismatch {
         /// The segment.
         file: PathBuf,
@@ -83,7 +83,7 @@ pub enum Error {
         what: &'static str,
     },
     /// A record of a type no version of etcd writes.
-    #[error("record at {}:{offset} has the unknown type {found}", file.display())]
+    #[error("record at {}:{offset} has unknown type {found}", file.display())]
     UnknownRecord {
         /// The segment.
         file: PathBuf,
@@ -102,7 +102,7 @@ pub enum Error {
     },
     /// The start snapshot and the log disagree.
     #[error(
-        "snapshot {index} has term {found} in the record at {}:{offset}, but {expected} in the start",
+        "snapshot {index} has term {found} in the record at {}:{offset}, expected term {expected}",
         file.display()
     )]
     SnapshotMismatch {
@@ -118,7 +118,7 @@ pub enum Error {
         found: u64,
     },
     /// The log has no record of the start snapshot.
-    #[error("{} has no record of the snapshot of term {term} at index {index}", dir.display())]
+    #[error("{} has no snapshot record for term {term}, index {index}", dir.display())]
     SnapshotNotFound {
         /// The directory.
         dir: PathBuf,
@@ -129,7 +129,7 @@ pub enum Error {
     },
     /// An entry follows one that is missing.
     #[error(
-        "entry at {}:{offset} has index {found}, but nothing after {expected} can follow here",
+        "gap in the WAL: entry at {}:{offset} has index {found}, expected at most {expected}",
         file.display()
     )]
     IndexGap {
@@ -143,7 +143,7 @@ pub enum Error {
         found: u64,
     },
     /// A snapshot record needs the members; only the very first, at index 0, has none.
-    #[error("the record of the snapshot at index {index} needs its conf state")]
+    #[error("the snapshot record at index {index} requires a conf state")]
     ConfStateMissing {
         /// Index of the snapshot.
         index: u64,
@@ -163,7 +163,7 @@ pub enum Error {
     #[error("failed to save the hard state: a vote requires a term above 0")]
     VoteWithoutTerm,
     /// An earlier write or sync failed; what is on disk is unknown until the log is reopened.
-    #[error("{} takes no more writes since: {cause}", dir.display())]
+    #[error("the WAL in {} rejects writes after an earlier failure: {cause}", dir.display())]
     Poisoned {
         /// The directory.
         dir: PathBuf,

@@ -121,7 +121,7 @@ fn field(at: &mut Cursor<'_>, parsed: &mut Parsed) -> Result<u64, Flaw> {
         (2, 0) => parsed.crc = low_half(at.varint()?),
         (3, 2) => parsed.data = Some(at.bytes()?),
         (0, _) => return Err(Flaw::Invalid("field number 0")),
-        (1..=3, _) => return Err(Flaw::Invalid("wire type of a known field")),
+        (1..=3, _) => return Err(Flaw::Invalid("wrong wire type for a known field")),
         (_, 0) => {
             at.varint()?;
         }
@@ -134,7 +134,7 @@ fn field(at: &mut Cursor<'_>, parsed: &mut Parsed) -> Result<u64, Flaw> {
         (_, 5) => {
             at.take(4)?;
         }
-        _ => return Err(Flaw::Invalid("wire type")),
+        _ => return Err(Flaw::Invalid("invalid wire type")),
     }
     Ok(number)
 }
@@ -168,7 +168,7 @@ impl Cursor<'_> {
                 return Ok(value);
             }
         }
-        Err(Flaw::Invalid("varint of more than ten bytes"))
+        Err(Flaw::Invalid("varint longer than ten bytes"))
     }
 
     fn take(&mut self, len: usize) -> Result<Range<usize>, Flaw> {

@@ -62,7 +62,7 @@ impl Reader {
             return Err(Error::Malformed {
                 file,
                 offset: end.offset,
-                what: "the log ends before its metadata",
+                what: "the WAL ends before its metadata record",
             });
         }
         let mut last_index = accumulator.last_index;
@@ -95,12 +95,12 @@ impl Reader {
     /// from a damaged one by the zeros it was to be written over.
     fn clear_tail(&self, end: End) -> Result<()> {
         let tail = self.tail();
-        let was = tail.file.len().map_err(Error::io("measure", &tail.path))?;
+        let was = tail.file.len().map_err(Error::io("stat", &tail.path))?;
         let io = |op| Error::io_at(op, &tail.path, end.offset);
-        tail.file.set_len(end.offset).map_err(io("cut"))?;
+        tail.file.set_len(end.offset).map_err(io("truncate"))?;
         tail.file
             .allocate(was.max(self.options.segment_size_bytes))
-            .map_err(io("reserve space in"))?;
+            .map_err(io("preallocate"))?;
         if self.options.unsafe_no_fsync {
             return Ok(());
         }

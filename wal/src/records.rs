@@ -110,7 +110,7 @@ impl Records {
                 }
                 Step::Short { what } => return Err(self.unfinished(self.whole_to, what)?),
                 Step::BadLength => {
-                    return Err(self.malformed(self.whole_to, "length field"));
+                    return Err(self.malformed(self.whole_to, "invalid length field"));
                 }
                 Step::End => match self.segments.next() {
                     Some(segment) => {
@@ -135,7 +135,7 @@ impl Records {
         if in_place {
             return Ok(());
         }
-        Err(self.malformed(record.frame.offset, "type out of place"))
+        Err(self.malformed(record.frame.offset, "unexpected record type"))
     }
 
     #[inline]
@@ -148,7 +148,7 @@ impl Records {
             .as_mut()
             .expect("a frame is decoded while its segment is read");
         let Some(body) = scan.body(frame)? else {
-            return Err(self.unfinished(frame.offset, "the file ends in a record")?);
+            return Err(self.unfinished(frame.offset, "unexpected end of file")?);
         };
         let record = &body[..body.len() - pad(frame)];
         let parsed = match parse::record(record) {

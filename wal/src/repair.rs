@@ -38,7 +38,7 @@ pub(crate) fn repair(fs: &DynFs, dir: &Path) -> Result<bool> {
     set_aside(fs, tail.file.as_ref(), &tail.path)?;
     tail.file
         .set_len(end)
-        .map_err(Error::io_at("cut", &tail.path, end))?;
+        .map_err(Error::io_at("truncate", &tail.path, end))?;
     tail.file
         .sync_all()
         .map_err(Error::io_at("sync", &tail.path, end))?;
@@ -53,7 +53,7 @@ fn set_aside(fs: &DynFs, from: &dyn File, path: &Path) -> Result<()> {
     let copy = fs
         .open(&copy_path, OpenOptions::create_truncate())
         .map_err(Error::io("create", &copy_path))?;
-    let len_bytes = from.len().map_err(Error::io("measure", path))?;
+    let len_bytes = from.len().map_err(Error::io("stat", path))?;
     let mut buf = vec![0; usize::try_from(len_bytes).map_or(COPY_CHUNK, |len| len.min(COPY_CHUNK))];
     let (mut at, mut written_to) = (0, 0);
     loop {

@@ -183,9 +183,10 @@ impl Accumulator {
 #[inline]
 fn entry(record: Located, file: &Path) -> Result<Entry> {
     let offset = record.frame.offset;
-    let entry = decode_entry(record.data).ok_or_else(|| malformed(offset, file, "entry"))?;
+    let entry =
+        decode_entry(record.data).ok_or_else(|| malformed(offset, file, "invalid entry"))?;
     if check_entry(&entry).is_err() {
-        return Err(malformed(offset, file, "entry that no raft makes"));
+        return Err(malformed(offset, file, "invalid entry term, index or type"));
     }
     Ok(entry)
 }
@@ -206,9 +207,9 @@ pub(crate) fn check_entry(entry: &Entry) -> Result<(), &'static str> {
 pub(crate) fn hard_state(record: &Located, file: &Path) -> Result<HardState> {
     let offset = record.frame.offset;
     let state = HardState::decode(record.data.clone())
-        .map_err(|_| malformed(offset, file, "hard state"))?;
+        .map_err(|_| malformed(offset, file, "invalid hard state"))?;
     if state.encode_to_vec() != record.data || (state.term == 0 && state.vote != 0) {
-        return Err(malformed(offset, file, "hard state"));
+        return Err(malformed(offset, file, "invalid hard state"));
     }
     Ok(state)
 }
@@ -216,7 +217,7 @@ pub(crate) fn hard_state(record: &Located, file: &Path) -> Result<HardState> {
 /// The snapshot of a record.
 pub(crate) fn snapshot(record: &Located, file: &Path) -> Result<Snapshot> {
     Snapshot::decode(record.data.clone())
-        .map_err(|_| malformed(record.frame.offset, file, "snapshot"))
+        .map_err(|_| malformed(record.frame.offset, file, "invalid snapshot"))
 }
 
 fn malformed(offset: u64, file: &Path, what: &'static str) -> Error {

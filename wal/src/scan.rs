@@ -89,7 +89,7 @@ impl Scan {
         let len_bytes = segment
             .file
             .len()
-            .map_err(Error::io("measure", &segment.path))?;
+            .map_err(Error::io("stat", &segment.path))?;
         Ok(Self {
             segment,
             len_bytes,
@@ -118,7 +118,7 @@ impl Scan {
         }
         let Ok(field) = <[u8; LENGTH_BYTES]>::try_from(head) else {
             return Ok(Step::Short {
-                what: "the file ends in a length field",
+                what: "truncated length field",
             });
         };
         let field = u64::from_le_bytes(field);
@@ -134,7 +134,7 @@ impl Scan {
         };
         if len.body_bytes() > self.len_bytes.saturating_sub(frame.body_at()) {
             return Ok(Step::Short {
-                what: "its length goes past the end of the file",
+                what: "the record extends past the end of the file",
             });
         }
         self.at = frame.end();

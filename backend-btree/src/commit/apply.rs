@@ -199,7 +199,10 @@ impl<'a> Tx<'a> {
                     if !left.append(self.take_slot(slot)?) {
                         let at = self.pages.offset(0);
                         let path = &self.pages.path;
-                        let (expected, found) = ("siblings of one kind", "a leaf beside a branch");
+                        let (expected, found) = (
+                            "sibling pages of the same type",
+                            "both leaf and branch pages",
+                        );
                         return Err(crate::page::corrupt(
                             path,
                             at,

@@ -24,7 +24,7 @@ impl BtreeEngine {
             .write_image(&mut *image, &staged.join(name))
             .and_then(|()| {
                 let placed = durable::place_dir(&*self.fs, &staged, to);
-                placed.map_err(|e| Error::io("put in place", to, e))
+                placed.map_err(|e| Error::io("install checkpoint", to, e))
             });
         if copied.is_err() {
             // The first error is the one that matters.

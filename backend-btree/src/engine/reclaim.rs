@@ -120,7 +120,7 @@ impl BtreeEngine {
         // Readers stop looking there before the bytes go away.
         self.file_len.store(len, Ordering::Relaxed);
         self.file.set_len(len).map_err(|e| {
-            let error = Error::io("cut", &self.path, e);
+            let error = Error::io("truncate", &self.path, e);
             writer.failure = Some(error.clone());
             error
         })

@@ -42,7 +42,7 @@ pub(super) fn beside(path: &Path, suffix: &str) -> PathBuf {
 /// What a file beside this very tree is about.
 fn about(file: &dyn File, meta: &Meta, pages: &Pages) -> Result<Vec<u8>> {
     let identity = identity(file);
-    let identity = identity.map_err(|e| Error::io("look up the file of", &*pages.path, e))?;
+    let identity = identity.map_err(|e| Error::io("stat", &*pages.path, e))?;
     let mut about = meta.encode(0).to_vec();
     about.extend_from_slice(identity.as_flattened());
     about.extend_from_slice(&fingerprint(pages, meta)?.to_le_bytes());
@@ -78,7 +78,7 @@ pub(super) fn put(engine: &BtreeEngine, writer: &mut Writer) -> Result<()> {
     let io = |op| move |e| Error::io(op, &engine.path, e);
     if !writer.free_list.is_due()
         || writer.freelist_page.is_some()
-        || !has_its_name(engine).map_err(io("look up the file of"))?
+        || !has_its_name(engine).map_err(io("stat"))?
     {
         return Ok(());
     }
@@ -96,7 +96,7 @@ pub(super) fn put(engine: &BtreeEngine, writer: &mut Writer) -> Result<()> {
     }
     let mut blocks = Some(runs).filter(|runs| !runs.is_empty()).into_iter();
     let kept = writer.free_list.keep(&*engine.fs, &about, &mut blocks);
-    kept.map_err(io("write the free list of"))
+    kept.map_err(io("write the freelist of"))
 }
 
 /// The list beside the file if it is this tree's.

@@ -27,8 +27,8 @@ impl BtreeEngine {
         let mut page = vec![0; state.pages.page_size];
         let image = meta.encode(slot);
         page[..image.len()].copy_from_slice(&image);
-        target.write("write meta of", &page, slot * self.page_size)?;
-        target.sync("sync meta of")?;
+        target.write("write the meta page of", &page, slot * self.page_size)?;
+        target.sync("sync the meta page of")?;
         self.pages_for(&state.pages, meta.high_water)
     }
 }

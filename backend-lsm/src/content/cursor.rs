@@ -66,7 +66,7 @@ impl<'a> Cursor<'a> {
     fn malformed(&self, block: &Block<'_>) -> varve_backend::Error {
         match self.slot() {
             Some(slot) => slot.part.malformed(block),
-            None => varve_backend::Error::invalid("a cursor that stands nowhere"),
+            None => varve_backend::Error::invalid("the cursor is not positioned on an entry"),
         }
     }
 

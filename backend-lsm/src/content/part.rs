@@ -204,7 +204,7 @@ impl Part {
         };
         verify(&block, place).map_err(|(found, expected)| {
             wrong(
-                "checksum of an index",
+                "index checksum",
                 &format!("{expected:#010x}"),
                 format!("{found:#010x}"),
             )
@@ -280,7 +280,7 @@ impl Part {
 
     /// What a block holds contradicts itself.
     pub(crate) fn malformed(&self, block: &Block<'_>) -> varve_backend::Error {
-        let found = "offsets that lead elsewhere";
+        let found = "invalid offsets";
         self.file
             .corrupt(block.offset, "pairs", "keys and values in order", found)
     }
@@ -431,10 +431,13 @@ impl<'a> Group<'a> {
                 Header::plausible(rest)
             };
             let header = header.ok_or_else(|| {
-                let found = "other bytes";
-                self.part
-                    .file
-                    .corrupt(offset, "header of a block", "one of this place", found)
+                let found = "invalid data";
+                self.part.file.corrupt(
+                    offset,
+                    "block header",
+                    "a valid header for this file and offset",
+                    found,
+                )
             })?;
             self.at = usize::try_from(header.span())
                 .ok()
@@ -460,12 +463,12 @@ impl<'a> Group<'a> {
         let end = at.saturating_add(header.block_len());
         let block = self.bytes.get(at..end).ok_or_else(|| {
             let (expected, found) = (self.bytes.len() - at, header.block_len());
-            file.corrupt(place.offset, "length of a block", expected, found)
+            file.corrupt(place.offset, "block length", expected, found)
         })?;
         if self.check {
             verify(block, place).map_err(|(found, expected)| {
                 let (expected, found) = (format!("{expected:#010x}"), format!("{found:#010x}"));
-                file.corrupt(place.offset, "checksum of a block", expected, found)
+                file.corrupt(place.offset, "block checksum", expected, found)
             })?;
         }
         let body = if header.is_packed {
@@ -475,7 +478,7 @@ impl<'a> Group<'a> {
                     place.offset,
                     "compressed block",
                     "a zstd frame",
-                    "other bytes",
+                    "invalid data",
                 )
             })?)
         } else {
@@ -484,7 +487,7 @@ impl<'a> Group<'a> {
         let ordinal = self.ordinal;
         self.ordinal = ordinal
             .checked_add(header.count)
-            .ok_or_else(|| file.corrupt(place.offset, "number of pairs", "at most 2^32", "more"))?;
+            .ok_or_else(|| file.corrupt(place.offset, "entry count", "at most 2^32", "more"))?;
         Ok(Block {
             body,
             count: header.count,

@@ -88,7 +88,7 @@ impl LsmEngine {
                 && !keeper.knows(number)
                 && !is_log(number)
             {
-                let (expected, found) = ("a file that the manifest lists", "one that it does not");
+                let (expected, found) = ("a file listed in the manifest", "an unlisted file");
                 report.add(corrupt(&store.dir.join(name), 0, "file", expected, found));
             }
         }
@@ -182,7 +182,12 @@ fn check_part(
             let first = pairs.key(0).ok_or_else(|| part.malformed(block))?;
             let found = part.find(first)?.map(|hit| hit.ordinal);
             if found != Some(block.number(0)) || (count == 0 && *first != part.first[..]) {
-                report.add(fault(part, "index", "the way to every block", "another"));
+                report.add(fault(
+                    part,
+                    "index",
+                    "an index entry for every block",
+                    "another",
+                ));
             }
             for at in 0..pairs.len() {
                 let pair = pairs.get(at).ok_or_else(|| part.malformed(block))?;
@@ -195,7 +200,7 @@ fn check_part(
                 bytes += pair.raw_bytes();
                 let is_alive = !slot.dead.has(block.number(at));
                 if is_alive && is_elsewhere(content, pair.key, slot)? {
-                    report.add(fault(part, "living key", "in one place", "in two"));
+                    report.add(fault(part, "live key", "one copy", "two copies"));
                 }
             }
         }
@@ -204,13 +209,13 @@ fn check_part(
         report.add(fault(
             part,
             "last key",
-            "at most the greatest one",
+            "a key within the recorded maximum",
             "greater",
         ));
     }
     if last != part.last || count != u64::from(part.entries) || bytes != part.raw_bytes {
-        let expected = format!("{} pairs of {} bytes", part.entries, part.raw_bytes);
-        let found = format!("{count} of {bytes}");
+        let expected = format!("{} entries totaling {} bytes", part.entries, part.raw_bytes);
+        let found = format!("{count} entries totaling {bytes} bytes");
         report.add(fault(part, "part", &expected, &found));
     }
     Ok(())

@@ -177,15 +177,17 @@ impl Opening<'_> {
                 };
             if !is_new {
                 let missing = self.dir.join(NAME);
-                let found = format!("{} without one", path.display());
-                return Err(crate::file::corrupt(&missing, 0, "manifest", "one", found));
+                let found = format!("{} without a manifest", path.display());
+                return Err(crate::file::corrupt(
+                    &missing, 0, "manifest", "a file", found,
+                ));
             }
             let removed = self.fs.remove_file(&path);
             removed.map_err(|e| Error::io("remove", &path, e))?;
         }
         // An attempt may have made the directory and failed before its name was durable.
         let synced = self.fs.sync_dir(&varve_vfs::parent_dir(self.dir));
-        synced.map_err(|e| Error::io("sync directory of", self.dir, e))?;
+        synced.map_err(|e| Error::io("sync the parent directory of", self.dir, e))?;
         let capacity = self.options.segment_bytes;
         Appender::create(self.fs, self.dir, 1, Head::default(), capacity, false)?;
         let state = State {
@@ -204,7 +206,7 @@ impl Opening<'_> {
     fn open_file(&self, path: &Path, number: u64, how: OpenOptions) -> Result<Opened> {
         let handle = self.fs.open(path, how);
         let handle: Arc<dyn File> = handle.map_err(|e| Error::io("open", path, e))?.into();
-        let len = handle.len().map_err(|e| Error::io("measure", path, e))?;
+        let len = handle.len().map_err(|e| Error::io("stat", path, e))?;
         // A log may grow up to its capacity.
         let bytes = if how.write {
             len.max(self.options.segment_bytes)
@@ -292,7 +294,7 @@ impl Opening<'_> {
                 if number == first {
                     return Err(opened
                         .data
-                        .corrupt(0, "first block", "the head of a log", "none"));
+                        .corrupt(0, "first block", "a log header", "none"));
                 }
                 // It was being created when the machine or the process stopped.
                 continue;
@@ -340,12 +342,12 @@ impl Opening<'_> {
     fn check_row(&self, before: &Appender, number: u64, head: Head) -> Result<()> {
         if head.previous != before.number() {
             let path = file_path(self.dir, head.previous, true);
-            let found = format!("log {number} behind log {}", before.number());
+            let found = format!("log {number} after log {}", before.number());
             return Err(crate::file::corrupt(&path, 0, "log", "a file", found));
         }
         if head.previous_commits != before.commits {
             let expected = format!("{} commits", head.previous_commits);
-            let found = format!("{} whole ones", before.commits);
+            let found = format!("{} complete commits", before.commits);
             return Err(before.data.corrupt(before.end, "log", expected, found));
         }
         Ok(())
@@ -358,7 +360,7 @@ impl Opening<'_> {
         let clean = &state.clean_end;
         let is_clean = clean.log == log.number() && clean.end == log.end;
         if log.len > log.end && !is_zero(&log.data, log.end)? {
-            log.handle.set_len(log.end).map_err(io("cut"))?;
+            log.handle.set_len(log.end).map_err(io("truncate"))?;
             log.len = log.end;
         } else if is_clean {
             log.data.set_len(log.end);

@@ -90,7 +90,7 @@ impl Replay<'_> {
         while let Some(records) = log.next()? {
             for record in records {
                 if self.apply_record(&record, file)?.is_none() {
-                    let expected = "changes of buckets that are there";
+                    let expected = "changes to existing buckets";
                     return Err(file.corrupt(record.offset, "commit", expected, "others"));
                 }
             }

@@ -41,7 +41,7 @@ impl Background {
         let thread = std::thread::Builder::new()
             .name("lsm-keeper".into())
             .spawn(move || work(&ours, &theirs, &keeper))
-            .map_err(|e| Error::io("start the keeper of", &store.dir, e))?;
+            .map_err(|e| Error::io("start the compaction thread for", &store.dir, e))?;
         let background = Self {
             signal,
             store: Arc::clone(store),

@@ -30,7 +30,7 @@ impl Keeper {
         recorded.inspect_err(|error| store.fail(error))?;
         let copy = self.fill(store, &staged).and_then(|copy| {
             let placed = durable::place_dir(&**fs, &staged, to);
-            placed.map_err(|e| Error::io("put in place", to, e))?;
+            placed.map_err(|e| Error::io("install checkpoint", to, e))?;
             Ok(copy)
         });
         if copy.is_err() {

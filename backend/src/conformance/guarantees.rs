@@ -292,7 +292,7 @@ fn limits(bed: &mut dyn TestBed) {
         assert!(matches!(error.kind(), ErrorKind::Invalid { .. }), "{error}");
         assert!(
             !engine.snapshot().unwrap().has_bucket(A).unwrap(),
-            "refused whole"
+            "an invalid batch must be rejected atomically"
         );
     }
     let mut batch = Batch::new();
@@ -421,7 +421,11 @@ fn reclaim(bed: &mut dyn TestBed) {
     let want = listing(&*held);
     let pinned = engine.reclaim().unwrap();
     assert!(pinned.bytes_after <= pinned.bytes_before);
-    assert_eq!(listing(&*held), want, "an open snapshot is not disturbed");
+    assert_eq!(
+        listing(&*held),
+        want,
+        "an open snapshot must not be affected"
+    );
     drop(held);
     let free = engine.reclaim().unwrap();
     assert!(free.bytes_after <= free.bytes_before);
@@ -443,7 +447,7 @@ fn checkpoint(bed: &mut dyn TestBed) {
         agree_with_model_from(&engine, round);
         let want = listing(&*engine.snapshot().unwrap());
         let Some(copy) = bed.copy(&engine) else {
-            assert_eq!(round, 0, "it takes copies, or it takes none");
+            assert_eq!(round, 0, "checkpoint must succeed or return Unsupported");
             return;
         };
         assert_eq!(listing(&*copy.snapshot().unwrap()), want);

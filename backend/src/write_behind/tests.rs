@@ -475,7 +475,13 @@ fn a_waiter_of_a_dropped_batch_learns_of_it() {
     // but the waiter does not sleep for ever.
     backend.swap_engine(Arc::new(MemoryEngine::new())).unwrap();
     let outcome = waiter.join().unwrap();
-    assert!(outcome.is_ok() || outcome.unwrap_err().to_string().starts_with("dropped"));
+    assert!(
+        outcome.is_ok()
+            || outcome
+                .unwrap_err()
+                .to_string()
+                .starts_with("batch discarded")
+    );
     backend.close().unwrap();
 }
 

@@ -76,7 +76,7 @@ fn what_is_no_message_is_an_error_that_says_where() {
     assert!(error.is_corruption());
     assert_eq!(
         error.to_string(),
-        "mvccpb.KeyValue: byte 11: expected more bytes than there are"
+        "mvccpb.KeyValue: byte 11: unexpected end of data"
     );
 }
 

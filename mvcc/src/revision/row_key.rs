@@ -86,7 +86,7 @@ impl RowKey {
         let tombstone = match key.len() {
             PUT_LEN => false,
             TOMBSTONE_LEN if key[PUT_LEN] == TOMBSTONE_MARK => true,
-            TOMBSTONE_LEN => return Err(bad("expected the mark 't' at offset 17")),
+            TOMBSTONE_LEN => return Err(bad("expected the tombstone marker 't' at offset 17")),
             _ => return Err(bad("expected 17 or 18 bytes")),
         };
         if key[MAIN_END] != SEPARATOR {
@@ -98,7 +98,7 @@ impl RowKey {
         };
         let revision = Revision::new(number(0), number(SUB_START));
         if revision.main < 0 || revision.sub < 0 {
-            return Err(bad("expected revisions that are not negative"));
+            return Err(bad("expected non-negative revisions"));
         }
         Ok(Self {
             revision,

@@ -114,8 +114,8 @@ fn what_speaks_for_a_leader_or_candidate_says_who_and_when() {
             })
         };
         assert_eq!(of(2, 3), None, "{kind:?}");
-        assert_eq!(of(0, 3), Some("the sender cannot be right"), "{kind:?}");
-        assert_eq!(of(1, 3), Some("the sender cannot be right"), "{kind:?}");
+        assert_eq!(of(0, 3), Some("invalid sender ID"), "{kind:?}");
+        assert_eq!(of(1, 3), Some("invalid sender ID"), "{kind:?}");
         assert_eq!(of(2, 0), Some("the term is missing"), "{kind:?}");
     }
     for kind in [

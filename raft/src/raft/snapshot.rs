@@ -40,8 +40,7 @@ impl<S: Storage> Raft<S> {
         };
         if is_empty_snapshot(&snapshot) {
             logger.error(format_args!(
-                "{} cannot send a snapshot to {to}: entries from {} on are gone, and storage has \
-                 an empty snapshot",
+                "{} failed to send snapshot to {to}: entry {} was compacted and storage has an empty snapshot",
                 self.id, progress.next
             ));
             return Ok(false);

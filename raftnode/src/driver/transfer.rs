@@ -98,7 +98,7 @@ impl Driver {
             node = self.id,
             ticks,
             successor = %format_args!("{:x}", successor.unwrap_or(NONE)),
-            "the disk has not completed a log write for more than the election timeout"
+            "a WAL write has been stalled for longer than the election timeout"
         );
         if let Some(successor) = successor {
             self.raw.transfer_leader(successor);

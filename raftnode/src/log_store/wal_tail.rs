@@ -28,7 +28,7 @@ const WINDOW_BYTES: usize = 2 << 20;
 pub(super) enum TailError {
     #[error(transparent)]
     Wal(#[from] varve_wal::Error),
-    #[error("the write-ahead log has no entry {index} of term {term}")]
+    #[error("the WAL has no entry {index} with term {term}")]
     Missing { index: u64, term: u64 },
 }
 

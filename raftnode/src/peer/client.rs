@@ -135,7 +135,7 @@ impl PeerClient {
         let (sender, driver) = handshake(url, io).await?;
         let driver = tokio::spawn(async move {
             if let Err(error) = driver.await {
-                tracing::debug!(%error, "a connection to a peer ended");
+                tracing::debug!(%error, "peer connection closed");
             }
         });
         Ok(Link {
@@ -248,7 +248,7 @@ pub(crate) async fn read_answer(
             return Err(PeerError::Status {
                 url: url.to_string(),
                 status: parts.status,
-                body: format!("more than {MAX_ANSWER_BYTES} bytes"),
+                body: format!("the response exceeds {MAX_ANSWER_BYTES} bytes"),
             });
         }
     }

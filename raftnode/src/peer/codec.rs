@@ -48,9 +48,7 @@ pub enum Frame {
 #[non_exhaustive]
 pub enum DecodeError {
     /// A length beyond what any member sends.
-    #[error(
-        "{what} of {claimed} bytes at offset {offset} of the stream, at most {limit} are allowed"
-    )]
+    #[error("{what} of {claimed} bytes at stream offset {offset} exceeds the limit of {limit}")]
     TooLong {
         /// What the length is of.
         what: &'static str,
@@ -62,7 +60,7 @@ pub enum DecodeError {
         limit: u64,
     },
     /// A frame of the append stream whose kind is none.
-    #[error("frame of unknown kind {found:#04x} at offset {offset} of the stream")]
+    #[error("unknown frame type {found:#04x} at stream offset {offset}")]
     UnknownKind {
         /// Byte offset of the kind.
         offset: u64,
@@ -70,7 +68,7 @@ pub enum DecodeError {
         found: u8,
     },
     /// A message of another type on the append stream.
-    #[error("message of type {found} before offset {offset} of the append stream")]
+    #[error("unexpected message type {found} before offset {offset} of the append stream")]
     NotAnAppend {
         /// Byte offset behind the message.
         offset: u64,
@@ -78,7 +76,7 @@ pub enum DecodeError {
         found: i32,
     },
     /// Bytes that are not the protobuf message they should be.
-    #[error("no {message} before offset {offset} of the stream: {source}")]
+    #[error("failed to decode {message} before stream offset {offset}: {source}")]
     Malformed {
         /// Name of the message.
         message: &'static str,
@@ -88,7 +86,9 @@ pub enum DecodeError {
         source: varve_proto::prost::DecodeError,
     },
     /// An index that cannot be counted on.
-    #[error("{count} entries after index {index} before offset {offset} of the append stream")]
+    #[error(
+        "index overflow: {count} entries after index {index}, before offset {offset} of the append stream"
+    )]
     IndexOverflow {
         /// Byte offset behind the count.
         offset: u64,

@@ -69,7 +69,7 @@ async fn tcp(url: &PeerUrl, from: Option<IpAddr>) -> io::Result<TcpStream> {
 async fn connect_from(from: IpAddr, to: (&str, u16)) -> io::Result<TcpStream> {
     let mut last = io::Error::new(
         io::ErrorKind::AddrNotAvailable,
-        format!("{} has no address that {from} could connect to", to.0),
+        format!("{} has no address reachable from {from}", to.0),
     );
     for address in tokio::net::lookup_host(to).await? {
         let socket = match (from, address) {

@@ -9,7 +9,7 @@ use super::codec::DecodeError;
 #[non_exhaustive]
 pub enum PeerError {
     /// A URL that is not one of a peer.
-    #[error("{url:?} is no peer URL: {what}")]
+    #[error("invalid peer URL {url:?}: {what}")]
     Url {
         /// The text.
         url: String,
@@ -17,14 +17,14 @@ pub enum PeerError {
         what: &'static str,
     },
     /// No URL at all.
-    #[error("there is no URL to reach the member at")]
+    #[error("the member has no peer URL")]
     NoUrls,
     /// The version this member declares is not a semantic version. (Told to a real member, such a
     /// version makes it panic.)
-    #[error("{0:?} is no version: expected MAJOR.MINOR.PATCH")]
+    #[error("invalid version {0:?}: expected MAJOR.MINOR.PATCH")]
     Version(String),
     /// No connection.
-    #[error("cannot connect to {url}: {source}")]
+    #[error("failed to connect to {url}: {source}")]
     Dial {
         /// The URL.
         url: String,
@@ -32,7 +32,7 @@ pub enum PeerError {
         source: std::io::Error,
     },
     /// An https URL, and no TLS.
-    #[error("{url} needs TLS, and none is configured")]
+    #[error("{url} requires TLS, but peer TLS is not configured")]
     NoTls {
         /// The URL.
         url: String,
@@ -49,7 +49,7 @@ pub enum PeerError {
         source: hyper::Error,
     },
     /// No answer in time.
-    #[error("{url}: no answer within {seconds} s")]
+    #[error("{url}: no response within {seconds} s")]
     Timeout {
         /// The URL.
         url: String,
@@ -77,7 +77,7 @@ pub enum PeerError {
         local: u64,
     },
     /// Any other answer.
-    #[error("unexpected answer {status} of {url}: {body:?}")]
+    #[error("unexpected HTTP status {status} from {url}: {body:?}")]
     Status {
         /// The URL.
         url: String,
@@ -90,6 +90,6 @@ pub enum PeerError {
     #[error(transparent)]
     Decode(#[from] DecodeError),
     /// The stream ended.
-    #[error("the peer ended the stream")]
+    #[error("the peer closed the stream")]
     Ended,
 }

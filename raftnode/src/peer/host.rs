@@ -51,7 +51,7 @@ pub enum ReceiveError {
     #[error("cannot process message to mismatch member")]
     NotForUs,
     /// Too much waits already, or the member is not ready.
-    #[error("too many messages wait")]
+    #[error("the message queue is full")]
     Busy,
     /// Anything else.
     #[error("{0}")]

@@ -264,7 +264,7 @@ impl Peers {
         let parsed = match PeerUrl::parse_all(urls) {
             Ok(parsed) => parsed,
             Err(error) => {
-                tracing::warn!(remote_peer_id = %Hex(id), %error, "ignored the URLs of a member");
+                tracing::warn!(remote_peer_id = %Hex(id), %error, "ignored invalid peer URLs");
                 return;
             }
         };

@@ -159,9 +159,9 @@ impl Prober {
 fn read(answer: &Bytes) -> Result<SystemTime, String> {
     let health: Health = serde_json::from_slice(answer).map_err(|e| e.to_string())?;
     if !health.ok {
-        return Err("the member is not well".to_owned());
+        return Err("the peer reports that it is unhealthy".to_owned());
     }
-    json_time::parse(&health.now).ok_or_else(|| format!("{:?} is no time", health.now))
+    json_time::parse(&health.now).ok_or_else(|| format!("invalid timestamp {:?}", health.now))
 }
 
 #[cfg(test)]

@@ -28,7 +28,7 @@ where
     pub(crate) async fn piece(&mut self) -> Result<Option<Bytes>, String> {
         let frame = tokio::time::timeout(self.patience, self.body.frame()).await;
         match frame {
-            Err(_) => Err(format!("nothing came for {:?}", self.patience)),
+            Err(_) => Err(format!("no data received for {:?}", self.patience)),
             Ok(None) => Ok(None),
             Ok(Some(Err(error))) => Err(error.to_string()),
             Ok(Some(Ok(frame))) => Ok(Some(frame.into_data().unwrap_or_default())),
@@ -46,7 +46,7 @@ where
         while let Some(piece) = self.piece().await? {
             whole.extend_from_slice(&piece);
             if whole.len() as u64 > limit {
-                return Err(format!("there are more than {limit} bytes"));
+                return Err(format!("the body exceeds {limit} bytes"));
             }
         }
         Ok(whole.freeze())

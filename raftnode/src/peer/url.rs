@@ -39,7 +39,7 @@ impl PeerUrl {
         };
         let (scheme, rest) = text
             .split_once("://")
-            .ok_or_else(|| error("it has no scheme"))?;
+            .ok_or_else(|| error("missing scheme"))?;
         let scheme = match scheme {
             "http" => Scheme::Http,
             "https" => Scheme::Https,
@@ -53,11 +53,11 @@ impl PeerUrl {
             }
             split_host_port(rest).ok_or_else(|| error("the address must be host:port"))?;
         } else if rest.is_empty() {
-            return Err(error("it names no socket"));
+            return Err(error("missing socket path"));
         }
         // What goes into a header must be able to.
         if !text.bytes().all(|b| b.is_ascii_graphic()) {
-            return Err(error("it contains what a URL cannot"));
+            return Err(error("invalid characters"));
         }
         Ok(Self {
             scheme,

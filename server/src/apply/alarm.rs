@@ -36,7 +36,7 @@ impl Alarms {
         let mut scan = view.scan(schema::ALARM, &KeyRange::all(), Direction::Forward)?;
         while let Some((key, _)) = scan.next()? {
             let alarm = AlarmMember::decode(key)
-                .map_err(|e| StartError::Other(format!("bucket alarm does not parse: {e}")))?;
+                .map_err(|e| StartError::Other(format!("failed to parse the alarm bucket: {e}")))?;
             active.insert((alarm.alarm, alarm.member_id));
         }
         *self.active.write() = active;

@@ -5,8 +5,8 @@ use crate::config::CompatVersion;
 /// The cluster runs a newer version than this member declares.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the cluster is at version {cluster}, but this member stands in for etcd {own}; \
-     start it with a newer --compat-version, or downgrade the cluster first (etcdctl downgrade enable)"
+    "the cluster is at version {cluster}, but this member runs as etcd {own}; start it with a newer \
+     --compat-version, or downgrade the cluster first (etcdctl downgrade enable)"
 )]
 pub(crate) struct TooOld {
     cluster: String,

@@ -170,7 +170,7 @@ impl Applier {
                 .map(|outcome| Applied::Auth { revision, outcome })
                 .map_err(Into::into)
         } else {
-            return Err(NotCarriedOut::new(entry, "a request of a newer etcd").into());
+            return Err(NotCarriedOut::new(entry, "a request from a newer etcd version").into());
         };
         Ok(outcome)
     }

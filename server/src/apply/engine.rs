@@ -114,7 +114,7 @@ impl Database {
         }
         let kind = present.or(asked).unwrap_or_default();
         if kind == EngineKind::Lsm && options.btree.lock_memory {
-            let what = "--memory-mlock needs --backend btree: the engine lsm is for databases larger than memory";
+            let what = "--memory-mlock requires --backend btree: the lsm engine is designed for databases larger than memory";
             return Err(StartError::Other(what.to_owned()));
         }
         Ok(Self {
@@ -178,7 +178,7 @@ impl Database {
         if self.kind == EngineKind::Lsm
             && let Err(error) = self.stores().discard_replaced()
         {
-            tracing::warn!(%error, "could not remove the database that was replaced");
+            tracing::warn!(%error, "failed to remove the replaced database");
         }
     }
 
@@ -237,7 +237,7 @@ pub(crate) fn check_received(fs: &DynFs, path: &Path) -> Result<(), String> {
         read_only: true,
         ..BtreeOptions::default()
     };
-    let damaged = |error| format!("the database that was sent is damaged: {error}");
+    let damaged = |error| format!("the received database is corrupt: {error}");
     let engine = BtreeEngine::open(fs.clone(), path, options).map_err(damaged)?;
     match engine.check().errors.into_iter().next() {
         Some(error) => Err(damaged(error)),

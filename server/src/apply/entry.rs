@@ -184,9 +184,9 @@ fn split_txn(data: &Bytes) -> Option<(Bytes, Bytes)> {
 /// An entry that etcd carries out and this version does not.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "entry {index} of term {term} is {what}, which this version of varve does not carry out yet; \
-     nothing of it was applied, and a restart ends here again. An etcd that is started with this data \
-     directory goes on from here; varve can take the directory back once a snapshot of etcd's is past the entry"
+    "entry {index} of term {term} is {what}, which this version of varve does not support. The entry was not \
+     applied, and a restart will fail at the same entry. Start etcd on this data directory to continue; you can \
+     switch back to varve once etcd has saved a snapshot after this entry"
 )]
 pub(super) struct NotCarriedOut {
     index: u64,

@@ -138,7 +138,7 @@ impl Observer for MemberObserver {
     }
 
     fn failed(&self, error: &(dyn std::error::Error + Send + Sync + 'static)) {
-        tracing::error!(error = %error, "the member cannot go on");
+        tracing::error!(error = %error, "stopping after a fatal error");
         self.waiters.fail_all(RpcError::Stopped);
         let why = error.to_string();
         self.ending.send_replace(Some(if is_damage(error) {

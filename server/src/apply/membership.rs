@@ -48,8 +48,8 @@ impl Applier {
             self.write(entry, |txn| txn.put_raw(schema::CLUSTER, key, value));
             if self.is_new(entry.index) {
                 match downgrade.target() {
-                    Some(target) => tracing::info!(target, "the cluster is to be downgraded"),
-                    None => tracing::info!("no downgrade of the cluster is under way any more"),
+                    Some(target) => tracing::info!(target, "cluster downgrade enabled"),
+                    None => tracing::info!("cluster downgrade finished or canceled"),
                 }
             }
         }
@@ -67,7 +67,7 @@ impl Applier {
         let data = entry.data.clone().unwrap_or_default();
         let change = ConfChange::decode(data).map_err(|e| {
             format!(
-                "entry {}: the conf change does not decode: {e}",
+                "failed to decode the conf change in entry {}: {e}",
                 entry.index
             )
         })?;

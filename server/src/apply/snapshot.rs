@@ -65,7 +65,7 @@ impl Applier {
         let index = export.consistent_index.unwrap_or_default();
         if index != self.applied {
             return Err(format!(
-                "the database contains raft index {index}, but {} was applied",
+                "the database is at raft index {index}, but the applied index is {}",
                 self.applied
             )
             .into());
@@ -73,7 +73,7 @@ impl Applier {
         tracing::info!(
             index,
             bytes = export.image.len(),
-            "exporting the database for a member that lags"
+            "exporting a database snapshot for a lagging member"
         );
         Ok(StateExport {
             data,

@@ -106,11 +106,7 @@ impl Applier {
                 }
             },
             Ok(EntryType::EntryConfChange) => self.conf_change(entry, raft),
-            other => Err(format!(
-                "entry {} has type {other:?}, which no etcd member writes",
-                entry.index
-            )
-            .into()),
+            other => Err(format!("entry {} has unsupported type {other:?}", entry.index).into()),
         }
     }
 

@@ -45,7 +45,7 @@ pub(crate) fn read(store: &Store, cluster_id: u64, local_id: u64) -> Result<Clus
         let id = std::str::from_utf8(&key)
             .ok()
             .and_then(|hex| u64::from_str_radix(hex, 16).ok())
-            .ok_or_else(|| malformed("members_removed", &key, "not a member id"))?;
+            .ok_or_else(|| malformed("members_removed", &key, "invalid member ID"))?;
         cluster.restore_removed(id);
     }
     if let Some(version) = view.get(schema::CLUSTER, b"clusterVersion")? {

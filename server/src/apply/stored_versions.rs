@@ -97,7 +97,7 @@ pub(super) fn lower(
     if let Some(agreed) = agreed {
         tracing::info!(
             cluster_version = agreed,
-            "updated the storage version; this member can be restarted as that release"
+            "updated the storage version; this member can now be restarted with the downgrade target version"
         );
     }
     Ok(())

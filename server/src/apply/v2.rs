@@ -48,7 +48,10 @@ impl Applier {
             Some(OwnWrite::Attributes(id)) => {
                 let attributes: Attributes = serde_json::from_slice(request.value.as_bytes())
                     .map_err(|e| {
-                        format!("entry {}: member attributes do not parse: {e}", entry.index)
+                        format!(
+                            "failed to parse the member attributes in entry {}: {e}",
+                            entry.index
+                        )
                     })?;
                 self.set_attributes(entry, id, &attributes)?;
                 Applied::Empty

@@ -80,7 +80,7 @@ impl Core {
         let response: LeaseInternalResponse = self.ask_leader("/leases/internal", body).await?;
         response
             .lease_time_to_live_response
-            .ok_or_else(|| Status::unknown("the leader's answer about a lease is empty"))
+            .ok_or_else(|| Status::unknown("the leader returned an empty lease response"))
     }
 
     /// Whether this member surely leads: its raft thread ran lately, or a read round says so.
@@ -148,9 +148,11 @@ impl Core {
                         path,
                         status = answer.status.as_u16(),
                         answer = answer.text(),
-                        "the leader did not answer for a lease"
+                        "lease request forwarded to the leader failed"
                     ),
-                    Err(error) => tracing::debug!(%error, path, "could not ask the leader"),
+                    Err(error) => {
+                        tracing::debug!(%error, path, "failed to forward a lease request to the leader");
+                    }
                 }
             }
             tokio::time::sleep(RETRY).await;

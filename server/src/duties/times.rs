@@ -35,7 +35,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         match noted.await {
             Ok(Ok(open)) => file = open,
             Ok(Err(error)) => {
-                tracing::warn!(%error, "times of revisions are kept in memory alone: cannot write {NAME}");
+                tracing::warn!(%error, "failed to write {NAME}; revision timestamps are kept in memory only");
                 break;
             }
             // The runtime ends.

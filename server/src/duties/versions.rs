@@ -90,8 +90,8 @@ async fn change_version(core: &Core, term: u64) -> Result<(), Status> {
     publish::cluster_version(core, &version, term).await?;
     if let Some((major, minor)) = from.filter(|from| *from > (3, 0) && *from < to) {
         tracing::info!(
-            "the cluster was raised from {major}.{minor}: members of that release do not start in it any more; \
-             the way back is `etcdctl downgrade enable {major}.{minor}`"
+            "the cluster was upgraded from {major}.{minor}, and members of that version can no longer start; to \
+             roll back, run `etcdctl downgrade enable {major}.{minor}`"
         );
     }
     Ok(())
@@ -188,7 +188,7 @@ pub(crate) async fn version_change(
             tracing::error!(
                 cluster_version = from.map(text),
                 target = leader.downgrade_target()?.map(text),
-                "the members cannot go to the target of the downgrade; cancel it"
+                "the downgrade target is incompatible with the members' versions; run `etcdctl downgrade cancel`"
             );
             Ok(None)
         }

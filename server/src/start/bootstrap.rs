@@ -176,7 +176,7 @@ fn force_new_cluster(boot: &mut Bootstrapped, config: &Config) -> Result<(), Sta
         local_member_id = %format_args!("{:x}", boot.node_id),
         cluster_id = %format_args!("{:x}", boot.cluster_id),
         removed = removed.join(","),
-        "forced a new cluster of this member alone"
+        "forced a new single-member cluster"
     );
     Ok(())
 }
@@ -204,7 +204,12 @@ fn first(opening: &Opening<'_>) -> Result<(Bootstrapped, Vec<Member>), StartErro
         tracing::info!(local_member_id, cluster_id, "joining a running cluster");
     } else {
         let members = initial.len();
-        tracing::info!(local_member_id, cluster_id, members, "made a new cluster");
+        tracing::info!(
+            local_member_id,
+            cluster_id,
+            members,
+            "bootstrapped a new cluster"
+        );
     }
     Ok((boot, remotes))
 }
@@ -239,8 +244,8 @@ pub(crate) fn continue_behind(
         return Err(StartError::Mismatch {
             path: database.path(),
             what: format!(
-                "the database contains raft index {index}, but the log in {} ends at {}: this member \
-                 lost entries that it acknowledged to its cluster; remove it and add it again",
+                "the database is at raft index {index}, but the WAL in {} ends at {}: this member lost entries \
+                 that it acknowledged to its cluster; remove it and add it again",
                 dir.wal.display(),
                 boot.last_index()
             ),
@@ -249,7 +254,7 @@ pub(crate) fn continue_behind(
     tracing::warn!(
         database_index = index,
         log_index = boot.last_index(),
-        "the log ends before what the database contains; going on behind the database"
+        "the database is ahead of the WAL; resuming from the database's index"
     );
     let mut v2 = v2_store(boot)?;
     let other = |e: varve_v2store::Error| StartError::Other(e.to_string());
@@ -269,8 +274,11 @@ pub(crate) fn continue_behind(
 pub(crate) fn v2_store(boot: &Bootstrapped) -> Result<V2Store, StartError> {
     let data = boot.snapshot.as_ref().and_then(|s| s.data.as_ref());
     match data.filter(|d| !d.is_empty()) {
-        Some(json) => V2Store::from_json(json)
-            .map_err(|e| StartError::Other(format!("the v2 store in .snap does not parse: {e}"))),
+        Some(json) => V2Store::from_json(json).map_err(|e| {
+            StartError::Other(format!(
+                "failed to parse the v2 store in the .snap file: {e}"
+            ))
+        }),
         None => Ok(V2Store::new()),
     }
 }
@@ -284,7 +292,7 @@ fn refuse_orphan(engine: &dyn Engine, opening: &Opening<'_>) -> Result<(), Start
     Err(StartError::Mismatch {
         path: opening.database.path(),
         what: format!(
-            "the database contains raft index {index}, but there is no log in {}",
+            "the database is at raft index {index}, but there is no WAL in {}",
             opening.dir.wal.display()
         ),
     })
@@ -309,8 +317,7 @@ fn recover_received_db(
         return Err(StartError::Mismatch {
             path: opening.database.path(),
             what: format!(
-                "the database contains raft index {index}, the newest snapshot is at {}, and {} \
-                 does not exist",
+                "the database is at raft index {index}, but the newest snapshot is at {} and {} does not exist",
                 boot.snapshot_index,
                 received.display()
             ),

@@ -83,7 +83,7 @@ impl DataDir {
         let ours = ["member", "fixtures"];
         for name in names.iter().filter(|n| !ours.contains(&n.as_str())) {
             tracing::warn!(filename = %name, data_dir = %self.root.display(),
-                "found an unexpected name in the data directory");
+                "found an unexpected file in the data directory");
         }
         Ok(())
     }
@@ -94,7 +94,7 @@ fn warn_if_open(fs: &DynFs, dir: &Path) {
         && metadata.mode & 0o077 != 0
     {
         tracing::warn!(path = %dir.display(), mode = format_args!("{:o}", metadata.mode),
-            "the directory is open to others; recommended mode is 700");
+            "the directory is accessible to other users; recommended mode is 700");
     }
 }
 

@@ -67,7 +67,7 @@ pub(crate) async fn first_start(
             "discovery cluster {cluster} has duplicate url"
         )));
     }
-    tracing::info!(initial_cluster = %cluster, "found the members of the new cluster");
+    tracing::info!(initial_cluster = %cluster, "discovered the initial cluster members");
     let found = with(config, cluster, Some(token));
     join(&found).await.map_err(StartError::Other)
 }

@@ -50,20 +50,20 @@ pub(super) fn begin_with_archive(
     };
     let unsure = |error: &dyn std::fmt::Display, advice: &str| {
         StartError::Other(format!(
-            "this member has no data yet, and cannot tell whether it shall begin with its archive: {error}. {advice} \
-             Without --archive it begins empty"
+            "the data directory is empty, and automatic restore from the archive failed: {error}. {advice} To \
+             start with no data instead, omit --archive"
         ))
     };
     let found = Archive::open(&archive.url).map_err(|e| {
         unsure(
             &e,
-            "Start it again once the archive can be read; for a new one, make the directory.",
+            "Restart the member once the archive is readable; for a new archive, create its directory first.",
         )
     })?;
     let Some(timeline) = found.newest_of(identity.own_id) else {
         tracing::info!(
             archive = archive.url,
-            "the archive has nothing of this member"
+            "the archive has no data for this member; starting empty"
         );
         return Ok(());
     };
@@ -91,7 +91,7 @@ pub(super) fn begin_with_archive(
         revision = reached.revision,
         raised_by = REVISION_BUMP,
         archived_until = shown(reached.time_ms),
-        "this member had no data: it begins with its archive; what was written later is lost"
+        "restored the empty data directory from the archive; writes after the last archived revision are lost"
     );
     Ok(())
 }
@@ -117,14 +117,14 @@ fn is_empty(fs: &DynFs, dir: &DataDir) -> Result<bool, StartError> {
 fn advice(config: &Config, error: &ReplayError) -> String {
     let (ReplayError::NotReached { reached, .. } | ReplayError::NotAlone { reached, .. }) = error
     else {
-        return "See what varveutl restore says of it.".to_owned();
+        return "Run varveutl restore for details.".to_owned();
     };
     let others = match error {
         ReplayError::NotAlone { .. } => {
-            "If they run, remove this member there, add it again, and start it with --initial-cluster-state=existing. \
-             If they are lost, too: "
+            "If they are running, remove this member from the cluster, add it again, and start it with \
+             --initial-cluster-state=existing. If they are also lost, run: "
         }
-        _ => "To begin there: ",
+        _ => "To restore to that revision, run: ",
     };
     let urls: Vec<String> = config
         .initial_advertise_peer_urls

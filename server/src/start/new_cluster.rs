@@ -44,7 +44,7 @@ impl Identity {
         let members = cluster.members(token)?;
         let own = members.iter().find(|member| member.name == name);
         let own_id = own.map(|member| member.id);
-        let own_id = own_id.ok_or_else(|| format!("{name} is no member of {cluster}"))?;
+        let own_id = own_id.ok_or_else(|| format!("{name} is not a member of {cluster}"))?;
         Ok(Self { members, own_id })
     }
 }
@@ -188,9 +188,9 @@ fn bumped(snapshot: &dyn Snapshot, bump: i64) -> Result<RowKey, StartError> {
     };
     let raised = newest.checked_add(bump);
     let raised = raised.ok_or_else(|| {
-        let what = "there are none beyond 2^63";
+        let what = "revisions must be below 2^63";
         StartError::Other(format!(
-            "revision {newest} cannot be raised by {bump}: {what}"
+            "failed to bump revision {newest} by {bump}: {what}"
         ))
     })?;
     Ok(RowKey::put(Revision::new(raised, 0)))

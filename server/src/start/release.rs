@@ -40,19 +40,19 @@ pub(super) fn settle(
     if found <= WITHOUT_TERM && compat > release_for(found) {
         tracing::warn!(
             cluster_version = of,
-            "once all members run {compat} the cluster is raised, and etcd {of} does not start from this \
-             directory any more: keep a copy of it if you may want to go back"
+            "the cluster will be upgraded once all members run {compat}, and etcd {of} will no longer start from \
+             this data directory; keep a copy of it if you may need to roll back"
         );
     } else if compat > release_for(found) {
         tracing::warn!(
             cluster_version = of,
-            "once all members run {compat} the cluster is raised, and etcd {of} does not start from this directory \
-             any more; the way back is `etcdctl downgrade enable {of}`"
+            "the cluster will be upgraded once all members run {compat}, and etcd {of} will no longer start from \
+             this data directory; to roll back, run `etcdctl downgrade enable {of}`"
         );
     } else if let Some(next) = CompatVersion::ALL.into_iter().find(|r| *r > compat) {
         tracing::info!(
             cluster_version = of,
-            "standing in for etcd {compat}; --compat-version={next} at all members raises the cluster"
+            "running as etcd {compat}; to upgrade the cluster, set --compat-version={next} on all members"
         );
     }
     Ok(())

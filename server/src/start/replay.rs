@@ -62,7 +62,7 @@ pub struct Reached {
 pub enum ReplayError {
     /// The archive has a gap before it, is damaged, or ends too early.
     #[error(
-        "{missing}; the nearest moment before it that can be restored is revision {} at {}",
+        "{missing}; the nearest earlier recovery point is revision {} at {}",
         reached.revision, shown(reached.time_ms)
     )]
     NotReached {
@@ -86,7 +86,7 @@ pub enum ReplayError {
         reached: Reached,
     },
     /// An entry does not apply.
-    #[error("entry {index} cannot be applied: {error}")]
+    #[error("failed to apply entry {index}: {error}")]
     Entry {
         /// Its index.
         index: u64,
@@ -100,7 +100,7 @@ struct FixedMembers;
 
 impl Reconfigure for FixedMembers {
     fn apply_conf_change(&mut self, _: u64, _: ConfChangeV2) -> Result<ConfState, Fatal> {
-        Err("the members do not change here".into())
+        Err("unexpected membership change during archive replay".into())
     }
 }
 
@@ -181,7 +181,7 @@ pub fn rewind(
         outcome = Some(reached);
         Ok(())
     })?;
-    outcome.ok_or_else(|| StartError::Other("nothing was replayed".to_owned()).into())
+    outcome.ok_or_else(|| StartError::Other("no entries were replayed".to_owned()).into())
 }
 
 /// Makes a member whose only purpose is to go on from the archive's database. It is alone in its cluster: its log has
@@ -230,7 +230,7 @@ fn replay(
         config: &config,
         database: &database,
         wal: wal_options(&config),
-        first: &|| Err(StartError::Other("there is no log".to_owned())),
+        first: &|| Err(StartError::Other("the WAL is missing".to_owned())),
     })?;
     let backend = backend_options(&config, &metrics, &StoreFailure::default());
     let options = store_options(&config, &metrics);

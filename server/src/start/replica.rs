@@ -161,15 +161,15 @@ fn refuse_v2_keys(config: &Config, v2: &V2Store) -> Result<(), StartError> {
         return Ok(());
     }
     Err(StartError::Other(format!(
-        "the data directory holds keys of the v2 API, which etcd {} does not have and this member would lose: start it \
-         with --compat-version 3.5, and with --enable-v2 to delete them",
+        "the data directory contains v2 API keys, which etcd {} does not support and this member would lose: \
+         start it with --compat-version 3.5, and add --enable-v2 if you want to delete them",
         config.compat
     )))
 }
 
 fn bad_v2(error: &serde_json::Error) -> StartError {
     StartError::Other(format!(
-        "a member in the v2 store of .snap does not parse: {error}"
+        "failed to parse a member in the v2 store of the .snap file: {error}"
     ))
 }
 
@@ -227,7 +227,7 @@ fn tell_quota(quota_bytes: u64, engine: EngineKind) {
     match engine {
         EngineKind::Lsm => tracing::info!(
             quota_bytes,
-            "the quota counts the pairs that live, not the files"
+            "the backend quota applies to live data, not to file sizes"
         ),
         EngineKind::Btree if quota_bytes > RECOMMENDED_MAXIMUM => tracing::warn!(
             "quota-backend-bytes {quota_bytes} is above the recommended maximum {RECOMMENDED_MAXIMUM}"

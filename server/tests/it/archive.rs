@@ -220,8 +220,11 @@ fn every_moment_of_a_member_that_is_killed_and_restarted_comes_back() {
             break error;
         }
     };
-    assert!(error.contains("no file has the entries from "), "{error}");
-    let nearest = error.split("can be restored is revision ").nth(1).unwrap();
+    assert!(
+        error.contains("missing entries starting at index "),
+        "{error}"
+    );
+    let nearest = error.split("recovery point is revision ").nth(1).unwrap();
     let nearest: i64 = nearest.split(' ').next().unwrap().parse().unwrap();
     let found = archive.restore(&format!("--to-revision={nearest}"));
     assert_eq!(found.as_ref(), Ok(&seen[&nearest]));
@@ -290,7 +293,10 @@ fn a_directory_that_goes_away_costs_a_metric_and_nothing_else() {
     let (place, away) = (dir.path().join("archive"), dir.path().join("not-mounted"));
     let member = archived(dir.path(), &format!("file://{}", place.display()), &[]);
     let refused = member.start_refused().output;
-    assert!(refused.contains("cannot tell whether"), "{refused}");
+    assert!(
+        refused.contains("automatic restore from the archive failed"),
+        "{refused}"
+    );
 
     std::fs::create_dir(&place).unwrap();
     let server = member.start();
@@ -302,13 +308,10 @@ fn a_directory_that_goes_away_costs_a_metric_and_nothing_else() {
         }
         std::fs::rename(&away, &place).unwrap();
         wait_for("the archive", || {
-            server
-                .output()
-                .contains("the archive is written again")
-                .then_some(())
+            server.output().contains("archiving resumed").then_some(())
         });
     });
-    assert!(server.output().contains("the archive cannot be written"));
+    assert!(server.output().contains("failed to write to the archive"));
     server.stop();
 }
 
@@ -344,7 +347,10 @@ fn a_member_that_lost_its_disk_begins_with_its_bucket_whatever_that_went_through
         lose();
         let known = bucket.timelines();
         let server = member.start();
-        let lives = server.output().matches("begins with its archive").count();
+        let lives = server
+            .output()
+            .matches("restored the empty data directory")
+            .count();
         assert_eq!(lives, life);
         let found = block_on(async {
             let mut client = Client::connect(&server).await;

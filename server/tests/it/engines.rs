@@ -62,7 +62,7 @@ fn a_directory_keeps_its_engine_until_it_is_converted() {
     let mut locked = lsm.clone();
     locked.flags.push("--memory-mlock".to_owned());
     let refused = locked.start_refused().output;
-    assert!(refused.contains("needs --backend btree"), "{refused}");
+    assert!(refused.contains("requires --backend btree"), "{refused}");
 
     let check = |member: &Member| {
         let server = member.start();

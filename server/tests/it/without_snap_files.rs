@@ -56,7 +56,7 @@ async fn add_learner(
 ) -> Result<ConfState, tonic::Status> {
     let mut cluster = ClusterClient::connect(server.url()).await.unwrap();
     let request = MemberAddRequest {
-        peer_ur_ls: vec![format!("http://{}:{port}", member.address)],
+        peer_urls: vec![format!("http://{}:{port}", member.address)],
         is_learner: true,
     };
     let response = cluster.member_add(request).await?.into_inner();

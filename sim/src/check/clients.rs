@@ -45,14 +45,14 @@ impl Clients {
         let Some(&began) = began else {
             return Err(Violation::new(
                 Property::Durability,
-                format!("proposal {proposal}, which nobody made, is at {index}"),
+                format!("proposal {proposal} is at index {index} but was never proposed"),
             ));
         };
         if index <= began {
             return Err(Violation::new(
                 Property::LinearizableReads,
                 format!(
-                    "proposal {proposal} is at {index}; {began} was committed when it was made"
+                    "proposal {proposal} is at index {index}, but {began} was already committed when it was proposed"
                 ),
             ));
         }

@@ -108,8 +108,8 @@ impl Logs {
         Err(Violation::new(
             Property::LogMatching,
             format!(
-                "member {member} has {entry} behind term {previous_term} with content {content:x}; it \
-                 was behind term {} with {:x}",
+                "member {member} has {entry} after term {previous_term} with content {content:x}; previously \
+                 after term {} with {:x}",
                 known.previous_term, known.content
             ),
         ))
@@ -196,7 +196,7 @@ impl Logs {
                     return Err(Violation::new(
                         Property::StateMachineSafety,
                         format!(
-                            "member {member} takes {entry} for committed, others {agreed}/{index}"
+                            "member {member} considers {entry} committed; other members committed {agreed}/{index}"
                         ),
                     ));
                 }
@@ -211,7 +211,7 @@ impl Logs {
             return Err(Violation::new(
                 Property::StateMachineSafety,
                 format!(
-                    "member {member} takes {entry} for committed; nobody knows of {}",
+                    "member {member} considers {entry} committed, but no member committed {}",
                     self.committed() + 1
                 ),
             ));
@@ -233,7 +233,7 @@ impl Logs {
         let Some(agreed) = at.checked_sub(1).and_then(|at| self.agreed.get_mut(at)) else {
             return Err(Violation::new(
                 Property::StateMachineSafety,
-                format!("member {member} applies {entry}, which nobody knows to be committed"),
+                format!("member {member} applied uncommitted entry {entry}"),
             ));
         };
         let first = agreed.applied.get_or_insert(outcome);
@@ -252,7 +252,7 @@ impl Logs {
         {
             return Err(Violation::new(
                 Property::ConfigurationAgreement,
-                format!("member {member} has another configuration after {entry} than others"),
+                format!("the configuration of member {member} diverges after {entry}"),
             ));
         }
         first.config = first.config.or(outcome.config);
@@ -270,7 +270,7 @@ impl Logs {
         }
         Err(Violation::new(
             Property::StateMachineSafety,
-            format!("member {member} takes over state {state:x} at {entry}; known is {agreed:x?}"),
+            format!("member {member} restored state {state:x} at {entry}; expected {agreed:x?}"),
         ))
     }
 

@@ -88,7 +88,7 @@ impl Ledger {
             Err(Violation::new(Property::StateMachineSafety, what))
         };
         if (known.term, known.entry) != (entry.term, digest) {
-            return differs("another entry");
+            return differs("a different entry");
         }
         if !is_new {
             return Ok(());
@@ -98,7 +98,7 @@ impl Ledger {
             return differs(&format!("revision {revision}, not {},", known.revision));
         }
         if index.is_multiple_of(COMPARED) && content_digest(&content(store)?) != known.content {
-            return differs("another content");
+            return differs("different content");
         }
         self.permissions.compare(id, index, store)
     }
@@ -114,7 +114,9 @@ impl Ledger {
     ) -> Checked {
         let (index, last) = (entry.index, self.last());
         if !is_new || index != last + 1 {
-            let what = format!("member {id} applies index {index}, nobody has any after {last}");
+            let what = format!(
+                "member {id} applied index {index}, but the highest applied index is {last}"
+            );
             return Err(Violation::new(Property::StateMachineSafety, what));
         }
         self.versions.applied(entry)?;
@@ -133,7 +135,8 @@ impl Ledger {
         }
         let rows = self.history.range(&Span::Prefix(Bytes::new()), revision);
         if index.is_multiple_of(COMPARED) && !rows.into_iter().eq(content.values()) {
-            let what = format!("the rows up to revision {revision} make another content");
+            let what =
+                format!("replaying the rows up to revision {revision} gives different content");
             return Err(Violation::new(Property::Revisions, what));
         }
         let applied = AppliedAt {
@@ -159,7 +162,7 @@ impl Ledger {
                 Ok(())
             } else {
                 let what = format!(
-                    "member {id}: the database {whence} is at index {index}, which nobody applied"
+                    "member {id}: the database {whence} is at index {index}, which no member applied"
                 );
                 Err(Violation::new(Property::StateMachineSafety, what))
             };
@@ -172,8 +175,7 @@ impl Ledger {
             return self.permissions.compare(id, index, store);
         }
         let what = format!(
-            "member {id}: the database {whence} says index {index} and is at revision {revision}; that \
-             index stands for revision {}",
+            "member {id}: the database {whence} is at index {index} and revision {revision}; expected revision {}",
             known.revision
         );
         Err(Violation::new(Property::Atomicity, what))

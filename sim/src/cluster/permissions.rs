@@ -57,7 +57,8 @@ impl Permissions {
             let must_change = request.put.is_some();
             if changed && !permitted || must_change && permitted && !changed {
                 let what = format!(
-                    "index {}: {:?} asks at auth revision {}, permitted: {permitted}, carried out: {changed}; {accounts:?}",
+                    "index {}: request by {:?} at auth revision {}, permitted: {permitted}, applied: {changed}; \
+                     {accounts:?}",
                     entry.index, user, header.auth_revision
                 );
                 return Err(Violation::new(Property::Permissions, what));

@@ -154,7 +154,7 @@ impl fmt::Display for Action {
                 f,
                 "watch at {at}: key {key}, all {all}, previous {previous}, from the start {from_start}"
             ),
-            Action::MoveWatch { watch, to } => write!(f, "watch {watch} turns to {to}"),
+            Action::MoveWatch { watch, to } => write!(f, "watch {watch} reconnects to {to}"),
             Action::MoveLeader { at, to } => write!(f, "{at} moves leadership to {to}"),
             Action::Join { at } => write!(f, "{at} adds a learner"),
             Action::Promote { at } => write!(f, "{at} promotes a learner"),
@@ -162,8 +162,8 @@ impl fmt::Display for Action {
                 write!(f, "{at} adds a learner that {next} removes at once")
             }
             Action::Leave { at, who } => write!(f, "{at} removes {who}"),
-            Action::Kill { at, down } => write!(f, "{at} is killed, back after {down}"),
-            Action::Stop { at, down } => write!(f, "{at} is told to end, back after {down}"),
+            Action::Kill { at, down } => write!(f, "{at} is killed, restarts after {down}"),
+            Action::Stop { at, down } => write!(f, "{at} shuts down, restarts after {down}"),
             Action::FillDisk { at, spare } => write!(f, "{at} has {spare} bytes of disk left"),
             Action::Crash {
                 at,
@@ -172,7 +172,7 @@ impl fmt::Display for Action {
                 down,
             } => write!(
                 f,
-                "{at} crashes after {ops} disk operations ({rule:?}), back after {down}"
+                "{at} crashes after {ops} disk operations ({rule:?}), restarts after {down}"
             ),
             Action::FailDisk {
                 at,
@@ -181,24 +181,27 @@ impl fmt::Display for Action {
                 down,
             } => write!(
                 f,
-                "{at} meets {fault:?} at disk operation {ops}, back after {down}"
+                "{at} hits {fault:?} at disk operation {ops}, restarts after {down}"
             ),
-            Action::SpoilPage { at, page } => write!(f, "{at}: page {page} goes bad"),
+            Action::SpoilPage { at, page } => write!(f, "{at}: page {page} is corrupted"),
             Action::Partition { side } => write!(f, "partition {side:08b}"),
             Action::Isolate { at, deaf, mute } => {
                 write!(f, "{at} is isolated (deaf: {deaf}, mute: {mute})")
             }
-            Action::Cut { from, to } => write!(f, "{from} does not reach {to}"),
-            Action::Mend => f.write_str("the network is mended"),
-            Action::Pause { at, time } => write!(f, "{at} stands still for {time}"),
+            Action::Cut { from, to } => write!(f, "{from} cannot reach {to}"),
+            Action::Mend => f.write_str("the network heals"),
+            Action::Pause { at, time } => write!(f, "{at} pauses for {time}"),
             Action::SlowDisk { at, times } => write!(f, "{at} writes {times} times as slowly"),
-            Action::StallDisk { at, time } => write!(f, "{at} can write nothing for {time}"),
-            Action::Version { at } => write!(f, "{at} looks at the members' versions"),
-            Action::Downgrade { at } => write!(f, "{at} is asked for a downgrade"),
+            Action::StallDisk { at, time } => write!(f, "{at} has a disk stall for {time}"),
+            Action::Version { at } => write!(f, "{at} checks the members' versions"),
+            Action::Downgrade { at } => write!(f, "{at} receives a downgrade request"),
             Action::Exchange { at, down } => {
-                write!(f, "{at} ends, back after {down} as the other release")
+                write!(
+                    f,
+                    "{at} shuts down, restarts after {down} as the other version"
+                )
             }
-            Action::Account { at, by, change } => write!(f, "user {by} asks {at}: {change:?}"),
+            Action::Account { at, by, change } => write!(f, "user {by} sends to {at}: {change:?}"),
         }
     }
 }

@@ -24,15 +24,15 @@ stats! {
     /// Requests that were answered with success.
     answered: "answered",
     /// Requests that clients gave up.
-    given_up: "given up",
+    given_up: "requests abandoned",
     /// Operations given up that had waited for a leader all the time.
-    vanished: "of these without effect",
+    vanished: "abandoned without effect",
     /// Learners that were added and at once removed.
-    visits: "visits of learners",
+    visits: "learners added and removed",
     /// Operations whose history was checked.
     operations: "operations checked",
     /// Of these, without a known outcome.
-    unknown: "of unknown outcome",
+    unknown: "with unknown outcome",
     /// Events that watches delivered.
     events_seen: "watch events",
     /// Leases granted.
@@ -46,13 +46,13 @@ stats! {
     /// Members that were removed.
     removals: "removals",
     /// Changes of users, roles and permissions.
-    account_changes: "changes of permissions",
+    account_changes: "permission changes",
     /// Requests refused for want of a permission.
     refused: "requests without permission",
     /// Writes through the v2 API.
     v2_writes: "writes through the v2 API",
     /// Servers exchanged for those of another release.
-    exchanges: "exchanges of servers",
+    exchanges: "version switches",
     /// Members started.
     starts: "starts",
     /// Processes killed.
@@ -62,11 +62,11 @@ stats! {
     /// Machines that lost power.
     crashes: "crashes",
     /// Of these, by an operation of their disk.
-    disk_failures: "of these in disk operations",
+    disk_failures: "during disk operations",
     /// Pages of databases that went bad.
-    bad_pages: "pages gone bad",
+    bad_pages: "pages corrupted",
     /// Members that met one and ended.
-    met_bad_pages: "members ended by one",
+    met_bad_pages: "members stopped by corruption",
     /// Snapshots sent.
     snapshots_sent: "snapshots sent",
     /// Snapshots that arrived whole.

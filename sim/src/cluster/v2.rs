@@ -88,7 +88,7 @@ impl Trees {
             return Ok(());
         }
         let what = format!(
-            "member {id} has other keys of the v2 API after index {index}: {}",
+            "the v2 keys of member {id} diverge after index {index}: {}",
             String::from_utf8_lossy(&json)
         );
         Err(Violation::new(Property::StateMachineSafety, what))
@@ -106,7 +106,7 @@ impl Trees {
         if found == Some(left) {
             return Ok(());
         }
-        let what = format!("{path} is to be {left:?} after change {index}, and was {found:?}");
+        let what = format!("{path} should be {left:?} after change {index}, found {found:?}");
         Err(Violation::new(Property::Durability, what))
     }
 }

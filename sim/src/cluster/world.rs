@@ -142,7 +142,7 @@ impl<'a> World<'a> {
         while let Some(event) = self.queue.next_event() {
             self.stats.events += 1;
             if self.stats.events > MAX_EVENTS {
-                return Err(Violation::new(Property::Recovery, "events without end"));
+                return Err(Violation::new(Property::Recovery, "event limit exceeded"));
             }
             if self.happen(event)? {
                 return Ok(());
@@ -334,7 +334,9 @@ impl<'a> World<'a> {
             return Ok(());
         }
         match slot.store_failed {
-            Some(since) if since < now => Err(failure(id, "goes on although its store has failed")),
+            Some(since) if since < now => {
+                Err(failure(id, "keeps running although its store has failed"))
+            }
             _ => {
                 slot.store_failed = Some(now);
                 Ok(())
@@ -364,7 +366,7 @@ impl<'a> World<'a> {
             revision.cast_unsigned(),
         ]);
         if new.term < old.term || new.commit < old.commit || new.applied < old.applied {
-            let what = format!("member {id} goes back from {old:?} to {new:?}");
+            let what = format!("member {id} regressed from {old:?} to {new:?}");
             return Err(Violation::new(Property::Progress, what));
         }
         if new.is_leader && !old.is_leader {

@@ -88,7 +88,7 @@ impl Ledger {
             Err(Violation::new(Property::Revisions, what))
         };
         if revision < last || revision <= EMPTY {
-            return wrong("goes back");
+            return wrong("the revision decreases");
         }
         if revision > last + 1 {
             return wrong("leaves a gap");
@@ -109,7 +109,7 @@ impl Ledger {
                 }
             }
             (Event::Delete { .. }, Some(_)) => {}
-            (Event::Delete { .. }, None) => return wrong("is not there"),
+            (Event::Delete { .. }, None) => return wrong("the key does not exist"),
         }
         versions.insert(revision, event.stored().cloned());
         same.push(event);

@@ -70,7 +70,7 @@ fn judge(operations: &[Operation], key: &Bytes, steps: &Steps) -> Checked {
                 .iter()
                 .map(|step: &Step| match step.operation {
                     Some(number) => operations[number].to_string(),
-                    None => "the end of a lease".to_owned(),
+                    None => "lease expiry".to_owned(),
                 })
                 .collect();
             format!(

@@ -295,7 +295,7 @@ impl fmt::Display for Operation {
         } = self;
         write!(f, "client {client} [{invoked}..{completed}] {call}: ")?;
         match outcome {
-            Outcome::Failed => f.write_str("refused"),
+            Outcome::Failed => f.write_str("rejected"),
             Outcome::Unknown => f.write_str("unknown"),
             Outcome::Ok(Answer { revision, seen }) => {
                 match seen {

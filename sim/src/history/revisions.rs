@@ -109,7 +109,7 @@ fn answered(operation: &Operation, answer: &Answer, made: Option<i64>, ledger: &
             }
         }
         _ => {
-            let what = format!("{operation}: that is no answer to this");
+            let what = format!("{operation}: the response does not match the request");
             return Err(Violation::new(Property::NoFailure, what));
         }
     }

@@ -75,8 +75,9 @@ impl<'a> Settling<'a> {
             for put in operation.puts() {
                 if let Some(other) = writers.insert(put, number) {
                     let other = &operations[other];
-                    let what =
-                        format!("two puts of one value cannot be told apart: {other}; {operation}");
+                    let what = format!(
+                        "ambiguous history, two puts have the same value: {other}; {operation}"
+                    );
                     return Err(Violation::new(Property::Provenance, what));
                 }
             }
@@ -85,7 +86,8 @@ impl<'a> Settling<'a> {
                     Entry::Vacant(entry) => drop(entry.insert(number)),
                     Entry::Occupied(entry) => {
                         let other = &operations[*entry.get()];
-                        let what = format!("one revision for two: {other}; {operation}");
+                        let what =
+                            format!("two writes have the same revision: {other}; {operation}");
                         return Err(Violation::new(Property::Revisions, what));
                     }
                 }
@@ -117,20 +119,18 @@ impl<'a> Settling<'a> {
         let put = events.iter().find_map(Event::stored);
         if let Some(put) = put {
             let Some(&number) = self.writers.get(&(&put.key, &put.value)) else {
-                return Err(provenance(events, "nobody wrote that"));
+                return Err(provenance(events, "no client wrote this value"));
             };
             let operation = &self.operations[number];
             return match operation.outcome {
                 Outcome::Unknown => self.assign(revision, events, number),
                 Outcome::Failed => Err(provenance(
                     events,
-                    &format!("its writer was refused: {operation}"),
+                    &format!("the write was rejected: {operation}"),
                 )),
                 Outcome::Ok(_) => Err(provenance(
                     events,
-                    &format!(
-                        "its writer was told another revision, or that nothing was written: {operation}"
-                    ),
+                    &format!("the response reported a different revision or no write: {operation}"),
                 )),
             };
         }
@@ -146,7 +146,7 @@ impl<'a> Settling<'a> {
         if self.find_owner(revision, &mut BTreeSet::new()) {
             Ok(())
         } else {
-            Err(provenance(events, "nobody asked for that"))
+            Err(provenance(events, "no client requested this change"))
         }
     }
 

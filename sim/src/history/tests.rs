@@ -202,8 +202,8 @@ fn a_good_history_passes_and_is_summed_up() {
     let summary = history.check(&ledger()).unwrap();
     assert_eq!(
         summary.to_string(),
-        "5 writes, 4 linearizable and 0 other reads, 0 unknown (0 took effect), 0 refused, \
-         1 watches of 6 events, 0 leases, revision 6"
+        "5 writes, 4 linearizable and 0 other reads, 0 unknown (0 took effect), 0 rejected, \
+         1 watches with 6 events, 0 leases, revision 6"
     );
 }
 

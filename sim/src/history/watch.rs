@@ -99,16 +99,16 @@ pub fn check(watch: &Watch, ledger: &Ledger) -> Checked {
             if notice.previous.as_ref() != before {
                 let shown = super::operation::pairs(&notice.previous);
                 let before = super::operation::pairs(before);
-                return object(format!("{event} shows {shown} before it, not {before}"));
+                return object(format!("{event} has prev_kv {shown}, expected {before}"));
             }
         }
         let same = |event: &&Event| !batch.notices.is_empty() && event.revision() == last;
         if let Some(torn) = expected.peek().filter(|event| same(event)) {
-            return object(format!("revision {last} is torn: {torn} is not with it"));
+            return object(format!("revision {last} is torn: {torn} is missing"));
         }
         if batch.revision < last {
             return object(format!(
-                "the header says {}, the event {last}",
+                "the header has revision {}, the event has {last}",
                 batch.revision
             ));
         }
@@ -118,14 +118,14 @@ pub fn check(watch: &Watch, ledger: &Ledger) -> Checked {
             .filter(|event| progress && event.revision() <= batch.revision)
         {
             return object(format!(
-                "progress to {} is told, {missing} did not come",
+                "progress was reported up to {}, but {missing} was not delivered",
                 batch.revision
             ));
         }
     }
     match expected.peek() {
         Some(missing) if missing.revision() <= watch.reached => object(format!(
-            "it ends after {last}, it should have reached {}: {missing} did not come",
+            "the watch stopped at {last} instead of {}: {missing} was not delivered",
             watch.reached
         )),
         _ => Ok(()),

@@ -117,18 +117,21 @@ impl fmt::Display for Action {
                 down,
             } => write!(
                 f,
-                "{at} crashes after {ops} disk operations ({rule:?}), back after {down}"
+                "{at} crashes after {ops} disk operations ({rule:?}), restarts after {down}"
             ),
             Action::FailDisk { at, ops, down } => {
-                write!(f, "{at} fails at disk operation {ops}, back after {down}")
+                write!(
+                    f,
+                    "{at} fails at disk operation {ops}, restarts after {down}"
+                )
             }
             Action::Partition { side } => write!(f, "partition {side:05b}"),
             Action::Isolate { at, deaf, mute } => {
                 write!(f, "{at} is isolated (deaf: {deaf}, mute: {mute})")
             }
-            Action::Cut { from, to } => write!(f, "{from} does not reach {to}"),
-            Action::Mend => f.write_str("the network is mended"),
-            Action::Pause { at, ticks } => write!(f, "{at} stands still for {ticks} ticks"),
+            Action::Cut { from, to } => write!(f, "{from} cannot reach {to}"),
+            Action::Mend => f.write_str("the network heals"),
+            Action::Pause { at, ticks } => write!(f, "{at} pauses for {ticks} ticks"),
             Action::Skew { at, period } => write!(f, "{at} ticks every {period}"),
         }
     }

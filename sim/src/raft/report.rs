@@ -24,21 +24,21 @@ stats! {
     /// Reads begun.
     reads: "reads",
     /// Reads answered.
-    answered: "reads answered",
+    answered: "reads served",
     /// Changes of members carried out.
-    changes: "changes of members",
+    changes: "membership changes",
     /// Members that lost their memory.
     crashes: "crashes",
     /// Of these, by an operation of their disk.
-    disk_failures: "of these in disk operations",
+    disk_failures: "during disk operations",
     /// Members that started again.
     starts: "restarts",
     /// Snapshots made.
-    compactions: "snapshots made",
+    compactions: "snapshots created",
     /// Snapshots sent.
     snapshots_sent: "snapshots sent",
     /// Snapshots taken over.
-    snapshots_restored: "snapshots taken over",
+    snapshots_restored: "snapshots restored",
     /// Schedules that left a configuration which cannot elect a leader by itself, see `heal`.
     stranded: "stranded",
 }

@@ -134,7 +134,7 @@ impl<'a> World<'a> {
         while let Some(event) = self.queue.next_event() {
             self.stats.events += 1;
             if self.stats.events > MAX_EVENTS {
-                return Err(Violation::new(Property::Recovery, "events without end"));
+                return Err(Violation::new(Property::Recovery, "event limit exceeded"));
             }
             if self.happen(event)? {
                 return Ok(());

@@ -136,14 +136,14 @@ fn every_kind_of_damage_is_told_with_file_and_cause_and_changes_nothing() {
     type Change = fn(&mut Vec<u8>);
     // Of the file: the checksum's tag and five bytes, the data's tag, its length, the data.
     let cases: [(Change, &str); 7] = [
-        (|bytes| bytes[2] ^= 1, "checksum of the data"),
+        (|bytes| bytes[2] ^= 1, "checksum mismatch"),
         (|bytes| bytes[7] ^= 4, "(at offset "),
         (
             |bytes| *bytes.last_mut().unwrap() ^= 0x40,
-            "checksum of the data",
+            "checksum mismatch",
         ),
         (|bytes| bytes.truncate(bytes.len() / 2), "(at offset "),
-        (Vec::clear, " is no snapshot: "),
+        (Vec::clear, " is not a valid snapshot: "),
         (
             |bytes| *bytes = b"#!/bin/sh\nexit\n".repeat(9),
             "(at offset ",

@@ -35,6 +35,16 @@ impl Damaged {
         let dir = scratch.path().join("member/wal");
         let mut log = Wal::create(&RealFs::shared(), &dir, &[8, 1, 16, 2], options).unwrap();
         for entry in entries {
+            if entry.index > log.last_index() + 1 {
+                // The appender accepts a gap only directly after the snapshot that it was opened at.
+                log.close().unwrap();
+                let start = varve_proto::walpb::Snapshot {
+                    index: entry.index - 1,
+                    ..Default::default()
+                };
+                let reader = Wal::open(&RealFs::shared(), &dir, &start, options).unwrap();
+                log = reader.read_all().unwrap().1;
+            }
             let state = HardState {
                 term: entry.term,
                 vote: 1,
@@ -162,9 +172,9 @@ fn a_flipped_bit_is_found_in_every_part_of_a_record() {
         (6, 0x40, "is malformed: "),
         (7, 0x20, "is malformed: "),
         (9, 0x04, "unknown type 6"),
-        (11, 0x01, "checksum of the record"),
-        (40, 0x10, "checksum of the record"),
-        (300, 0x80, "checksum of the record"),
+        (11, 0x01, "checksum mismatch in the record"),
+        (40, 0x10, "checksum mismatch in the record"),
+        (300, 0x80, "checksum mismatch in the record"),
     ] {
         let log = Damaged::new();
         let (segment, at, first) = second_segment(&log);
@@ -181,7 +191,7 @@ fn a_record_of_another_type_is_found() {
         assert_eq!(bytes[at + 8..at + 10], [0x08, 2], "an entry");
         bytes[at + 9] = 1;
     });
-    log.check(&segment, Some(at), "type out of place", first);
+    log.check(&segment, Some(at), "unexpected record type", first);
 }
 
 #[test]
@@ -189,7 +199,7 @@ fn a_truncated_segment_is_found() {
     let log = Damaged::new();
     let (segment, at, first) = second_segment(&log);
     change(&segment, |bytes| bytes.truncate(at + 100));
-    log.check(&segment, Some(at), "ends inside the record", first);
+    log.check(&segment, Some(at), "has an incomplete record", first);
 }
 
 #[test]
@@ -231,7 +241,12 @@ fn swapped_segments_are_found() {
     std::fs::rename(&segments[1], &other).unwrap();
     std::fs::rename(&segments[2], &segments[1]).unwrap();
     std::fs::rename(&other, &segments[2]).unwrap();
-    log.check(&segments[1], Some(0), "checksum of the record", first - 1);
+    log.check(
+        &segments[1],
+        Some(0),
+        "checksum mismatch in the record",
+        first - 1,
+    );
 }
 
 #[test]
@@ -328,7 +343,7 @@ fn a_torn_tail_is_told_but_only_verify_fails() {
     let Run { code, err, .. } = run("etcd-dump-wal", &["--verify"], log.scratch.path());
     assert_eq!(code, Some(1));
     assert!(err.contains(&format!(
-        "{} ends inside the record at offset {at}: ",
+        "{} has an incomplete record at offset {at}: ",
         last.display()
     )));
     assert_eq!(state_of(log.scratch.path()), before);

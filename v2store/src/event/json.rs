@@ -57,7 +57,7 @@ impl Event {
                     let known = Action::ALL
                         .into_iter()
                         .find(|action| action.as_str().as_bytes() == word);
-                    action = Some(known.ok_or(text.error("an unknown action"))?);
+                    action = Some(known.ok_or(text.error("unknown action"))?);
                 }
                 b"node" => node = Some(read_node(text)?),
                 b"prevNode" => prev_node = Some(read_node(text)?),
@@ -159,7 +159,7 @@ fn read_node(text: &mut Reader<'_>) -> Result<Node, Malformed> {
             b"dir" => node.dir = text.bool()?,
             b"expiration" => {
                 let time = Time::parse(text.string()?);
-                node.expiration = Some(time.ok_or(text.error("expected a time before"))?);
+                node.expiration = Some(time.ok_or(text.error("invalid timestamp"))?);
             }
             b"ttl" => node.ttl = text.integer()?,
             b"modifiedIndex" => node.modified_index = text.integer()?,

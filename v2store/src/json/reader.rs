@@ -37,7 +37,7 @@ impl<'a> Reader<'a> {
     pub(crate) fn end(&mut self) -> Result<(), Malformed> {
         match self.peek() {
             None => Ok(()),
-            Some(_) => Err(self.error("there is text after the end")),
+            Some(_) => Err(self.error("unexpected trailing data")),
         }
     }
 
@@ -103,7 +103,7 @@ impl<'a> Reader<'a> {
         let text = str::from_utf8(word).ok().filter(|_| is_plain);
         text.and_then(|text| text.parse().ok()).ok_or(Malformed {
             offset: at,
-            what: "expected a whole number in range",
+            what: "expected an integer in range",
         })
     }
 
@@ -132,8 +132,8 @@ impl<'a> Reader<'a> {
                     self.at += 1;
                     self.escape(&mut out)?;
                 }
-                Some(_) => return Err(self.error("a control character stands in a string")),
-                None => return Err(self.error("a string has no end")),
+                Some(_) => return Err(self.error("control character in string")),
+                None => return Err(self.error("unterminated string")),
             }
         }
     }
@@ -216,7 +216,7 @@ impl<'a> Reader<'a> {
                 push_char(out, self.character(unit));
                 return Ok(());
             }
-            _ => return Err(self.error("an unknown escape")),
+            _ => return Err(self.error("invalid escape sequence")),
         };
         out.push(plain);
         Ok(())

@@ -79,7 +79,7 @@ impl Request {
                 _ => true,
             };
             if !is_known {
-                return Err(input.error("a field has another type"));
+                return Err(input.error("wrong wire type for field"));
             }
         }
         Ok(request)
@@ -148,16 +148,16 @@ impl<'a> Input<'a> {
         let tag = self.varint()?;
         let number = tag >> 3;
         let value = match tag & 7 {
-            _ if number == 0 => return Err(self.error("a field has no number")),
+            _ if number == 0 => return Err(self.error("invalid field number")),
             VARINT => Some(Field::Number(self.varint()?)),
             DELIMITED => {
                 let len = self.varint()?;
                 Some(Field::Bytes(self.take(len)?))
             }
-            _ if number <= 17 => return Err(self.error("a field has another type")),
+            _ if number <= 17 => return Err(self.error("wrong wire type for field")),
             FIXED64 => self.take(8).map(|_| None)?,
             FIXED32 => self.take(4).map(|_| None)?,
-            _ => return Err(self.error("an unknown type of field")),
+            _ => return Err(self.error("unknown wire type")),
         };
         Ok((number, value))
     }
@@ -165,7 +165,7 @@ impl<'a> Input<'a> {
     fn take(&mut self, len: u64) -> Result<&'a [u8], Malformed> {
         let rest = self.bytes.get(self.at..).unwrap_or_default();
         let taken = usize::try_from(len).ok().and_then(|len| rest.get(..len));
-        let taken = taken.ok_or(self.error("a field is longer than the request"))?;
+        let taken = taken.ok_or(self.error("field length exceeds the request size"))?;
         self.at += taken.len();
         Ok(taken)
     }
@@ -174,14 +174,14 @@ impl<'a> Input<'a> {
         let mut value = 0;
         for shift in (0..64).step_by(7) {
             let byte = self.bytes.get(self.at).copied();
-            let byte = byte.ok_or(self.error("a number has no end"))?;
+            let byte = byte.ok_or(self.error("truncated varint"))?;
             self.at += 1;
             value |= u64::from(byte & 0x7f) << shift;
             if byte < 0x80 {
                 return Ok(value);
             }
         }
-        Err(self.error("a number is too long"))
+        Err(self.error("varint overflow"))
     }
 }
 

@@ -47,7 +47,7 @@ impl Store {
         }
         text.end()?;
         Ok(Self {
-            tree: tree.ok_or(text.error("a store has no root"))?,
+            tree: tree.ok_or(text.error("missing root node"))?,
             index,
             history,
             hub: WatcherHub::default(),
@@ -118,7 +118,7 @@ fn read_tree(text: &mut Reader<'_>) -> Result<Tree, Malformed> {
             b"ModifiedIndex" => slot.modified_index = text.integer()?,
             b"ExpireTime" => {
                 let time = Time::parse(text.string()?);
-                let time = time.ok_or(text.error("expected a time before"))?;
+                let time = time.ok_or(text.error("invalid timestamp"))?;
                 node.expires = Some(time).filter(|time| *time != Time::ZERO);
             }
             b"Value" => {
@@ -128,7 +128,7 @@ fn read_tree(text: &mut Reader<'_>) -> Result<Tree, Malformed> {
                 }
             }
             b"Children" if slot.children().is_some() => {
-                return Err(text.error("a directory has its children twice"));
+                return Err(text.error("duplicate Children field"));
             }
             b"Children" if !text.null() => {
                 text.open(b'{')?;
@@ -140,7 +140,7 @@ fn read_tree(text: &mut Reader<'_>) -> Result<Tree, Malformed> {
         }
     }
     if tree.get(ROOT).children().is_none() {
-        return Err(text.error("the root is no directory"));
+        return Err(text.error("the root is not a directory"));
     }
     Ok(tree)
 }
@@ -191,6 +191,6 @@ fn read_queue(text: &mut Reader<'_>, history: &mut EventHistory) -> Result<(), M
     if is_ring {
         Ok(())
     } else {
-        Err(text.error("the events are no ring"))
+        Err(text.error("invalid event history ring buffer"))
     }
 }

@@ -61,40 +61,46 @@ fn documents_that_are_no_store_are_refused() {
     let queue =
         |queue: &str| format!(r#"{{{root},"WatcherHub":{{"EventHistory":{{"Queue":{queue}}}}}}}"#);
     for (document, what) in [
-        ("{}".to_owned(), "a store has no root"),
-        (r#"{"Root":{}}"#.to_owned(), "the root is no directory"),
+        ("{}".to_owned(), "missing root node"),
+        (r#"{"Root":{}}"#.to_owned(), "the root is not a directory"),
         (
             r#"{"Root":{"Children":null}}"#.to_owned(),
-            "the root is no directory",
+            "the root is not a directory",
         ),
         (
             r#"{"Root":{"Children":{},"Children":{}}}"#.to_owned(),
-            "a directory has its children twice",
+            "duplicate Children field",
         ),
         (
             r#"{"Root":{"ExpireTime":"soon"}}"#.to_owned(),
-            "expected a time before",
+            "invalid timestamp",
         ),
         (
             r#"{"Root":{"CreatedIndex":-1}}"#.to_owned(),
-            "expected a whole number in range",
+            "expected an integer in range",
         ),
-        (format!("{{{root}}} x"), "there is text after the end"),
+        (format!("{{{root}}} x"), "unexpected trailing data"),
         (
             queue(r#"{"Events":[],"Capacity":0}"#),
-            "the events are no ring",
+            "invalid event history ring buffer",
         ),
         (
             queue(r#"{"Capacity":99999999999}"#),
-            "the events are no ring",
+            "invalid event history ring buffer",
         ),
-        (queue(r#"{"Size":1001}"#), "the events are no ring"),
-        (queue(r#"{"Front":1000}"#), "the events are no ring"),
-        (queue(r#"{"Back":1000}"#), "the events are no ring"),
         (
-            queue(r#"{"Events":[{"action":"fly"}]}"#),
-            "an unknown action",
+            queue(r#"{"Size":1001}"#),
+            "invalid event history ring buffer",
         ),
+        (
+            queue(r#"{"Front":1000}"#),
+            "invalid event history ring buffer",
+        ),
+        (
+            queue(r#"{"Back":1000}"#),
+            "invalid event history ring buffer",
+        ),
+        (queue(r#"{"Events":[{"action":"fly"}]}"#), "unknown action"),
         (
             queue(r#"{"Events":[{"action":"set"}]}"#),
             "an event has no node",

@@ -47,7 +47,7 @@ impl Known {
     /// To be dropped before the map is.
     pub(super) fn new(start: usize, len: usize, path: &Path) -> Self {
         install();
-        let mut words = b"fatal: cannot read ".to_vec();
+        let mut words = b"fatal: failed to read ".to_vec();
         words.extend_from_slice(path.as_os_str().as_bytes());
         words.extend_from_slice(b" at offset ");
         let region = Box::into_raw(Box::new(Region { start, len, words }));
@@ -132,9 +132,7 @@ fn tell(address: usize) {
             let mut digits = [0; 20];
             say(&region.words);
             say(decimal(offset, &mut digits));
-            say(
-                b": the disk does not deliver this page, or the file was cut; the process ends by SIGBUS\n",
-            );
+            say(b": disk read error or truncated file; terminating with SIGBUS\n");
             break;
         }
     }

@@ -98,7 +98,7 @@ fn a_page_that_cannot_be_read_is_named_before_the_process_ends_by_the_signal() {
     let output = in_a_child(test, &path);
     let said = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.signal(), Some(libc::SIGBUS), "{said}");
-    let line = format!("fatal: cannot read {} at offset 12345: ", path.display());
+    let line = format!("fatal: failed to read {} at offset 12345: ", path.display());
     assert!(said.lines().any(|l| l.starts_with(&line)), "{said}");
 }
 
@@ -120,5 +120,5 @@ fn a_fault_in_somebody_elses_map_is_none_of_our_business() {
     let output = in_a_child(test, &dir.path().join("db"));
     let said = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.signal(), Some(libc::SIGBUS), "{said}");
-    assert!(!said.contains("cannot read"), "{said}");
+    assert!(!said.contains("failed to read"), "{said}");
 }

@@ -140,7 +140,7 @@ impl Verdict {
 }
 
 pub(super) fn power_lost() -> io::Error {
-    io::Error::other("simulated loss of power")
+    io::Error::other("simulated power loss")
 }
 
 pub(super) fn no_space() -> io::Error {

@@ -26,9 +26,11 @@ impl Appender {
 
     fn end_segment(&mut self) -> Result<()> {
         let tail = self.tail();
-        tail.file
-            .set_len(self.offset)
-            .map_err(Error::io_at("cut", &tail.path, self.offset))?;
+        tail.file.set_len(self.offset).map_err(Error::io_at(
+            "truncate",
+            &tail.path,
+            self.offset,
+        ))?;
         // The length has changed, even if no byte has.
         self.unsynced = true;
         self.sync()

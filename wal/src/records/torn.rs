@@ -21,13 +21,13 @@ impl Records {
             Ok(head) if head.record_bytes() == frame.len.record_bytes => head,
             flawed => {
                 let gap = self.streamed(frame, None)?.has_zero_sector;
-                let flaw = flawed.err().unwrap_or(Flaw::Invalid("length of its data"));
+                let flaw = flawed.err().unwrap_or(Flaw::Invalid("invalid data length"));
                 return Err(self.unparsable(frame, flaw, gap)?);
             }
         };
         let seen = self.streamed(frame, Some(head))?;
         if !seen.whole {
-            return Err(self.unfinished(frame.offset, "the file ends in a record")?);
+            return Err(self.unfinished(frame.offset, "unexpected end of file")?);
         }
         if seen.crc != head.crc {
             return Err(self.wrong_crc(frame, head.crc, seen.crc, seen.has_zero_sector)?);
@@ -43,7 +43,9 @@ impl Records {
         match flaw {
             // A tear leaves zeros; a record whose fields outrun it without any is nothing we know.
             // etcd up to 3.6 cuts it off nevertheless, and so do we when nothing whole is lost.
-            Flaw::Truncated => self.unfinished(frame.offset, "a field goes past its end"),
+            Flaw::Truncated => {
+                self.unfinished(frame.offset, "a field extends past the end of the record")
+            }
             Flaw::Invalid(what) => Ok(self.malformed(frame.offset, what)),
         }
     }
@@ -70,7 +72,7 @@ impl Records {
     /// The error for what looks like the unfinished record at `offset`.
     pub(super) fn unfinished(&mut self, offset: u64, what: &'static str) -> Result<Error> {
         if self.whole_under_another_length(offset)? {
-            return Ok(self.malformed(offset, "length field"));
+            return Ok(self.malformed(offset, "invalid length field"));
         }
         let last_segment = self.is_last();
         Ok(Error::UnexpectedEof {
@@ -82,7 +84,7 @@ impl Records {
     }
 
     fn unwritten_sector(&mut self, offset: u64) -> Result<Error> {
-        self.unfinished(offset, "a sector of it was not written")
+        self.unfinished(offset, "torn write (unwritten sector)")
     }
 
     fn is_last(&self) -> bool {

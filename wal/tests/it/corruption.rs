@@ -203,7 +203,7 @@ fn damage_in_a_segment_that_is_not_the_newest_is_never_repairable() {
 fn unknown_records_gaps_and_foreign_data_are_told_with_their_place() {
     let (bytes, end, _, _) = sample_bytes();
     let (sim, _) = replay_of(&bytes);
-    let (_, mut log) = open(&sim, &crate::support::snapshot(3, 8)).unwrap();
+    let (_, mut log) = open(&sim, &snapshot(3, 8)).unwrap();
     log.save(None, &[entry(3, 9, 10)], true).unwrap();
     log.close().unwrap();
     let gap = open(&sim, &zero()).unwrap_err();

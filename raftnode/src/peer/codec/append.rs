@@ -163,7 +163,7 @@ impl AppendDecoder {
                     });
                 }
             },
-            State::Count => match self.input.take_len("frame of entries", MAX_ENTRIES)? {
+            State::Count => match self.input.take_len("entry frame", MAX_ENTRIES)? {
                 None => Step::Wait(State::Count),
                 Some(count) => Step::Go(self.begin_entries(count as u64)?),
             },

@@ -356,7 +356,7 @@ fn lengths_nobody_sends_are_refused_before_their_bytes() {
     let error = decode_messages(&too_long.to_be_bytes(), 8).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "message of 536870913 bytes at offset 0 of the stream, at most 536870912 are allowed"
+        "message of 536870913 bytes at stream offset 0 exceeds the limit of 536870912"
     );
     let framed = |kind: u8, length: u64| [&[kind][..], &length.to_be_bytes()].concat();
     let error = decode_appends(&framed(2, u64::MAX), 9).unwrap_err();
@@ -376,7 +376,7 @@ fn lengths_nobody_sends_are_refused_before_their_bytes() {
         matches!(
             error,
             DecodeError::TooLong {
-                what: "frame of entries",
+                what: "entry frame",
                 ..
             }
         ),

@@ -202,7 +202,10 @@ impl Body for SnapshotBody {
             Some(Err(error)) => return Poll::Ready(Some(Err(error.into()))),
             None if self.missing == 0 => return Poll::Ready(None),
             None => {
-                let error = format!("the database is {} bytes short", self.missing);
+                let error = format!(
+                    "the database is {} bytes shorter than its declared size",
+                    self.missing
+                );
                 return Poll::Ready(Some(Err(error.into())));
             }
         };
@@ -212,7 +215,7 @@ impl Body for SnapshotBody {
                 Poll::Ready(Some(Ok(Frame::data(piece))))
             }
             None => {
-                let error = "the database is longer than was announced";
+                let error = "the database is longer than its declared size";
                 Poll::Ready(Some(Err(error.into())))
             }
         }

@@ -256,7 +256,7 @@ impl Drive {
             };
             self.0 = None;
             if let Err(error) = ended {
-                tracing::debug!(%error, "a stream's connection ended");
+                tracing::debug!(%error, "stream connection closed");
             }
         }
         // Either it is there already, or it fails.

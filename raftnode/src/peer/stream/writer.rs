@@ -296,5 +296,5 @@ impl Drop for StreamBody {
 
 /// The connection went away under a stream; the server that drove it knows why.
 #[derive(Debug, thiserror::Error)]
-#[error("the connection ended")]
+#[error("connection closed")]
 struct Lost;

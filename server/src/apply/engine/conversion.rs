@@ -72,7 +72,8 @@ impl Database {
             let found = hash_snapshot(&*new.snapshot()?)?;
             if found != hash {
                 let what = format!(
-                    "the copy has the hash {found:08x}, the database {hash:08x}: it stays as it is"
+                    "failed to verify the copy: its hash is {found:08x}, expected {hash:08x}. The original \
+                     database is unchanged"
                 );
                 let path = self.path();
                 return Err(StartError::Mismatch { path, what });

@@ -41,7 +41,7 @@ fn a_received_database_is_walked_to_its_last_page() {
         std::fs::write(&path, &whole[..len]).unwrap();
         let error = check_received(&fs, &path).unwrap_err();
         assert!(
-            error.contains("the database that was sent is damaged"),
+            error.contains("the received database is corrupt"),
             "{error}"
         );
     }

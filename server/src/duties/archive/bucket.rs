@@ -43,7 +43,7 @@ impl Bucket {
     /// The environment lacks something, or the URL names no bucket.
     pub(super) fn new(url: &str) -> Result<Self, ArchiveError> {
         let unusable = |error: &dyn std::fmt::Display| {
-            ArchiveError::Other(format!("cannot use {url} as archive: {error}"))
+            ArchiveError::Other(format!("failed to open archive {url}: {error}"))
         };
         let url = url.trim_end_matches('/');
         let (scheme, rest) = url.split_once("://").unwrap_or_default();

@@ -136,11 +136,11 @@ impl Archive {
         let bases = names.filter(|name| name.kind == Kind::Base);
         let earliest = match bases.min_by_key(|base| base.time_ms) {
             Some(base) => format!(
-                "the earliest is revision {} at {}",
+                "the earliest recovery point is revision {} at {}",
                 base.revision,
                 shown(base.time_ms)
             ),
-            None => "it has no whole database yet".to_owned(),
+            None => "the archive has no complete base snapshot yet".to_owned(),
         };
         ArchiveError::TooEarly {
             path: self.place.location(""),
@@ -221,7 +221,7 @@ impl Chain {
         file.sync_data().map_err(ArchiveError::io("write", to))?;
         let expected = self.timeline.read_part(self.base, end..self.base.bytes)?;
         if hasher.finalize()[..] != expected[..] {
-            let what = "its SHA-256 is not the one at its end".to_owned();
+            let what = "SHA-256 checksum mismatch".to_owned();
             return Err(damaged(&from, Fault { offset: end, what }));
         }
         Ok(())
@@ -246,7 +246,7 @@ impl Chain {
             let offset = reader.offset();
             let Some((time_ms, mut entries)) = reader.next().map_err(|f| damaged(path, f))? else {
                 if self.next <= *last {
-                    let what = format!("it ends before entry {}: the file is torn", self.next);
+                    let what = format!("the file is truncated before entry {}", self.next);
                     return Err(damaged(path, Fault { offset, what }));
                 }
                 self.open = None;

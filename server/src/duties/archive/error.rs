@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 #[non_exhaustive]
 pub enum ArchiveError {
     /// The system refused.
-    #[error("cannot {op} {}: {error}", path.display())]
+    #[error("failed to {op} {}: {error}", path.display())]
     Io {
         /// What was tried.
         op: &'static str,
@@ -16,7 +16,7 @@ pub enum ArchiveError {
         error: std::io::Error,
     },
     /// A file is not what it was when it was written.
-    #[error("{} is damaged at offset {offset}: {what}", path.display())]
+    #[error("{} is corrupt at offset {offset}: {what}", path.display())]
     Damaged {
         /// The file.
         path: PathBuf,
@@ -26,7 +26,7 @@ pub enum ArchiveError {
         what: String,
     },
     /// Entries are missing between two files, or behind the last one.
-    #[error("{}: no file has the entries from {index} on", path.display())]
+    #[error("{}: the archive is missing entries starting at index {index}", path.display())]
     Missing {
         /// The directory.
         path: PathBuf,
@@ -34,7 +34,7 @@ pub enum ArchiveError {
         index: u64,
     },
     /// The archive begins later.
-    #[error("{}: nothing is archived of that moment; {earliest}", path.display())]
+    #[error("{}: the requested recovery point is not in the archive; {earliest}", path.display())]
     TooEarly {
         /// The archive.
         path: PathBuf,

@@ -34,7 +34,7 @@ pub(super) struct Writer {
 
 /// A frame's entries are too many for its length field.
 #[derive(Debug, thiserror::Error)]
-#[error("the entries of one moment are longer than 4 GiB")]
+#[error("a batch of entries exceeds the 4 GiB frame limit")]
 pub(super) struct TooLong;
 
 impl Writer {
@@ -90,10 +90,10 @@ impl Reader {
             what: what.to_owned(),
         };
         if !bytes.starts_with(MAGIC) {
-            return Err(fault(0, "it does not begin with VARVELOG"));
+            return Err(fault(0, "missing VARVELOG signature"));
         }
         if bytes.len() < HEADER_BYTES {
-            return Err(fault(8, "it ends in its header"));
+            return Err(fault(8, "truncated file header"));
         }
         bytes.advance(MAGIC.len());
         let version = bytes.get_u32_le();
@@ -124,14 +124,14 @@ impl Reader {
             what: what.to_owned(),
         };
         if self.rest.len() < FRAME_HEADER_BYTES {
-            return Err(fault("it ends in the header of a frame"));
+            return Err(fault("truncated frame header"));
         }
         let (len, crc) = (self.rest.get_u32_le(), self.rest.get_u32_le());
         let body_len = usize::try_from(len).unwrap_or(usize::MAX);
         if self.rest.len() < body_len {
             let found = self.rest.len();
             return Err(fault(&format!(
-                "a frame of {len} bytes ends after {found}: the file is torn"
+                "truncated frame: expected {len} bytes, found {found}"
             )));
         }
         let mut body = self.rest.split_to(body_len);
@@ -143,7 +143,7 @@ impl Reader {
         }
         self.crc = crc;
         self.offset = offset + 8 + u64::from(len);
-        let malformed = || fault("its entries do not decode");
+        let malformed = || fault("failed to decode entries");
         let time_ms = body.try_get_u64_le().map_err(|_| malformed())?;
         let mut entries = Vec::new();
         while !body.is_empty() {

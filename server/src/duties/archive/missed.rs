@@ -58,7 +58,7 @@ pub(super) fn read(
         let committed = match record.kind {
             RecordKind::Entry => {
                 let entry = Entry::decode(record.data.clone());
-                let entry = entry.map_err(|_| malformed("an entry that does not decode"))?;
+                let entry = entry.map_err(|_| malformed("failed to decode a WAL entry"))?;
                 if entry.index < next {
                     continue;
                 }
@@ -75,7 +75,7 @@ pub(super) fn read(
             }
             RecordKind::State => {
                 let state = HardState::decode(record.data.clone());
-                let state = state.map_err(|_| malformed("a state that does not decode"))?;
+                let state = state.map_err(|_| malformed("failed to decode a WAL hard state"))?;
                 state.commit
             }
             _ => continue,

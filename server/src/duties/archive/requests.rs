@@ -75,7 +75,7 @@ struct Requests {
 impl HttpService for Requests {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         if !self.allows_http && request.uri().scheme_str() != Some("https") {
-            let what = "it speaks no TLS, and allow_http is not set";
+            let what = "the endpoint does not use TLS, and allow_http is not set";
             return Err(HttpError::new(
                 HttpErrorKind::Unknown,
                 io::Error::other(what),

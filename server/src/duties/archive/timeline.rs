@@ -70,7 +70,7 @@ struct Sealed<'a> {
 impl Read for Sealed<'_> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         if self.stop.load(Ordering::Relaxed) {
-            return Err(io::Error::other("nobody wants it any more"));
+            return Err(io::Error::other("upload canceled"));
         }
         if let Some(digest) = &mut self.digest {
             return digest.read(buf);

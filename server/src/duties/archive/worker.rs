@@ -77,7 +77,7 @@ impl Archiver {
                 // Nobody may wait any more.
                 let _gone = ending.send(());
             })
-            .map_err(|e| ArchiveError::Other(format!("cannot start the archive's thread: {e}")))?;
+            .map_err(|e| ArchiveError::Other(format!("failed to start the archive thread: {e}")))?;
         Ok(Self { queue, ended })
     }
 
@@ -85,7 +85,9 @@ impl Archiver {
     pub(crate) fn stop(self) {
         self.queue.end();
         if self.ended.recv_timeout(LAST_WRITE).is_err() {
-            tracing::warn!("the archive lacks what was applied last: its place does not answer");
+            tracing::warn!(
+                "the latest writes were not archived: the archive destination is not responding"
+            );
         }
     }
 }
@@ -177,7 +179,7 @@ impl Worker {
             Ok(()) => {
                 metrics.archive_written();
                 if std::mem::take(&mut self.is_failing) {
-                    tracing::info!("the archive is written again");
+                    tracing::info!("archiving resumed");
                 }
             }
             Err(error) => {
@@ -185,7 +187,7 @@ impl Worker {
                 if !std::mem::replace(&mut self.is_failing, true) {
                     tracing::error!(
                         %error,
-                        "the archive cannot be written; the member goes on, and what it applies is archived later"
+                        "failed to write to the archive; the member stays available and will retry"
                     );
                 }
             }
@@ -295,7 +297,7 @@ impl Worker {
         tracing::info!(
             to = %self.place.location(&timeline.name).display(),
             next_index = self.next,
-            "archiving what this member applies"
+            "archiving started"
         );
         self.timeline = Some(timeline.clone());
         Ok(timeline)
@@ -324,7 +326,7 @@ impl Worker {
                 tracing::warn!(
                     first_missing = self.next,
                     last_missing = first.index - 1,
-                    "the log has released what the archive lacks; moments in between cannot be restored"
+                    "WAL entries were purged before they were archived; point-in-time recovery has a gap"
                 );
                 self.base = None;
                 self.next = None;
@@ -417,9 +419,11 @@ impl Worker {
             return Ok(());
         };
         self.base = None;
-        let copied = thread
-            .join()
-            .unwrap_or_else(|_| Err(ArchiveError::Other("the copying thread ended".to_owned())));
+        let copied = thread.join().unwrap_or_else(|_| {
+            Err(ArchiveError::Other(
+                "the base snapshot thread panicked".to_owned(),
+            ))
+        });
         match copied {
             Ok(bytes) => self.base_bytes = bytes.unwrap_or_default(),
             Err(error) => {
@@ -431,7 +435,7 @@ impl Worker {
         let keep = u64::try_from(config.keep.as_millis()).unwrap_or(u64::MAX);
         let removed = timeline.prune(unix_ms().saturating_sub(keep), config.max_bytes)?;
         if removed > 0 {
-            tracing::info!(removed, "removed the archive's oldest files");
+            tracing::info!(removed, "pruned old archive files");
         }
         Ok(())
     }

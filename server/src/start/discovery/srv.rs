@@ -50,7 +50,7 @@ pub(super) async fn members(
         tracing::warn!(
             discovery_srv = domain,
             error,
-            "not everything of the SRV records can be used"
+            "ignored unusable SRV records"
         );
     }
     let text = named(&config.name, &found);
@@ -104,11 +104,13 @@ async fn own(
 }
 
 async fn resolve(host: &str, port: u16) -> Result<SocketAddr, String> {
-    let failed = |error: &dyn std::fmt::Display| format!("cannot resolve {host}: {error}");
+    let failed = |error: &dyn std::fmt::Display| format!("failed to resolve {host}: {error}");
     let mut addresses = tokio::net::lookup_host((host, port))
         .await
         .map_err(|e| failed(&e))?;
-    addresses.next().ok_or_else(|| failed(&"it has no address"))
+    addresses
+        .next()
+        .ok_or_else(|| failed(&"no addresses found"))
 }
 
 #[cfg(test)]

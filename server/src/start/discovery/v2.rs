@@ -159,12 +159,12 @@ impl Service {
             None => asking.await,
             Some(limit) => tokio::time::timeout(limit, asking)
                 .await
-                .unwrap_or_else(|_| Err("the discovery service does not answer".to_owned())),
+                .unwrap_or_else(|_| Err("the discovery service is not responding".to_owned())),
         };
         let answer = answer.map_err(V2Error::Silent)?;
         if answer.status.is_server_error() {
             return Err(V2Error::Silent(format!(
-                "the discovery service answers {}",
+                "the discovery service returned {}",
                 answer.status
             )));
         }

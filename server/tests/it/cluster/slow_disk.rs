@@ -86,7 +86,7 @@ fn a_leader_whose_disk_stands_still_hands_over_and_nothing_is_lost() {
             others.iter().copied().find(|&seat| group.leads(seat))
         });
         let output = group.seats[old].output();
-        assert!(output.contains("has not completed a log write"), "{output}");
+        assert!(output.contains("a WAL write has been stalled"), "{output}");
         let working: Vec<String> = others.iter().map(|&seat| urls[seat].clone()).collect();
         traffic.wait_progress(&working);
         assert!(!group.seats[old].has_ended());

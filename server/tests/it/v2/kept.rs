@@ -80,7 +80,7 @@ fn a_directory_of_etcd_3_4_opens_with_its_v2_keys() {
         member.flags.push("--compat-version=3.6".to_owned());
         let refused = member.start_refused();
         assert!(
-            refused.output.contains("holds keys of the v2 API"),
+            refused.output.contains("contains v2 API keys"),
             "{}",
             refused.output
         );

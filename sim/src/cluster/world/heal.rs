@@ -169,14 +169,14 @@ impl World<'_> {
             let last = ledger.last();
             ledger.v2.compare(*id, last, &running.member.v2().read())?;
             if content(store)? != *ledger.now() {
-                let what = format!("member {id} holds something else in the end");
+                let what = format!("the final state of member {id} diverges");
                 return Err(Violation::new(Property::StateMachineSafety, what));
             }
             ledger.permissions.compare(*id, last, store)?;
         }
         let mut pairs = views.iter().zip(views.iter().skip(1));
         if let Some((one, other)) = pairs.find(|(one, other)| one.1 != other.1) {
-            let what = format!("in the end members differ: {one:?}, {other:?}");
+            let what = format!("final member states differ: {one:?}, {other:?}");
             return Err(Violation::new(Property::StateMachineSafety, what));
         }
         self.finish_watches(members)?;

@@ -83,7 +83,7 @@ impl World<'_> {
         let ok = state.is_some_and(|state| receive(&fs, index, state));
         self.trace.line(
             now,
-            format_args!("snapshot at {index} from {from} to {to}, whole: {ok}"),
+            format_args!("snapshot at {index} from {from} to {to}, complete: {ok}"),
         );
         let sender = packet.start;
         if ok {

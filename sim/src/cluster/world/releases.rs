@@ -86,7 +86,7 @@ impl World<'_> {
         self.stats.exchanges += 1;
         let now = self.queue.now();
         self.trace
-            .line(now, format_args!("{id} becomes a server of {other}"));
+            .line(now, format_args!("{id} switches to version {other}"));
         self.shut_down(id, down)
     }
 }

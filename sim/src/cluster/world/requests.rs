@@ -87,7 +87,7 @@ impl World<'_> {
             let received = self.slots[at(pending.slot)].received;
             let is_due = is_due && pending.invoked >= self.handing_over.max(received);
             if asked_since && is_due && matches!(pending.asked, Asked::Farewell(_)) {
-                let what = format!("{:?} at {} got no answer", pending.asked, pending.slot);
+                let what = format!("{:?} at {} got no response", pending.asked, pending.slot);
                 return Err(Violation::new(Property::Progress, what));
             }
             self.give_up_on(pending);
@@ -134,7 +134,7 @@ impl World<'_> {
         let now = self.queue.now();
         if self.trace.is_recording() {
             self.trace
-                .line(now, format_args!("{id} answers {asked:?}: {reply:?}"));
+                .line(now, format_args!("{id} responds to {asked:?}: {reply:?}"));
         }
         self.trace.note(&[7, now, id, u64::from(reply.is_ok())]);
         self.stats.answered += u64::from(reply.is_ok());
@@ -266,7 +266,7 @@ fn outcome_of(call: &Call, reply: Reply) -> Result<Outcome, Violation> {
         Response::Range(range) => (revision_of(&range.header), Seen::Pairs(pairs(range.kvs))),
         Response::Txn(txn) => (revision_of(&txn.header), seen_in(txn)),
         other => {
-            let what = format!("{call} is answered by {other:?}");
+            let what = format!("unexpected response to {call}: {other:?}");
             return Err(Violation::new(Property::Atomicity, what));
         }
     };

@@ -19,7 +19,7 @@ use crate::rng::draw;
 /// What a member says that knows of its own removal.
 const REMOVED: &str = "permanently removed";
 /// What a member says whose cluster is of a newer release.
-const TOO_OLD: &str = "stands in for etcd";
+const TOO_OLD: &str = "runs as etcd";
 
 /// A member as the cluster knows it.
 pub(super) fn peer(id: u64) -> Peer {
@@ -54,9 +54,9 @@ impl World<'_> {
                 slot.standing = Standing::Gone;
                 let now = self.queue.now();
                 self.trace
-                    .line(now, format_args!("{id} knows of its removal"));
+                    .line(now, format_args!("{id} detected its removal"));
             }
-            Err(error) => return Err(failure(id, format_args!("does not start: {error}"))),
+            Err(error) => return Err(failure(id, format_args!("failed to start: {error}"))),
         }
         Ok(())
     }
@@ -251,7 +251,7 @@ impl World<'_> {
         let armed = slot.armed;
         self.trace.line(
             now,
-            format_args!("{id} ends: {told:?}, disk failed: {failed}"),
+            format_args!("{id} stops: {told:?}, disk failed: {failed}"),
         );
         if failed {
             let (rule, down) = armed.map_or((CrashRule::LoseUnsynced, TICK), |a| (a.rule, a.down));
@@ -286,7 +286,7 @@ impl World<'_> {
             }
             why => Err(failure(
                 id,
-                why.unwrap_or_else(|| "ended without saying why".to_owned()),
+                why.unwrap_or_else(|| "stopped without reporting an error".to_owned()),
             )),
         }
     }

@@ -58,7 +58,7 @@ fn a_gap_in_a_watch_is_seen() {
     objects(
         watch(|watch| drop(watch.batches.pop())),
         Property::Watch,
-        &["delete b at 6 did not come", "should have reached 6"],
+        &["delete b at 6 was not delivered", "instead of 6"],
     );
     // Progress that skips a change; a watch that starts too late.
     let progress = |watch: &mut Watch| {
@@ -69,7 +69,7 @@ fn a_gap_in_a_watch_is_seen() {
             notices: Vec::new(),
         });
     };
-    objects(watch(progress), Property::Watch, &["progress to 5"]);
+    objects(watch(progress), Property::Watch, &["reported up to 5"]);
     objects(
         watch(|watch| watch.from = 3),
         Property::Watch,
@@ -138,11 +138,11 @@ fn wrong_contents_in_a_watch_are_seen() {
     objects(
         watch(|watch| watch.with_previous = false),
         Property::Watch,
-        &["before it, not []"],
+        &[", expected []"],
     );
     objects(
         watch(|watch| watch.batches[2].revision = 3),
         Property::Watch,
-        &["the header says 3"],
+        &["the header has revision 3"],
     );
 }

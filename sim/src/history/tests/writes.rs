@@ -48,7 +48,11 @@ fn a_value_that_nobody_wrote_is_seen() {
     let mut events = ledger_events();
     events.push(put_event("c", "c1", &[7]));
     let result = check(&operations(), &ledger_of(events));
-    objects(result, Property::Provenance, &["c=c1", "nobody wrote that"]);
+    objects(
+        result,
+        Property::Provenance,
+        &["c=c1", "no client wrote this value"],
+    );
     let mut events = ledger_events();
     events.push(delete_event("a", 7));
     let result = check(&operations(), &ledger_of(events));
@@ -60,12 +64,12 @@ fn a_refused_write_that_took_effect_is_seen() {
     let mut operations = operations();
     operations[3].outcome = Outcome::Failed;
     let result = check(&operations, &ledger());
-    objects(result, Property::Provenance, &["refused", "a=a2"]);
+    objects(result, Property::Provenance, &["rejected", "a=a2"]);
     // A transaction that did not write, and did.
     let mut operations = super::operations();
     operations[4].outcome = ok(4, Seen::Else(vec![stored("a", "a2", &[2, 4])]));
     let result = check(&operations, &ledger());
-    objects(result, Property::Provenance, &["that nothing was written"]);
+    objects(result, Property::Provenance, &["or no write"]);
 }
 
 #[test]
@@ -150,7 +154,7 @@ fn equal_puts_cannot_be_judged() {
     let mut operations = operations();
     operations.push(operations[0].clone());
     let result = check(&operations, &ledger());
-    objects(result, Property::Provenance, &["cannot be told apart"]);
+    objects(result, Property::Provenance, &["ambiguous history"]);
 }
 
 #[test]
@@ -253,7 +257,7 @@ fn a_store_that_does_not_count_right_is_seen() {
         objects(result, Property::Revisions, &[why]);
     };
     let a = put_event("a", "1", &[2]);
-    bad(&[put_event("a", "1", &[1])], "goes back");
+    bad(&[put_event("a", "1", &[1])], "the revision decreases");
     bad(&[put_event("a", "1", &[3])], "leaves a gap");
     bad(&[a.clone(), a.clone()], "twice");
     bad(
@@ -262,7 +266,7 @@ fn a_store_that_does_not_count_right_is_seen() {
     );
     bad(
         &[a.clone(), delete_event("a", 3), delete_event("a", 4)],
-        "is not there",
+        "the key does not exist",
     );
     bad(
         &[
@@ -274,6 +278,6 @@ fn a_store_that_does_not_count_right_is_seen() {
     );
     bad(
         &[a.clone(), put_event("b", "1", &[3]), delete_event("a", 2)],
-        "goes back",
+        "the revision decreases",
     );
 }

@@ -32,7 +32,7 @@ impl World<'_> {
         member.fs.heal();
         let (store, mut found) =
             Store::open(self.plan.store, &member.fs, self.bugs.keeps_old_end())
-                .map_err(|error| failure(id, format_args!("does not start: {error}")))?;
+                .map_err(|error| failure(id, format_args!("failed to start: {error}")))?;
         if self.bugs.forgets_votes() {
             found.state.vote = 0;
         }
@@ -94,7 +94,7 @@ impl World<'_> {
         self.trace.note(&[5, now, id]);
         self.trace.line(
             now,
-            format_args!("{id} crashes ({rule:?}), back after {down}"),
+            format_args!("{id} crashes ({rule:?}), restarts after {down}"),
         );
         member.armed = None;
         member.paused_until = 0;
@@ -112,7 +112,7 @@ impl World<'_> {
         let Some(armed) = self.members[at(id)].armed else {
             return Err(failure(
                 id,
-                format_args!("its disk works, and yet: {error}"),
+                format_args!("storage error on a healthy disk: {error}"),
             ));
         };
         self.stats.disk_failures += 1;

@@ -49,19 +49,19 @@ fn unknown_fields_are_passed_over_and_known_ones_of_another_type_refused() {
     ]);
     assert_eq!(Request::decode(&bytes), Ok(full()));
     for (bytes, what) in [
-        (&[0x0a, 0][..], "a field has another type"),
-        (&[0x09, 1, 2, 3, 4, 5, 6, 7, 8], "a field has another type"),
-        (&[0x10, 0], "a field has another type"),
-        (&[0x00, 0], "a field has no number"),
-        (&[0x93, 1], "an unknown type of field"),
-        (&[0x12, 5, 1], "a field is longer than the request"),
-        (&[0x08], "a number has no end"),
-        (&[0xff; 11], "a number is too long"),
+        (&[0x0a, 0][..], "wrong wire type for field"),
+        (&[0x09, 1, 2, 3, 4, 5, 6, 7, 8], "wrong wire type for field"),
+        (&[0x10, 0], "wrong wire type for field"),
+        (&[0x00, 0], "invalid field number"),
+        (&[0x93, 1], "unknown wire type"),
+        (&[0x12, 5, 1], "field length exceeds the request size"),
+        (&[0x08], "truncated varint"),
+        (&[0xff; 11], "varint overflow"),
         (
             &[
                 0x12, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1,
             ],
-            "a field is longer than the request",
+            "field length exceeds the request size",
         ),
     ] {
         assert_eq!(Request::decode(bytes).unwrap_err().what, what, "{bytes:?}");

@@ -97,7 +97,7 @@ fn files_that_overlap_give_each_entry_once() {
     assert_eq!(archive.entries(Moment::Revision(12)), (11, all(12), None));
     assert_eq!(archive.entries(Moment::Time(11_000)), (11, all(12), None));
     let early = archive.chain(Moment::Revision(3)).unwrap_err();
-    let why = "/archive: nothing is archived of that moment; the earliest is revision 4 at 1970-01-01T00:00:04Z";
+    let why = "/archive: the requested recovery point is not in the archive; the earliest recovery point is revision 4 at 1970-01-01T00:00:04Z";
     assert_eq!(early.to_string(), why);
 }
 
@@ -112,7 +112,10 @@ fn a_missing_and_a_torn_file_are_named() {
     let mut chain = archive.chain(to).unwrap();
     while chain.next_frame().unwrap().is_some() {}
     let end = chain.end(to).unwrap_err().to_string();
-    assert_eq!(end, "/archive/a: no file has the entries from 7 on");
+    assert_eq!(
+        end,
+        "/archive/a: the archive is missing entries starting at index 7"
+    );
 
     let torn = archive.log("a", 7, 8);
     let mut bytes = archive.0.read(&torn).unwrap();
@@ -122,7 +125,7 @@ fn a_missing_and_a_torn_file_are_named() {
     assert_eq!(entries, [5, 6, 7]);
     let why = why.unwrap();
     assert!(
-        why.contains(&torn.display().to_string()) && why.contains("torn"),
+        why.contains(&torn.display().to_string()) && why.contains("truncated"),
         "{why}"
     );
 }
