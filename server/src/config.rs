@@ -4,6 +4,7 @@
 //!
 //! # Invariants
 //! 1. Parsing is a function of its arguments and of the configuration file they name: no process state, no clock.
+//!    The one exception: an invalid `--initial-cluster` is accepted if the member already has a WAL.
 //! 2. Nothing accepted is ignored. A flag of etcd without an implementation is refused by name,
 //!    unless its value asks for what this version does anyway.
 //! 3. A parsed `Config` can be used as it is: defaults filled in, values checked together.
@@ -29,6 +30,7 @@ mod tls;
 mod traces;
 mod url;
 mod values;
+mod variables;
 mod warning;
 
 use std::net::IpAddr;
@@ -59,7 +61,7 @@ pub(crate) use traces::RATE_BASE;
 pub use traces::TracingConfig;
 pub(crate) use url::split_host_port;
 pub use url::{Scheme, Url};
-pub(crate) use values::{parse_bool, parse_duration};
+pub(crate) use values::{parse_bool, parse_digits, parse_duration, parse_int};
 pub use warning::Warning;
 
 /// The configuration of one member. Field names are the flags'.
@@ -228,6 +230,8 @@ pub struct Config {
 pub(crate) struct DependsOnCompat {
     pub(crate) compat: bool,
     pub(crate) snapshot_count: bool,
+    /// `enable-v2` came from a file or a variable. etcd 3.6 and later ignore both, so the release decides.
+    pub(crate) enable_v2: bool,
 }
 
 /// A list of names, or everybody.
@@ -310,19 +314,11 @@ impl Config {
             let run = file::load(&path, &typed, environment)?;
             return Ok(Parsed::Run(Box::new(run)));
         }
-        if let Some(error) = typed.not_yet.take() {
-            return Err(error);
-        }
-        let mut all = Vec::new();
-        for argv::Variable { name, arg } in argv::environment(&environment.variables, &mut typed)? {
-            if let Err(e) = Flags::read(std::slice::from_ref(&arg)) {
-                let text = format!("invalid value for {name}: {e}");
-                return Err(ConfigError::Invalid(text.trim_end().to_owned()));
-            }
-            all.push(arg);
-        }
+        let (mut all, inherited) = variables::read(&environment.variables, &mut typed)?;
         all.append(&mut typed.args);
-        let flags = Flags::read(&all).map_err(usage)?;
+        let mut flags = Flags::read(&all).map_err(usage)?;
+        flags.inherited = inherited;
+        flags.unsupported = typed.not_yet;
         let mut warnings = typed.warnings;
         let config = build::build(flags, environment.default_host, &mut warnings)?;
         Ok(Parsed::Run(Box::new(Run { config, warnings })))
@@ -337,6 +333,9 @@ impl Config {
     pub(crate) fn stand_in_for(&mut self, release: CompatVersion) {
         if self.depends_on_compat.compat {
             self.compat = release;
+            if self.depends_on_compat.enable_v2 {
+                self.enable_v2 = release.has_v2_api();
+            }
             if self.depends_on_compat.snapshot_count {
                 self.snapshot_count = release.default_snapshot_count();
             }
@@ -352,6 +351,11 @@ impl Config {
     /// How long a proposal or a read index may take: 5 s and two election timeouts.
     pub fn request_timeout(&self) -> Duration {
         Duration::from_secs(5) + 2 * self.election_timeout
+    }
+
+    /// The limit set by `--max-concurrent-streams`. As in grpc-go, 0 means no limit.
+    pub(crate) fn stream_limit(&self) -> Option<u32> {
+        Some(self.max_concurrent_streams).filter(|limit| (1..u32::MAX).contains(limit))
     }
 
     /// [`Self::quota_backend_bytes`] as a size.

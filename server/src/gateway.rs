@@ -28,6 +28,8 @@ use remotes::Remotes;
 
 /// How long a connection to a member may take.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The delay that etcd uses for `--retry-delay=0`.
+const ZERO_RETRY_DELAY: Duration = Duration::from_mins(5);
 /// Pause after `accept` failed for lack of resources.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -49,7 +51,10 @@ pub(crate) fn run(args: &[OsString]) -> ExitCode {
     launch::run(serve(start))
 }
 
-async fn serve(start: Start) -> Result<(), String> {
+async fn serve(mut start: Start) -> Result<(), String> {
+    if start.retry_delay.is_zero() {
+        start.retry_delay = ZERO_RETRY_DELAY;
+    }
     let targets = start.targets().await?;
     let listen = &start.listen_addr;
     refuse_itself(listen, &targets).await?;

@@ -1,6 +1,9 @@
 //! Programs beside the server that share its binary: `varve gateway`, `varve grpc-proxy`.
 //!
 //! What they have in common: how a command line is read, logging, and the end by a signal.
+mod certificate;
+mod cobra;
+
 use std::ffi::OsString;
 use std::io::{self, Write as _};
 use std::process::ExitCode;
@@ -10,10 +13,20 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::config::{Config, Environment, Parsed};
 use crate::observe::logging::{self, LogGuard};
+pub(crate) use certificate::common_name;
+pub(crate) use cobra::list_item;
 
 /// Reads a command line. `Err`: what to end with, after help or a refusal was printed.
 pub(crate) fn read<A: Parser>(name: &str, args: &[OsString]) -> Result<A, ExitCode> {
-    let whole = std::iter::once(OsString::from(name)).chain(args.iter().cloned());
+    let (args, ignored) = cobra::normalize(&A::command(), args);
+    for arg in ignored {
+        let arg = arg.display();
+        drop(writeln!(
+            io::stderr(),
+            "warning: ignoring argument '{arg}'; to set a boolean flag, use --flag=value"
+        ));
+    }
+    let whole = std::iter::once(OsString::from(name)).chain(args);
     A::try_parse_from(whole).map_err(|error| {
         // Without an output there is nobody to tell; the exit status remains.
         drop(error.print());

@@ -7,4 +7,5 @@ pub(crate) mod http;
 pub(crate) mod own_certificates;
 pub(crate) mod peer_http;
 pub(crate) mod ports;
+mod redirect;
 pub(crate) mod v2;

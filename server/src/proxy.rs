@@ -73,8 +73,7 @@ async fn serve(start: Start, mut listening: Config) -> Result<(), String> {
     let http = Arc::new(ProxyHttp::new(&start, client, Arc::clone(&proxy), metrics)?);
     let options = ConnOptions {
         max_receive_bytes: start.max_recv_bytes(),
-        max_concurrent_streams: Some(listening.max_concurrent_streams)
-            .filter(|streams| *streams < u32::MAX),
+        max_concurrent_streams: listening.stream_limit(),
         min_ping_interval: Some(listening.grpc_keepalive_min_time).filter(|time| !time.is_zero()),
         keepalive_interval: listening.grpc_keepalive_interval,
         keepalive_timeout: listening

@@ -12,6 +12,7 @@ mod handler;
 use std::sync::Arc;
 
 use tokio::sync::watch;
+use varve_vfs::RealFs;
 
 use crate::config::{Config, Discovery, ProxyMode};
 use crate::error::StartError;
@@ -51,7 +52,13 @@ pub fn run(config: Config) -> Result<(), StartError> {
 /// Whether the flags ask for it, or the data directory is that of a proxy.
 fn is_proxy(config: &Config) -> bool {
     let has = |name| config.data_dir.join(name).is_dir();
-    !has("member") && (config.http_proxy.mode != ProxyMode::Off || has("proxy"))
+    if !has("member") {
+        return config.http_proxy.mode != ProxyMode::Off || has("proxy");
+    }
+    // A member that fell back to a proxy leaves an empty database behind, but never a WAL.
+    let default_wal = config.data_dir.join("member/wal");
+    let wal = config.wal_dir.as_ref().unwrap_or(&default_wal);
+    has("proxy") && matches!(varve_raftnode::has_wal(&RealFs::shared(), wal), Ok(false))
 }
 
 fn proxy(mut config: Config) -> Result<(), StartError> {

@@ -65,7 +65,11 @@ pub use service::Services;
 pub use socket::{Io, Stream};
 pub use status::{Code, Status};
 pub use stream::{RequestStream, ResponseSink, SinkClosed, TrySendError};
-pub(crate) use whole_body::{Unread, read_whole};
+pub(crate) use whole_body::{Unread, discard, read_whole, should_drain};
+
+/// Former name of a response body.
+#[deprecated(note = "use `HttpBody`")]
+pub type ResponseBody = HttpBody;
 
 #[cfg(test)]
 mod tests;

@@ -199,11 +199,10 @@ async fn join(core: &Core) -> Result<(), StartError> {
 fn options(core: &Core) -> ConnOptions {
     let config = core.config();
     ConnOptions {
-        max_receive_bytes: config.max_request_bytes + REQUEST_OVERHEAD_BYTES,
-        max_concurrent_streams: Some(match config.max_concurrent_streams {
-            u32::MAX => MAX_STREAMS,
-            given => given,
-        }),
+        max_receive_bytes: config
+            .max_request_bytes
+            .saturating_add(REQUEST_OVERHEAD_BYTES),
+        max_concurrent_streams: Some(config.stream_limit().unwrap_or(MAX_STREAMS)),
         min_ping_interval: Some(config.grpc_keepalive_min_time).filter(|least| !least.is_zero()),
         keepalive_interval: config.grpc_keepalive_interval,
         keepalive_timeout: config.grpc_keepalive_timeout.unwrap_or(Duration::MAX),
@@ -298,7 +297,7 @@ fn within_process(endpoint: Arc<Endpoint<Api>>, stop: watch::Receiver<bool>) -> 
     InProcess::new(move || {
         let (near, far) = tokio::io::duplex(IN_PROCESS_BYTES);
         let (endpoint, far) = (Arc::clone(&endpoint), Stream::other(far));
-        let serving = endpoint.serve_connection(far, Peer::default(), stop.clone());
+        let serving = endpoint.serve_stream(far, Peer::default(), stop.clone());
         drop(tokio::spawn(serving));
         near
     })
@@ -312,6 +311,12 @@ fn announce(core: &Core) {
         "ready to serve client requests"
     );
     let config = core.config();
+    if config.depends_on_compat.enable_v2 && !config.enable_v2 {
+        tracing::warn!(
+            "ignoring enable-v2: etcd {} has no v2 API; to use it, create the cluster with --compat-version 3.4 or 3.5",
+            config.compat
+        );
+    }
     for url in config
         .listen_client_urls
         .iter()

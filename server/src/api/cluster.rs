@@ -28,10 +28,10 @@ fn message(member: Member) -> ProtoMember {
     }
 }
 
-/// etcd lists members by their first peer URL.
+/// etcd lists members by ID.
 fn listed(members: Vec<Member>) -> Vec<ProtoMember> {
     let mut members: Vec<_> = members.into_iter().map(message).collect();
-    members.sort_by(|a, b| a.peer_urls.first().cmp(&b.peer_urls.first()));
+    members.sort_by_key(|member| member.id);
     members
 }
 

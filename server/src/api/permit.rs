@@ -8,7 +8,7 @@ use varve_proto::etcdserverpb::AlarmRequest;
 use varve_proto::etcdserverpb::alarm_request::AlarmAction;
 
 use crate::member::core::Core;
-use crate::rpc::{Method, RequestCtx, Status, decode};
+use crate::rpc::{GATEWAY, Method, RequestCtx, Status, decode};
 
 /// Who may call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +29,9 @@ pub(super) async fn check(core: &Core, ctx: &RequestCtx, message: &Bytes) -> Res
     if caller == Caller::Anybody || !core.auth().is_enabled() {
         return Ok(());
     }
+    if ctx.method == Method::MemberList && has_only_a_certificate(core, ctx) {
+        return Ok(());
+    }
     let only_looks = caller == Caller::ByAlarmAction
         && decode::<AlarmRequest>(message.clone())?.action() == AlarmAction::Get;
     if caller == Caller::User || only_looks {
@@ -36,6 +39,18 @@ pub(super) async fn check(core: &Core, ctx: &RequestCtx, message: &Bytes) -> Res
     } else {
         core.require_admin(ctx).await
     }
+}
+
+/// Whether a verified client certificate, with or without a common name, is the caller's only credential.
+///
+/// Patroni lists members this way before it logs in. etcd allows it unless the request passed through the JSON gateway
+/// with an `Accept` header.
+fn has_only_a_certificate(core: &Core, ctx: &RequestCtx) -> bool {
+    let tls = core.config().client_tls.as_ref();
+    ctx.peer.secure
+        && tls.is_some_and(|tls| tls.client_cert_auth)
+        && ctx.token().is_none()
+        && !ctx.headers.contains_key(GATEWAY)
 }
 
 const fn caller(method: Method) -> Caller {

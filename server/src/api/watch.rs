@@ -64,7 +64,10 @@ pub(super) async fn serve(
             .store()
             .watch_stream(Arc::new(move || wake.notify_one())),
         watchers: HashMap::new(),
-        fragment_bytes: core.config().max_request_bytes + OVERHEAD_BYTES,
+        fragment_bytes: core
+            .config()
+            .max_request_bytes
+            .saturating_add(OVERHEAD_BYTES),
     };
     let mut ticks = progress::ticker(core.config().watch_progress_notify_interval);
     let mut half_closed = false;

@@ -36,7 +36,7 @@ pub(crate) fn token_prefix() -> Result<String, String> {
 /// Splits a token into its letters and its raft index.
 pub(crate) fn parse(token: &str) -> Option<(&str, u64)> {
     let (prefix, index) = token.split_once('.')?;
-    Some((prefix, index.parse().ok()?))
+    Some((prefix, crate::config::parse_digits(index, 10)?))
 }
 
 /// The tokens of a member.

@@ -184,6 +184,6 @@ fn warn(warning: &Warning) {
         Warning::UnknownKey(key) => {
             tracing::warn!(key, "nothing reads this key of the configuration file");
         }
-        other => tracing::warn!("{other:?}"),
+        other => tracing::warn!("{other}"),
     }
 }

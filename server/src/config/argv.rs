@@ -1,11 +1,13 @@
-//! From what was typed to what clap reads: Go's flag syntax, the environment, known refusals.
+//! From what was typed to what clap reads: Go's flag syntax and known refusals.
 //!
 //! Go takes `-name x`, `--name x`, `-name=x`; a boolean takes a value only behind `=`. It reads from left to right and
 //! acts on the first thing that is wrong, or asks for help. What was typed becomes a list of `--name=value` up to
-//! there, and so does the environment.
+//! there.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::error::Error as _;
 
+use clap::error::ContextKind;
 use clap::{ArgAction, Command, CommandFactory};
 
 use super::error::ConfigError;
@@ -36,18 +38,6 @@ pub(crate) enum End {
     /// This is wrong, if nothing before it is.
     Wrong(ConfigError),
 }
-
-/// One variable's flag.
-#[derive(Debug)]
-pub(crate) struct Variable {
-    pub name: String,
-    /// What clap gets.
-    pub arg: String,
-}
-
-/// Flags that print something and end the process. Only who types them means them: container images set
-/// `ETCD_VERSION` to say what they hold.
-const ACTS_AT_ONCE: [&str; 2] = ["help", "version"];
 
 /// One flag clap knows.
 #[derive(Debug, Clone)]
@@ -178,9 +168,14 @@ impl Typed {
         } else if let Some(known) = table.get(name) {
             self.warnings.extend(known.old_name(name));
             let flag = format!("--{}=", known.name);
-            let before = self.args.iter().any(|arg| arg.starts_with(&flag));
-            if !(known.keeps && before && value.is_empty()) {
-                self.args.push(flag + &value);
+            let before = self.args.iter().rfind(|arg| arg.starts_with(&flag));
+            match before {
+                Some(_) if known.keeps && value.is_empty() => {}
+                // etcd merges repeated feature gates. For every other flag, the last value wins.
+                Some(gates) if name == "feature-gates" => {
+                    self.args.push(format!("{gates},{value}"))
+                }
+                _ => self.args.push(flag + &value),
             }
         }
         Ok(End::All)
@@ -194,70 +189,6 @@ impl Known {
             current: self.name.clone(),
         })
     }
-}
-
-/// The variables that stand for flags. A flag that was typed as well, or named in two ways, is refused.
-pub(crate) fn environment(
-    variables: &[(String, String)],
-    typed: &mut Typed,
-) -> Result<Vec<Variable>, ConfigError> {
-    let table = table(&Flags::command());
-    let etcd: BTreeMap<&str, &str> = variables
-        .iter()
-        .filter(|(name, _)| name.starts_with("ETCD_"))
-        .map(|(name, value)| (name.as_str(), value.as_str()))
-        .collect();
-    let mut used: BTreeSet<String> = known::FOREIGN_VARIABLES
-        .iter()
-        .map(|name| (*name).to_owned())
-        .collect();
-    let names = table.keys().map(String::as_str);
-    let all = names
-        .chain(
-            known::UNSUPPORTED
-                .iter()
-                .map(|unsupported| unsupported.name),
-        )
-        .chain(known::IGNORED.iter().copied())
-        .filter(|name| !ACTS_AT_ONCE.contains(name));
-    let mut found = Vec::new();
-    for flag in all {
-        let name = variable_of(flag);
-        let Some(value) = etcd.get(name.as_str()) else {
-            continue;
-        };
-        used.insert(name.clone());
-        if typed.given.contains(flag) {
-            return Err(ConfigError::Shadowed {
-                variable: name,
-                flag: flag.to_owned(),
-            });
-        }
-        if value.is_empty() {
-            continue;
-        }
-        typed.given.insert(flag.to_owned());
-        if let Some(known) = table.get(flag) {
-            typed.warnings.extend(known.old_name(flag));
-            let arg = format!("--{}={value}", known.name);
-            found.push(Variable { name, arg });
-        } else if let Some(unsupported) = known::unsupported(flag) {
-            let missing = unsupported
-                .accept(value)
-                .map_err(|refusal| refusal.into_error(&name, value, ConfigError::Invalid))?;
-            typed.warnings.extend(missing);
-        } else {
-            typed.warnings.push(Warning::Ignored(flag.to_owned()));
-        }
-    }
-    for (name, value) in etcd {
-        if !used.contains(name) {
-            let text = format!("{name}={value}");
-            typed.warnings.push(Warning::UnknownVariable(text));
-        }
-    }
-    one_name(&table, &typed.given)?;
-    Ok(found)
 }
 
 /// Refuses a flag that was given under two names.
@@ -277,5 +208,33 @@ pub(crate) fn one_name(
 }
 
 fn stray(arg: &str) -> ConfigError {
-    ConfigError::Invalid(format!("'{arg}' is not a valid flag"))
+    let commands = ["convert", "gateway", "grpc-proxy", "preflight"].map(Command::new);
+    let parser = Command::new("varve")
+        .disable_help_subcommand(true)
+        .subcommands(commands);
+    let hint = match parser.try_get_matches_from(["varve", arg]) {
+        Ok(matches) => matches
+            .subcommand_name()
+            .map(|_| "; a command must be the first argument".to_owned()),
+        Err(error) => error
+            .get(ContextKind::SuggestedSubcommand)
+            .map(|name| format!("; did you mean the command '{name}'?")),
+    };
+    ConfigError::Invalid(format!(
+        "'{arg}' is not a valid flag{}",
+        hint.unwrap_or_default()
+    ))
+}
+
+/// What clap has against a value, without its advice for a command line.
+pub(super) fn reason(error: &clap::Error) -> String {
+    match error.source() {
+        Some(source) => source.to_string(),
+        None => error
+            .to_string()
+            .lines()
+            .next()
+            .unwrap_or_default()
+            .to_owned(),
+    }
 }

@@ -1,7 +1,7 @@
 //! From raw flags to a checked [`Config`]: defaults, etcd's checks, its messages.
 
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::auth;
@@ -13,7 +13,7 @@ use super::discovery::{self, Discovery};
 use super::error::ConfigError;
 use super::features;
 use super::flags::Flags;
-use super::http_proxy;
+use super::http_proxy::{self, ProxyMode};
 use super::initial_cluster::InitialCluster;
 use super::rotation::LogRotation;
 use super::tls;
@@ -25,6 +25,7 @@ use super::{Access, ArchiveConfig, Config, DependsOnCompat};
 const DEFAULT_NAME: &str = "default";
 const DEFAULT_PEER_URL: &str = "http://localhost:2380";
 const DEFAULT_CLIENT_URL: &str = "http://localhost:2379";
+const DEFAULT_INITIAL_CLUSTER: &str = "default=http://localhost:2380";
 /// The least and the default time that reads and writes between members may wait.
 const MIN_RAFT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often etcd's leader looks whether a downgrade is complete.
@@ -39,7 +40,7 @@ const WARN_REQUEST_BYTES: usize = 10 * 1024 * 1024;
 
 /// Applies defaults and checks. `default_host` is the address of the host's default route.
 pub(crate) fn build(
-    flags: Flags,
+    mut flags: Flags,
     default_host: Option<IpAddr>,
     warnings: &mut Vec<Warning>,
 ) -> Result<Config, ConfigError> {
@@ -47,17 +48,32 @@ pub(crate) fn build(
     let tracing = traces::read(&flags)?;
     let mut tls = tls::read(&flags, warnings)?;
     let auth = auth::read(&flags, warnings)?;
-    let enable_v2 = flags.enable_v2.unwrap_or(false);
+    let (enable_v2, v2_follows_release) = v2_api(&flags, warnings)?;
+    flags.snapshot_count.take_if(|count| *count == 0);
     let compat = release(flags.compat_version, enable_v2)?;
     let depends_on_compat = DependsOnCompat {
         compat: flags.compat_version.is_none(),
         snapshot_count: flags.snapshot_count.is_none(),
+        enable_v2: v2_follows_release,
     };
     let name = flags.name.unwrap_or_else(|| DEFAULT_NAME.to_owned());
     let data_dir = match flags.data_dir.filter(|dir| !dir.is_empty()) {
         Some(dir) => PathBuf::from(dir),
         None => PathBuf::from(format!("{name}.etcd")),
     };
+
+    let wal_dir = flags
+        .wal_dir
+        .filter(|dir| !dir.is_empty())
+        .map(PathBuf::from);
+    let http_proxy = http_proxy::read(&flags.http_proxy);
+    let may_be_proxy = http_proxy.mode != ProxyMode::Off
+        || flags.discovery.discovery_fallback == Some(true)
+            && flags
+                .discovery
+                .discovery
+                .as_ref()
+                .is_some_and(|url| !url.is_empty());
 
     let listen_given = flags.listen_client_urls.is_some();
     let client_cert_auth = flags.client_cert_auth.unwrap_or(false);
@@ -89,7 +105,7 @@ pub(crate) fn build(
     listening.check(&tls, (client_cert_auth, peer_client_cert_auth), warnings)?;
     check_advertised("--initial-advertise-peer-urls", &peer_urls)?;
     check_advertised("--advertise-client-urls", &client_urls)?;
-    if listen_given && !advertise_given {
+    if listen_given && !advertise_given && !may_be_proxy {
         return Err(invalid(
             "--advertise-client-urls is required when --listen-client-urls is set explicitly",
         ));
@@ -107,8 +123,17 @@ pub(crate) fn build(
         default_host,
     );
 
+    // etcd cannot distinguish its default from an explicit copy of it, and adapts both to the member's name.
+    if flags.from_file || name != DEFAULT_NAME {
+        flags
+            .initial_cluster
+            .take_if(|text| text == DEFAULT_INITIAL_CLUSTER);
+    }
     let static_cluster = flags.initial_cluster.as_ref();
     let static_cluster = static_cluster.is_some_and(|text| !text.is_empty());
+    flags
+        .discovery
+        .drop_stale_v2(static_cluster, &flags.inherited, warnings);
     let discovery = discovery::read(flags.discovery, static_cluster)?;
     if let (Some(Discovery::Srv { domain, .. }), Some(peer)) = (&discovery, &mut tls.peer)
         && peer.trusted_ca.is_none()
@@ -116,9 +141,14 @@ pub(crate) fn build(
         // Members of a domain may show its certificate instead of one of their own.
         peer.server_name = Some(domain.clone());
     }
-    let initial_cluster = match flags.initial_cluster {
-        Some(text) => InitialCluster::parse(&text)
-            .map_err(|e| invalid(format!("invalid --initial-cluster: {e}")))?,
+    let initial_cluster = match flags.initial_cluster.as_deref().map(InitialCluster::parse) {
+        Some(Ok(cluster)) => cluster,
+        // etcd only parses the flag when it bootstraps a member.
+        Some(Err(reason)) if has_wal(&data_dir, wal_dir.as_deref()) => {
+            warnings.push(Warning::skipped("--initial-cluster", &reason));
+            InitialCluster::default()
+        }
+        Some(Err(e)) => return Err(invalid(format!("invalid --initial-cluster: {e}"))),
         None => InitialCluster::single(&name, &peer_urls),
     };
 
@@ -153,14 +183,14 @@ pub(crate) fn build(
             .transpose()?,
         name,
         data_dir,
-        wal_dir: flags
-            .wal_dir
-            .filter(|dir| !dir.is_empty())
-            .map(PathBuf::from),
+        wal_dir,
         snapshot_count: flags
             .snapshot_count
             .unwrap_or_else(|| compat.default_snapshot_count()),
-        snapshot_catchup_entries: flags.snapshot_catchup_entries.unwrap_or(5000),
+        snapshot_catchup_entries: flags
+            .snapshot_catchup_entries
+            .filter(|n| *n > 0)
+            .unwrap_or(5000),
         heartbeat_interval: Duration::from_millis(heartbeat_ms),
         election_timeout: Duration::from_millis(election_ms),
         initial_election_tick_advance: flags.initial_election_tick_advance.unwrap_or(true),
@@ -227,7 +257,7 @@ pub(crate) fn build(
         advertise_client_urls: client_urls,
         initial_cluster,
         discovery,
-        http_proxy: http_proxy::read(&flags.http_proxy),
+        http_proxy,
         initial_cluster_is_new: flags.initial_cluster_state.unwrap_or(true),
         initial_cluster_token: flags
             .initial_cluster_token
@@ -244,6 +274,7 @@ pub(crate) fn build(
         auto_compaction: AutoCompaction::parse(
             flags.auto_compaction_mode.as_deref().unwrap_or("periodic"),
             flags.auto_compaction_retention.as_deref().unwrap_or("0"),
+            warnings,
         )?,
         log_level,
         log_rotation: match flags.enable_log_rotation {
@@ -256,7 +287,7 @@ pub(crate) fn build(
         log_outputs,
         log_format: LogFormat::parse(flags.log_format.as_deref().unwrap_or("json"))?,
         metrics: {
-            check_logger(flags.logger.as_deref())?;
+            check_logger(flags.logger.as_deref(), warnings)?;
             MetricsLevel::parse(flags.metrics.as_deref().unwrap_or("basic"), warnings)
         },
         tracing,
@@ -266,6 +297,7 @@ pub(crate) fn build(
             .unwrap_or(Duration::from_millis(100)),
         watch_progress_notify_interval: flags
             .watch_progress_notify_interval
+            .filter(|interval| !interval.is_zero())
             .unwrap_or(Duration::from_mins(10))
             .max(Duration::from_millis(100)),
         compaction_batch_limit: flags
@@ -285,6 +317,40 @@ pub(crate) fn build(
 
 fn invalid(text: impl Into<String>) -> ConfigError {
     ConfigError::Invalid(text.into())
+}
+
+fn has_wal(data_dir: &Path, wal_dir: Option<&Path>) -> bool {
+    let dir = wal_dir.map_or_else(|| data_dir.join("member/wal"), Path::to_owned);
+    let mut files = std::fs::read_dir(dir).into_iter().flatten().flatten();
+    files.any(|file| {
+        file.path()
+            .extension()
+            .is_some_and(|extension| extension == "wal")
+    })
+}
+
+/// Returns whether a new cluster serves the v2 API, and whether the version of an existing cluster overrides that.
+fn v2_api(flags: &Flags, warnings: &mut Vec<Warning>) -> Result<(bool, bool), ConfigError> {
+    let decision = match flags.compat_version {
+        _ if flags.enable_v2 != Some(true) => (false, false),
+        _ if !flags.inherited.contains("enable-v2") => (true, false),
+        Some(release) if release.has_v2_api() => (true, false),
+        Some(_) => {
+            warnings.push(Warning::Missing("enable-v2".to_owned()));
+            (false, false)
+        }
+        // etcd's sample file sets the key, so a file alone must not pin a new cluster to 3.4.
+        None => (!flags.from_file, true),
+    };
+    if let Some(error) = &flags.unsupported {
+        if decision != (false, false) {
+            return Err(error.clone());
+        }
+        warnings.push(Warning::Unwise(format!(
+            "{error}; ignoring it because the v2 API is disabled"
+        )));
+    }
+    Ok(decision)
 }
 
 /// The release that a member of a new cluster declares to be.
@@ -363,9 +429,17 @@ fn in_flight(given: Option<usize>) -> Result<usize, ConfigError> {
     }
 }
 
-fn check_logger(logger: Option<&str>) -> Result<(), ConfigError> {
+fn check_logger(logger: Option<&str>, warnings: &mut Vec<Warning>) -> Result<(), ConfigError> {
     match logger {
         None | Some("zap") => Ok(()),
+        // The default in etcd 3.4.
+        Some("capnslog") => {
+            warnings.push(Warning::skipped(
+                "--logger=capnslog",
+                "logs are always written in zap's format",
+            ));
+            Ok(())
+        }
         Some(other) => Err(invalid(format!("unknown logger option {other:?}"))),
     }
 }

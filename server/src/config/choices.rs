@@ -121,28 +121,49 @@ pub enum AutoCompaction {
 }
 
 impl AutoCompaction {
-    pub(super) fn parse(mode: &str, retention: &str) -> Result<Self, ConfigError> {
-        if !matches!(mode, "periodic" | "revision") {
+    pub(super) fn parse(
+        mode: &str,
+        retention: &str,
+        warnings: &mut Vec<Warning>,
+    ) -> Result<Self, ConfigError> {
+        if !matches!(mode, "periodic" | "revision" | "") {
             return Err(invalid(format!("unknown auto-compaction-mode {mode:?}")));
         }
         if retention.is_empty() {
             return Ok(Self::Off);
         }
-        if let Ok(number) = retention.parse::<u32>() {
-            return match (mode, number) {
-                (_, 0) => Ok(Self::Off),
-                ("revision", n) => Ok(Self::Revision(i64::from(n))),
-                (_, hours) => Ok(Self::Periodic(Duration::from_secs(u64::from(hours) * 3600))),
-            };
+        if let Ok(number @ 0..) = retention.parse::<i64>() {
+            return Ok(match (mode, number) {
+                (_, 0) => Self::Off,
+                ("revision", n) => Self::Revision(n),
+                ("periodic", hours) => {
+                    let hours = u32::try_from(hours).unwrap_or(u32::MAX);
+                    Self::Periodic(Duration::from_hours(hours.into()))
+                }
+                // etcd 3.4 and 3.5 accept an empty mode and never compact.
+                _ => {
+                    warnings.push(Warning::skipped(
+                        "--auto-compaction-retention",
+                        "--auto-compaction-mode is empty",
+                    ));
+                    Self::Off
+                }
+            });
         }
         let period = parse_duration(retention)
             .map_err(|e| invalid(format!("error parsing --auto-compaction-retention: {e}")))?;
         match (mode, period) {
             (_, Duration::ZERO) => Ok(Self::Off),
             ("periodic", period) => Ok(Self::Periodic(period)),
-            _ => Err(invalid(format!(
-                "error parsing --auto-compaction-retention: mode {mode:?} takes a number, found {retention:?}"
-            ))),
+            ("revision", period) => {
+                let revisions = i64::try_from(period.as_nanos()).unwrap_or(i64::MAX);
+                warnings.push(Warning::Unwise(format!(
+                    "--auto-compaction-retention={retention} keeps {revisions} revisions in revision mode, as in etcd; \
+                     use --auto-compaction-mode=periodic to retain history by time"
+                )));
+                Ok(Self::Revision(revisions))
+            }
+            _ => Err(invalid("undefined auto-compaction-mode".to_owned())),
         }
     }
 }
@@ -165,12 +186,12 @@ pub enum LogLevel {
 
 impl LogLevel {
     pub(super) fn parse(text: &str) -> Result<Self, ConfigError> {
-        match text {
-            "debug" | "DEBUG" => Ok(Self::Debug),
-            "info" | "INFO" | "" => Ok(Self::Info),
-            "warn" | "WARN" => Ok(Self::Warn),
-            "error" | "ERROR" => Ok(Self::Error),
-            "dpanic" | "DPANIC" | "panic" | "PANIC" | "fatal" | "FATAL" => Ok(Self::Fatal),
+        match text.to_ascii_lowercase().as_str() {
+            "debug" => Ok(Self::Debug),
+            "info" | "" => Ok(Self::Info),
+            "warn" | "warning" => Ok(Self::Warn),
+            "error" => Ok(Self::Error),
+            "dpanic" | "panic" | "fatal" => Ok(Self::Fatal),
             other => Err(invalid(format!(
                 "unknown --log-level {other:?}: expected debug, info, warn, error, panic or fatal"
             ))),
@@ -210,7 +231,7 @@ impl LogOutput {
                 "default" | "stderr" => Self::Stderr,
                 "stdout" => Self::Stdout,
                 "systemd/journal" => Self::Journal,
-                path => Self::File(PathBuf::from(path)),
+                path => Self::File(PathBuf::from(path.strip_prefix("file://").unwrap_or(path))),
             };
             if !outputs.contains(&output) {
                 outputs.push(output);

@@ -29,8 +29,8 @@ impl CompatVersion {
         match self {
             Self::V34 => "3.4.45",
             Self::V35 => "3.5.30",
-            Self::V36 => "3.6.14",
-            Self::V37 => "3.7.1",
+            Self::V36 => "3.6.17",
+            Self::V37 => "3.7.4",
         }
     }
 

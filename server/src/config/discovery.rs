@@ -1,6 +1,7 @@
 //! How members of a new cluster find each other, where `--initial-cluster` does not say it.
 //!
 //! Source of the checks and texts: `Validate` in etcd's `server/embed/config.go`.
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use varve_tls::TlsFiles;
 
 use super::error::ConfigError;
 use super::values::{parse_bool, parse_duration};
+use super::warning::Warning;
 
 /// The flags, as clap reads them.
 #[derive(clap::Args, Clone, Debug, Default)]
@@ -68,6 +70,32 @@ pub(crate) struct DiscoveryFlags {
     /// The user's password
     #[arg(long, value_name = "PASSWORD")]
     pub discovery_password: Option<String>,
+}
+
+impl DiscoveryFlags {
+    /// Drops v2 discovery variables and keys that conflict with another bootstrap method. etcd 3.7 ignores them.
+    pub(super) fn drop_stale_v2(
+        &mut self,
+        static_cluster: bool,
+        inherited: &BTreeSet<String>,
+        warnings: &mut Vec<Warning>,
+    ) {
+        let mut others = self.discovery_srv.iter().chain(&self.discovery_endpoints);
+        if !static_cluster && others.all(String::is_empty) {
+            return;
+        }
+        for (name, value) in [
+            ("discovery", &mut self.discovery),
+            ("discovery-proxy", &mut self.discovery_proxy),
+        ] {
+            if inherited.contains(name) && given(value.take()).is_some() {
+                warnings.push(Warning::skipped(
+                    name,
+                    "another bootstrap method is configured",
+                ));
+            }
+        }
+    }
 }
 
 /// A way to find the other members.
@@ -174,9 +202,12 @@ pub(super) fn read(
 
 fn client(endpoints: &str, flags: DiscoveryFlags) -> ClientConfig {
     let path = |file: Option<String>| given(file).map(PathBuf::from);
-    let certified = flags.discovery_cert.is_some()
-        || flags.discovery_key.is_some()
-        || flags.discovery_cacert.is_some();
+    let files = [
+        &flags.discovery_cert,
+        &flags.discovery_key,
+        &flags.discovery_cacert,
+    ];
+    let certified = files.into_iter().flatten().any(|file| !file.is_empty());
     let tls = (certified
         || flags.discovery_insecure_transport == Some(false)
         || flags.discovery_insecure_skip_tls_verify == Some(true))

@@ -90,6 +90,13 @@ pub(super) fn read(flags: &Flags, warnings: &mut Vec<Warning>) -> Result<Feature
         ),
     ] {
         let Some(value) = value else { continue };
+        if asked.contains_key(&gate) && flags.inherited.contains(flag) {
+            warnings.push(Warning::skipped(
+                flag,
+                &format!("feature gate {} is already set", name(gate)),
+            ));
+            continue;
+        }
         if asked.insert(gate, value).is_some() {
             let name = name(gate);
             return Err(ConfigError::Invalid(format!(

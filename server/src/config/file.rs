@@ -1,45 +1,37 @@
 //! `--config-file`: a member configured by a file instead of flags and variables.
 //!
 //! As in etcd, a file replaces them all: whatever else was typed or stands in the environment has no effect, save a few
-//! flags that etcd's file has no keys for ([`BESIDE`]). [`settings`] turns keys into flags, so that both ways share every
+//! flags that etcd's file has no keys for ([`applies_with_file`]). [`settings`] turns keys into flags, so that both ways share every
 //! check.
 
 mod settings;
 mod yaml;
 
 use std::collections::BTreeSet;
-use std::error::Error as _;
 
 use clap::CommandFactory;
 use settings::{CLIENT_ALLOWED_CN, CLIENT_SKIP_SAN, Setting};
 
-use super::argv::{self, Typed};
-use super::compat::CompatVersion;
+use super::argv::{self, Typed, reason};
 use super::environment::Environment;
 use super::error::ConfigError;
 use super::flags::Flags;
+use super::known::Refusal;
 use super::values::parse_bool;
 use super::warning::Warning;
 use super::{Run, build, known};
 
-/// Typed flags that count beside a file: our own, and two that etcd keeps outside of what a file replaces.
-const BESIDE: [&str; 10] = [
-    "archive",
-    "archive-keep",
-    "archive-lag",
-    "archive-max-bytes",
-    "backend",
-    "compat-version",
-    "console",
-    "max-in-flight-bytes",
-    "raft-read-timeout",
-    "raft-write-timeout",
-];
+/// Whether a flag still applies when a file is used: Varve's own flags, and two that etcd has no keys for.
+fn applies_with_file(flag: &str) -> bool {
+    known::OWN.contains(&flag) || matches!(flag, "raft-read-timeout" | "raft-write-timeout")
+}
 
 /// Keys whose empty or zero value leaves the default.
-const EMPTY_IS_DEFAULT: [&str; 4] = [
+const EMPTY_IS_DEFAULT: [&str; 6] = [
+    "discovery-fallback",
     "initial-cluster-state",
     "log-outputs",
+    "proxy",
     "self-signed-cert-validity",
     "warning-unary-request-duration",
 ];
@@ -65,8 +57,26 @@ pub(super) fn load(
         ConfigError::Invalid(format!("cannot read the configuration file {path}: {e}"))
     };
     let text = std::fs::read(path).map_err(|e| unreadable(&e))?;
-    let text = String::from_utf8(text).map_err(|e| unreadable(&e.utf8_error()))?;
+    let text = decode(&text).map_err(|e| unreadable(&e))?;
     configure(path, &text, typed, environment)
+}
+
+/// Decodes UTF-8, or UTF-16 with a byte order mark, as etcd's YAML parser does.
+fn decode(bytes: &[u8]) -> Result<String, String> {
+    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
+        let (pairs, []) = bytes.as_chunks() else {
+            return Err("truncated UTF-16 character".to_owned());
+        };
+        let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
+        String::from_utf16(&units).map_err(|error| error.to_string())
+    };
+    match bytes {
+        [0xff, 0xfe, text @ ..] => utf16(text, u16::from_le_bytes),
+        [0xfe, 0xff, text @ ..] => utf16(text, u16::from_be_bytes),
+        [0xef, 0xbb, 0xbf, text @ ..] | text => {
+            String::from_utf8(text.to_vec()).map_err(|error| error.to_string())
+        }
+    }
 }
 
 /// A member from the text of a file.
@@ -84,6 +94,12 @@ pub(super) fn configure(
     }];
     warnings.extend(read.unknown.into_iter().map(Warning::UnknownKey));
 
+    for (key, reason) in &read.stale {
+        warnings.push(Warning::skipped(key, reason));
+    }
+
+    let present: BTreeSet<&str> = read.known.iter().map(|setting| setting.flag).collect();
+    let mut unsupported = None;
     let table = argv::table(&Flags::command());
     let mut given = BTreeSet::new();
     // A file may name other listeners without saying what to advertise.
@@ -98,46 +114,54 @@ pub(super) fn configure(
         match (flag, known) {
             (CLIENT_ALLOWED_CN, _) => client_cns = Some(value),
             (CLIENT_SKIP_SAN, _) => client_skips_san = parse_bool(&value).ok(),
-            (_, Some(known)) => {
-                given.insert(flag.to_owned());
-                warnings.extend(known.old_name(flag));
-                let arg = format!("--{}={value}", known.name);
-                Flags::read(std::slice::from_ref(&arg))
-                    .map_err(|e| wrong(format!("{key}: {}", reason(&e))))?;
-                args.push(arg);
+            (_, Some(known)) if known.name != flag && present.contains(known.name.as_str()) => {
+                warnings.push(Warning::skipped(
+                    &key,
+                    &format!("{} is already set", known.name),
+                ));
             }
-            (_, None) => warnings.extend(without_flag(flag, &value).map_err(wrong)?),
+            (_, Some(known)) => {
+                let arg = format!("--{}={value}", known.name);
+                match Flags::read(std::slice::from_ref(&arg)) {
+                    Ok(_) => {
+                        given.insert(flag.to_owned());
+                        warnings.extend(known.old_name(flag));
+                        args.push(arg);
+                    }
+                    Err(e) if known::is_removed(flag) => {
+                        warnings.push(Warning::skipped(&key, &reason(&e)))
+                    }
+                    Err(e) => return Err(wrong(format!("{key}: {}", reason(&e)))),
+                }
+            }
+            (_, None) => match known::unsupported(flag).map(|flag| flag.accept(&value)) {
+                None => warnings.push(Warning::UnknownKey(key)),
+                Some(Ok(warning)) => warnings.extend(warning),
+                // etcd validates these values on the command line only.
+                Some(Err(Refusal::Malformed(reason))) => {
+                    warnings.push(Warning::skipped(&key, &reason))
+                }
+                Some(Err(refusal)) => {
+                    let error = refusal.into_error(flag, &value, ConfigError::Invalid);
+                    unsupported = Some(wrong(error.to_string()));
+                }
+            },
         }
     }
-    argv::one_name(&table, &given)?;
     args.extend(typed.args.iter().filter(|arg| is_beside(arg)).cloned());
     let mut flags = Flags::read(&args).map_err(|e| wrong(reason(&e)))?;
-    let has_v2_api = flags.compat_version.is_some_and(CompatVersion::has_v2_api);
-    if flags.enable_v2 == Some(true) && !has_v2_api {
-        // etcd's sample file switches it on, so this may be nobody's wish.
-        flags.enable_v2 = None;
-        warnings.push(Warning::Missing("enable-v2".to_owned()));
-    }
+    flags.inherited = given;
+    flags.from_file = true;
+    flags.unsupported = unsupported;
     flags.client_cert_allowed_cn = client_cns;
     flags.client_skip_client_san_verification = client_skips_san;
     let config = build::build(flags, environment.default_host, &mut warnings)?;
     Ok(Run { config, warnings })
 }
 
-/// A key whose flag has no implementation.
-fn without_flag(flag: &'static str, value: &str) -> Result<Option<Warning>, String> {
-    let Some(unsupported) = known::unsupported(flag) else {
-        return Ok(Some(Warning::UnknownKey(flag.to_owned())));
-    };
-    unsupported.accept(value).map_err(|refusal| {
-        let error = refusal.into_error(flag, value, ConfigError::Invalid);
-        error.to_string()
-    })
-}
-
 fn is_beside(arg: &str) -> bool {
     let name = arg.trim_start_matches('-').split('=').next();
-    name.is_some_and(|name| BESIDE.contains(&name))
+    name.is_some_and(applies_with_file)
 }
 
 /// What was typed or stands in the environment in vain.
@@ -145,7 +169,7 @@ fn ignored(typed: &Typed, environment: &Environment) -> Vec<String> {
     let flags = typed
         .given
         .iter()
-        .filter(|flag| *flag != "config-file" && !BESIDE.contains(&flag.as_str()))
+        .filter(|flag| *flag != "config-file" && !applies_with_file(flag))
         .map(|flag| format!("--{flag}"));
     let variables = environment
         .variables
@@ -154,19 +178,6 @@ fn ignored(typed: &Typed, environment: &Environment) -> Vec<String> {
         .filter(|name| name.starts_with("ETCD_") && *name != "ETCD_CONFIG_FILE")
         .filter(|name| !known::FOREIGN_VARIABLES.contains(&name.as_str()));
     flags.chain(variables.cloned()).collect()
-}
-
-/// What clap has against a value, without its advice for a command line.
-fn reason(error: &clap::Error) -> String {
-    match error.source() {
-        Some(source) => source.to_string(),
-        None => error
-            .to_string()
-            .lines()
-            .next()
-            .unwrap_or_default()
-            .to_owned(),
-    }
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 //! Everything is optional here: whether a flag was given matters for defaults that depend on another
 //! flag. Defaults and checks are in `build.rs`. Old names are aliases, so that a flag keeps one field.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::{CommandFactory, FromArgMatches, Parser};
@@ -10,6 +11,7 @@ use clap::{CommandFactory, FromArgMatches, Parser};
 use super::choices::{ConsoleMode, cluster_is_new};
 use super::compat::CompatVersion;
 use super::discovery::DiscoveryFlags;
+use super::error::ConfigError;
 use super::gates::check_gates;
 use super::http_proxy::HttpProxyFlags;
 use super::url::UrlList;
@@ -448,6 +450,16 @@ pub(crate) struct Flags {
     /// Do not compare the addresses in a client's certificate with where it connects from: the same.
     #[arg(skip)]
     pub client_skip_client_san_verification: Option<bool>,
+    /// Names of the settings that came from a variable or a file. Unlike flags, these can outlive the etcd release
+    /// that read them, because etcd ignores unknown variables and keys.
+    #[arg(skip)]
+    pub inherited: BTreeSet<String>,
+    /// Whether the settings came from a configuration file.
+    #[arg(skip)]
+    pub from_file: bool,
+    /// The error for an unsupported v2 option. It only applies if the v2 API is enabled.
+    #[arg(skip)]
+    pub unsupported: Option<ConfigError>,
 }
 
 impl Flags {

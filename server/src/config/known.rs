@@ -120,9 +120,39 @@ pub(crate) const IGNORED: &[&str] = &[
     "peer-election-timeout",
     "retry-interval",
     "snapshot",
+    "test.coverprofile",
+    "test.outputdir",
     "v",
     "vv",
 ];
+
+/// Flags that only Varve has.
+pub(crate) const OWN: &[&str] = &[
+    "archive",
+    "archive-keep",
+    "archive-lag",
+    "archive-max-bytes",
+    "backend",
+    "compat-version",
+    "console",
+    "max-in-flight-bytes",
+];
+
+/// Whether etcd removed this setting by 3.7, and therefore ignores it in the environment and in a file.
+pub(crate) fn is_removed(name: &str) -> bool {
+    name.starts_with("experimental-")
+        || name.starts_with("proxy")
+        || matches!(
+            name,
+            "debug"
+                | "discovery"
+                | "discovery-fallback"
+                | "discovery-proxy"
+                | "enable-v2"
+                | "log-output"
+                | "log-package-levels"
+        )
+}
 
 /// Variables that start with `ETCD_` and belong to something else than a flag.
 pub(crate) const FOREIGN_VARIABLES: &[&str] = &["ETCD_UNSUPPORTED_ARCH", "ETCD_VERIFY"];
@@ -137,10 +167,11 @@ pub(crate) fn differences() -> String {
     let moot = [names(moot), IGNORED.to_vec()].concat();
     format!(
         "Differences from etcd:\n\n\
-         Only here: --archive, --archive-keep, --archive-lag, --archive-max-bytes, --backend, --compat-version, --console, --max-in-flight-bytes. They count beside a configuration file.\n\n\
-         Not supported yet, and refused unless their value asks for nothing: {}.\n\n\
-         Taken without effect: {}.\n\n\
-         Flags that etcd renamed are taken under each of their names (--experimental-...).",
+         Varve-only flags, which also apply when --config-file is used: {}.\n\n\
+         Not supported, and rejected if the v2 API is enabled: {}.\n\n\
+         Accepted but ignored: {}.\n\n\
+         Flags that etcd has renamed are also accepted under their old names (--experimental-...).",
+        list(OWN.to_vec()),
         list(names(missing)),
         list(moot),
     )

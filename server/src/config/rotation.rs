@@ -52,6 +52,7 @@ impl LogRotation {
             };
             match &*key.to_ascii_lowercase() {
                 _ if value.is_null() => {}
+                "maxage" | "maxbackups" if value.as_i64().is_some_and(i64::is_negative) => {}
                 "maxsize" => {
                     rotation.max_bytes = match u64::from(number()?) {
                         0 => DEFAULT_MEBIBYTES * MEBIBYTE,

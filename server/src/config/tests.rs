@@ -162,19 +162,23 @@ fn values_that_cannot_be_used_end_with_1() {
         1,
     );
     refused(&["--log-level", "loud"], "unknown --log-level", 1);
-    refused(&["--logger", "capnslog"], "unknown logger option", 1);
+    refused(&["--logger", "syslog"], "unknown logger option", 1);
     refused(&["--initial-cluster", "a=nope"], "URL scheme must be", 1);
 }
 
 #[test]
 fn flags_without_an_implementation_are_refused_by_name_unless_they_ask_for_what_we_do() {
     refused(
-        &["--experimental-enable-v2v3", "x"],
+        &["--enable-v2", "--experimental-enable-v2v3", "x"],
         "--experimental-enable-v2v3 is not supported yet by this version of varve",
         2,
     );
     refused(&["--backend", "rocks"], "expected btree or lsm", 1);
-    let e = parse_with(&[], &env(&[("ETCD_EXPERIMENTAL_ENABLE_V2V3", "x")])).unwrap_err();
+    let e = parse_with(
+        &["--enable-v2"],
+        &env(&[("ETCD_EXPERIMENTAL_ENABLE_V2V3", "x")]),
+    )
+    .unwrap_err();
     assert_eq!(
         e,
         ConfigError::NotSupportedYet {
@@ -324,7 +328,7 @@ fn the_initial_cluster_must_hold_this_member_under_its_urls() {
 
 #[test]
 fn automatic_compaction_is_read_in_both_modes() {
-    let mode = |m: &str, r: &str| AutoCompaction::parse(m, r);
+    let mode = |m: &str, r: &str| AutoCompaction::parse(m, r, &mut Vec::new());
     assert_eq!(mode("periodic", "0").unwrap(), AutoCompaction::Off);
     assert_eq!(mode("revision", "0").unwrap(), AutoCompaction::Off);
     assert_eq!(
@@ -340,9 +344,9 @@ fn automatic_compaction_is_read_in_both_modes() {
         AutoCompaction::Revision(1000)
     );
     for (m, r) in [
-        ("revision", "5m"),
+        ("revision", "x"),
         ("periodic", "x"),
-        ("", "1"),
+        ("", "1h"),
         ("periodic", "-1"),
     ] {
         assert!(mode(m, r).is_err(), "{m} {r}");
@@ -423,7 +427,7 @@ fn help_and_version_are_printed() {
         Parsed::Print(text) => text,
         Parsed::Run(_) => panic!("{arg} started a member"),
     };
-    assert!(print("--version").contains("etcd Version: 3.7.1"));
+    assert!(print("--version").contains("etcd Version: 3.7.4"));
     for arg in ["-h", "--help"] {
         let help = print(arg);
         assert!(help.contains("--initial-cluster-token"), "{arg}");

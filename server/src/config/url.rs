@@ -6,6 +6,8 @@
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
+use super::values::parse_digits;
+
 /// How a URL is spoken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
@@ -36,6 +38,8 @@ impl Scheme {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Url {
     scheme: Scheme,
+    /// `://`, or `:` in the short form `unix:/path`.
+    separator: &'static str,
     authority: String,
     host: String,
     port: u16,
@@ -48,7 +52,10 @@ impl Url {
     /// The text etcd's `types.NewURLs` would give.
     pub fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim();
-        let (scheme, rest) = text.split_once("://").unwrap_or(("", text));
+        let is_short =
+            !text.contains("://") && matches!(text.split_once(":/"), Some(("unix" | "unixs", _)));
+        let separator = if is_short { ":" } else { "://" };
+        let (scheme, rest) = text.split_once(separator).unwrap_or(("", text));
         // Go writes schemes in lower case.
         let scheme = match scheme.to_ascii_lowercase().as_str() {
             "http" => Scheme::Http,
@@ -65,6 +72,7 @@ impl Url {
             let authority = rest.to_owned();
             return Ok(Self {
                 scheme,
+                separator,
                 host: authority.clone(),
                 authority,
                 port: 0,
@@ -87,9 +95,10 @@ impl Url {
             let odd = odd.escape_ascii();
             return Err(format!("invalid character \"{odd}\" in host name: {text}"));
         }
-        let port = port.parse::<u16>().map_err(|_| form())?;
+        let port = parse_digits(port, 10).ok_or_else(form)?;
         Ok(Self {
             scheme,
+            separator,
             authority: authority.to_owned(),
             host: host.to_owned(),
             port,
@@ -140,6 +149,7 @@ impl Url {
     pub(crate) fn with_address(&self, host: IpAddr, port: u16) -> Self {
         Self {
             scheme: self.scheme,
+            separator: self.separator,
             authority: SocketAddr::from((host, port)).to_string(),
             host: host.to_string(),
             port,
@@ -159,14 +169,20 @@ impl Url {
 
 impl fmt::Display for Url {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}://{}", self.scheme.as_str(), self.authority)
+        write!(
+            f,
+            "{}{}{}",
+            self.scheme.as_str(),
+            self.separator,
+            self.authority
+        )
     }
 }
 
 /// By text, which is the order etcd sorts a list of URLs in.
 impl Ord for Url {
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
-        (self.scheme.as_str(), &self.authority).cmp(&(other.scheme.as_str(), &other.authority))
+        self.to_string().cmp(&other.to_string())
     }
 }
 

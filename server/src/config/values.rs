@@ -2,6 +2,14 @@
 
 use std::time::Duration;
 
+/// Parses like Go's `strconv.ParseUint` with an explicit base. Unlike Rust's parser, it rejects a leading `+`.
+pub(crate) fn parse_digits<T: TryFrom<u64>>(text: &str, base: u32) -> Option<T> {
+    let number = u64::from_str_radix(text, base)
+        .ok()
+        .filter(|_| !text.starts_with('+'))?;
+    T::try_from(number).ok()
+}
+
 /// Reads what Go's `strconv.ParseBool` reads.
 pub(crate) fn parse_bool(text: &str) -> Result<bool, String> {
     match text {
@@ -30,10 +38,10 @@ fn parse_unsigned(text: &str) -> Option<u64> {
         }
         after_digit = byte != b'_';
     }
-    if !after_digit || digits.starts_with('+') {
+    if !after_digit {
         return None;
     }
-    u64::from_str_radix(&digits.replace('_', ""), base).ok()
+    parse_digits(&digits.replace('_', ""), base)
 }
 
 /// Reads a number without a sign, into any type it fits.

@@ -1,5 +1,7 @@
 //! What is odd about a configuration that works.
 
+use std::fmt;
+
 /// Something the operator should know that is no reason not to start.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
@@ -31,4 +33,45 @@ pub enum Warning {
     },
     /// A key of the configuration file that nothing reads.
     UnknownKey(String),
+}
+
+impl Warning {
+    /// A warning about a stale or unusable setting that is ignored.
+    pub(super) fn skipped(setting: &str, reason: &str) -> Self {
+        Self::Unwise(format!("ignoring {setting}: {reason}"))
+    }
+}
+
+impl fmt::Display for Warning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Ignored(flag) => write!(f, "--{flag} has no effect, as in etcd"),
+            Self::Missing(name) => write!(
+                f,
+                "ignoring {name}: it requires --compat-version 3.4 or 3.5"
+            ),
+            Self::UnknownVariable(variable) => {
+                // The value may be a secret.
+                let name = variable.split('=').next().unwrap_or_default();
+                write!(f, "unrecognized environment variable {name}")
+            }
+            Self::NoObject(name) => write!(
+                f,
+                "{name} is specific to etcd's implementation and has no effect"
+            ),
+            Self::OldName { given, current } => {
+                write!(f, "--{given} is deprecated; use --{current}")
+            }
+            Self::Unwise(text) => f.write_str(text),
+            Self::FromFile { path, ignored } if ignored.is_empty() => {
+                write!(f, "read the configuration file {path}")
+            }
+            Self::FromFile { path, ignored } => write!(
+                f,
+                "read the configuration file {path}; ignoring {}",
+                ignored.join(", ")
+            ),
+            Self::UnknownKey(key) => write!(f, "ignoring unknown configuration file key {key}"),
+        }
+    }
 }

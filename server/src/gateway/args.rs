@@ -5,6 +5,7 @@ use varve_tls::TlsFiles;
 
 use crate::config::{parse_bool, parse_duration, split_host_port};
 use crate::dns::{self, Target};
+use crate::launch::list_item;
 
 /// How long the handshake with a discovered member may take.
 const HANDSHAKE: Duration = Duration::from_secs(5);
@@ -13,7 +14,8 @@ const HANDSHAKE: Duration = Duration::from_secs(5);
 #[derive(clap::Parser, Debug)]
 #[command(
     about = "Pass connections of clients on to the members of a cluster",
-    disable_help_subcommand = true
+    disable_help_subcommand = true,
+    args_override_self = true
 )]
 pub(super) enum Args {
     /// Start the gateway
@@ -31,6 +33,7 @@ pub(super) struct Start {
         long,
         value_name = "ENDPOINTS",
         value_delimiter = ',',
+        value_parser = list_item,
         default_value = "127.0.0.1:2379"
     )]
     endpoints: Vec<String>,

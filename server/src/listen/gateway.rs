@@ -30,7 +30,7 @@ use varve_proto::json::{self, Dialect};
 use crate::config::CompatVersion;
 use crate::rpc::{
     Account, Budget, Code, HttpBody, HttpHandler, Kind, Peer, RequestCtx, RequestStream, Services,
-    Status, call_stream, call_unary,
+    Status, call_stream, call_unary, discard, should_drain,
 };
 use answer::Answer;
 use texts::Texts;
@@ -92,13 +92,19 @@ impl<S: Services> Gateway<S> {
 
     async fn answer(self, request: Request<HttpBody>, peer: Peer) -> Response<HttpBody> {
         let dialect = self.dialect;
-        let Some(method) = routes::find(request.uri().path()) else {
-            return answer::routing(StatusCode::NOT_FOUND, dialect).into_response();
-        };
         let upgrades = websocket::is_asked_for(request.headers());
-        if request.method() != HttpMethod::POST && !upgrades {
-            return answer::routing(StatusCode::METHOD_NOT_ALLOWED, dialect).into_response();
-        }
+        let drain = should_drain(&request);
+        let method = match routes::find(request.uri().path()) {
+            Some(method) if request.method() == HttpMethod::POST || upgrades => method,
+            found => {
+                if drain {
+                    discard(request.into_body().into_data_stream()).await;
+                }
+                let status =
+                    found.map_or(StatusCode::NOT_FOUND, |_| StatusCode::METHOD_NOT_ALLOWED);
+                return answer::routing(status, dialect).into_response();
+            }
+        };
         let account = request.extensions().get::<Arc<Account>>().cloned();
         let account = account.unwrap_or_else(|| self.budget.account());
         let held = Arc::clone(&account);
@@ -108,15 +114,17 @@ impl<S: Services> Gateway<S> {
         };
         if upgrades {
             let limit_bytes = texts::limit(self.limit_bytes);
-            let call = move |pieces| self.call(ctx, pieces);
+            let call = move |pieces| self.call(ctx, pieces, false);
             return websocket::upgrade(request, limit_bytes, call);
         }
         let pieces = request.into_body().into_data_stream();
-        self.call(ctx, pieces).await.into_response_held_by(held)
+        self.call(ctx, pieces, drain)
+            .await
+            .into_response_held_by(held)
     }
 
-    /// Carries out a call whose JSON arrives in `pieces`.
-    async fn call<P, E>(self, ctx: RequestCtx, pieces: P) -> Answer
+    /// Carries out a call whose JSON arrives in `pieces`. With `drain`, a unary call first reads them to the end.
+    async fn call<P, E>(self, ctx: RequestCtx, pieces: P, drain: bool) -> Answer
     where
         P: Stream<Item = Result<Bytes, E>> + Send + Unpin + 'static,
         E: Send + 'static,
@@ -140,6 +148,9 @@ impl<S: Services> Gateway<S> {
         };
         let requests = match method.kind() {
             Kind::Unary => {
+                if drain {
+                    texts.discard_rest().await;
+                }
                 let message = first.unwrap_or_default();
                 let outcome = call_unary(&*self.services, ctx, message).await;
                 return answer::unary(outcome, messages.response, dialect);

@@ -8,12 +8,15 @@
 
 mod access;
 mod checks;
+mod gzip;
 mod health;
+mod path;
 mod pprof;
 mod response;
 mod times;
 mod vars;
 
+use std::borrow::Cow;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -21,6 +24,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full};
+use percent_encoding::percent_decode_str;
 use varve_console::Console;
 use varve_raftnode::ClusterProgress;
 
@@ -28,7 +32,7 @@ use super::gateway;
 use super::v2::{self, V2Api};
 use crate::config::{CompatVersion, Config, split_host_port};
 use crate::observe::metrics::{Metrics, Sample};
-use crate::rpc::{HttpBody, HttpHandler, Peer, ShortWay};
+use crate::rpc::{HttpBody, HttpHandler, Peer, ShortWay, discard, should_drain};
 use access::AccessControl;
 pub(crate) use times::When;
 
@@ -76,6 +80,7 @@ pub(crate) struct Operations<P> {
     compat: CompatVersion,
     /// Whether profiles are given out.
     profiles: bool,
+    has_gateway: bool,
 }
 
 impl<P: Probe> Operations<P> {
@@ -87,6 +92,7 @@ impl<P: Probe> Operations<P> {
             access,
             compat: config.compat,
             profiles: config.enable_pprof,
+            has_gateway: config.enable_grpc_gateway,
         }
     }
 
@@ -106,6 +112,12 @@ impl<P: Probe> Operations<P> {
                     .await
             }
         };
+        if uri.path() == "/metrics"
+            && request.method() != Method::OPTIONS
+            && response.status().is_success()
+        {
+            gzip::negotiate(request.headers(), &mut response);
+        }
         if listener == Listener::Client {
             response.headers_mut().extend(self.access.marks(request));
         }
@@ -126,7 +138,7 @@ impl<P: Probe> Operations<P> {
                 Some(response::error(StatusCode::NOT_FOUND, text))
             }
             // There is no check in etcd.
-            Listener::Metrics => None,
+            Listener::Metrics => path::redirect(request, false, self.compat),
             Listener::Client => {
                 // A name that was resolved to our address by somebody else is on no certificate of ours.
                 if !peer.secure
@@ -140,7 +152,16 @@ impl<P: Probe> Operations<P> {
                                 ignored and not used as expected";
                     return Some(response::error(StatusCode::BAD_REQUEST, text));
                 }
-                (*request.method() == Method::OPTIONS).then(|| response::empty(StatusCode::OK))
+                if *request.method() == Method::OPTIONS {
+                    return Some(response::empty(StatusCode::OK));
+                }
+                let is_subtree = match request.uri().path() {
+                    "/v3" => self.has_gateway,
+                    "/debug/pprof" => self.profiles,
+                    path if has_own_router(path) => return None,
+                    _ => false,
+                };
+                path::redirect(request, is_subtree, self.compat)
             }
         }
     }
@@ -232,6 +253,11 @@ impl<P: Probe> Operations<P> {
     }
 }
 
+/// These paths can contain keys, so their handlers decode and redirect them.
+fn has_own_router(path: &str) -> bool {
+    v2::serves(path) || Console::serves(path)
+}
+
 /// Everything but GET is refused before anything is looked up.
 async fn get(method: &Method, answer: impl Future<Output = Response<Bytes>>) -> Response<Bytes> {
     if *method == Method::GET {
@@ -308,7 +334,12 @@ impl<P: Probe> HttpListener<P> {
 
     async fn answer(&self, request: Request<HttpBody>, peer: Peer) -> Response<HttpBody> {
         // Without the body, the rest can be shared across threads.
-        let (parts, body) = request.into_parts();
+        let (mut parts, body) = request.into_parts();
+        if !has_own_router(parts.uri.path())
+            && let Some(uri) = path::decoded(&parts.uri)
+        {
+            parts.uri = uri;
+        }
         let request = Request::from_parts(parts, ());
         let operations = &self.operations;
         if let Some(console) = &self.console
@@ -321,12 +352,20 @@ impl<P: Probe> HttpListener<P> {
             };
         }
         let Some(handler) = self.handler(request.uri().path()) else {
+            if should_drain(&request) {
+                discard(body.into_data_stream()).await;
+            }
             let response = operations.respond(&request, self.listener, &peer).await;
             return response.map(whole);
         };
         let mut headers: HeaderMap = operations.access.marks(&request).into_iter().collect();
         let mut response = match operations.early(&request, self.listener, &peer) {
-            Some(response) => response.map(whole),
+            Some(response) => {
+                if should_drain(&request) {
+                    discard(body.into_data_stream()).await;
+                }
+                response.map(whole)
+            }
             None => handler.handle(request.map(|()| body), peer).await,
         };
         // In Go's order, which sorts names.
@@ -392,13 +431,16 @@ impl<P: Probe> ShortWay for HttpListener<P> {
 struct Query<'a>(&'a str);
 
 impl<'a> Query<'a> {
-    fn pairs(self) -> impl Iterator<Item = (&'a str, &'a str)> {
+    fn pairs(self) -> impl Iterator<Item = (Cow<'a, str>, Cow<'a, str>)> {
         let parts = self.0.split('&').filter(|part| !part.is_empty());
-        parts.map(|part| part.split_once('=').unwrap_or((part, "")))
+        let decode = |text| percent_decode_str(text).decode_utf8_lossy();
+        parts
+            .map(|part| part.split_once('=').unwrap_or((part, "")))
+            .map(move |(name, value)| (decode(name), decode(value)))
     }
 
-    /// The values of a name, without empty ones. The names we compare them with need no decoding.
-    fn all(self, name: &'a str) -> impl Iterator<Item = &'a str> {
+    /// The values of a name, without empty ones.
+    fn all(self, name: &'a str) -> impl Iterator<Item = Cow<'a, str>> {
         self.pairs()
             .filter(move |(n, v)| *n == name && !v.is_empty())
             .map(|(_, v)| v)

@@ -3,9 +3,10 @@
 //! Called once, before anything of the data directory is touched, so that a port in use leaves the directory alone.
 use std::io;
 use std::net::{Ipv6Addr, SocketAddr, ToSocketAddrs as _};
+use std::os::unix::fs::FileTypeExt as _;
 use std::path::Path;
 
-use socket2::{Domain, Protocol, Socket, Type};
+use socket2::{Domain, Protocol, SockAddr, Socket, Type};
 use tokio::net::{TcpListener, UnixListener};
 use tokio::runtime::Handle;
 use varve_tls::{ServerTls, TlsError, TlsFiles};
@@ -40,7 +41,7 @@ pub(crate) struct ClientPorts {
 
 /// Binds what clients use. Must be called within a tokio runtime.
 pub(crate) fn bind_clients(config: &Config) -> Result<ClientPorts, StartError> {
-    let tls = server(config.client_tls.as_ref(), HTTP)?;
+    let tls = server(client_tls(config), HTTP)?;
     let max_connections = max_connections();
     let client = bind(&config.listen_client_urls, tls.as_ref(), config)?.into_iter();
     Ok(ClientPorts {
@@ -68,12 +69,12 @@ impl Ports {
         };
         let _context = clients.enter();
         // As in etcd, the addresses in a client's certificate count at metrics URLs alone.
-        let anywhere = config.client_tls.clone().map(|files| TlsFiles {
+        let anywhere = client_tls(config).cloned().map(|files| TlsFiles {
             skip_client_san_verification: true,
             ..files
         });
         let tls = server(anywhere.as_ref(), HTTP)?;
-        let metrics_tls = server(config.client_tls.as_ref(), HTTP)?;
+        let metrics_tls = server(client_tls(config), HTTP)?;
         let limited = |ports: Vec<Port>| -> Vec<Port> {
             let max_connections = max_connections();
             let ports = ports.into_iter();
@@ -86,6 +87,17 @@ impl Ports {
             metrics: bind(&config.listen_metrics_urls, metrics_tls.as_ref(), config)?,
         })
     }
+}
+
+/// The client TLS settings, if a listener uses them. Otherwise etcd never opens the files, so they may be missing.
+fn client_tls(config: &Config) -> Option<&TlsFiles> {
+    let urls = [
+        &config.listen_client_urls,
+        &config.listen_client_http_urls,
+        &config.listen_metrics_urls,
+    ];
+    let is_used = urls.into_iter().flatten().any(Url::is_secure);
+    config.client_tls.as_ref().filter(|_| is_used)
 }
 
 /// Connections that a port for clients may have.
@@ -168,11 +180,22 @@ fn listen(url: &Url, config: &Config) -> Result<Vec<Port>, StartError> {
     }
 }
 
-/// Takes a name of the file system, also from a member that was killed.
+/// Binds a Unix socket. Replaces a stale socket or an empty placeholder file, but never a live socket or data.
 fn listen_at(path: &Path) -> io::Result<Port> {
-    match std::fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
+    if let Ok(found) = std::fs::symlink_metadata(path) {
+        if found.file_type().is_socket() {
+            let probe = Socket::new(Domain::UNIX, Type::STREAM, None)?;
+            probe.set_nonblocking(true)?;
+            match probe.connect(&SockAddr::unix(path)?) {
+                Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {}
+                Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(error),
+                _ => return Err(rustix::io::Errno::ADDRINUSE.into()),
+            }
+        } else if !found.is_file() || found.len() > 0 {
+            let text = "the path exists and is not a socket; remove it or use another path";
+            return Err(io::Error::new(io::ErrorKind::AlreadyExists, text));
+        }
+        std::fs::remove_file(path)?;
     }
     Ok(Port::unix(UnixListener::bind(path)?, path.to_owned()))
 }
@@ -195,4 +218,32 @@ fn listen_on(address: SocketAddr, config: &Config) -> io::Result<TcpListener> {
     socket.bind(&address.into())?;
     socket.listen(BACKLOG)?;
     TcpListener::from_std(socket.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_stale_sockets_are_replaced() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("socket");
+        let stale = Socket::new(Domain::UNIX, Type::STREAM, None).unwrap();
+        stale.bind(&SockAddr::unix(&path).unwrap()).unwrap();
+        drop(stale);
+        let live = listen_at(&path).unwrap();
+        assert_eq!(
+            listen_at(&path).unwrap_err().kind(),
+            io::ErrorKind::AddrInUse
+        );
+
+        std::fs::remove_file(&path).unwrap();
+        std::fs::write(&path, "data").unwrap();
+        drop(live);
+        assert_eq!(
+            listen_at(&path).unwrap_err().kind(),
+            io::ErrorKind::AlreadyExists
+        );
+        assert_eq!(std::fs::read(&path).unwrap(), b"data");
+    }
 }

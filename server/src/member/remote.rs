@@ -10,6 +10,7 @@ use futures_util::stream::FuturesUnordered;
 use serde::Deserialize;
 use varve_raftnode::membership::{Cluster, Member};
 
+use crate::config::{parse_bool, parse_digits};
 use crate::peers::client::{Answer, PeerClient, PeerError};
 
 /// What `/version` answers.
@@ -72,7 +73,7 @@ fn parse_cluster(url: &str, answer: &Answer) -> Result<Cluster, PeerError> {
     }
     let id = answer
         .header("x-etcd-cluster-id")
-        .and_then(|hex| u64::from_str_radix(hex, 16).ok())
+        .and_then(|hex| parse_digits(hex, 16))
         .ok_or_else(|| unexpected("no cluster id in the header X-Etcd-Cluster-ID".to_owned()))?;
     let mut cluster = Cluster::new(id, 0);
     for member in members {
@@ -136,7 +137,7 @@ pub(crate) async fn downgrade_enabled<'a>(
         first(urls.map(
             async |url| match client.get(url, "/downgrade/enabled", timeout).await {
                 Ok(answer) => {
-                    let enabled = answer.text().parse().ok();
+                    let enabled = parse_bool(&answer.text()).ok();
                     if enabled.is_none() {
                         tracing::warn!(
                             url,

@@ -5,8 +5,11 @@ use std::time::Duration;
 use varve_client::{Client, Config as ClientConfig};
 use varve_tls::TlsFiles;
 
-use crate::config::{Config, Environment, Parsed, parse_bool, parse_duration, split_host_port};
+use crate::config::{
+    Config, Environment, Parsed, parse_bool, parse_duration, parse_int, split_host_port,
+};
 use crate::gateway::discovered;
+use crate::launch::{common_name, list_item};
 
 /// Longest answer of the cluster unless a flag says it: gRPC's own bound.
 const MAX_RECV_BYTES: i64 = i32::MAX as i64;
@@ -15,7 +18,8 @@ const MAX_RECV_BYTES: i64 = i32::MAX as i64;
 #[derive(clap::Parser, Debug)]
 #[command(
     about = "Serve the gRPC API for a cluster, and spare it work",
-    disable_help_subcommand = true
+    disable_help_subcommand = true,
+    args_override_self = true
 )]
 pub(super) enum Args {
     /// Start the proxy
@@ -45,6 +49,7 @@ pub(super) struct Start {
         long,
         value_name = "ENDPOINTS",
         value_delimiter = ',',
+        value_parser = list_item,
         default_value = "127.0.0.1:2379"
     )]
     pub(super) endpoints: Vec<String>,
@@ -70,7 +75,7 @@ pub(super) struct Start {
     #[arg(
         long,
         value_name = "SECONDS",
-        allow_negative_numbers = true,
+        value_parser = parse_int,
         default_value_t = 0
     )]
     pub(super) resolver_ttl: i64,
@@ -87,12 +92,12 @@ pub(super) struct Start {
     #[arg(
         long,
         value_name = "BYTES",
-        allow_negative_numbers = true,
+        value_parser = parse_int,
         default_value_t = 1_572_864
     )]
     max_send_bytes: i64,
     /// Longest answer of the cluster, in bytes
-    #[arg(long, value_name = "BYTES", allow_negative_numbers = true, default_value_t = MAX_RECV_BYTES)]
+    #[arg(long, value_name = "BYTES", value_parser = parse_int, default_value_t = MAX_RECV_BYTES)]
     max_recv_bytes: i64,
     /// Least time between two pings of a client
     #[arg(long, value_name = "DURATION", default_value = "5s")]
@@ -125,8 +130,8 @@ pub(super) struct Start {
     #[arg(long, value_name = "FILE", default_value = "")]
     trusted_ca_file: String,
     /// What TLS 1.2 may use with clients, by Go's names
-    #[arg(long, value_name = "SUITES", default_value = "")]
-    listen_cipher_suites: String,
+    #[arg(long, value_name = "SUITES", value_delimiter = ',', value_parser = list_item)]
+    listen_cipher_suites: Vec<String>,
     /// Speak TLS to clients with a certificate made at start
     #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", default_value = "false")]
     auto_tls: bool,
@@ -175,6 +180,19 @@ impl Start {
         if has_prefix && self.advertise_client_url.is_empty() {
             return Err("invalid advertise-client-url \"\"".to_owned());
         }
+        if !self.trusted_ca_file.is_empty() && self.cert_file.is_empty() {
+            return Err("--trusted-ca-file requires --cert-file and --key-file".to_owned());
+        }
+        if !self.cert.is_empty()
+            && let Some(name) = common_name(self.cert.as_ref())?
+        {
+            return Err(format!(
+                "cert has non empty Common Name ({}): {}; every client of the proxy would get this user's \
+                 permissions, so use a certificate without a common name",
+                name.escape_debug(),
+                self.cert
+            ));
+        }
         Ok(())
     }
 
@@ -202,7 +220,7 @@ impl Start {
             ("key-file", &self.key_file),
             ("trusted-ca-file", &self.trusted_ca_file),
             ("client-crl-file", &self.client_crl_file),
-            ("cipher-suites", &self.listen_cipher_suites),
+            ("cipher-suites", &self.listen_cipher_suites.join(",")),
             ("tls-min-version", &self.tls_min_version),
             ("tls-max-version", &self.tls_max_version),
             ("self-signed-cert-validity", &self.self_signed_cert_validity),
@@ -237,6 +255,7 @@ impl Start {
         let mut endpoints: Vec<String> = found.collect();
         if endpoints.is_empty() {
             endpoints.clone_from(&self.endpoints);
+            endpoints.retain(|endpoint| !endpoint.is_empty());
         }
         let limit = |bytes: i64, default: usize| match usize::try_from(bytes) {
             Ok(bytes @ 1..) => bytes,

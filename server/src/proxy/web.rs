@@ -77,10 +77,8 @@ impl ProxyHttp {
                 health(Err("no connection to proxy".to_owned()))
             }
             "/proxy/health" => health(self.watches().await),
-            _ => match profile(uri).await.filter(|_| self.gives_profiles) {
-                Some(profile) => profile,
-                None => answer(StatusCode::NOT_FOUND, TEXT, "404 page not found\n".into()),
-            },
+            _ if self.gives_profiles => profile(uri).await.unwrap_or_else(not_found),
+            _ => not_found(),
         }
     }
 
@@ -143,6 +141,10 @@ fn answer(status: StatusCode, content_type: &'static str, body: Bytes) -> Respon
         .headers_mut()
         .insert(header::CONTENT_TYPE, content_type);
     response
+}
+
+fn not_found() -> Response<Bytes> {
+    answer(StatusCode::NOT_FOUND, TEXT, "404 page not found\n".into())
 }
 
 fn failed(why: &str) -> Response<Bytes> {

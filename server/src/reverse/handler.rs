@@ -11,6 +11,7 @@ use super::directory::Directory;
 use crate::config::{Config, ProxyMode};
 use crate::error::StartError;
 use crate::fetch::{Dialing, Fetcher};
+use crate::launch::common_name;
 use crate::rpc::{HttpBody, HttpHandler, Peer, read_whole};
 
 /// Longest request: it is kept for the next member.
@@ -42,6 +43,16 @@ impl Handler {
             .client_tls
             .clone()
             .or_else(|| config.peer_tls.clone());
+        if let Some(files) = &tls
+            && let Ok(Some(common_name)) =
+                common_name(files.client.as_ref().map_or(&files.cert, |pair| &pair.0))
+        {
+            // etcd's v2 proxy has no such restriction, and often runs with a member's certificate.
+            tracing::warn!(
+                common_name,
+                "if a v2 user has the common name of the proxy's certificate, clients without credentials get that user's permissions"
+            );
+        }
         let dialing = Dialing {
             tls: Some(tls.unwrap_or_default())
                 .filter(|_| has_secure(config))

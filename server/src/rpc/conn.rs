@@ -22,7 +22,7 @@ use super::http2::{self, Site};
 use super::options::ConnOptions;
 use super::port::{Port, Serving, stopped};
 use super::service::Services;
-use super::socket::{Socket, Stream};
+use super::socket::{Io, Socket, Stream};
 
 /// How a connection of HTTP/2 begins.
 const HTTP2: &[u8] = b"PRI";
@@ -60,7 +60,7 @@ impl<S: Services> Endpoint<S> {
         let endpoint = Arc::clone(&self);
         let stopping = stop.clone();
         let serve = move |stream, peer| -> Serving {
-            Box::pin(Arc::clone(&endpoint).serve_connection(stream, peer, stopping.clone()))
+            Box::pin(Arc::clone(&endpoint).serve_stream(stream, peer, stopping.clone()))
         };
         let mut connections = port.accept(stop, serve).await;
         let drained = async { while connections.join_next().await.is_some() {} };
@@ -78,6 +78,16 @@ impl<S: Services> Endpoint<S> {
 
     /// Serves one connection until its end, or until `stop` and then as long as it has calls open.
     pub async fn serve_connection(
+        self: Arc<Self>,
+        stream: impl Io + 'static,
+        peer: Peer,
+        stop: watch::Receiver<bool>,
+    ) {
+        self.serve_stream(Stream::other(stream), peer, stop).await;
+    }
+
+    /// Like [`Self::serve_connection`], without boxing the stream.
+    pub(crate) async fn serve_stream(
         self: Arc<Self>,
         stream: Stream,
         peer: Peer,

@@ -5,6 +5,7 @@ mod head_time;
 mod lent;
 mod resting;
 mod short;
+mod target;
 
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -15,7 +16,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 
 use bytes::{Buf, BytesMut};
-use http::Request;
+use http::{Method, Request};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::server::conn::http1::Builder;
@@ -33,6 +34,11 @@ use head_time::HEAD_LIMIT;
 use lent::Lent;
 pub(crate) use resting::Rests;
 use resting::{Borrowed, Resting, goes_on};
+
+/// Size limit of a request's header section, as in Go's `net/http`.
+const MAX_HEADER_BYTES: usize = (1 << 20) + 4096;
+/// Go does not limit the number of header fields. hyper needs a limit, and defaults to 100.
+const MAX_HEADERS: usize = 1000;
 
 /// Serves a connection until its end, or until `stop` and then as long as it has a request open.
 pub(super) async fn serve(
@@ -53,6 +59,7 @@ pub(super) async fn serve(
                 }
             }
         }
+        target::escape(&mut io.before);
         let served = serve_until_rest(io, &http, &peer, &account, stop.clone()).await;
         let Some((line, resting)) = served else {
             return;
@@ -86,6 +93,8 @@ async fn serve_until_rest(
         requests.fetch_add(1, Ordering::Relaxed);
         let (http, peer) = (Arc::clone(http), peer.clone());
         let goes_on = goes_on(&request);
+        // A POST may be waiting for a lock, and must be canceled as soon as its client disconnects.
+        line.allow_half_close(request.method() != Method::POST);
         let mut request = request.map(|body| body.map_err(Into::into).boxed_unsync());
         request.extensions_mut().insert(Arc::clone(account));
         let (line, borrowed) = (&line, &borrowed);
@@ -103,6 +112,8 @@ async fn serve_until_rest(
     let builder = builder
         .timer(line.head_timer())
         .header_read_timeout(HEAD_LIMIT)
+        .max_headers(MAX_HEADERS)
+        .max_buf_size(MAX_HEADER_BYTES)
         .title_case_headers(true);
     let connection = builder.serve_connection(TokioIo::new(line.share()), service);
     // In a box, which goes when the answer rests.

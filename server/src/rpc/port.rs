@@ -12,7 +12,8 @@ use std::future::Future;
 use std::io;
 use std::mem::MaybeUninit;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,11 +57,20 @@ enum Socket {
 struct UnixSocket {
     listener: UnixListener,
     path: PathBuf,
+    /// Identifies the socket file, which another process may replace while this one runs.
+    file_id: Option<(u64, u64)>,
+}
+
+fn file_id(path: &Path) -> Option<(u64, u64)> {
+    let metadata = std::fs::symlink_metadata(path).ok()?;
+    Some((metadata.dev(), metadata.ino()))
 }
 
 impl Drop for UnixSocket {
     fn drop(&mut self) {
-        if let Err(error) = std::fs::remove_file(&self.path) {
+        if file_id(&self.path) == self.file_id
+            && let Err(error) = std::fs::remove_file(&self.path)
+        {
             tracing::debug!(%error, path = %self.path.display(), "the socket's name is gone already");
         }
     }
@@ -89,7 +99,12 @@ impl From<TcpListener> for Port {
 impl Port {
     /// A port at a name of the file system, which is removed in the end.
     pub fn unix(listener: UnixListener, path: PathBuf) -> Self {
-        Self::new(Socket::Unix(UnixSocket { listener, path }))
+        let file_id = file_id(&path);
+        Self::new(Socket::Unix(UnixSocket {
+            listener,
+            path,
+            file_id,
+        }))
     }
 
     fn new(socket: Socket) -> Self {

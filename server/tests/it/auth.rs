@@ -1,8 +1,10 @@
 //! Authentication: who may call what, held against a genuine etcd; logging in; directories with users.
 
+mod advisories;
 mod directories;
 mod locks;
 mod matrix;
+mod member_list;
 mod users;
 
 use std::path::Path;

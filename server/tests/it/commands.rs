@@ -1,6 +1,7 @@
 //! Programs beside the server that share its binary: the gateway and the proxies, in front of real servers.
 mod discovery;
 mod dns;
+mod fallback;
 mod gateway;
 mod grpc_proxy;
 mod http_proxy;

@@ -5,6 +5,7 @@
 //! nanoseconds. It takes keys in any case and passes over those it does not know.
 
 use super::yaml::{self, Value};
+use crate::config::known;
 
 /// One value of the file, as the flag of that name takes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,6 +25,8 @@ pub(super) struct Settings {
     pub known: Vec<Setting>,
     /// Keys that nothing reads.
     pub unknown: Vec<String>,
+    /// Keys that etcd has removed and whose value has the wrong type, each with the reason.
+    pub stale: Vec<(String, String)>,
 }
 
 /// The type of a field.
@@ -60,6 +63,7 @@ const NAMED_AS_FLAGS: &[(Kind, &[&str])] = &[
             "cors",
             "data-dir",
             "discovery",
+            "discovery-fallback",
             "discovery-proxy",
             "discovery-srv",
             "discovery-srv-name",
@@ -88,6 +92,7 @@ const NAMED_AS_FLAGS: &[(Kind, &[&str])] = &[
             "logger",
             "metrics",
             "name",
+            "proxy",
             "tls-max-version",
             "tls-min-version",
             "v2-deprecation",
@@ -137,6 +142,11 @@ const NAMED_AS_FLAGS: &[(Kind, &[&str])] = &[
             "max-snapshots",
             "max-txn-ops",
             "max-wals",
+            "proxy-dial-timeout",
+            "proxy-failure-wait",
+            "proxy-read-timeout",
+            "proxy-refresh-interval",
+            "proxy-write-timeout",
             "self-signed-cert-validity",
             "snapshot-catchup-entries",
             "snapshot-count",
@@ -372,9 +382,17 @@ impl Settings {
                     self.take(&format!("{key}."), entries)?;
                     continue;
                 }
-                (_, value) => kind
-                    .read(&value)
-                    .map_err(|what| format!("{key} takes {}, found {what}", kind.name()))?,
+                // Older releases accept a single name here.
+                (Texts, Value::Text(name)) if flag.contains("-allowed-") => name,
+                (_, value) => match kind.read(&value) {
+                    Ok(value) => value,
+                    Err(what) if known::is_removed(flag) => {
+                        self.stale
+                            .push((key, format!("expected {}, found {what}", kind.name())));
+                        continue;
+                    }
+                    Err(what) => return Err(format!("{key} takes {}, found {what}", kind.name())),
+                },
             };
             self.known.push(Setting { key, flag, value });
         }

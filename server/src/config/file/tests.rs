@@ -110,22 +110,18 @@ fn wrong_files_are_refused_with_the_reason() {
     );
     refused("heartbeat-interval: 0", "--heartbeat-interval must be >0");
     refused(
-        "warning-apply-duration: 5\nexperimental-warning-apply-duration: 6",
-        "cannot set --experimental-warning-apply-duration and --warning-apply-duration",
-    );
-    refused(
-        "experimental-enable-v2v3: x",
+        "enable-v2: true\nexperimental-enable-v2v3: x",
         "--experimental-enable-v2v3 is not supported yet",
     );
 }
 
 #[test]
 fn keys_of_the_sample_without_an_effect_are_told() {
-    let run = beside("enable-v2: true\nproxy: 'off'", &[], &[]).unwrap();
+    let run = beside("enable-v2: true\nother: 1", &["--compat-version=3.6"], &[]).unwrap();
     assert_eq!(
         run.warnings[1..],
         [
-            Warning::UnknownKey("proxy".to_owned()),
+            Warning::UnknownKey("other".to_owned()),
             Warning::Missing("enable-v2".to_owned()),
         ]
     );

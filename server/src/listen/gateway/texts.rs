@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 use futures_util::{Stream, StreamExt as _};
 use varve_proto::json::{self, Dialect, JsonError, Message, Scanner};
 
-use crate::rpc::{Code, Status};
+use crate::rpc::{Code, Status, discard};
 
 /// Bytes of JSON that a byte of a message may take. Bytes take four thirds of their length, and some blanks are fine.
 const BLOWN_UP: usize = 2;
@@ -62,6 +62,11 @@ where
             return Err(too_long(message.len(), self.limit_bytes));
         }
         Ok(Some(message.freeze()))
+    }
+
+    /// Drops the rest of the request body.
+    pub(super) async fn discard_rest(&mut self) {
+        discard(&mut self.pieces).await;
     }
 
     /// The next JSON value.

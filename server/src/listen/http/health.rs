@@ -49,7 +49,7 @@ async fn verdict(probe: &impl Probe, query: Query<'_>) -> Result<(), String> {
             _ => "ALARM UNKNOWN".to_owned(),
         });
     }
-    let serializable = query.all("serializable").next() == Some("true");
+    let serializable = query.all("serializable").next().as_deref() == Some("true");
     if !serializable && !probe.has_leader() {
         return Err("RAFT NO LEADER".to_owned());
     }

@@ -54,7 +54,7 @@ pub(super) async fn answer(path: &str, query: Query<'_>) -> Response<Bytes> {
 }
 
 async fn profile(query: Query<'_>) -> Response<Bytes> {
-    let seconds = match query.all("seconds").next().map(str::parse) {
+    let seconds = match query.all("seconds").next().as_deref().map(str::parse) {
         None => SECONDS,
         Some(Ok(seconds @ 1..=MAX_SECONDS)) => seconds,
         Some(_) => {

@@ -11,6 +11,7 @@ use varve_proto::prost::Message as _;
 use varve_raftnode::membership::{Member, to_json};
 
 use super::{PeerHttp, answer, json, read_body, text, wrong_method};
+use crate::config::parse_digits;
 use crate::duties::corruption::{HashAnswer, HashRequest, hash};
 use crate::duties::lease_keeper::{APPLY_LAGS, NOT_FOUND, NOT_PRIMARY};
 use crate::rpc::{HttpBody, RpcError, Status};
@@ -50,12 +51,12 @@ impl PeerHttp {
         if request.method != Method::POST {
             return wrong_method("POST");
         }
-        let response = match id.parse::<u64>() {
-            Err(_) => text(
+        let response = match parse_digits::<u64>(id, 10) {
+            None => text(
                 StatusCode::NOT_FOUND,
                 &format!("member {id} not found in cluster"),
             ),
-            Ok(id) => {
+            Some(id) => {
                 let authorization = request
                     .headers
                     .get(header::AUTHORIZATION)

@@ -38,7 +38,7 @@ impl PeerListener {
         let (_open, stop) = watch::channel(false);
         let stopping = stop.clone();
         let serve = move |stream, peer| -> Serving {
-            Box::pin(Arc::clone(&endpoint).serve_connection(stream, peer, stopping.clone()))
+            Box::pin(Arc::clone(&endpoint).serve_stream(stream, peer, stopping.clone()))
         };
         drop(self.port.accept_for_now(stop, serve).await);
     }
@@ -66,7 +66,7 @@ impl PeerListener {
             };
             let services = Arc::new(NoServices);
             let endpoint = Endpoint::new(services, Arc::new(handler), options.clone());
-            Box::pin(endpoint.serve_connection(stream, peer, stopping.clone()))
+            Box::pin(endpoint.serve_stream(stream, peer, stopping.clone()))
         };
         let mut connections = self.port.accept(stop, serve).await;
         let drained = async { while connections.join_next().await.is_some() {} };

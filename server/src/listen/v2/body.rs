@@ -33,7 +33,8 @@ pub(super) fn form<'a>(method: &Method, headers: &HeaderMap, body: &'a [u8]) -> 
 /// What the body is, without its parameters.
 pub(super) fn media_type(headers: &HeaderMap) -> String {
     let value = headers.get(header::CONTENT_TYPE);
-    let value = value.and_then(|value| value.to_str().ok()).unwrap_or("");
+    // Parameters may contain non-ASCII bytes, which `HeaderValue::to_str` rejects.
+    let value = String::from_utf8_lossy(value.map_or(&[][..], http::HeaderValue::as_bytes));
     let media_type = value.split(';').next().unwrap_or_default();
     media_type.trim().to_ascii_lowercase()
 }

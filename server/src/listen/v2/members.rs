@@ -5,7 +5,7 @@ use varve_raftnode::membership::Member;
 
 use super::answer::Answer;
 use super::{Asked, CLUSTER_ID, V2Api, body};
-use crate::config::Url;
+use crate::config::{Url, parse_digits};
 use crate::rpc::{RpcError, Status};
 
 /// A member as the API shows it.
@@ -117,10 +117,8 @@ fn parse_id(id: &str) -> Result<(u64, String), Answer> {
         let refusal = Answer::text(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n");
         return Err(refusal);
     }
-    match u64::from_str_radix(id, 16) {
-        Ok(number) => Ok((number, format!("{number:x}"))),
-        Err(_) => Err(no_such(id)),
-    }
+    let number: u64 = parse_digits(id, 16).ok_or_else(|| no_such(id))?;
+    Ok((number, format!("{number:x}")))
 }
 
 /// The peer URLs in a body, sorted.

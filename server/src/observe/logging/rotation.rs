@@ -54,11 +54,16 @@ impl RotatingFile {
     }
 
     fn rotate(&mut self) -> io::Result<()> {
-        let mode = self.file.metadata()?.permissions().mode();
+        let metadata = self.file.metadata()?;
+        if !metadata.is_file() {
+            // Never rename a device or a pipe, such as /dev/stdout.
+            return Ok(());
+        }
+        let mode = metadata.permissions().mode();
         let mut now = SystemTime::now();
         let old = loop {
             let old = old_name(&self.path, &written_time(now, self.rotation.local_time));
-            if !old.exists() {
+            if !old.exists() && !archive::compressed_name(&old).exists() {
                 break old;
             }
             // Filled within a millisecond.

@@ -1,3 +1,5 @@
+use std::ffi::OsString;
+
 use clap::Parser as _;
 
 use super::{Args, Start};
@@ -56,4 +58,48 @@ fn listeners_take_names_sockets_and_tls() {
         "https://localhost:5"
     );
     assert_eq!(url(&["--listen-addr=unix:///tmp/x"]), "unix:///tmp/x");
+}
+
+#[test]
+fn command_lines_follow_cobra_and_pflag() {
+    let line = r#"--namespace start --endpoints="a:1",b:2 --debug=false start --endpoints c:3 --debug extra
+        --resolver-prefix --x --resolver-ttl 1 --resolver-ttl 0x10 --max-send-bytes -1
+        --listen-cipher-suites A --listen-cipher-suites B -- --namespace=ignored"#;
+    let args: Vec<OsString> = line.split_whitespace().map(OsString::from).collect();
+    let Args::Start(start) = crate::launch::read("x", &args).unwrap();
+    assert_eq!(start.namespace, "start");
+    assert_eq!(start.endpoints, ["a:1", "b:2", "c:3"]);
+    assert!(start.debug);
+    assert_eq!(start.resolver_prefix, "--x");
+    assert_eq!((start.resolver_ttl, start.max_send_bytes), (16, -1));
+    assert_eq!(start.listen_cipher_suites, ["A", "B"]);
+}
+
+#[test]
+fn a_client_certificate_must_not_name_a_user() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let check = || start(&["--cert", file.path().to_str().unwrap()]).check();
+    assert!(check().unwrap_err().contains("failed to read certificate"));
+    let issue = |attribute| {
+        let mut params = rcgen::CertificateParams::default();
+        params.distinguished_name = rcgen::DistinguishedName::new();
+        params.distinguished_name.push(attribute, "root");
+        let key = rcgen::KeyPair::generate().unwrap();
+        let pem = key.serialize_pem() + &params.self_signed(&key).unwrap().pem();
+        std::fs::write(&file, pem).unwrap();
+    };
+    issue(rcgen::DnType::CommonName);
+    assert!(
+        check()
+            .unwrap_err()
+            .starts_with("cert has non empty Common Name (root)")
+    );
+    issue(rcgen::DnType::OrganizationName);
+    assert_eq!(check(), Ok(()));
+}
+
+#[test]
+fn a_client_ca_never_results_in_a_plaintext_listener() {
+    let error = start(&["--trusted-ca-file=ca.pem"]).check().unwrap_err();
+    assert!(error.contains("requires --cert-file"), "{error}");
 }

@@ -2,11 +2,13 @@
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use memchr::memchr;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::{Sleep, sleep};
 
 use super::{Begun, head_time};
 
@@ -15,6 +17,10 @@ const END: &[u8; 4] = b"\r\n\r\n";
 
 /// Longer reads are not looked through. They are no lone heads.
 const LONGEST_HEAD_BYTES: usize = 4096;
+
+/// How long a request keeps running after its client closes the sending side, as `nc` does. Go responds to such
+/// clients; hyper cancels the request as soon as it reads EOF.
+const HALF_CLOSE_GRACE: Duration = Duration::from_millis(500);
 
 /// Both hold the same connection: hyper, and whoever lends it.
 #[derive(Debug)]
@@ -28,6 +34,10 @@ struct Line {
     has_written: bool,
     has_waited: bool,
     begun: head_time::Begun,
+    /// Set until the response to the current request starts.
+    allows_half_close: bool,
+    /// Delays reporting EOF.
+    grace: Option<Pin<Box<Sleep>>>,
 }
 
 /// Counts the heads in what hyper has read.
@@ -84,6 +94,8 @@ impl Lent {
             has_written: false,
             has_waited: false,
             begun: head_time::Begun::default(),
+            allows_half_close: false,
+            grace: None,
         })))
     }
 
@@ -94,6 +106,11 @@ impl Lent {
     /// The timer for heads on this connection.
     pub(super) fn head_timer(&self) -> head_time::Begun {
         self.0.lock().begun.clone()
+    }
+
+    /// Sets whether the current request gets [`HALF_CLOSE_GRACE`].
+    pub(super) fn allow_half_close(&self, allow: bool) {
+        self.0.lock().allows_half_close = allow;
     }
 
     /// An answer is given to hyper.
@@ -128,6 +145,13 @@ impl AsyncRead for Lent {
         line.heads.read(read);
         if !read.is_empty() {
             line.begun.heard();
+        } else if matches!(polled, Poll::Ready(Ok(())))
+            && (line.allows_half_close || line.grace.is_some())
+        {
+            let grace = line
+                .grace
+                .get_or_insert_with(|| Box::pin(sleep(HALF_CLOSE_GRACE)));
+            ready!(grace.as_mut().poll(cx));
         }
         polled
     }
@@ -136,6 +160,7 @@ impl AsyncRead for Lent {
 impl Line {
     fn wrote<T>(&mut self, polled: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         self.has_written = true;
+        self.allows_half_close = false;
         self.begun.answered();
         self.has_waited |= polled.is_pending();
         polled

@@ -60,7 +60,6 @@ const LINES: &[&str] = &[
     "listen-metrics-urls: http://127.0.0.1:1",
     "feature-gates: LeaseCheckpoint=true",
     "feature-gates: Nothing=true",
-    "warning-apply-duration: 5\nexperimental-warning-apply-duration: 6",
     "heartbeat-interval: 0",
     "auto-compaction-retention: 1",
     "auto-compaction-retention: '1'",

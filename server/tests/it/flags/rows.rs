@@ -68,7 +68,7 @@ const VALUES: &[Values] = &[
     ("--max-learners=", &["2", "0x2", "+2", "x"]),
     ("--max-wals=", &["0", "7"]),
     ("--max-snapshots=", &["0", "7"]),
-    ("--snapshot-catchup-entries=", &["0", "1_000"]),
+    ("--snapshot-catchup-entries=", &["1_000"]),
     (
         "--pre-vote=",
         &[
@@ -152,7 +152,7 @@ const VALUES: &[Values] = &[
             "x",
         ],
     ),
-    ("--logger=", &["zap", "", "capnslog", "ZAP"]),
+    ("--logger=", &["zap", "", "ZAP"]),
     (
         "--log-level=",
         &["debug", "DEBUG", "", "warn", "dpanic", "panic", "fatal"],
@@ -162,10 +162,7 @@ const VALUES: &[Values] = &[
         "--log-outputs=",
         &["stderr", "stdout", "stderr,stdout", "default,stderr", ""],
     ),
-    (
-        "--auto-compaction-mode=",
-        &["periodic", "revision", "", "x"],
-    ),
+    ("--auto-compaction-mode=", &["periodic", "revision", "x"]),
     (
         "--auto-compaction-retention=",
         &["0", "", "5", "+5", "05", "-5", "0x5", "5m", "x"],
@@ -333,17 +330,6 @@ const ENVIRONMENTS: &[(Variables, &[&str])] = &[
     (&[("ETCD_FORCE", "1")], &[]),
     (&[("ETCD_FORCE", "1")], &["--force"]),
     (&[("ETCD_BCRYPT_COST", "x")], &[]),
-    (
-        &[("ETCD_EXPERIMENTAL_WARNING_APPLY_DURATION", "1s")],
-        &["--warning-apply-duration=1s"],
-    ),
-    (
-        &[
-            ("ETCD_EXPERIMENTAL_WARNING_APPLY_DURATION", "1s"),
-            ("ETCD_WARNING_APPLY_DURATION", "1s"),
-        ],
-        &[],
-    ),
 ];
 
 fn refused(outcome: &Outcome) -> bool {
@@ -380,6 +366,13 @@ const DIFFERENT: &[Difference] = &[
         "nor does a fragment",
     ),
     ("--log-level=loud", refused, "etcd panics"),
+    ("--logger=capnslog", starts, "the default of etcd 3.4"),
+    ("--auto-compaction-mode=", starts, "etcd 3.5 accepts it"),
+    (
+        "--snapshot-catchup-entries=0",
+        starts,
+        "etcd logs 0, then uses the default",
+    ),
     (
         "--cors=",
         starts,

@@ -113,7 +113,9 @@ fn old_files(path: &Path) -> io::Result<Vec<Old>> {
             let name = name.strip_suffix(COMPRESSED).unwrap_or(name);
             name.strip_prefix(&*prefix)?.strip_suffix(&*extension)
         });
-        if let Some(time) = time.filter(|time| is_time(time)) {
+        if let Some(time) = time.filter(|time| is_time(time))
+            && entry.file_type()?.is_file()
+        {
             files.push((time.to_owned(), entry.path()));
         }
     }
@@ -128,9 +130,13 @@ fn is_time(text: &str) -> bool {
         })
 }
 
+pub(super) fn compressed_name(old: &Path) -> PathBuf {
+    PathBuf::from(format!("{}{COMPRESSED}", old.display()))
+}
+
 /// Puts a compressed file in the place of `old`.
 fn compress(old: &Path) -> io::Result<()> {
-    let whole = PathBuf::from(format!("{}{COMPRESSED}", old.display()));
+    let whole = compressed_name(old);
     let partial = PathBuf::from(format!("{}.part", whole.display()));
     let mut from = File::open(old)?;
     let into = File::options()
@@ -141,7 +147,9 @@ fn compress(old: &Path) -> io::Result<()> {
         .open(&partial)?;
     let mut encoder = GzEncoder::new(into, Compression::default());
     io::copy(&mut from, &mut encoder)?;
-    encoder.finish()?;
+    // The copy must be durable before the original is removed.
+    encoder.finish()?.sync_all()?;
     std::fs::rename(partial, whole)?;
+    File::open(varve_vfs::parent_dir(old))?.sync_all()?;
     std::fs::remove_file(old)
 }

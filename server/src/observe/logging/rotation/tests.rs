@@ -110,3 +110,13 @@ fn old_files_are_named_by_the_time() {
         "{local}"
     );
 }
+
+#[test]
+fn a_device_is_never_rotated() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("a.log");
+    std::os::unix::fs::symlink("/dev/null", &path).unwrap();
+    let mut log = RotatingFile::open(&path, LogRotation::default()).unwrap();
+    log.rotate().unwrap();
+    assert!(path.is_symlink());
+}

@@ -1,0 +1,132 @@
+//! Converts `ETCD_*` environment variables to flags.
+//!
+//! etcd ignores a variable that matches none of its flags. A working deployment can therefore contain variables for
+//! flags that etcd has removed, and unrelated variables whose names collide with Varve's own flags. If such a variable
+//! is invalid or conflicts with another setting, it is ignored with a warning.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use clap::CommandFactory as _;
+
+use super::argv::{self, Typed, variable_of};
+use super::choices::EngineKind;
+use super::error::ConfigError;
+use super::flags::Flags;
+use super::known;
+use super::warning::Warning;
+
+/// Flags that have no variable. Container images set `ETCD_VERSION` to describe their contents.
+const COMMAND_LINE_ONLY: [&str; 2] = ["help", "version"];
+
+/// Returns the variables as `--name=value` arguments, and the names of the flags that they set.
+pub(super) fn read(
+    variables: &[(String, String)],
+    typed: &mut Typed,
+) -> Result<(Vec<String>, BTreeSet<String>), ConfigError> {
+    let table = argv::table(&Flags::command());
+    argv::one_name(&table, &typed.given)?;
+    let mut unused: BTreeMap<&str, &str> = variables
+        .iter()
+        .map(|(name, value)| (name.as_str(), value.as_str()))
+        .filter(|(name, _)| name.starts_with("ETCD_") && !known::FOREIGN_VARIABLES.contains(name))
+        .collect();
+    let mut flags: Vec<&str> = (table.keys().map(String::as_str))
+        .chain(known::UNSUPPORTED.iter().map(|flag| flag.name))
+        .chain(known::IGNORED.iter().copied())
+        .filter(|flag| !COMMAND_LINE_ONLY.contains(flag))
+        .collect();
+    // Current names go first, so that they take precedence over deprecated aliases.
+    flags.sort_by_key(|flag| known::is_removed(flag));
+    let on_command_line = typed.given.iter().filter_map(|flag| table.get(flag));
+    let mut set: BTreeSet<&str> = on_command_line.map(|known| known.name.as_str()).collect();
+
+    let (mut args, mut inherited) = (Vec::new(), BTreeSet::new());
+    for flag in flags {
+        let name = variable_of(flag);
+        let Some(value) = unused.remove(name.as_str()) else {
+            continue;
+        };
+        let is_own = known::OWN.contains(&flag);
+        if typed.given.contains(flag) && !is_own {
+            return Err(ConfigError::Shadowed {
+                variable: name,
+                flag: flag.to_owned(),
+            });
+        }
+        if value.is_empty() {
+            continue;
+        }
+        let Some(known) = table.get(flag) else {
+            without_effect(flag, value, typed)?;
+            continue;
+        };
+        let arg = format!("--{}={value}", known.name);
+        let problem = match Flags::read(std::slice::from_ref(&arg)) {
+            _ if set.contains(known.name.as_str()) => {
+                Some(format!("--{} is already set", known.name))
+            }
+            Ok(_) => collision(flag, value, set.contains("archive")),
+            Err(error) if is_own || known::is_removed(flag) => Some(argv::reason(&error)),
+            Err(error) => {
+                let reason = argv::reason(&error);
+                return Err(ConfigError::Invalid(format!(
+                    "invalid value {value:?} for {name}: {reason}"
+                )));
+            }
+        };
+        if let Some(reason) = problem {
+            typed.warnings.push(Warning::skipped(&name, &reason));
+            continue;
+        }
+        typed.warnings.extend(known.old_name(flag));
+        set.insert(&known.name);
+        inherited.insert(flag.to_owned());
+        args.push(arg);
+    }
+    for (name, value) in unused {
+        typed
+            .warnings
+            .push(Warning::UnknownVariable(format!("{name}={value}")));
+    }
+    Ok((args, inherited))
+}
+
+/// Explains why a variable cannot be meant for the Varve flag of the same name.
+fn collision(flag: &str, value: &str, has_archive: bool) -> Option<String> {
+    match flag {
+        "backend" => EngineKind::parse(value)
+            .err()
+            .map(|error| error.to_string()),
+        // A mistyped archive URL remains an error: ignoring it would leave the member without backups.
+        "archive"
+            if !matches!(
+                value.split_once(':'),
+                Some(("file" | "s3" | "gs" | "az", _))
+            ) =>
+        {
+            Some(
+                "it is not a file://, s3://, gs:// or az:// URL, so archiving is disabled"
+                    .to_owned(),
+            )
+        }
+        _ if flag.starts_with("archive-") && !has_archive => {
+            Some("--archive is not set".to_owned())
+        }
+        _ => None,
+    }
+}
+
+/// Handles the variable of an etcd flag that Varve does not implement.
+fn without_effect(flag: &str, value: &str, typed: &mut Typed) -> Result<(), ConfigError> {
+    match known::unsupported(flag).map(|unsupported| unsupported.accept(value)) {
+        None => typed.warnings.push(Warning::Ignored(flag.to_owned())),
+        Some(Ok(warning)) => typed.warnings.extend(warning),
+        Some(Err(refusal)) => {
+            match refusal.into_error(&variable_of(flag), value, ConfigError::Invalid) {
+                error @ ConfigError::NotSupportedYet { .. } => typed.not_yet = Some(error),
+                error => return Err(error),
+            }
+        }
+    }
+    Ok(())
+}
