@@ -81,7 +81,7 @@ async fn serve(mut start: Start) -> Result<(), String> {
                 )));
             }
             Err(error) => {
-                tracing::warn!(%error, "cannot accept connections, trying again");
+                tracing::warn!(%error, "failed to accept a connection; retrying");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }
@@ -96,7 +96,7 @@ async fn pass(client: TcpStream, remotes: Arc<Remotes>, retry_delay: Duration) {
             Ok(member) => {
                 remotes.reached(at);
                 if let Err(error) = relay::relay(client, member).await {
-                    tracing::debug!(%error, address, "a connection ended");
+                    tracing::debug!(%error, address, "connection closed with an error");
                 }
                 return;
             }

@@ -45,7 +45,7 @@ pub(crate) fn log(debug: bool) -> Result<LogGuard, ExitCode> {
         Ok(Parsed::Print(_)) => Err(io::ErrorKind::InvalidInput.into()),
         Err(error) => Err(io::Error::other(error)),
     };
-    started.map_err(|error| fail(&format!("cannot start logging: {error}")))
+    started.map_err(|error| fail(&format!("failed to set up logging: {error}")))
 }
 
 /// Prints why a command cannot go on.
@@ -61,18 +61,18 @@ pub(crate) fn run(command: impl Future<Output = Result<(), String>>) -> ExitCode
         .build();
     let runtime = match runtime {
         Ok(runtime) => runtime,
-        Err(error) => return fail(&format!("cannot start the runtime: {error}")),
+        Err(error) => return fail(&format!("failed to start the async runtime: {error}")),
     };
     let outcome = runtime.block_on(async {
         tokio::select! {
             outcome = command => outcome,
-            asked = stopped() => asked.map_err(|e| format!("cannot listen for signals: {e}")),
+            asked = stopped() => asked.map_err(|e| format!("failed to install signal handlers: {e}")),
         }
     });
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
-            tracing::error!(target: logging::FATAL, error = why, "the command cannot go on");
+            tracing::error!(target: logging::FATAL, error = why, "command exited with an error");
             ExitCode::FAILURE
         }
     }
@@ -94,6 +94,6 @@ pub(crate) async fn stopped() -> io::Result<()> {
 pub(crate) fn ready() {
     let socket = std::env::var_os("NOTIFY_SOCKET");
     if let Err(error) = crate::notify(socket.as_deref(), "READY=1") {
-        tracing::warn!(%error, "could not notify the service manager");
+        tracing::warn!(%error, "failed to notify the service manager");
     }
 }

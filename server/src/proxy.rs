@@ -95,5 +95,5 @@ async fn serve(start: Start, mut listening: Config) -> Result<(), String> {
     launch::ready();
     members::register(Arc::clone(proxy.members()), proxy.client().clone());
     while serving.join_next().await.is_some() {}
-    Err("no listener is left".to_owned())
+    Err("all listeners have stopped".to_owned())
 }

@@ -63,7 +63,7 @@ pub(crate) fn run(mut config: Config) -> Result<(), StartError> {
     if config.enable_pprof {
         heap::watch();
     }
-    let failed = |e| StartError::Other(format!("could not start the runtime: {e}"));
+    let failed = |e| StartError::Other(format!("failed to start the async runtime: {e}"));
     let mut clients = Builder::new_multi_thread();
     clients.enable_all().thread_name("tokio");
     // Other members have a thread of their own: clients do not keep them waiting, and a message wakes
@@ -172,7 +172,7 @@ fn start_checks(core: &Arc<Core>, duties: &mut Duties) {
 
 /// Waits for a leader, then tells the cluster of this member, until it has heard.
 async fn join(core: &Core) -> Result<(), StartError> {
-    let stopped = || StartError::Other("the member stopped before it had a leader".to_owned());
+    let stopped = || StartError::Other("the member stopped before a leader was elected".to_owned());
     let mut patience = PUBLISH_PATIENCE;
     loop {
         core.wait_leader().await.map_err(|_| stopped())?;
@@ -330,7 +330,7 @@ fn announce(core: &Core) {
     }
     let socket = std::env::var_os("NOTIFY_SOCKET");
     if let Err(error) = crate::notify(socket.as_deref(), "READY=1") {
-        tracing::warn!(%error, "could not notify the service manager");
+        tracing::warn!(%error, "failed to notify the service manager");
     }
 }
 
@@ -350,5 +350,5 @@ fn ended_with(
 }
 
 fn signal_error(error: io::Error) -> StartError {
-    StartError::Other(format!("could not listen for signals: {error}"))
+    StartError::Other(format!("failed to install signal handlers: {error}"))
 }

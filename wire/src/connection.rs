@@ -268,7 +268,7 @@ impl Connection {
     fn begin(&mut self, input: &mut BytesMut) -> Result<bool, Error> {
         let there = input.len().min(frame::PREFACE.len());
         if input[..there] != frame::PREFACE[..there] {
-            return Err(Error::protocol("the client does not speak HTTP/2"));
+            return Err(Error::protocol("invalid HTTP/2 connection preface"));
         }
         if there < frame::PREFACE.len() {
             return Ok(false);
@@ -365,7 +365,7 @@ impl Connection {
         if self.patience.spend(cost, self.now) {
             return Ok(());
         }
-        let what = "too many frames that lead nowhere";
+        let what = "too many frames without request progress";
         Err(Error::new(Reason::ENHANCE_YOUR_CALM, what))
     }
 }

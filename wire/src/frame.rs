@@ -72,9 +72,7 @@ impl FrameHead {
         };
         let length = usize::from(high) << 16 | usize::from(middle) << 8 | usize::from(low);
         if length > MAX_PAYLOAD_BYTES {
-            return Err(Error::frame_size(
-                "a frame is longer than the settings allow",
-            ));
+            return Err(Error::frame_size("frame exceeds SETTINGS_MAX_FRAME_SIZE"));
         }
         if let Some(missing) = (HEAD_BYTES + length).checked_sub(input.len())
             && missing > 0
@@ -104,7 +102,7 @@ impl FrameHead {
         } else {
             payload.len().checked_sub(1 + usize::from(payload.get_u8()))
         };
-        let length = padding.ok_or(Error::protocol("a frame is padded beyond its end"))?;
+        let length = padding.ok_or(Error::protocol("padding exceeds the frame length"))?;
         payload.truncate(length);
         Ok(())
     }
@@ -116,7 +114,7 @@ impl FrameHead {
         }
         if payload.len() < 5 {
             return Err(Error::frame_size(
-                "a HEADERS frame ends within its priority",
+                "truncated priority fields in HEADERS frame",
             ));
         }
         let on = payload.get_u32() & NUMBER;
@@ -128,7 +126,7 @@ impl FrameHead {
 /// The number that is all of a payload, as in WINDOW_UPDATE and RST_STREAM.
 pub(crate) fn number(payload: &[u8]) -> Result<u32, Error> {
     let number = payload.try_into().map(u32::from_be_bytes);
-    number.map_err(|_| Error::frame_size("a frame with a number has another length than four"))
+    number.map_err(|_| Error::frame_size("frame payload must be 4 bytes"))
 }
 
 /// The increment in the payload of a WINDOW_UPDATE frame.
@@ -140,7 +138,7 @@ pub(crate) fn increment(payload: &[u8]) -> Result<u32, Error> {
 pub(crate) fn settings(payload: &[u8]) -> Result<impl Iterator<Item = (u16, u32)>, Error> {
     let (settings, rest) = payload.as_chunks::<6>();
     if !rest.is_empty() {
-        return Err(Error::frame_size("a SETTINGS frame ends within a setting"));
+        return Err(Error::frame_size("truncated SETTINGS frame"));
     }
     let setting = |&[a, b, c, d, e, f]: &[u8; 6]| {
         (u16::from_be_bytes([a, b]), u32::from_be_bytes([c, d, e, f]))

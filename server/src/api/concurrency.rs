@@ -40,7 +40,7 @@ pub(super) async fn call(
         Method::Leader => election::leader(core, ctx, decode(message)?).await,
         Method::Resign => election::resign(core, ctx, decode(message)?).await,
         other => Err(Status::internal(format!(
-            "{} is no call of these services",
+            "{} is not a method of the Lock or Election service",
             other.name()
         ))),
     };

@@ -158,7 +158,7 @@ async fn send(
     let promised = PREFIX_BYTES + len_bytes as usize;
     if sent != promised {
         return Err(Status::internal(format!(
-            "the answer has {sent} bytes where the index promised {promised}"
+            "range response has {sent} bytes, but the index predicted {promised}"
         )));
     }
     Ok(sink.send(part.finish_part()).await?)

@@ -62,13 +62,14 @@ impl Probe for CoreProbe {
             When::Ago(ago) => now.saturating_sub(ago),
         };
         let found = times.at(time, now).map_err(|unknown| match unknown {
-            Unknown::Later => format!("{} is still to come", shown(time)),
+            Unknown::Later => format!("{} is in the future", shown(time)),
             Unknown::Earlier { first_ms } => format!(
-                "this member knows the times of revisions from {} on; an archive may reach further back (varveutl restore --to-time)",
+                "this member's revision timestamps start at {}; for earlier times, restore from an archive with \
+             varveutl restore --to-time",
                 shown(first_ms)
             ),
             Unknown::Away { from_ms, to_ms } => format!(
-                "this member did not run, or was behind the others, between {} and {}: another one may know",
+                "this member was down or lagging between {} and {}; try another member",
                 shown(from_ms),
                 shown(to_ms)
             ),

@@ -115,7 +115,7 @@ impl Session<'_> {
                 // Unless every watcher is synced there is no answer; the client asks again.
                 self.stream.request_progress();
             }
-            None => tracing::info!("watch request without a content"),
+            None => tracing::info!("received an empty watch request"),
         }
         Ok(())
     }

@@ -357,7 +357,7 @@ impl Change<'_, '_> {
         }
         tracing::info!(
             role_name = grant.name,
-            "granted or updated a permission of a role"
+            "granted or updated a role permission"
         );
         self.put_role(&grant.name, role)
     }
@@ -374,7 +374,7 @@ impl Change<'_, '_> {
         if role.key_permission.len() == before {
             return Err(RpcError::PermissionNotGranted);
         }
-        tracing::info!(role_name = revoke.role, "revoked a permission of a role");
+        tracing::info!(role_name = revoke.role, "revoked a role permission");
         self.put_role(&revoke.role, role)
     }
 }

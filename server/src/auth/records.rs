@@ -55,9 +55,7 @@ fn all<T: Message + Default>(view: &View, bucket: Bucket) -> Result<Vec<T>, Star
     while let Some((key, value)) = scan.next()? {
         let record = T::decode(value).map_err(|e| {
             let name = String::from_utf8_lossy(&key).into_owned();
-            StartError::Other(format!(
-                "the record of {name:?} in an auth bucket does not parse: {e}"
-            ))
+            StartError::Other(format!("failed to decode auth record {name:?}: {e}"))
         })?;
         records.push(record);
     }

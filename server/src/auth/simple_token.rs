@@ -23,8 +23,10 @@ pub(crate) fn token_prefix() -> Result<String, String> {
     let mut prefix = String::with_capacity(LETTERS);
     while prefix.len() < LETTERS {
         let mut random = [0; 32];
-        aws_lc_rs::rand::fill(&mut random)
-            .map_err(|_| "the system gives no random numbers".to_owned())?;
+        aws_lc_rs::rand::fill(&mut random).map_err(|_| {
+            "failed to generate a token: the system random number generator is unavailable"
+                .to_owned()
+        })?;
         // Numbers from 208 on would make the first letters likelier than others.
         let letters = random.iter().filter(|byte| **byte < 208);
         let letters = letters.map(|byte| char::from(ALPHABET[usize::from(byte % 52)]));

@@ -73,7 +73,7 @@ fn main() -> ExitCode {
             Err(_) => ExitCode::FAILURE,
         },
         Ok(other) => {
-            say(&format!("cannot carry out {other:?}"));
+            say(&format!("unsupported action: {other:?}"));
             ExitCode::FAILURE
         }
         Err(e) => {
@@ -138,7 +138,7 @@ fn start(run: Run) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(e) => {
             let advice = e.advice();
-            tracing::error!(target: FATAL, error = %e, advice, "the server cannot go on");
+            tracing::error!(target: FATAL, error = %e, advice, "server exited with an error");
             ExitCode::FAILURE
         }
     };
@@ -148,18 +148,17 @@ fn start(run: Run) -> ExitCode {
 
 fn warn(warning: &Warning) {
     match warning {
-        Warning::Ignored(flag) => tracing::warn!(flag, "the flag has no effect, as in etcd"),
+        Warning::Ignored(flag) => tracing::warn!(flag, "ignoring obsolete flag, as etcd does"),
         Warning::Missing(flag) => {
             tracing::warn!(
                 flag,
-                "the configuration file switches on what etcd no longer has: it stays off without --compat-version \
-                 3.4 or 3.5 beside the file"
+                "ignoring a setting that requires --compat-version 3.4 or 3.5"
             );
         }
         Warning::NoObject(name) => {
             tracing::warn!(
                 name,
-                "this concerns etcd's own program and has no effect here"
+                "ignoring a setting that is specific to etcd's implementation"
             );
         }
         Warning::UnknownVariable(variable) => {
@@ -172,17 +171,17 @@ fn warn(warning: &Warning) {
             tracing::warn!(
                 flag = given,
                 use_instead = current,
-                "the flag has a newer name"
+                "flag name is deprecated"
             );
         }
         Warning::Unwise(what) => tracing::warn!("{what}"),
         Warning::FromFile { path, ignored } => tracing::info!(
             path,
             ignored = ignored.join(","),
-            "read the configuration file; other flags and variables have no effect beside it"
+            "read the configuration file; other etcd flags and environment variables are ignored"
         ),
         Warning::UnknownKey(key) => {
-            tracing::warn!(key, "nothing reads this key of the configuration file");
+            tracing::warn!(key, "ignoring unknown configuration file key");
         }
         other => tracing::warn!("{other}"),
     }

@@ -38,7 +38,7 @@ impl ArchiveConfig {
             return Ok(());
         }
         Err(format!(
-            "cannot use {url} as archive: expected file:///DIRECTORY, or s3://, gs:// or az:// with BUCKET/PREFIX"
+            "invalid archive URL {url}: expected file:///DIRECTORY, or s3://, gs:// or az:// with BUCKET/PREFIX"
         ))
     }
 

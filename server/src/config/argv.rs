@@ -173,7 +173,7 @@ impl Typed {
                 Some(_) if known.keeps && value.is_empty() => {}
                 // etcd merges repeated feature gates. For every other flag, the last value wins.
                 Some(gates) if name == "feature-gates" => {
-                    self.args.push(format!("{gates},{value}"))
+                    self.args.push(format!("{gates},{value}"));
                 }
                 _ => self.args.push(flag + &value),
             }

@@ -92,7 +92,7 @@ fn parse(spec: &str, warnings: &mut Vec<Warning>) -> Result<TokenKind, String> {
             .filter(|(_, value)| !value.contains('='))
             .ok_or_else(|| format!("expected key=value, found {option:?}"))?;
         if seen.contains(&key) {
-            return Err(format!("{key} is given twice"));
+            return Err(format!("duplicate option {key}"));
         }
         seen.push(key);
         let path = || Some(PathBuf::from(value)).filter(|_| !value.is_empty());
@@ -103,7 +103,7 @@ fn parse(spec: &str, warnings: &mut Vec<Warning>) -> Result<TokenKind, String> {
             "ttl" if value.is_empty() => {}
             "ttl" => jwt.ttl = parse_duration(value)?,
             unknown => warnings.push(Warning::Unwise(format!(
-                "--auth-token has an option {unknown:?} that nothing reads, as in etcd"
+                "ignoring unknown --auth-token option {unknown:?}"
             ))),
         }
     }

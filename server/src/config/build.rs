@@ -357,8 +357,8 @@ fn v2_api(flags: &Flags, warnings: &mut Vec<Warning>) -> Result<(bool, bool), Co
 fn release(asked: Option<CompatVersion>, enable_v2: bool) -> Result<CompatVersion, ConfigError> {
     match asked {
         Some(release) if enable_v2 && !release.has_v2_api() => Err(invalid(format!(
-            "--enable-v2 needs --compat-version 3.4 or 3.5: etcd {release} has no v2 API, and a member of it would \
-             end at the first v2 request in the log"
+            "--enable-v2 needs --compat-version 3.4 or 3.5: etcd {release} has no v2 API and exits if the \
+             Raft log contains a v2 request"
         ))),
         Some(release) => Ok(release),
         None if enable_v2 => Ok(CompatVersion::V34),
@@ -449,7 +449,7 @@ fn rotation(outputs: &[LogOutput], json: Option<&str>) -> Result<LogRotation, Co
     let is_file = |output: &&LogOutput| matches!(output, LogOutput::File(_));
     if outputs.iter().filter(is_file).count() != 1 {
         return Err(invalid(
-            "--enable-log-rotation needs one file, and no more, in --log-outputs",
+            "--enable-log-rotation requires exactly one file in --log-outputs",
         ));
     }
     json.map_or(Ok(LogRotation::default()), LogRotation::parse)

@@ -61,7 +61,7 @@ impl FreelistKind {
             "map" => Self::Map,
             "array" => Self::Array,
             other => {
-                let text = format!("backend-bbolt-freelist-type {other:?} is read as map");
+                let text = format!("unknown --backend-bbolt-freelist-type {other:?}; using map");
                 warnings.push(Warning::Unwise(text));
                 Self::Map
             }
@@ -284,7 +284,7 @@ impl MetricsLevel {
             "extensive" => Self::Extensive,
             other => {
                 warnings.push(Warning::Unwise(format!(
-                    "metrics {other:?} is read as basic"
+                    "unknown --metrics level {other:?}; using basic"
                 )));
                 Self::Basic
             }

@@ -16,58 +16,58 @@ use super::warning::Warning;
 #[derive(clap::Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Discovery")]
 pub(crate) struct DiscoveryFlags {
-    /// URL of a directory at a v2 discovery service, such as <http://host:2379/v2/keys/discovery/TOKEN>
+    /// v2 discovery URL for bootstrapping, such as <http://host:2379/v2/keys/discovery/TOKEN>
     #[arg(long, value_name = "URL")]
     pub discovery: Option<String>,
-    /// HTTP proxy on the way to it
+    /// HTTP proxy for requests to the v2 discovery service
     #[arg(long, value_name = "URL")]
     pub discovery_proxy: Option<String>,
-    /// What a member does that finds the cluster full: exit, or proxy to serve the v2 API for it (default exit)
-    #[arg(long, value_name = "WHAT", value_parser = parse_fallback)]
+    /// Action if the discovered cluster is full: exit, or proxy to run as a v2 proxy (default exit)
+    #[arg(long, value_name = "ACTION", value_parser = parse_fallback)]
     pub discovery_fallback: Option<bool>,
-    /// Domain whose SRV records name the members
+    /// DNS domain whose SRV records list the cluster members
     #[arg(long, value_name = "DOMAIN")]
     pub discovery_srv: Option<String>,
-    /// Suffix of the service's name there
+    /// Service name suffix for DNS SRV discovery
     #[arg(long, value_name = "NAME")]
     pub discovery_srv_name: Option<String>,
-    /// Endpoints of a cluster that serves as discovery service
+    /// Comma-separated endpoints of the v3 discovery service
     #[arg(long, value_name = "ENDPOINTS")]
     pub discovery_endpoints: Option<String>,
-    /// Name of the new cluster there
+    /// Token that identifies the new cluster in the v3 discovery service
     #[arg(long, value_name = "TOKEN")]
     pub discovery_token: Option<String>,
-    /// How long a connection to it may take (default 2s)
+    /// Dial timeout for the v3 discovery service (default 2s)
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub discovery_dial_timeout: Option<Duration>,
-    /// How long a request to it may take (default 5s)
+    /// Request timeout for the v3 discovery service (default 5s)
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub discovery_request_timeout: Option<Duration>,
-    /// Idle time until the connection is probed (default 2s)
+    /// Keepalive ping interval for the v3 discovery service; values below 10s are raised to 10s (default 2s)
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub discovery_keepalive_time: Option<Duration>,
-    /// How long the answer to a probe may take (default 6s)
+    /// Keepalive ping timeout for the v3 discovery service (default 6s)
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub discovery_keepalive_timeout: Option<Duration>,
-    /// Speak plain text where the endpoint does not say and no certificate is given (default true)
+    /// Use plaintext for discovery endpoints without a scheme, unless a certificate is set (default true)
     #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub discovery_insecure_transport: Option<bool>,
-    /// Take any certificate of the discovery service (default false)
+    /// Skip verification of the discovery service's certificate (default false)
     #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub discovery_insecure_skip_tls_verify: Option<bool>,
-    /// Certificate (PEM) to show to it
+    /// Client certificate (PEM) for the discovery service
     #[arg(long, value_name = "FILE")]
     pub discovery_cert: Option<String>,
-    /// Its key (PEM)
+    /// Private key (PEM) for --discovery-cert
     #[arg(long, value_name = "FILE")]
     pub discovery_key: Option<String>,
-    /// Authorities (PEM) that its certificate must come from
+    /// CA bundle (PEM) for verifying the discovery service
     #[arg(long, value_name = "FILE")]
     pub discovery_cacert: Option<String>,
-    /// User there, as name or name:password
+    /// User for the discovery service, as name or name:password
     #[arg(long, value_name = "USER")]
     pub discovery_user: Option<String>,
-    /// The user's password
+    /// Password for --discovery-user
     #[arg(long, value_name = "PASSWORD")]
     pub discovery_password: Option<String>,
 }

@@ -154,7 +154,7 @@ pub(super) fn local_address(
     let address = addresses.find(|address| !address.is_loopback() && !address.is_unspecified());
     if address.is_none() {
         warnings.push(Warning::Unwise(
-            "SetMemberLocalAddr has no effect: --initial-advertise-peer-urls has no address that others could reach"
+            "SetMemberLocalAddr has no effect: --initial-advertise-peer-urls has no routable IP address"
                 .to_owned(),
         ));
     }

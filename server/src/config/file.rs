@@ -54,7 +54,7 @@ pub(super) fn load(
     environment: &Environment,
 ) -> Result<Run, ConfigError> {
     let unreadable = |e: &dyn std::fmt::Display| {
-        ConfigError::Invalid(format!("cannot read the configuration file {path}: {e}"))
+        ConfigError::Invalid(format!("failed to read the configuration file {path}: {e}"))
     };
     let text = std::fs::read(path).map_err(|e| unreadable(&e))?;
     let text = decode(&text).map_err(|e| unreadable(&e))?;
@@ -129,7 +129,7 @@ pub(super) fn configure(
                         args.push(arg);
                     }
                     Err(e) if known::is_removed(flag) => {
-                        warnings.push(Warning::skipped(&key, &reason(&e)))
+                        warnings.push(Warning::skipped(&key, &reason(&e)));
                     }
                     Err(e) => return Err(wrong(format!("{key}: {}", reason(&e)))),
                 }
@@ -139,7 +139,7 @@ pub(super) fn configure(
                 Some(Ok(warning)) => warnings.extend(warning),
                 // etcd validates these values on the command line only.
                 Some(Err(Refusal::Malformed(reason))) => {
-                    warnings.push(Warning::skipped(&key, &reason))
+                    warnings.push(Warning::skipped(&key, &reason));
                 }
                 Some(Err(refusal)) => {
                     let error = refusal.into_error(flag, &value, ConfigError::Invalid);

@@ -22,10 +22,12 @@ use super::values::{parse_bool, parse_count, parse_duration, parse_int, parse_ui
 #[command(
     name = "varve",
     about = "An etcd-compatible replicated key-value store",
-    long_about = "An etcd-compatible replicated key-value store.\n\nEvery flag is also read from the \
-                  environment: ETCD_ and its name in upper case, dashes as underscores (ETCD_DATA_DIR). \
-                  Giving a flag while its variable is present is an error, as in etcd. \
-                  Flags may start with one dash or two.",
+    long_about = "An etcd-compatible replicated key-value store.\n\n\
+                  Without a command, varve runs a cluster member. The commands are preflight (check an etcd member \
+                  before migration), convert (change the storage engine), gateway (TCP proxy) and grpc-proxy. \
+                  Run 'varve COMMAND --help' for details.\n\n\
+                  Flags can start with one or two dashes. Each flag has an environment variable: for example, \
+                  ETCD_DATA_DIR sets --data-dir. As in etcd, setting both an etcd flag and its variable is an error.",
     disable_version_flag = true,
     args_override_self = true,
     max_term_width = 110,
@@ -36,16 +38,17 @@ pub(crate) struct Flags {
     #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub version: Option<bool>,
 
-    /// Configuration file (YAML or JSON, etcd's keys); flags and variables then have no effect
+    /// Path to an etcd configuration file (YAML or JSON). If set, other etcd flags and environment variables are
+    /// ignored
     #[arg(long, value_name = "FILE")]
     pub config_file: Option<String>,
 
-    /// Declare to be this etcd release: 3.4, 3.5, 3.6 or 3.7 (default: that of the data directory or of the cluster
-    /// joined; 3.7 for a new cluster, 3.4 with --enable-v2)
+    /// etcd version to report and emulate: 3.4, 3.5, 3.6 or 3.7 (default: the version of the data directory or existing
+    /// cluster; for a new cluster, 3.7, or 3.4 with --enable-v2)
     #[arg(long, value_name = "VERSION", value_parser = CompatVersion::from_flag, help_heading = "Member")]
     pub compat_version: Option<CompatVersion>,
-    /// Storage engine: btree (etcd's own file format) or lsm (for many gibibytes); the default is what the data
-    /// directory has, btree for a new one
+    /// Storage engine: btree (etcd's file format) or lsm (for multi-GiB databases) (default: detected from the data
+    /// directory; btree for a new one)
     #[arg(long, value_name = "ENGINE", help_heading = "Member")]
     pub backend: Option<String>,
 
@@ -55,13 +58,13 @@ pub(crate) struct Flags {
     /// Data directory (default ${name}.etcd)
     #[arg(long, value_name = "DIR", help_heading = "Member")]
     pub data_dir: Option<String>,
-    /// Separate directory for the write-ahead log (default: inside the data directory)
+    /// Dedicated directory for the write-ahead log (WAL) (default: inside the data directory)
     #[arg(long, value_name = "DIR", help_heading = "Member")]
     pub wal_dir: Option<String>,
-    /// Applied entries between raft snapshots (default 10000; 100000 with --compat-version 3.4 or 3.5)
+    /// Number of applied entries that triggers a Raft snapshot (default 10000; 100000 with --compat-version 3.4 or 3.5)
     #[arg(long, value_parser = parse_uint::<u64>, value_name = "N", help_heading = "Member")]
     pub snapshot_count: Option<u64>,
-    /// Entries kept in the log for slow followers after a snapshot (default 5000)
+    /// Number of Raft entries retained after a snapshot so that slow followers can catch up (default 5000)
     #[arg(
         long,
         value_parser = parse_uint::<u64>,
@@ -70,40 +73,40 @@ pub(crate) struct Flags {
         help_heading = "Member"
     )]
     pub snapshot_catchup_entries: Option<u64>,
-    /// Milliseconds between two heartbeats (default 100)
+    /// Heartbeat interval in milliseconds (default 100)
     #[arg(long, value_parser = parse_uint::<u64>, value_name = "MS", help_heading = "Member")]
     pub heartbeat_interval: Option<u64>,
-    /// Milliseconds without a heartbeat until an election (default 1000)
+    /// Election timeout in milliseconds (default 1000)
     #[arg(long, value_parser = parse_uint::<u64>, value_name = "MS", help_heading = "Member")]
     pub election_timeout: Option<u64>,
-    /// Advance the first election's ticks at start (default true)
+    /// Shorten the first election timeout after startup (default true)
     #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Member")]
     pub initial_election_tick_advance: Option<bool>,
-    /// URLs to listen on for peers (default http://localhost:2380)
+    /// Comma-separated URLs to listen on for peer traffic (default http://localhost:2380)
     #[arg(long, value_parser = UrlList::from_flag, value_name = "URLS", help_heading = "Member")]
     pub listen_peer_urls: Option<UrlList>,
-    /// URLs to listen on for clients (default http://localhost:2379)
+    /// Comma-separated URLs to listen on for client traffic (default http://localhost:2379)
     #[arg(long, value_parser = UrlList::from_flag, value_name = "URLS", help_heading = "Member")]
     pub listen_client_urls: Option<UrlList>,
-    /// URLs to serve clients' HTTP on; the others then serve gRPC alone
+    /// Comma-separated URLs to listen on for HTTP client traffic. If set, --listen-client-urls serves only gRPC
     #[arg(long, value_parser = UrlList::from_flag, value_name = "URLS", help_heading = "Member")]
     pub listen_client_http_urls: Option<UrlList>,
-    /// Time that a read on a connection between members may wait, at least 5s (default 5s)
+    /// Read timeout for peer connections, at least 5s (default 5s)
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, help_heading = "Member")]
     pub raft_read_timeout: Option<Duration>,
-    /// The same for a write (default 5s)
+    /// Write timeout for peer connections, at least 5s (default 5s)
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, help_heading = "Member")]
     pub raft_write_timeout: Option<Duration>,
-    /// WAL files kept, 0 = all (default 5)
+    /// Maximum number of WAL files to retain; 0 = unlimited (default 5)
     #[arg(long, value_parser = parse_uint::<usize>, value_name = "N", help_heading = "Member")]
     pub max_wals: Option<usize>,
-    /// Snapshot files kept, 0 = all (default 5)
+    /// Maximum number of snapshot files to retain; 0 = unlimited (default 5)
     #[arg(long, value_parser = parse_uint::<usize>, value_name = "N", help_heading = "Member")]
     pub max_snapshots: Option<usize>,
-    /// Bytes the backend may take before writes are refused; 0 = 2 GiB, negative = no limit (default 0)
+    /// Database size that raises the NOSPACE alarm and blocks writes; 0 = 2 GiB, negative = unlimited (default 0)
     #[arg(long, value_parser = parse_int, value_name = "BYTES", help_heading = "Member")]
     pub quota_backend_bytes: Option<i64>,
-    /// In-memory shape of the btree engine's free page list: map or array (default map)
+    /// Freelist type of the btree engine: map or array (default map)
     #[arg(
         long,
         value_name = "TYPE",
@@ -111,16 +114,16 @@ pub(crate) struct Flags {
         help_heading = "Member"
     )]
     pub backend_bbolt_freelist_type: Option<String>,
-    /// Longest time until a backend commit; 0 = 100ms (default 0)
+    /// Maximum delay before a backend commit; 0 = 100ms (default 0)
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, help_heading = "Member")]
     pub backend_batch_interval: Option<Duration>,
-    /// Operations until a backend commit; 0 = 10000 (default 0)
+    /// Maximum number of operations before a backend commit; 0 = 10000 (default 0)
     #[arg(long, value_parser = parse_count, value_name = "N", help_heading = "Member")]
     pub backend_batch_limit: Option<usize>,
-    /// Keep the database in memory, so that no read waits for the disk (default false)
+    /// Lock the database in memory so that reads never wait for the disk (default false)
     #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", alias = "experimental-memory-mlock", help_heading = "Member")]
     pub memory_mlock: Option<bool>,
-    /// Give unused space of the database back at start if it is this many MiB, 0 = never (default 0)
+    /// Defragment at startup if that would reclaim at least this many MiB; 0 = disabled (default 0)
     #[arg(
         long,
         value_parser = parse_uint::<u64>,
@@ -129,31 +132,33 @@ pub(crate) struct Flags {
         help_heading = "Member"
     )]
     pub bootstrap_defrag_threshold_megabytes: Option<u64>,
-    /// Archive everything that this member applies, so that varveutl restore brings back any moment: in a directory that
-    /// exists, file:///DIR, or a bucket, s3://BUCKET/PREFIX, gs://... or az://... (access: variables AWS_*, GOOGLE_*,
-    /// AZURE_*). A cluster of one whose data directory is gone begins with what is there
+    /// Continuously archive writes for point-in-time recovery with varveutl restore. Use an existing directory
+    /// (file:///DIR) or a bucket (s3://BUCKET/PREFIX, gs://... or az://...; credentials come from AWS_*, GOOGLE_* or
+    /// AZURE_* variables). A single-member cluster that has lost its data directory restores from the archive at
+    /// startup
     #[arg(long, value_name = "URL", help_heading = "Member")]
     pub archive: Option<String>,
-    /// How much the loss of this member's disk may cost (default 5s)
+    /// Maximum delay before a write is archived, which is the recovery point objective (default 5s)
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, help_heading = "Member")]
     pub archive_lag: Option<Duration>,
-    /// How far back every moment can be restored; older files are removed (default 168h)
+    /// Retention period for point-in-time recovery; older archive files are deleted (default 168h)
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, help_heading = "Member")]
     pub archive_keep: Option<Duration>,
-    /// Size beyond which the archive's oldest files are removed earlier; the newest database stays (default 0 = none)
+    /// Archive size above which the oldest files are deleted early. The newest base snapshot is always kept; 0 =
+    /// unlimited (default 0)
     #[arg(long, value_parser = parse_uint::<u64>, value_name = "BYTES", help_heading = "Member")]
     pub archive_max_bytes: Option<u64>,
-    /// Operations allowed in a transaction (default 128)
+    /// Maximum number of operations in a transaction (default 128)
     #[arg(long, value_parser = parse_uint::<usize>, value_name = "N", help_heading = "Member")]
     pub max_txn_ops: Option<usize>,
-    /// Largest client request (default 1572864)
+    /// Maximum client request size (default 1572864)
     #[arg(long, value_parser = parse_uint::<usize>, value_name = "BYTES", help_heading = "Member")]
     pub max_request_bytes: Option<usize>,
-    /// Memory for requests being read and answers that clients have not taken, over all connections; beyond it
-    /// calls wait (default 536870912)
+    /// Memory limit for in-flight requests and unsent responses across all client connections. Above it, requests wait
+    /// (default 536870912)
     #[arg(long, value_parser = parse_uint::<usize>, value_name = "BYTES", help_heading = "Member")]
     pub max_in_flight_bytes: Option<usize>,
-    /// Streams a client may open at once on a connection (default 4294967295)
+    /// Maximum number of concurrent streams per client connection (default 4294967295)
     #[arg(
         long,
         value_parser = parse_uint::<u32>,
@@ -162,13 +167,13 @@ pub(crate) struct Flags {
         help_heading = "Member"
     )]
     pub max_concurrent_streams: Option<u32>,
-    /// Least time between two pings of a client; one that pings more often is cut off (default 5s)
+    /// Minimum interval between client keepalive pings. Clients that ping more often are disconnected (default 5s)
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, help_heading = "Member")]
     pub grpc_keepalive_min_time: Option<Duration>,
-    /// Idle time until the server pings a client, 0 = never (default 2h)
+    /// Idle time before a keepalive ping is sent to a client; 0 = disabled (default 2h)
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, help_heading = "Member")]
     pub grpc_keepalive_interval: Option<Duration>,
-    /// Time to wait for the answer to such a ping, 0 = no limit (default 20s)
+    /// Timeout for a client's response to a keepalive ping; 0 = none (default 20s)
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, help_heading = "Member")]
     pub grpc_keepalive_timeout: Option<Duration>,
     /// Set SO_REUSEPORT on listeners (default false)
@@ -178,28 +183,29 @@ pub(crate) struct Flags {
     #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Member")]
     pub socket_reuse_address: Option<bool>,
 
-    /// Peer URLs told to the other members (default http://localhost:2380)
+    /// Comma-separated peer URLs to advertise to the cluster (default http://localhost:2380)
     #[arg(long, value_parser = UrlList::from_flag, value_name = "URLS", help_heading = "Clustering")]
     pub initial_advertise_peer_urls: Option<UrlList>,
-    /// Members of a new cluster: name=url,name=url2,... (default ${name}=${initial-advertise-peer-urls})
+    /// Initial cluster membership for bootstrapping: name=url,name=url2,... (default
+    /// ${name}=${initial-advertise-peer-urls})
     #[arg(long, value_name = "MEMBERS", help_heading = "Clustering")]
     pub initial_cluster: Option<String>,
-    /// new or existing (default new)
+    /// Whether to bootstrap a cluster or join one: new or existing (default new)
     #[arg(long, value_parser = cluster_is_new, value_name = "STATE", help_heading = "Clustering")]
     pub initial_cluster_state: Option<bool>,
-    /// Mixed into the ids of a new cluster and its members (default etcd-cluster)
+    /// Token that makes a new cluster's ID and member IDs unique (default etcd-cluster)
     #[arg(long, value_name = "TOKEN", help_heading = "Clustering")]
     pub initial_cluster_token: Option<String>,
-    /// Client URLs told to clients and members (default http://localhost:2379)
+    /// Comma-separated client URLs to advertise to clients and peers (default http://localhost:2379)
     #[arg(long, value_parser = UrlList::from_flag, value_name = "URLS", help_heading = "Clustering")]
     pub advertise_client_urls: Option<UrlList>,
-    /// Refuse membership changes that would lose quorum (default true)
+    /// Reject membership changes that would cause quorum loss (default true)
     #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Clustering")]
     pub strict_reconfig_check: Option<bool>,
-    /// Ask for votes before an election (default true)
+    /// Enable Raft pre-vote, which keeps a rejoining member from disrupting the leader (default true)
     #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Clustering")]
     pub pre_vote: Option<bool>,
-    /// Learners the cluster may have (default 1)
+    /// Maximum number of learners in the cluster (default 1)
     #[arg(
         long,
         value_parser = parse_count,
@@ -208,99 +214,100 @@ pub(crate) struct Flags {
         help_heading = "Clustering"
     )]
     pub max_learners: Option<usize>,
-    /// periodic or revision (default periodic)
+    /// Unit of --auto-compaction-retention: periodic (time) or revision (default periodic)
     #[arg(long, value_name = "MODE", help_heading = "Clustering")]
     pub auto_compaction_mode: Option<String>,
-    /// History kept by automatic compaction: a duration (hours without a unit) or a number of revisions; 0 = off (default 0)
+    /// History retained by auto-compaction: a duration (hours if no unit is given) or a number of revisions; 0 =
+    /// disabled (default 0)
     #[arg(long, value_name = "HISTORY", help_heading = "Clustering")]
     pub auto_compaction_retention: Option<String>,
 
-    /// Certificate (PEM) shown to clients
+    /// TLS server certificate (PEM) for client connections
     #[arg(long, value_name = "FILE", help_heading = "Security")]
     pub cert_file: Option<String>,
-    /// Its key (PEM)
+    /// Private key (PEM) for --cert-file
     #[arg(long, value_name = "FILE", help_heading = "Security")]
     pub key_file: Option<String>,
-    /// Certificate (PEM) for calls of this member to itself; checked, and not needed here
+    /// Client certificate (PEM) that etcd uses to connect to itself. Accepted for compatibility
     #[arg(long, value_name = "FILE", help_heading = "Security")]
     pub client_cert_file: Option<String>,
-    /// Its key (PEM)
+    /// Private key (PEM) for --client-cert-file
     #[arg(long, value_name = "FILE", help_heading = "Security")]
     pub client_key_file: Option<String>,
-    /// Demand a certificate of clients, and know them by its common name (default false)
+    /// Require client certificates (mTLS) and use their common name (CN) as the user name (default false)
     #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Security")]
     pub client_cert_auth: Option<bool>,
-    /// Authorities (PEM) that clients' certificates must come from
+    /// CA bundle (PEM) for verifying client certificates
     #[arg(long, value_name = "FILE", help_heading = "Security")]
     pub trusted_ca_file: Option<String>,
-    /// Revoked certificates of clients (PEM or DER)
+    /// Certificate revocation list (PEM or DER) for client certificates
     #[arg(long, value_name = "FILE", help_heading = "Security")]
     pub client_crl_file: Option<String>,
-    /// Host names of which clients' certificates must have one
+    /// Comma-separated host names, one of which a client certificate must match
     #[arg(long, value_name = "NAMES", help_heading = "Security")]
     pub client_cert_allowed_hostname: Option<String>,
-    /// Speak TLS to clients with a certificate made at start (default false)
+    /// Use a generated self-signed certificate for client connections (default false)
     #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Security")]
     pub auto_tls: Option<bool>,
-    /// Certificate (PEM) shown to other members
+    /// TLS certificate (PEM) for peer connections
     #[arg(long, value_name = "FILE", help_heading = "Security")]
     pub peer_cert_file: Option<String>,
-    /// Its key (PEM)
+    /// Private key (PEM) for --peer-cert-file
     #[arg(long, value_name = "FILE", help_heading = "Security")]
     pub peer_key_file: Option<String>,
-    /// Certificate (PEM) to dial other members with, if it is another
+    /// TLS certificate (PEM) for outgoing peer connections (default: --peer-cert-file)
     #[arg(long, value_name = "FILE", help_heading = "Security")]
     pub peer_client_cert_file: Option<String>,
-    /// Its key (PEM)
+    /// Private key (PEM) for --peer-client-cert-file
     #[arg(long, value_name = "FILE", help_heading = "Security")]
     pub peer_client_key_file: Option<String>,
-    /// Demand a certificate of members that connect (default false)
+    /// Require client certificates (mTLS) on incoming peer connections (default false)
     #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Security")]
     pub peer_client_cert_auth: Option<bool>,
-    /// Authorities (PEM) that members' certificates must come from
+    /// CA bundle (PEM) for verifying peer certificates
     #[arg(long, value_name = "FILE", help_heading = "Security")]
     pub peer_trusted_ca_file: Option<String>,
-    /// Revoked certificates of members (PEM or DER)
+    /// Certificate revocation list (PEM or DER) for peer certificates
     #[arg(long, value_name = "FILE", help_heading = "Security")]
     pub peer_crl_file: Option<String>,
-    /// Common names that members' certificates may have
+    /// Comma-separated common names (CN) allowed in peer certificates
     #[arg(long, value_name = "NAMES", help_heading = "Security")]
     pub peer_cert_allowed_cn: Option<String>,
-    /// Host names of which members' certificates must have one
+    /// Comma-separated host names, one of which a peer certificate must match
     #[arg(long, value_name = "NAMES", help_heading = "Security")]
     pub peer_cert_allowed_hostname: Option<String>,
-    /// Do not compare the addresses in a member's certificate with where it connects from (default false)
+    /// Skip checking a peer's source address against its certificate's subject alternative names (default false)
     #[arg(long, value_name = "BOOL", alias = "experimental-peer-skip-client-san-verification", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Security")]
     pub peer_skip_client_san_verification: Option<bool>,
-    /// What users get for name and password: simple, or jwt,sign-method=..,pub-key=..,priv-key=..,ttl=.. (default simple)
+    /// Auth token type: simple, or jwt,sign-method=..,pub-key=..,priv-key=..,ttl=.. (default simple)
     #[arg(long, value_name = "KIND", help_heading = "Security")]
     pub auth_token: Option<String>,
-    /// Seconds a simple token lives after its last use (default 300)
+    /// Seconds of inactivity before a simple auth token expires (default 300)
     #[arg(long, value_parser = parse_uint::<u64>, value_name = "SECONDS", help_heading = "Security")]
     pub auth_token_ttl: Option<u64>,
-    /// Work that a password's hash is, 4 to 31 (default 10)
+    /// bcrypt cost factor for password hashing, from 4 to 31 (default 10)
     #[arg(long, value_parser = parse_uint::<u32>, value_name = "COST", help_heading = "Security")]
     pub bcrypt_cost: Option<u32>,
-    /// Speak TLS to other members with a certificate made at start (default false)
+    /// Use a generated self-signed certificate for peer connections (default false)
     #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Security")]
     pub peer_auto_tls: Option<bool>,
-    /// Least TLS version: TLS1.2 or TLS1.3 (default TLS1.2)
+    /// Minimum TLS version: TLS1.2 or TLS1.3 (default TLS1.2)
     #[arg(long, value_name = "VERSION", help_heading = "Security")]
     pub tls_min_version: Option<String>,
-    /// Greatest TLS version (default TLS1.3)
+    /// Maximum TLS version: TLS1.2 or TLS1.3 (default TLS1.3)
     #[arg(long, value_name = "VERSION", help_heading = "Security")]
     pub tls_max_version: Option<String>,
-    /// What TLS 1.2 may use, by Go's names (default: what has forward secrecy and authenticated encryption)
+    /// Comma-separated TLS 1.2 cipher suites, using Go's names (default: AEAD suites with forward secrecy)
     #[arg(long, value_name = "SUITES", help_heading = "Security")]
     pub cipher_suites: Option<String>,
-    /// Years that certificates made at start are valid (default 1)
+    /// Validity period of generated self-signed certificates, in years (default 1)
     #[arg(long, value_parser = parse_uint::<u32>, value_name = "YEARS", help_heading = "Security")]
     pub self_signed_cert_validity: Option<u32>,
 
-    /// debug, info, warn, error, panic or fatal (default info)
+    /// Log level: debug, info, warn, error, panic or fatal (default info)
     #[arg(long, value_name = "LEVEL", help_heading = "Logging and metrics")]
     pub log_level: Option<String>,
-    /// default, stderr, stdout, systemd/journal or files, separated by commas (default: stderr)
+    /// Comma-separated log destinations: default, stderr, stdout, systemd/journal or file paths (default: stderr)
     #[arg(
         long,
         value_name = "OUTPUTS",
@@ -308,31 +315,31 @@ pub(crate) struct Flags {
         help_heading = "Logging and metrics"
     )]
     pub log_outputs: Option<String>,
-    /// Begin a new log file when one is full (default false)
+    /// Rotate the log file specified in --log-outputs (default false)
     #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Logging and metrics")]
     pub enable_log_rotation: Option<bool>,
-    /// When, and what becomes of the old ones, as JSON: maxsize (MiB), maxage (days), maxbackups, localtime, compress
+    /// Log rotation settings as JSON: maxsize (MiB), maxage (days), maxbackups, localtime, compress
     #[arg(long, value_name = "JSON", help_heading = "Logging and metrics")]
     pub log_rotation_config_json: Option<String>,
-    /// The same as --log-level=debug
+    /// Enable debug logging
     #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", hide = true, help_heading = "Logging and metrics")]
     pub debug: Option<bool>,
-    /// json or console (default json)
+    /// Log format: json or console (default json)
     #[arg(long, value_name = "FORMAT", help_heading = "Logging and metrics")]
     pub log_format: Option<String>,
-    /// zap: the shape of log lines (the only one)
+    /// Logger name, accepted for compatibility. Logs always use zap's format
     #[arg(long, value_name = "LOGGER", help_heading = "Logging and metrics")]
     pub logger: Option<String>,
-    /// basic, or extensive to add latency histograms per RPC (default basic)
+    /// Metrics detail: basic, or extensive to add per-RPC latency histograms (default basic)
     #[arg(long, value_name = "SET", help_heading = "Logging and metrics")]
     pub metrics: Option<String>,
-    /// Further URLs that serve /metrics and the health checks only
+    /// Additional URLs that serve only /metrics and the health endpoints
     #[arg(long, value_parser = UrlList::from_flag, value_name = "URLS", help_heading = "Logging and metrics")]
     pub listen_metrics_urls: Option<UrlList>,
-    /// Tell an OpenTelemetry collector of every gRPC call (default false)
+    /// Export traces of gRPC requests to an OpenTelemetry collector (default false)
     #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", alias = "experimental-enable-distributed-tracing", help_heading = "Logging and metrics")]
     pub enable_distributed_tracing: Option<bool>,
-    /// Where the collector takes OTLP over gRPC (default localhost:4317)
+    /// OTLP/gRPC address of the trace collector (default localhost:4317)
     #[arg(
         long,
         value_name = "HOST:PORT",
@@ -340,7 +347,7 @@ pub(crate) struct Flags {
         help_heading = "Logging and metrics"
     )]
     pub distributed_tracing_address: Option<String>,
-    /// Name of the service there (default etcd)
+    /// Service name reported in traces (default etcd)
     #[arg(
         long,
         value_name = "NAME",
@@ -348,7 +355,7 @@ pub(crate) struct Flags {
         help_heading = "Logging and metrics"
     )]
     pub distributed_tracing_service_name: Option<String>,
-    /// Name of this member there; must be unique (default: none)
+    /// Instance ID reported in traces; must be unique per member (default: none)
     #[arg(
         long,
         value_name = "ID",
@@ -356,84 +363,85 @@ pub(crate) struct Flags {
         help_heading = "Logging and metrics"
     )]
     pub distributed_tracing_instance_id: Option<String>,
-    /// Calls told of in a million, beside those whose client is traced (default 0)
+    /// Requests sampled per million, in addition to those the client already traces (default 0)
     #[arg(long, value_name = "N", value_parser = parse_int, alias = "experimental-distributed-tracing-sampling-rate", help_heading = "Logging and metrics")]
     pub distributed_tracing_sampling_rate: Option<i64>,
-    /// Unary requests that take longer are logged (default 300ms)
+    /// Log a warning for unary requests slower than this (default 300ms)
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, alias = "experimental-warning-unary-request-duration", help_heading = "Logging and metrics")]
     pub warning_unary_request_duration: Option<Duration>,
-    /// Applies that take longer are logged and counted (default 100ms)
+    /// Log and count requests that take longer than this to apply (default 100ms)
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, alias = "experimental-warning-apply-duration", help_heading = "Logging and metrics")]
     pub warning_apply_duration: Option<Duration>,
 
-    /// Interval of progress answers on idle watches (default 10m)
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration, alias = "experimental-watch-progress-notify-interval", help_heading = "Behaviour")]
+    /// Interval between progress notifications on idle watches (default 10m)
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, alias = "experimental-watch-progress-notify-interval", help_heading = "Features")]
     pub watch_progress_notify_interval: Option<Duration>,
-    /// Revisions removed per step of a compaction; 0 = 1000 (default 0)
+    /// Maximum number of revisions deleted per compaction batch; 0 = 1000 (default 0)
     #[arg(
         long,
         value_parser = parse_count,
         value_name = "N",
         alias = "experimental-compaction-batch-limit",
-        help_heading = "Behaviour"
+        help_heading = "Features"
     )]
     pub compaction_batch_limit: Option<usize>,
-    /// Pause between two steps of a compaction; 0 = 10ms (default 0)
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration, alias = "experimental-compaction-sleep-interval", help_heading = "Behaviour")]
+    /// Pause between compaction batches; 0 = 10ms (default 0)
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, alias = "experimental-compaction-sleep-interval", help_heading = "Features")]
     pub compaction_sleep_interval: Option<Duration>,
-    /// Features to switch, as Name=true,Name=false: those of etcd 3.6 and 3.7
-    #[arg(long, value_parser = check_gates, value_name = "GATES", help_heading = "Behaviour")]
+    /// Comma-separated etcd 3.6 and 3.7 feature gates: Name=true,Name=false
+    #[arg(long, value_parser = check_gates, value_name = "GATES", help_heading = "Features")]
     pub feature_gates: Option<String>,
-    /// Compare this member's content with its peers' before serving (default false)
-    #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Behaviour")]
+    /// Check for corruption by comparing hashes with peers before serving clients (default false)
+    #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Features")]
     pub experimental_initial_corrupt_check: Option<bool>,
-    /// Interval at which the leader looks whether a downgrade of the cluster is complete; 0 = never (default 5s)
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration, alias = "experimental-downgrade-check-time", help_heading = "Behaviour")]
+    /// Interval between the leader's checks for a completed cluster downgrade; 0 = disabled (default 5s)
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, alias = "experimental-downgrade-check-time", help_heading = "Features")]
     pub downgrade_check_time: Option<Duration>,
-    /// Interval at which the leader compares the members' contents; 0 = never (default 0)
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration, alias = "experimental-corrupt-check-time", help_heading = "Behaviour")]
+    /// Interval between the leader's cluster-wide corruption checks; 0 = disabled (default 0)
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, alias = "experimental-corrupt-check-time", help_heading = "Features")]
     pub corrupt_check_time: Option<Duration>,
-    /// Let the leader compare the hashes that compactions leave (default false)
-    #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Behaviour")]
+    /// Have the leader check for corruption by comparing the members' compaction hashes (default false)
+    #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Features")]
     pub experimental_compact_hash_check_enabled: Option<bool>,
-    /// Interval of that comparison (default 1m)
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration, alias = "experimental-compact-hash-check-time", help_heading = "Behaviour")]
+    /// Interval between compaction hash checks (default 1m)
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, alias = "experimental-compact-hash-check-time", help_heading = "Features")]
     pub compact_hash_check_time: Option<Duration>,
-    /// Let the leader tell the members how long leases have left (default false)
-    #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Behaviour")]
+    /// Replicate remaining lease TTLs so that leader changes do not reset them (default false)
+    #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Features")]
     pub experimental_enable_lease_checkpoint: Option<bool>,
-    /// Keep what it told across restarts (default false)
-    #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Behaviour")]
+    /// Persist lease checkpoints across restarts (default false)
+    #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Features")]
     pub experimental_enable_lease_checkpoint_persist: Option<bool>,
-    /// Say by gRPC's health service that the member does not serve while it defragments (default false)
-    #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Behaviour")]
+    /// Report NOT_SERVING from the gRPC health service during defragmentation (default false)
+    #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Features")]
     pub experimental_stop_grpc_service_on_defrag: Option<bool>,
-    /// Concerns etcd's own program
-    #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", hide = true, help_heading = "Behaviour")]
+    /// Accepted for compatibility; has no effect
+    #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", hide = true, help_heading = "Features")]
     pub experimental_txn_mode_write_with_shared_buffer: Option<bool>,
-    /// Origins allowed to read answers in a browser, * = any (default *)
-    #[arg(long, value_name = "ORIGINS", help_heading = "Behaviour")]
+    /// Comma-separated origins allowed by CORS; * = any (default *)
+    #[arg(long, value_name = "ORIGINS", help_heading = "Features")]
     pub cors: Option<String>,
-    /// Host names accepted in plain HTTP requests, * = any (default *)
-    #[arg(long, value_name = "HOSTS", help_heading = "Behaviour")]
+    /// Comma-separated Host header values allowed in plaintext HTTP requests; * = any (default *)
+    #[arg(long, value_name = "HOSTS", help_heading = "Features")]
     pub host_whitelist: Option<String>,
-    /// Serve the gRPC services as JSON under /v3/, too (default true)
-    #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Behaviour")]
+    /// Enable the JSON gateway to the gRPC API under /v3/ (default true)
+    #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Features")]
     pub enable_grpc_gateway: Option<bool>,
-    /// Serve the v2 API, too, which etcd had up to 3.5 (default false)
-    #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Behaviour")]
+    /// Enable the v2 API of etcd 3.5 and earlier (default false)
+    #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Features")]
     pub enable_v2: Option<bool>,
-    /// Serve a console for browsers under /console: true shows things, write lets it change them, false is off
-    /// (default: true for connections to loopback listeners)
-    #[arg(long, value_name = "MODE", value_parser = ConsoleMode::from_flag, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Behaviour")]
+    /// Web console under /console: true (read-only), write (read-write) or false (default: read-only, on loopback
+    /// listeners only)
+    #[arg(long, value_name = "MODE", value_parser = ConsoleMode::from_flag, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Features")]
     pub console: Option<ConsoleMode>,
-    /// Give out profiles under /debug/pprof/, as --log-level=debug does, too (default false)
-    #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Behaviour")]
+    /// Serve CPU and heap profiles under /debug/pprof/. Implied by --log-level=debug (default false)
+    #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Features")]
     pub enable_pprof: Option<bool>,
-    /// Make a cluster of this member alone out of its data directory (default false)
+    /// Remove all other members and start a single-member cluster from this data directory, to recover from quorum loss
+    /// (default false)
     #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Unsafe")]
     pub force_new_cluster: Option<bool>,
-    /// Do not sync writes to disk. Data is lost when the machine stops (default false)
+    /// Disable fsync. A power failure or OS crash can lose data (default false)
     #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Unsafe")]
     pub unsafe_no_fsync: Option<bool>,
 

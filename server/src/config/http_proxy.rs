@@ -5,24 +5,24 @@ use super::values::parse_uint;
 
 /// The flags, as clap reads them. Times are in milliseconds; 0 is no limit.
 #[derive(clap::Args, Clone, Debug, Default)]
-#[command(next_help_heading = "Proxy of the v2 API")]
+#[command(next_help_heading = "v2 proxy")]
 pub(crate) struct HttpProxyFlags {
-    /// Be no member but pass requests of the v2 API on to the members: off, on, or readonly for GET alone (default off)
+    /// Run as a v2 API proxy instead of a member: off, on, or readonly to forward only GET requests (default off)
     #[arg(long, value_name = "MODE", value_parser = ProxyMode::from_flag)]
     pub proxy: Option<ProxyMode>,
-    /// Milliseconds that a member which failed is left out (default 5000)
+    /// Delay before the proxy retries a failed endpoint, in milliseconds (default 5000)
     #[arg(long, value_name = "MS", value_parser = parse_uint::<u64>)]
     pub proxy_failure_wait: Option<u64>,
-    /// Milliseconds between two looks at who the members are (default 30000)
+    /// Interval between the proxy's member list refreshes, in milliseconds (default 30000)
     #[arg(long, value_name = "MS", value_parser = parse_uint::<u64>)]
     pub proxy_refresh_interval: Option<u64>,
-    /// Milliseconds that a connection to a member may take (default 1000)
+    /// Proxy dial timeout in milliseconds (default 1000)
     #[arg(long, value_name = "MS", value_parser = parse_uint::<u64>)]
     pub proxy_dial_timeout: Option<u64>,
-    /// Milliseconds that a write to a member may wait (default 5000)
+    /// Proxy write timeout in milliseconds (default 5000)
     #[arg(long, value_name = "MS", value_parser = parse_uint::<u64>)]
     pub proxy_write_timeout: Option<u64>,
-    /// Milliseconds that a read from a member may wait; watches need 0, for no limit (default 0)
+    /// Proxy read timeout in milliseconds; 0 = none, which watches require (default 0)
     #[arg(long, value_name = "MS", value_parser = parse_uint::<u64>)]
     pub proxy_read_timeout: Option<u64>,
 }

@@ -44,11 +44,11 @@ impl LogRotation {
         for (key, value) in keys {
             let number = || {
                 let number = value.as_u64().and_then(|n| u32::try_from(n).ok());
-                number.ok_or_else(|| format!("{key} takes a number, found {value}"))
+                number.ok_or_else(|| format!("{key} must be a number, found {value}"))
             };
             let choice = || {
                 let choice = value.as_bool();
-                choice.ok_or_else(|| format!("{key} takes true or false, found {value}"))
+                choice.ok_or_else(|| format!("{key} must be true or false, found {value}"))
             };
             match &*key.to_ascii_lowercase() {
                 _ if value.is_null() => {}

@@ -384,8 +384,12 @@ fn log_rotation_is_for_one_file() {
     let json = "--log-rotation-config-json={\"maxbackups\": 3}";
     let some = rotation(&[on, "--log-outputs=a.log", json]).unwrap();
     assert_eq!(some.unwrap().max_backups, 3);
-    refused(&[on], "--enable-log-rotation needs one file", 1);
-    refused(&[on, "--log-outputs=a.log,b.log"], "needs one file", 1);
+    refused(&[on], "--enable-log-rotation requires exactly one file", 1);
+    refused(
+        &[on, "--log-outputs=a.log,b.log"],
+        "requires exactly one file",
+        1,
+    );
     refused(
         &[on, "--log-outputs=a.log", "--log-rotation-config-json="],
         "invalid --log-rotation-config-json",

@@ -48,7 +48,7 @@ fn parse_unsigned(text: &str) -> Option<u64> {
 pub(crate) fn parse_uint<T: TryFrom<u64>>(text: &str) -> Result<T, String> {
     parse_unsigned(text)
         .and_then(|number| T::try_from(number).ok())
-        .ok_or_else(|| format!("expected a number that is not negative, found {text:?}"))
+        .ok_or_else(|| format!("expected a non-negative integer, found {text:?}"))
 }
 
 /// Reads a number with or without a sign.

@@ -13,7 +13,7 @@ const HANDSHAKE: Duration = Duration::from_secs(5);
 /// The command.
 #[derive(clap::Parser, Debug)]
 #[command(
-    about = "Pass connections of clients on to the members of a cluster",
+    about = "Run a TCP proxy that forwards client connections to cluster members",
     disable_help_subcommand = true,
     args_override_self = true
 )]
@@ -25,10 +25,10 @@ pub(super) enum Args {
 /// What `start` takes.
 #[derive(clap::Args, Debug)]
 pub(super) struct Start {
-    /// Where clients connect
+    /// Address to listen on for client connections
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:23790")]
     pub(super) listen_addr: String,
-    /// The members
+    /// Comma-separated cluster endpoints
     #[arg(
         long,
         value_name = "ENDPOINTS",
@@ -37,19 +37,19 @@ pub(super) struct Start {
         default_value = "127.0.0.1:2379"
     )]
     endpoints: Vec<String>,
-    /// Domain whose SRV records name the members instead
+    /// DNS domain whose SRV records list the cluster endpoints; overrides --endpoints
     #[arg(long, value_name = "DOMAIN", default_value = "")]
     discovery_srv: String,
-    /// Suffix of the service's name there
+    /// Service name suffix for DNS SRV discovery
     #[arg(long, value_name = "NAME", default_value = "")]
     discovery_srv_name: String,
-    /// Take members from SRV records that are for plain text
+    /// Accept SRV endpoints that do not use TLS
     #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", default_value = "false")]
     insecure_discovery: bool,
-    /// Authorities (PEM) that certificates of discovered members must come from
+    /// CA bundle (PEM) for verifying discovered endpoints
     #[arg(long, value_name = "FILE", default_value = "")]
     trusted_ca_file: String,
-    /// How long a member that cannot be reached is left out
+    /// Delay before retrying an unreachable endpoint
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "1m")]
     pub(super) retry_delay: Duration,
 }
@@ -142,7 +142,9 @@ async fn validate(
     trusted_ca: &str,
 ) -> Result<(), String> {
     if !is_secure {
-        return Err("it is insecure".to_owned());
+        return Err(
+            "the endpoint does not use TLS; set --insecure-discovery to allow it".to_owned(),
+        );
     }
     let files = TlsFiles {
         trusted_ca: (!trusted_ca.is_empty()).then(|| trusted_ca.into()),
@@ -159,7 +161,7 @@ async fn validate(
         last = match tokio::time::timeout(HANDSHAKE, handshake).await {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(error)) => Err(error.to_string()),
-            Err(_) => Err("the handshake took too long".to_owned()),
+            Err(_) => Err("TLS handshake timed out".to_owned()),
         };
     }
     last

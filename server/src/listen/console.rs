@@ -109,7 +109,8 @@ impl ConsoleHttp {
             in_process: Some(server),
             ..varve_client::Config::new([InProcess::ENDPOINT])
         });
-        let client = client.inspect_err(|error| tracing::warn!(%error, "there is no console"));
+        let client =
+            client.inspect_err(|error| tracing::warn!(%error, "failed to start the web console"));
         let console = Console::new(Options {
             client: client.ok()?,
             source: Arc::new(Here {

@@ -132,7 +132,10 @@ impl<S: Services> Gateway<S> {
         let method = ctx.method;
         let dialect = self.dialect;
         let Some(messages) = json::method(method.service(), method.name()) else {
-            let text = format!("{} is not served as JSON", method.name());
+            let text = format!(
+                "{} is not available through the JSON gateway",
+                method.name()
+            );
             return answer::refused(&Status::new(Code::Unimplemented, text), dialect);
         };
         // What etcd's gateway says of a text that is no message.

@@ -133,8 +133,7 @@ impl<P: Probe> Operations<P> {
     ) -> Option<Response<Bytes>> {
         match listener {
             Listener::GrpcOnly => {
-                let text =
-                    "this URL is for gRPC alone; HTTP is served on --listen-client-http-urls";
+                let text = "this URL serves only gRPC; HTTP is served on --listen-client-http-urls";
                 Some(response::error(StatusCode::NOT_FOUND, text))
             }
             // There is no check in etcd.
@@ -188,20 +187,21 @@ impl<P: Probe> Operations<P> {
             "/varve/revision" if listener == Listener::Client => {
                 get(method, async { times::answer(&*self.probe, query) }).await
             }
-            "/debug/requests" | "/debug/events" if listener == Listener::Client => {
-                response::error(StatusCode::NOT_FOUND, "no record of recent calls is kept")
-            }
+            "/debug/requests" | "/debug/events" if listener == Listener::Client => response::error(
+                StatusCode::NOT_FOUND,
+                "request traces are not recorded; use --enable-distributed-tracing",
+            ),
             _ if listener == Listener::Client && pprof::serves(path) => {
                 if self.profiles {
                     get(method, pprof::answer(path, query)).await
                 } else {
-                    let text = "profiles are switched off (--enable-pprof)";
+                    let text = "profiling is disabled; enable it with --enable-pprof";
                     response::error(StatusCode::NOT_FOUND, text)
                 }
             }
             _ if listener == Listener::Client && gateway::serves(path) => response::error(
                 StatusCode::NOT_FOUND,
-                "the JSON gateway is switched off (--enable-grpc-gateway=false)",
+                "the JSON gateway is disabled (--enable-grpc-gateway=false)",
             ),
             _ => match checks::find(path) {
                 Some(set) => {

@@ -109,7 +109,7 @@ fn max_connections() -> usize {
         tracing::warn!(
             limit = files,
             recommended = RESERVED_FILES,
-            "the limit of open files is too low"
+            "file descriptor limit is too low; raise it with ulimit -n or LimitNOFILE"
         );
     }
     let left = files.saturating_sub(RESERVED_FILES).max(1);

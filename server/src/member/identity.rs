@@ -37,7 +37,7 @@ impl Core {
             let holder = self.token_holder(token).await;
             let identity = holder.as_ref().and_then(|h| self.identity_of(h, now));
             let Some((holder, identity)) = holder.zip(identity) else {
-                tracing::warn!("a request has an invalid auth token");
+                tracing::warn!("invalid auth token");
                 return Err(RpcError::InvalidAuthToken.into());
             };
             // Another call with the same head may have been faster.

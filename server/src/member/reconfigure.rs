@@ -189,7 +189,7 @@ impl Core {
                     _ => tracing::warn!(
                         status = answer.status.as_u16(),
                         answer = answer.text(),
-                        "the leader did not promote a member"
+                        "the leader rejected a learner promotion"
                     ),
                 }
             }
@@ -202,8 +202,10 @@ impl Core {
     async fn catch_up(&self) {
         match tokio::time::timeout(CATCH_UP, self.linearizable_read()).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::warn!(%error, "could not catch up with a promotion"),
-            Err(_) => tracing::warn!("still to catch up with a promotion"),
+            Ok(Err(error)) => {
+                tracing::warn!(%error, "failed to wait for a learner promotion to be applied locally");
+            }
+            Err(_) => tracing::warn!("a learner promotion has not been applied locally yet"),
         }
     }
 

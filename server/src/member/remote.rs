@@ -69,12 +69,12 @@ fn parse_cluster(url: &str, answer: &Answer) -> Result<Cluster, PeerError> {
     };
     let members = parse_members(url, answer)?;
     if members.is_empty() {
-        return Err(unexpected("a cluster without members".to_owned()));
+        return Err(unexpected("the member list is empty".to_owned()));
     }
     let id = answer
         .header("x-etcd-cluster-id")
         .and_then(|hex| parse_digits(hex, 16))
-        .ok_or_else(|| unexpected("no cluster id in the header X-Etcd-Cluster-ID".to_owned()))?;
+        .ok_or_else(|| unexpected("missing or invalid X-Etcd-Cluster-ID header".to_owned()))?;
     let mut cluster = Cluster::new(id, 0);
     for member in members {
         cluster.restore_member(member);

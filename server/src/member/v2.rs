@@ -30,7 +30,9 @@ impl Core {
         request.id = self.next_request_id();
         let entry = request.encode().into();
         match self.process_encoded(request.id, entry).await {
-            Ok(Applied::V2(outcome)) => outcome?.ok_or_else(|| internal("there is no event")),
+            Ok(Applied::V2(outcome)) => {
+                outcome?.ok_or_else(|| internal("the v2 request produced no event"))
+            }
             Ok(other) => Err(internal(&format!("unexpected outcome: {other:?}"))),
             Err(status) => Err(refused(&status)),
         }

@@ -60,7 +60,7 @@ fn open(output: &LogOutput, rotation: Option<LogRotation>) -> io::Result<Box<dyn
         LogOutput::Journal => Box::new(Journal::connect(Path::new(journal::SOCKET))?),
         LogOutput::File(path) => {
             let failed = |e: io::Error| {
-                let text = format!("cannot open log file {}: {e}", path.display());
+                let text = format!("failed to open log file {}: {e}", path.display());
                 io::Error::new(e.kind(), text)
             };
             if let Some(rotation) = rotation {

@@ -15,7 +15,7 @@ pub(crate) enum PeerError {
     #[error(transparent)]
     NoAnswer(#[from] varve_raftnode::PeerError),
     /// The answer is not what was asked for.
-    #[error("{url}: unexpected answer: {what}")]
+    #[error("{url}: unexpected response: {what}")]
     Unexpected { url: String, what: String },
 }
 

@@ -25,13 +25,13 @@ pub(crate) trait Links: Send + Sync + 'static {
 impl Links for Peers {
     fn add(&self, id: u64, urls: &[String]) {
         if let Err(error) = self.add_peer(id, urls) {
-            tracing::error!(member_id = %format_args!("{id:x}"), %error, "cannot connect to a member");
+            tracing::error!(member_id = %format_args!("{id:x}"), %error, "failed to connect to a peer");
         }
     }
 
     fn update(&self, id: u64, urls: &[String]) {
         if let Err(error) = self.update_peer(id, urls) {
-            tracing::error!(member_id = %format_args!("{id:x}"), %error, "cannot connect to a member");
+            tracing::error!(member_id = %format_args!("{id:x}"), %error, "failed to connect to a peer");
         }
     }
 

@@ -17,7 +17,7 @@ const MAX_RECV_BYTES: i64 = i32::MAX as i64;
 /// The command.
 #[derive(clap::Parser, Debug)]
 #[command(
-    about = "Serve the gRPC API for a cluster, and spare it work",
+    about = "Run a gRPC proxy that coalesces watches and lease renewals and caches reads",
     disable_help_subcommand = true,
     args_override_self = true
 )]
@@ -29,22 +29,22 @@ pub(super) enum Args {
 /// What `start` takes.
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct Start {
-    /// Where clients connect
+    /// Address to listen on for client connections
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:23790")]
     pub(super) listen_addr: String,
-    /// Domain whose SRV records name the members of the cluster
+    /// DNS domain whose SRV records list the cluster endpoints; overrides --endpoints
     #[arg(long, value_name = "DOMAIN", default_value = "")]
     discovery_srv: String,
-    /// Suffix of the service's name there
+    /// Service name suffix for DNS SRV discovery
     #[arg(long, value_name = "NAME", default_value = "")]
     discovery_srv_name: String,
-    /// URL that serves metrics and health alone
+    /// Additional URL that serves only metrics and health endpoints
     #[arg(long, value_name = "URL", default_value = "")]
     metrics_addr: String,
-    /// Take members from SRV records that are for plain text
+    /// Accept SRV endpoints that do not use TLS
     #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", default_value = "false")]
     insecure_discovery: bool,
-    /// The members of the cluster
+    /// Comma-separated cluster endpoints
     #[arg(
         long,
         value_name = "ENDPOINTS",
@@ -53,25 +53,25 @@ pub(super) struct Start {
         default_value = "127.0.0.1:2379"
     )]
     pub(super) endpoints: Vec<String>,
-    /// How often the cluster is asked for its members, 0 = never
+    /// Interval between endpoint updates from the member list; 0 = disabled
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "0")]
     pub(super) endpoints_auto_sync_interval: Duration,
-    /// Idle time until a connection to the cluster is probed, 0 = never
+    /// Keepalive ping interval for cluster connections, at least 10s; 0 = disabled
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "0")]
     dial_keepalive_time: Duration,
-    /// How long the answer to a probe may take
+    /// Keepalive ping timeout for cluster connections
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "20s")]
     dial_keepalive_timeout: Duration,
-    /// Probe connections without a call, too
+    /// Send keepalive pings to the cluster even with no active RPCs
     #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", default_value = "false")]
     permit_without_stream: bool,
-    /// Address of this proxy for clients that ask for members; empty: they get the cluster's
+    /// Proxy address returned in member lists. If empty, the cluster's members are returned
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:23790")]
     pub(super) advertise_client_url: String,
-    /// Prefix under which proxies register themselves, the same for all of them
+    /// Key prefix for proxy registration, shared by all proxies in a group
     #[arg(long, value_name = "PREFIX", default_value = "")]
     pub(super) resolver_prefix: String,
-    /// Seconds a registration outlives its proxy
+    /// TTL of the proxy's registration, in seconds
     #[arg(
         long,
         value_name = "SECONDS",
@@ -79,16 +79,16 @@ pub(super) struct Start {
         default_value_t = 0
     )]
     pub(super) resolver_ttl: i64,
-    /// Prefix that is put before all keys, and taken off again
+    /// Prefix added to keys in requests and removed from keys in responses
     #[arg(long, value_name = "PREFIX", default_value = "")]
     pub(super) namespace: String,
-    /// Give out profiles under /debug/pprof/
+    /// Serve profiles under /debug/pprof/
     #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", default_value = "false")]
     pub(super) enable_pprof: bool,
-    /// Where certificates made at start are kept
+    /// Directory for generated self-signed certificates
     #[arg(long, value_name = "DIR", default_value = "default.proxy")]
     data_dir: String,
-    /// Longest request to the cluster, in bytes
+    /// Maximum size of a request sent to the cluster
     #[arg(
         long,
         value_name = "BYTES",
@@ -96,70 +96,70 @@ pub(super) struct Start {
         default_value_t = 1_572_864
     )]
     max_send_bytes: i64,
-    /// Longest answer of the cluster, in bytes
+    /// Maximum size of a response received from the cluster
     #[arg(long, value_name = "BYTES", value_parser = parse_int, default_value_t = MAX_RECV_BYTES)]
     max_recv_bytes: i64,
-    /// Least time between two pings of a client
+    /// Minimum interval between client keepalive pings. Clients that ping more often are disconnected
     #[arg(long, value_name = "DURATION", default_value = "5s")]
     grpc_keepalive_min_time: String,
-    /// Idle time until a client is pinged, 0 = never
+    /// Idle time before a keepalive ping is sent to a client; 0 = disabled
     #[arg(long, value_name = "DURATION", default_value = "2h")]
     grpc_keepalive_interval: String,
-    /// How long the answer to that may take, 0 = no limit
+    /// Timeout for a client's response to a keepalive ping; 0 = none
     #[arg(long, value_name = "DURATION", default_value = "20s")]
     grpc_keepalive_timeout: String,
-    /// Certificate (PEM) to show to the cluster; its common name must be empty
+    /// Client certificate (PEM) for cluster connections. Its common name (CN) must be empty
     #[arg(long, value_name = "FILE", default_value = "")]
     cert: String,
-    /// Its key (PEM)
+    /// Private key (PEM) for --cert
     #[arg(long, value_name = "FILE", default_value = "")]
     key: String,
-    /// Authorities (PEM) that the cluster's certificates must come from
+    /// CA bundle (PEM) for verifying the cluster's certificates
     #[arg(long, value_name = "FILE", default_value = "")]
     cacert: String,
-    /// Take any certificate of the cluster
+    /// Skip verification of the cluster's certificates
     #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", default_value = "false")]
     insecure_skip_tls_verify: bool,
-    /// Certificate (PEM) to show to clients
+    /// TLS server certificate (PEM) for client connections
     #[arg(long, value_name = "FILE", default_value = "")]
     cert_file: String,
-    /// Its key (PEM)
+    /// Private key (PEM) for --cert-file
     #[arg(long, value_name = "FILE", default_value = "")]
     key_file: String,
-    /// Authorities (PEM) that clients' certificates must come from
+    /// CA bundle (PEM) for verifying client certificates
     #[arg(long, value_name = "FILE", default_value = "")]
     trusted_ca_file: String,
-    /// What TLS 1.2 may use with clients, by Go's names
+    /// Comma-separated TLS 1.2 cipher suites for client connections, using Go's names
     #[arg(long, value_name = "SUITES", value_delimiter = ',', value_parser = list_item)]
     listen_cipher_suites: Vec<String>,
-    /// Speak TLS to clients with a certificate made at start
+    /// Use a generated self-signed certificate for client connections
     #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", default_value = "false")]
     auto_tls: bool,
-    /// Revoked certificates of clients (PEM or DER)
+    /// Certificate revocation list (PEM or DER) for client certificates
     #[arg(long, value_name = "FILE", default_value = "")]
     client_crl_file: String,
-    /// Years that certificates made at start are valid
+    /// Validity period of generated self-signed certificates, in years
     #[arg(long, value_name = "YEARS", default_value = "1")]
     self_signed_cert_validity: String,
-    /// Least TLS version with clients: TLS1.2 or TLS1.3
+    /// Minimum TLS version for client connections: TLS1.2 or TLS1.3
     #[arg(long, value_name = "VERSION", default_value = "TLS1.2")]
     tls_min_version: String,
-    /// Greatest TLS version with clients
+    /// Maximum TLS version for client connections: TLS1.2 or TLS1.3
     #[arg(long, value_name = "VERSION", default_value = "")]
     tls_max_version: String,
-    /// Never answer a serializable read from an older state than one before
+    /// Ensure that serializable reads never return an older revision than a previous read
     #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", default_value = "false")]
     pub(super) experimental_serializable_ordering: bool,
-    /// Prefix of keys by which proxies own others, which they then read from memory
+    /// Key prefix for leasing metadata, which lets the proxy own keys and serve their reads from its cache
     #[arg(long, value_name = "PREFIX", default_value = "")]
     pub(super) experimental_leasing_prefix: String,
-    /// Log every request and every answer
+    /// Log all gRPC requests and responses
     #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", default_value = "false")]
     pub(super) experimental_enable_grpc_logging: bool,
-    /// Log what helps to find mistakes
+    /// Enable debug logging
     #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", default_value = "false")]
     pub(super) debug: bool,
-    /// Streams a client may open at once on a connection
+    /// Maximum number of concurrent streams per client connection
     #[arg(long, value_name = "N", default_value = "4294967295")]
     max_concurrent_streams: String,
 }

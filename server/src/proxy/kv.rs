@@ -282,7 +282,7 @@ fn is_read_only(request: &TxnRequest) -> bool {
 }
 
 fn wrong_answer() -> Status {
-    Status::internal("the cluster answers something else")
+    Status::internal("unexpected response type from the cluster")
 }
 
 /// Passes a call on as it is.

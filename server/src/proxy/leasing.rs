@@ -203,8 +203,9 @@ impl Leasing {
                     .into_iter()
                     .next()
                     .and_then(|op| op.response);
-                let done =
-                    done.ok_or_else(|| Status::internal("a transaction without an answer"))?;
+                let done = done.ok_or_else(|| {
+                    Status::internal("the cluster returned an empty transaction response")
+                })?;
                 return Ok((answer.header.unwrap_or_default(), done));
             }
             if self.ask_owners(client, &ranges).await? {

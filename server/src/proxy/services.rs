@@ -263,7 +263,7 @@ async fn follow_members(client: Client, every: Duration) {
     loop {
         tokio::time::sleep(every).await;
         if let Err(error) = client.sync().await {
-            tracing::warn!(%error, "could not get the cluster's members");
+            tracing::warn!(%error, "failed to list cluster members");
         }
     }
 }

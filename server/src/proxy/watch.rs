@@ -120,7 +120,7 @@ impl Session {
             }
             // etcd's proxy does not know it either: each watcher behind it is somewhere else.
             Some(RequestUnion::ProgressRequest(_)) | None => {
-                tracing::debug!("a request for progress is not supported by the proxy");
+                tracing::debug!("the proxy does not support watch progress requests");
                 Ok(None)
             }
         }

@@ -86,7 +86,7 @@ impl ProxyHttp {
     async fn metrics_of_a_member(&self) -> Response<Bytes> {
         let endpoints = self.client.endpoints();
         let Some(endpoint) = endpoints.get(fastrand::usize(..endpoints.len().max(1))) else {
-            return failed("there is no member");
+            return failed("no endpoints available");
         };
         let scheme = if self.has_tls { "https" } else { "http" };
         let url = if endpoint.contains("://") {
@@ -148,7 +148,7 @@ fn not_found() -> Response<Bytes> {
 }
 
 fn failed(why: &str) -> Response<Bytes> {
-    tracing::warn!(error = why, "cannot answer");
+    tracing::warn!(error = why, "failed to serve HTTP request");
     answer(
         StatusCode::INTERNAL_SERVER_ERROR,
         TEXT,

@@ -86,7 +86,7 @@ impl Drop for ResponseStream {
 
 /// What a client is told when the handler of its call panicked.
 pub(super) fn broken(error: &JoinError) -> Status {
-    Status::internal(format!("the handler of the call failed: {error}"))
+    Status::internal(format!("request handler failed: {error}"))
 }
 
 #[cfg(test)]

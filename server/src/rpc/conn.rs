@@ -70,7 +70,7 @@ impl<S: Services> Endpoint<S> {
         {
             tracing::warn!(
                 connections = connections.len(),
-                "cutting connections still in use"
+                "drain timeout expired; closing active connections"
             );
             connections.shutdown().await;
         }

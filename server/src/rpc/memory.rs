@@ -191,7 +191,8 @@ impl Budget {
                 tracing::warn!(
                     held_bytes = held,
                     taken_bytes = taken,
-                    "cutting a connection whose client does not take its answers while others wait"
+                    "closing a slow client connection: it is not reading its responses and other requests are \
+             waiting for memory"
                 );
                 account.cut.notify_one();
             }

@@ -71,7 +71,7 @@ impl Drop for UnixSocket {
         if file_id(&self.path) == self.file_id
             && let Err(error) = std::fs::remove_file(&self.path)
         {
-            tracing::debug!(%error, path = %self.path.display(), "the socket's name is gone already");
+            tracing::debug!(%error, path = %self.path.display(), "failed to remove the Unix socket file");
         }
     }
 }
@@ -182,7 +182,7 @@ impl Port {
                     }
                     Err(error) if is_of_one_connection(&error) => {}
                     Err(error) => {
-                        tracing::warn!(%error, endpoint = gate.endpoint, "cannot accept connections, trying again");
+                        tracing::warn!(%error, endpoint = gate.endpoint, "failed to accept a connection; retrying");
                         tokio::time::sleep(ACCEPT_PAUSE).await;
                     }
                 },
@@ -232,7 +232,7 @@ impl Gate {
             && let Err(error) = set_options(stream)
         {
             // Only a connection that is already broken refuses these.
-            tracing::debug!(%error, ?address, "cannot set socket options");
+            tracing::debug!(%error, ?address, "failed to set socket options");
             return None;
         }
         let mut peer = address.map(Peer::at).unwrap_or_default();

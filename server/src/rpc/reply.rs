@@ -28,7 +28,9 @@ impl Reply {
     pub(super) fn into_whole(self) -> Result<EncodedMessage, Status> {
         match self {
             Self::Whole(message) => Ok(message),
-            Self::Parts(_) => Err(Status::internal("an answer in parts to who takes none")),
+            Self::Parts(_) => Err(Status::internal(
+                "the caller does not support chunked responses",
+            )),
         }
     }
 }

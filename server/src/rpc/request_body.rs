@@ -25,7 +25,7 @@ pub(super) struct RequestBody(Arc<Shared>);
 
 /// The client ended the stream before its request was whole.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error("the request was broken off")]
+#[error("the client aborted the request")]
 pub(super) struct BrokenOff;
 
 #[derive(Debug)]

@@ -86,17 +86,17 @@ pub struct ResponseSink {
 
 /// The client is gone, and the handler may stop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the client no longer listens")]
+#[error("the client closed the stream")]
 pub struct SinkClosed;
 
 /// Why a message could not be sent at once.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum TrySendError {
     /// The client is behind; the message comes back.
-    #[error("the client is behind")]
+    #[error("the client's send queue is full")]
     Full(EncodedMessage),
     /// The client is gone.
-    #[error("the client no longer listens")]
+    #[error("the client closed the stream")]
     Closed,
 }
 

@@ -99,7 +99,7 @@ impl Listener {
                     // The server has ended.
                     Err(_) => return,
                 },
-                () = too_late => end("the server did not stop in time and is cut off", 1),
+                () = too_late => end("graceful shutdown timed out; forcing exit", 1),
             };
             // As it is now: the server may have come up since this thread last looked.
             if *self.phases.borrow() != Phase::Serving || self.ask.borrow().is_some() {
@@ -113,7 +113,7 @@ impl Listener {
 /// Ends the process as it stands.
 #[expect(clippy::exit, reason = "whoever would have to return first may hang")]
 fn end(why: &str, code: i32) -> ! {
-    tracing::warn!(why, "ending at once");
+    tracing::warn!(why, "exiting immediately");
     // The log has a thread of its own, which may hang, too.
     std::thread::sleep(Duration::from_millis(20));
     std::process::exit(code)

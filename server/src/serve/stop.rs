@@ -36,7 +36,7 @@ impl Tasks {
         running.shutdown.send_replace(true);
         let mut served = pin!(async { while self.clients.join_next().await.is_some() {} });
         if tokio::time::timeout(PATIENCE, &mut served).await.is_err() {
-            tracing::warn!("some requests did not end in time and are cut");
+            tracing::warn!("drain timeout expired; canceling in-flight requests");
             drop(tokio::time::timeout(LAST_WORDS, running.give_up()).await);
             served.await;
         }

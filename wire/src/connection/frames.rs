@@ -26,7 +26,7 @@ impl Connection {
         if self.block.stream != 0
             && (frame.kind != frame::CONTINUATION || frame.stream != self.block.stream)
         {
-            return Err(Error::protocol("a header block is interrupted"));
+            return Err(Error::protocol("expected a CONTINUATION frame"));
         }
         let is_of_stream = match frame.kind {
             frame::SETTINGS | frame::PING | frame::GOAWAY => Some(false),
@@ -35,7 +35,7 @@ impl Connection {
             _ => None,
         };
         if is_of_stream.is_some_and(|of_stream| of_stream == (frame.stream == 0)) {
-            return Err(Error::protocol("a frame is on the wrong kind of stream"));
+            return Err(Error::protocol("invalid stream ID for this frame type"));
         }
         match frame.kind {
             frame::DATA => return self.data_frame(frame, payload),
@@ -47,7 +47,7 @@ impl Connection {
             frame::SETTINGS => self.settings_frame(frame, &payload)?,
             frame::PING => self.ping_frame(frame, &payload)?,
             frame::GOAWAY => return self.goaway_frame(&payload),
-            frame::PUSH_PROMISE => return Err(Error::protocol("nobody may push here")),
+            frame::PUSH_PROMISE => return Err(Error::protocol("unexpected PUSH_PROMISE frame")),
             _ => self.bear(1)?,
         }
         Ok(None)
@@ -58,7 +58,7 @@ impl Connection {
             return if payload.is_empty() {
                 Ok(())
             } else {
-                Err(Error::frame_size("an acknowledgement has a payload"))
+                Err(Error::frame_size("SETTINGS acknowledgement has a payload"))
             };
         }
         for (name, value) in frame::settings(payload)? {
@@ -87,7 +87,7 @@ impl Connection {
 
     /// Changes what may be sent on every stream.
     fn resize_windows(&mut self, size: u32) -> Result<(), Error> {
-        let too_large = Error::flow_control("INITIAL_WINDOW_SIZE makes a window too large");
+        let too_large = Error::flow_control("INITIAL_WINDOW_SIZE overflows a flow-control window");
         if size > window::MAX_BYTES {
             return Err(too_large);
         }
@@ -107,7 +107,7 @@ impl Connection {
 
     fn ping_frame(&mut self, frame: FrameHead, payload: &[u8]) -> Result<(), Error> {
         let Ok(payload) = <[u8; 8]>::try_from(payload) else {
-            return Err(Error::frame_size("a ping has another length than eight"));
+            return Err(Error::frame_size("PING payload must be 8 bytes"));
         };
         if frame.has(frame::ACK) {
             if self.stop == Stop::Announced && payload == frame::LAST_CALL {
@@ -128,11 +128,13 @@ impl Connection {
         let by = frame::increment(payload)?;
         if frame.stream == 0 {
             return if by == 0 {
-                Err(Error::protocol("a window is opened by nothing"))
+                Err(Error::protocol("WINDOW_UPDATE increment is zero"))
             } else if self.send.change(i64::from(by)) {
                 Ok(None)
             } else {
-                Err(Error::flow_control("the connection's window is too large"))
+                Err(Error::flow_control(
+                    "connection flow-control window overflow",
+                ))
             };
         }
         self.check_begun(frame.stream)?;
@@ -172,9 +174,7 @@ impl Connection {
     /// The other side wants the connection to end.
     fn goaway_frame(&mut self, payload: &[u8]) -> Result<Option<Event>, Error> {
         let Some((last, reason)) = payload.split_first_chunk::<4>() else {
-            return Err(Error::frame_size(
-                "a GOAWAY frame ends within its first number",
-            ));
+            return Err(Error::frame_size("truncated GOAWAY frame"));
         };
         let reason = reason
             .first_chunk()
@@ -201,7 +201,7 @@ impl Connection {
     /// Refuses frames of a stream that the client has not opened.
     pub(super) fn check_begun(&self, stream: u32) -> Result<(), Error> {
         if stream > self.last {
-            return Err(Error::protocol("a frame is on a stream that has not begun"));
+            return Err(Error::protocol("frame received on an idle stream"));
         }
         Ok(())
     }

@@ -19,7 +19,7 @@ impl Connection {
         mut payload: BytesMut,
     ) -> Result<Option<Event>, Error> {
         if frame.stream.is_multiple_of(2) {
-            return Err(Error::protocol("a client's stream has an even number"));
+            return Err(Error::protocol("client stream ID must be odd"));
         }
         frame.unpad(&mut payload)?;
         let depends_on = frame.take_priority(&mut payload)?;
@@ -45,13 +45,13 @@ impl Connection {
         payload: &[u8],
     ) -> Result<Option<Event>, Error> {
         if self.block.stream == 0 {
-            return Err(Error::protocol("there is no header block to continue"));
+            return Err(Error::protocol("unexpected CONTINUATION frame"));
         }
         let bytes = self.block.bytes.len() + payload.len();
         if u32::try_from(bytes).is_ok_and(|bytes| bytes <= self.options.max_head_bytes) {
             self.block.bytes.extend_from_slice(payload);
         } else {
-            let what = "a header block is too long";
+            let what = "header block is too large";
             return Err(Error::new(Reason::ENHANCE_YOUR_CALM, what));
         }
         if !frame.has(frame::END_HEADERS) {
@@ -113,7 +113,7 @@ impl Connection {
             return if self.streams.was_left(number) {
                 Ok(None)
             } else {
-                let what = "a header block is on a closed stream";
+                let what = "HEADERS received on a closed stream";
                 Err(Error::new(Reason::STREAM_CLOSED, what))
             };
         };
@@ -144,7 +144,7 @@ impl Connection {
         let length = u32::try_from(payload.len()).unwrap_or(u32::MAX);
         if !self.receive.take(length) {
             return Err(Error::flow_control(
-                "more data than the connection's window",
+                "DATA exceeds the connection flow-control window",
             ));
         }
         frame.unpad(&mut payload)?;

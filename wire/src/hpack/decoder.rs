@@ -56,7 +56,9 @@ impl Decoder {
                 0x20.. => {
                     let bytes = block.number(5)?;
                     if has_begun || bytes > MAX_BYTES {
-                        return Err(Error::compression("a table size is wrong or misplaced"));
+                        return Err(Error::compression(
+                            "invalid HPACK dynamic table size update",
+                        ));
                     }
                     self.table.resize(bytes);
                     continue;
@@ -76,7 +78,7 @@ impl Decoder {
     fn get(&self, number: usize) -> Result<Field, Error> {
         self.table
             .get(number)
-            .ok_or(Error::compression("a field's number means no field"))
+            .ok_or(Error::compression("invalid HPACK index"))
     }
 
     fn literal(&mut self, block: &mut Reader<'_>, prefix: u32) -> Result<Field, Error> {

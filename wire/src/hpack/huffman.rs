@@ -116,7 +116,7 @@ pub(super) fn decode(packed: &[u8], text: &mut Vec<u8>) -> Result<(), Error> {
                 have -= length;
             }
             _ if have < 8 && window == END => return Ok(()),
-            _ => return Err(Error::compression("a text in Huffman's code ends wrongly")),
+            _ => return Err(Error::compression("invalid Huffman-encoded string")),
         }
     }
 }

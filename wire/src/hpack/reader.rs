@@ -21,7 +21,7 @@ impl Reader<'_> {
         let (first, rest) = self
             .0
             .split_first()
-            .ok_or(Error::compression("a header block ends within a field"))?;
+            .ok_or(Error::compression("truncated header field"))?;
         self.0 = rest;
         Ok(*first)
     }
@@ -40,9 +40,7 @@ impl Reader<'_> {
                 return Ok(number);
             }
         }
-        Err(Error::compression(
-            "a number in a header block is too large",
-        ))
+        Err(Error::compression("HPACK integer overflow"))
     }
 
     /// Appends the next text to `text`.
@@ -52,7 +50,7 @@ impl Reader<'_> {
         let (bytes, rest) = self
             .0
             .split_at_checked(length)
-            .ok_or(Error::compression("a header block ends within a text"))?;
+            .ok_or(Error::compression("truncated HPACK string"))?;
         self.0 = rest;
         if is_packed {
             huffman::decode(bytes, text)

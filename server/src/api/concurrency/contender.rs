@@ -244,7 +244,7 @@ async fn delete(core: &Core, place: &Place) {
         tracing::warn!(
             %error,
             key = %place.key.escape_ascii(),
-            "failed to delete the key of a caller that no longer waits; it stays until its lease ends"
+            "failed to delete the key of a canceled waiter; it remains until its lease expires"
         );
     }
 }

@@ -54,7 +54,7 @@ pub(in crate::api) async fn snapshot(core: &Arc<Core>, out: Outbound) -> Result<
             }
             if filled == 0 {
                 return Err(Status::unknown(format!(
-                    "the database image ended after {sent} of {total} bytes"
+                    "database snapshot was truncated after {sent} of {total} bytes"
                 )));
             }
             blob.truncate(filled);

@@ -361,7 +361,7 @@ pub(super) fn read(text: &str) -> Result<Settings, String> {
     match yaml::parse(text)? {
         Value::Null => {}
         Value::Map(entries) => settings.take("", entries)?,
-        other => return Err(format!("expected keys and values, found {}", name(&other))),
+        other => return Err(format!("expected a mapping, found {}", name(&other))),
     }
     Ok(settings)
 }
@@ -391,7 +391,9 @@ impl Settings {
                             .push((key, format!("expected {}, found {what}", kind.name())));
                         continue;
                     }
-                    Err(what) => return Err(format!("{key} takes {}, found {what}", kind.name())),
+                    Err(what) => {
+                        return Err(format!("{key} must be {}, found {what}", kind.name()));
+                    }
                 },
             };
             self.known.push(Setting { key, flag, value });
@@ -416,13 +418,13 @@ fn field(key: &str) -> Option<(&'static str, Kind)> {
 impl Kind {
     const fn name(self) -> &'static str {
         match self {
-            Text => "a text (in quotes if it looks like something else)",
-            Texts => "a list of texts",
+            Text => "a string (quote values that look like numbers or booleans)",
+            Texts => "a list of strings",
             Bool => "true or false",
-            Count => "a whole number that is not negative",
-            Number => "a whole number",
-            Nanoseconds => "a whole number of nanoseconds",
-            Block => "keys and values",
+            Count => "a non-negative integer",
+            Number => "an integer",
+            Nanoseconds => "an integer number of nanoseconds",
+            Block => "a mapping",
         }
     }
 
@@ -454,9 +456,9 @@ fn name(value: &Value) -> &'static str {
         Value::Null => "nothing",
         Value::Bool(_) => "a boolean",
         Value::Integer(_) | Value::Fraction(_) => "a number",
-        Value::Text(_) => "a text",
+        Value::Text(_) => "a string",
         Value::List(_) => "a list",
-        Value::Map(_) => "keys and values",
+        Value::Map(_) => "a mapping",
     }
 }
 

@@ -90,7 +90,7 @@ fn what_etcd_has_in_its_file_alone_is_taken() {
 
 #[test]
 fn wrong_files_are_refused_with_the_reason() {
-    refused("name: 5", "f: name takes a text");
+    refused("name: 5", "f: name must be a string");
     refused("a: [", "f: line ");
     refused(
         "listen-client-urls: h:1",
@@ -155,5 +155,7 @@ fn a_file_is_named_by_flag_or_variable() {
     assert_eq!(parse(&["--name=c".to_owned()], &b), "b");
     assert_eq!(parse(&["--name=c".to_owned()], ""), "c");
     let missing = dir.path().join("none");
-    assert!(parse(&[], missing.to_str().unwrap()).contains("cannot read the configuration file"));
+    assert!(
+        parse(&[], missing.to_str().unwrap()).contains("failed to read the configuration file")
+    );
 }

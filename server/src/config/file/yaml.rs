@@ -85,7 +85,7 @@ impl Reader {
             }
             Event::Alias(id) => {
                 let value = self.anchors.get(&id).cloned();
-                let value = value.ok_or("an alias stands inside what it names")?;
+                let value = value.ok_or("an alias refers to its own anchor")?;
                 self.count(&value)?;
                 self.place(value, 0)
             }
@@ -93,7 +93,7 @@ impl Reader {
             Event::MappingStart(anchor, _) => self.open(anchor, Inside::Map(Vec::new(), None)),
             Event::SequenceEnd | Event::MappingEnd => {
                 let Some(Open { anchor, inside }) = self.open.pop() else {
-                    return Err("the end of something that has no beginning".to_owned());
+                    return Err("unexpected end of a list or mapping".to_owned());
                 };
                 let value = match inside {
                     Inside::List(values) => Value::List(values),
@@ -107,7 +107,7 @@ impl Reader {
 
     fn open(&mut self, anchor: usize, inside: Inside) -> Result<(), String> {
         if self.open.len() == MAX_DEPTH {
-            return Err(format!("more than {MAX_DEPTH} levels"));
+            return Err(format!("nesting exceeds {MAX_DEPTH} levels"));
         }
         self.open.push(Open { anchor, inside });
         Ok(())
@@ -134,7 +134,7 @@ impl Reader {
     fn count(&mut self, value: &Value) -> Result<(), String> {
         self.copies += size(value);
         if self.copies > MAX_COPIES {
-            return Err(format!("aliases copy more than {MAX_COPIES} values"));
+            return Err(format!("aliases expand to more than {MAX_COPIES} values"));
         }
         Ok(())
     }
@@ -166,7 +166,7 @@ fn merge(entries: &mut Vec<(String, Value)>, value: Value) -> Result<(), String>
     };
     for map in maps.into_iter().rev() {
         let Value::Map(more) = map else {
-            return Err("<< takes a map or a list of maps".to_owned());
+            return Err("the merge key << requires a mapping or a list of mappings".to_owned());
         };
         entries.extend(more);
     }

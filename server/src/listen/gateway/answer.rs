@@ -147,7 +147,7 @@ fn result_line(message: &'static Message, response: EncodedMessage) -> Result<St
 }
 
 fn unwritable(error: &JsonError) -> Status {
-    Status::internal(format!("the response cannot be written as JSON: {error}"))
+    Status::internal(format!("failed to encode the response as JSON: {error}"))
 }
 
 /// The answer to a call that failed.

@@ -84,7 +84,7 @@ where
             Err(error) => Err(io::Error::other(error)),
         };
         if let Err(error) = ended {
-            tracing::debug!(%error, "a WebSocket failed");
+            tracing::debug!(%error, "WebSocket connection failed");
         }
     });
     let mut response = respond(StatusCode::SWITCHING_PROTOCOLS, "");
@@ -108,7 +108,7 @@ fn accept(key: &[u8]) -> String {
 fn refused() -> Response<HttpBody> {
     let mut response = respond(
         StatusCode::BAD_REQUEST,
-        "a WebSocket needs a GET with Sec-WebSocket-Key and Sec-WebSocket-Version: 13\n",
+        "a WebSocket upgrade requires a GET request with Sec-WebSocket-Key and Sec-WebSocket-Version: 13\n",
     );
     response.headers_mut().insert(
         header::SEC_WEBSOCKET_VERSION,

@@ -51,8 +51,8 @@ impl AccessControl {
             "rejected HTTP request from a host that is not in --host-whitelist"
         );
         let hint = format!(
-            "the host {host:?} of this request is not one this server answers for.\n\
-             The operator can add it with --host-whitelist={host:?} (or '*' for any host)"
+            "host {host:?} is not allowed.\nTo allow it, start the server with --host-whitelist={host:?} (or \
+             '*' for any host)"
         );
         Some(response::error(StatusCode::MISDIRECTED_REQUEST, &hint))
     }

@@ -25,9 +25,8 @@ pub(super) async fn answer(path: &str, query: Query<'_>) -> Response<Bytes> {
     match path.strip_prefix(PREFIX).unwrap_or_default() {
         "" => response::text(
             StatusCode::OK,
-            "profile?seconds=N  where the processor's time goes\n\
-             heap               who holds memory\n\
-             cmdline            the command line\n"
+            "profile?seconds=N  CPU profile\nheap               live heap allocations\ncmdline \
+             command line\n"
                 .to_owned(),
         ),
         "cmdline" => {
@@ -41,14 +40,10 @@ pub(super) async fn answer(path: &str, query: Query<'_>) -> Response<Bytes> {
                 .await
                 .unwrap_or_else(|error| Err(error.to_string())),
         ),
-        "allocs" => lacks("only memory that is held is sampled; see heap"),
-        "goroutine" => {
-            lacks("there are threads and asynchronous tasks; a debugger shows the former")
-        }
-        "threadcreate" | "block" | "mutex" | "trace" => {
-            lacks("this is a profile of Go's scheduler")
-        }
-        "symbol" => lacks("profiles name their functions themselves"),
+        "allocs" => lacks("only live allocations are sampled; use /debug/pprof/heap"),
+        "goroutine" => lacks("Varve has no goroutines; use a debugger to inspect its threads"),
+        "threadcreate" | "block" | "mutex" | "trace" => lacks("it is specific to the Go runtime"),
+        "symbol" => lacks("profiles are already symbolized"),
         _ => response::not_found(),
     }
 }
@@ -58,7 +53,7 @@ async fn profile(query: Query<'_>) -> Response<Bytes> {
         None => SECONDS,
         Some(Ok(seconds @ 1..=MAX_SECONDS)) => seconds,
         Some(_) => {
-            let text = format!("seconds is a number from 1 to {MAX_SECONDS}");
+            let text = format!("seconds must be between 1 and {MAX_SECONDS}");
             return response::error(StatusCode::BAD_REQUEST, &text);
         }
     };
@@ -73,6 +68,6 @@ fn file(profile: Result<Vec<u8>, String>) -> Response<Bytes> {
 }
 
 fn lacks(what: &str) -> Response<Bytes> {
-    let text = format!("a Rust process has no such profile: {what}");
+    let text = format!("profile not available: {what}");
     response::error(StatusCode::NOT_IMPLEMENTED, &text)
 }

@@ -348,5 +348,5 @@ fn a_gateway_that_is_switched_off_says_so() {
     );
     assert_eq!(response.status(), 404);
     let text = String::from_utf8(response.into_body().to_vec()).unwrap();
-    assert!(text.contains("switched off"), "{text}");
+    assert!(text.contains("disabled"), "{text}");
 }

@@ -21,7 +21,7 @@ pub(super) fn answer<P: Probe>(probe: &P, query: Query<'_>) -> Response<Bytes> {
         (Some(at), None) => When::At(at),
         (None, Some(ago)) => When::Ago(ago),
         _ => {
-            let text = "expected ?at=MILLISECONDS since 1970, or ?ago=MILLISECONDS";
+            let text = "expected ?at=MILLISECONDS (Unix time) or ?ago=MILLISECONDS";
             return response::error(StatusCode::BAD_REQUEST, text);
         }
     };

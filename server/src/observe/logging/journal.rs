@@ -28,7 +28,10 @@ impl Journal {
     pub(super) fn connect(path: &Path) -> io::Result<Self> {
         let socket = UnixDatagram::unbound()?;
         socket.connect(path).map_err(|e| {
-            let text = format!("cannot reach the journal at {}: {e}", path.display());
+            let text = format!(
+                "failed to connect to the systemd journal at {}: {e}",
+                path.display()
+            );
             io::Error::new(e.kind(), text)
         })?;
         let program = std::env::args_os().next().map(PathBuf::from);

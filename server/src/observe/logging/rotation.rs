@@ -84,7 +84,7 @@ impl Write for RotatingFile {
             self.size = 0;
             if let Err(error) = self.rotate() {
                 // The log itself is the place to tell.
-                let line = super::fatal_line("cannot rotate the log", &error.to_string());
+                let line = super::fatal_line("failed to rotate the log file", &error.to_string());
                 self.file
                     .write_all(line.replacen("fatal", "error", 1).as_bytes())?;
             }

@@ -21,12 +21,9 @@ impl Archive {
         Self {
             behind: r.gauge(
                 "varve_archive_behind_seconds",
-                "Seconds since the archive last had everything that this member had applied.",
+                "Seconds since the archive last contained every entry applied by this member.",
             ),
-            failures: r.counter(
-                "varve_archive_failures_total",
-                "Attempts to write to the archive that failed.",
-            ),
+            failures: r.counter("varve_archive_failures_total", "Failed archive writes."),
             began: Instant::now(),
             complete_at: AtomicU64::new(0),
         }

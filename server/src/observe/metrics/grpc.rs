@@ -50,7 +50,7 @@ impl GrpcMetrics {
     pub(super) fn new(r: &Registrar, extensive: bool) -> Self {
         let labels = ["grpc_type", "grpc_service", "grpc_method"];
         let with_code = ["grpc_type", "grpc_service", "grpc_method", "grpc_code"];
-        let started = r.counters("grpc_server_started_total", "Calls begun.", &labels);
+        let started = r.counters("grpc_server_started_total", "RPCs started.", &labels);
         let received = r.counters(
             "grpc_server_msg_received_total",
             "Messages received.",
@@ -59,13 +59,13 @@ impl GrpcMetrics {
         let sent = r.counters("grpc_server_msg_sent_total", "Messages sent.", &labels);
         let handled = r.counters(
             "grpc_server_handled_total",
-            "Calls ended, by code.",
+            "RPCs completed, by status code.",
             &with_code,
         );
         let handling = extensive.then(|| {
             r.histograms(
                 "grpc_server_handling_seconds",
-                "Time of a call.",
+                "RPC latency in seconds.",
                 &labels,
                 None,
             )

@@ -28,7 +28,7 @@ impl Writer<'_> {
         let members = &figures.members;
         let remote = |id: u64| format!("Local=\"{local_id:x}\",Remote=\"{id:x}\"");
         self.head(
-            ("known_peers", "gauge", "Members of the cluster, with 1."),
+            ("known_peers", "gauge", "1 for each known cluster member."),
             known.is_empty(),
         )?;
         for id in known {
@@ -36,7 +36,11 @@ impl Writer<'_> {
         }
         let reached: Vec<&MemberFigures> = members.iter().filter(|m| m.was_active).collect();
         self.head(
-            ("active_peers", "gauge", "Members that are reached."),
+            (
+                "active_peers",
+                "gauge",
+                "1 for each peer with an active connection.",
+            ),
             reached.is_empty(),
         )?;
         for member in &reached {
@@ -46,7 +50,7 @@ impl Writer<'_> {
             (
                 "disconnected_peers_total",
                 "counter",
-                "Times that a member was no longer reached.",
+                "Peer disconnections.",
             ),
             reached.is_empty(),
         )?;
@@ -70,7 +74,7 @@ impl Writer<'_> {
                     (
                         "peer_sent_failures_total",
                         "counter",
-                        "Messages to a member that were not sent.",
+                        "Failed message sends to a peer.",
                     ),
                     |m| m.sent_failures,
                 ),
@@ -124,7 +128,7 @@ impl Writer<'_> {
                     (
                         "snapshot_receive_failures",
                         "counter",
-                        "Snapshots of a member that did not arrive whole.",
+                        "Failed snapshot transfers from a peer.",
                     ),
                     |m| m.snapshot_receive_failures,
                 ),
@@ -143,7 +147,7 @@ impl Writer<'_> {
             (
                 "peer_round_trip_time_seconds",
                 "histogram",
-                "Round trips to a member.",
+                "Peer round-trip time in seconds.",
             ),
             "To",
             members.iter().map(|m| (m.id, &m.round_trip_seconds)),
@@ -152,7 +156,7 @@ impl Writer<'_> {
             (
                 "snapshot_send_total_duration_seconds",
                 "histogram",
-                "Time of sending a snapshot.",
+                "Snapshot send duration in seconds.",
             ),
             "To",
             members.iter().map(|m| (m.id, &m.snapshot_send_seconds)),
@@ -161,7 +165,7 @@ impl Writer<'_> {
             (
                 "snapshot_receive_total_duration_seconds",
                 "histogram",
-                "Time of receiving a snapshot.",
+                "Snapshot receive duration in seconds.",
             ),
             "From",
             members.iter().map(|m| (m.id, &m.snapshot_receive_seconds)),
@@ -206,7 +210,7 @@ impl Writer<'_> {
             .map(|m| (format!("{:x}", m.id), m.received_failures))
             .chain(figures.receive_failures.iter().cloned())
             .collect();
-        let help = "Messages of a member that were not taken.";
+        let help = "Failures to receive a message from a peer.";
         self.head((name, "counter", help), series.is_empty())?;
         for (from, count) in series {
             self.line(name, &format!("From=\"{from}\""), count)?;

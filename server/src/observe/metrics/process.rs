@@ -31,22 +31,25 @@ impl ProcessMetrics {
         Self {
             cpu_seconds: r
                 .float_counter("process_cpu_seconds_total", "CPU time spent, in seconds."),
-            start_time: r.float_gauge("process_start_time_seconds", "Unix time of the start."),
+            start_time: r.float_gauge(
+                "process_start_time_seconds",
+                "Process start time in Unix seconds.",
+            ),
             resident: r.gauge("process_resident_memory_bytes", "Resident memory."),
             virtual_size: r.gauge("process_virtual_memory_bytes", "Virtual memory."),
             virtual_max: r.float_gauge("process_virtual_memory_max_bytes", "Virtual memory limit."),
             open_fds: r.gauge("process_open_fds", "Open file descriptors."),
-            max_fds: r.gauge("process_max_fds", "Limit of file descriptors."),
+            max_fds: r.gauge("process_max_fds", "File descriptor limit."),
             received: r.counter(
                 "process_network_receive_bytes_total",
-                "Bytes that came over IP to the network namespace of the process.",
+                "IP bytes received in the process's network namespace.",
             ),
             sent: r.counter(
                 "process_network_transmit_bytes_total",
-                "Bytes that went over IP from the network namespace of the process.",
+                "IP bytes sent from the process's network namespace.",
             ),
             fd_used: r.gauge("os_fd_used", "Open file descriptors."),
-            fd_limit: r.gauge("os_fd_limit", "Limit of file descriptors."),
+            fd_limit: r.gauge("os_fd_limit", "File descriptor limit."),
         }
     }
 

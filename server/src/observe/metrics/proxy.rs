@@ -26,24 +26,18 @@ impl ProxyMetrics {
             process: ProcessMetrics::new(&r),
             watchers: r.gauge(
                 "etcd_grpc_proxy_watchers_coalescing_total",
-                "Watchers of clients that share one of the cluster's with others.",
+                "Client watchers coalesced into a shared upstream watcher.",
             ),
             events: r.counter(
                 "etcd_grpc_proxy_events_coalescing_total",
-                "Answers to watchers that the cluster did not have to send.",
+                "Watch responses saved by coalescing.",
             ),
             keys: r.gauge(
                 "etcd_grpc_proxy_cache_keys_total",
-                "Answers to reads that are kept.",
+                "Cached range responses.",
             ),
-            hits: r.gauge(
-                "etcd_grpc_proxy_cache_hits_total",
-                "Reads answered from memory.",
-            ),
-            misses: r.gauge(
-                "etcd_grpc_proxy_cache_misses_total",
-                "Reads that could have been.",
-            ),
+            hits: r.gauge("etcd_grpc_proxy_cache_hits_total", "Range cache hits."),
+            misses: r.gauge("etcd_grpc_proxy_cache_misses_total", "Range cache misses."),
             registry: r.into_registry(),
         }
     }

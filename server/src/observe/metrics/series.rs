@@ -58,7 +58,7 @@ impl Server {
         let compat = config.compat;
         let range_duration = compat.has_36_fields().then(|| {
             let name = "etcd_server_range_duration_seconds";
-            let help = "Time of reading a range, by success.";
+            let help = "Range request duration in seconds, by success.";
             let vec = r.histograms(name, help, &["success"], Some(FINE_LATENCY));
             [
                 vec.with_label_values(&["false"]),
@@ -75,7 +75,7 @@ impl Server {
         });
         if compat.has_36_fields() {
             let name = "etcd_server_feature_enabled";
-            let help = "1 for features that are on.";
+            let help = "1 for each enabled feature gate.";
             let features = r.gauges(name, help, &["name", "stage"]);
             for (name, stage, on) in config.features() {
                 features.with_label_values(&[name, stage]).set(on.into());
@@ -98,11 +98,11 @@ impl Server {
             ),
             read_indexes_failed: r.counter(
                 "etcd_server_read_indexes_failed_total",
-                "Read indexes that failed.",
+                "Failed ReadIndex requests.",
             ),
             slow_read_indexes: r.counter(
                 "etcd_server_slow_read_indexes_total",
-                "Read indexes that had to be asked for again or timed out.",
+                "ReadIndex requests that were retried or timed out.",
             ),
             slow_apply: r.counter(
                 "etcd_server_slow_apply_total",
@@ -122,7 +122,7 @@ impl Server {
             ),
             promote_failures: r.counters(
                 "etcd_server_learner_promote_failures",
-                "Promotions this leader refused, by reason.",
+                "Learner promotions rejected by this leader, by reason.",
                 &["Reason"],
             ),
             snapshot_apply_in_progress: r.gauge(
@@ -131,7 +131,7 @@ impl Server {
             ),
             client_requests: r.counters(
                 "etcd_server_client_requests_total",
-                "Requests by kind and version of the client library.",
+                "Client requests, by type and client API version.",
                 &["type", "client_api_version"],
             ),
             health_success: r.counter(
@@ -141,7 +141,7 @@ impl Server {
             health_failures: r.counter("etcd_server_health_failures", "Health checks that failed."),
             health_check: r.gauges(
                 "etcd_server_healthcheck",
-                "Last result of each check, 1 is good.",
+                "Latest result of each health check; 1 is healthy.",
                 &["type", "name"],
             ),
             health_checks: r.counters(
@@ -151,7 +151,7 @@ impl Server {
             ),
             apply_duration: r.histograms(
                 "etcd_server_apply_duration_seconds",
-                "Time of applying one request.",
+                "Request apply duration in seconds.",
                 &["version", "op", "success"],
                 Some(FINE_LATENCY),
             ),
@@ -168,14 +168,17 @@ impl Server {
                 &["server_id"],
             ),
             has_leader: r.gauge("etcd_server_has_leader", "Whether a leader is known."),
-            is_leader: r.gauge("etcd_server_is_leader", "Whether this member leads."),
+            is_leader: r.gauge(
+                "etcd_server_is_leader",
+                "Whether this member is the leader.",
+            ),
             is_learner: r.gauge(
                 "etcd_server_is_learner",
                 "Whether this member is a learner.",
             ),
             auth_revision: r.gauge(
                 "etcd_debugging_auth_revision",
-                "Revision of users, roles and whether they count.",
+                "Current revision of the auth store.",
             ),
             committed: r.gauge(
                 "etcd_server_proposals_committed_total",
@@ -188,15 +191,15 @@ impl Server {
             alarms,
             in_flight: r.gauge(
                 "varve_client_in_flight_bytes",
-                "Bytes of requests that are being read and of answers that clients have not taken.",
+                "Bytes held for in-flight client requests and unsent responses.",
             ),
             waiting: r.gauge(
                 "varve_client_waiting_calls",
-                "Calls that wait until less is in flight, or for their turn to make a long answer.",
+                "Requests waiting for in-flight memory or queued to build a large response.",
             ),
             cuts: r.counter(
                 "varve_client_cut_connections_total",
-                "Connections cut because clients did not take their answers while others waited.",
+                "Slow client connections closed under memory pressure.",
             ),
         }
     }
@@ -270,61 +273,61 @@ impl Disk {
         Self {
             wal_fsync: r.histogram(
                 "etcd_disk_wal_fsync_duration_seconds",
-                "Time of making a batch durable in the log.",
+                "WAL fsync duration in seconds.",
                 LATENCY,
             ),
             wal_write: r.histogram(
                 "etcd_disk_wal_write_duration_seconds",
-                "Time of writing a batch to the log, without the sync.",
+                "WAL write duration in seconds, excluding fsync.",
                 LATENCY,
             ),
             wal_bytes: r.gauge(
                 "etcd_disk_wal_write_bytes_total",
-                "Bytes written to the log.",
+                "Bytes written to the WAL.",
             ),
             snap_save: r.histogram(
                 "etcd_debugging_snap_save_total_duration_seconds",
-                "Time of saving a raft snapshot.",
+                "Raft snapshot save duration in seconds.",
                 LATENCY,
             ),
             snap_encode: r.histogram(
                 "etcd_debugging_snap_save_marshalling_duration_seconds",
-                "Time of encoding a raft snapshot.",
+                "Raft snapshot encoding duration in seconds.",
                 LATENCY,
             ),
             snap_fsync: r.histogram(
                 "etcd_snap_fsync_duration_seconds",
-                "Time of writing and syncing the file of a raft snapshot.",
+                "Raft snapshot file write and fsync duration in seconds.",
                 LATENCY,
             ),
             snap_db_save: r.histogram(
                 "etcd_snap_db_save_total_duration_seconds",
-                "Time of saving a database received from the leader.",
+                "Seconds spent saving a database snapshot from the leader.",
                 (0.1, 2.0, 10),
             ),
             snap_db_fsync: r.histogram(
                 "etcd_snap_db_fsync_duration_seconds",
-                "Time of making a received database durable at its end.",
+                "Seconds spent in the final fsync of a received database snapshot.",
                 LATENCY,
             ),
             backend_commit: r.histogram(
                 "etcd_disk_backend_commit_duration_seconds",
-                "Time of a backend commit.",
+                "Backend commit duration in seconds.",
                 LATENCY,
             ),
             backend_snapshot: r.histogram(
                 "etcd_disk_backend_snapshot_duration_seconds",
-                "Time of streaming a database image.",
+                "Backend snapshot streaming duration in seconds.",
                 (0.01, 2.0, 17),
             ),
             backend_defrag: r.histogram(
                 "etcd_disk_backend_defrag_duration_seconds",
-                "Time of giving space back.",
+                "Defragmentation duration in seconds.",
                 (0.1, 2.0, 13),
             ),
             defrag_inflight: r.gauge(
                 "etcd_disk_defrag_inflight",
-                "1 while space is being given back.",
+                "1 while defragmentation is in progress.",
             ),
         }
     }
@@ -372,12 +375,12 @@ impl Store {
                 .then(|| r.counter("etcd_debugging_mvcc_range_total", "Ranges read.")),
             hash: r.histogram(
                 "etcd_mvcc_hash_duration_seconds",
-                "Time of hashing the backend.",
+                "Backend hash duration in seconds.",
                 (0.01, 2.0, 15),
             ),
             hash_rev: r.histogram(
                 "etcd_mvcc_hash_rev_duration_seconds",
-                "Time of hashing the revisions.",
+                "HashKV duration in seconds.",
                 (0.01, 2.0, 15),
             ),
             lease_granted: r.counter("etcd_debugging_lease_granted_total", "Leases granted."),
@@ -388,7 +391,7 @@ impl Store {
             ),
             lease_expired: r.counter(
                 "etcd_debugging_server_lease_expired_total",
-                "Leases that ran out on this leader.",
+                "Leases expired by this leader.",
             ),
             lease_ttl: r.histogram(
                 "etcd_debugging_lease_ttl_total",
@@ -409,7 +412,7 @@ impl Store {
             watch_streams: r.gauge("etcd_debugging_mvcc_watch_stream_total", "Watch streams."),
             pending_events: r.gauge(
                 "etcd_debugging_mvcc_pending_events_total",
-                "Events that wait to be sent.",
+                "Watch events waiting to be sent.",
             ),
             events: r.counter(
                 "etcd_debugging_mvcc_events_total",
@@ -420,7 +423,7 @@ impl Store {
             ranges: r.counter("etcd_mvcc_range_total", "Ranges read."),
             txns: r.counter(
                 "etcd_mvcc_txn_total",
-                "Writes of more than one operation applied.",
+                "Multi-operation write transactions applied.",
             ),
             put_bytes: r.gauge("etcd_debugging_mvcc_total_put_size_in_bytes", "Bytes put."),
             compacted_keys: r.counter(
@@ -429,34 +432,34 @@ impl Store {
             ),
             compaction_index_pause: r.histogram(
                 "etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds",
-                "Time that a compaction held writers up for the index.",
+                "Duration of the write pause for index compaction.",
                 (0.5, 2.0, 14),
             ),
             compaction_rows_pause: r.histogram(
                 "etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds",
-                "Time of reading and deleting one batch of compacted rows.",
+                "Duration of one compaction batch.",
                 (1.0, 2.0, 13),
             ),
             compaction_total: r.histogram(
                 "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds",
-                "Time of a whole compaction.",
+                "Total compaction duration.",
                 (100.0, 2.0, 14),
             ),
             compaction_last: r.gauge(
                 "etcd_debugging_mvcc_db_compaction_last",
-                "Unix time of the last compaction that ended, 0 after a start.",
+                "Unix time of the last completed compaction; 0 after a restart.",
             ),
             total_bytes: r.gauge(
                 "etcd_mvcc_db_total_size_in_bytes",
-                "Size of the backend's file.",
+                "Backend database size in bytes.",
             ),
             in_use_bytes: r.gauge(
                 "etcd_mvcc_db_total_size_in_use_in_bytes",
-                "Part of the backend's file in use.",
+                "Backend database bytes in use.",
             ),
             open_readers: r.gauge(
                 "etcd_mvcc_db_open_read_transactions",
-                "Open snapshots of the backend.",
+                "Open backend read transactions.",
             ),
         }
     }

@@ -42,21 +42,27 @@ impl Since37 {
         Self {
             requests: r.histograms(
                 "etcd_server_request_duration_seconds",
-                "Time of a request until its outcome is known, by type.",
+                "Request duration in seconds, by type.",
                 &["type", "success"],
                 Some(LATENCY),
             ),
             hot: std::array::from_fn(|_| OnceLock::new()),
-            watch_events: watch("watch_stream_duration", "Time of sending events."),
+            watch_events: watch(
+                "watch_stream_duration",
+                "Seconds spent sending watch events.",
+            ),
             watch_event: watch(
                 "watch_stream_duration_per_event",
-                "The same, divided by their number.",
+                "Seconds spent sending watch events, per event.",
             ),
             watch_control: watch(
                 "control_stream_duration",
-                "Time of saying that a watcher began or ended.",
+                "Seconds spent sending watch create and cancel responses.",
             ),
-            watch_progress: watch("progress_duration", "Time of sending progress."),
+            watch_progress: watch(
+                "progress_duration",
+                "Seconds spent sending watch progress notifications.",
+            ),
         }
     }
 

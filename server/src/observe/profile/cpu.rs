@@ -20,7 +20,7 @@ pub(crate) async fn profile(time: Duration) -> Result<Vec<u8>, String> {
         .frequency(FREQUENCY)
         .blocklist(&LEFT_OUT)
         .build()
-        .map_err(|error| format!("the processor's time cannot be sampled now: {error}"))?;
+        .map_err(|error| format!("failed to collect a CPU profile: {error}"))?;
     tokio::time::sleep(time).await;
     // Names are looked up in the binary's debug information.
     let written = tokio::task::spawn_blocking(move || write(&sampling, time));

@@ -49,7 +49,7 @@ pub(super) async fn run(config: TracingConfig, mut spans: Receiver<Span>) {
     let client = match Client::new(&varve_client::Config::new([&*config.address])) {
         Ok(client) => client,
         Err(error) => {
-            tracing::warn!(address = config.address, %error, "the trace collector cannot be asked");
+            tracing::warn!(address = config.address, %error, "failed to create the trace collector client");
             return;
         }
     };
@@ -154,7 +154,7 @@ impl Collector {
             tracing::warn!(
                 address = self.address,
                 %error,
-                "the trace collector takes no spans"
+                "failed to export spans to the trace collector"
             );
         }
         self.is_failing = refused.is_some();

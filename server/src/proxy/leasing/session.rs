@@ -29,7 +29,7 @@ const ATTEMPTS: usize = 5;
 pub(super) async fn run(leasing: Arc<Leasing>, mut unwanted: mpsc::UnboundedReceiver<Bytes>) {
     loop {
         if let Err(error) = session(&leasing, &mut unwanted).await {
-            tracing::warn!(%error, "keys are not owned any more, trying again");
+            tracing::warn!(%error, "lost the leasing session and its key ownership; retrying");
         }
         leasing.owned.lock().end();
         tokio::time::sleep(PAUSE).await;
@@ -116,7 +116,7 @@ async fn delete(client: Client, owner: Bytes, lease: i64) {
         };
         match deleted.await {
             Ok(()) => return,
-            Err(error) => tracing::warn!(%error, "could not give up a key"),
+            Err(error) => tracing::warn!(%error, "failed to release ownership of a key"),
         }
         tokio::time::sleep(PAUSE).await;
     }

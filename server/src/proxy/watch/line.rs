@@ -413,7 +413,9 @@ async fn feed(
                             }
                         }
                         Some(Err(error)) => break error,
-                        None => break Error::WatchCanceled("the watcher ended".to_owned()),
+                        None => {
+                            break Error::WatchCanceled("the upstream watch was closed".to_owned());
+                        }
                     }
                 }
             }

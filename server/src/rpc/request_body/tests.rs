@@ -43,7 +43,7 @@ fn a_request_that_is_broken_off_is_an_error() {
     inflow.push("abc".into(), false);
     drop(inflow);
     assert_eq!(read(&mut body, Waker::noop()), Poll::Ready(Some(Ok(3))));
-    let error = Err("the request was broken off".to_owned());
+    let error = Err("the client aborted the request".to_owned());
     assert_eq!(read(&mut body, Waker::noop()), Poll::Ready(Some(error)));
     assert!(!body.is_end_stream());
 }

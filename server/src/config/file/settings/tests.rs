@@ -77,18 +77,18 @@ fn empty_values_leave_the_defaults_and_unknown_keys_are_told() {
 #[test]
 fn a_value_of_another_type_is_refused_with_its_key() {
     for (text, what) in [
-        ("hello", "expected keys and values, found a text"),
-        ("- a", "expected keys and values, found a list"),
-        ("name: 5", "name takes a text"),
+        ("hello", "expected a mapping, found a string"),
+        ("- a", "expected a mapping, found a list"),
+        ("name: 5", "name must be a string"),
         ("name: yes", "found a boolean"),
         ("name: [a]", "found a list"),
         (
             "auto-compaction-retention: 1",
-            "auto-compaction-retention takes a text",
+            "auto-compaction-retention must be a string",
         ),
         (
             "snapshot-count: \"7\"",
-            "snapshot-count takes a whole number",
+            "snapshot-count must be a non-negative integer",
         ),
         ("snapshot-count: 1.5", "found 1.5"),
         ("snapshot-count: -1", "found -1"),
@@ -98,24 +98,24 @@ fn a_value_of_another_type_is_refused_with_its_key() {
         ),
         (
             "corrupt-check-time: 5s",
-            "a whole number of nanoseconds, found a text",
+            "an integer number of nanoseconds, found a string",
         ),
         (
             "pre-vote: \"false\"",
-            "pre-vote takes true or false, found a text",
+            "pre-vote must be true or false, found a string",
         ),
         (
             "log-outputs: stderr",
-            "log-outputs takes a list of texts, found a text",
+            "log-outputs must be a list of strings, found a string",
         ),
         ("log-outputs: [1]", "found 1"),
         (
             "client-transport-security: x",
-            "client-transport-security takes keys and values",
+            "client-transport-security must be a mapping",
         ),
         (
             "peer-transport-security: {cert-file: 1}",
-            "peer-transport-security.cert-file takes",
+            "peer-transport-security.cert-file must be",
         ),
     ] {
         let error = read(text).unwrap_err();

@@ -50,14 +50,14 @@ pub(super) fn take(buffer: &mut BytesMut, limit_bytes: usize) -> io::Result<Opti
     let kind = first & 0x0f;
     let is_control = kind >= CLOSE;
     if first & RESERVED != 0 || second & MASKED == 0 {
-        return Err(broken("a frame with an extension, or without a mask"));
+        return Err(broken("frame is unmasked or uses an unsupported extension"));
     }
     if is_control && (length > CONTROL_BYTES || first & FINAL == 0) {
-        return Err(broken("a control frame that is too long or not whole"));
+        return Err(broken("control frame is too large or fragmented"));
     }
     let length = usize::try_from(length).unwrap_or(usize::MAX);
     if length > limit_bytes {
-        return Err(broken("a frame that is too long"));
+        return Err(broken("frame is too large"));
     }
     if rest.len() < length {
         return Ok(None);
@@ -82,7 +82,7 @@ pub(super) fn take(buffer: &mut BytesMut, limit_bytes: usize) -> io::Result<Opti
         CLOSE => Frame::Close,
         9 => Frame::Ping(payload.freeze()),
         PONG => Frame::Pong,
-        _ => return Err(broken("a frame of unknown kind")),
+        _ => return Err(broken("unknown frame opcode")),
     }))
 }
 

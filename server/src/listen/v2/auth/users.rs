@@ -75,7 +75,7 @@ impl Users {
             self.create_role(Role::of_all_keys(GUEST)).await?;
         }
         self.put("enabled", &true, true).await?;
-        tracing::info!("enabled auth of the v2 API");
+        tracing::info!("enabled v2 authentication");
         Ok(())
     }
 
@@ -84,7 +84,7 @@ impl Users {
             return Err(AuthError::refused(StatusCode::CONFLICT, "already disabled"));
         }
         self.put("enabled", &false, true).await?;
-        tracing::info!("disabled auth of the v2 API");
+        tracing::info!("disabled v2 authentication");
         Ok(())
     }
 
@@ -123,7 +123,7 @@ impl Users {
         let created = self.put(&format!("users/{name}"), &user, false).await;
         let text = format!("User {name} already exists.");
         created.map_err(|e| AuthError::named(e, Code::NodeExist, StatusCode::CONFLICT, &text))?;
-        tracing::info!(user_name = name, "created a user of the v2 API");
+        tracing::info!(user_name = name, "created a v2 user");
         Ok(user)
     }
 
@@ -140,7 +140,7 @@ impl Users {
             return Err(AuthError::refused(StatusCode::BAD_REQUEST, text));
         }
         self.put(&format!("users/{}", new.user), &new, true).await?;
-        tracing::info!(user_name = new.user, "updated a user of the v2 API");
+        tracing::info!(user_name = new.user, "updated a v2 user");
         Ok(new)
     }
 
@@ -153,7 +153,7 @@ impl Users {
         let text = format!("User {name} does not exist");
         deleted
             .map_err(|e| AuthError::named(e, Code::KeyNotFound, StatusCode::NOT_FOUND, &text))?;
-        tracing::info!(user_name = name, "deleted a user of the v2 API");
+        tracing::info!(user_name = name, "deleted a v2 user");
         Ok(())
     }
 
@@ -177,7 +177,7 @@ impl Users {
         let created = self.put(&format!("roles/{name}"), &role, false).await;
         let text = format!("Role {name} already exists.");
         created.map_err(|e| AuthError::named(e, Code::NodeExist, StatusCode::CONFLICT, &text))?;
-        tracing::info!(role_name = name, "created a role of the v2 API");
+        tracing::info!(role_name = name, "created a v2 role");
         Ok(role)
     }
 
@@ -190,7 +190,7 @@ impl Users {
             return Err(AuthError::refused(StatusCode::BAD_REQUEST, text));
         }
         self.put(&format!("roles/{}", new.role), &new, true).await?;
-        tracing::info!(role_name = new.role, "updated a role of the v2 API");
+        tracing::info!(role_name = new.role, "updated a v2 role");
         Ok(new)
     }
 
@@ -200,7 +200,7 @@ impl Users {
         let text = format!("Role {name} doesn't exist.");
         deleted
             .map_err(|e| AuthError::named(e, Code::KeyNotFound, StatusCode::NOT_FOUND, &text))?;
-        tracing::info!(role_name = name, "deleted a role of the v2 API");
+        tracing::info!(role_name = name, "deleted a v2 role");
         Ok(())
     }
 

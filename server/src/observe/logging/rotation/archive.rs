@@ -42,7 +42,7 @@ impl Archive {
             .spawn(move || {
                 while woken.recv().is_ok() {
                     if let Err(error) = tidy(&path, rotation, SystemTime::now()) {
-                        tracing::warn!(%error, "cannot look after old log files");
+                        tracing::warn!(%error, "failed to compress or remove rotated log files");
                     }
                 }
             })?;
