@@ -26,16 +26,16 @@ pub struct Config {
     pub in_process: Option<InProcess>,
     /// Name and password. A token is asked for at the first call, and again whenever the servers forget it.
     pub user: Option<(String, String)>,
-    /// How long a connection may take to be made.
+    /// Connection timeout. Zero means 20 s.
     pub dial_timeout: Duration,
     /// How long a call of one answer may take with all its attempts; `None`: as long as the caller waits.
     pub request_timeout: Option<Duration>,
     /// Whether a call waits for a server that can be reached for as long as its timeout allows (gRPC's "wait for ready"),
     /// rather than for some seconds.
     pub wait_for_ready: bool,
-    /// Idle time until a connection is probed; `None`: never.
+    /// Idle time before a keepalive ping, raised to at least 10 s. `None` or zero disables pings.
     pub keepalive_time: Option<Duration>,
-    /// How long the answer to a probe may take until the connection is given up.
+    /// Time to wait for a ping response before closing the connection. Zero means 20 s.
     pub keepalive_timeout: Duration,
     /// Whether connections without a call are probed, too.
     pub keepalive_without_stream: bool,

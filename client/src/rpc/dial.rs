@@ -16,6 +16,28 @@ use crate::rpc::endpoint::{Endpoint, Place, Security};
 use crate::rpc::http2::Connection;
 use crate::rpc::in_process::InProcess;
 
+/// The lower limit in grpc-go. Servers disconnect clients that ping too often.
+const MIN_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
+/// The default dial and keepalive timeout in grpc-go.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(20);
+
+fn or_default(timeout: Duration) -> Duration {
+    if timeout.is_zero() {
+        DEFAULT_TIMEOUT
+    } else {
+        timeout
+    }
+}
+
+fn keepalive(config: &Config) -> Option<Keepalive> {
+    let interval = config.keepalive_time.filter(|time| !time.is_zero())?;
+    Some(Keepalive {
+        interval: interval.max(MIN_KEEPALIVE_INTERVAL),
+        timeout: or_default(config.keepalive_timeout),
+        while_idle: config.keepalive_without_stream,
+    })
+}
+
 /// Makes connections the way the configuration says.
 #[derive(Debug)]
 pub(crate) struct Dialer {
@@ -40,12 +62,8 @@ impl Dialer {
         Ok(Self {
             tls: config.tls.as_ref().map(tls).transpose()?,
             system_tls,
-            timeout: config.dial_timeout,
-            keepalive: config.keepalive_time.map(|interval| Keepalive {
-                interval,
-                timeout: config.keepalive_timeout,
-                while_idle: config.keepalive_without_stream,
-            }),
+            timeout: or_default(config.dial_timeout),
+            keepalive: keepalive(config),
             in_process: config.in_process.clone(),
         })
     }
@@ -122,5 +140,28 @@ impl Dialer {
                 "the server closed the connection without a word of HTTP/2",
             )
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keepalive_settings_follow_grpc_go() {
+        for (time, timeout, expected) in
+            [(2, 2, Some((10, 2))), (30, 0, Some((30, 20))), (0, 6, None)]
+        {
+            let config = Config {
+                keepalive_time: Some(Duration::from_secs(time)),
+                keepalive_timeout: Duration::from_secs(timeout),
+                ..Config::new(["a:1"])
+            };
+            let actual = Dialer::new(&config, false).unwrap().keepalive;
+            assert_eq!(
+                actual.map(|k| (k.interval.as_secs(), k.timeout.as_secs())),
+                expected
+            );
+        }
     }
 }

@@ -72,8 +72,12 @@ impl FromStr for Endpoint {
                 place: Place::InProcess,
             });
         }
-        let (scheme, rest) = text.split_once("://").unwrap_or(("", text));
-        let (security, port) = match scheme {
+        let socket = text
+            .split_once(':')
+            .filter(|(scheme, _)| matches!(*scheme, "unix" | "unixs"));
+        let (scheme, rest) = text.split_once("://").or(socket).unwrap_or(("", text));
+        let scheme = scheme.to_ascii_lowercase();
+        let (security, port) = match scheme.as_str() {
             "" => (Security::Optional, None),
             "http" => (Security::Never, Some(HTTP_PORT)),
             "https" => (Security::Always, Some(HTTPS_PORT)),
@@ -87,7 +91,9 @@ impl FromStr for Endpoint {
             }
             Place::Unix(rest.to_owned())
         } else {
-            let authority = rest.split(['/', '?']).next().unwrap_or_default();
+            let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
+            // etcd's client ignores user information in a URL.
+            let authority = authority.rsplit('@').next().unwrap_or_default();
             let (host, port) = split(authority, port).map_err(wrong)?;
             Place::Tcp { host, port }
         };
@@ -110,6 +116,7 @@ fn split(authority: &str, default: Option<u16>) -> Result<(String, u16), &'stati
             Some((host, _)) if host.contains(':') => {
                 return Err("an IPv6 address stands in brackets");
             }
+            Some(("", port)) => ("localhost", Some(port)),
             Some((host, port)) => (host, Some(port)),
             None => (authority, None),
         },

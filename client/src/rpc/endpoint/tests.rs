@@ -14,6 +14,9 @@ fn every_form_of_etcd_is_read() {
     check("http://a.b:1", "a.b:1", Security::Never);
     check("http://a.b/", "a.b:80", Security::Never);
     check("https://[::1]:2379", "[::1]:2379", Security::Always);
+    check(":1", "localhost:1", Security::Optional);
+    check("unix:a.sock", "a.sock", Security::Optional);
+    check("HTTPS://u:p@a:1#x", "a:1", Security::Always);
     check("https://a", "a:443", Security::Always);
     check(
         "unix:///run/etcd.sock",
@@ -29,7 +32,7 @@ fn anything_else_is_refused() {
     for text in [
         "",
         "a",
-        ":1",
+        ":",
         "a:x",
         "a:65536",
         "::1:2379",
