@@ -63,6 +63,7 @@ pub use cluster::members::name_of;
 pub use cluster::metrics::Metrics;
 pub use cluster::source::{SlowRequest, Source, Told};
 pub use console::{Console, Options};
-pub use serve::serve;
+pub use serve::{serve, serve_with_token};
 pub use text::changes::{Side, changed_lines};
 pub use web::answer::Body;
+pub use web::token::AccessToken;

@@ -7,4 +7,5 @@ pub(crate) mod hosts;
 pub(crate) mod parameters;
 pub(crate) mod seal;
 pub(crate) mod session;
+pub(crate) mod token;
 pub(crate) mod visit;

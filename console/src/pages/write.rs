@@ -216,7 +216,9 @@ async fn unless_changed(visit: &Visit, name: &Bytes, operation: RequestOp) -> Re
 /// Asks whether a lease shall end, and names the keys that go with it.
 pub(crate) async fn ask_revoke(site: &Site, visit: &Visit) -> Shown {
     let id = visit.query.text("lease");
-    let number = i64::from_str_radix(id, 16).map_err(|_| damaged())?;
+    let number = u64::from_str_radix(id, 16)
+        .map_err(|_| damaged())?
+        .cast_signed();
     let lease = leases::look(&visit.client, number)
         .await
         .map_err(Failure::Wrong)?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use clap::Args;
 use tokio::net::TcpListener;
 use varve_client::Config;
-use varve_console::{Options, SlowRequest, Source, Told, serve};
+use varve_console::{AccessToken, Options, SlowRequest, Source, Told, serve_with_token};
 
 use crate::ctl::context::Context;
 use crate::ctl::failure::{Exit, Failure};
@@ -60,17 +60,18 @@ impl Console {
             hosts: Vec::new(),
             stop,
         });
-        let console = console.ok_or_else(|| failed(&"the system has no random numbers"))?;
+        let (console, token) = console
+            .zip(AccessToken::generate())
+            .ok_or_else(|| failed(&"failed to read from the system random number generator"))?;
         let listener = TcpListener::bind(self.listen)
             .await
-            .map_err(|e| failed(&e))?;
+            .map_err(|e| failed(&format_args!("failed to listen on {}: {e}", self.listen)))?;
         let address = listener.local_addr().map_err(|e| failed(&e))?;
-        say(format_args!(
-            "http://{address}/ shows the cluster. Ctrl-C ends it."
-        ))?;
+        say(format_args!("Console: http://{address}{}", token.path()))?;
+        say("Keep this URL private: it contains the access token. Press Ctrl-C to stop.")?;
         tokio::select! {
             interrupted = tokio::signal::ctrl_c() => Ok(interrupted?),
-            failure = serve(console, listener) => match failure {
+            failure = serve_with_token(console, listener, token) => match failure {
                 Err(error) => Err(failed(&error)),
                 Ok(never) => match never {},
             },
