@@ -29,7 +29,6 @@ mod txn;
 mod watch_latency;
 
 pub use args::Cli;
-pub(crate) use args::duration;
 pub(crate) use load::{Load, Operation};
 pub(crate) use recorder::Recorder;
 

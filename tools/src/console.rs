@@ -2,7 +2,6 @@
 //!
 //! Output goes to standard output and nothing else does; notes, damage and progress go to standard error,
 //! so that a pipe gets data only. Colours and progress are for people: they need a terminal.
-use std::ffi::OsString;
 use std::io::{BufWriter, IsTerminal as _, Write};
 use std::process::ExitCode;
 
@@ -127,17 +126,4 @@ pub(crate) fn terminal_shows_colours() -> bool {
 fn is_broken_pipe(error: &anyhow::Error) -> bool {
     let io = error.downcast_ref::<std::io::Error>();
     io.is_some_and(|e| e.kind() == std::io::ErrorKind::BrokenPipe)
-}
-
-/// `-start-index=3` as `--start-index=3`; single letters, `-` and numbers stay as they are.
-pub(crate) fn double_dash(arg: OsString) -> OsString {
-    let Some(text) = arg.to_str() else {
-        return arg;
-    };
-    match text.strip_prefix('-') {
-        Some(name) if name.len() > 1 && name.starts_with(|c: char| c.is_ascii_alphabetic()) => {
-            format!("--{name}").into()
-        }
-        _ => arg,
-    }
 }

@@ -9,6 +9,7 @@
 //! Why the words are etcdctl's: scripts read them. Where they differ on purpose stands in the README.
 mod access;
 mod care;
+mod child;
 mod cluster;
 mod commands;
 mod context;
@@ -25,13 +26,16 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _};
 
+use crate::flags::{Invocation, Syntax};
 use commands::Cli;
 use context::Context;
 use failure::{Exit, Failure};
-use line::environment::{is_given, variable};
-use line::help::overview;
-use line::parse::{complaint, go_style, read};
+use line::environment::{self, variable};
+use line::parse::complaint;
 use output::{Form, tell};
+
+#[cfg(feature = "fuzzing")]
+pub(crate) use keys::txn::fuzz as fuzz_txn;
 
 /// Every command and flag.
 pub(crate) fn command_line() -> clap::Command {
@@ -53,36 +57,46 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
 
 fn start(args: Vec<OsString>) -> Result<ExitCode, Failure> {
     let ends_with_dashes = args.last().is_some_and(|last| last == "--");
-    let command = go_style(Cli::command());
-    let command = command.clone().override_help(overview(&command));
-    let matches = read(&command, args)?;
+    let command = line::help::with_layout(Cli::command());
+    let args = args.into_iter().skip(1).collect();
+    let mut invocation = Invocation::split(&command, Syntax::Etcdctl, args).map_err(complaint)?;
+    if !invocation.is_help() {
+        environment::apply(&mut invocation)?;
+    }
+    let matches = invocation.matches().map_err(complaint)?;
     let Cli {
         global,
         command: asked,
-    } = Cli::from_arg_matches(&matches).map_err(|error| complaint(&error))?;
+    } = Cli::from_arg_matches(&matches).map_err(complaint)?;
     if global.debug {
         for arg in command.get_arguments().filter(|arg| arg.is_global_set()) {
             let values = matches.get_raw(arg.get_id().as_str()).into_iter().flatten();
             let values: Vec<_> = values.map(|value| value.to_string_lossy()).collect();
             let name = variable(arg.get_long().unwrap_or_default());
-            tell(format_args!("{name}={}", values.join(",")))?;
+            let value = values.join(",");
+            let value = match (arg.get_long(), value.split_once(':')) {
+                (Some("password" | "auth-jwt-token"), _) if !value.is_empty() => {
+                    "<redacted>".to_owned()
+                }
+                (Some("user"), Some((user, _))) => format!("{user}:<redacted>"),
+                _ => value,
+            };
+            tell(format_args!("{name}={value}"))?;
         }
         let subscriber = tracing_subscriber::fmt().with_max_level(tracing::Level::DEBUG);
         subscriber.with_writer(std::io::stderr).init();
     }
-    let timeout = command
-        .get_arguments()
-        .find(|arg| arg.get_long() == Some("command-timeout"));
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(|error| Failure::new(Exit::Error, error))?;
     let mut global = global;
+    global.trim_endpoints();
     runtime.block_on(global.discover())?;
     let context = Context {
         form: Form::from_flags(&global)?,
         global,
-        bounds_long_work: timeout.is_some_and(|arg| is_given(arg, &matches)),
+        bounds_long_work: invocation.is_set("command-timeout"),
     };
     let outcome = runtime.block_on(Box::pin(asked.run(&context, ends_with_dashes)));
     // A thread may still wait for standard input.

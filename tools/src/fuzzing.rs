@@ -1,5 +1,6 @@
 //! The decoders of the dump tools on bytes that no file holds: what the fuzz target `dump_tools` calls.
-use crate::{dump_db, dump_snap, dump_wal};
+use crate::flags::{Invocation, Syntax};
+use crate::{ctl, dump_db, dump_snap, dump_wal};
 
 /// Shows `data` as what `kind` says: a record of a log, an entry, a snapshot file, a v2 store, a pair of a
 /// database. Panics only when a decoder does, or gives what is no line or no JSON.
@@ -18,4 +19,19 @@ pub fn show(kind: u8, data: &[u8]) {
             dump_db::fuzzing::pair(which, key, value);
         }
     }
+}
+
+/// Parses `data` as a NUL-separated varvectl command line and as input to `varvectl txn`.
+/// Nothing is executed.
+pub fn command_line(data: &[u8]) {
+    use std::os::unix::ffi::OsStrExt as _;
+    let args = data
+        .split(|byte| *byte == 0)
+        .map(|arg| std::ffi::OsStr::from_bytes(arg).to_owned());
+    drop(Invocation::split(
+        &ctl::command_line(),
+        Syntax::Etcdctl,
+        args.collect(),
+    ));
+    ctl::fuzz_txn(data);
 }

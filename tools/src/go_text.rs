@@ -90,7 +90,9 @@ pub(crate) fn go_unquoted(text: &str) -> Option<(Vec<u8>, &str)> {
 fn unescape<'a>(text: &'a str, out: &mut Vec<u8>) -> Option<&'a str> {
     let kind = text.chars().next()?;
     let number = |from: usize, to: usize, radix| {
-        let digits = text.get(from..to)?;
+        let digits = text
+            .get(from..to)
+            .filter(|digits| !digits.starts_with('+'))?;
         u32::from_str_radix(digits, radix).ok()
     };
     let (length, byte) = match kind {
@@ -140,6 +142,34 @@ pub(crate) fn excerpt(bytes: &[u8], head: usize, tail: usize) -> String {
     }
     let (first, last) = (&bytes[..head], &bytes[bytes.len() - tail..]);
     format!("{}...{}", go_quoted(first), go_quoted(last))
+}
+
+/// Decodes UTF-8 like Go, which replaces each invalid byte with U+FFFD.
+pub(crate) fn go_runes(bytes: &[u8]) -> String {
+    let mut text = String::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        text.push_str(chunk.valid());
+        text.extend(chunk.invalid().iter().map(|_| char::REPLACEMENT_CHARACTER));
+    }
+    text
+}
+
+/// Trims Unicode whitespace like `strings.TrimSpace`, keeping invalid UTF-8 intact.
+pub(crate) fn trim_space(bytes: &[u8]) -> &[u8] {
+    let text = String::from_utf8_lossy(bytes);
+    let rest = text.trim_start();
+    let (leading, trailing) = (text.len() - rest.len(), rest.len() - rest.trim_end().len());
+    &bytes[leading..bytes.len() - trailing]
+}
+
+/// Formats like Go's `%x`, which prints a sign where Rust prints two's complement.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Signed(pub(crate) i64);
+
+impl std::fmt::LowerHex for Signed {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.pad_integral(self.0 >= 0, "0x", &format!("{:x}", self.0.unsigned_abs()))
+    }
 }
 
 /// Nanoseconds since 1970 as Go prints a time in UTC.

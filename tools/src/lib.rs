@@ -12,6 +12,7 @@ mod ctl;
 mod dump_db;
 mod dump_snap;
 mod dump_wal;
+mod flags;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 mod go_text;

@@ -1,6 +1,8 @@
 //! Tables as etcd 3.6's tools print them, and sizes as Go programs say them.
 use std::fmt;
 
+use unicode_width::UnicodeWidthStr as _;
+
 /// Cells with blanks are broken into lines of so many characters.
 const LINE: usize = 30;
 
@@ -38,12 +40,12 @@ impl fmt::Display for Table {
         let width = |column: usize| {
             let cells = rows.iter().filter_map(|row| row.get(column));
             let widths = cells.map(|cell| {
-                let lines = cell.iter().map(|line| line.chars().count());
+                let lines = cell.iter().map(|line| line.width());
                 // A cell that was broken takes the whole width of a line.
                 let least = if cell.len() > 1 { LINE } else { 0 };
                 lines.max().unwrap_or(0).max(least)
             });
-            let title = titles.get(column).map_or(0, |title| title.chars().count());
+            let title = titles.get(column).map_or(0, |title| title.width());
             widths.max().unwrap_or(0).max(title)
         };
         let widths: Vec<usize> = (0..titles.len()).map(width).collect();
@@ -65,7 +67,8 @@ impl fmt::Display for Table {
             for number in 0..height {
                 for (cell, width) in row.iter().zip(&widths) {
                     let text = cell.get(number).map_or("", String::as_str);
-                    write!(f, "| {text:>width$} ")?;
+                    let padding = width.saturating_sub(text.width());
+                    write!(f, "| {:padding$}{text} ", "")?;
                 }
                 f.write_str("|\n")?;
             }
@@ -99,11 +102,11 @@ fn broken(cell: &str) -> Vec<String> {
     const TOO_LONG: u64 = 100_000;
     let words: Vec<&str> = cell.split(' ').collect();
     let length = |from: usize, to: usize| {
-        let letters = words[from..to].iter().map(|word| word.chars().count());
+        let letters = words[from..to].iter().map(|word| word.width());
         letters.sum::<usize>() + (to - from - 1)
     };
-    let widest = words.iter().map(|word| word.chars().count()).max();
-    let limit = LINE.min(cell.chars().count()).max(widest.unwrap_or(0));
+    let widest = words.iter().map(|word| word.width()).max();
+    let limit = LINE.min(cell.width()).max(widest.unwrap_or(0));
     // The least cost from each word on, and where the line that begins there ends.
     let mut best = vec![(0, words.len()); words.len() + 1];
     for from in (0..words.len()).rev() {

@@ -7,14 +7,14 @@
 //! # Failure model
 //! `snapshot restore` makes a directory that is there whole or not at all (`new_cluster.rs` of the server). `defrag` and `migrate`
 //! are commits of the storage engine: each leaves the old database or the new one.
-use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::{CommandFactory as _, Parser as _};
+use clap::CommandFactory as _;
 
 use crate::console::{Console, report, with_console};
+use crate::flags::{self, Syntax};
 
-mod args;
+pub(crate) mod args;
 mod completion;
 mod database;
 mod defrag;
@@ -40,21 +40,19 @@ pub(crate) fn command_line() -> clap::Command {
 /// Exit codes are etcdutl's: 1 when something could not be done or the command line cannot be read, 4 for an output
 /// format that there is not, 128 for arguments that make no sense.
 pub fn main() -> ExitCode {
-    run_line(std::env::args_os()).into()
+    match flags::parse(Syntax::Etcdctl, std::env::args_os()) {
+        Ok(cli) => execute(&cli).into(),
+        Err(error) => {
+            // There is nowhere to report a closed output stream.
+            drop(error.print());
+            u8::from(error.use_stderr()).into()
+        }
+    }
 }
 
-/// Runs a command line, whose first word is the program's name. Returns the exit code.
-pub(crate) fn run_line(args: impl Iterator<Item = OsString>) -> u8 {
-    let cli = match Cli::try_parse_from(args) {
-        Ok(cli) => cli,
-        Err(error) => {
-            let asked = !error.use_stderr();
-            // Nothing is left to report to when the stream is closed.
-            drop(error.print());
-            return u8::from(!asked);
-        }
-    };
-    match with_console(|console| run(&cli, console)) {
+/// Runs a command and returns its exit code.
+pub(crate) fn execute(cli: &Cli) -> u8 {
+    match with_console(|console| run(cli, console)) {
         Ok(()) => 0,
         Err(error) => report("Error", &error, exit::code(&error)),
     }

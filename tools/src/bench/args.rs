@@ -4,10 +4,14 @@
 //! etcd's flags that are not built (`--auto-sync-interval`, `--report-perfdash`) are refused
 //! rather than ignored.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
+
+use crate::flags::values::duration;
+use crate::flags::{self, Syntax};
 
 /// Measure the throughput and latency of an etcd-compatible server.
 ///
@@ -20,6 +24,13 @@ pub struct Cli {
     pub(crate) global: Global,
     #[command(subcommand)]
     pub(crate) command: Command,
+}
+
+impl Cli {
+    /// Parses a command line with the conventions of Go's cobra. Help is returned as an error.
+    pub fn parse_go_style(args: impl IntoIterator<Item = OsString>) -> Result<Self, clap::Error> {
+        flags::parse(Syntax::Cobra, args)
+    }
 }
 
 #[derive(Debug, Args)]
@@ -56,12 +67,7 @@ pub(crate) struct Global {
     )]
     pub(crate) client_key: Option<PathBuf>,
     /// Certificate authorities trusted to vouch for the server, PEM; the system's without it.
-    #[arg(
-        long = "cacert",
-        global = true,
-        value_name = "FILE",
-        requires = "client_cert"
-    )]
+    #[arg(long = "cacert", global = true, value_name = "FILE")]
     pub(crate) trusted_ca: Option<PathBuf>,
     /// Log in as this user; every request then carries a token.
     #[arg(long, global = true, value_name = "NAME:PASSWORD", value_parser = user)]
@@ -274,49 +280,6 @@ fn positive_duration(text: &str) -> Result<Duration, String> {
     match duration(text) {
         Ok(Duration::ZERO) => Err("must be longer than 0".to_owned()),
         other => other,
-    }
-}
-
-/// A duration in Go's notation, the one of etcd's flags: `1h2m3.5s`, `100ms`, `0`.
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    if text == "0" {
-        return Ok(Duration::ZERO);
-    }
-    let mut rest = text;
-    let mut total = Duration::ZERO;
-    while !rest.is_empty() {
-        let number_len = rest
-            .find(|c: char| !c.is_ascii_digit() && c != '.')
-            .unwrap_or(rest.len());
-        let (number, tail) = rest.split_at(number_len);
-        let unit_len = tail
-            .find(|c: char| c.is_ascii_digit())
-            .unwrap_or(tail.len());
-        let (unit, tail) = tail.split_at(unit_len);
-        let unit_seconds = match unit {
-            "h" => 3600.0,
-            "m" => 60.0,
-            "s" => 1.0,
-            "ms" => 1e-3,
-            "us" => 1e-6,
-            "ns" => 1e-9,
-            "" => return Err(format!("missing unit in duration \"{text}\"")),
-            _ => return Err(format!("unknown unit \"{unit}\" in duration \"{text}\"")),
-        };
-        let number: f64 = number
-            .parse()
-            .map_err(|_| format!("invalid duration \"{text}\""))?;
-        let part = Duration::try_from_secs_f64(number * unit_seconds)
-            .map_err(|_| format!("duration \"{text}\" is too long"))?;
-        total = total
-            .checked_add(part)
-            .ok_or(format!("duration \"{text}\" is too long"))?;
-        rest = tail;
-    }
-    if text.is_empty() {
-        Err("empty duration".to_owned())
-    } else {
-        Ok(total)
     }
 }
 

@@ -49,10 +49,10 @@ async fn connect(endpoint: &str, global: &Global) -> anyhow::Result<Client> {
 
 /// The files of `--cert`, `--key` and `--cacert`, if there are any.
 fn tls(global: &Global) -> Option<TlsFiles> {
-    let (cert, key) = global.client_cert.clone().zip(global.client_key.clone())?;
+    global.client_cert.as_ref().or(global.trusted_ca.as_ref())?;
     Some(TlsFiles {
-        cert,
-        key,
+        cert: global.client_cert.clone().unwrap_or_default(),
+        key: global.client_key.clone().unwrap_or_default(),
         trusted_ca: global.trusted_ca.clone(),
         ..TlsFiles::default()
     })

@@ -2,10 +2,9 @@
 
 use std::process::ExitCode;
 
-use clap::Parser as _;
-
 fn main() -> ExitCode {
-    let cli = varve_tools::DumpDbCli::parse();
+    let cli = varve_tools::DumpDbCli::parse_go_style(std::env::args_os())
+        .unwrap_or_else(|error| error.exit());
     varve_tools::run_tool("etcd-dump-db", |console| {
         varve_tools::dump_db(&cli, console)
     })

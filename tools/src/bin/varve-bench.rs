@@ -3,15 +3,14 @@
 use std::io::Write;
 use std::process::ExitCode;
 
-use clap::Parser;
-
 // The client shares the machine with what it measures: every microsecond it saves is one it does
 // not distort.
 #[global_allocator]
 static GLOBAL: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    let cli = varve_tools::BenchCli::parse();
+    let cli = varve_tools::BenchCli::parse_go_style(std::env::args_os())
+        .unwrap_or_else(|error| error.exit());
     let mut out = std::io::stdout().lock();
     match varve_tools::bench(&cli, &mut out) {
         Ok(0) => ExitCode::SUCCESS,

@@ -6,4 +6,5 @@ pub(crate) mod downgrade;
 pub(crate) mod endpoint;
 pub(crate) mod member;
 pub(crate) mod move_leader;
+mod offline;
 pub(crate) mod snapshot;

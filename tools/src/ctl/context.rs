@@ -28,7 +28,17 @@ impl Context {
 
     /// A client whose calls may take as long as the server does.
     pub(crate) fn patient_client(&self) -> Result<Client, Failure> {
-        connect(&self.global.config()?)
+        let client = connect(&self.global.config()?)?;
+        if self.global.auth_jwt_token.is_empty() {
+            return Ok(client);
+        }
+        let mut token: http::HeaderValue = self
+            .global
+            .auth_jwt_token
+            .parse()
+            .map_err(|_| Failure::arguments("--auth-jwt-token contains invalid characters"))?;
+        token.set_sensitive(true);
+        Ok(client.with_token(token))
     }
 
     /// What long work may take.

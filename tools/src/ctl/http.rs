@@ -57,7 +57,7 @@ impl Http {
         let address = endpoint.parse::<Endpoint>().map_err(|e| e.to_string())?;
         let address = address.address();
         let is_secure = match endpoint.split_once("://") {
-            Some((scheme, _)) => scheme == "https",
+            Some((scheme, _)) => scheme.eq_ignore_ascii_case("https"),
             None => self.prefers_tls,
         };
         let asking = async {

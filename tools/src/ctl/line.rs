@@ -1,6 +1,5 @@
-//! The command line: values, the flags of every command, the environment, and help.
+//! The command line: the flags of every command, the environment, and help.
 pub(crate) mod environment;
 pub(crate) mod global;
 pub(crate) mod help;
 pub(crate) mod parse;
-pub(crate) mod values;

@@ -58,9 +58,26 @@ pub(crate) fn ask(prompt: &str) -> io::Result<String> {
     String::from_utf8(typed).map_err(io::Error::other)
 }
 
-/// Reads a line.
-pub(crate) fn read() -> io::Result<String> {
-    let mut line = String::new();
-    io::stdin().lock().read_line(&mut line)?;
-    Ok(line.trim_end_matches(['\r', '\n']).to_owned())
+/// Reads a line and removes one line ending.
+fn read() -> io::Result<String> {
+    Ok(io::stdin()
+        .lock()
+        .lines()
+        .next()
+        .transpose()?
+        .unwrap_or_default())
+}
+
+/// Reads the first word of a line, as etcdctl does with `fmt.Scanf("%s")`.
+pub(crate) fn read_word() -> io::Result<String> {
+    let line = read()?;
+    let mut words = line.split_whitespace();
+    let password = words.next().unwrap_or_default();
+    if words.next().is_some() {
+        writeln!(
+            io::stderr(),
+            "Warning: only the first word of the input is used as the password"
+        )?;
+    }
+    Ok(password.to_owned())
 }

@@ -4,8 +4,11 @@ pub(crate) mod lock;
 
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Returns when somebody wants this process to end.
-async fn interrupted() -> std::io::Result<()> {
+/// Default session TTL of etcd's client, in seconds.
+const SESSION_TTL: i64 = 60;
+
+/// Waits for SIGINT or SIGTERM.
+pub(super) async fn interrupted() -> std::io::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     tokio::select! {
         interrupt = tokio::signal::ctrl_c() => interrupt,

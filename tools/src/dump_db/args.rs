@@ -1,10 +1,12 @@
 //! The command line of `etcd-dump-db`.
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
 
-use crate::bench::duration;
+use crate::flags::values::duration;
+use crate::flags::{self, Syntax};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -29,6 +31,13 @@ pub struct Cli {
 
     #[command(subcommand)]
     pub(super) command: Command,
+}
+
+impl Cli {
+    /// Parses a command line with the conventions of Go's cobra. Help is returned as an error.
+    pub fn parse_go_style(args: impl IntoIterator<Item = OsString>) -> Result<Self, clap::Error> {
+        flags::parse(Syntax::Cobra, args)
+    }
 }
 
 /// What to print.

@@ -9,6 +9,7 @@ use varve_proto::leasepb::Lease;
 use varve_proto::mvccpb::KeyValue;
 
 use crate::dump_wal::bytes_value;
+use crate::go_text::Signed;
 use crate::go_text::{go_quoted, octal_quoted};
 
 /// A pair as etcd's tool shows it without decoding.
@@ -21,8 +22,10 @@ pub(super) fn text(bucket: &[u8], key: &[u8], value: &[u8]) -> Option<String> {
     match Content::of(bucket, key, value)? {
         Content::Row(row, kv) => Some(row_text(row, &kv)),
         Content::Lease(id, lease) => Some(format!(
-            "lease ID={id:016x}, TTL={}s, remaining TTL={}s",
-            lease.ttl, lease.remaining_ttl
+            "lease ID={:016x}, TTL={}s, remaining TTL={}s",
+            Signed(id),
+            lease.ttl,
+            lease.remaining_ttl
         )),
         Content::Number(number) => Some(format!("key={}, value={number}", go_quoted(key))),
         Content::Bytes => Some(format!("key={}, value={}", go_quoted(key), go_list(value))),

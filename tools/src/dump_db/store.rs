@@ -3,11 +3,13 @@
 //! What was opened stays readable though a running member removes files, and shows one commit for good. Only opening
 //! can meet a member that changes which files there are; then it is done again.
 use std::cell::OnceCell;
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
+use varve_backend::bbolt::{META_LEN, Meta};
 use varve_backend::{Engine as _, Snapshot};
 use varve_backend_lsm::{LsmEngine, LsmOptions};
 
@@ -38,10 +40,27 @@ pub(crate) fn newest_store(path: &Path) -> Result<Option<PathBuf>> {
             }
         }
         if let Some(name) = newest {
-            return Ok(Some(dir.join(name)));
+            let store = dir.join(name);
+            if !below.is_empty() {
+                reject_second_database(&store, &dir.with_file_name("db"))?;
+            }
+            return Ok(Some(store));
         }
     }
     Ok(None)
+}
+
+/// etcd ignores an LSM store and writes its own `db`, so either one may hold the newer data.
+fn reject_second_database(store: &Path, db: &Path) -> Result<()> {
+    let mut page = [0; META_LEN];
+    let read = std::fs::File::open(db).and_then(|mut file| file.read_exact(&mut page));
+    anyhow::ensure!(
+        read.is_err() || Meta::decode(&page).is_err(),
+        "found two databases, {} and {}; compare them by running `etcd-dump-db info` on each path",
+        store.display(),
+        db.display()
+    );
+    Ok(())
 }
 
 /// A store, opened when something is asked of it.

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Parser;
 
-use crate::console::double_dash;
+use crate::flags::{self, Syntax};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -46,6 +46,6 @@ impl Cli {
     ///
     /// Errors are clap's, help included.
     pub fn parse_go_style(args: impl IntoIterator<Item = OsString>) -> Result<Self, clap::Error> {
-        Self::try_parse_from(args.into_iter().map(double_dash))
+        flags::parse(Syntax::Flag, args)
     }
 }

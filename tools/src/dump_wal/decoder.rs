@@ -22,7 +22,7 @@ pub(super) struct StreamDecoder {
 impl StreamDecoder {
     /// Starts a command; arguments are separated by blanks.
     pub(super) fn start(command: &str) -> Result<Self> {
-        let mut words = command.split_whitespace();
+        let mut words = command.split_ascii_whitespace();
         let program = words.next().context("--stream-decoder names no program")?;
         let mut child = Command::new(program)
             .args(words)
@@ -52,16 +52,18 @@ impl StreamDecoder {
             .write_all(line.as_bytes())
             .context("the stream decoder takes no more input")?;
         self.input.flush()?;
-        let mut answer = String::new();
+        let mut answer = Vec::new();
         if self
             .output
-            .read_line(&mut answer)
+            .read_until(b'\n', &mut answer)
             .context("the stream decoder's answer")?
             == 0
         {
             bail!("the stream decoder ended before the entries did");
         }
-        Ok(split(answer.trim_end_matches('\n')))
+        Ok(split(
+            String::from_utf8_lossy(&answer).trim_end_matches('\n'),
+        ))
     }
 
     /// Ends the program and waits for it.

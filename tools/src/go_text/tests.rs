@@ -64,3 +64,12 @@ fn what_was_quoted_is_read_back() {
         assert_eq!(go_unquoted(wrong), None, "{wrong}");
     }
 }
+
+#[test]
+fn go_string_and_number_functions_are_matched() {
+    assert_eq!(go_unquoted(r#""\x+1""#), None);
+    assert_eq!(go_runes(b"a\xe3\x80"), "a\u{fffd}\u{fffd}");
+    assert_eq!(trim_space(b"\xc2\xa0 \xe9 a\xa0\x0b\n"), b"\xe9 a\xa0");
+    assert_eq!(trim_space(b" \n"), b"");
+    assert_eq!(format!("{:016x}", Signed(-10)), "-00000000000000a");
+}

@@ -60,3 +60,14 @@ fn a_word_is_never_broken() {
         ["rpc error: code = Unavailable", "desc = x"]
     );
 }
+
+#[test]
+fn wide_characters_occupy_two_columns() {
+    let mut table = Table::new(["name"]);
+    table.row(["\u{6771}\u{4eac}".to_owned()]);
+    assert!(
+        table
+            .to_string()
+            .ends_with("| \u{6771}\u{4eac} |\n+------+\n")
+    );
+}

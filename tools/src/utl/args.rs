@@ -8,8 +8,8 @@ use clap_complete::Shell;
 use varve_server::{CompatVersion, Identity, InitialCluster, Url};
 
 use super::exit::bad_arguments;
-use crate::bench::duration;
 use crate::console::Console;
+use crate::flags::values::duration;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -22,8 +22,8 @@ Paths may be data directories of etcd 3.4 to 3.8 or of Varve, of either engine."
 
 /// Looks after the data of etcd and Varve members that do not run.
 #[derive(Debug, Parser)]
-#[command(name = "varveutl", version, after_help = EXAMPLES, infer_subcommands = true)]
-pub(super) struct Cli {
+#[command(name = "varveutl", version, after_help = EXAMPLES)]
+pub(crate) struct Cli {
     /// Set the output format (fields, json, protobuf, simple, table)
     #[arg(
         short,
@@ -32,21 +32,20 @@ pub(super) struct Cli {
         value_name = "FORMAT",
         default_value = "simple"
     )]
-    pub(super) write_out: String,
+    pub(crate) write_out: String,
 
     /// How long to wait for a database that another process has; 0 for ever
     #[arg(long, global = true, value_name = "DURATION", default_value = "10s", value_parser = duration)]
-    pub(super) timeout: Duration,
+    pub(crate) timeout: Duration,
 
     #[command(subcommand)]
-    pub(super) command: Command,
+    pub(crate) command: Command,
 }
 
 /// What to do.
 #[derive(Debug, Subcommand)]
-pub(super) enum Command {
+pub(crate) enum Command {
     /// Look at and restore snapshots
-    #[command(infer_subcommands = true)]
     Snapshot {
         #[command(subcommand)]
         command: SnapshotCommand,
@@ -90,11 +89,11 @@ pub(super) enum Command {
 
 /// What to do with a snapshot.
 #[derive(Debug, Subcommand)]
-pub(super) enum SnapshotCommand {
+pub(crate) enum SnapshotCommand {
     /// Print hash, revision, number of keys, size and storage version
     Status {
         /// Snapshot, database or data directory
-        #[arg(value_name = "FILENAME")]
+        #[arg(id = "args", value_name = "FILENAME", required = true, num_args = 1, action = clap::ArgAction::Set)]
         files: Vec<PathBuf>,
     },
     /// Make the data directory of a member whose new cluster begins with what a snapshot holds
@@ -103,9 +102,10 @@ pub(super) enum SnapshotCommand {
 
 /// How to restore.
 #[derive(Args, Debug)]
-pub(super) struct Restore {
+#[group(skip)]
+pub(crate) struct Restore {
     /// Snapshot, database or data directory
-    #[arg(value_name = "FILENAME")]
+    #[arg(id = "args", value_name = "FILENAME", required = true, num_args = 1, action = clap::ArgAction::Set)]
     pub(super) files: Vec<PathBuf>,
     /// Directory to make [default: NAME.etcd]
     #[arg(long, value_name = "DIR")]
@@ -148,7 +148,7 @@ impl Raise {
 
 /// Which moment to restore.
 #[derive(Args, Debug)]
-pub(super) struct Rewind {
+pub(crate) struct Rewind {
     /// The archive: what the member was given as --archive, with the same variables in the environment
     #[arg(long, value_name = "URL")]
     pub(super) from: String,
@@ -220,7 +220,7 @@ impl Restore {
 
 /// How to migrate.
 #[derive(Args, Debug)]
-pub(super) struct Migrate {
+pub(crate) struct Migrate {
     /// Data directory of a member that does not run
     #[arg(long, value_name = "DIR")]
     pub(super) data_dir: PathBuf,

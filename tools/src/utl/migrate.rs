@@ -16,9 +16,7 @@ use varve_backend::{Batch, Snapshot};
 use varve_mvcc::schema;
 use varve_proto::raftpb::EntryType;
 use varve_proto::versionpb::required_release;
-use varve_proto::walpb;
 use varve_server::CompatVersion;
-use varve_snap::Snapshotter;
 use varve_vfs::{DynFs, RealFs};
 use varve_wal::Wal;
 
@@ -164,13 +162,8 @@ fn check(fs: &DynFs, data_dir: &Path, current: Version, target: Version) -> Resu
 fn required_by_log(fs: &DynFs, data_dir: &Path) -> Result<Version> {
     let wal = data_dir.join("member/wal");
     let known = Wal::valid_snapshot_entries(fs, &wal).context("failed to read wal")?;
-    let snapshots = Snapshotter::new(fs.clone(), data_dir.join("member/snap"));
-    let newest = snapshots.load_newest_valid(&known)?;
-    let start = newest.map_or_else(walpb::Snapshot::default, |snapshot| walpb::Snapshot {
-        index: snapshot.metadata.index,
-        term: snapshot.metadata.term,
-        conf_state: None,
-    });
+    // etcd 3.8 writes no `.snap` files, so the WAL records decide where to start.
+    let start = known.last().cloned().unwrap_or_default();
     let log = Wal::open_read_only(fs, &wal, &start).context("failed to open wal")?;
     let mut required = Version(3, 0);
     for entry in log.read_all().context("failed to read wal")?.entries {

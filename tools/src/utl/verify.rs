@@ -21,11 +21,19 @@ pub(super) fn run(
     wal_dir: Option<&Path>,
     console: &mut Console<'_>,
 ) -> Result<()> {
-    let mut log = vec!["etcd-dump-wal".into(), "--verify".into(), data_dir.into()];
+    let mut log = vec!["etcd-dump-wal".into(), "--verify".into()];
     if let Some(wal_dir) = wal_dir {
-        log.extend(["--wal-dir".into(), OsString::from(wal_dir)]);
+        let mut flag = OsString::from("--wal-dir=");
+        flag.push(wal_dir);
+        log.push(flag);
     }
-    let database: [OsString; 3] = ["etcd-dump-db".into(), "check".into(), data_dir.into()];
+    log.extend(["--".into(), data_dir.into()]);
+    let database: [OsString; 4] = [
+        "etcd-dump-db".into(),
+        "check".into(),
+        "--".into(),
+        data_dir.into(),
+    ];
     let log_is_sound = dump_wal::run(&dump_wal::Cli::try_parse_from(log)?, console)?;
     let database_is_sound = dump_db::run(&dump_db::Cli::try_parse_from(database)?, console)?;
     if !log_is_sound || !database_is_sound {

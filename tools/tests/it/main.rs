@@ -4,6 +4,7 @@
 mod against_etcd;
 mod archive;
 mod bench;
+mod command_lines;
 mod ctl;
 mod dump_db;
 mod dump_snap;

@@ -62,7 +62,6 @@ fn contradictions_are_refused() {
         &["put", "--clients", "0"],
         &["put", "--cert", "file"],
         &["put", "--key", "file"],
-        &["put", "--cacert", "file"],
         &["put", "--compact-interval", "5"],
     ] {
         let line = std::iter::once("varve-bench").chain(args.iter().copied());
@@ -84,7 +83,7 @@ fn durations_read_as_go_writes_them() {
         "",
         "5",
         "s",
-        "-1s",
+        "--1s",
         "1d",
         "1..2s",
         "99999999999999999999999h",

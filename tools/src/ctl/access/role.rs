@@ -26,17 +26,20 @@ pub(crate) struct Role {
 enum Command {
     /// Add a role.
     Add {
-        #[arg(value_name = "NAME")]
+        /// Role name.
+        #[arg(value_name = "NAME", required = true, num_args = 1, action = clap::ArgAction::Set)]
         args: Vec<String>,
     },
     /// Delete a role.
     Delete {
-        #[arg(value_name = "NAME")]
+        /// Role name.
+        #[arg(value_name = "NAME", required = true, num_args = 1, action = clap::ArgAction::Set)]
         args: Vec<String>,
     },
     /// Show what a role may do.
     Get {
-        #[arg(value_name = "NAME")]
+        /// Role name.
+        #[arg(value_name = "NAME", required = true, num_args = 1, action = clap::ArgAction::Set)]
         args: Vec<String>,
     },
     /// List all roles.
@@ -46,14 +49,16 @@ enum Command {
     },
     /// Allow a role to read, write or readwrite a key or a range.
     GrantPermission {
-        #[arg(value_name = "NAME TYPE KEY [END]")]
+        /// Role name, permission type (read, write or readwrite), key, and optional range end (exclusive).
+        #[arg(value_names = ["NAME", "TYPE", "KEY", "END"], required = true, num_args = 3..=4, action = clap::ArgAction::Set)]
         args: Vec<OsString>,
         #[command(flatten)]
         range: Range,
     },
     /// Take a permission back. The range is the one that was granted.
     RevokePermission {
-        #[arg(value_name = "NAME KEY [END]")]
+        /// Role name, key, and optional range end, exactly as granted.
+        #[arg(value_names = ["NAME", "KEY", "END"], required = true, num_args = 2..=3, action = clap::ArgAction::Set)]
         args: Vec<OsString>,
         #[command(flatten)]
         range: Range,
@@ -140,8 +145,9 @@ impl Role {
     }
 }
 
-fn text(arg: OsString) -> String {
-    arg.to_string_lossy().into_owned()
+fn text(arg: OsString) -> Result<String, Failure> {
+    arg.into_string()
+        .map_err(|arg| Failure::arguments(format_args!("{} is not valid UTF-8", arg.display())))
 }
 
 async fn grant(context: &Context, args: Vec<OsString>, range: &Range) -> Result<(), Failure> {
@@ -152,7 +158,7 @@ async fn grant(context: &Context, args: Vec<OsString>, range: &Range) -> Result<
             "role grant command requires role name, permission type, and key [endkey] as its argument",
         ));
     };
-    let (name, kind) = (text(name), text(kind));
+    let (name, kind) = (text(name)?, text(kind)?);
     let perm_type = match kind.to_lowercase().as_str() {
         "read" => Read,
         "write" => Write,
@@ -183,7 +189,7 @@ async fn revoke(context: &Context, args: Vec<OsString>, range: &Range) -> Result
             "role revoke-permission command requires role name and key [endkey] as its argument",
         ));
     };
-    let (role, shown) = (text(role), key.clone().into_vec());
+    let (role, shown) = (text(role)?, key.clone().into_vec());
     let [key, end] = range.of(key.into_vec(), args.next().map(OsString::into_vec))?;
     let request = AuthRoleRevokePermissionRequest {
         role: role.clone(),

@@ -22,7 +22,8 @@ pub(crate) struct User {
 enum Command {
     /// Add a user.
     Add {
-        #[arg(value_name = "NAME[:PASSWORD]")]
+        /// User name, optionally followed by a colon and the password.
+        #[arg(value_name = "NAME[:PASSWORD]", required = true, num_args = 1, action = clap::ArgAction::Set)]
         args: Vec<String>,
         /// Ask for the password at the terminal; with =false it is read from standard input.
         #[arg(long, default_value = "true")]
@@ -41,12 +42,14 @@ enum Command {
     },
     /// Delete a user.
     Delete {
-        #[arg(value_name = "NAME")]
+        /// User name.
+        #[arg(value_name = "NAME", required = true, num_args = 1, action = clap::ArgAction::Set)]
         args: Vec<String>,
     },
     /// Show a user's roles.
     Get {
-        #[arg(value_name = "NAME")]
+        /// User name.
+        #[arg(value_name = "NAME", required = true, num_args = 1, action = clap::ArgAction::Set)]
         args: Vec<String>,
         /// Show what each role may do.
         #[arg(long)]
@@ -59,7 +62,8 @@ enum Command {
     },
     /// Change a password.
     Passwd {
-        #[arg(value_name = "NAME")]
+        /// User name.
+        #[arg(value_name = "NAME", required = true, num_args = 1, action = clap::ArgAction::Set)]
         args: Vec<String>,
         /// Ask for it at the terminal; with =false it is read from standard input.
         #[arg(long, default_value = "true")]
@@ -67,12 +71,14 @@ enum Command {
     },
     /// Give a user a role.
     GrantRole {
-        #[arg(value_name = "NAME ROLE")]
+        /// User name and role name.
+        #[arg(value_names = ["NAME", "ROLE"], required = true, num_args = 2, action = clap::ArgAction::Set)]
         args: Vec<String>,
     },
     /// Take a role from a user.
     RevokeRole {
-        #[arg(value_name = "NAME ROLE")]
+        /// User name and role name.
+        #[arg(value_names = ["NAME", "ROLE"], required = true, num_args = 2, action = clap::ArgAction::Set)]
         args: Vec<String>,
     },
 }
@@ -198,7 +204,7 @@ fn new_user(
 /// A new password: typed twice at the terminal, or a line of standard input.
 fn new_password(name: &str, interactive: bool) -> Result<String, Failure> {
     if !interactive {
-        return Ok(password::read()?);
+        return Ok(password::read_word()?);
     }
     let ask = |prompt: String| {
         let typed = password::ask(&prompt);

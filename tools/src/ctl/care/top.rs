@@ -10,7 +10,7 @@ use super::survey::{self, Seen};
 use crate::ctl::context::Context;
 use crate::ctl::failure::Failure;
 use crate::ctl::http::Http;
-use crate::ctl::line::values;
+use crate::flags::values;
 use crate::table::{Table, human_bytes};
 
 /// Shows requests, latencies and lag of each member, again and again at a terminal until Ctrl-C, once elsewhere.

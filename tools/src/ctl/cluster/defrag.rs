@@ -1,24 +1,35 @@
 //! `defrag`: gives unused space of databases back.
+use std::path::PathBuf;
 use std::time::Instant;
 
 use clap::Args;
 use varve_client::proto::etcdserverpb::DefragmentRequest;
 
+use super::offline::Offline;
 use crate::ctl::context::Context;
 use crate::ctl::failure::{Failure, words};
 use crate::ctl::line::global::Release;
 use crate::ctl::output::{duration_text, say, tell};
+use crate::utl::args::Command;
 
 #[derive(Debug, Args)]
 pub(crate) struct Defrag {
     /// All members, not only those of --endpoints.
     #[arg(long)]
     cluster: bool,
+    /// Defragment the data directory of a stopped member (deprecated: use `varveutl defrag`).
+    #[arg(long, value_name = "DIR", conflicts_with = "cluster")]
+    data_dir: Option<PathBuf>,
+    #[command(flatten)]
+    offline: Offline,
 }
 
 impl Defrag {
     /// One member after another: an etcd serves nobody meanwhile.
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
+        if let Some(data_dir) = self.data_dir {
+            return self.offline.run(context, Command::Defrag { data_dir });
+        }
         let client = context.client()?;
         let mut failed = false;
         for endpoint in context.endpoints(self.cluster).await? {

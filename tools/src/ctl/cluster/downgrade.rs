@@ -18,12 +18,14 @@ pub(crate) struct Downgrade {
 enum Command {
     /// Whether the cluster can go back to this release.
     Validate {
-        #[arg(value_name = "MAJOR.MINOR")]
+        /// Target version, such as 3.6.
+        #[arg(value_name = "MAJOR.MINOR", required = true, num_args = 1, action = clap::ArgAction::Set)]
         args: Vec<String>,
     },
     /// Prepare the cluster for members of this release.
     Enable {
-        #[arg(value_name = "MAJOR.MINOR")]
+        /// Target version, such as 3.6.
+        #[arg(value_name = "MAJOR.MINOR", required = true, num_args = 1, action = clap::ArgAction::Set)]
         args: Vec<String>,
     },
     /// Stay with the present release.

@@ -10,8 +10,8 @@ use varve_client::{Client, Code, Error};
 
 use crate::ctl::context::Context;
 use crate::ctl::failure::{Exit, Failure, words};
-use crate::ctl::line::values;
 use crate::ctl::output::{Answer, Health, duration_text, tell};
+use crate::flags::values;
 
 #[derive(Debug, Args)]
 #[command(arg_required_else_help = true)]

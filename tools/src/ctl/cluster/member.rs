@@ -8,8 +8,8 @@ use varve_client::proto::etcdserverpb::{
 use crate::ctl::context::{Context, checked};
 use crate::ctl::failure::Failure;
 use crate::ctl::keys::get::is_serializable;
-use crate::ctl::line::values;
 use crate::ctl::output::{Answer, Format, say};
+use crate::flags::values;
 use crate::go_text::go_quoted;
 
 #[derive(Debug, Args)]
@@ -23,7 +23,8 @@ pub(crate) struct Member {
 enum Command {
     /// Add a member, before it is started.
     Add {
-        #[arg(value_name = "NAME")]
+        /// Name of the new member.
+        #[arg(value_name = "NAME", required = true, num_args = 1, action = clap::ArgAction::Set)]
         args: Vec<String>,
         /// Where the others will find it, comma separated.
         #[arg(long, default_value = "", hide_default_value = true)]
@@ -34,12 +35,14 @@ enum Command {
     },
     /// Remove a member.
     Remove {
-        #[arg(value_name = "ID")]
+        /// Member ID in hexadecimal, as shown by `member list`.
+        #[arg(value_name = "ID", required = true, num_args = 1, action = clap::ArgAction::Set)]
         args: Vec<String>,
     },
     /// Change a member's peer URLs.
     Update {
-        #[arg(value_name = "ID")]
+        /// Member ID in hexadecimal, as shown by `member list`.
+        #[arg(value_name = "ID", required = true, num_args = 1, action = clap::ArgAction::Set)]
         args: Vec<String>,
         /// Where the others will find it, comma separated.
         #[arg(long, default_value = "", hide_default_value = true)]
@@ -53,7 +56,8 @@ enum Command {
     },
     /// Make a learner a voter.
     Promote {
-        #[arg(value_name = "ID")]
+        /// Member ID in hexadecimal, as shown by `member list`.
+        #[arg(value_name = "ID", required = true, num_args = 1, action = clap::ArgAction::Set)]
         args: Vec<String>,
     },
 }

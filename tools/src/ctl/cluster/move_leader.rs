@@ -4,13 +4,13 @@ use varve_client::proto::etcdserverpb::{MoveLeaderRequest, StatusRequest};
 
 use crate::ctl::context::{Context, checked};
 use crate::ctl::failure::Failure;
-use crate::ctl::line::values;
 use crate::ctl::output::Answer;
+use crate::flags::values;
 
 #[derive(Debug, Args)]
 pub(crate) struct MoveLeader {
     /// The member that is to lead.
-    #[arg(value_name = "ID")]
+    #[arg(value_name = "ID", required = true, num_args = 1, action = clap::ArgAction::Set)]
     args: Vec<String>,
 }
 

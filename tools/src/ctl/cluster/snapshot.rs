@@ -1,18 +1,19 @@
 //! `snapshot save`: a member's whole database as a file.
 mod file;
 
-use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use varve_client::Client;
 
+use super::offline::Offline;
 use crate::console::Progress;
 use crate::ctl::context::{Context, checked};
 use crate::ctl::failure::{Exit, Failure};
-use crate::ctl::line::global::{Global, Release};
+use crate::ctl::line::global::Release;
 use crate::ctl::output::{say, tell};
-use crate::utl::run_line;
+use crate::ctl::turns;
+use crate::utl::args::{self as utl, SnapshotCommand};
 use file::SnapshotFile;
 
 #[derive(Debug, Args)]
@@ -26,53 +27,52 @@ pub(crate) struct Snapshot {
 enum Command {
     /// Save one member's database to a file, which `etcdutl snapshot restore` makes a cluster of.
     Save {
-        #[arg(value_name = "FILE")]
+        /// Path of the snapshot file to write.
+        #[arg(value_name = "FILE", required = true, num_args = 1, action = clap::ArgAction::Set)]
         args: Vec<PathBuf>,
     },
-    /// Moved to `varveutl snapshot status`, which does it.
-    Status(Moved),
-    /// Moved to `varveutl snapshot restore`, which does it.
-    Restore(Moved),
+    /// Print the status of a snapshot file (deprecated: use `varveutl snapshot status`).
+    Status {
+        /// Snapshot file, database file or data directory.
+        #[arg(value_name = "FILE", required = true, num_args = 1, action = clap::ArgAction::Set)]
+        args: Vec<PathBuf>,
+        #[command(flatten)]
+        offline: Offline,
+    },
+    /// Restore a snapshot to a new data directory (deprecated: use `varveutl snapshot restore`).
+    Restore {
+        #[command(flatten)]
+        restore: Box<utl::Restore>,
+        #[command(flatten)]
+        offline: Offline,
+    },
 }
 
-/// What varveutl understands.
-#[derive(Debug, Args)]
-struct Moved {
-    #[arg(
-        value_name = "ARGUMENTS",
-        trailing_var_arg = true,
-        allow_hyphen_values = true
-    )]
-    args: Vec<OsString>,
-}
-
-impl Moved {
-    /// Has varveutl do what etcdctl 3.5 did itself.
-    fn run(self, name: &str, global: &Global) -> Result<(), Failure> {
-        tell(format_args!(
-            "Deprecated: Use `etcdutl snapshot {name}` instead.\n"
-        ))?;
-        let words = [
-            "varveutl",
-            "--write-out",
-            &global.write_out,
-            "snapshot",
-            name,
-        ];
-        let words = words.into_iter().map(OsString::from);
-        match run_line(words.chain(self.args)) {
-            0 => Ok(()),
-            code => Err(Failure::told(code)),
-        }
-    }
+fn run_offline(
+    context: &Context,
+    offline: Offline,
+    command: SnapshotCommand,
+) -> Result<(), Failure> {
+    let name = match command {
+        SnapshotCommand::Status { .. } => "status",
+        SnapshotCommand::Restore(_) => "restore",
+    };
+    tell(format_args!(
+        "Deprecated: Use `etcdutl snapshot {name}` instead.\n"
+    ))?;
+    offline.run(context, utl::Command::Snapshot { command })
 }
 
 impl Snapshot {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
         let args = match self.command {
             Command::Save { args } => args,
-            Command::Status(moved) => return moved.run("status", &context.global),
-            Command::Restore(moved) => return moved.run("restore", &context.global),
+            Command::Status { args, offline } => {
+                return run_offline(context, offline, SnapshotCommand::Status { files: args });
+            }
+            Command::Restore { restore, offline } => {
+                return run_offline(context, offline, SnapshotCommand::Restore(*restore));
+            }
         };
         let [path] = &*args else {
             return Err(Failure::arguments(
@@ -86,7 +86,14 @@ impl Snapshot {
             return Err(interrupted(format!("{text} [{endpoints}]")));
         }
         let client = context.patient_client()?;
-        let saving = save(&client, path);
+        // Dropping the download on a signal removes the partial file.
+        let saving = async {
+            tokio::select! {
+                biased;
+                Ok(()) = turns::interrupted() => Err(interrupted("context canceled".to_owned())),
+                saved = save(&client, path) => saved,
+            }
+        };
         let saved = match context.long_timeout() {
             None => saving.await,
             Some(timeout) => tokio::time::timeout(timeout, saving)

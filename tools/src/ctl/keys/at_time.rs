@@ -7,7 +7,7 @@ use varve_v2store::Time;
 use crate::ctl::context::Context;
 use crate::ctl::failure::{Exit, Failure};
 use crate::ctl::http::Http;
-use crate::ctl::line::values;
+use crate::flags::values;
 
 /// What a member answers.
 #[derive(Deserialize)]

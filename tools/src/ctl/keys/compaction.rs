@@ -4,13 +4,13 @@ use varve_client::proto::etcdserverpb::CompactionRequest;
 
 use crate::ctl::context::{Context, checked};
 use crate::ctl::failure::{Exit, Failure};
-use crate::ctl::line::values;
 use crate::ctl::output::say;
+use crate::flags::values;
 
 #[derive(Debug, Args)]
 pub(crate) struct Compaction {
     /// Oldest revision that stays readable.
-    #[arg(value_name = "REVISION")]
+    #[arg(value_name = "REVISION", required = true, num_args = 1, action = clap::ArgAction::Set)]
     args: Vec<String>,
     /// Return once the old revisions are gone from the database, too.
     #[arg(long)]

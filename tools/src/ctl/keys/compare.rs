@@ -3,7 +3,7 @@ use varve_client::proto::etcdserverpb::Compare;
 use varve_client::proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 
 use crate::ctl::failure::{Exit, Failure};
-use crate::ctl::line::values;
+use crate::flags::values;
 use crate::go_text::{go_quoted, go_unquoted};
 
 /// What stands behind the opening parenthesis, as far as it can be read.
@@ -18,7 +18,7 @@ impl<'a> Parts<'a> {
     /// Reads `"key") > "value"`.
     fn read(text: &'a str) -> Self {
         let mut parts = Self::default();
-        let Some((key, rest)) = go_unquoted(text) else {
+        let Some((key, rest)) = go_unquoted(text.trim_start()) else {
             return parts;
         };
         parts.key = key;

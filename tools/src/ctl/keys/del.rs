@@ -19,7 +19,7 @@ const SECOND_THOUGHTS: Duration = Duration::from_secs(2);
 #[derive(Debug, Args)]
 pub(crate) struct Del {
     /// Key, and the end of a range that begins there.
-    #[arg(value_name = "KEY [RANGE_END]")]
+    #[arg(value_names = ["KEY", "RANGE_END"], required = true, num_args = 1..=2, action = clap::ArgAction::Set)]
     args: Vec<OsString>,
     /// All keys that begin with KEY.
     #[arg(long)]

@@ -3,20 +3,21 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt as _;
 
 use clap::Args;
-use varve_client::proto::etcdserverpb::RangeRequest;
 use varve_client::proto::etcdserverpb::range_request::{SortOrder, SortTarget};
-use varve_client::range_prefix;
+use varve_client::proto::etcdserverpb::{RangeRequest, RangeResponse, RangeStreamResponse};
+use varve_client::proto::prost::Message as _;
+use varve_client::{Client, Error, Method, range_prefix};
 
 use super::at_time::revision_at;
 use crate::ctl::context::{Context, checked};
 use crate::ctl::failure::{Exit, Failure};
-use crate::ctl::line::values;
 use crate::ctl::output::{Answer, Format};
+use crate::flags::values;
 
 #[derive(Debug, Args)]
 pub(crate) struct Get {
     /// Key, and the end of a range that begins there.
-    #[arg(value_name = "KEY [RANGE_END]")]
+    #[arg(value_names = ["KEY", "RANGE_END"], required = true, num_args = 1..=2, action = clap::ArgAction::Set)]
     args: Vec<OsString>,
     /// Linearizable (l), or serializable (s): what the asked server has, perhaps behind the others.
     #[arg(long, default_value = "l", value_name = "l|s")]
@@ -68,6 +69,9 @@ pub(crate) struct Get {
     /// Changed last at this revision or before.
     #[arg(long, default_value = "0", value_parser = values::int, value_name = "REV")]
     max_mod_rev: i64,
+    /// Receive the result in chunks with the RangeStream RPC (etcd 3.7 or later).
+    #[arg(long)]
+    stream: bool,
 }
 
 const ONE_OF_TWO: &str = "`--prefix` and `--from-key` cannot be set at the same time, choose one";
@@ -115,6 +119,7 @@ impl Get {
     pub(crate) async fn run(mut self, context: &Context) -> Result<(), Failure> {
         let mut form = context.form;
         let (count_only, print_value_only) = (self.count_only, self.print_value_only);
+        let stream = self.stream;
         let at_time = self.at_time.take();
         let mut request = self.request()?;
         if count_only && form.format != Format::Fields {
@@ -130,7 +135,14 @@ impl Get {
             request.revision = revision_at(context, &when).await?;
         }
         let client = context.client()?;
-        let answer = client.range(request).await;
+        let answer = if stream {
+            let timeout = context.global.command_timeout;
+            tokio::time::timeout(timeout, range_stream(&client, &request))
+                .await
+                .map_err(|_| Failure::new(Exit::Error, "context deadline exceeded"))?
+        } else {
+            client.range(request).await
+        };
         form.print(&Answer::Get(checked(&client, answer)?))
     }
 
@@ -188,4 +200,21 @@ impl Get {
             max_create_revision: self.max_create_rev.max(0),
         })
     }
+}
+
+/// Merges the chunks of a RangeStream call into one response.
+async fn range_stream(client: &Client, request: &RangeRequest) -> Result<RangeResponse, Error> {
+    let method = Method::repeatable("/etcdserverpb.KV/RangeStream");
+    let mut chunks = client
+        .call_for_many(method, &request.encode_to_vec())
+        .await?;
+    let mut merged = RangeResponse::default();
+    while let Some(RangeStreamResponse { range_response }) = chunks.next().await? {
+        let chunk = range_response.unwrap_or_default();
+        merged.header = chunk.header.or(merged.header);
+        merged.kvs.extend(chunk.kvs);
+        merged.more |= chunk.more;
+        merged.count = merged.count.max(chunk.count);
+    }
+    Ok(merged)
 }

@@ -16,7 +16,7 @@ use crate::console::terminal_shows_colours;
 use crate::ctl::context::{Context, checked};
 use crate::ctl::failure::Failure;
 use crate::ctl::output::{Answer, Format, say};
-use crate::go_text::{go_quoted, printable};
+use crate::go_text::{Signed, go_quoted, printable};
 
 /// Between two questions to the server whether there is more.
 const PAUSE: Duration = Duration::from_millis(120);
@@ -27,7 +27,8 @@ const QUIET_ANSWERS: usize = 3;
 /// Shows when a key was written and deleted, and what each write changed. What a compaction removed cannot be shown.
 #[derive(Debug, Args)]
 pub(crate) struct History {
-    #[arg(value_name = "KEY")]
+    /// Key whose revisions to show.
+    #[arg(value_name = "KEY", required = true, num_args = 1, action = clap::ArgAction::Set)]
     args: Vec<OsString>,
 }
 
@@ -83,7 +84,7 @@ fn heading(pair: &KeyValue) -> String {
     let (revision, version) = (pair.mod_revision, pair.version);
     let lease = match pair.lease {
         0 => String::new(),
-        lease => format!(", lease {lease:016x}"),
+        lease => format!(", lease {:016x}", Signed(lease)),
     };
     format!("revision {revision}: version {version}{lease}")
 }

@@ -11,8 +11,9 @@ use varve_client::{Client, Error, Method};
 
 use crate::ctl::context::{Context, checked};
 use crate::ctl::failure::{Exit, Failure, words};
-use crate::ctl::line::values;
 use crate::ctl::output::{Answer, Format, say};
+use crate::flags::values;
+use crate::go_text::Signed;
 
 #[derive(Debug, Args)]
 #[command(arg_required_else_help = true)]
@@ -25,17 +26,20 @@ pub(crate) struct Lease {
 enum Command {
     /// Make a lease that lives for so many seconds unless it is kept alive.
     Grant {
-        #[arg(value_name = "TTL")]
+        /// Time to live, in seconds.
+        #[arg(value_name = "TTL", required = true, num_args = 1, action = clap::ArgAction::Set)]
         args: Vec<String>,
     },
     /// End a lease, and delete its keys.
     Revoke {
-        #[arg(value_name = "ID")]
+        /// Lease ID in hexadecimal.
+        #[arg(value_name = "ID", required = true, num_args = 1, action = clap::ArgAction::Set)]
         args: Vec<String>,
     },
     /// Show what a lease has left.
     Timetolive {
-        #[arg(value_name = "ID")]
+        /// Lease ID in hexadecimal.
+        #[arg(value_name = "ID", required = true, num_args = 1, action = clap::ArgAction::Set)]
         args: Vec<String>,
         /// Show its keys, too.
         #[arg(long)]
@@ -45,7 +49,8 @@ enum Command {
     List,
     /// Keep a lease alive until this command ends.
     KeepAlive {
-        #[arg(value_name = "ID")]
+        /// Lease ID in hexadecimal.
+        #[arg(value_name = "ID", required = true, num_args = 1, action = clap::ArgAction::Set)]
         args: Vec<String>,
         /// Renew it once.
         #[arg(long)]
@@ -139,7 +144,10 @@ async fn keep_alive(context: &Context, args: &[String], once: bool) -> Result<()
         return Err(Failure::new(Exit::Connection, NOT_FOUND));
     }
     if context.form.format == Format::Simple {
-        say(format_args!("lease {id:016x} expired or revoked."))?;
+        say(format_args!(
+            "lease {:016x} expired or revoked.",
+            Signed(id)
+        ))?;
     }
     Ok(())
 }

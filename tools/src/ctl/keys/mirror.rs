@@ -1,4 +1,6 @@
 //! `make-mirror`: keeps another cluster's keys like those of this one.
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -12,8 +14,8 @@ use varve_client::{Client, Config, Mirror, put, watch_prefix};
 use crate::ctl::context::{Context, checked};
 use crate::ctl::failure::Failure;
 use crate::ctl::line::global::{connect, credentials, tls_files};
-use crate::ctl::line::values;
 use crate::ctl::output::say;
+use crate::flags::values;
 
 /// How often the number of mirrored keys is printed.
 const REPORT: Duration = Duration::from_secs(30);
@@ -22,11 +24,11 @@ const REPORT: Duration = Duration::from_secs(30);
 #[derive(Debug, Args)]
 pub(crate) struct MakeMirror {
     /// Endpoint of the other cluster.
-    #[arg(value_name = "DESTINATION")]
+    #[arg(value_name = "DESTINATION", required = true, num_args = 1, action = clap::ArgAction::Set)]
     args: Vec<String>,
     /// Keys that begin with this.
     #[arg(long, default_value = "", hide_default_value = true)]
-    prefix: String,
+    prefix: OsString,
     /// Copy changes from this revision on, and not what was there before.
     #[arg(long, default_value = "0", value_parser = values::int)]
     rev: i64,
@@ -35,7 +37,7 @@ pub(crate) struct MakeMirror {
     max_txn_ops: u32,
     /// What keys begin with over there, instead of --prefix.
     #[arg(long, default_value = "", hide_default_value = true)]
-    dest_prefix: String,
+    dest_prefix: OsString,
     /// Leave --prefix out over there.
     #[arg(long)]
     no_dest_prefix: bool,
@@ -62,8 +64,8 @@ pub(crate) struct MakeMirror {
 /// The other cluster, and what has been copied there.
 struct Destination {
     client: Client,
-    from: String,
-    to: String,
+    from: OsString,
+    to: OsString,
     max_ops: usize,
     copied: u64,
     reported: Instant,
@@ -120,7 +122,7 @@ impl MakeMirror {
             ..context.global.config()?
         };
         let to = match (self.no_dest_prefix, self.dest_prefix.is_empty()) {
-            (true, _) => String::new(),
+            (true, _) => OsString::new(),
             (false, true) => self.prefix.clone(),
             (false, false) => self.dest_prefix,
         };
@@ -135,16 +137,16 @@ impl MakeMirror {
         let source = context.patient_client()?;
         let first = match self.rev {
             2.. => self.rev,
-            _ => copy(&source, &self.prefix, &mut destination).await? + 1,
+            _ => copy(&source, self.prefix.as_bytes(), &mut destination).await? + 1,
         };
-        follow(&source, &self.prefix, first, &mut destination).await
+        follow(&source, self.prefix.as_bytes(), first, &mut destination).await
     }
 }
 
 /// Copies the keys as they are at one revision, and returns that.
 async fn copy(
     source: &Client,
-    prefix: &str,
+    prefix: &[u8],
     destination: &mut Destination,
 ) -> Result<i64, Failure> {
     let mut mirror = Mirror::new(source, prefix.to_owned());
@@ -162,7 +164,7 @@ async fn copy(
 /// Copies changes, those of a revision together.
 async fn follow(
     source: &Client,
-    prefix: &str,
+    prefix: &[u8],
     first: i64,
     destination: &mut Destination,
 ) -> Result<(), Failure> {

@@ -8,14 +8,14 @@ use varve_client::proto::etcdserverpb::PutRequest;
 
 use crate::ctl::context::Context;
 use crate::ctl::failure::Failure;
-use crate::ctl::line::values;
 use crate::ctl::output::Answer;
+use crate::flags::values;
 
 #[derive(Debug, Args)]
 pub(crate) struct Put {
     /// Key, and its value, which comes from standard input where it is missing. A value that begins with `-` stands behind
     /// `--`.
-    #[arg(value_name = "KEY [VALUE]")]
+    #[arg(value_names = ["KEY", "VALUE"], required = true, num_args = 1..=2, action = clap::ArgAction::Set)]
     args: Vec<OsString>,
     /// Lease that the key goes with, in hexadecimal digits; 0: none.
     #[arg(long, default_value = "0", value_name = "ID")]

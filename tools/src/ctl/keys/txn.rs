@@ -3,7 +3,7 @@ use std::ffi::OsString;
 use std::io::BufRead;
 use std::os::unix::ffi::OsStringExt as _;
 
-use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use clap::{Args, Parser, Subcommand};
 use varve_client::proto::etcdserverpb::request_op::Request;
 use varve_client::proto::etcdserverpb::{RequestOp, TxnRequest};
 
@@ -14,8 +14,9 @@ use super::put::Put;
 use super::words::words;
 use crate::ctl::context::Context;
 use crate::ctl::failure::{Exit, Failure};
-use crate::ctl::line::parse::go_style;
 use crate::ctl::output::{Answer, say};
+use crate::flags::{self, Syntax};
+use crate::go_text::{go_runes, trim_space};
 
 /// Reads conditions, requests for when all of them hold, and requests for when not. Each part ends with an empty line.
 ///
@@ -32,7 +33,7 @@ pub(crate) struct Txn {
 
 /// A line of a request.
 #[derive(Debug, Parser)]
-#[command(no_binary_name = true)]
+#[command(name = "txn")]
 struct Line {
     #[command(subcommand)]
     request: Op,
@@ -53,7 +54,7 @@ impl Txn {
         let prompt = |text| if self.interactive { say(text) } else { Ok(()) };
         let mut input = std::io::stdin().lock();
         prompt("compares:")?;
-        let compare = read_block(&mut input, compare::parse)?;
+        let compare = read_block(&mut input, |line| compare::parse(&go_runes(line)))?;
         prompt("success requests (get, put, del):")?;
         let success = read_block(&mut input, request)?;
         prompt("failure requests (get, put, del):")?;
@@ -74,32 +75,31 @@ impl Txn {
 /// Reads lines up to an empty one.
 fn read_block<T>(
     input: &mut impl BufRead,
-    parse: fn(&str) -> Result<T, Failure>,
+    parse: fn(&[u8]) -> Result<T, Failure>,
 ) -> Result<Vec<T>, Failure> {
     let mut block = Vec::new();
     loop {
-        let mut line = String::new();
-        input.read_line(&mut line)?;
-        if !line.ends_with('\n') {
+        let mut line = Vec::new();
+        input.read_until(b'\n', &mut line)?;
+        if !line.ends_with(b"\n") {
             return Err(Failure::new(Exit::Input, "EOF"));
         }
-        match line.trim() {
-            "" => return Ok(block),
+        match trim_space(&line) {
+            [] => return Ok(block),
             line => block.push(parse(line)?),
         }
     }
 }
 
-fn request(line: &str) -> Result<RequestOp, Failure> {
+fn request(line: &[u8]) -> Result<RequestOp, Failure> {
     let words = words(line)?;
+    let line = go_runes(line);
     if words.len() < 2 {
         let text = format!("invalid txn compare request: {line}");
         return Err(Failure::new(Exit::Input, text));
     }
     let words = words.into_iter().map(OsString::from_vec);
-    let parsed = go_style(Line::command()).try_get_matches_from(words);
-    let parsed = parsed.and_then(|matches| Line::from_arg_matches(&matches));
-    let parsed = parsed
+    let parsed = flags::parse_args::<Line>(Syntax::Etcdctl, words.collect())
         .map_err(|_| Failure::new(Exit::Input, format_args!("invalid txn request: {line}")))?;
     let request = match parsed.request {
         Op::Get(get) => Request::RequestRange(get.request()?),
@@ -110,4 +110,11 @@ fn request(line: &str) -> Result<RequestOp, Failure> {
     Ok(RequestOp {
         request: Some(request),
     })
+}
+
+/// Parses a line as both a comparison and a request.
+#[cfg(feature = "fuzzing")]
+pub(crate) fn fuzz(line: &[u8]) {
+    drop(compare::parse(&go_runes(line)));
+    drop(request(trim_space(line)));
 }

@@ -11,8 +11,8 @@ use varve_client::{Client, Error, prefix_end};
 
 use crate::ctl::context::Context;
 use crate::ctl::failure::{Exit, Failure, words};
-use crate::ctl::line::values;
 use crate::ctl::output::{Answer, Form, say, tell};
+use crate::flags::values;
 use arguments::Range;
 use handler::Handler;
 
@@ -23,7 +23,7 @@ use handler::Handler;
 #[derive(Debug, Args)]
 pub(crate) struct Watch {
     /// Key, and the end of a range that begins there.
-    #[arg(value_name = "KEY [RANGE_END]")]
+    #[arg(value_names = ["KEY", "RANGE_END"], required = true, num_args = 1..=2, action = clap::ArgAction::Set)]
     args: Vec<OsString>,
     /// Run for each change.
     #[arg(last = true, value_name = "COMMAND")]

@@ -1,10 +1,10 @@
 //! `ETCDCTL_` variables: each stands for the global flag of its name.
-use std::ffi::OsString;
+use clap::ArgAction;
 
-use clap::parser::ValueSource;
-use clap::{Arg, ArgMatches, Command};
-
+use super::parse::{complaint, message};
 use crate::ctl::failure::{Exit, Failure};
+use crate::ctl::output::tell;
+use crate::flags::Invocation;
 
 const PREFIX: &str = "ETCDCTL_";
 /// Variables that are no flags: the API that older releases choose by, and what `watch` reads itself.
@@ -19,55 +19,59 @@ pub(crate) fn variable(flag: &str) -> String {
     format!("{PREFIX}{}", flag.to_uppercase().replace('-', "_"))
 }
 
-/// What the environment adds to a command line, as flags, and the names of variables that mean nothing.
-#[derive(Debug, Default)]
-pub(crate) struct Environment {
-    pub(crate) flags: Vec<OsString>,
-    pub(crate) unknown: Vec<String>,
-}
-
-impl Environment {
-    /// # Errors
-    /// A flag is given and its variable, too: nobody can tell which was meant.
-    pub(crate) fn read(
-        command: &Command,
-        matches: &ArgMatches,
-        variables: impl Iterator<Item = (OsString, OsString)>,
-    ) -> Result<Self, Failure> {
-        let mut found = Self::default();
-        let mut variables: Vec<_> = variables
-            .filter_map(|(name, value)| Some((name.into_string().ok()?, value)))
-            .filter(|(name, value)| name.starts_with(PREFIX) && !value.is_empty())
-            .collect();
-        variables.sort_unstable();
-        for (name, value) in variables {
-            let flags = command.get_arguments().filter(|arg| arg.is_global_set());
-            let mut flags = flags.filter_map(|arg| Some((arg, arg.get_long()?)));
-            let flag = flags.find(|(_, long)| variable(long) == name);
-            let Some((arg, long)) = flag else {
-                if !OTHERS.contains(&name.as_str()) {
-                    found.unknown.push(name);
-                }
-                continue;
-            };
-            if is_given(arg, matches) {
-                let text = format!(
-                    "--{long} is given and {name} is set: leave one out, so that it is clear which counts"
-                );
-                return Err(Failure::new(Exit::Error, text));
+/// Sets inherited flags from the environment.
+///
+/// # Errors
+/// A command that connects to a cluster has both a flag and its variable set.
+pub(crate) fn apply(invocation: &mut Invocation<'_>) -> Result<(), Failure> {
+    let is_offline = invocation.is_set("data-dir")
+        || matches!(
+            invocation.command_names()[..],
+            ["version" | "completion" | "options"] | ["snapshot", "status" | "restore"]
+        );
+    let flags = invocation.inherited_flags();
+    let mut variables: Vec<_> = std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value)))
+        .filter(|(name, value)| name.starts_with(PREFIX) && !value.is_empty())
+        .collect();
+    variables.sort_unstable();
+    for (name, value) in variables {
+        let mut named = flags
+            .iter()
+            .filter_map(|flag| Some((*flag, flag.get_long()?)));
+        let Some((flag, long)) = named.find(|(_, long)| variable(long) == name) else {
+            if !OTHERS.contains(&name.as_str()) {
+                tell(format_args!(
+                    "Warning: unrecognized environment variable {name}"
+                ))?;
             }
-            let mut flag = OsString::from(format!("--{long}="));
-            flag.push(value);
-            found.flags.push(flag);
+            continue;
+        };
+        if invocation.is_set(long) {
+            if is_offline {
+                continue;
+            }
+            let text = format!(
+                "conflicting environment variable {name} and flag --{long}; unset one of them"
+            );
+            return Err(Failure::new(Exit::Error, text));
         }
-        Ok(found)
+        // etcdctl continues after an invalid value, and treats an invalid boolean as false.
+        if let Err(error) = invocation.set(flag, &value) {
+            let fallback = match flag.get_action() {
+                // The default endpoint could belong to a different cluster.
+                ArgAction::Append => return Err(complaint(error)),
+                ArgAction::SetTrue => {
+                    invocation.set(flag, "false".as_ref()).map_err(complaint)?;
+                    "false"
+                }
+                _ => "the default",
+            };
+            tell(format_args!(
+                "Warning: {name}: {}; using {fallback}",
+                message(&error)
+            ))?;
+        }
     }
-}
-
-/// Whether an argument stands on the command line, at any level.
-pub(crate) fn is_given(arg: &Arg, matches: &ArgMatches) -> bool {
-    matches.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine)
-        || matches
-            .subcommand()
-            .is_some_and(|(_, inner)| is_given(arg, inner))
+    Ok(())
 }

@@ -1,14 +1,15 @@
 //! The flags that every command has, and what they make of the client.
+use std::io::Write as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use varve_client::tls::TlsFiles;
-use varve_client::{Client, Config};
+use varve_client::{Client, Config, Endpoint};
 
-use super::values;
 use crate::ctl::failure::{Exit, Failure};
 use crate::ctl::password;
+use crate::flags::values;
 
 /// Longest request where `--max-request-bytes` does not say; etcd's client has the same.
 const MAX_REQUEST_BYTES: usize = 2 << 20;
@@ -53,10 +54,10 @@ pub(crate) struct Global {
     pub(crate) keepalive_timeout: Duration,
     /// Longest request; 0: 2 MiB.
     #[arg(long, global = true, value_name = "BYTES", default_value_t = 0)]
-    pub(crate) max_request_bytes: usize,
+    pub(crate) max_request_bytes: i64,
     /// Longest answer; 0: 2 GiB.
     #[arg(long, global = true, value_name = "BYTES", default_value_t = 0)]
-    pub(crate) max_recv_bytes: usize,
+    pub(crate) max_recv_bytes: i64,
     /// Speak without TLS where neither certificates nor an endpoint ask for it.
     #[arg(long, global = true, default_value = "true")]
     pub(crate) insecure_transport: bool,
@@ -78,6 +79,15 @@ pub(crate) struct Global {
     /// Password of --user, which then is a name alone.
     #[arg(long, global = true, default_value = "", hide_default_value = true)]
     pub(crate) password: String,
+    /// JWT to authenticate with, instead of --user and --password.
+    #[arg(
+        long,
+        global = true,
+        value_name = "TOKEN",
+        default_value = "",
+        hide_default_value = true
+    )]
+    pub(crate) auth_jwt_token: String,
     /// Domain whose SRV records name the servers, instead of --endpoints.
     #[arg(
         short = 'd',
@@ -122,11 +132,33 @@ impl Global {
     /// # Errors
     /// A flag contradicts another, or names a file that cannot be used.
     pub(crate) fn config(&self) -> Result<Config, Failure> {
-        let endpoints = self.endpoints.iter().map(|endpoint| endpoint.trim());
-        let or = |bytes, default| if bytes == 0 { default } else { bytes };
+        // As in etcdctl, one usable endpoint is enough.
+        let mut endpoints = self.endpoints.clone();
+        if endpoints
+            .iter()
+            .any(|text| text.parse::<Endpoint>().is_ok())
+        {
+            endpoints.clear();
+            for text in &self.endpoints {
+                match text.parse::<Endpoint>() {
+                    Ok(_) => endpoints.push(text.clone()),
+                    Err(error) => writeln!(std::io::stderr(), "Warning: skipping {error}")?,
+                }
+            }
+        }
+        let or = |bytes: i64, default| {
+            usize::try_from(bytes)
+                .ok()
+                .filter(|bytes| *bytes > 0)
+                .unwrap_or(default)
+        };
         Ok(Config {
             tls: self.tls()?,
-            user: credentials(&self.user, &self.password, "Password: ")?,
+            user: if self.auth_jwt_token.is_empty() {
+                credentials(&self.user, &self.password, "Password: ")?
+            } else {
+                None
+            },
             dial_timeout: self.dial_timeout,
             wait_for_ready: true,
             keepalive_time: Some(self.keepalive_time),
@@ -135,6 +167,12 @@ impl Global {
             max_receive_bytes: or(self.max_recv_bytes, i32::MAX as usize),
             ..Config::new(endpoints)
         })
+    }
+
+    /// Removes whitespace around endpoints, and empty items such as a trailing comma leaves.
+    pub(crate) fn trim_endpoints(&mut self) {
+        let trimmed = self.endpoints.iter().map(|text| text.trim().to_owned());
+        self.endpoints = trimmed.filter(|text| !text.is_empty()).collect();
     }
 
     /// Replaces the endpoints by those that `--discovery-srv` finds, if it is given.

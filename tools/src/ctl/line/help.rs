@@ -54,6 +54,24 @@ Who holds on to a lease?              varvectl lease list, varvectl lease timeto
 Flags of one command, of all:         varvectl COMMAND --help, varvectl options
 ";
 
+/// Applies varvectl's help layout. Global flags are listed only by `varvectl options`.
+pub(crate) fn with_layout(command: Command) -> Command {
+    let overview = overview(&command);
+    command
+        .override_help(overview)
+        .mut_args(|arg| arg.hide(true))
+        .mut_subcommands(|child| subcommand_layout(child, ""))
+}
+
+fn subcommand_layout(command: Command, parents: &str) -> Command {
+    let path = format!("{parents} {}", command.get_name());
+    let template =
+        format!("NAME:\n {path} - {{about}}\n\nUSAGE:\n  {{usage}}\n\n{{all-args}}{{after-help}}");
+    command
+        .help_template(template)
+        .mut_subcommands(|child| subcommand_layout(child, &path))
+}
+
 /// The overview, made of what the commands say of themselves.
 pub(crate) fn overview(command: &Command) -> String {
     let mut text = HEAD.to_owned();

@@ -9,6 +9,7 @@ use varve_client::proto::mvccpb::{Event, KeyValue};
 
 use super::answer::Answer;
 use super::{Form, Release};
+use crate::go_text::Signed;
 use crate::go_text::go_quoted;
 
 /// What is written, and how ids are.
@@ -192,7 +193,7 @@ impl Lines<'_> {
 
     fn lease(&mut self, name: &str, id: i64) -> io::Result<()> {
         if self.hex_ids() {
-            self.field(name, format_args!("{id:016x}"))
+            self.field(name, format_args!("{:016x}", Signed(id)))
         } else {
             self.field(name, id)
         }

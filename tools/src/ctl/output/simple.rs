@@ -10,6 +10,7 @@ use varve_client::proto::mvccpb::{Event, KeyValue};
 
 use super::answer::{Answer, Health};
 use super::{Form, Page, fields, table};
+use crate::go_text::Signed;
 use crate::table::Table;
 
 /// The role that may do everything, whatever permissions it has.
@@ -32,19 +33,19 @@ pub(super) fn write(form: Form, answer: &Answer, page: &mut Page) -> io::Result<
         Answer::Watch(answer) => answer.events.iter().try_for_each(|e| event(form, e, out)),
 
         Answer::LeaseGrant(answer) => {
-            let (id, ttl) = (answer.id, answer.ttl);
+            let (id, ttl) = (Signed(answer.id), answer.ttl);
             writeln!(out, "lease {id:016x} granted with TTL({ttl}s)")
         }
-        Answer::LeaseRevoke(id, _) => writeln!(out, "lease {id:016x} revoked"),
+        Answer::LeaseRevoke(id, _) => writeln!(out, "lease {:016x} revoked", Signed(*id)),
         Answer::LeaseKeepAlive(answer) => {
-            let (id, ttl) = (answer.id, answer.ttl);
+            let (id, ttl) = (Signed(answer.id), answer.ttl);
             writeln!(out, "lease {id:016x} keepalived with TTL({ttl})")
         }
         Answer::LeaseTimeToLive(answer, with_keys) => time_to_live(answer, *with_keys, out),
         Answer::Leases(answer) => {
             writeln!(out, "found {} leases", answer.leases.len())?;
             let mut leases = answer.leases.iter();
-            leases.try_for_each(|lease| writeln!(out, "{:016x}", lease.id))
+            leases.try_for_each(|lease| writeln!(out, "{:016x}", Signed(lease.id)))
         }
 
         Answer::MemberAdd(answer) => {
@@ -178,7 +179,7 @@ fn time_to_live(
     with_keys: bool,
     out: &mut Vec<u8>,
 ) -> io::Result<()> {
-    let (id, granted, left) = (answer.id, answer.granted_ttl, answer.ttl);
+    let (id, granted, left) = (Signed(answer.id), answer.granted_ttl, answer.ttl);
     if granted == 0 && left == -1 {
         return writeln!(out, "lease {id:016x} already expired");
     }

@@ -5,18 +5,16 @@ use std::os::unix::ffi::OsStringExt as _;
 use clap::Args;
 use varve_client::{Election, Session};
 
-use super::interrupted;
+use super::{SESSION_TTL, interrupted};
 use crate::ctl::context::{Context, checked};
 use crate::ctl::failure::{Exit, Failure};
 use crate::ctl::output::Answer;
 
-/// Seconds until others can lead when this process dies.
-const TTL: i64 = 60;
-
 /// Leads with a proposal until SIGINT or SIGTERM, or shows every leader.
 #[derive(Debug, Args)]
 pub(crate) struct Elect {
-    #[arg(value_name = "NAME [PROPOSAL]")]
+    /// Election name, and the value to publish as leader (required unless --listen is set).
+    #[arg(value_names = ["NAME", "PROPOSAL"], required = true, num_args = 1..=2, action = clap::ArgAction::Set)]
     args: Vec<OsString>,
     /// Show who leads, without standing for election.
     #[arg(short, long)]
@@ -39,7 +37,7 @@ impl Elect {
             _ => {}
         }
         let client = context.patient_client()?;
-        let session = checked(&client, Session::new(&client, TTL).await)?;
+        let session = checked(&client, Session::new(&client, SESSION_TTL).await)?;
         let election = Election::new(&session, name);
         let outcome = match proposal {
             Some(proposal) => campaign(context, &session, &election, proposal).await,

@@ -3,27 +3,22 @@ use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 
 use clap::Args;
-use tokio::process::Command;
 use varve_client::{LockGuard, Mutex, Session};
 
-use super::interrupted;
+use super::{SESSION_TTL, interrupted};
+use crate::ctl::child;
 use crate::ctl::context::{Context, checked};
 use crate::ctl::failure::{Exit, Failure, io_words};
-use crate::ctl::line::values;
 use crate::ctl::output::Answer;
+use crate::flags::values;
 
 /// Waits for a lock, prints its key and holds it until SIGINT or SIGTERM; or runs a command meanwhile, which finds the key in
 /// ETCD_LOCK_KEY and ETCD_LOCK_REV. The exit code is that of the command.
 #[derive(Debug, Args)]
 pub(crate) struct Lock {
-    #[arg(value_name = "NAME")]
-    name: Option<OsString>,
-    #[arg(
-        value_name = "COMMAND",
-        trailing_var_arg = true,
-        allow_hyphen_values = true
-    )]
-    command: Vec<OsString>,
+    /// Lock name, then an optional command to run while holding the lock. Put `--` before a command that has flags.
+    #[arg(value_names = ["NAME", "COMMAND"], required = true, num_args = 1.., trailing_var_arg = true)]
+    args: Vec<OsString>,
     /// Seconds until the lock is free when this process dies.
     #[arg(long, default_value = "10", value_parser = values::int)]
     ttl: i64,
@@ -31,14 +26,15 @@ pub(crate) struct Lock {
 
 impl Lock {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
-        let Some(name) = self.name else {
+        let Some((name, command)) = self.args.split_first() else {
             return Err(Failure::arguments(
                 "lock takes a lock name argument and an optional command to execute",
             ));
         };
         let client = context.patient_client()?;
-        let session = checked(&client, Session::new(&client, self.ttl).await)?;
-        let mutex = Mutex::new(&session, name.into_vec());
+        let ttl = if self.ttl > 0 { self.ttl } else { SESSION_TTL };
+        let session = checked(&client, Session::new(&client, ttl).await)?;
+        let mutex = Mutex::new(&session, name.clone().into_vec());
         let lock = tokio::select! {
             lock = mutex.lock() => lock?,
             signal = interrupted() => {
@@ -48,7 +44,7 @@ impl Lock {
                 return Err(Failure::new(Exit::Error, "context canceled"));
             }
         };
-        let outcome = match self.command.split_first() {
+        let outcome = match command.split_first() {
             Some((program, args)) => work(program, args, &lock).await,
             None => hold(context, &session, &lock).await,
         };
@@ -72,9 +68,8 @@ async fn hold(context: &Context, session: &Session, lock: &LockGuard) -> Result<
 }
 
 async fn work(program: &OsStr, args: &[OsString], lock: &LockGuard) -> Result<(), Failure> {
-    let mut command = Command::new(program);
+    let mut command = child::command(program, args);
     command
-        .args(args)
         .env("ETCD_LOCK_KEY", OsStr::from_bytes(lock.key()))
         .env("ETCD_LOCK_REV", lock.header().revision.to_string());
     let mut child = command.spawn().map_err(|error| {
@@ -93,7 +88,8 @@ async fn work(program: &OsStr, args: &[OsString], lock: &LockGuard) -> Result<()
     }
     let code = status.code().and_then(|code| u8::try_from(code).ok());
     Err(Failure {
-        code: code.unwrap_or(Exit::Error as u8),
-        message: Some(status.to_string().replace("exit status:", "exit status")),
+        // etcdctl exits with -1 if a signal killed the command.
+        code: code.unwrap_or(u8::MAX),
+        message: Some(child::describe(status)),
     })
 }

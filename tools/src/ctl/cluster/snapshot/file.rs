@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use sha2::{Digest as _, Sha256};
 
 use crate::ctl::failure::{Exit, Failure, io_words};
+use crate::ctl::output::tell;
 
 /// Bytes of the hash behind the database.
 const HASH_BYTES: usize = 32;
@@ -26,16 +27,8 @@ pub(super) struct SnapshotFile {
 
 impl SnapshotFile {
     pub(super) fn create(path: &Path) -> Result<Self, Failure> {
-        let mut part = path.as_os_str().to_owned();
-        part.push(".part");
-        let part = PathBuf::from(part);
-        let mut options = OpenOptions::new();
-        options.write(true).create(true).truncate(true).mode(0o600);
-        let file = options.open(&part).map_err(|error| {
-            let (part, why) = (part.display(), io_words(&error));
-            let text = format!("could not open {part} (open {part}: {why})");
-            Failure::new(Exit::Interrupted, text)
-        })?;
+        check_destination(path)?;
+        let (part, file) = create_partial(path)?;
         Ok(Self {
             path: path.to_owned(),
             part,
@@ -70,10 +63,59 @@ impl SnapshotFile {
             file.sync_all()?;
         }
         fs::rename(&self.part, &self.path)?;
+        // Another process may now reuse the name of the partial file.
+        self.file = None;
         let parent = self.path.parent().filter(|p| !p.as_os_str().is_empty());
         File::open(parent.unwrap_or(Path::new(".")))?.sync_all()?;
-        self.file = None;
         Ok(())
+    }
+}
+
+/// An older snapshot may be replaced, but a device node or a member's database may not.
+fn check_destination(path: &Path) -> Result<(), Failure> {
+    let Ok(metadata) = path.metadata() else {
+        return Ok(());
+    };
+    let cause = if !metadata.is_file() {
+        "it is not a regular file"
+    } else if path.canonicalize()?.ends_with("member/snap/db") {
+        "it is a member's database"
+    } else {
+        return Ok(());
+    };
+    let text = format!(
+        "failed to save snapshot to {}: {cause}; choose another path",
+        path.display()
+    );
+    Err(Failure::new(Exit::Interrupted, text))
+}
+
+/// Creates a new file next to `path`. An existing one may belong to a concurrent save.
+fn create_partial(path: &Path) -> Result<(PathBuf, File), Failure> {
+    let mut attempt = 0_u64;
+    loop {
+        let mut part = path.as_os_str().to_owned();
+        part.push(".part");
+        if attempt > 0 {
+            part.push(format!(".{attempt}"));
+        }
+        let name = part.display();
+        match OpenOptions::new()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(&part)
+        {
+            Ok(file) => return Ok((part.into(), file)),
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => tell(format_args!(
+                "Warning: {name} exists; delete it unless another save is in progress"
+            ))?,
+            Err(error) => {
+                let text = format!("could not open {name} (open {name}: {})", io_words(&error));
+                return Err(Failure::new(Exit::Interrupted, text));
+            }
+        }
+        attempt += 1;
     }
 }
 

@@ -44,7 +44,8 @@ impl Range {
             (None, None) => Err(Failure::arguments(NO_KEY)),
             (Some(key), None) => Ok(Self {
                 key,
-                end: args.next(),
+                // etcdctl uses the range end only if it is the last argument.
+                end: args.next().filter(|_| args.len() == 0),
             }),
         }
     }

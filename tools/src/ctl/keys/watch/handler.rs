@@ -1,9 +1,9 @@
 //! The command that runs for each change.
 use std::ffi::OsString;
 
-use tokio::process::Command;
 use varve_client::proto::mvccpb::Event;
 
+use crate::ctl::child;
 use crate::ctl::failure::Failure;
 use crate::ctl::output::tell;
 use crate::go_text::go_quoted;
@@ -24,8 +24,7 @@ impl Handler {
         };
         let pair = event.kv.clone().unwrap_or_default();
         let kind = event.r#type().as_str_name();
-        let status = Command::new(program)
-            .args(args)
+        let status = child::command(program, args)
             .env("ETCD_WATCH_REVISION", revision.to_string())
             .env("ETCD_WATCH_EVENT_TYPE", go_quoted(kind.as_bytes()))
             .env("ETCD_WATCH_KEY", go_quoted(&pair.key))
@@ -34,7 +33,7 @@ impl Handler {
             .await;
         let error = match status {
             Ok(status) if status.success() => return Ok(()),
-            Ok(status) => status.to_string().replace("exit status:", "exit status"),
+            Ok(status) => child::describe(status),
             Err(error) => error.to_string(),
         };
         let words = self.0.iter().map(|word| go_quoted(word.as_encoded_bytes()));

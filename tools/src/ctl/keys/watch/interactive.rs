@@ -3,7 +3,7 @@ use std::ffi::OsString;
 use std::io::BufRead as _;
 use std::os::unix::ffi::OsStringExt as _;
 
-use clap::{CommandFactory as _, FromArgMatches as _, Parser};
+use clap::Parser;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::mpsc;
@@ -13,22 +13,23 @@ use super::arguments::{NO_COMMAND, Range};
 use super::{Watch, follow};
 use crate::ctl::failure::{Exit, Failure};
 use crate::ctl::keys::words::words;
-use crate::ctl::line::parse::go_style;
+use crate::ctl::line::parse::message;
 use crate::ctl::output::{Form, tell};
+use crate::flags::{self, Syntax};
 
 /// What stands behind the word `watch`.
 #[derive(Debug, Parser)]
-#[command(no_binary_name = true)]
+#[command(name = "watch")]
 struct Line {
     #[command(flatten)]
     watch: Watch,
 }
 
 /// Lines of standard input. A thread reads them: it may wait for long.
-fn lines() -> mpsc::Receiver<String> {
+fn lines() -> mpsc::Receiver<Vec<u8>> {
     let (sender, lines) = mpsc::channel(1);
     std::thread::spawn(move || {
-        for line in std::io::stdin().lock().lines().map_while(Result::ok) {
+        for line in std::io::stdin().lock().split(b'\n').map_while(Result::ok) {
             if sender.blocking_send(line).is_err() {
                 return;
             }
@@ -54,6 +55,7 @@ pub(super) async fn run(client: &Client, form: Form, preset: Option<Range>) -> R
             return Err(Failure::new(Exit::Input, text));
         };
         let words = words(&line)?;
+        let line = String::from_utf8_lossy(&line);
         match words.split_first() {
             None => tell(format_args!(
                 "Invalid command: {line} (watch and progress supported)"
@@ -78,9 +80,7 @@ fn parse(args: &[Vec<u8>]) -> Result<Watch, Failure> {
         return Err(Failure::arguments(NO_COMMAND));
     }
     let args = args.iter().cloned().map(OsString::from_vec);
-    let parsed = go_style(Line::command()).try_get_matches_from(args);
-    let parsed = parsed.and_then(|matches| Line::from_arg_matches(&matches));
-    parsed
+    flags::parse_args::<Line>(Syntax::Etcdctl, args.collect())
         .map(|line| line.watch)
-        .map_err(|error| Failure::arguments(error.to_string().lines().next().unwrap_or_default()))
+        .map_err(|error| Failure::arguments(message(&error)))
 }

@@ -1,0 +1,229 @@
+//! Command lines that work with etcdctl and etcdutl, run against a Varve member.
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+use varve_testkit::{program, required_path};
+
+use crate::against_etcd::Etcd;
+
+const VARVECTL: &str = env!("CARGO_BIN_EXE_varvectl");
+const VARVEUTL: &str = env!("CARGO_BIN_EXE_varveutl");
+
+/// Shell scripts and their output. They run in order against one member.
+const ETCD_CASES: &[(&str, &str)] = &[
+    (
+        r"ctl put m v; printf '\ndel a\343\200\200z\n\n\n' | ctl txn; ctl get m",
+        "OK\nSUCCESS\n\n0\nm\nv\n",
+    ),
+    (
+        r"printf '\nput k \351\302\240\013x\nget k\n\n\n' | ctl txn --hex | tail -1",
+        "\\xe9\\xc2\\xa0\\x0b\\x78\n",
+    ),
+    (
+        r#"printf 'val( "m") = "v"\n\n--limit 1 g m\n\n\n' | ctl txn"#,
+        "SUCCESS\n\nm\nv\n",
+    ),
+    ("ctl get m --rev 0x2 --keys-only --keys-only=F", "m\nv\n"),
+    ("ctl get m --stream --prefix", "m\nv\n"),
+    (
+        "ctl lease timetolive -- -a",
+        "lease -00000000000000a already expired\n",
+    ),
+    ("ctl lease list extra", "found 0 leases\n"),
+    ("ctl lease grant || echo $?", "128\n"),
+    ("ctl lock l echo hi --ttl 5", "hi\n"),
+    (
+        "echo input | { ctl lock l cat; echo rest; cat; }",
+        "rest\ninput\n",
+    ),
+    (
+        "ctl lock l -- sh -c 'kill -9 $$' 2>&1 || echo $?",
+        "Error: signal: killed\n255\n",
+    ),
+    (r#"ETCDCTL_ENDPOINTS="\"$URL\"," "$CTL" put k v"#, "OK\n"),
+    (
+        "ctl put k v --keepalive-time=0 --dial-timeout=0 --max-request-bytes=-1",
+        "OK\n",
+    ),
+    (
+        "export ETCDCTL_DIAL_TIMEOUT=3 ETCDCTL_HEX=yes; ctl get m",
+        "m\nv\n",
+    ),
+    (
+        "export ETCDCTL_CLUSTER=1; ctl endpoint status | cut -c1-7",
+        "http://\n",
+    ),
+    (
+        "ctl snapshot save s >&2; utl --data-dir d snapshot restore s --skip-hash-check=true --wal-dir= >&2; ls d/member",
+        "snap\nwal\n",
+    ),
+    (
+        "echo ' secret x' | ctl user add root --interactive=false >&2; ctl auth enable >&2; ctl --user root:secret get m",
+        "m\nv\n",
+    ),
+    (
+        "ctl --auth-jwt-token a.1 get m 2>&1 | tail -1",
+        "Error: etcdserver: invalid auth token\n",
+    ),
+];
+
+fn check(server: &Etcd, ctl: &Path, utl: &Path, cases: &[(&str, &str)]) {
+    let dir = tempfile::tempdir().unwrap();
+    let prelude = r#"ctl() { "$CTL" --endpoints "$URL" "$@"; }; utl() { "$UTL" "$@"; }"#;
+    for (script, expected) in cases {
+        let output = Command::new("sh")
+            .args(["-ec", &format!("{prelude}; {script}")])
+            .envs([("CTL", ctl), ("UTL", utl), ("VARVE", &program("varve"))])
+            .env("URL", server.endpoint())
+            .current_dir(&dir)
+            .output()
+            .unwrap();
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(
+            String::from_utf8_lossy(&output.stdout),
+            *expected,
+            "{script}\n{errors}"
+        );
+        assert!(output.status.success(), "{script}\n{errors}");
+    }
+}
+
+#[test]
+fn etcd_command_lines_work() {
+    let server = Etcd::start(&program("varve"), 41);
+    check(&server, VARVECTL.as_ref(), VARVEUTL.as_ref(), ETCD_CASES);
+}
+
+#[test]
+#[ignore = "needs etcdctl and etcdutl 3.7 (VARVE_ETCDCTL37, VARVE_ETCDUTL37)"]
+fn etcd_tools_produce_the_expected_output() {
+    let server = Etcd::start(&program("varve"), 42);
+    check(
+        &server,
+        &required_path("VARVE_ETCDCTL37"),
+        &required_path("VARVE_ETCDUTL37"),
+        ETCD_CASES,
+    );
+}
+
+#[test]
+fn offline_commands_accept_global_flags_and_reject_two_databases() {
+    let server = Etcd::start(&program("varve"), 43);
+    let cases = [
+        (
+            "ctl snapshot save s >&2; ctl snapshot restore s --data-dir d --cacert missing; ctl defrag --data-dir d; ls d",
+            "member\n",
+        ),
+        (
+            r#"cp d/member/snap/db old; "$VARVE" convert --data-dir d --to lsm >&2; utl snapshot status d | wc -l"#,
+            "1\n",
+        ),
+        (
+            "rm -rf d/member/snap/db; cp old d/member/snap/db; utl snapshot restore d --data-dir e 2>&1 | cut -d, -f1; test ! -e e",
+            "Error: found two databases\n",
+        ),
+        (
+            "ctl --debug --user a:hunter2 --password hunter2 version 2>&1 | grep -c '<redacted>$'",
+            "2\n",
+        ),
+    ];
+    check(&server, VARVECTL.as_ref(), VARVEUTL.as_ref(), &cases);
+}
+
+struct Console {
+    process: Child,
+    address: String,
+    token: String,
+}
+
+impl Console {
+    fn start(server: &Etcd) -> Self {
+        let process = Command::new(VARVECTL)
+            .args([
+                "console",
+                "--write",
+                "--listen=127.0.0.1:0",
+                "--endpoints",
+                &server.endpoint(),
+            ])
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let mut console = Self {
+            process,
+            address: String::new(),
+            token: String::new(),
+        };
+        let mut line = String::new();
+        BufReader::new(console.process.stdout.as_mut().unwrap())
+            .read_line(&mut line)
+            .unwrap();
+        let mut parts = line.split('/').skip(2).map(str::to_owned);
+        (console.address, console.token) = (parts.next().unwrap(), parts.next().unwrap());
+        console
+    }
+
+    fn request(&self, method: &str, path: &str) -> String {
+        let mut stream = TcpStream::connect(&self.address).unwrap();
+        write!(
+            stream,
+            "{method} {path} HTTP/1.0\r\nHost: localhost\r\n\r\n"
+        )
+        .unwrap();
+        let mut response = String::new();
+        stream.read_to_string(&mut response).unwrap();
+        response
+    }
+}
+
+impl Drop for Console {
+    fn drop(&mut self) {
+        drop(self.process.kill());
+        drop(self.process.wait());
+    }
+}
+
+#[test]
+fn the_console_requires_the_token_from_its_url() {
+    let server = Etcd::start(&program("varve"), 44);
+    check(
+        &server,
+        VARVECTL.as_ref(),
+        VARVEUTL.as_ref(),
+        &[("ctl put k hunter2", "OK\n")],
+    );
+    let (console, other) = (Console::start(&server), Console::start(&server));
+    let root = format!("/{}", console.token);
+    assert!(
+        console
+            .request("GET", &format!("{root}/"))
+            .contains(&format!("location: {root}/console/"))
+    );
+    assert!(
+        console
+            .request("GET", &format!("{root}/console/value?key=k"))
+            .ends_with("hunter2")
+    );
+    for prefix in [
+        "",
+        "/",
+        &root[..root.len() - 1],
+        &format!("/{}", other.token),
+    ] {
+        for (method, path) in [
+            ("GET", "/"),
+            ("GET", "/console/value?key=k"),
+            ("GET", "/console/pulse"),
+            ("POST", "/console/delete"),
+        ] {
+            let response = console.request(method, &format!("{prefix}{path}"));
+            assert!(
+                response.starts_with("HTTP/1.0 403") && response.contains("access token"),
+                "{response}"
+            );
+            assert!(!response.contains(&console.token));
+        }
+    }
+}
