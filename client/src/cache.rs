@@ -189,7 +189,7 @@ impl Callbacks {
             for (_, callback) in &all {
                 // A cache that ended with a callback would show old keys for ever.
                 if catch_unwind(AssertUnwindSafe(|| callback(change))).is_err() {
-                    tracing::error!("a callback of a cache panicked");
+                    tracing::error!("cache callback panicked");
                 }
             }
         }
@@ -198,7 +198,7 @@ impl Callbacks {
 
 /// Keeps a callback of a [`Cache`].
 #[derive(Debug)]
-#[must_use = "dropping this ends the callbacks"]
+#[must_use = "dropping this unregisters the callback"]
 pub struct Subscription {
     id: u64,
     shared: Arc<Shared>,

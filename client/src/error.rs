@@ -12,7 +12,7 @@ use crate::rpc::status::{Code, Status};
 #[non_exhaustive]
 pub enum Error {
     /// An endpoint of the configuration cannot be read.
-    #[error("endpoint {endpoint:?}: {reason}")]
+    #[error("invalid endpoint {endpoint:?}: {reason}")]
     Endpoint {
         /// As it was given.
         endpoint: String,
@@ -20,7 +20,7 @@ pub enum Error {
         reason: &'static str,
     },
     /// The configuration names no endpoint.
-    #[error("no endpoint is given")]
+    #[error("no endpoints configured")]
     NoEndpoint,
     /// Certificates or keys cannot be used.
     #[error(transparent)]
@@ -38,19 +38,19 @@ pub enum Error {
     #[error("the server canceled the watch: {0}")]
     WatchCanceled(String),
     /// The lease has expired or was revoked.
-    #[error("the lease is gone")]
+    #[error("lease expired or was revoked")]
     LeaseGone,
     /// The key of a lock or of a candidate is gone: its lease expired, or somebody deleted it.
-    #[error("the key {} has been deleted by somebody else", String::from_utf8_lossy(.key))]
+    #[error("key {} expired or was deleted by another client", String::from_utf8_lossy(.key))]
     KeyLost {
         /// The deleted key.
         key: Bytes,
     },
     /// Every member that answers is behind what this client has seen; see [`Client::in_order`](crate::Client::in_order).
-    #[error("no member that answers is as new as an answer before")]
+    #[error("all reachable members are behind a revision this client has already seen")]
     Stale,
     /// The answer is not the message it should be.
-    #[error("the server's answer cannot be decoded: {0}")]
+    #[error("failed to decode response: {0}")]
     Undecodable(#[from] DecodeError),
 }
 

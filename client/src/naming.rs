@@ -132,7 +132,7 @@ fn read<'a>(pairs: impl IntoIterator<Item = &'a KeyValue>) -> BTreeMap<String, S
         match serde_json::from_slice(&pair.value) {
             Ok(endpoint) => Some((key, endpoint)),
             Err(error) => {
-                tracing::warn!(key, %error, "an endpoint of a service cannot be read");
+                tracing::warn!(key, %error, "failed to decode service endpoint");
                 None
             }
         }

@@ -53,7 +53,7 @@ impl Watcher {
             hub,
         };
         drop(watcher.hub.send(command));
-        let gone = || Error::WatchCanceled("the client has ended".to_owned());
+        let gone = || Error::WatchCanceled("the client is closed".to_owned());
         watcher.revision = answer.await.map_err(|_| gone())??;
         Ok(watcher)
     }

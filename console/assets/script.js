@@ -115,11 +115,11 @@ function figures(root) {
     samples = samples.slice(-KEPT - 1);
     sessionStorage.setItem(place, JSON.stringify(samples));
     const calls = ["reads", "writes", "others"].map(rate);
-    show("calls", short(calls.reduce((sum, line) => sum + last(line), 0)), "a second", calls, calls.map((line) => short(last(line))));
+    show("calls", short(calls.reduce((sum, line) => sum + last(line), 0)), "per second", calls, calls.map((line) => short(last(line))));
     const times = ["read_times", "write_times", "sync_times"].map(mean);
     const spent = (line) => last(line) ? seconds(last(line)) : "\u2013";
     const writes = last(times[1]);
-    show("times", spent(writes ? times[1] : times[0]), writes ? "a write" : "a read", times, times.map(spent));
+    show("times", spent(writes ? times[1] : times[0]), writes ? "per write" : "per read", times, times.map(spent));
     const sizes = samples.slice(1);
     show("sizes", bytes(now.used), "in use", [sizes.map((s) => s.used), [], [], sizes.map((s) => s.size)], [bytes(now.used), bytes(now.size)]);
     say("keys", now.keys.toLocaleString("en"));
@@ -166,13 +166,13 @@ function changes(list) {
     while (list.children.length > SHOWN) list.lastChild.remove();
   };
   const tell = () => {
-    const held = waiting.length ? `, ${waiting.length.toLocaleString("en")} held back` : "";
-    status.textContent = isPaused ? `Paused${held}` : `Watching. ${seen.toLocaleString("en")} changes so far`;
+    const held = waiting.length ? `, ${waiting.length.toLocaleString("en")} buffered` : "";
+    status.textContent = isPaused ? `Paused${held}` : `Watching. Events received: ${seen.toLocaleString("en")}`;
   };
 
   pause.addEventListener("click", () => {
     isPaused = !isPaused;
-    pause.textContent = isPaused ? "Go on" : "Pause";
+    pause.textContent = isPaused ? "Resume" : "Pause";
     if (!isPaused) flush();
     tell();
   });
@@ -187,9 +187,9 @@ function changes(list) {
   });
   source.addEventListener("end", (event) => {
     source.close();
-    status.textContent = `The watch has ended: ${event.data}`;
+    status.textContent = `Watch closed: ${event.data}`;
   });
-  source.addEventListener("error", () => { status.textContent = "The connection is lost. Trying again \u2026"; });
+  source.addEventListener("error", () => { status.textContent = "Connection lost. Reconnecting \u2026"; });
   // Otherwise the browser tells of a connection that broke.
   addEventListener("pagehide", () => source.close());
 }
@@ -206,7 +206,7 @@ if (left.length) {
     const passed = Math.floor((Date.now() - opened) / 1000);
     for (const element of left) {
       const rest = Number(element.dataset.left) - passed;
-      if (passed) element.textContent = rest > 0 ? long(rest) : "over, or renewed";
+      if (passed) element.textContent = rest > 0 ? long(rest) : "expired or renewed";
     }
   }, 1000);
 }

@@ -102,12 +102,12 @@ impl Console {
             Method::GET | Method::HEAD => Bytes::new(),
             Method::POST => match read(body).await {
                 Some(form) => form,
-                None => return plain(StatusCode::PAYLOAD_TOO_LARGE, "the form is too long\n"),
+                None => return plain(StatusCode::PAYLOAD_TOO_LARGE, "request body too large\n"),
             },
             _ => {
                 return plain(
                     StatusCode::METHOD_NOT_ALLOWED,
-                    "only GET and POST are answered\n",
+                    "method not allowed; use GET or POST\n",
                 );
             }
         };
@@ -165,7 +165,7 @@ impl Console {
             "revoke" => write::ask_revoke(site, visit).await,
             "disarm" => write::ask_disarm(site, visit),
             _ => Err(Failure::Missing(
-                "This console has no such page.".to_owned(),
+                "The requested page does not exist.".to_owned(),
             )),
         }
     }
@@ -192,7 +192,7 @@ impl Console {
             "revoke" => write::revoke(visit).await,
             "disarm" => write::disarm(visit).await,
             _ => Err(Failure::Missing(
-                "This console has no such form.".to_owned(),
+                "The requested action does not exist.".to_owned(),
             )),
         }
     }
@@ -219,16 +219,15 @@ fn authority(headers: &HeaderMap, uri: &http::Uri) -> String {
 }
 
 fn read_only() -> Failure {
-    let text =
-        "This console only shows things. The server's flag --console=write lets it change them.";
+    let text = "This console is read-only. To enable writes, use `varve --console=write` or `varvectl console --write`.";
     Failure::Refused(text.to_owned())
 }
 
 fn stranger(authority: &str) -> Response<Body> {
     let host = host_of(authority);
     let text = format!(
-        "This console does not answer to the name {host:?}: it may be a stranger's. Use the address in numbers, or have the \
-         operator add the name with --host-whitelist.\n"
+        "Host {host:?} is not allowed (DNS rebinding protection). Use an IP address or localhost. \
+         For the built-in console, you can add the host to --host-whitelist.\n"
     );
     plain(StatusCode::MISDIRECTED_REQUEST, &text)
 }

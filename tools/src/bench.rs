@@ -55,11 +55,11 @@ pub fn run(cli: &Cli, out: &mut impl Write) -> anyhow::Result<u64> {
     let runtime = builder
         .enable_all()
         .build()
-        .context("starting the runtime")?;
+        .context("failed to start the runtime")?;
     let reports = runtime.block_on(dispatch(cli))?;
     let failed = reports.iter().map(|report| report.recorder.failed()).sum();
-    output::write_all(&reports, &cli.global, out).context("writing the report")?;
-    out.flush().context("writing the report")?;
+    output::write_all(&reports, &cli.global, out).context("failed to write the report")?;
+    out.flush().context("failed to write the report")?;
     Ok(failed)
 }
 

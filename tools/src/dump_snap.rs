@@ -55,7 +55,7 @@ pub fn run(cli: &Cli, console: &mut Console<'_>) -> Result<bool> {
         }
     }
     if count == 0 {
-        console.note(&"no snapshots here")?;
+        console.note(&"no snapshots found")?;
     }
     Ok(sound)
 }
@@ -68,7 +68,7 @@ fn find(
 ) -> Result<(Vec<PathBuf>, Option<Vec<walpb::Snapshot>>)> {
     let meta = fs
         .metadata(path)
-        .with_context(|| format!("cannot look at {}", path.display()))?;
+        .with_context(|| format!("failed to access {}", path.display()))?;
     let below = path.join("member/snap");
     let (dir, default_wal) = match meta.is_dir && fs.exists(&below)? {
         true => (below, path.join("member/wal")),

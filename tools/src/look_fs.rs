@@ -77,7 +77,7 @@ impl LookFs {
 fn refused<T>() -> io::Result<T> {
     Err(io::Error::new(
         io::ErrorKind::PermissionDenied,
-        "this program changes nothing",
+        "this tool is read-only",
     ))
 }
 

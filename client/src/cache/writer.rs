@@ -87,10 +87,10 @@ impl Writer {
                         continue;
                     }
                     Some(Err(error)) => error.to_string(),
-                    None => "it has ended".to_owned(),
+                    None => "stream closed".to_owned(),
                 },
             };
-            tracing::debug!(%error, "the watch of a cache ended, and the prefix is read again");
+            tracing::debug!(%error, "cache watch ended; reloading the prefix");
             watcher = tokio::select! {
                 watcher = self.reload() => watcher,
                 () = gone(&mut confirms) => return,
@@ -157,9 +157,9 @@ impl Writer {
                 Ok((old, _)) => tracing::warn!(
                     revision = old.revision,
                     shown = self.state.revision,
-                    "the store is older than what a cache has shown, which stays"
+                    "store revision is older than the cache; keeping cached data"
                 ),
-                Err(error) => tracing::warn!(%error, "a cache cannot be brought up to date"),
+                Err(error) => tracing::warn!(%error, "failed to refresh cache"),
             }
             tokio::time::sleep(PAUSE).await;
         }

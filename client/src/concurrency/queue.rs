@@ -233,7 +233,7 @@ impl Drop for Ticket {
                 if rest.session.is_ended() {
                     break;
                 }
-                tracing::warn!(%error, "a key that others wait for could not be deleted, which is tried again");
+                tracing::warn!(%error, "failed to delete lock or election key; retrying");
                 tokio::time::sleep(PAUSE).await;
             }
             // Only now may the next ticket have the key.

@@ -76,7 +76,7 @@ pub(crate) async fn run(
         let Some(status) = status else {
             continue;
         };
-        tracing::debug!(error = %status, "the stream that keeps leases alive broke and is made again");
+        tracing::debug!(error = %status, "lease keepalive stream failed; reconnecting");
         let token = token.ok().flatten();
         if !calls.renews(&status, token.as_ref(), &metadata) {
             ticks.tick().await;
@@ -120,7 +120,7 @@ async fn serve(
                     Ok(answer) => hear(leases, answer),
                     Err(error) => return Some(Status::unavailable(error.to_string())),
                 },
-                Ok(None) => return Some(Status::unavailable("the server ended the stream")),
+                Ok(None) => return Some(Status::unavailable("the server closed the stream")),
                 Err(failure) => return Some(failure.status),
             },
         }

@@ -127,11 +127,15 @@ impl Calls {
         metadata: &Metadata,
     ) -> Result<Bytes, Status> {
         let (answer, mut rest) = self.first_answer(method, frame, metadata).await?;
-        let answer = answer.ok_or_else(|| Status::new(Code::Internal, "the answer is empty"))?;
+        let answer = answer
+            .ok_or_else(|| Status::new(Code::Internal, "the server sent no response message"))?;
         // The trailers decide whether the call went well.
         match rest.next().await {
             Ok(None) => Ok(answer),
-            Ok(Some(_)) => Err(Status::new(Code::Internal, "there is more than one answer")),
+            Ok(Some(_)) => Err(Status::new(
+                Code::Internal,
+                "the server sent multiple responses to a unary request",
+            )),
             Err(failure) => Err(failure.status),
         }
     }
@@ -172,7 +176,7 @@ impl Calls {
             if is_last || !(renews || self.may_repeat(method, &failure)) {
                 return Err(failure.status);
             }
-            tracing::debug!(method = method.path, error = %failure.status, attempts, "trying again");
+            tracing::debug!(method = method.path, error = %failure.status, attempts, "retrying request");
             if attempts % (self.links.all().len() / 2 + 1) == 0 {
                 pause().await;
             }
@@ -182,7 +186,7 @@ impl Calls {
     /// Makes the connection whose turn it is, if there is none, and logs in.
     pub(crate) async fn connect(&self, metadata: &Metadata) -> Result<(), Failure> {
         let link = self.links.next();
-        let link = link.ok_or_else(|| Status::unavailable("there is no endpoint"))?;
+        let link = link.ok_or_else(|| Status::unavailable("no endpoints available"))?;
         link.connection(&self.dialer).await?;
         self.token(metadata).await?;
         Ok(())
@@ -253,7 +257,8 @@ impl Calls {
             Ok(answer) => {
                 let answer = AuthenticateResponse::decode(answer.unwrap_or_default());
                 let token = answer.ok().and_then(|answer| answer.token.parse().ok());
-                let unusable = || Status::new(Code::Internal, "the server's token is unusable");
+                let unusable =
+                    || Status::new(Code::Internal, "the server returned an invalid auth token");
                 Ok(Some(token.ok_or_else(unusable)?))
             }
             Err(failure) if failure.status.message == NOT_ENABLED => Ok(None),
@@ -274,7 +279,7 @@ impl Calls {
         metadata: &Metadata,
     ) -> Result<Incoming, Failure> {
         let link = self.links.next();
-        let link = link.ok_or_else(|| Status::unavailable("there is no endpoint"))?;
+        let link = link.ok_or_else(|| Status::unavailable("no endpoints available"))?;
         let connection = link.connection(&self.dialer).await?;
         let mut head = Block::post(path).and(&link.fields);
         if let Some(token) = token {

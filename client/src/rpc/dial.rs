@@ -75,7 +75,7 @@ impl Dialer {
             Security::Optional => Ok(self.tls.as_ref()),
             Security::Always => match self.tls.as_ref().or(self.system_tls.as_ref()) {
                 Some(tls) => Ok(Some(tls)),
-                None => Err(io::Error::other("the client has no TLS settings")),
+                None => Err(io::Error::other("TLS is not configured")),
             },
         }
     }
@@ -108,7 +108,7 @@ impl Dialer {
             }
             Place::InProcess => match &self.in_process {
                 Some(server) => self.shake_hands(server.connect()).await,
-                None => Err(io::Error::other("the client has no server in this process")),
+                None => Err(io::Error::other("no in-process server is configured")),
             },
         }
     }
@@ -137,7 +137,7 @@ impl Dialer {
         connection.ok_or_else(|| {
             io::Error::new(
                 io::ErrorKind::ConnectionReset,
-                "the server closed the connection without a word of HTTP/2",
+                "the server closed the connection before the HTTP/2 handshake; check whether it requires TLS or a client certificate",
             )
         })
     }

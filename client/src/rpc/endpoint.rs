@@ -83,11 +83,11 @@ impl FromStr for Endpoint {
             "https" => (Security::Always, Some(HTTPS_PORT)),
             "unix" => (Security::Optional, None),
             "unixs" => (Security::Always, None),
-            _ => return Err(wrong("the scheme is not http, https, unix or unixs")),
+            _ => return Err(wrong("scheme must be http, https, unix or unixs")),
         };
         let place = if scheme.starts_with("unix") {
             if rest.is_empty() {
-                return Err(wrong("the path of the socket is missing"));
+                return Err(wrong("missing socket path"));
             }
             Place::Unix(rest.to_owned())
         } else {
@@ -109,12 +109,12 @@ impl FromStr for Endpoint {
 fn split(authority: &str, default: Option<u16>) -> Result<(String, u16), &'static str> {
     let (host, port) = match authority.strip_prefix('[') {
         Some(rest) => {
-            let (host, port) = rest.split_once(']').ok_or("a bracket is not closed")?;
+            let (host, port) = rest.split_once(']').ok_or("missing ']' in address")?;
             (host, port.strip_prefix(':'))
         }
         None => match authority.rsplit_once(':') {
             Some((host, _)) if host.contains(':') => {
-                return Err("an IPv6 address stands in brackets");
+                return Err("IPv6 addresses must be enclosed in brackets");
             }
             Some(("", port)) => ("localhost", Some(port)),
             Some((host, port)) => (host, Some(port)),
@@ -127,7 +127,7 @@ fn split(authority: &str, default: Option<u16>) -> Result<(String, u16), &'stati
     let port = match port {
         Some(port) => port
             .parse()
-            .map_err(|_| "the port is not a number up to 65535")?,
+            .map_err(|_| "port must be a number from 0 to 65535")?,
         None => default.ok_or("the port is missing")?,
     };
     Ok((host.to_owned(), port))

@@ -125,7 +125,7 @@ impl Status {
 
     /// The answer ended within a message.
     pub(crate) fn cut_short() -> Self {
-        Self::new(Code::Internal, "the answer ends within a message")
+        Self::new(Code::Internal, "response message is truncated")
     }
 }
 

@@ -111,7 +111,7 @@ impl Messages {
             };
             let [flags, length @ ..] = *prefix;
             if flags != 0 {
-                let text = "the answer is compressed, which was not asked for";
+                let text = "received an unexpected compressed response";
                 return Err(Status::new(Code::Internal, text));
             }
             let length = usize::try_from(u32::from_be_bytes(length)).unwrap_or(usize::MAX);

@@ -128,7 +128,7 @@ pub(crate) async fn run(
         let passes = matches!(status.code, Code::Unavailable | Code::Internal)
             && status.message != NO_LEADER;
         if renews || passes {
-            tracing::debug!(error = %status, "the watch stream broke and is made again");
+            tracing::debug!(error = %status, "watch stream failed; reconnecting");
             hub.requeue();
         } else {
             hub.fail_all(&Error::Status(status));
@@ -167,11 +167,11 @@ impl Hub {
                 answer = stream.next() => {
                     let answer = match answer {
                         Ok(Some(answer)) => WatchResponse::decode(answer),
-                        Ok(None) => return End::Broken(Status::unavailable("the server ended the watch stream")),
+                        Ok(None) => return End::Broken(Status::unavailable("the server closed the watch stream")),
                         Err(failure) => return End::Broken(failure.status),
                     };
                     let Ok(answer) = answer else {
-                        return End::Broken(Status::new(Code::Internal, "an answer of the watch stream is malformed"));
+                        return End::Broken(Status::new(Code::Internal, "malformed watch response"));
                     };
                     *answered = true;
                     if let Err(status) = self.answer(answer, &mut stream, token) {

@@ -27,7 +27,7 @@ impl Seen {
     pub(crate) fn role(&self) -> &'static str {
         match &self.status {
             Err(_) if self.member.client_urls.is_empty() => "never started",
-            Err(_) => "no answer",
+            Err(_) => "unreachable",
             Ok(status) if status.leader == self.member.id => "leader",
             Ok(status) if status.is_learner => "learner",
             Ok(_) => "follower",
@@ -73,7 +73,7 @@ pub(crate) async fn look(client: &Client) -> Result<Vec<Seen>, Error> {
 
 async fn elsewhere(client: &Client, member: &Member) -> (Result<StatusResponse, String>, Duration) {
     let Some(url) = member.client_urls.first() else {
-        let why = "it has never told the cluster where it listens".to_owned();
+        let why = "no client URLs published".to_owned();
         return (Err(why), Duration::ZERO);
     };
     match client.at(url) {

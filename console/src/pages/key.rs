@@ -68,7 +68,7 @@ struct Change {
 async fn asked(visit: &Visit) -> Result<(KeyValue, Option<i64>), Failure> {
     let name = visit.query.bytes("key");
     if name.is_empty() {
-        return Err(Failure::Wrong("No key is named.".to_owned()));
+        return Err(Failure::Wrong("No key specified.".to_owned()));
     }
     let revision = visit
         .query
@@ -82,7 +82,7 @@ async fn asked(visit: &Visit) -> Result<(KeyValue, Option<i64>), Failure> {
             ""
         };
         Failure::Missing(format!(
-            "There is no key {}{when}. `varvectl history` tells whether there was one.",
+            "Key {} not found{when}. `varvectl history` shows revisions that have not been compacted.",
             plain(&name)
         ))
     };

@@ -91,10 +91,10 @@ async fn alarms(visit: &Visit) -> Result<Option<Vec<AlarmMember>>, Failure> {
 
 fn headline(findings: &[Finding], members: usize) -> String {
     match (findings.len(), members) {
-        (0, 1) => "The cluster is well".to_owned(),
-        (0, members) => format!("All {members} members are well"),
-        (1, _) => "One thing needs attention".to_owned(),
-        (findings, _) => format!("{findings} things need attention"),
+        (0, 1) => "The cluster is healthy".to_owned(),
+        (0, members) => format!("All {members} members are healthy"),
+        (1, _) => "1 issue needs attention".to_owned(),
+        (findings, _) => format!("{findings} issues need attention"),
     }
 }
 

@@ -84,13 +84,16 @@ pub(crate) async fn sign_in(site: &Site, visit: &Visit) -> Shown {
                 Some(Code::InvalidArgument | Code::Unauthenticated)
             ) =>
         {
-            let why = "Name or password is wrong.".to_owned();
+            let why = "Invalid user name or password.".to_owned();
             return Ok(ask(site, visit, StatusCode::UNAUTHORIZED, Some(why)));
         }
         Err(error) => return Err(error.into()),
     };
-    let unusable =
-        || Failure::Unavailable("The cluster gave a token that cannot be kept.".to_owned());
+    let unusable = || {
+        Failure::Unavailable(
+            "The cluster returned an auth token that cannot be stored in a cookie.".to_owned(),
+        )
+    };
     let answer = AuthenticateResponse::decode(answer).map_err(|_| unusable())?;
     let token = HeaderValue::from_str(&answer.token).map_err(|_| unusable())?;
     let session = Session { user, token };

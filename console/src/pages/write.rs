@@ -65,7 +65,7 @@ async fn current(visit: &Visit, name: &Bytes) -> Result<Option<KeyValue>, Failur
 }
 
 fn damaged() -> Failure {
-    Failure::Wrong("The form is damaged.".to_owned())
+    Failure::Wrong("Invalid form data.".to_owned())
 }
 
 /// Bytes that a form carries unseen.
@@ -84,12 +84,11 @@ pub(crate) async fn edit(site: &Site, visit: &Visit) -> Shown {
     };
     let pair = pair.unwrap_or_default();
     if !is_editable(&pair.value) {
-        let why =
-            "This value is no text, or too long to be edited here: `varvectl put` writes any.";
+        let why = "This value is binary or too large to edit here. Use `varvectl put`.";
         return Err(Failure::Wrong(why.to_owned()));
     }
     let edit = Edit {
-        frame: site.frame(visit, Place::Keys, "Write a key"),
+        frame: site.frame(visit, Place::Keys, "Edit key"),
         name: (!name.is_empty()).then(|| key(&name)),
         key64: STANDARD.encode(&name),
         value: String::from_utf8_lossy(&pair.value).into_owned(),
@@ -110,7 +109,7 @@ pub(crate) async fn review(site: &Site, visit: &Visit) -> Shown {
         None => carried(visit, "key64")?,
     };
     if name.is_empty() {
-        return Err(Failure::Wrong("The key needs a name.".to_owned()));
+        return Err(Failure::Wrong("The key must not be empty.".to_owned()));
     }
     // Browsers write each end of a line as two characters.
     let value = visit.form.text("value").replace("\r\n", "\n");
@@ -122,15 +121,15 @@ pub(crate) async fn review(site: &Site, visit: &Visit) -> Shown {
         .unwrap_or_default();
     let is_same = before.is_some() && old == value;
     let confirm = Confirm {
-        frame: site.frame(visit, Place::Keys, "Write this?"),
+        frame: site.frame(visit, Place::Keys, "Confirm change"),
         question: if before.is_some() {
-            "Write this change?"
+            "Save this change?"
         } else {
             "Create this key?"
         },
         name: key(&name),
         notes: is_same
-            .then(|| key(b"The value stays the same; the key gets a new revision."))
+            .then(|| key(b"The value is unchanged. Saving creates a new revision."))
             .into_iter()
             .collect(),
         lines: diff::diff(&old, value.as_bytes()),
@@ -140,7 +139,7 @@ pub(crate) async fn review(site: &Site, visit: &Visit) -> Shown {
             ("value64", STANDARD.encode(&value)),
             ("seen", seen.to_string()),
         ],
-        button: "Write it",
+        button: "Save",
         destroys: false,
         back: if before.is_some() {
             key_link(&name)
@@ -168,10 +167,10 @@ pub(crate) async fn write(visit: &Visit) -> Shown {
 /// Asks whether a key shall go.
 pub(crate) async fn ask_delete(site: &Site, visit: &Visit) -> Shown {
     let name = visit.query.bytes("key");
-    let missing = || Failure::Missing(format!("There is no key {}.", plain(&name)));
+    let missing = || Failure::Missing(format!("Key {} not found.", plain(&name)));
     let pair = current(visit, &name).await?.ok_or_else(missing)?;
     let confirm = Confirm {
-        frame: site.frame(visit, Place::Keys, "Delete this?"),
+        frame: site.frame(visit, Place::Keys, "Confirm deletion"),
         question: "Delete this key?",
         name: key(&name),
         notes: Vec::new(),
@@ -181,7 +180,7 @@ pub(crate) async fn ask_delete(site: &Site, visit: &Visit) -> Shown {
             ("key64", STANDARD.encode(&name)),
             ("seen", pair.mod_revision.to_string()),
         ],
-        button: "Delete it",
+        button: "Delete key",
         destroys: true,
         back: key_link(&name),
     };
@@ -207,7 +206,7 @@ async fn unless_changed(visit: &Visit, name: &Bytes, operation: RequestOp) -> Re
         return Ok(());
     }
     let text = format!(
-        "{} was changed after you had seen it. Nothing was written.",
+        "{} was modified after you loaded it. Nothing was written.",
         plain(name)
     );
     Err(Failure::Conflict(text))
@@ -223,22 +222,22 @@ pub(crate) async fn ask_revoke(site: &Site, visit: &Visit) -> Shown {
         .await
         .map_err(Failure::Wrong)?;
     let mut notes = vec![key(match lease.keys.len() {
-        0 => b"No key goes with it.",
-        _ => b"These keys are deleted with it:",
+        0 => b"No keys are attached to this lease.",
+        _ => b"These attached keys will be deleted:",
     })];
     notes.extend(lease.keys.iter().take(NAMED_KEYS).map(|name| key(name)));
     if let Some(others @ 1..) = lease.keys.len().checked_sub(NAMED_KEYS) {
-        notes.push(key(format!("and {others} others").as_bytes()));
+        notes.push(key(format!("and {others} more").as_bytes()));
     }
     let confirm = Confirm {
-        frame: site.frame(visit, Place::Leases, "Revoke this?"),
+        frame: site.frame(visit, Place::Leases, "Confirm revocation"),
         question: "Revoke this lease?",
         name: key(id.as_bytes()),
         notes,
         lines: Vec::new(),
         action: "revoke",
         hidden: vec![("lease", number.to_string())],
-        button: "Revoke it",
+        button: "Revoke lease",
         destroys: true,
         back: "leases".to_owned(),
     };
@@ -263,14 +262,16 @@ pub(crate) fn ask_disarm(site: &Site, visit: &Visit) -> Shown {
         .ok_or_else(damaged)?;
     let member = visit.query.text("member").to_owned();
     let confirm = Confirm {
-        frame: site.frame(visit, Place::Overview, "Clear this?"),
-        question: "Clear this alarm?",
+        frame: site.frame(visit, Place::Overview, "Confirm disarm"),
+        question: "Disarm this alarm?",
         name: key(kind.as_str_name().as_bytes()),
-        notes: vec![key(b"It comes back if its reason is still there.")],
+        notes: vec![key(
+            b"The alarm will be raised again if its cause persists.",
+        )],
         lines: Vec::new(),
         action: "disarm",
         hidden: vec![("member", member), ("alarm", i32::from(kind).to_string())],
-        button: "Clear it",
+        button: "Disarm alarm",
         destroys: false,
         back: "./".to_owned(),
     };

@@ -64,8 +64,8 @@ pub(crate) fn page(status: StatusCode, page: &impl Template) -> Response<Body> {
     match page.render() {
         Ok(html) => whole(status, "text/html; charset=utf-8", html),
         Err(error) => {
-            tracing::warn!(%error, "a page of the console could not be written");
-            let text = "this page could not be written\n";
+            tracing::warn!(%error, "failed to render console page");
+            let text = "failed to render page\n";
             whole(
                 StatusCode::INTERNAL_SERVER_ERROR,
                 "text/plain; charset=utf-8",

@@ -59,19 +59,19 @@ impl Failure {
 
     pub(crate) fn title(&self) -> &'static str {
         match self {
-            Self::SignIn => "Sign in first",
-            Self::Refused(_) => "You may not see this",
-            Self::Missing(_) => "There is nothing here",
-            Self::Wrong(_) => "That cannot be done",
-            Self::Forged => "This form is out of date",
-            Self::Conflict(_) => "Somebody else was faster",
-            Self::Unavailable(_) => "The cluster does not answer",
+            Self::SignIn => "Sign-in required",
+            Self::Refused(_) => "Permission denied",
+            Self::Missing(_) => "Not found",
+            Self::Wrong(_) => "Request rejected",
+            Self::Forged => "This form has expired",
+            Self::Conflict(_) => "Write conflict",
+            Self::Unavailable(_) => "Cluster unavailable",
         }
     }
 
     pub(crate) fn text(&self) -> &str {
         match self {
-            Self::SignIn => "The cluster asks who its users are.",
+            Self::SignIn => "This cluster requires authentication.",
             Self::Forged => "Nothing was changed. Go back, reload the page, and try again.",
             Self::Refused(text)
             | Self::Missing(text)

@@ -220,7 +220,7 @@ async fn users_sign_in_and_see_what_they_may_see() {
             .text()
             .await
             .unwrap(),
-        "You may not see this"
+        "Permission denied"
     );
     let cookie = browser.ask("document.cookie").await;
     assert_eq!(cookie, "", "out of reach of scripts");

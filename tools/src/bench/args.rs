@@ -15,8 +15,8 @@ use crate::flags::{self, Syntax};
 
 /// Measure the throughput and latency of an etcd-compatible server.
 ///
-/// Flags, defaults and report are those of etcd's `benchmark`. The exit code is 1 when any request
-/// failed.
+/// Flags, defaults and the report format follow etcd's `benchmark`. Exits with 1 if any request
+/// fails.
 #[derive(Debug, Parser)]
 #[command(name = "varve-bench", version, arg_required_else_help = true)]
 pub struct Cli {
@@ -36,7 +36,7 @@ impl Cli {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Global flags")]
 pub(crate) struct Global {
-    /// gRPC endpoints, host:port or http(s)://host:port, comma separated; connections take turns.
+    /// Comma-separated gRPC endpoints (host:port or http(s)://host:port), used round-robin.
     #[arg(
         long,
         global = true,
@@ -50,7 +50,7 @@ pub(crate) struct Global {
     /// Total number of gRPC clients; each has one request in flight at a time.
     #[arg(long, global = true, default_value_t = 1, value_parser = at_least_one)]
     pub(crate) clients: usize,
-    /// Certificate chain of this client, PEM; endpoints without a scheme are then reached over TLS.
+    /// Client certificate file (PEM). Enables TLS for endpoints without a scheme.
     #[arg(
         long = "cert",
         global = true,
@@ -58,7 +58,7 @@ pub(crate) struct Global {
         requires = "client_key"
     )]
     pub(crate) client_cert: Option<PathBuf>,
-    /// Private key of `--cert`, PEM.
+    /// Client private key file (PEM).
     #[arg(
         long = "key",
         global = true,
@@ -66,45 +66,43 @@ pub(crate) struct Global {
         requires = "client_cert"
     )]
     pub(crate) client_key: Option<PathBuf>,
-    /// Certificate authorities trusted to vouch for the server, PEM; the system's without it.
+    /// CA bundle for verifying servers (PEM). Defaults to the system roots.
     #[arg(long = "cacert", global = true, value_name = "FILE")]
     pub(crate) trusted_ca: Option<PathBuf>,
-    /// Log in as this user; every request then carries a token.
+    /// User name and password for authentication.
     #[arg(long, global = true, value_name = "NAME:PASSWORD", value_parser = user)]
     pub(crate) user: Option<(String, String)>,
-    /// Print figures with full precision.
+    /// Print results with full precision.
     #[arg(long, global = true)]
     pub(crate) precise: bool,
-    /// Record throughput and latency over time, per `--sample-interval`, by when requests ended.
+    /// Report throughput and latency for each `--sample-interval`, by request completion time.
     #[arg(long, global = true)]
     pub(crate) sample: bool,
-    /// Length of a sample; 100ms shows pauses. (Not in etcd's benchmark, which takes 1s.)
+    /// Sampling interval; use 100ms to reveal pauses. (Fixed at 1s in etcd's benchmark.)
     #[arg(long, global = true, default_value = "1s", value_parser = positive_duration)]
     pub(crate) sample_interval: Duration,
-    /// Time limit for making a connection; 0 is none.
+    /// Connection timeout (0 is no timeout).
     #[arg(long, global = true, default_value = "0s", value_parser = duration)]
     pub(crate) dial_timeout: Duration,
-    /// Form of the report. (Not in etcd's benchmark.)
+    /// Report format. (Not in etcd's benchmark.)
     #[arg(long, global = true, value_enum, default_value_t = Output::Text)]
     pub(crate) output: Output,
-    /// Report CPU time, memory and written bytes of this process (the server) per operation, from
-    /// /proc; of several (the members of a cluster), comma separated, their sum, and in JSON each.
-    /// (Not in etcd's benchmark.)
+    /// Comma-separated server PIDs whose CPU time, memory and disk writes to report, from /proc.
+    /// Text output shows the total; JSON also shows each process. (Not in etcd's benchmark.)
     #[arg(long, global = true, value_delimiter = ',')]
     pub(crate) server_pid: Vec<u32>,
-    /// Threads of the client. One keeps the client cheap; more are for servers it cannot
-    /// saturate. (Not in etcd's benchmark.)
+    /// Number of client threads. Increase it if one cannot saturate the server. (Not in etcd's
+    /// benchmark.)
     #[arg(long, global = true, default_value_t = 1, value_parser = at_least_one)]
     pub(crate) threads: usize,
-    /// Seed of random keys and values; without it every run draws others. (Not in etcd's
-    /// benchmark.)
+    /// Seed for generated keys and values; random by default. (Not in etcd's benchmark.)
     #[arg(long, global = true)]
     pub(crate) seed: Option<u64>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Output {
-    /// etcd's report.
+    /// The text format of etcd's benchmark.
     Text,
     /// One JSON object with times in microseconds.
     Json,
@@ -120,17 +118,16 @@ pub(crate) enum Command {
     TxnPut(TxnPutArgs),
     /// Benchmark watch latency: the time from a write to its watch event.
     ///
-    /// Prints the puts, the events counted from the end of their put (as etcd's benchmark does: an
-    /// event that arrives before the put's answer counts as 0), and the events counted from the
-    /// start of their put.
+    /// Reports put latency, and event latency from both the end and the start of the put. As in
+    /// etcd's benchmark, an event that arrives before the put response counts as 0 from the end.
     WatchLatency(WatchLatencyArgs),
 }
 
 const RATE_HELP: &str = "Maximum requests per second (0 is no limit)";
-const RATE_LONG_HELP: &str = "Maximum requests per second (0 is no limit).\n\n\
-    With a rate the load is open: request i is due at i / rate, and its latency runs from when it \
-    was due, not from when a client was free to send it. A stall of the server therefore counts \
-    for every request it delayed (etcd's benchmark omits these).";
+const RATE_LONG_HELP: &str = "Maximum requests per second (0 is no limit).\n\nA rate makes the load open-loop: request \
+         i is scheduled at i / rate, and its latency is measured from that time. Unlike etcd's \
+         benchmark, this avoids coordinated omission: a server stall counts against every request \
+         it delays.";
 
 #[derive(Debug, Args)]
 pub(crate) struct PutArgs {
@@ -151,7 +148,7 @@ pub(crate) struct PutArgs {
     /// Use sequential keys.
     #[arg(long)]
     pub(crate) sequential_keys: bool,
-    /// Prefix for keys, before the key-size bytes.
+    /// Key prefix, not counted in --key-size.
     #[arg(long, default_value = "")]
     pub(crate) prefix: String,
     /// Interval to compact the database (0 is never).
@@ -160,14 +157,14 @@ pub(crate) struct PutArgs {
     /// Delta between current revision and compact revision.
     #[arg(long, default_value_t = 1000)]
     pub(crate) compact_index_delta: i64,
-    /// Ask for HashKV at the end and print it.
+    /// Print the HashKV result after the run.
     #[arg(long)]
     pub(crate) check_hashkv: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct RangeArgs {
-    /// First key.
+    /// Key or range start (required unless --prefix or --key-space-size is set).
     #[arg(required_unless_present_any = ["prefix", "key_space_size"])]
     pub(crate) key: Option<String>,
     /// End of the range, exclusive.
@@ -178,7 +175,7 @@ pub(crate) struct RangeArgs {
     /// Total number of range requests.
     #[arg(long, default_value_t = 10_000)]
     pub(crate) total: u64,
-    /// Linearizable (l) or serializable (s).
+    /// Read consistency: linearizable (l) or serializable (s).
     #[arg(long, value_enum, default_value_t = Consistency::Linearizable)]
     pub(crate) consistency: Consistency,
     /// Maximum number of results of one range request (0 is no limit).
@@ -199,8 +196,8 @@ pub(crate) struct RangeArgs {
     /// Range over all keys with the given key as prefix.
     #[arg(long)]
     pub(crate) prefix: bool,
-    /// Read one random key per request, of those that `put --key-space-size` with the same
-    /// `--key-size` writes (0: read the given key). (Not in etcd's benchmark.)
+    /// Read a random key per request from the key space written by `put` with the same
+    /// --key-space-size and --key-size (0 reads KEY). (Not in etcd's benchmark.)
     #[arg(long, default_value_t = 0, conflicts_with_all = ["key", "end", "prefix", "paginate"])]
     pub(crate) key_space_size: u64,
     /// Size of the keys of `--key-space-size`, in bytes. (Not in etcd's benchmark.)
@@ -245,7 +242,7 @@ pub(crate) struct WatchLatencyArgs {
     /// Total watchers per stream.
     #[arg(long, default_value_t = 10, value_parser = at_least_one)]
     pub(crate) watchers_per_stream: usize,
-    /// Ask for the previous key-value with each event.
+    /// Request the previous key-value pair with each event.
     #[arg(long)]
     pub(crate) prevkv: bool,
     /// Total number of put requests.
@@ -278,7 +275,7 @@ fn user(text: &str) -> Result<(String, String), String> {
 
 fn positive_duration(text: &str) -> Result<Duration, String> {
     match duration(text) {
-        Ok(Duration::ZERO) => Err("must be longer than 0".to_owned()),
+        Ok(Duration::ZERO) => Err("must be greater than 0".to_owned()),
         other => other,
     }
 }

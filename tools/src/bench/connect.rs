@@ -43,7 +43,7 @@ async fn connect(endpoint: &str, global: &Global) -> anyhow::Result<Client> {
         ..Config::new([endpoint])
     })?;
     let connected = client.connect().await;
-    connected.with_context(|| format!("connecting to {endpoint}"))?;
+    connected.with_context(|| format!("failed to connect to {endpoint}"))?;
     Ok(client)
 }
 

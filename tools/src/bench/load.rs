@@ -97,17 +97,20 @@ impl Load {
             recorder: Mutex::new(self.recorder),
             progress: progress_bar(self.total),
         });
-        let pacer = start_pacer(&shared).context("starting the pacing thread")?;
+        let pacer = start_pacer(&shared).context("failed to start the rate limiter thread")?;
         let tasks: Vec<_> = clients
             .into_iter()
             .map(|client| tokio::spawn(drive(client, shared.clone())))
             .collect();
         for task in tasks {
-            task.await.context("a client ended early")?;
+            task.await.context("a client exited early")?;
         }
         if let Some(pacer) = pacer {
             // All requests were released, or the clients would still wait: it is about to end.
-            pacer.join().ok().context("the pacing thread panicked")?;
+            pacer
+                .join()
+                .ok()
+                .context("the rate limiter thread panicked")?;
         }
         shared.progress.finish_and_clear();
         let shared = Arc::into_inner(shared).context("a client is still running")?;

@@ -71,7 +71,11 @@ pub(super) async fn run(global: &Global, args: &PutArgs) -> anyhow::Result<Vec<R
         }
     }
     if args.check_hashkv {
-        report.hash_kv = Some(hash_kv(first, global).await.context("asking for HashKV")?);
+        report.hash_kv = Some(
+            hash_kv(first, global)
+                .await
+                .context("failed to get HashKV")?,
+        );
     }
     Ok(vec![report])
 }

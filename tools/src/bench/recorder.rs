@@ -52,7 +52,8 @@ impl Recorder {
     /// An empty recorder; with `sample_interval` it keeps a row per interval as well.
     pub(crate) fn new(sample_interval: Option<Duration>) -> anyhow::Result<Self> {
         Ok(Self {
-            latencies_ns: Histogram::new(SIGNIFICANT_DIGITS).context("making the histogram")?,
+            latencies_ns: Histogram::new(SIGNIFICANT_DIGITS)
+                .context("failed to create the histogram")?,
             total_ns: 0,
             fastest: None,
             slowest: Duration::ZERO,
@@ -91,7 +92,7 @@ impl Recorder {
     pub(crate) fn merge(&mut self, other: &Self) -> anyhow::Result<()> {
         self.latencies_ns
             .add(&other.latencies_ns)
-            .context("merging histograms")?;
+            .context("failed to merge histograms")?;
         self.total_ns += other.total_ns;
         self.fastest = match (self.fastest, other.fastest) {
             (Some(own), Some(other)) => Some(own.min(other)),

@@ -109,14 +109,15 @@ impl Snapshot {
     fn read(dir: PathBuf) -> anyhow::Result<Self> {
         let file = |name: &str| {
             let path = dir.join(name);
-            fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))
+            fs::read_to_string(&path).with_context(|| format!("failed to read {}", path.display()))
         };
         let ticks = rustix::param::clock_ticks_per_second();
         let (user, system) = cpu_times(&file("stat")?, ticks)
-            .with_context(|| format!("reading {}/stat", dir.display()))?;
+            .with_context(|| format!("failed to read {}/stat", dir.display()))?;
         let status = file("status")?;
         let memory = |name| {
-            kibibytes(&status, name).with_context(|| format!("reading {}/status", dir.display()))
+            kibibytes(&status, name)
+                .with_context(|| format!("failed to read {}/status", dir.display()))
         };
         Ok(Self {
             user,
@@ -156,7 +157,7 @@ fn kibibytes(status: &str, name: &str) -> anyhow::Result<u64> {
             return Ok(number.trim().parse::<u64>()?.saturating_mul(1024));
         }
     }
-    bail!("no row {name}")
+    bail!("missing field {name}")
 }
 
 /// The row `write_bytes` of `io`.

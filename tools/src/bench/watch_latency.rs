@@ -117,7 +117,7 @@ pub(super) async fn run(global: &Global, args: &WatchLatencyArgs) -> anyhow::Res
         putter
             .put(key.clone(), value.clone())
             .await
-            .context("a put failed; its events cannot be waited for")?;
+            .context("failed to put the watched key")?;
         puts.ended_ns[number].store(puts.now_ns(), Ordering::Release);
         recorder.record(began.elapsed(), started.elapsed());
     }
@@ -191,10 +191,10 @@ async fn open_stream(
         let answer = messages
             .next()
             .await?
-            .context("the server ended a watch stream")?;
+            .context("the server closed a watch stream")?;
         ensure!(
             answer.created && !answer.canceled,
-            "a watch was refused: {answer:?}"
+            "failed to create watch: {answer:?}"
         );
     }
     Ok(WatchStream {
@@ -219,7 +219,7 @@ async fn read_events(
     let mut seen = 0;
     while seen < expected {
         let message = stream.messages.next().await?;
-        let message = message.context("the server ended a watch stream")?;
+        let message = message.context("the server closed a watch stream")?;
         let now_ns = puts.now_ns();
         let ended = stream.started.elapsed();
         if message.canceled {
@@ -241,8 +241,9 @@ async fn read_events(
             let since = usize::try_from(version - 1)
                 .ok()
                 .and_then(|n| puts.since(n, now_ns));
-            let (from_start, from_end) =
-                since.with_context(|| format!("an event of version {version}, never put"))?;
+            let (from_start, from_end) = since.with_context(|| {
+                format!("received an event for version {version}, which this run did not write")
+            })?;
             events.from_put_start.record(from_start, ended);
             events.from_put_end.record(from_end, ended);
             seen += 1;

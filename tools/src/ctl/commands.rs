@@ -34,7 +34,7 @@ use super::output::say;
 use super::turns::elect::Elect;
 use super::turns::lock::Lock;
 
-/// Control a cluster of etcd or Varve.
+/// A command-line client for etcd and Varve, compatible with etcdctl.
 #[derive(Debug, Parser)]
 #[command(name = "varvectl", arg_required_else_help = true)]
 pub(crate) struct Cli {
@@ -46,66 +46,89 @@ pub(crate) struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Read a key or a range of keys.
+    /// Get a key or a range of keys.
     Get(Get),
-    /// Store a value.
+    /// Set the value of a key.
     Put(Put),
     /// Delete a key or a range of keys.
     Del(Del),
-    /// Compare, then do one of two lists of requests, all at once.
+    /// Run an atomic transaction from standard input.
+    ///
+    /// The input has three sections, each ended by an empty line: comparisons, requests to run if
+    /// all comparisons succeed, and requests to run otherwise.
+    ///
+    /// A comparison tests the `value`, `mod`, `create`, `version` or `lease` of a key, for example
+    /// `mod("key1") > "0"`. Requests are `get`, `put` and `del`, with their usual flags.
     Txn(Txn),
-    /// Show changes as they come.
+    /// Watch a key or a range of keys for changes.
+    ///
+    /// A command after `--` runs for each event, with ETCD_WATCH_REVISION, ETCD_WATCH_EVENT_TYPE,
+    /// ETCD_WATCH_KEY and ETCD_WATCH_VALUE set. Omit KEY when using --interactive, or when
+    /// ETCDCTL_WATCH_KEY (and optionally ETCDCTL_WATCH_RANGE_END) is set.
     Watch(Watch),
-    /// Show every revision of a key, and what changed.
+    /// Show the uncompacted revisions of a key as diffs.
     History(History),
-    /// Remove history up to a revision.
+    /// Compact the key history up to a revision.
     Compaction(Compaction),
-    /// Grant, show, keep and revoke leases.
+    /// Grant, inspect, renew and revoke leases.
     Lease(Lease),
 
-    /// Find out what is wrong with a cluster, what takes its space, and what to do.
+    /// Diagnose cluster problems and suggest fixes.
+    ///
+    /// Checks members, alarms, versions, disks, clocks, certificates and space usage. Exits with 1
+    /// if a problem needs attention.
     Doctor(Doctor),
-    /// Show requests, latencies and lag of each member, live.
+    /// Show live request rates, latency and lag for each member.
+    ///
+    /// Refreshes until Ctrl-C on a terminal, and prints once otherwise. The p99 columns show the
+    /// upper bound of a histogram bucket.
     Top(Top),
-    /// Show the cluster in a browser.
+    /// Serve the web console for a cluster.
+    ///
+    /// Prints a URL that contains a random access token. Anyone with that URL can access the
+    /// cluster with this command's client certificate. Users with passwords sign in through the
+    /// browser.
     Console(Console),
-    /// Health, status and hash of each server.
+    /// Show the health, status or hash of endpoints.
     Endpoint(Endpoint),
     /// List, add, remove, update and promote members.
     Member(Member),
-    /// List and clear alarms.
+    /// List and disarm alarms.
     Alarm(Alarm),
-    /// Give unused space of databases back.
+    /// Defragment member databases to reclaim disk space.
     Defrag(Defrag),
-    /// Save a member's database to a file.
+    /// Save, inspect and restore snapshots.
     Snapshot(Snapshot),
-    /// Hand the leadership to another member.
+    /// Transfer leadership to another member.
     MoveLeader(MoveLeader),
-    /// Prepare the way back to an older release.
+    /// Downgrade the cluster version.
     Downgrade(Downgrade),
-    /// Measure how a cluster does under a known load.
+    /// Test cluster performance and memory usage.
     Check(Check),
 
-    /// Keep another cluster's keys like those of this one.
+    /// Continuously mirror keys to another cluster.
     MakeMirror(MakeMirror),
 
-    /// Whether clients have to say who they are.
+    /// Enable, disable or check authentication.
     Auth(Auth),
-    /// Add, show and delete users, and give them roles.
+    /// Manage users and their roles.
     User(User),
-    /// Add, show and delete roles, and say what they may do.
+    /// Manage roles and their permissions.
     Role(Role),
 
-    /// Hold a lock, while a command runs or until a signal.
+    /// Acquire a named lock.
+    ///
+    /// Without a command, prints the lock key and holds the lock until SIGINT or SIGTERM. Otherwise
+    /// runs the command with ETCD_LOCK_KEY and ETCD_LOCK_REV set, and exits with its exit code.
     Lock(Lock),
-    /// Stand for election, or show who leads.
+    /// Campaign in or observe a leader election.
     Elect(Elect),
-    /// Print a script that completes command lines.
+    /// Generate a shell completion script.
     Completion {
-        /// The shell that reads it.
+        /// Shell to generate the script for.
         shell: Shell,
     },
-    /// Print the flags that all commands have.
+    /// List the global flags.
     Options,
     /// Print the version.
     Version,

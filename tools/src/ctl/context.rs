@@ -97,7 +97,7 @@ impl Context {
         let mut answers = Vec::new();
         for (endpoint, answer, reason) in join_all(asked).await {
             if let Some(reason) = reason {
-                tell(format_args!("{endpoint} was not reached: {reason}"))?;
+                tell(format_args!("failed to connect to {endpoint}: {reason}"))?;
             }
             answers.push((endpoint, answer));
         }
@@ -114,7 +114,7 @@ pub(crate) fn checked<T>(client: &Client, answer: Result<T, Error>) -> Result<T,
     if error.code() == Some(Code::DeadlineExceeded)
         && let Some(reason) = client.unreachable()
     {
-        tell(format_args!("no server was reached: {reason}"))?;
+        tell(format_args!("failed to connect to any endpoint: {reason}"))?;
     }
     Err(error.into())
 }

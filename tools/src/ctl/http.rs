@@ -77,7 +77,7 @@ impl Http {
             })
         };
         let reply = tokio::time::timeout(self.timeout, asking).await;
-        let reply = reply.unwrap_or_else(|_| Err("it took too long".into()));
+        let reply = reply.unwrap_or_else(|_| Err("request timed out".into()));
         reply.map_err(|error: Error| error.to_string())
     }
 }
@@ -96,7 +96,7 @@ where
     let body = String::from_utf8_lossy(&body).into_owned();
     match head.status {
         StatusCode::OK => {}
-        StatusCode::NOT_FOUND => return Err("it has no such page".into()),
+        StatusCode::NOT_FOUND => return Err("not supported by this server (HTTP 404)".into()),
         status => return Err(format!("{status}: {}", body.trim_end()).into()),
     }
     let date = head.headers.get(header::DATE);

@@ -10,22 +10,23 @@ use crate::flags::{self, Syntax};
 
 const EXAMPLES: &str = "\
 Examples:
-  etcd-dump-db info /var/lib/etcd                      sizes, buckets, revisions, consistent index
+  etcd-dump-db info /var/lib/etcd
   etcd-dump-db iterate-bucket --decode --limit 10 /var/lib/etcd key
   etcd-dump-db iterate-bucket --decode --json snapshot.db lease | jq .ttl
-  etcd-dump-db hash-kv --rev 1234 /var/lib/etcd        as etcdctl endpoint hashkv, without the server
-  etcd-dump-db check /backup/member/snap/db            exit 1, file and offset, if it is damaged
-  etcd-dump-db scan-keys damaged.db 0                  rows from every page that can be read
+  etcd-dump-db hash-kv --rev 1234 /var/lib/etcd   # offline `endpoint hashkv`
+  etcd-dump-db check /backup/member/snap/db       # check for corruption
+  etcd-dump-db scan-keys corrupt.db 0             # salvage readable keys
 
-A path is a data directory, a snapshot directory or a file (db, .snap.db, or one that snapshot save wrote).
-Nothing is written or locked: the member may be running.
-Exit code: 0, 1 when the file is damaged or cannot be read, 2 for a wrong command line.";
+PATH is a data directory, a snapshot directory, or a db, .snap.db or saved snapshot file.
+Files are not modified or locked, so the member may be running.
+Exit codes: 0 success, 1 corrupt or unreadable data, 2 usage error.";
 
-/// Prints what stands in the database of an etcd or Varve member.
+/// Inspect the database of an etcd or Varve member.
 #[derive(Debug, Parser)]
 #[command(name = "etcd-dump-db", version, after_help = EXAMPLES)]
 pub struct Cli {
-    /// How long to try again when a running member changes the file while it is read; 0 for ever
+    /// Time to keep retrying if a running member modifies the file during a read (0 retries
+    /// indefinitely)
     #[arg(long, global = true, value_name = "DURATION", default_value = "10s", value_parser = duration)]
     pub(super) timeout: Duration,
 
@@ -43,71 +44,71 @@ impl Cli {
 /// What to print.
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
-    /// Names of all buckets
+    /// List all buckets
     ListBucket {
-        /// Data directory or file
+        /// Data directory or database file
         path: PathBuf,
-        /// One JSON object a bucket, with its counts
+        /// Print one JSON object per bucket, with statistics
         #[arg(long)]
         json: bool,
     },
-    /// Keys and values of a bucket, last first
+    /// List a bucket's key-value pairs in reverse order
     IterateBucket(Iterate),
-    /// Rows of the key space from a revision on, from every page that can be read: also stale ones, also
-    /// of a file that is damaged
+    /// Scan all readable pages for key revisions, including stale ones; works on corrupt files
     ScanKeys {
-        /// Data directory or file
+        /// Data directory or database file
         path: PathBuf,
         /// First revision to show; 0 for all
         start_revision: i64,
     },
-    /// Hash of all buckets, as etcd's Hash request gives
+    /// Compute the hash of all buckets, like etcd's Hash RPC
     Hash {
-        /// Data directory or file
+        /// Data directory or database file
         path: PathBuf,
     },
-    /// Hash of the key space at a revision, as etcd's HashKV request gives
+    /// Compute the key-value history hash at a revision, like etcd's HashKV RPC
     HashKv {
-        /// Data directory or file
+        /// Data directory or database file
         path: PathBuf,
-        /// Revision to hash at; 0 for the newest
+        /// Maximum revision to hash (0 is the latest)
         #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(i64).range(0..))]
         rev: i64,
     },
-    /// Sizes, buckets, revisions, consistent index
+    /// Show sizes, buckets, revisions and the consistent index
     Info {
-        /// Data directory or file
+        /// Data directory or database file
         path: PathBuf,
-        /// One JSON object
+        /// Print the result as JSON
         #[arg(long)]
         json: bool,
     },
-    /// Check metas, pages, trees, free pages and rows; exit 1 with file and offset of each fault
+    /// Check meta pages, trees, the freelist and records; report the file and offset of any
+    /// corruption
     Check {
-        /// Data directory or file
+        /// Data directory or database file
         path: PathBuf,
-        /// One JSON object
+        /// Print the result as JSON
         #[arg(long)]
         json: bool,
     },
-    /// A line for each page, as bbolt pages prints
+    /// List all pages, like `bbolt pages`
     Pages {
-        /// Data directory or file
+        /// Data directory or database file
         path: PathBuf,
     },
-    /// Content of pages, as bbolt page prints
+    /// Print the contents of pages, like `bbolt page`
     Page {
-        /// Data directory or file
+        /// Data directory or database file
         path: PathBuf,
-        /// Numbers of the pages
+        /// Page IDs
         #[arg(required = true, value_name = "ID")]
         ids: Vec<u64>,
     },
-    /// The pages of each bucket, as they hang together
+    /// Print the page tree of each bucket
     Tree {
-        /// Data directory or file
+        /// Data directory or database file
         path: PathBuf,
-        /// Only this bucket
+        /// Bucket to show [default: all]
         bucket: Option<String>,
     },
 }
@@ -115,17 +116,17 @@ pub(super) enum Command {
 /// What to show of a bucket.
 #[derive(Args, Debug)]
 pub(super) struct Iterate {
-    /// Data directory or file
+    /// Data directory or database file
     pub(super) path: PathBuf,
     /// Name of the bucket
     pub(super) bucket: String,
-    /// Number of pairs to show at most; 0 for all
+    /// Maximum number of key-value pairs (0 is no limit)
     #[arg(long, default_value_t = 0)]
     pub(super) limit: u64,
-    /// Decode what etcd keeps in its buckets
+    /// Decode etcd's protobuf records
     #[arg(long)]
     pub(super) decode: bool,
-    /// One JSON object a pair
+    /// Print one JSON object per key-value pair
     #[arg(long)]
     pub(super) json: bool,
 }

@@ -68,7 +68,7 @@ pub(super) fn run(file: &DbFile, json: bool, console: &mut Console<'_>) -> Resul
     let digest = digest(&*file.open()?, console)?;
     if digest == Some(false) {
         verdict.faults.push(format!(
-            "{}: the SHA-256 at its end is not that of what stands before",
+            "{}: SHA-256 checksum mismatch",
             file.path.display()
         ));
     }
@@ -145,7 +145,7 @@ fn row_fault(key: &[u8], value: &[u8]) -> Option<String> {
     };
     let kv = match KeyValue::decode(value) {
         Ok(kv) => kv,
-        Err(e) => return Some(format!("its value is no record: {e}")),
+        Err(e) => return Some(format!("failed to decode value: {e}")),
     };
     let main = row.revision.main;
     // Of what was deleted only the key is kept; `snapshot restore --bump-revision` writes nothing at all.
@@ -153,7 +153,7 @@ fn row_fault(key: &[u8], value: &[u8]) -> Option<String> {
         return None;
     }
     let found = kv.mod_revision;
-    Some(format!("its record is of revision {found}, not {main}"))
+    Some(format!("record has revision {found}, expected {main}"))
 }
 
 /// Whether the digest behind a snapshot is right; none when there is none.

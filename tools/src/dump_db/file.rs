@@ -78,7 +78,7 @@ impl DbFile {
             path.to_path_buf(),
         ];
         let meta = |path: &Path| std::fs::metadata(path);
-        let given = meta(path).with_context(|| format!("cannot look at {}", path.display()))?;
+        let given = meta(path).with_context(|| format!("failed to access {}", path.display()))?;
         let found = places.into_iter().find(|place| match meta(place) {
             Ok(meta) => meta.is_file(),
             Err(_) => false,
@@ -93,7 +93,7 @@ impl DbFile {
             None if given.is_dir() => {
                 let below = path.join("member/snap/db");
                 bail!(
-                    "there is no database in {}: {} does not exist",
+                    "no database found in {}: {} does not exist",
                     path.display(),
                     below.display()
                 )
@@ -130,7 +130,7 @@ impl DbFile {
     ) -> Result<T> {
         if self.store.is_some() {
             bail!(
-                "{} is a store of the engine lsm, which has no pages",
+                "{} uses the LSM engine, which has no pages",
                 self.path.display()
             );
         }
@@ -144,8 +144,7 @@ impl DbFile {
             changes += 1;
             if !self.timeout.is_zero() && started.elapsed() >= self.timeout {
                 bail!(
-                    "{} changed while it was read, {changes} times in {:.1} s; \
-                     a longer --timeout may help, a copy of the file or a snapshot will",
+                    "{} changed during the read ({changes} times in {:.1} s); increase --timeout, or use a snapshot or a copy of the file",
                     self.path.display(),
                     started.elapsed().as_secs_f64(),
                 );
@@ -185,7 +184,7 @@ impl DbFile {
     /// The file as it is now under its name.
     pub(super) fn open(&self) -> Result<Arc<dyn File>> {
         let file = LookFs::shared().open(&self.path, OpenOptions::read_only());
-        let file = file.with_context(|| format!("cannot open {}", self.path.display()))?;
+        let file = file.with_context(|| format!("failed to open {}", self.path.display()))?;
         Ok(file.into())
     }
 }

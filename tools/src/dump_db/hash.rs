@@ -110,7 +110,9 @@ impl Bounds {
         })?;
         let main = |key: Bytes| -> Result<i64> {
             let row = RowKey::decode(&key);
-            let row = row.with_context(|| format!("bucket key of {}", file.path.display()))?;
+            let row = row.with_context(|| {
+                format!("failed to read the key bucket of {}", file.path.display())
+            })?;
             Ok(row.revision.main)
         };
         let compacted = compactions

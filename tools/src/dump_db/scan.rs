@@ -28,7 +28,7 @@ pub(super) fn run(db: &DbFile, start: i64, console: &mut Console<'_>) -> Result<
     let page_size = page_size(&*file);
     if page_size.is_none() {
         console.note(&format_args!(
-            "{} has no valid meta page; taking its pages for {USUAL_PAGE_SIZE} bytes each",
+            "{} has no valid meta page; assuming a page size of {USUAL_PAGE_SIZE} bytes",
             db.path.display()
         ))?;
     }

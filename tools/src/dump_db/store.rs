@@ -30,7 +30,7 @@ pub(crate) fn newest_store(path: &Path) -> Result<Option<PathBuf>> {
         let Ok(names) = dir.read_dir() else { continue };
         let mut newest = None;
         for name in names {
-            let name = name.with_context(|| format!("cannot list {}", dir.display()))?;
+            let name = name.with_context(|| format!("failed to list {}", dir.display()))?;
             let name = name.file_name();
             let is_number = |name: &str| {
                 name.len() == 16 && name.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'))
@@ -141,7 +141,7 @@ impl Store {
 
     /// Names and lengths.
     fn files(&self) -> Result<Vec<(PathBuf, u64)>> {
-        let place = || format!("cannot list {}", self.dir.display());
+        let place = || format!("failed to list {}", self.dir.display());
         let mut files = Vec::new();
         for entry in self.dir.read_dir().with_context(place)? {
             let entry = entry.with_context(place)?;

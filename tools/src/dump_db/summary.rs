@@ -201,7 +201,7 @@ impl Summary {
                 let (files, live) = (sizes.segments, sizes.live_bytes);
                 writeln!(
                     console.out,
-                    "  size        {bytes} bytes, {files} files with pairs, {live} bytes in use"
+                    "  size        {bytes} bytes, {files} segment files, {live} bytes in use"
                 )?;
             }
             (None, None) => {
@@ -224,7 +224,7 @@ impl Summary {
         writeln!(console.out, "  revisions   {revisions}")?;
         if let Some(finished) = self.finished_compaction.or(self.scheduled_compaction) {
             let pending = self.scheduled_compaction.filter(|at| *at > finished);
-            let pending = pending.map(|at| format!(", to {at} not finished"));
+            let pending = pending.map(|at| format!(", compaction to {at} pending"));
             writeln!(
                 console.out,
                 "  compacted   {finished}{}",

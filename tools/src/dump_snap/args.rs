@@ -8,15 +8,15 @@ use crate::flags::{self, Syntax};
 
 const EXAMPLES: &str = "\
 Examples:
-  etcd-dump-snap /var/lib/etcd                         every snapshot of a member
+  etcd-dump-snap /var/lib/etcd                  # all snapshots of a member
   etcd-dump-snap --v2-store 0000000000000002-0000000000000037.snap
   etcd-dump-snap --json /var/lib/etcd | jq .members
-  etcd-dump-snap --verify /backup/member/snap          exit 1 if a file is damaged
+  etcd-dump-snap --verify /backup/member/snap   # check for corruption
 
-Nothing is written, locked or renamed: the member may be running.
-Exit code: 0, 1 when a file is damaged or cannot be read, 2 for a wrong command line.";
+Files are not modified or locked, so the member may be running.
+Exit codes: 0 success, 1 corrupt or unreadable data, 2 usage error.";
 
-/// Prints what stands in the raft snapshots of an etcd or Varve member.
+/// Inspect the Raft snapshots of an etcd or Varve member.
 #[derive(Debug, Parser)]
 #[command(name = "etcd-dump-snap", version, after_help = EXAMPLES)]
 pub struct Cli {
@@ -24,19 +24,19 @@ pub struct Cli {
     #[arg(value_name = "PATH", required = true)]
     pub(super) paths: Vec<PathBuf>,
 
-    /// Directory of the log, to tell which snapshots it knows [default: member/wal beside member/snap]
+    /// WAL directory, used to check which snapshots the WAL records [default: member/wal]
     #[arg(long, value_name = "DIR")]
     pub(super) wal_dir: Option<PathBuf>,
 
-    /// Print the tree of the v2 store as well
+    /// Also print the v2 store tree
     #[arg(long)]
     pub(super) v2_store: bool,
 
-    /// One JSON object a file
+    /// Print one JSON object per file
     #[arg(long)]
     pub(super) json: bool,
 
-    /// One line a file, exit 1 when one is damaged
+    /// Print a one-line integrity result per file; exit with 1 if any is corrupt
     #[arg(long, conflicts_with = "v2_store")]
     pub(super) verify: bool,
 }

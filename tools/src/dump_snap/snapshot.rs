@@ -38,7 +38,7 @@ impl Snapshot {
     pub(super) fn read(fs: &DynFs, file: &Path, known: Option<&[walpb::Snapshot]>) -> Result<Self> {
         let bytes = fs
             .read(file)
-            .with_context(|| format!("cannot read {}", file.display()))?;
+            .with_context(|| format!("failed to read {}", file.display()))?;
         Ok(Self::of(bytes.into(), file, known))
     }
 
@@ -76,7 +76,9 @@ impl Snapshot {
             Err(flaw) => Some(flaw.clone()),
             Ok(Content { misnamed: true, .. }) => {
                 let path = self.path.display();
-                Some(format!("{path}: the name is that of another snapshot"))
+                Some(format!(
+                    "{path}: file name does not match the snapshot's term and index"
+                ))
             }
             Ok(Content {
                 store: Some(Err(flaw)),
@@ -109,11 +111,11 @@ impl Snapshot {
         } = &content.snapshot.metadata;
         writeln!(console.out, "  covers    index {index}, term {term}")?;
         let known = match self.in_log {
-            Some(true) => "knows it",
-            Some(false) => "does not know it",
-            None => "not looked at",
+            Some(true) => "recorded",
+            Some(false) => "not recorded",
+            None => "not checked",
         };
-        writeln!(console.out, "  log       {known}")?;
+        writeln!(console.out, "  WAL       {known}")?;
         for (name, ids) in [
             ("voters", &conf_state.voters),
             ("learners", &conf_state.learners),

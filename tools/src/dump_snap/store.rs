@@ -20,7 +20,7 @@ impl Store {
         let tree = V2Store::from_json(data).map_err(|e| e.to_string())?;
         // The ids of cluster and member are those of the log.
         let cluster = Cluster::from_v2(&tree, 0, 0);
-        let cluster = cluster.map_err(|e| format!("a member does not parse: {e}"))?;
+        let cluster = cluster.map_err(|e| format!("failed to parse member: {e}"))?;
         Ok(Self { tree, cluster })
     }
 

@@ -8,39 +8,39 @@ use crate::flags::{self, Syntax};
 
 const EXAMPLES: &str = "\
 Examples:
-  etcd-dump-wal /var/lib/etcd                          everything after the newest snapshot
+  etcd-dump-wal /var/lib/etcd                           # entries after the latest snapshot
   etcd-dump-wal --start-index 1 --entry-type IRRPut /var/lib/etcd
   etcd-dump-wal --key-prefix /registry/pods/ --json /var/lib/etcd | jq .request
   etcd-dump-wal --request-type lease_grant,lease_revoke /var/lib/etcd
-  etcd-dump-wal --stat /var/lib/etcd                   who fills the log
-  etcd-dump-wal --verify --wal-dir /backup/member/wal  exit 1, file and offset, if it is damaged
-  etcd-dump-wal --raw /var/lib/etcd                    every record, also those a start passes over
+  etcd-dump-wal --stat /var/lib/etcd                    # usage by request type
+  etcd-dump-wal --verify --wal-dir /backup/member/wal   # check for corruption
+  etcd-dump-wal --raw /var/lib/etcd                     # all records
 
-Nothing is written or locked: the member may be running.
-Exit code: 0, 1 when the log is damaged or cannot be read, 2 for a wrong command line.";
+Files are not modified or locked, so the member may be running.
+Exit codes: 0 success, 1 corrupt or unreadable data, 2 usage error.";
 
-/// Prints what stands in the write-ahead log of an etcd or Varve member.
+/// Inspect the write-ahead log (WAL) of an etcd or Varve member.
 #[derive(Debug, Parser)]
 #[command(name = "etcd-dump-wal", version, after_help = EXAMPLES)]
 pub struct Cli {
-    /// Data directory of the member; the log is in member/wal below it
+    /// Data directory of the member (required unless --wal-dir is set)
     #[arg(value_name = "DATA_DIR", required_unless_present = "wal_dir")]
     pub(super) data_dir: Option<PathBuf>,
 
-    /// Directory of the log, when it is not below the data directory
+    /// WAL directory [default: member/wal in the data directory]
     #[arg(long, value_name = "DIR")]
     wal_dir: Option<PathBuf>,
 
-    /// First index to show, itself included (etcd-dump-logs of 3.5 and 3.6 begins one later) [default: the
-    /// one after the newest snapshot]
+    /// First index to show, inclusive (exclusive in etcd-dump-logs 3.5 and 3.6) [default: the index
+    /// after the latest snapshot]
     #[arg(long, value_name = "INDEX")]
     pub(super) start_index: Option<u64>,
 
-    /// Index to stop before, itself left out
+    /// Index to stop at, exclusive
     #[arg(long, value_name = "INDEX")]
     pub(super) end_index: Option<u64>,
 
-    /// Name of the .snap file to start from [default: the newest the log knows]
+    /// Name of the .snap file to start from [default: the latest one recorded in the WAL]
     #[arg(
         long,
         value_name = "FILE",
@@ -60,31 +60,31 @@ pub struct Cli {
     #[arg(long, value_name = "TYPES", value_delimiter = ',')]
     pub(super) request_type: Vec<String>,
 
-    /// Show only requests that touch keys beginning with this
+    /// Show only requests that affect keys with this prefix
     #[arg(long, value_name = "PREFIX")]
     pub(super) key_prefix: Option<String>,
 
-    /// Command that decodes entries: gets each as a line of hex, answers with a line STATUS|TEXT
+    /// External decoder that reads one hex-encoded entry per line and writes STATUS|TEXT lines
     #[arg(long, value_name = "COMMAND", conflicts_with = "json")]
     pub(super) stream_decoder: Option<String>,
 
-    /// Add the member to each conf change
+    /// Show member details with each configuration change
     #[arg(long, conflicts_with_all = ["raw", "json", "stat", "verify"])]
     pub(super) members: bool,
 
-    /// Every record of the log as it is, also those that later ones override
+    /// Print every WAL record, including superseded ones
     #[arg(long, conflicts_with_all = ["start_snap", "stream_decoder", "entry_type", "request_type", "key_prefix"])]
     raw: bool,
 
-    /// One JSON object a line
+    /// Print one JSON object per line
     #[arg(long)]
     pub(super) json: bool,
 
-    /// Count entries and bytes by request, and how segments are used
+    /// Show entry counts and sizes by request type, and segment usage
     #[arg(long, conflicts_with_all = ["raw", "stream_decoder"])]
     stat: bool,
 
-    /// Check checksums, order of indexes and terms; exit 1 with file and offset when something is wrong
+    /// Verify checksums, indexes and terms; report the file and offset of any corruption
     #[arg(long, conflicts_with_all = ["raw", "stat", "stream_decoder", "start_index", "end_index",
         "start_snap", "entry_type", "request_type", "key_prefix"])]
     verify: bool,

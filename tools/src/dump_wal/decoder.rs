@@ -23,21 +23,23 @@ impl StreamDecoder {
     /// Starts a command; arguments are separated by blanks.
     pub(super) fn start(command: &str) -> Result<Self> {
         let mut words = command.split_ascii_whitespace();
-        let program = words.next().context("--stream-decoder names no program")?;
+        let program = words
+            .next()
+            .context("--stream-decoder requires a command")?;
         let mut child = Command::new(program)
             .args(words)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
-            .with_context(|| format!("the stream decoder {program} does not start"))?;
+            .with_context(|| format!("failed to start stream decoder {program}"))?;
         let input = child
             .stdin
             .take()
-            .context("the stream decoder has no input")?;
+            .context("failed to open the stream decoder's stdin")?;
         let output = child
             .stdout
             .take()
-            .context("the stream decoder has no output")?;
+            .context("failed to open the stream decoder's stdout")?;
         Ok(Self {
             child,
             input,
@@ -50,16 +52,16 @@ impl StreamDecoder {
         line.push('\n');
         self.input
             .write_all(line.as_bytes())
-            .context("the stream decoder takes no more input")?;
+            .context("failed to write to the stream decoder")?;
         self.input.flush()?;
         let mut answer = Vec::new();
         if self
             .output
             .read_until(b'\n', &mut answer)
-            .context("the stream decoder's answer")?
+            .context("failed to read from the stream decoder")?
             == 0
         {
-            bail!("the stream decoder ended before the entries did");
+            bail!("the stream decoder exited before decoding all entries");
         }
         Ok(split(
             String::from_utf8_lossy(&answer).trim_end_matches('\n'),
@@ -76,7 +78,7 @@ impl StreamDecoder {
         drop((input, output));
         let status = child
             .wait()
-            .context("the stream decoder cannot be waited for")?;
+            .context("failed to wait for the stream decoder")?;
         if !status.success() {
             bail!("the stream decoder failed: {status}");
         }

@@ -47,7 +47,7 @@ impl Filter {
         for name in &entry_types {
             if !ENTRY_TYPES.contains(&name.as_str()) {
                 bail!(
-                    "{name:?} is no entry type; known are {}",
+                    "unknown entry type {name:?}; valid types: {}",
                     ENTRY_TYPES.join(", ")
                 );
             }
@@ -56,7 +56,7 @@ impl Filter {
             if !is_request_type(name) {
                 let known: Vec<_> = request_types_known().collect();
                 bail!(
-                    "{name:?} is no request type; known are {}",
+                    "unknown request type {name:?}; valid types: {}",
                     known.join(", ")
                 );
             }

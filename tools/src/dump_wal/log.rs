@@ -62,7 +62,7 @@ impl Run {
     pub(super) fn place(&mut self, index: u64, count: usize) -> Result<usize, Flaw> {
         let base = *self.base.get_or_insert(index.saturating_sub(1));
         let Some(keep) = index.checked_sub(base).and_then(|n| n.checked_sub(1)) else {
-            return Err(format!("entry {index} goes back before {base}"));
+            return Err(format!("entry {index} precedes the start index {base}"));
         };
         let have = (count - self.from) as u64;
         if keep <= have {

@@ -52,7 +52,7 @@ impl Place {
         }
         for name in &listed.others {
             let note = format!(
-                "{} is not the name of a segment",
+                "{} is not a valid WAL segment name",
                 place.wal.join(name).display()
             );
             place.notes.push(note);
@@ -64,7 +64,7 @@ impl Place {
         {
             let oldest = oldest.path_in(&place.wal);
             place.missing = Some(format!(
-                "no segment stands before {}, and no snapshot makes up for it",
+                "WAL segments before {} are missing and no snapshot covers them",
                 oldest.display()
             ));
         }
@@ -73,7 +73,7 @@ impl Place {
             let path = |segment: SegmentName| segment.path_in(&place.wal);
             if place.can_start_from(newest) {
                 let newest = path(newest);
-                let note = format!("what stands before {} is left over", newest.display());
+                let note = format!("WAL segments before {} are obsolete", newest.display());
                 place.notes.push(note);
             } else {
                 place.missing = Some(steady::gap(&path(before), &path(after)));
@@ -86,7 +86,7 @@ impl Place {
     fn list(&self) -> Result<Listed> {
         let names = self.fs.read_dir(&self.wal);
         let names =
-            names.with_context(|| format!("no log can be read in {}", self.wal.display()))?;
+            names.with_context(|| format!("failed to read the WAL in {}", self.wal.display()))?;
         let mut listed = Listed::default();
         for name in names {
             match SegmentName::parse(&name) {

@@ -35,7 +35,7 @@ impl Start {
             let path = snapshotter.dir().join(name);
             let snapshot = snapshotter
                 .read(&path)
-                .context("the start snapshot cannot be read")?;
+                .context("failed to read the start snapshot")?;
             let meta = snapshot.metadata;
             let (term, index, conf_state) = (meta.term, meta.index, meta.conf_state);
             return Ok(Self::Snapshot {

@@ -42,15 +42,17 @@ impl Stop {
     pub(super) fn report(&self, console: &mut Console<'_>) -> Result<bool> {
         match self {
             Self::Torn(why) => {
-                console.note(&format_args!("the log ends in an unfinished record: {why}"))?;
+                console.note(&format_args!(
+                    "the WAL ends with an incomplete record: {why}"
+                ))?;
                 Ok(true)
             }
             Self::Growing(why) => {
-                console.note(&format_args!("the log is being written: {why}"))?;
+                console.note(&format_args!("the WAL is being written: {why}"))?;
                 Ok(true)
             }
             Self::Damage(why) => {
-                console.complain(&format_args!("nothing after this can be trusted: {why}"))?;
+                console.complain(&format_args!("the WAL is corrupt from this point: {why}"))?;
                 Ok(false)
             }
         }
@@ -139,7 +141,7 @@ impl<'a> Steady<'a> {
         let mut between = after_last.take_while(|(_, path)| **path < *next);
         between.next().map(|(_, path)| {
             format!(
-                "{} holds no record at offset 0: a segment begins with a checksum",
+                "{} is missing its initial checksum record at offset 0",
                 path.display()
             )
         })
@@ -187,7 +189,7 @@ impl<'a> Steady<'a> {
             e if !persists => Stop::Growing(e.to_string()),
             e if !e.is_repairable() => Stop::Damage(e.to_string()),
             e if at_segment_head => Stop::Damage(format!(
-                "{e}; the head of a segment is on disk before the segment has its name"
+                "{e}; a crash cannot leave a segment header incomplete"
             )),
             e => Stop::Torn(e.to_string()),
         }
@@ -236,7 +238,7 @@ fn segments(reader: &ReadOnly) -> Vec<(SegmentName, Box<Path>)> {
 /// The word for a gap in the sequence of segments.
 pub(super) fn gap(before: &Path, after: &Path) -> String {
     format!(
-        "{} is followed by {}: what stood between is missing",
+        "WAL segments are missing between {} and {}",
         before.display(),
         file_name(after)
     )

@@ -147,12 +147,12 @@ impl Checker {
     fn segment_name(&self, segment: &Path) -> Result<(), String> {
         let name = SegmentName::parse(&file_name(segment));
         let Some(SegmentName { sequence, index }) = name else {
-            return Err("the file has no segment's name".to_owned());
+            return Err("invalid WAL segment file name".to_owned());
         };
         if self.segment.is_none() {
             return match (sequence, index) {
                 (0, 1..) => Err(format!(
-                    "the first segment is named for index {index}, not 0"
+                    "the first segment's file name has index {index}, expected 0"
                 )),
                 _ => Ok(()),
             };
@@ -163,7 +163,7 @@ impl Checker {
             return Ok(());
         }
         Err(format!(
-            "the segment is named for index {index}, but what was saved before ends at {last}"
+            "the segment's file name has index {index}, but the previous segment ends at {last}"
         ))
     }
 
@@ -176,7 +176,10 @@ impl Checker {
             self.terms.clear();
         }
         let Some(keep) = index.checked_sub(self.first) else {
-            return Err(format!("entry {index} goes back before {}", self.first));
+            return Err(format!(
+                "entry {index} precedes the start index {}",
+                self.first
+            ));
         };
         let keep = usize::try_from(keep).map_err(|e| e.to_string())?;
         if keep > self.terms.len() {
@@ -193,13 +196,13 @@ impl Checker {
     fn state(&mut self, state: HardState) -> Result<(), String> {
         if state.term < self.state.term {
             return Err(format!(
-                "term falls from {} to {}",
+                "term decreases from {} to {}",
                 self.state.term, state.term
             ));
         }
         if state.commit < self.state.commit {
             return Err(format!(
-                "commit falls from {} to {}",
+                "commit index decreases from {} to {}",
                 self.state.commit, state.commit
             ));
         }
@@ -213,7 +216,7 @@ impl Checker {
             let commit = self.state.commit;
             let segment = self.segment.as_deref().unwrap_or(Path::new(""));
             return Err(format!(
-                "the log ends at {}:{} with entry {covered}, but entries to {commit} were committed",
+                "the WAL ends at {}:{} with entry {covered}, but the commit index is {commit}",
                 segment.display(),
                 self.end_offset
             ));

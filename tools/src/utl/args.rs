@@ -14,13 +14,13 @@ use crate::flags::values::duration;
 const EXAMPLES: &str = "\
 Examples:
   varveutl snapshot status backup.db -w table
-  varveutl snapshot restore backup.db --data-dir /var/lib/etcd      a new cluster of one member
-  varveutl snapshot restore backup.db --bump-revision 1000000000 --mark-compacted --data-dir /var/lib/etcd
-  varveutl verify --data-dir /var/lib/etcd                           exit 1, file and offset, if it is damaged
+  varveutl snapshot restore backup.db --data-dir /var/lib/etcd
+  varveutl snapshot restore backup.db --bump-revision 1000000000 --mark-compacted
+  varveutl verify --data-dir /var/lib/etcd
 
-Paths may be data directories of etcd 3.4 to 3.8 or of Varve, of either engine.";
+Supports data directories of etcd 3.4 to 3.7 and of both Varve storage engines.";
 
-/// Looks after the data of etcd and Varve members that do not run.
+/// Offline administration of etcd and Varve data, compatible with etcdutl.
 #[derive(Debug, Parser)]
 #[command(name = "varveutl", version, after_help = EXAMPLES)]
 pub(crate) struct Cli {
@@ -34,7 +34,7 @@ pub(crate) struct Cli {
     )]
     pub(crate) write_out: String,
 
-    /// How long to wait for a database that another process has; 0 for ever
+    /// Time to wait for a database that is in use (0 waits indefinitely)
     #[arg(long, global = true, value_name = "DURATION", default_value = "10s", value_parser = duration)]
     pub(crate) timeout: Duration,
 
@@ -45,44 +45,44 @@ pub(crate) struct Cli {
 /// What to do.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Look at and restore snapshots
+    /// Inspect and restore snapshots
     Snapshot {
         #[command(subcommand)]
         command: SnapshotCommand,
     },
-    /// Make the data directory of a member whose new cluster begins with any moment of an archive (varve --archive)
+    /// Restore a data directory from a `varve --archive` archive (point-in-time recovery)
     Restore(Rewind),
-    /// Print the hash of the key space's history
+    /// Print the key-value history hash
     Hashkv {
-        /// Snapshot, database or data directory
+        /// Snapshot file, database file or data directory
         #[arg(value_name = "FILENAME")]
         file: PathBuf,
-        /// Newest revision to hash [default: the latest]
+        /// Maximum revision to hash [default: the latest]
         #[arg(long, default_value_t = 0, hide_default_value = true, value_parser = clap::value_parser!(i64).range(0..))]
         rev: i64,
     },
-    /// Give the free space of a database back to the file system
+    /// Defragment a database to reclaim disk space
     Defrag {
-        /// Data directory of a member that does not run
+        /// Data directory of a stopped member
         #[arg(long, value_name = "DIR")]
         data_dir: PathBuf,
     },
-    /// Make a database fit another release of etcd
+    /// Migrate the storage schema to another etcd version
     Migrate(Migrate),
-    /// Check log, database, and whether they belong together; exit 1 with file and offset if something is wrong
+    /// Check the WAL and database for corruption and consistency; exit with 1 on failure
     Verify {
         /// Data directory
         #[arg(long, value_name = "DIR")]
         data_dir: PathBuf,
-        /// Directory of the log, when it is not below the data directory
+        /// WAL directory [default: member/wal in the data directory]
         #[arg(long, value_name = "DIR")]
         wal_dir: Option<PathBuf>,
     },
-    /// Print the version, and the etcd release that it follows
+    /// Print the varveutl version and the compatible etcdutl version
     Version,
-    /// Print a script that completes command lines
+    /// Generate a shell completion script
     Completion {
-        /// The shell that reads it
+        /// Shell to generate the script for
         shell: Shell,
     },
 }
@@ -92,11 +92,11 @@ pub(crate) enum Command {
 pub(crate) enum SnapshotCommand {
     /// Print hash, revision, number of keys, size and storage version
     Status {
-        /// Snapshot, database or data directory
+        /// Snapshot file, database file or data directory
         #[arg(id = "args", value_name = "FILENAME", required = true, num_args = 1, action = clap::ArgAction::Set)]
         files: Vec<PathBuf>,
     },
-    /// Make the data directory of a member whose new cluster begins with what a snapshot holds
+    /// Restore a snapshot to the data directory of a member of a new cluster
     Restore(Restore),
 }
 
@@ -104,18 +104,18 @@ pub(crate) enum SnapshotCommand {
 #[derive(Args, Debug)]
 #[group(skip)]
 pub(crate) struct Restore {
-    /// Snapshot, database or data directory
+    /// Snapshot file, database file or data directory
     #[arg(id = "args", value_name = "FILENAME", required = true, num_args = 1, action = clap::ArgAction::Set)]
     pub(super) files: Vec<PathBuf>,
-    /// Directory to make [default: NAME.etcd]
+    /// Data directory to create [default: NAME.etcd]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// Ignore that there is no checksum, or a wrong one: a database that was copied from a data directory has none
+    /// Skip checksum verification (required for a database copied from a data directory)
     #[arg(long)]
     pub(super) skip_hash_check: bool,
     #[command(flatten)]
     pub(super) raise: Raise,
-    /// Address space to reserve for the database while it is written, in bytes; 0 for the default
+    /// Initial size of the database memory map in bytes (0 uses the default)
     #[arg(long, value_name = "BYTES", default_value_t = 10 << 30)]
     pub(super) initial_memory_map_size: u64,
     #[command(flatten)]
@@ -125,10 +125,12 @@ pub(crate) struct Restore {
 /// What clients that live on have to be spared.
 #[derive(Args, Debug)]
 pub(super) struct Raise {
-    /// How much to raise the latest revision, so that no client sees it fall
+    /// Amount to add to the latest revision, so that clients never see it decrease (requires
+    /// --mark-compacted)
     #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
     bump_revision: u64,
-    /// Call everything up to the raised revision compacted, so that watches begin anew; goes with --bump-revision
+    /// Mark the bumped revision as compacted, so that watchers resynchronize (requires
+    /// --bump-revision)
     #[arg(long)]
     mark_compacted: bool,
 }
@@ -149,19 +151,19 @@ impl Raise {
 /// Which moment to restore.
 #[derive(Args, Debug)]
 pub(crate) struct Rewind {
-    /// The archive: what the member was given as --archive, with the same variables in the environment
+    /// Archive URL, as passed to `varve --archive`; uses the same environment variables
     #[arg(long, value_name = "URL")]
     pub(super) from: String,
-    /// Directory to make
+    /// Data directory to create
     #[arg(long, value_name = "DIR")]
     pub(super) data_dir: PathBuf,
-    /// Restore what there was right after this revision was written [default: everything]
+    /// Last revision to restore [default: the latest]
     #[arg(long, value_name = "N", conflicts_with = "to_time")]
     pub(super) to_revision: Option<i64>,
-    /// Restore what there was at this time, like 2026-12-24T18:00:00Z
+    /// Point in time to restore to, such as 2026-12-24T18:00:00Z
     #[arg(long, value_name = "TIME")]
     pub(super) to_time: Option<String>,
-    /// Directory in the archive to restore from [default: the newest that has the moment]
+    /// Archive timeline (directory) to restore from [default: the latest that covers the target]
     #[arg(long, value_name = "NAME")]
     pub(super) timeline: Option<String>,
     #[command(flatten)]
@@ -189,7 +191,7 @@ pub(super) struct NewMember {
     /// Peer URLs of this member
     #[arg(long, value_name = "URL,...", default_value = "http://localhost:2380")]
     pub(super) initial_advertise_peer_urls: String,
-    /// Directory of the log, when it shall not be below the data directory
+    /// WAL directory to create [default: member/wal in the data directory]
     #[arg(long, value_name = "DIR")]
     pub(super) wal_dir: Option<PathBuf>,
 }
@@ -221,13 +223,13 @@ impl Restore {
 /// How to migrate.
 #[derive(Args, Debug)]
 pub(crate) struct Migrate {
-    /// Data directory of a member that does not run
+    /// Data directory of a stopped member
     #[arg(long, value_name = "DIR")]
     pub(super) data_dir: PathBuf,
-    /// Release to fit, X.Y; 3.5 is the oldest
+    /// Target etcd version as X.Y (3.5 or later)
     #[arg(long, value_name = "VERSION")]
     pub(super) target_version: String,
-    /// Set the version even if that cannot be right; a member may not start, or lose what it does not know
+    /// Set the version even if validation fails; the member may then fail to start or lose data
     #[arg(long)]
     pub(super) force: bool,
 }

@@ -29,7 +29,7 @@ pub(super) fn copy_file(
     progress: &mut Progress,
 ) -> Result<()> {
     let source = fs.open(from, OpenOptions::read_only());
-    let source = source.with_context(|| format!("cannot open {}", from.display()))?;
+    let source = source.with_context(|| format!("failed to open {}", from.display()))?;
     let len = source.len()?;
     let digest_bytes = match len % SECTOR_BYTES {
         DIGEST_BYTES => DIGEST_BYTES,
@@ -57,14 +57,14 @@ pub(super) fn copy_file(
     let found = hasher.finalize();
     if found[..] != stored {
         let (path, stored, found) = (from.display(), hex(&stored), hex(&found));
-        bail!("{path} is damaged: expected sha256 {stored}, got {found}");
+        bail!("{path} is corrupt: expected sha256 {stored}, got {found}");
     }
     Ok(())
 }
 
 /// Writes the database of another member's directory to `to`, durably but for the name.
 pub(super) fn export(fs: &DynFs, from: &DbFile, to: &Path, progress: &mut Progress) -> Result<()> {
-    let engine = from.lsm()?.context("only stores are exported")?;
+    let engine = from.lsm()?.context("only LSM databases can be exported")?;
     let mut image: Box<dyn Export> = engine.export()?;
     copy(fs, to, &mut |block| {
         let read = image.read(block)?;
@@ -77,7 +77,7 @@ pub(super) fn export(fs: &DynFs, from: &DbFile, to: &Path, progress: &mut Progre
 fn copy(fs: &DynFs, to: &Path, next: &mut dyn FnMut(&mut [u8]) -> Result<usize>) -> Result<()> {
     let target: Box<dyn File> = fs
         .open(to, OpenOptions::create_new().with_mode(0o600))
-        .with_context(|| format!("cannot make {}", to.display()))?;
+        .with_context(|| format!("failed to create {}", to.display()))?;
     let (mut block, mut at) = (vec![0; BLOCK_BYTES], 0);
     loop {
         let read = next(&mut block)?;
@@ -85,7 +85,7 @@ fn copy(fs: &DynFs, to: &Path, next: &mut dyn FnMut(&mut [u8]) -> Result<usize>)
             break;
         }
         let written = target.write_all_at(&block[..read], at);
-        written.with_context(|| format!("cannot write {}", to.display()))?;
+        written.with_context(|| format!("failed to write {}", to.display()))?;
         at += read as u64;
     }
     target.sync_data()?;
@@ -98,7 +98,7 @@ fn check(fs: &DynFs, from: &Path, copied: &Path) -> Result<()> {
         read_only: true,
         ..BtreeOptions::default()
     };
-    let damaged = || format!("{} is damaged", from.display());
+    let damaged = || format!("{} is corrupt", from.display());
     let engine = BtreeEngine::open(fs.clone(), copied, options).with_context(damaged)?;
     match engine.check().errors.into_iter().next() {
         Some(error) => Err(error).with_context(damaged),

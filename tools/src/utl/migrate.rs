@@ -110,7 +110,9 @@ fn migrate(
     let done = match allowed {
         Ok(()) => format!("updated storage version from {current} to {target}"),
         Err(error) if force => {
-            format!("forcefully set storage version from {current} to {target}, although {error:#}")
+            format!(
+                "forcefully set storage version from {current} to {target}, ignoring: {error:#}"
+            )
         }
         Err(error) => return Err(error),
     };
@@ -124,13 +126,14 @@ fn recorded(snapshot: &dyn Snapshot) -> Result<Version> {
     let meta = |key: &str| snapshot.get(schema::META, key.as_bytes());
     if let Some(text) = meta(schema::META_STORAGE_VERSION)? {
         let text = String::from_utf8_lossy(&text);
-        return Version::parse(&text).with_context(|| format!("storage version \"{text}\""));
+        return Version::parse(&text)
+            .with_context(|| format!("invalid storage version \"{text}\""));
     }
     // etcd 3.5 writes the term with the first raft snapshot or entry.
     let has_term = meta(schema::META_TERM)?.is_some_and(|term| term.iter().any(|byte| *byte > 0));
     if !has_term {
         bail!(
-            "cannot detect storage schema version: missing term information; is the directory of etcd 3.4?"
+            "cannot detect storage schema version: missing term information; is this an etcd 3.4 data directory?"
         );
     }
     Ok(OLDEST)
@@ -171,7 +174,7 @@ fn required_by_log(fs: &DynFs, data_dir: &Path) -> Result<Version> {
             && entry.r#type == EntryType::EntryNormal as i32
         {
             let release = required_release(data)
-                .with_context(|| format!("entry {} of the log", entry.index))?;
+                .with_context(|| format!("failed to decode WAL entry {}", entry.index))?;
             required = required.max(Version::parse(&release.to_string())?);
         }
     }

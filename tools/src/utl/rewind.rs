@@ -20,7 +20,7 @@ pub(super) fn run(args: &Rewind, console: &mut Console<'_>) -> Result<()> {
     let mut chain = Archive::open(&args.from)?.chain(to, args.timeline.as_deref())?;
     let (revision, _) = chain.base_moment();
     console.note(&format_args!(
-        "beginning with revision {revision} in {}",
+        "starting from base revision {revision} in {}",
         chain.timeline().display()
     ))?;
     let wanted = Wanted {
@@ -34,7 +34,7 @@ pub(super) fn run(args: &Rewind, console: &mut Console<'_>) -> Result<()> {
     let reached = rewind(&wanted, &mut chain, &mut |bytes| progress.advance(bytes))?;
     drop(progress);
     console.note(&format_args!(
-        "restored revision {} to {}, after {} entries of the log",
+        "restored revision {} to {} (WAL entries replayed: {})",
         reached.revision,
         args.data_dir.display(),
         reached.entries

@@ -37,7 +37,7 @@ pub(super) fn run(
     let log_is_sound = dump_wal::run(&dump_wal::Cli::try_parse_from(log)?, console)?;
     let database_is_sound = dump_db::run(&dump_db::Cli::try_parse_from(database)?, console)?;
     if !log_is_sound || !database_is_sound {
-        bail!("{} is damaged", data_dir.display());
+        bail!("{} is corrupt", data_dir.display());
     }
     let below = data_dir.join("member/wal");
     let span = Span::of_log(wal_dir.unwrap_or(&below))?;
@@ -45,7 +45,7 @@ pub(super) fn run(
     span.check(contained)?;
     writeln!(
         console.out,
-        "OK: the database contains the log up to entry {contained} of {}",
+        "OK: the database has applied WAL entries up to index {contained} of {}",
         span.last
     )?;
     Ok(())
@@ -77,13 +77,13 @@ impl Span {
         let Self { snapshot, last } = self;
         if contained < snapshot {
             bail!(
-                "the database contains the log up to entry {contained}, but the newest raft snapshot is at {snapshot}: \
-                 what lies between is lost"
+                "the database's consistent index is {contained}, but the latest Raft snapshot is at \
+         {snapshot}: the entries in between are missing"
             );
         }
         if contained > last {
             bail!(
-                "the database contains the log up to entry {contained}, but the log ends with {last}: its end is lost"
+                "the database's consistent index is {contained}, but the WAL ends at {last}: the WAL is truncated"
             );
         }
         Ok(())
@@ -97,6 +97,7 @@ fn contained(data_dir: &Path) -> Result<u64> {
     let index = file.look(|snapshot| snapshot.get(schema::META, key))?;
     let Some(index) = index else { return Ok(0) };
     let bytes = index[..].try_into();
-    let bytes = bytes.with_context(|| format!("consistent_index has {} bytes", index.len()))?;
+    let bytes =
+        bytes.with_context(|| format!("consistent_index has {} bytes, expected 8", index.len()))?;
     Ok(u64::from_be_bytes(bytes))
 }

@@ -23,7 +23,7 @@ fn a_server_that_is_not_there_is_a_message_and_exit_code_1() {
     assert_eq!(output.status.code(), Some(1));
     let message = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(
-        message.contains(&format!("connecting to {endpoint}")),
+        message.contains(&format!("failed to connect to {endpoint}")),
         "{message}"
     );
     assert!(output.stdout.is_empty());

@@ -77,7 +77,11 @@ fn check_commands(etcd: &Etcd) {
     ctl.good(&["put", "jobs/1", "x"]);
     let report = ctl.run(&["doctor"]);
     let report = String::from_utf8(report.stdout).unwrap();
-    for expected in ["default leads", "There are no alarms", "\"jobs/\""] {
+    for expected in [
+        "Member default is the leader",
+        "No active alarms",
+        "\"jobs/\"",
+    ] {
         assert!(report.contains(expected), "{report}");
     }
     assert!(ctl.good(&["top", "--interval", "10ms"]).contains("leader"));
@@ -110,5 +114,5 @@ fn a_value_comes_back_as_it_was_at_a_time() {
     assert_eq!(ctl.good(&["get", "color"]), "color\nblue\n");
     let refused = ctl.run(&["get", "color", "--at-time=2001-01-01T00:00:00Z"]);
     let text = String::from_utf8_lossy(&refused.stderr).into_owned();
-    assert!(text.contains("nobody knows which revision"), "{text}");
+    assert!(text.contains("failed to find the revision"), "{text}");
 }

@@ -160,7 +160,7 @@ fn paths_lead_to_the_database_or_are_refused() {
     let missing = db(&["list-bucket"], scratch.path());
     assert_eq!(missing.code, Some(1));
     assert!(
-        missing.err.contains("there is no database in "),
+        missing.err.contains("no database found in "),
         "{}",
         missing.err
     );
@@ -406,10 +406,7 @@ fn files_that_are_no_database_are_told() {
         (whole[..5000].to_vec(), "file length at offset "),
         (whole[..whole.len() / 2].to_vec(), "file length at offset "),
         (both_metas, "checksum at offset 72"),
-        (
-            row_of_another_revision,
-            "its record is of revision 8, not 7",
-        ),
+        (row_of_another_revision, "record has revision 8, expected 7"),
     ] {
         std::fs::write(&path, bytes).unwrap();
         let before = state_of(scratch.path());
@@ -439,7 +436,7 @@ fn the_digest_of_a_saved_snapshot_is_checked() {
         std::fs::write(&copy, bytes).unwrap();
         let Run { code, err, .. } = db(&["check"], &copy);
         assert_eq!(code, Some(1));
-        assert!(err.contains("the SHA-256 at its end is not that"), "{err}");
+        assert!(err.contains("SHA-256 checksum mismatch"), "{err}");
     });
 }
 

@@ -60,7 +60,7 @@ fn the_v2_store_is_shown_on_demand_with_its_times() {
         let text = String::from_utf8(dump(&["--v2-store"], dir).stdout).unwrap();
         assert!(text.contains("  /1/"), "{text}");
         assert!(text.contains(" (expires 20"), "{text}");
-        assert!(text.contains("  log       knows it"), "{text}");
+        assert!(text.contains("  WAL       recorded"), "{text}");
         let without = String::from_utf8(dump(&[], dir).stdout).unwrap();
         assert!(!without.contains("  /1/"), "{without}");
         let newest = json(dir, &["--v2-store"]).pop().unwrap();
@@ -183,7 +183,7 @@ fn every_kind_of_damage_is_told_with_file_and_cause_and_changes_nothing() {
     assert_eq!(code, Some(1));
     assert!(err.contains(&*wrong.to_string_lossy()), "{err}");
     assert!(
-        err.contains("the name is that of another snapshot"),
+        err.contains("file name does not match the snapshot"),
         "{err}"
     );
 }

@@ -17,7 +17,7 @@ fn help_has_examples_and_exit_codes() {
         let Run { code, out, err } = run_in(scratch.path(), tool, &["--help"]);
         assert_eq!((code, &*err), (Some(0), ""), "{tool}");
         assert!(out.contains(&format!("\nExamples:\n  {tool} ")), "{out}");
-        assert!(out.contains("Exit code: 0, 1 when "), "{out}");
+        assert!(out.contains("Exit codes: 0 success, 1 "), "{out}");
         assert!(!out.contains('\x1b'), "no colours without a terminal");
         assert_eq!(run_in(scratch.path(), tool, &["--version"]).code, Some(0));
     }
@@ -53,7 +53,7 @@ fn a_wrong_command_line_is_told_and_exits_with_2() {
         std::fs::create_dir_all(scratch.path().join("member/wal")).unwrap();
         let Run { code, err, .. } = run_in(scratch.path(), "etcd-dump-wal", &args);
         assert_eq!(code, Some(1));
-        assert!(err.contains("; known are "), "{err}");
+        assert!(err.contains("; valid types: "), "{err}");
     }
 }
 

@@ -69,7 +69,7 @@ fn a_store_shows_what_a_file_shows() {
         assert_eq!(of_store[key], of_file[key], "{key}");
     }
     assert!(of_store["live_bytes"].as_u64() > Some(1000), "{of_store}");
-    assert!(shown(&store, &["info", "."]).contains(" files with pairs, "));
+    assert!(shown(&store, &["info", "."]).contains(" segment files, "));
     assert!(shown(&store, &["check", "."]).starts_with("OK: "));
     let refused = run_in(&store, "etcd-dump-db", &["pages", "."]);
     assert_eq!(refused.code, Some(1));

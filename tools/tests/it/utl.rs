@@ -170,7 +170,7 @@ fn a_snapshot_without_its_checksum_is_refused() {
         std::fs::write(&copy, &bytes).unwrap();
         let Run { code, err, .. } = restore(&[]);
         assert_eq!(code, Some(1), "{name}");
-        assert!(err.contains("copy is damaged: expected sha256 "), "{err}");
+        assert!(err.contains("copy is corrupt: expected sha256 "), "{err}");
         bytes[middle] ^= 1;
         bytes.truncate(bytes.len() - 32);
         std::fs::write(&copy, &bytes).unwrap();

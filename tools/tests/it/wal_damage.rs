@@ -209,7 +209,7 @@ fn a_missing_segment_is_found() {
     let (_, _, first) = second_segment(&log);
     std::fs::remove_file(&segments[1]).unwrap();
     let next = segments[2].file_name().unwrap().to_str().unwrap();
-    let cause = format!("is followed by {next}: what stood between is missing");
+    let cause = format!(".wal and {next}");
     log.check(&segments[0], None, &cause, first - 1);
 }
 
@@ -220,7 +220,7 @@ fn a_missing_first_segment_is_found() {
     std::fs::remove_file(&segments[0]).unwrap();
     let verdict = run("etcd-dump-wal", &["--verify"], log.scratch.path());
     assert_eq!(verdict.code, Some(1));
-    let cause = format!("no segment stands before {}", segments[1].display());
+    let cause = format!("WAL segments before {} are missing", segments[1].display());
     assert!(verdict.err.contains(&cause), "{}", verdict.err);
     let listing = run("etcd-dump-wal", &[], log.scratch.path());
     assert_eq!(listing.code, Some(1));
@@ -258,7 +258,7 @@ fn a_segment_with_another_index_in_its_name_is_found() {
     let Run { code, err, .. } = run("etcd-dump-wal", &["--verify"], log.scratch.path());
     assert_eq!(code, Some(1));
     let place = format!(
-        "record at {}:0: the segment is named for index 4095",
+        "record at {}:0: the segment's file name has index 4095",
         wrong.display()
     );
     assert!(err.contains(&place), "{err}");
@@ -277,12 +277,12 @@ fn a_file_that_is_no_segment_by_its_name_is_found() {
     log.check(
         &segments[0],
         None,
-        "what stood between is missing",
+        "WAL segments are missing between",
         first - 1,
     );
     let Run { err, .. } = run("etcd-dump-wal", &[], log.scratch.path());
     assert!(
-        err.contains("segment-1.wal is not the name of a segment"),
+        err.contains("segment-1.wal is not a valid WAL segment name"),
         "{err}"
     );
 }
@@ -292,10 +292,20 @@ fn an_empty_segment_is_found_wherever_it_stands() {
     let log = Damaged::new();
     let (segment, _, first) = second_segment(&log);
     change(&segment, Vec::clear);
-    log.check(&segment, None, "holds no record at offset 0", first - 1);
+    log.check(
+        &segment,
+        None,
+        "missing its initial checksum record at offset 0",
+        first - 1,
+    );
     // As is one that is all zeros, and the last one.
     change(&segment, |bytes| bytes.resize(4096, 0));
-    log.check(&segment, None, "holds no record at offset 0", first - 1);
+    log.check(
+        &segment,
+        None,
+        "missing its initial checksum record at offset 0",
+        first - 1,
+    );
     let log = Damaged::new();
     let last = log.segments().pop().unwrap();
     let entries = {
@@ -303,7 +313,12 @@ fn an_empty_segment_is_found_wherever_it_stands() {
         u64::from_str_radix(name.split_once('-').unwrap().1, 16).unwrap() - 1
     };
     change(&last, Vec::clear);
-    log.check(&last, None, "holds no record at offset 0", entries);
+    log.check(
+        &last,
+        None,
+        "missing its initial checksum record at offset 0",
+        entries,
+    );
 }
 
 #[test]
@@ -335,7 +350,7 @@ fn a_torn_tail_is_told_but_only_verify_fails() {
         let Run { code, err, .. } = run("etcd-dump-wal", args, log.scratch.path());
         assert_eq!(code, Some(0), "{args:?}: {err}");
         assert!(
-            err.starts_with("note: the log ends in an unfinished record: "),
+            err.starts_with("note: the WAL ends with an incomplete record: "),
             "{err}"
         );
         assert!(err.contains(&format!("at offset {at}: ")), "{err}");
@@ -366,7 +381,10 @@ fn entries_out_of_order_are_found_by_index_and_term() {
             vec![entry(1, 1), entry(2, 1), entry(4, 1)],
             "entry 4 follows entry 2",
         ),
-        (vec![entry(5, 1), entry(4, 1)], "entry 4 goes back before 5"),
+        (
+            vec![entry(5, 1), entry(4, 1)],
+            "entry 4 precedes the start index 5",
+        ),
     ] {
         let log = Damaged::of(entries.into_iter());
         let Run { code, err, .. } = run("etcd-dump-wal", &["--verify"], log.scratch.path());
@@ -403,7 +421,7 @@ fn a_member_that_can_start_after_a_gap_has_no_damage() {
         assert_eq!(code, Some(0), "{err}");
         let name = segments[2].display();
         assert!(
-            err.contains(&format!("note: what stands before {name} is left over")),
+            err.contains(&format!("note: WAL segments before {name} are obsolete")),
             "{err}"
         );
     }

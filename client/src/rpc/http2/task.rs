@@ -152,8 +152,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Task<S> {
                 drop(state);
                 self.waiting.push_back(call);
             } else {
-                let status =
-                    Status::unavailable("the server takes no more calls on this connection");
+                let status = Status::unavailable("the connection is draining");
                 let unsent = Failure {
                     status,
                     unsent: true,
@@ -229,7 +228,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Task<S> {
         }
         if !self.wire.opens_later() {
             self.inbox
-                .close(Status::unavailable("the server closes the connection"));
+                .close(Status::unavailable("the server is closing the connection"));
         }
         self.begin_waiting();
         Ok(())
@@ -283,7 +282,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Task<S> {
             && let Poll::Ready(due) = alive.poll(cx, self.heard, is_idle)
         {
             if due == Due::End {
-                let why = "the server does not answer pings";
+                let why = "keepalive ping timed out";
                 return Err(io::Error::new(io::ErrorKind::TimedOut, why));
             }
             self.wire.ping();

@@ -298,7 +298,7 @@ async fn a_silent_server_is_given_up_only_while_somebody_waits() {
     assert!(!connection.is_closed());
     let failure = call(&connection, b"x").unwrap().next().await.unwrap_err();
     assert!(
-        failure.status.message.contains("does not answer pings"),
+        failure.status.message.contains("keepalive ping timed out"),
         "{failure:?}"
     );
     assert!(connection.is_closed());

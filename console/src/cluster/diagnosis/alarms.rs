@@ -5,7 +5,7 @@ use super::{Examined, Finding};
 
 pub(super) fn diagnose(members: &[Examined<'_>], alarms: &[AlarmMember]) -> Vec<Finding> {
     if alarms.is_empty() {
-        return vec![Finding::good("There are no alarms")];
+        return vec![Finding::good("No active alarms")];
     }
     let raised = alarms.iter().map(|alarm| Finding {
         alarm: Some(*alarm),
@@ -25,23 +25,23 @@ fn raised(alarm: AlarmMember, members: &[Examined<'_>]) -> Finding {
                 None => "REVISION".to_owned(),
             };
             Finding::bad(
-                format!("{name} has run out of space"),
-                "The cluster refuses writes until the alarm is cleared.",
+                format!("Member {name} exceeded its storage quota (NOSPACE)"),
+                "The cluster rejects writes until the alarm is disarmed.",
             )
-            .step("Delete what is not needed: the console's page Space and `varvectl doctor` show what takes it. Or start the members with a larger --quota-backend-bytes.")
+            .step("Delete unneeded keys or increase --quota-backend-bytes. The console's Space page and `varvectl doctor` show usage by prefix.")
             .step(format!("varvectl compaction {revision}"))
             .step("varvectl defrag --cluster")
             .step("varvectl alarm disarm")
         }
         AlarmType::Corrupt => Finding::bad(
-            format!("{name} has other data than the other members"),
-            "It must not answer clients any more.",
+            format!("Member {name} has inconsistent data (CORRUPT)"),
+            "Stop sending client requests to this member.",
         )
         .step("varvectl endpoint hashkv --cluster")
-        .step("Remove the member that differs, delete its data directory, and add it again."),
+        .step("Remove the member whose hash differs, delete its data directory, and add it again."),
         AlarmType::None => Finding::bad(
-            format!("{name} has an alarm that is not known here"),
-            "It comes from a newer release.",
+            format!("Member {name} has an unknown alarm"),
+            "The alarm type was introduced in a newer release.",
         )
         .step("varvectl alarm list"),
     }

@@ -19,7 +19,10 @@ pub(super) fn diagnose(members: &[Examined<'_>]) -> Vec<Finding> {
 
 /// Whether nobody could ask it, which says nothing about the member.
 fn is_untrusted(member: &Examined<'_>) -> bool {
-    member.status.is_err_and(|why| why.contains("certificate"))
+    // The error for a closed connection mentions certificates only as a hint.
+    member
+        .status
+        .is_err_and(|why| why.contains("certificate") && !why.contains("HTTP/2 handshake"))
 }
 
 /// Without the frame that clients of gRPC put around the reason.
@@ -33,30 +36,31 @@ fn absent(member: &Examined<'_>) -> Option<Finding> {
     let why = member.status.err()?;
     if is_untrusted(member) {
         let found = Finding::note(
-            format!("{name} could not be asked"),
-            format!(
-                "Its certificate is not trusted here, which says nothing about the member: {why}."
-            ),
+            format!("Member {name} could not be checked"),
+            format!("Certificate verification failed, so its health is unknown: {why}."),
         );
         return Some(found.step(
-            "Name the authority of the members' certificates with --trusted-ca-file (the console of a server) or --cacert (varvectl).",
+            "Specify the members' CA bundle with --trusted-ca-file (built-in console) or --cacert (varvectl).",
         ));
     }
     let found = if urls.is_empty() {
         let why = if member.member.is_learner {
-            "It has no vote yet, so the cluster does not miss it."
+            "It is a learner, so quorum is not affected."
         } else {
-            "Until it does, it counts as one that is lost."
+            "It counts as a failed voting member until it starts."
         };
-        Finding::bad(format!("{name} was added and has never started"), why)
-            .step("Start it with --initial-cluster-state existing, or take it out:")
+        Finding::bad(
+            format!("Member {name} was added but has never started"),
+            why,
+        )
+        .step("Start it with --initial-cluster-state existing, or remove it:")
     } else {
         Finding::bad(
-            format!("{name} does not answer"),
+            format!("Member {name} is unreachable"),
             format!("{}.", plain(why)),
         )
-        .step("See whether it runs, and what its log says last.")
-        .step("If its data is lost, take it out, and add it again:")
+        .step("Check that the process is running, and read its log.")
+        .step("If its data is lost, remove the member and add it again:")
     };
     Some(found.step(format!("varvectl member remove {id:x}")))
 }
@@ -72,33 +76,33 @@ fn majority(members: &[Examined<'_>]) -> Vec<Finding> {
     match (silent, spare) {
         _ if count == 0 => {}
         (0, 0) => found.push(Finding::good(format!(
-            "{count} of {count} voting members answer; three would survive the loss of one"
+            "Voting members reachable: {count} of {count}; tolerating a failure requires 3"
         ))),
         (0, _) => found.push(Finding::good(format!(
-            "{count} voting members answer; the cluster survives the loss of {spare}"
+            "Voting members reachable: {count} of {count}; failure tolerance: {spare}"
         ))),
         (silent, spare) if silent > spare => found.push(
             Finding::bad(
-                format!("{silent} of {count} voting members are missing"),
-                "The cluster writes nothing.",
+                format!("Quorum lost: {silent} of {count} voting members unreachable"),
+                "The cluster cannot accept writes.",
             )
-            .step("Bring one of them back. If a majority is lost for good, restore a snapshot."),
+            .step("Restart the failed members. If quorum is permanently lost, restore a snapshot."),
         ),
         (silent, spare) if silent == spare => found.push(Finding::note(
-            "The cluster works, and stops when another member is lost",
+            "The cluster is available, but one more failure will lose quorum",
             "",
         )),
         (silent, spare) => found.push(Finding::good(format!(
-            "The cluster works, and survives the loss of {} more",
+            "The cluster is available; remaining failure tolerance: {}",
             spare - silent
         ))),
     }
     if count > 0 && count.is_multiple_of(2) {
         let what = format!(
-            "{count} voting members survive no more than {} do",
+            "A cluster of {count} voting members tolerates no more failures than a cluster of {}",
             count - 1
         );
-        found.push(Finding::note(what, "").step("Add one, or remove one."));
+        found.push(Finding::note(what, "").step("Use an odd number of voting members."));
     }
     found
 }
@@ -112,19 +116,19 @@ fn leader(members: &[Examined<'_>]) -> Option<Finding> {
         [] => return None,
         [0] => Finding::bad(
             "The cluster has no leader",
-            "Nothing can be written, and only what a member has itself can be read.",
+            "Writes and linearizable reads fail. Only serializable reads work.",
         )
-        .step("Start members until more than half of them run and reach each other at their peer URLs."),
+        .step("Make sure a quorum of members is running and can connect through their peer URLs."),
         [leader] => {
             let led = members.iter().find(|it| it.member.id == leader);
             let name = led.map_or_else(|| format!("{leader:x}"), Examined::name);
-            Finding::good(format!("{name} leads"))
+            Finding::good(format!("Member {name} is the leader"))
         }
         _ => Finding::bad(
-            "Members do not agree on who leads",
-            "That is so for a moment when the lead moves.",
+            "Members report different leaders",
+            "This is normal during a leader election.",
         )
-        .step("Ask again in a few seconds. If it stays so, some cannot reach the others at their peer URLs."),
+        .step("Retry in a few seconds. If it persists, check connectivity between the peer URLs."),
     })
 }
 
@@ -141,9 +145,9 @@ fn versions(members: &[Examined<'_>]) -> Option<Finding> {
     let list = list.collect::<Vec<_>>().join(", ");
     match versions.len() {
         0 => None,
-        1 => Some(Finding::good(format!("All members are of version {list}"))),
+        1 => Some(Finding::good(format!("All members run version {list}"))),
         _ => {
-            let what = format!("Members are of different versions: {list}");
+            let what = format!("Members run different versions: {list}");
             Some(Finding::note(what, "").step("Finish the upgrade."))
         }
     }
@@ -158,11 +162,11 @@ fn lag(members: &[Examined<'_>]) -> Vec<Finding> {
         let behind = newest.saturating_sub(status.raft_applied_index);
         let shown = number(i64::try_from(behind).unwrap_or(i64::MAX));
         let found = Finding::bad(
-            format!("{} is {shown} entries behind", member.name()),
-            "Whoever reads from it may get old answers, and it cannot stand in for a leader.",
+            format!("Member {} is {shown} entries behind", member.name()),
+            "Serializable reads from this member may be stale, and it is not ready to take over as leader.",
         );
         let found = found
-            .step("See whether its disk and its connections keep up; it may have just started.");
+            .step("Check its disk and network. Lag is normal shortly after a restart.");
         (behind > LAG).then_some(found)
     });
     let mut found: Vec<Finding> = late.collect();

@@ -22,7 +22,7 @@ pub(super) fn diagnose(members: &[Examined<'_>]) -> Vec<Finding> {
         .filter_map(|it| Some(it.status.ok()?.db_size));
     if let Some(largest) = largest.max() {
         let largest = signed_size(largest);
-        found.push(Finding::good(format!("The largest database has {largest}")));
+        found.push(Finding::good(format!("Largest database: {largest}")));
     }
     found.extend(disks(members));
     found.extend(archives(members));
@@ -43,8 +43,8 @@ fn sizes(member: &Examined<'_>) -> Vec<Finding> {
     let quota = status.db_size_quota.max(from_metrics);
     if quota > 0 && size / FULL > quota / 100 {
         let (size, quota) = (signed_size(size), signed_size(quota));
-        let what = format!("The database of {name} has {size} of the {quota} it may have");
-        let full = Finding::bad(what, "Writes stop when it is full.");
+        let what = format!("Member {name}: database uses {size} of its {quota} quota");
+        let full = Finding::bad(what, "Writes are rejected once the quota is exceeded.");
         found.push(full.step(
             "Compact and defragment it, or start the member with a larger --quota-backend-bytes.",
         ));
@@ -55,9 +55,9 @@ fn sizes(member: &Examined<'_>) -> Vec<Finding> {
         .is_some_and(|it| it.sum(ONLY_VARVE).is_none());
     if size - used > UNUSED_BYTES && used < size / 2 && is_etcd {
         let (unused, size) = (signed_size(size - used), signed_size(size));
-        let what = format!("{unused} of the {size} of {name}'s database are unused");
+        let what = format!("Member {name}: {unused} of the {size} database is unused");
         let endpoint = member.member.client_urls.first().map_or("", String::as_str);
-        let why = "It gives them back when it is told to, and answers nobody meanwhile.";
+        let why = "Defragmentation reclaims this space. etcd blocks requests while it runs.";
         let unused = Finding::note(what, why);
         found.push(unused.step(format!("varvectl defrag --endpoints {endpoint}")));
     }
@@ -70,12 +70,12 @@ fn disks(members: &[Examined<'_>]) -> Vec<Finding> {
     for member in members {
         for (what, metric, limit) in [
             (
-                "syncing the log",
+                "WAL fsync",
                 "etcd_disk_wal_fsync_duration_seconds",
                 SLOW_FSYNC_SECONDS,
             ),
             (
-                "committing the database",
+                "backend commit",
                 "etcd_disk_backend_commit_duration_seconds",
                 SLOW_COMMIT_SECONDS,
             ),
@@ -85,21 +85,36 @@ fn disks(members: &[Examined<'_>]) -> Vec<Finding> {
             let Some(seconds) = seconds else { continue };
             slowest = slowest.max(seconds);
             if seconds > limit {
-                let millis = seconds * 1e3;
-                let slow = Finding::bad(
-                    format!("The disk of {} is slow at {what}", member.name()),
-                    format!(
-                        "One of a hundred times it takes {millis:.0} ms or more. A slow leader slows everybody."
-                    ),
+                // A histogram only shows which bucket contains the percentile.
+                let buckets = metrics.into_iter().flat_map(|it| it.buckets(metric, ""));
+                let lower = buckets
+                    .map(|(bound, _)| bound)
+                    .filter(|bound| *bound < seconds)
+                    .fold(0.0, f64::max);
+                let range = if seconds.is_finite() {
+                    format!("between {:.0} and {:.0}", lower * 1e3, seconds * 1e3)
+                } else {
+                    format!("above {:.0}", lower * 1e3)
+                };
+                let summary = format!(
+                    "Member {}: {what} p99 is {range} ms (recommended: under {:.0} ms)",
+                    member.name(),
+                    limit * 1e3
                 );
-                found.push(slow.step("Give it a disk of its own, an SSD."));
+                let impact = "Slow disks delay writes, especially on the leader.";
+                let slow = if lower >= limit {
+                    Finding::bad(summary, impact)
+                } else {
+                    Finding::note(summary, impact)
+                };
+                found.push(slow.step("Use a dedicated SSD."));
             }
         }
     }
     if slowest > 0.0 && slowest <= SLOW_FSYNC_SECONDS {
         let millis = slowest * 1e3;
         found.push(Finding::good(format!(
-            "Disks are quick: 99 % of syncs within {millis:.0} ms"
+            "Disk latency: p99 is at most {millis:.0} ms"
         )));
     }
     found
@@ -117,19 +132,17 @@ fn archives(members: &[Examined<'_>]) -> Vec<Finding> {
             fresh += 1;
             continue;
         }
-        let what = format!(
-            "The archive of {} lacks the last {seconds:.0} s",
-            member.name()
+        let what = format!("Member {}: archive is {seconds:.0} s behind", member.name());
+        let late = Finding::bad(
+            what,
+            "Writes from that period cannot be recovered from this archive yet.",
         );
-        let late = Finding::bad(what, "If the disk is lost now, so are they.");
-        found.push(
-            late.step(
-                "Its place is gone, full or too slow: see in the member's log what it answers.",
-            ),
-        );
+        found.push(late.step(
+            "The archive destination may be unreachable, full or slow. Check the member's log.",
+        ));
     }
     if fresh > 0 {
-        found.push(Finding::good(format!("{fresh} archive(s) are up to date")));
+        found.push(Finding::good(format!("Archives up to date: {fresh}")));
     }
     found
 }

@@ -70,8 +70,8 @@ fn each_trouble_is_found() {
     check(
         |a| a[2].status = Err(REFUSED),
         &[
-            "m3 does not answer",
-            "The cluster works, and stops when another member is lost",
+            "Member m3 is unreachable",
+            "The cluster is available, but one more failure will lose quorum",
         ],
     );
     check(
@@ -81,8 +81,8 @@ fn each_trouble_is_found() {
             a[2].member.is_learner = true;
         },
         &[
-            "m3 was added and has never started",
-            "2 voting members survive no more than 1 do",
+            "Member m3 was added but has never started",
+            "A cluster of 2 voting members tolerates no more failures than a cluster of 1",
         ],
     );
     check(
@@ -91,34 +91,34 @@ fn each_trouble_is_found() {
             a[2].status = Err(REFUSED);
         },
         &[
-            "m2 does not answer",
-            "m3 does not answer",
-            "2 of 3 voting members are missing",
+            "Member m2 is unreachable",
+            "Member m3 is unreachable",
+            "Quorum lost: 2 of 3 voting members unreachable",
         ],
     );
     check(
         |a| a[1].status = Err("invalid peer certificate: UnknownIssuer"),
-        &["m2 could not be asked"],
+        &["Member m2 could not be checked"],
     );
     check(
         |a| status(a).leader = 2,
-        &["Members do not agree on who leads"],
+        &["Members report different leaders"],
     );
     check(
         |a| status(a).version = "3.5.1".to_owned(),
-        &["Members are of different versions: 3.5.1 (m2), 3.6.17 (m1, m3)"],
+        &["Members run different versions: 3.5.1 (m2), 3.6.17 (m1, m3)"],
     );
     check(
         |a| status(a).raft_applied_index = 1,
-        &["m2 is 9,999 entries behind"],
+        &["Member m2 is 9,999 entries behind"],
     );
     check(
         |a| status(a).db_size_quota = 1 << 20,
-        &["The database of m2 has 1.0 MiB of the 1.0 MiB it may have"],
+        &["Member m2: database uses 1.0 MiB of its 1.0 MiB quota"],
     );
     check(
         |a| scrape(a, "etcd_server_quota_backend_bytes 1048576"),
-        &["The database of m1 has 1.0 MiB of the 1.0 MiB it may have"],
+        &["Member m1: database uses 1.0 MiB of its 1.0 MiB quota"],
     );
     check(
         |a| {
@@ -127,11 +127,11 @@ fn each_trouble_is_found() {
                 "etcd_disk_wal_fsync_duration_seconds_bucket{le=\"0.5\"} 9",
             );
         },
-        &["The disk of m1 is slow at syncing the log"],
+        &["Member m1: WAL fsync p99 is between 0 and 500 ms (recommended: under 10 ms)"],
     );
     check(
         |a| scrape(a, "varve_archive_behind_seconds 90"),
-        &["The archive of m1 lacks the last 90 s"],
+        &["Member m1: archive is 90 s behind"],
     );
 }
 
@@ -140,7 +140,7 @@ fn each_trouble_is_found() {
 fn only_an_etcd_is_told_to_give_back_unused_space() {
     let mut answers = three();
     answers[0].status.as_mut().unwrap().db_size = 1 << 30;
-    let unused = "1023 MiB of the 1.0 GiB of m1's database are unused";
+    let unused = "Member m1: 1023 MiB of the 1.0 GiB database is unused";
     assert_eq!(texts(&found(&answers, &[])), [unused]);
     for metrics in [Some(Metrics::parse("varve_client_in_flight_bytes 0")), None] {
         answers[0].metrics = metrics;
@@ -171,9 +171,9 @@ fn what_stops_the_cluster_comes_first() {
     };
     let found = found(&answers, &[alarm]);
     let expected = [
-        "m1 has run out of space",
+        "Member m1 exceeded its storage quota (NOSPACE)",
         "The cluster has no leader",
-        "Members are of different versions: 3.5.1 (m2), 3.6.17 (m1, m3)",
+        "Members run different versions: 3.5.1 (m2), 3.6.17 (m1, m3)",
     ];
     assert_eq!(texts(&found), expected);
     assert_eq!(found[0].alarm, Some(alarm));
@@ -183,4 +183,21 @@ fn what_stops_the_cluster_comes_first() {
             .iter()
             .any(|step| step == "varvectl alarm disarm")
     );
+}
+
+#[test]
+fn disk_latency_is_reported_as_a_bucket_range() {
+    for (lower, upper, range, weight) in [
+        ("0.008", "0.016", "between 8 and 16 ms", Weight::Note),
+        ("0.016", "0.032", "between 16 and 32 ms", Weight::Bad),
+        ("8.192", "+Inf", "above 8192 ms", Weight::Bad),
+    ] {
+        let name = "etcd_disk_wal_fsync_duration_seconds_bucket";
+        let text = format!("{name}{{le=\"{lower}\"}} 1\n{name}{{le=\"{upper}\"}} 9");
+        let mut members = three();
+        members[0].metrics = Some(Metrics::parse(&text));
+        let finding = &found(&members, &[])[0];
+        assert!(finding.what.contains(range), "{}", finding.what);
+        assert_eq!(finding.weight, weight);
+    }
 }

@@ -25,17 +25,17 @@ pub(crate) struct Auth {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Ask every client who it is, from now on. There has to be a user root.
+    /// Enable authentication. The root user must exist.
     Enable {
         #[arg(hide = true)]
         args: Vec<OsString>,
     },
-    /// Stop asking.
+    /// Disable authentication.
     Disable {
         #[arg(hide = true)]
         args: Vec<OsString>,
     },
-    /// Whether clients are asked.
+    /// Show whether authentication is enabled.
     Status {
         #[arg(hide = true)]
         args: Vec<OsString>,

@@ -36,7 +36,7 @@ enum Command {
         #[arg(value_name = "NAME", required = true, num_args = 1, action = clap::ArgAction::Set)]
         args: Vec<String>,
     },
-    /// Show what a role may do.
+    /// Show a role's permissions.
     Get {
         /// Role name.
         #[arg(value_name = "NAME", required = true, num_args = 1, action = clap::ArgAction::Set)]
@@ -47,7 +47,7 @@ enum Command {
         #[arg(hide = true)]
         args: Vec<String>,
     },
-    /// Allow a role to read, write or readwrite a key or a range.
+    /// Grant a role permission on a key or range.
     GrantPermission {
         /// Role name, permission type (read, write or readwrite), key, and optional range end (exclusive).
         #[arg(value_names = ["NAME", "TYPE", "KEY", "END"], required = true, num_args = 3..=4, action = clap::ArgAction::Set)]
@@ -55,7 +55,7 @@ enum Command {
         #[command(flatten)]
         range: Range,
     },
-    /// Take a permission back. The range is the one that was granted.
+    /// Revoke a role's permission on a key or range.
     RevokePermission {
         /// Role name, key, and optional range end, exactly as granted.
         #[arg(value_names = ["NAME", "KEY", "END"], required = true, num_args = 2..=3, action = clap::ArgAction::Set)]
@@ -67,10 +67,10 @@ enum Command {
 
 #[derive(Debug, Args)]
 struct Range {
-    /// All keys that begin with KEY.
+    /// Match all keys that have KEY as a prefix.
     #[arg(long)]
     prefix: bool,
-    /// All keys from KEY on.
+    /// Match all keys greater than or equal to KEY in byte order.
     #[arg(long)]
     from_key: bool,
 }

@@ -25,10 +25,11 @@ enum Command {
         /// User name, optionally followed by a colon and the password.
         #[arg(value_name = "NAME[:PASSWORD]", required = true, num_args = 1, action = clap::ArgAction::Set)]
         args: Vec<String>,
-        /// Ask for the password at the terminal; with =false it is read from standard input.
+        /// Prompt for the password (default). Use --interactive=false to read it from standard
+        /// input.
         #[arg(long, default_value = "true")]
         interactive: bool,
-        /// The password.
+        /// Password of the new user.
         #[arg(
             long,
             default_value = "",
@@ -36,7 +37,7 @@ enum Command {
             value_name = "PASSWORD"
         )]
         new_user_password: String,
-        /// The user has no password and shows a certificate.
+        /// Create a user without a password, for client certificate (CN) authentication.
         #[arg(long)]
         no_password: bool,
     },
@@ -51,7 +52,7 @@ enum Command {
         /// User name.
         #[arg(value_name = "NAME", required = true, num_args = 1, action = clap::ArgAction::Set)]
         args: Vec<String>,
-        /// Show what each role may do.
+        /// Show the permissions of each role.
         #[arg(long)]
         detail: bool,
     },
@@ -60,22 +61,23 @@ enum Command {
         #[arg(hide = true)]
         args: Vec<String>,
     },
-    /// Change a password.
+    /// Change a user's password.
     Passwd {
         /// User name.
         #[arg(value_name = "NAME", required = true, num_args = 1, action = clap::ArgAction::Set)]
         args: Vec<String>,
-        /// Ask for it at the terminal; with =false it is read from standard input.
+        /// Prompt for the password (default). Use --interactive=false to read it from standard
+        /// input.
         #[arg(long, default_value = "true")]
         interactive: bool,
     },
-    /// Give a user a role.
+    /// Grant a role to a user.
     GrantRole {
         /// User name and role name.
         #[arg(value_names = ["NAME", "ROLE"], required = true, num_args = 2, action = clap::ArgAction::Set)]
         args: Vec<String>,
     },
-    /// Take a role from a user.
+    /// Revoke a role from a user.
     RevokeRole {
         /// User name and role name.
         #[arg(value_names = ["NAME", "ROLE"], required = true, num_args = 2, action = clap::ArgAction::Set)]

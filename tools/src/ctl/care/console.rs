@@ -13,14 +13,13 @@ use crate::ctl::http::Http;
 use crate::ctl::line::global::connect;
 use crate::ctl::output::say;
 
-/// Serves pages about the cluster until Ctrl-C, in front of any etcd. With authentication, whoever opens them signs in
-/// there.
+/// Serves the web console for an etcd or Varve cluster.
 #[derive(Debug, Args)]
 pub(crate) struct Console {
-    /// Address for the browser. Whoever reaches it gets the pages.
+    /// Address to listen on (plain HTTP).
     #[arg(long, default_value = "127.0.0.1:8379", value_name = "ADDRESS")]
     listen: SocketAddr,
-    /// Let the pages change keys, too.
+    /// Allow editing keys, revoking leases and disarming alarms.
     #[arg(long)]
     write: bool,
 }

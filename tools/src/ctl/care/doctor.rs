@@ -14,11 +14,10 @@ use crate::ctl::failure::Failure;
 use crate::ctl::http::Http;
 use report::Report;
 
-/// Looks at members, alarms, versions, disks, clocks, certificates and space, and says what to do about what it finds. The
-/// exit code is 1 if something needs attention.
+/// Checks cluster health and suggests fixes.
 #[derive(Debug, Args)]
 pub(crate) struct Doctor {
-    /// Keys that are looked at, to find out what takes the space; 0: none.
+    /// Maximum number of keys to scan for space usage (0 skips the scan).
     #[arg(long, default_value_t = 1_000_000)]
     keys: usize,
 }
@@ -33,10 +32,10 @@ impl Doctor {
         let alarms = client.alarm(AlarmRequest::default()).await;
         if alarms.is_err() {
             let found = Finding::bad(
-                "The alarms cannot be listed",
-                "The cluster commits nothing, or this user may not ask.",
+                "Failed to list alarms",
+                "The cluster may have lost quorum, or this user may lack permission.",
             );
-            report.add(found.step("With authentication, give --user root."));
+            report.add(found.step("If authentication is enabled, use --user root."));
         }
         let alarms = alarms.ok().map(|answer| answer.alarms);
         let examined = seen.iter().map(|seen| Examined {

@@ -13,10 +13,10 @@ use crate::ctl::http::Http;
 use crate::flags::values;
 use crate::table::{Table, human_bytes};
 
-/// Shows requests, latencies and lag of each member, again and again at a terminal until Ctrl-C, once elsewhere.
+/// Shows request rates, latency and lag for each member.
 #[derive(Debug, Args)]
 pub(crate) struct Top {
-    /// Time between two looks, which the rates are of.
+    /// Refresh interval, over which rates are calculated.
     #[arg(long, default_value = "1s", value_parser = values::duration)]
     interval: Duration,
 }
@@ -57,7 +57,7 @@ impl Top {
             let mut out = std::io::stdout();
             if screen.is_some() {
                 // From the upper left corner, clearing what stood there.
-                write!(out, "\x1b[H\x1b[J{text}Ctrl-C ends this.")?;
+                write!(out, "\x1b[H\x1b[J{text}Press Ctrl-C to quit.")?;
                 out.flush()?;
             } else {
                 write!(out, "{text}")?;
@@ -90,10 +90,10 @@ fn view(before: &Look, now: &Look) -> Table {
         "get/s",
         "txn/s",
         "other/s",
-        "answers in",
-        "sync p99",
+        "rtt",
+        "fsync p99",
         "commit p99",
-        "behind",
+        "lag",
         "db size",
         "memory",
         "cpu",

@@ -23,7 +23,7 @@ enum Command {
         #[arg(hide = true)]
         args: Vec<OsString>,
     },
-    /// Clear all alarms, once their cause is gone.
+    /// Disarm all alarms.
     Disarm {
         #[arg(hide = true)]
         args: Vec<OsString>,

@@ -17,19 +17,19 @@ pub(crate) struct Check {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Write for a minute at a fixed rate: are throughput and latency good enough?
+    /// Check throughput and latency with 60 seconds of writes at a fixed rate.
     Perf {
         #[command(flatten)]
         common: Common,
-        /// Prefix of the keys that are written.
+        /// Prefix for the test keys. All keys under it are deleted afterwards.
         #[arg(long, default_value = "/etcdctl-check-perf/")]
         prefix: String,
     },
-    /// Store many keys: how much memory does the first server take for them?
+    /// Measure the memory that the first endpoint uses to store a workload.
     Datascale {
         #[command(flatten)]
         common: Common,
-        /// Prefix of the keys that are written.
+        /// Prefix for the test keys. All keys under it are deleted afterwards.
         #[arg(long, default_value = "/etcdctl-check-datascale/")]
         prefix: String,
     },
@@ -37,13 +37,13 @@ enum Command {
 
 #[derive(Debug, Args)]
 struct Common {
-    /// s(mall), m(edium), l(arge) or xl(arge).
+    /// Workload size: s (small), m (medium), l (large) or xl (xLarge).
     #[arg(long, default_value = "s")]
     load: String,
-    /// Compact afterwards.
+    /// Compact the key history after the test.
     #[arg(long)]
     auto_compact: bool,
-    /// Defragment afterwards.
+    /// Defragment the endpoints after the test.
     #[arg(long)]
     auto_defrag: bool,
 }

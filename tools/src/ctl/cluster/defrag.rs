@@ -14,7 +14,7 @@ use crate::utl::args::Command;
 
 #[derive(Debug, Args)]
 pub(crate) struct Defrag {
-    /// All members, not only those of --endpoints.
+    /// Use all endpoints from the cluster member list.
     #[arg(long)]
     cluster: bool,
     /// Defragment the data directory of a stopped member (deprecated: use `varveutl defrag`).

@@ -16,19 +16,19 @@ pub(crate) struct Downgrade {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Whether the cluster can go back to this release.
+    /// Check whether the cluster can be downgraded to a version.
     Validate {
         /// Target version, such as 3.6.
         #[arg(value_name = "MAJOR.MINOR", required = true, num_args = 1, action = clap::ArgAction::Set)]
         args: Vec<String>,
     },
-    /// Prepare the cluster for members of this release.
+    /// Start a downgrade to a version.
     Enable {
         /// Target version, such as 3.6.
         #[arg(value_name = "MAJOR.MINOR", required = true, num_args = 1, action = clap::ArgAction::Set)]
         args: Vec<String>,
     },
-    /// Stay with the present release.
+    /// Cancel the downgrade in progress.
     Cancel,
 }
 

@@ -16,7 +16,7 @@ use crate::flags::values;
 #[derive(Debug, Args)]
 #[command(arg_required_else_help = true)]
 pub(crate) struct Endpoint {
-    /// Ask all members, not only those of --endpoints.
+    /// Use all endpoints from the cluster member list.
     #[arg(long, global = true)]
     cluster: bool,
     #[command(subcommand)]
@@ -25,13 +25,13 @@ pub(crate) struct Endpoint {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Whether each server can commit, and has no alarm.
+    /// Check the health of each endpoint.
     Health,
-    /// Version, size, leader, raft's state and errors of each server.
+    /// Show the version, database size, Raft status and errors of each endpoint.
     Status,
-    /// Hash of each server's keys, to compare them.
+    /// Print the key-value history hash of each endpoint.
     Hashkv {
-        /// Newest revision to hash; 0: all.
+        /// Maximum revision to hash (0 is the latest).
         #[arg(long, default_value = "0", value_parser = values::int)]
         rev: i64,
     },

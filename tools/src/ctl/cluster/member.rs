@@ -21,15 +21,15 @@ pub(crate) struct Member {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Add a member, before it is started.
+    /// Add a member to the cluster. Run this before starting the member.
     Add {
         /// Name of the new member.
         #[arg(value_name = "NAME", required = true, num_args = 1, action = clap::ArgAction::Set)]
         args: Vec<String>,
-        /// Where the others will find it, comma separated.
+        /// Comma-separated peer URLs of the member (required).
         #[arg(long, default_value = "", hide_default_value = true)]
         peer_urls: String,
-        /// It does not vote until it is promoted.
+        /// Add the member as a non-voting learner.
         #[arg(long)]
         learner: bool,
     },
@@ -44,17 +44,17 @@ enum Command {
         /// Member ID in hexadecimal, as shown by `member list`.
         #[arg(value_name = "ID", required = true, num_args = 1, action = clap::ArgAction::Set)]
         args: Vec<String>,
-        /// Where the others will find it, comma separated.
+        /// Comma-separated peer URLs of the member (required).
         #[arg(long, default_value = "", hide_default_value = true)]
         peer_urls: String,
     },
     /// List the members.
     List {
-        /// Linearizable (l) or serializable (s).
+        /// Read consistency: linearizable (l) or serializable (s).
         #[arg(long, default_value = "l", value_name = "l|s")]
         consistency: String,
     },
-    /// Make a learner a voter.
+    /// Promote a learner to a voting member.
     Promote {
         /// Member ID in hexadecimal, as shown by `member list`.
         #[arg(value_name = "ID", required = true, num_args = 1, action = clap::ArgAction::Set)]

@@ -9,7 +9,7 @@ use crate::flags::values;
 
 #[derive(Debug, Args)]
 pub(crate) struct MoveLeader {
-    /// The member that is to lead.
+    /// Member ID of the new leader, in hexadecimal.
     #[arg(value_name = "ID", required = true, num_args = 1, action = clap::ArgAction::Set)]
     args: Vec<String>,
 }

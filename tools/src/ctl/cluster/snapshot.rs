@@ -25,7 +25,7 @@ pub(crate) struct Snapshot {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Save one member's database to a file, which `etcdutl snapshot restore` makes a cluster of.
+    /// Save a snapshot of one member's database. Restore it with `varveutl snapshot restore`.
     Save {
         /// Path of the snapshot file to write.
         #[arg(value_name = "FILE", required = true, num_args = 1, action = clap::ArgAction::Set)]

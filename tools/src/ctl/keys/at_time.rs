@@ -30,7 +30,7 @@ pub(super) async fn revision_at(context: &Context, when: &str) -> Result<i64, Fa
             Err(why) => refusals.push(format!("{endpoint}: {why}")),
         }
     }
-    let text = "nobody knows which revision there was then (an etcd keeps no times)";
+    let text = "failed to find the revision for --at-time";
     let refusals = refusals.join("; ");
     Err(Failure::new(Exit::Error, format!("{text}: {refusals}")))
 }

@@ -9,10 +9,10 @@ use crate::flags::values;
 
 #[derive(Debug, Args)]
 pub(crate) struct Compaction {
-    /// Oldest revision that stays readable.
+    /// Oldest revision to keep.
     #[arg(value_name = "REVISION", required = true, num_args = 1, action = clap::ArgAction::Set)]
     args: Vec<String>,
-    /// Return once the old revisions are gone from the database, too.
+    /// Wait until the old revisions are physically removed from the database.
     #[arg(long)]
     physical: bool,
 }

@@ -18,19 +18,19 @@ const SECOND_THOUGHTS: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Args)]
 pub(crate) struct Del {
-    /// Key, and the end of a range that begins there.
+    /// Key, and an optional range end (exclusive).
     #[arg(value_names = ["KEY", "RANGE_END"], required = true, num_args = 1..=2, action = clap::ArgAction::Set)]
     args: Vec<OsString>,
-    /// All keys that begin with KEY.
+    /// Match all keys that have KEY as a prefix.
     #[arg(long)]
     prefix: bool,
-    /// Print what was deleted.
+    /// Print the deleted key-value pairs.
     #[arg(long)]
     prev_kv: bool,
-    /// All keys from KEY on.
+    /// Match all keys greater than or equal to KEY in byte order.
     #[arg(long)]
     from_key: bool,
-    /// RANGE_END is meant: do not wait for second thoughts.
+    /// Delete a range without the 2-second warning delay.
     #[arg(long)]
     range: bool,
 }

@@ -16,16 +16,16 @@ use crate::flags::values;
 
 #[derive(Debug, Args)]
 pub(crate) struct Get {
-    /// Key, and the end of a range that begins there.
+    /// Key, and an optional range end (exclusive).
     #[arg(value_names = ["KEY", "RANGE_END"], required = true, num_args = 1..=2, action = clap::ArgAction::Set)]
     args: Vec<OsString>,
-    /// Linearizable (l), or serializable (s): what the asked server has, perhaps behind the others.
+    /// Read consistency: linearizable (l), or serializable (s), which may return stale data.
     #[arg(long, default_value = "l", value_name = "l|s")]
     consistency: String,
-    /// ASCEND or DESCEND.
+    /// Sort order: ASCEND or DESCEND.
     #[arg(long, default_value = "", hide_default_value = true)]
     order: String,
-    /// CREATE, KEY, MODIFY, VALUE or VERSION.
+    /// Sort target: CREATE, KEY, MODIFY, VALUE or VERSION.
     #[arg(
         long,
         default_value = "",
@@ -33,40 +33,41 @@ pub(crate) struct Get {
         value_name = "TARGET"
     )]
     sort_by: String,
-    /// Most results; 0: all.
+    /// Maximum number of results (0 is no limit).
     #[arg(long, default_value = "0", value_parser = values::int)]
     limit: i64,
-    /// All keys that begin with KEY.
+    /// Match all keys that have KEY as a prefix.
     #[arg(long)]
     prefix: bool,
-    /// All keys from KEY on.
+    /// Match all keys greater than or equal to KEY in byte order.
     #[arg(long)]
     from_key: bool,
-    /// As the store was at this revision; 0: now.
+    /// Revision to read at (0 is the latest).
     #[arg(long, default_value = "0", value_parser = values::int)]
     rev: i64,
-    /// As the store was at this time, to the second: 2026-12-24T18:00:00Z, or -10m from now. An etcd knows no times.
+    /// Point in time to read at, with one-second resolution: 2026-12-24T18:00:00Z, or -10m for ten
+    /// minutes ago. Requires a Varve server.
     #[arg(long, value_name = "TIME", conflicts_with = "rev")]
     at_time: Option<String>,
-    /// Keys without values.
+    /// Get only the keys.
     #[arg(long)]
     keys_only: bool,
-    /// How many keys there are, with `-w fields`.
+    /// Get only the number of keys (requires `-w fields`).
     #[arg(long)]
     count_only: bool,
-    /// Values without keys, with `-w simple`.
+    /// Print only the values (requires `-w simple`).
     #[arg(long)]
     print_value_only: bool,
-    /// Created at this revision or later.
+    /// Minimum create revision.
     #[arg(long, default_value = "0", value_parser = values::int, value_name = "REV")]
     min_create_rev: i64,
-    /// Created at this revision or before.
+    /// Maximum create revision.
     #[arg(long, default_value = "0", value_parser = values::int, value_name = "REV")]
     max_create_rev: i64,
-    /// Changed last at this revision or later.
+    /// Minimum mod revision.
     #[arg(long, default_value = "0", value_parser = values::int, value_name = "REV")]
     min_mod_rev: i64,
-    /// Changed last at this revision or before.
+    /// Maximum mod revision.
     #[arg(long, default_value = "0", value_parser = values::int, value_name = "REV")]
     max_mod_rev: i64,
     /// Receive the result in chunks with the RangeStream RPC (etcd 3.7 or later).
@@ -150,7 +151,9 @@ impl Get {
         let missing = "get command needs one argument as key and an optional argument as range_end";
         let [key, range_end] = range(self.args, self.prefix, self.from_key, missing)?;
         if self.at_time.is_some() {
-            return Err(Failure::arguments("--at-time is not for transactions"));
+            return Err(Failure::arguments(
+                "--at-time is not supported in transactions",
+            ));
         }
         if self.keys_only && self.count_only {
             let text =

@@ -24,7 +24,7 @@ const PAUSE: Duration = Duration::from_millis(120);
 /// etcd 3.5 say so before they have looked into the history, which they do every 100 ms.
 const QUIET_ANSWERS: usize = 3;
 
-/// Shows when a key was written and deleted, and what each write changed. What a compaction removed cannot be shown.
+/// Shows the uncompacted revisions of a key.
 #[derive(Debug, Args)]
 pub(crate) struct History {
     /// Key whose revisions to show.
@@ -35,7 +35,7 @@ pub(crate) struct History {
 impl History {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
         let Ok([key]) = <[OsString; 1]>::try_from(self.args) else {
-            return Err(Failure::arguments("history takes one key"));
+            return Err(Failure::arguments("history command needs exactly one key"));
         };
         let key = key.into_vec();
         let client = context.client()?;
@@ -187,7 +187,7 @@ fn changes(before: Option<&KeyValue>, pair: &KeyValue, colours: bool) -> String 
         written.expect("a String takes everything");
     }
     if out.is_empty() {
-        out.push_str("  (the same value)\n");
+        out.push_str("  (value unchanged)\n");
     }
     out
 }

@@ -24,35 +24,35 @@ pub(crate) struct Lease {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Make a lease that lives for so many seconds unless it is kept alive.
+    /// Create a lease.
     Grant {
         /// Time to live, in seconds.
         #[arg(value_name = "TTL", required = true, num_args = 1, action = clap::ArgAction::Set)]
         args: Vec<String>,
     },
-    /// End a lease, and delete its keys.
+    /// Revoke a lease and delete its attached keys.
     Revoke {
         /// Lease ID in hexadecimal.
         #[arg(value_name = "ID", required = true, num_args = 1, action = clap::ArgAction::Set)]
         args: Vec<String>,
     },
-    /// Show what a lease has left.
+    /// Show a lease's remaining time to live.
     Timetolive {
         /// Lease ID in hexadecimal.
         #[arg(value_name = "ID", required = true, num_args = 1, action = clap::ArgAction::Set)]
         args: Vec<String>,
-        /// Show its keys, too.
+        /// List the keys attached to the lease.
         #[arg(long)]
         keys: bool,
     },
     /// List all leases.
     List,
-    /// Keep a lease alive until this command ends.
+    /// Renew a lease until interrupted.
     KeepAlive {
         /// Lease ID in hexadecimal.
         #[arg(value_name = "ID", required = true, num_args = 1, action = clap::ArgAction::Set)]
         args: Vec<String>,
-        /// Renew it once.
+        /// Renew the lease once and exit.
         #[arg(long)]
         once: bool,
     },

@@ -20,43 +20,44 @@ use crate::flags::values;
 /// How often the number of mirrored keys is printed.
 const REPORT: Duration = Duration::from_secs(30);
 
-/// Copies keys to another cluster, then every change of them as it comes, until this process ends.
+/// Copies keys to another cluster, then forwards changes until interrupted.
 #[derive(Debug, Args)]
 pub(crate) struct MakeMirror {
-    /// Endpoint of the other cluster.
+    /// Endpoint of the destination cluster.
     #[arg(value_name = "DESTINATION", required = true, num_args = 1, action = clap::ArgAction::Set)]
     args: Vec<String>,
-    /// Keys that begin with this.
+    /// Key prefix to mirror.
     #[arg(long, default_value = "", hide_default_value = true)]
     prefix: OsString,
-    /// Copy changes from this revision on, and not what was there before.
+    /// Mirror changes starting at this revision and skip the initial copy.
     #[arg(long, default_value = "0", value_parser = values::int)]
     rev: i64,
-    /// Most operations in one transaction.
+    /// Maximum number of operations per transaction.
     #[arg(long, default_value_t = 128, value_parser = clap::value_parser!(u32).range(1..))]
     max_txn_ops: u32,
-    /// What keys begin with over there, instead of --prefix.
+    /// Prefix that replaces --prefix in the destination cluster.
     #[arg(long, default_value = "", hide_default_value = true)]
     dest_prefix: OsString,
-    /// Leave --prefix out over there.
+    /// Strip --prefix from keys in the destination cluster.
     #[arg(long)]
     no_dest_prefix: bool,
-    /// Certificate shown over there, PEM.
+    /// Client certificate file for the destination cluster (PEM).
     #[arg(long, value_name = "FILE", value_parser = values::path())]
     dest_cert: Option<PathBuf>,
-    /// Its key, PEM.
+    /// Client private key file for the destination cluster (PEM).
     #[arg(long, value_name = "FILE", value_parser = values::path())]
     dest_key: Option<PathBuf>,
-    /// Authorities that vouch for the servers over there, PEM.
+    /// CA bundle for verifying the destination cluster (PEM).
     #[arg(long, value_name = "FILE", value_parser = values::path())]
     dest_cacert: Option<PathBuf>,
-    /// Speak without TLS over there, where nothing else asks for it.
+    /// Connect to the destination without TLS unless its URL or a certificate flag requires it
+    /// (default true).
     #[arg(long, default_value = "true")]
     dest_insecure_transport: bool,
-    /// NAME[:PASSWORD] over there.
+    /// NAME[:PASSWORD] for authenticating to the destination cluster.
     #[arg(long, default_value = "", hide_default_value = true)]
     dest_user: String,
-    /// Password over there.
+    /// Password for --dest-user.
     #[arg(long, default_value = "", hide_default_value = true)]
     dest_password: String,
 }

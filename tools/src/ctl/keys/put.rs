@@ -13,20 +13,20 @@ use crate::flags::values;
 
 #[derive(Debug, Args)]
 pub(crate) struct Put {
-    /// Key, and its value, which comes from standard input where it is missing. A value that begins with `-` stands behind
-    /// `--`.
+    /// Key and value. If VALUE is omitted, it is read from standard input. Put `--` before a value
+    /// that starts with `-`.
     #[arg(value_names = ["KEY", "VALUE"], required = true, num_args = 1..=2, action = clap::ArgAction::Set)]
     args: Vec<OsString>,
-    /// Lease that the key goes with, in hexadecimal digits; 0: none.
+    /// Lease ID to attach to the key, in hexadecimal (0 is no lease).
     #[arg(long, default_value = "0", value_name = "ID")]
     lease: String,
-    /// Print the pair that was there before.
+    /// Print the previous key-value pair.
     #[arg(long)]
     prev_kv: bool,
-    /// Keep the value: for a new lease alone.
+    /// Keep the key's current value.
     #[arg(long)]
     ignore_value: bool,
-    /// Keep the lease.
+    /// Keep the key's current lease.
     #[arg(long)]
     ignore_lease: bool,
 }

@@ -18,15 +18,12 @@ use crate::ctl::output::{Answer, say};
 use crate::flags::{self, Syntax};
 use crate::go_text::{go_runes, trim_space};
 
-/// Reads conditions, requests for when all of them hold, and requests for when not. Each part ends with an empty line.
-///
-/// A condition compares `value`, `mod`, `create`, `version` or `lease` of a key: `mod("key1") > "0"`. Requests are `get`, `put`
-/// and `del` as on the command line.
+/// Reads a transaction from standard input.
 #[derive(Debug, Args)]
 pub(crate) struct Txn {
     #[arg(hide = true)]
     args: Vec<OsString>,
-    /// Say what is read next.
+    /// Prompt for each section of the transaction.
     #[arg(short, long)]
     interactive: bool,
 }

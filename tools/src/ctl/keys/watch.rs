@@ -16,31 +16,28 @@ use crate::flags::values;
 use arguments::Range;
 use handler::Handler;
 
-/// Prints changes of keys from now on, or from a revision.
-///
-/// A command behind `--` runs for each change and finds it in ETCD_WATCH_REVISION, ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY and
-/// ETCD_WATCH_VALUE. The key may come from ETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END.
+/// Prints watch events and optionally runs a command for each.
 #[derive(Debug, Args)]
 pub(crate) struct Watch {
-    /// Key, and the end of a range that begins there.
+    /// Key, and an optional range end (exclusive).
     #[arg(value_names = ["KEY", "RANGE_END"], required = true, num_args = 1..=2, action = clap::ArgAction::Set)]
     args: Vec<OsString>,
-    /// Run for each change.
+    /// Command to run for each event.
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<OsString>,
     /// Read `watch [options] KEY [RANGE_END] [-- COMMAND]` and `progress` from standard input.
     #[arg(short, long)]
     interactive: bool,
-    /// All keys that begin with KEY.
+    /// Match all keys that have KEY as a prefix.
     #[arg(long)]
     prefix: bool,
-    /// First revision to show; 0: what comes from now on.
+    /// Revision to start watching from (0 shows only new events).
     #[arg(long, default_value = "0", value_parser = values::int)]
     rev: i64,
-    /// Print the pair that was there before, too.
+    /// Print the previous key-value pair with each event.
     #[arg(long)]
     prev_kv: bool,
-    /// Tell how far the watch is while nothing changes.
+    /// Request periodic progress notifications from the server.
     #[arg(long)]
     progress_notify: bool,
 }

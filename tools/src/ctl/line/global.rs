@@ -17,7 +17,7 @@ const MAX_REQUEST_BYTES: usize = 2 << 20;
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct Global {
-    /// Servers, comma separated: HOST:PORT, http(s)://HOST:PORT, unix://PATH.
+    /// Comma-separated endpoints: HOST:PORT, http(s)://HOST:PORT or unix://PATH.
     #[arg(
         long,
         global = true,
@@ -25,58 +25,59 @@ pub(crate) struct Global {
         default_value = "127.0.0.1:2379"
     )]
     pub(crate) endpoints: Vec<String>,
-    /// Form of the output: simple, fields, json, protobuf, table.
+    /// Output format: simple, fields, json, protobuf or table.
     #[arg(
         short = 'w',
         long,
         global = true,
-        value_name = "FORM",
+        value_name = "FORMAT",
         default_value = "simple"
     )]
     pub(crate) write_out: String,
-    /// Print keys and values as \xNN, and ids in hexadecimal digits.
+    /// Print keys, values and IDs in hexadecimal.
     #[arg(long, global = true)]
     pub(crate) hex: bool,
-    /// Log what the client does, and the effective ETCDCTL_ variables.
+    /// Enable client debug logging and print the effective settings.
     #[arg(long, global = true)]
     pub(crate) debug: bool,
-    /// How long a connection may take to be made.
+    /// Connection timeout.
     #[arg(long, global = true, default_value = "2s", value_parser = values::duration)]
     pub(crate) dial_timeout: Duration,
-    /// How long a short command may take.
+    /// Timeout for short-running commands.
     #[arg(long, global = true, default_value = "5s", value_parser = values::duration)]
     pub(crate) command_timeout: Duration,
-    /// Idle time until a connection is probed.
+    /// Keepalive ping interval. Values below 10s are raised to 10s; 0 disables pings.
     #[arg(long, global = true, default_value = "2s", value_parser = values::duration)]
     pub(crate) keepalive_time: Duration,
-    /// How long the answer to a probe may take.
+    /// Timeout for a keepalive ping response.
     #[arg(long, global = true, default_value = "6s", value_parser = values::duration)]
     pub(crate) keepalive_timeout: Duration,
-    /// Longest request; 0: 2 MiB.
+    /// Maximum request size (0 means 2 MiB).
     #[arg(long, global = true, value_name = "BYTES", default_value_t = 0)]
     pub(crate) max_request_bytes: i64,
-    /// Longest answer; 0: 2 GiB.
+    /// Maximum response size (0 means 2 GiB).
     #[arg(long, global = true, value_name = "BYTES", default_value_t = 0)]
     pub(crate) max_recv_bytes: i64,
-    /// Speak without TLS where neither certificates nor an endpoint ask for it.
+    /// Connect without TLS unless the endpoint URL or a certificate flag requires it (default
+    /// true).
     #[arg(long, global = true, default_value = "true")]
     pub(crate) insecure_transport: bool,
-    /// Accept any certificate of a server: for tests.
+    /// Skip server certificate verification (for testing only).
     #[arg(long, global = true)]
     pub(crate) insecure_skip_tls_verify: bool,
-    /// Certificate that this client shows, PEM.
+    /// Client certificate file (PEM).
     #[arg(long, global = true, value_name = "FILE", value_parser = values::path())]
     pub(crate) cert: Option<PathBuf>,
-    /// Key of that certificate, PEM.
+    /// Client private key file (PEM).
     #[arg(long, global = true, value_name = "FILE", value_parser = values::path())]
     pub(crate) key: Option<PathBuf>,
-    /// Authorities that vouch for servers, PEM; the system's without it.
+    /// CA bundle for verifying servers (PEM). Defaults to the system roots.
     #[arg(long, global = true, value_name = "FILE", value_parser = values::path())]
     pub(crate) cacert: Option<PathBuf>,
-    /// NAME[:PASSWORD]; asks for a password that is missing.
+    /// NAME[:PASSWORD] for authentication. Prompts if the password is omitted.
     #[arg(long, global = true, default_value = "", hide_default_value = true)]
     pub(crate) user: String,
-    /// Password of --user, which then is a name alone.
+    /// Password for authentication. If set, --user must contain only the name.
     #[arg(long, global = true, default_value = "", hide_default_value = true)]
     pub(crate) password: String,
     /// JWT to authenticate with, instead of --user and --password.
@@ -88,7 +89,7 @@ pub(crate) struct Global {
         hide_default_value = true
     )]
     pub(crate) auth_jwt_token: String,
-    /// Domain whose SRV records name the servers, instead of --endpoints.
+    /// Domain to query for SRV records that list the endpoints. Overrides --endpoints.
     #[arg(
         short = 'd',
         long,
@@ -98,7 +99,7 @@ pub(crate) struct Global {
         hide_default_value = true
     )]
     pub(crate) discovery_srv: String,
-    /// What the name of the service ends with in those records.
+    /// Service name suffix for DNS SRV discovery.
     #[arg(
         long,
         global = true,
@@ -107,10 +108,10 @@ pub(crate) struct Global {
         hide_default_value = true
     )]
     pub(crate) discovery_srv_name: String,
-    /// Take servers without TLS from those records, too.
+    /// Accept non-TLS endpoints from SRV records (default true).
     #[arg(long, global = true, default_value = "true")]
     pub(crate) insecure_discovery: bool,
-    /// The etcdctl whose words and columns are printed.
+    /// etcdctl version whose output format to use.
     #[arg(long, global = true, value_enum, default_value_t = Release::V36)]
     pub(crate) compat_version: Release,
 }
@@ -118,10 +119,10 @@ pub(crate) struct Global {
 /// Releases of etcdctl that print differently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum Release {
-    /// As etcdctl 3.5.
+    /// Output of etcdctl 3.5.
     #[value(name = "3.5")]
     V35,
-    /// As etcdctl 3.6.
+    /// Output of etcdctl 3.6.
     #[value(name = "3.6")]
     V36,
 }
@@ -228,7 +229,7 @@ pub(crate) fn tls_files(
     }
     if cert.is_some() != key.is_some() {
         return Err(Failure::arguments(
-            "--cert and --key belong together, one is missing",
+            "--cert and --key must be specified together",
         ));
     }
     Ok(Some(TlsFiles {

@@ -43,15 +43,14 @@ pub(crate) const GROUPS: [(&str, &[&str]); 5] = [
 ];
 
 const HEAD: &str = "\
-Control a cluster of etcd or Varve: etcdctl's commands, and more.
+A command-line client for etcd and Varve, compatible with etcdctl.
 
-Usage: varvectl [--endpoints HOST:PORT,...] COMMAND
+Usage: varvectl [OPTIONS] <COMMAND>
 ";
 
 const TAIL: &str = "
-Is all well? What takes the space?    varvectl doctor
-Who holds on to a lease?              varvectl lease list, varvectl lease timetolive ID --keys
-Flags of one command, of all:         varvectl COMMAND --help, varvectl options
+Run 'varvectl <COMMAND> --help' for a command's arguments and flags.
+Run 'varvectl options' for global flags such as --endpoints.
 ";
 
 /// Applies varvectl's help layout. Global flags are listed only by `varvectl options`.
@@ -65,8 +64,9 @@ pub(crate) fn with_layout(command: Command) -> Command {
 
 fn subcommand_layout(command: Command, parents: &str) -> Command {
     let path = format!("{parents} {}", command.get_name());
-    let template =
-        format!("NAME:\n {path} - {{about}}\n\nUSAGE:\n  {{usage}}\n\n{{all-args}}{{after-help}}");
+    let template = format!(
+        "NAME:\n {path} - {{about}}\n\nUSAGE:\n  {{usage}}\n\n{{all-args}}\n\nRun 'varvectl options' for global flags."
+    );
     command
         .help_template(template)
         .mut_subcommands(|child| subcommand_layout(child, &path))

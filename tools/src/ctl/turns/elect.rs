@@ -10,13 +10,13 @@ use crate::ctl::context::{Context, checked};
 use crate::ctl::failure::{Exit, Failure};
 use crate::ctl::output::Answer;
 
-/// Leads with a proposal until SIGINT or SIGTERM, or shows every leader.
+/// Campaigns and leads until SIGINT or SIGTERM, or observes the election.
 #[derive(Debug, Args)]
 pub(crate) struct Elect {
     /// Election name, and the value to publish as leader (required unless --listen is set).
     #[arg(value_names = ["NAME", "PROPOSAL"], required = true, num_args = 1..=2, action = clap::ArgAction::Set)]
     args: Vec<OsString>,
-    /// Show who leads, without standing for election.
+    /// Observe the election without campaigning.
     #[arg(short, long)]
     listen: bool,
 }

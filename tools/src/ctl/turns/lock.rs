@@ -12,14 +12,13 @@ use crate::ctl::failure::{Exit, Failure, io_words};
 use crate::ctl::output::Answer;
 use crate::flags::values;
 
-/// Waits for a lock, prints its key and holds it until SIGINT or SIGTERM; or runs a command meanwhile, which finds the key in
-/// ETCD_LOCK_KEY and ETCD_LOCK_REV. The exit code is that of the command.
+/// Holds a lock until interrupted or until a command exits.
 #[derive(Debug, Args)]
 pub(crate) struct Lock {
     /// Lock name, then an optional command to run while holding the lock. Put `--` before a command that has flags.
     #[arg(value_names = ["NAME", "COMMAND"], required = true, num_args = 1.., trailing_var_arg = true)]
     args: Vec<OsString>,
-    /// Seconds until the lock is free when this process dies.
+    /// Session TTL in seconds. The lock expires after this time if the process dies.
     #[arg(long, default_value = "10", value_parser = values::int)]
     ttl: i64,
 }

@@ -54,7 +54,7 @@ pub(super) fn run(
         let word = if ok { "OK" } else { "DAMAGED" };
         writeln!(
             console.out,
-            "{word}: {pairs} keys in {buckets} buckets, {dead_pairs} dead ones that still take room"
+            "{word}: {pairs} keys in {buckets} buckets, {dead_pairs} obsolete entries not yet reclaimed"
         )?;
     }
     for fault in &faults {

@@ -25,14 +25,19 @@ pub(super) fn judge(seen: &[Seen], report: &mut Report) {
         least = Some(least.map_or(days, |least: i64| least.min(days)));
         if days < WARNING_DAYS {
             let name = member.name();
-            let found = Finding::bad(format!("A certificate of {name} ends in {days} days"), "");
+            let found = Finding::bad(
+                format!("Member {name}: a certificate expires in {days} day(s)"),
+                "",
+            );
             report.add(found.step(
-                "Make a new one and put it in the place of the file: servers read it again for every connection.",
+                "Renew the certificate and replace the file. Members reload it without a restart.",
             ));
         }
     }
     if let Some(days) = least.filter(|days| *days >= WARNING_DAYS) {
-        report.good(format!("Certificates are good for {days} days or more"));
+        report.good(format!(
+            "Certificates are valid for at least {days} more days"
+        ));
     }
 }
 

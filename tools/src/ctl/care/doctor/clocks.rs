@@ -17,8 +17,8 @@ pub(super) fn judge(seen: &[Seen], report: &mut Report) {
             Ok(reply) => reply,
             Err(why) => {
                 if member.status.is_ok() {
-                    let what = format!("The metrics of {} cannot be read", member.name());
-                    let why = format!("Its disk and clock were not looked at: {why}.");
+                    let what = format!("Member {}: failed to read metrics", member.name());
+                    let why = format!("Disk and clock checks were skipped: {why}.");
                     report.add(Finding::note(what, why));
                 }
                 continue;
@@ -37,14 +37,14 @@ pub(super) fn judge(seen: &[Seen], report: &mut Report) {
             are_right = false;
             let (name, off) = (member.name(), off.as_secs());
             let found = Finding::bad(
-                format!("The clock of {name} is {off} s off this machine's"),
-                "Certificates, tokens and logs depend on it.",
+                format!("Member {name}: clock differs from the local clock by {off} s"),
+                "Clock skew affects certificate validation, token expiry and log timestamps.",
             );
-            report.add(found.step("Keep clocks in step with NTP."));
+            report.add(found.step("Synchronize clocks with NTP."));
         }
     }
     if clocks > 0 && are_right {
-        report.good(format!("{clocks} clock(s) agree with this machine's"));
+        report.good(format!("No clock skew detected ({clocks} checked)"));
     }
 }
 

@@ -44,10 +44,10 @@ pub(super) async fn judge(client: &Client, limit: usize, report: &mut Report) {
         Ok((groups, is_whole)) => show(groups, is_whole, report),
         Err(error) => {
             let found = Finding::note(
-                format!("The keys cannot be read: {error}"),
-                "What takes the space was not looked at.",
+                format!("Failed to read keys: {error}"),
+                "The space usage check was skipped.",
             );
-            report.add(found.step("With authentication, give --user root."));
+            report.add(found.step("If authentication is enabled, use --user root."));
         }
     }
 }
@@ -56,16 +56,16 @@ fn show(groups: HashMap<Vec<u8>, Group>, is_whole: bool, report: &mut Report) {
     let mut groups: Vec<_> = groups.into_iter().collect();
     groups.sort_by_key(|(name, group)| (std::cmp::Reverse(group.bytes()), name.clone()));
     let total: usize = groups.iter().map(|(_, group)| group.keys).sum();
-    let of = if is_whole { "All" } else { "The first" };
+    let of = if is_whole { "full" } else { "partial" };
     report.good(format!(
-        "{of} {total} keys, by what they begin with, the largest first:"
+        "Largest key prefixes ({of} scan, key count {total}):"
     ));
     for (name, group) in groups.iter().take(SHOWN) {
         let (keys, bytes) = (group.keys, human_bytes(group.bytes() as u64));
         let each = group.writes / i64::try_from(keys.max(1)).unwrap_or(1);
         let name = go_quoted(name);
         report.good(format!(
-            "  {name}: {bytes} in {keys} keys, each written {each} times"
+            "  {name}: {bytes}, key count {keys}, average version {each}"
         ));
     }
 }

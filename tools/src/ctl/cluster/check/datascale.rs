@@ -56,7 +56,7 @@ async fn resident_bytes(context: &Context, http: &Http, when: &str) -> Result<f6
         .await;
     let found = reply.and_then(|reply| {
         let found = Metrics::parse(&reply.body).sum(NAME);
-        found.ok_or_else(|| "it is not among the metrics".to_owned())
+        found.ok_or_else(|| "metric not found".to_owned())
     });
     found.map_err(|why| {
         let text = format!("FAIL: Could not read {NAME} {when} the put operations: {why}");

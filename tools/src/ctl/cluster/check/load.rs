@@ -43,7 +43,7 @@ pub(super) async fn run(context: &Context, plan: Plan, prefix: &str) -> Result<R
         (0..plan.clients).map(|_| context.client()).collect();
     let clients = clients?;
     let Some(first) = clients.first() else {
-        return Err(Failure::arguments("a check needs a client"));
+        return Err(Failure::arguments("the check requires at least one client"));
     };
     let any = RangeRequest {
         limit: 1,

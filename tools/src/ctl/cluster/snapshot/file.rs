@@ -56,7 +56,7 @@ impl SnapshotFile {
     pub(super) fn finish(mut self) -> Result<(), Failure> {
         let hash = std::mem::take(&mut self.hash).finalize();
         if self.tail[..] != hash[..] {
-            let text = "the snapshot is damaged: its hash does not match";
+            let text = "failed to verify snapshot: SHA-256 checksum mismatch";
             return Err(Failure::new(Exit::Interrupted, text));
         }
         if let Some(file) = &self.file {

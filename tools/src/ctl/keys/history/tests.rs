@@ -12,7 +12,7 @@ fn only_lines_that_changed_and_their_neighbours_are_shown() {
     let (old, new) = (pair(b"a\nb\nc\nd\ne"), pair(b"a\nb\nc\nD\ne"));
     assert_eq!(changes(Some(&old), &new, false), "  c\n- d\n+ D\n  e\n");
     assert_eq!(changes(None, &pair(b"x"), false), "+ x\n");
-    assert_eq!(changes(Some(&old), &old, false), "  (the same value)\n");
+    assert_eq!(changes(Some(&old), &old, false), "  (value unchanged)\n");
     assert_eq!(changes(None, &pair(b"x"), true), "\x1b[32m+ x\x1b[0m\n");
 }
 

@@ -17,7 +17,7 @@ use crate::ctl::line::parse::message;
 use crate::ctl::output::{Form, tell};
 use crate::flags::{self, Syntax};
 
-/// What stands behind the word `watch`.
+/// Arguments of an interactive `watch` request.
 #[derive(Debug, Parser)]
 #[command(name = "watch")]
 struct Line {
