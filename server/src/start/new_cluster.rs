@@ -16,7 +16,7 @@ use varve_mvcc::{Revision, RowKey, schema};
 use varve_proto::raftpb::ConfState;
 use varve_raftnode::membership::{Cluster, Member, cluster_id, conf_state_json, to_json};
 use varve_v2store::Store as V2Store;
-use varve_vfs::{DynFs, durable};
+use varve_vfs::{DynFs, File, LockKind, OpenOptions, durable};
 use varve_wal::WalOptions;
 
 use crate::config::InitialCluster;
@@ -109,6 +109,7 @@ pub fn create<E: From<StartError>>(
     changes: Changes,
     fill: impl FnOnce(&Path) -> Result<(), E>,
 ) -> Result<(), E> {
+    let _lock = lock(fs, &place.data_dir)?;
     let member = place.data_dir.join("member");
     let stage = |dir: &Path| durable::stage_dir(&**fs, dir, DIR_MODE).map_err(unusable(dir));
     let staged = stage(&member)?;
@@ -138,6 +139,19 @@ pub fn create<E: From<StartError>>(
         }
     }
     made
+}
+
+/// Keeps a concurrent restore from deleting this one's staging directory as a leftover. Returns `None` on a file
+/// system that cannot lock directories.
+fn lock(fs: &DynFs, dir: &Path) -> Result<Option<Box<dyn File>>, StartError> {
+    durable::create_dir_all(&**fs, dir, DIR_MODE).map_err(unusable(dir))?;
+    let opened = fs.open(dir, OpenOptions::read_only());
+    match opened.and_then(|handle| handle.try_lock(LockKind::Flock).map(|()| handle)) {
+        Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => Err(StartError::Other(
+            format!("another restore into {} is in progress", dir.display()),
+        )),
+        locked => Ok(locked.ok()),
+    }
 }
 
 fn unusable(path: &Path) -> impl FnOnce(std::io::Error) -> StartError {

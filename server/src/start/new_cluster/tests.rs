@@ -143,3 +143,17 @@ fn what_is_there_stays_as_it_is() {
     let refused = restore(&fs, Some("/log/wal")).unwrap_err().to_string();
     assert_eq!(refused, "wal-dir \"/log/wal\" exists");
 }
+
+#[test]
+fn a_concurrent_restore_fails_without_disturbing_the_first() {
+    let (dir, fs) = (tempfile::tempdir().unwrap(), varve_vfs::RealFs::shared());
+    let place = MemberPlace::new(dir.path().join("data"), None);
+    let backup = disk().shared().read("/backup".as_ref()).unwrap();
+    let fill = |to: &Path| std::fs::write(to, &backup).map_err(unusable(to));
+    create(&fs, &place, &identity(), Changes::default(), |to| {
+        let second = create(&fs, &place, &identity(), Changes::default(), fill);
+        assert!(second.unwrap_err().to_string().contains("in progress"));
+        fill(to)
+    })
+    .unwrap();
+}
