@@ -1,4 +1,4 @@
-//! What the binary does beside running a member: `varve convert`, `varve gateway`, `varve grpc-proxy`.
+//! What the binary does beside running a member: `varve preflight`, `varve convert`, `varve gateway`, `varve grpc-proxy`.
 //!
 //! A command is the first argument. Members are started without one, so that etcd's command lines stay as they are.
 use std::ffi::OsString;
@@ -6,6 +6,7 @@ use std::io::Write;
 use std::process::ExitCode;
 
 mod convert;
+mod preflight;
 
 use clap::CommandFactory as _;
 
@@ -22,6 +23,7 @@ pub fn run(args: &[OsString]) -> Option<ExitCode> {
         "convert" => convert::run,
         "gateway" => gateway::run,
         "grpc-proxy" => proxy::run,
+        "preflight" => preflight::run,
         _ => return None,
     };
     Some(command(args))
@@ -30,6 +32,7 @@ pub fn run(args: &[OsString]) -> Option<ExitCode> {
 /// Every flag of a member and of the commands, for what is written about them: man pages, completions, the guide.
 pub fn command_line() -> clap::Command {
     Config::command_line().subcommands([
+        preflight::Args::command().name("preflight"),
         convert::Args::command().name("convert"),
         gateway::command_line().name("gateway"),
         proxy::command_line().name("grpc-proxy"),

@@ -50,7 +50,7 @@ pub fn run(config: Config) -> Result<(), StartError> {
 }
 
 /// Whether the flags ask for it, or the data directory is that of a proxy.
-fn is_proxy(config: &Config) -> bool {
+pub(crate) fn is_proxy(config: &Config) -> bool {
     let has = |name| config.data_dir.join(name).is_dir();
     if !has("member") {
         return config.http_proxy.mode != ProxyMode::Off || has("proxy");

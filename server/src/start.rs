@@ -5,6 +5,7 @@
 pub(crate) mod bootstrap;
 pub(crate) mod data_dir;
 pub(crate) mod discovery;
+pub(crate) mod dry_run;
 mod host;
 pub(crate) mod join;
 mod lost;

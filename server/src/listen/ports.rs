@@ -90,7 +90,7 @@ impl Ports {
 }
 
 /// The client TLS settings, if a listener uses them. Otherwise etcd never opens the files, so they may be missing.
-fn client_tls(config: &Config) -> Option<&TlsFiles> {
+pub(crate) fn client_tls(config: &Config) -> Option<&TlsFiles> {
     let urls = [
         &config.listen_client_urls,
         &config.listen_client_http_urls,

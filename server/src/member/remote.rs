@@ -62,7 +62,7 @@ pub(crate) async fn fetch_cluster(
     }
 }
 
-fn parse_cluster(url: &str, answer: &Answer) -> Result<Cluster, PeerError> {
+pub(crate) fn parse_cluster(url: &str, answer: &Answer) -> Result<Cluster, PeerError> {
     let unexpected = |what: String| PeerError::Unexpected {
         url: url.to_owned(),
         what,

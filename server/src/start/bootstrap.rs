@@ -45,6 +45,14 @@ pub(crate) struct Opening<'a> {
 /// # Errors
 /// Nothing of an existing directory was changed, except that a torn log was repaired.
 pub(crate) fn open(opening: &Opening<'_>) -> Result<Opened, StartError> {
+    open_with(opening, opening.database.open_and_clean()?)
+}
+
+/// Like [`open`], with a database that is already open.
+pub(super) fn open_with(
+    opening: &Opening<'_>,
+    engine: Arc<dyn Engine>,
+) -> Result<Opened, StartError> {
     let Opening {
         fs,
         dir,
@@ -53,7 +61,6 @@ pub(crate) fn open(opening: &Opening<'_>) -> Result<Opened, StartError> {
         ..
     } = *opening;
     let has_wal = varve_raftnode::has_wal(fs, &dir.wal)?;
-    let engine = database.open_and_clean()?;
     let (mut boot, remotes) = if has_wal {
         let boot = open_wal(opening, &*engine)?;
         database.check_unused_file(&*engine, recoverable_index(opening, &*engine, &boot)?)?;

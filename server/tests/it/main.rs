@@ -38,6 +38,7 @@ mod nesting;
 mod net_http;
 mod opens;
 mod overload;
+mod preflight;
 mod profiles;
 mod prometheus;
 mod range_stream;

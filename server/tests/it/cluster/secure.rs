@@ -17,6 +17,8 @@ use super::traffic::{Plan, Traffic};
 use crate::certificates::{Authority, Issued};
 use crate::harness::Program;
 
+mod migration;
+
 /// Makes the connections of a client that has a certificate.
 #[derive(Clone)]
 pub(super) struct Secure(ClientTls);

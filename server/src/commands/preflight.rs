@@ -1,0 +1,127 @@
+//! `varve preflight`: checks whether Varve can replace an etcd member, without changing anything.
+use std::ffi::OsString;
+use std::io::{self, Write as _};
+use std::process::ExitCode;
+
+use clap::{Parser, ValueEnum};
+
+use super::{MISUSE, parse, tell};
+use crate::config::{Config, Environment, Parsed, Run};
+use crate::reverse::is_proxy;
+use peers::Topology;
+use report::Report;
+
+mod certificates;
+mod configuration;
+mod data;
+mod peers;
+mod permissions;
+mod report;
+
+/// Check whether Varve can replace an etcd member
+///
+/// Checks the configuration, permissions, data directory, certificates and peers. Nothing is modified or locked, so
+/// etcd can keep running. Run it as the service's user, with the service's working directory and ETCD_* variables.
+///
+/// Exits with 0 if no errors were found and 1 otherwise.
+#[derive(Debug, Parser)]
+pub(super) struct Args {
+    /// Report format
+    #[arg(long, value_enum, default_value = "text", value_name = "FORMAT")]
+    output: Format,
+    /// Do not connect to the cluster's members
+    #[arg(long)]
+    offline: bool,
+    /// The member's etcd flags, or --config-file PATH
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    etcd_flags: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Format {
+    Text,
+    Json,
+}
+
+pub(super) fn run(args: &[OsString]) -> ExitCode {
+    let args: Args = match parse("varve preflight", &own_flags_first(args)) {
+        Ok(args) => args,
+        Err(status) => return status,
+    };
+    let mut report = Report::default();
+    match Config::parse(&args.etcd_flags, &Environment::of_process()) {
+        Ok(Parsed::Run(run)) => check(*run, args.offline, &mut report),
+        Ok(Parsed::Print(_)) => {
+            tell(
+                &mut io::stderr(),
+                "these flags do not start a member; see 'varve preflight --help'",
+            );
+            return ExitCode::from(MISUSE);
+        }
+        Err(error) => {
+            report.section("configuration").error(error);
+            report.note("the remaining checks need a valid configuration and did not run");
+        }
+    }
+    let text = match args.output {
+        Format::Text => report.to_string(),
+        Format::Json => report.to_json(),
+    };
+    if writeln!(io::stdout(), "{text}").is_ok() && report.passed() {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    }
+}
+
+/// Lets this command's flags appear anywhere among etcd's, which follow Go's syntax and not clap's.
+fn own_flags_first(args: &[OsString]) -> Vec<OsString> {
+    let (mut own, mut etcd) = (Vec::new(), vec!["--".into()]);
+    let mut args = args.iter().cloned();
+    while let Some(arg) = args.next() {
+        match arg.to_str().unwrap_or_default() {
+            "--" => etcd.extend(&mut args),
+            "--output" => own.extend([arg].into_iter().chain(args.next())),
+            "--offline" | "--help" | "-h" => own.push(arg),
+            text if text.starts_with("--output=") => own.push(arg),
+            _ => etcd.push(arg),
+        }
+    }
+    [own, etcd].concat()
+}
+
+fn check(run: Run, offline: bool, report: &mut Report) {
+    let Run {
+        mut config,
+        warnings,
+    } = run;
+    configuration::check(&config, &warnings, report.section("configuration"));
+    permissions::check(&config, report.section("permissions"));
+    let is_member = !is_proxy(&config);
+    let stored = if is_member {
+        data::check(&mut config, report.section("data"))
+    } else {
+        report
+            .section("data")
+            .note("this process would run as a v2 proxy, which has no member data");
+        None
+    };
+    let topology = Topology::new(&config, stored.as_ref().map(|found| &found.cluster));
+    let network_checks = async {
+        certificates::check(&config, &topology, report.section("certificates")).await;
+        if offline {
+            report.section("peers").note("not checked (--offline)");
+        } else if is_member {
+            peers::check(&config, &topology, stored.as_ref(), report.section("peers")).await;
+        }
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
+    if let Err(error) = runtime.map(|runtime| runtime.block_on(network_checks)) {
+        report
+            .section("peers")
+            .error(format!("failed to start the network checks: {error}"));
+    }
+    configuration::differences(&config, report.section("differences"));
+}

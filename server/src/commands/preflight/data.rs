@@ -1,0 +1,96 @@
+//! Reports on a dry run of startup in the data directory.
+use std::fmt::Debug;
+use std::sync::mpsc::{Sender, channel};
+use std::time::Duration;
+
+use tracing::field::Field;
+use tracing::{Event, Level, Subscriber};
+use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
+use varve_vfs::RealFs;
+
+use super::report::Report;
+use crate::config::Config;
+use crate::error::StartError;
+use crate::start::data_dir::DataDir;
+use crate::start::dry_run::{self, DryRun};
+
+/// A running member may be halfway through a write or purge, so a failure must repeat to count.
+const RETRIES: usize = 3;
+const RETRY_DELAY: Duration = Duration::from_millis(150);
+
+pub(super) fn check(config: &mut Config, report: &mut Report) -> Option<DryRun> {
+    inspect(config, report)
+        .map_err(|error| match error.advice() {
+            Some(advice) => report.error(format!("{error}; {advice}")),
+            None => report.error(error),
+        })
+        .ok()
+}
+
+fn inspect(config: &mut Config, report: &mut Report) -> Result<DryRun, StartError> {
+    let dir = DataDir::new(&config.data_dir, config.wal_dir.as_deref());
+    if !varve_raftnode::has_wal(&RealFs::shared(), &dir.wal)? {
+        return Err(StartError::Other(format!(
+            "no WAL found in {}, so there is no member to replace; check --data-dir, --wal-dir, --name and the working directory",
+            dir.wal.display()
+        )));
+    }
+    let found = run_with_retries(config, &dir, report)?;
+    report.ok(format!(
+        "member {:x} of cluster {:x} would start as etcd {} (database at index {}, WAL at {})",
+        found.cluster.local_id,
+        found.cluster.cluster_id,
+        config.compat,
+        found.applied_index,
+        found.last_index
+    ));
+    if found.has_alarm {
+        report.warning("the cluster has an active alarm; see 'varvectl alarm list'");
+    }
+    if found.check_pages()? {
+        report.ok("the database's page structure is intact");
+    } else {
+        report.warning(
+            "only the database's metadata was checked, because it is being written or uses the lsm engine; \
+             run 'varveutl verify' after stopping the member",
+        );
+    }
+    Ok(found)
+}
+
+fn run_with_retries(
+    config: &mut Config,
+    dir: &DataDir,
+    report: &mut Report,
+) -> Result<DryRun, StartError> {
+    let mut retries = 0..RETRIES;
+    loop {
+        let (sender, warnings) = channel();
+        let subscriber = tracing_subscriber::registry().with(WarningCollector(sender));
+        let outcome = tracing::subscriber::with_default(subscriber, || dry_run::run(config, dir));
+        if outcome.is_ok() || retries.next().is_none() {
+            for warning in warnings.try_iter() {
+                report.warning(format!("startup would log: {warning}"));
+            }
+            return outcome;
+        }
+        std::thread::sleep(RETRY_DELAY);
+    }
+}
+
+/// Captures the warnings that the startup code logs.
+struct WarningCollector(Sender<String>);
+
+impl<S: Subscriber> Layer<S> for WarningCollector {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        if *event.metadata().level() > Level::WARN {
+            return;
+        }
+        let mut parts = Vec::new();
+        event.record(&mut |field: &Field, value: &dyn Debug| match field.name() {
+            "message" => parts.insert(0, format!("{value:?}")),
+            name => parts.push(format!("{name}={value:?}")),
+        });
+        drop(self.0.send(parts.join(" ")));
+    }
+}

@@ -1,0 +1,174 @@
+//! Connects to the cluster's peer URLs with this member's credentials. Only sends GET requests.
+use std::os::unix::fs::MetadataExt as _;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use varve_raftnode::PeerTimings;
+use varve_raftnode::membership::{Cluster, Member};
+use varve_tls::TlsFiles;
+
+use super::report::Report;
+use crate::apply::compat::minor;
+use crate::config::{Config, EngineKind};
+use crate::member::remote::{fetch_versions, parse_cluster};
+use crate::peers::client::PeerClient;
+use crate::start::dry_run::DryRun;
+
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The peer URLs in effect. Stored membership overrides the `--initial-*` flags.
+pub(super) struct Topology {
+    pub(super) own_urls: Vec<String>,
+    pub(super) others: Vec<Member>,
+}
+
+impl Topology {
+    pub(super) fn new(config: &Config, stored: Option<&Cluster>) -> Self {
+        if let Some(cluster) = stored
+            && let Some(own) = cluster.member(cluster.local_id)
+        {
+            return Self {
+                own_urls: own.peer_urls.clone(),
+                others: cluster
+                    .members()
+                    .filter(|member| member.id != own.id)
+                    .cloned()
+                    .collect(),
+            };
+        }
+        let others = config
+            .initial_cluster
+            .iter()
+            .filter(|(name, _)| **name != config.name);
+        let others = others.map(|(name, urls)| Member {
+            name: name.clone(),
+            peer_urls: urls.clone(),
+            ..Member::default()
+        });
+        Self {
+            own_urls: config
+                .initial_advertise_peer_urls
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
+            others: others.collect(),
+        }
+    }
+}
+
+pub(super) async fn check(
+    config: &Config,
+    topology: &Topology,
+    stored: Option<&DryRun>,
+    report: &mut Report,
+) {
+    let files = config.peer_tls.clone().unwrap_or_else(|| TlsFiles {
+        skip_server_verification: config.peer_auto_tls,
+        ..config.tls_limits.clone()
+    });
+    let (Some(stored), Ok(tls)) = (stored, files.client()) else {
+        report.note("not checked because of the errors above");
+        return;
+    };
+    let client =
+        varve_raftnode::PeerClient::new(Some(tls), PeerTimings::new(config.election_timeout));
+    let client = PeerClient::new(client.from_address(config.member_local_address));
+    let local = &stored.cluster;
+
+    let mut others = topology.others.clone();
+    match fetch(&client, &topology.own_urls).await {
+        Ok(live) => {
+            if let Err(cause) = belongs(local, &live) {
+                report.error(format!("the process at this member's peer URL {cause}"));
+                return;
+            }
+            if is_locked(stored) == Some(false) {
+                report.warning(
+                    "the member is running, but no visible process has locked this database; \
+                     make sure that --data-dir is not a stale copy",
+                );
+            }
+            // Before etcd 3.6, the member list in the database can be out of date.
+            others = live
+                .members()
+                .filter(|member| member.id != local.local_id)
+                .cloned()
+                .collect();
+        }
+        Err(cause) => report.note(format!("this member {cause}")),
+    }
+    let outcomes = join_all(others.iter().map(|member| probe(&client, member, local))).await;
+    for (member, outcome) in others.iter().zip(outcomes) {
+        match outcome {
+            Ok(version) => report.ok(format!(
+                "member {:?} (etcd {version}) accepts this member's connections",
+                member.name
+            )),
+            Err(cause) => report.error(format!("member {:?} {cause}", member.name)),
+        }
+    }
+    let is_learner = local
+        .member(local.local_id)
+        .is_some_and(|own| own.is_learner);
+    if !is_learner && others.iter().filter(|member| !member.is_learner).count() < 2 {
+        report.note(
+            "with fewer than three voters, the cluster has no quorum while this member restarts",
+        );
+    }
+}
+
+/// Returns the member's version.
+async fn probe(client: &PeerClient, member: &Member, local: &Cluster) -> Result<String, String> {
+    belongs(local, &fetch(client, &member.peer_urls).await?)?;
+    let version = fetch_versions(client, member, TIMEOUT)
+        .await
+        .ok_or("did not report its version")?
+        .server;
+    if minor(&version) < Some((3, 4)) {
+        return Err(format!(
+            "runs etcd {version}; upgrade the cluster to 3.4 or later first"
+        ));
+    }
+    Ok(version)
+}
+
+async fn fetch(client: &PeerClient, urls: &[String]) -> Result<Cluster, String> {
+    let mut errors = Vec::new();
+    for url in urls {
+        let response = client.get(url, "/members", TIMEOUT).await;
+        match response.and_then(|response| parse_cluster(url, &response)) {
+            Ok(cluster) => return Ok(cluster),
+            Err(error) => errors.push(error.to_string()),
+        }
+    }
+    Err(format!(
+        "is down or rejected the connection: {}",
+        errors.join("; ")
+    ))
+}
+
+fn belongs(local: &Cluster, live: &Cluster) -> Result<(), String> {
+    if live.cluster_id != local.cluster_id {
+        return Err(format!(
+            "belongs to cluster {:x}, but the data directory to {:x}",
+            live.cluster_id, local.cluster_id
+        ));
+    }
+    if live.member(local.local_id).is_none() {
+        return Err(format!(
+            "does not list member {:x}; the data directory belongs to a removed member",
+            local.local_id
+        ));
+    }
+    Ok(())
+}
+
+/// Looks the lock up instead of testing it, which could disturb a member that is starting.
+fn is_locked(stored: &DryRun) -> Option<bool> {
+    if stored.database.kind != EngineKind::Btree {
+        return None;
+    }
+    let inode = stored.database.path().metadata().ok()?.ino();
+    let locks = std::fs::read_to_string("/proc/locks").ok()?;
+    Some(locks.contains(&format!(":{inode} ")))
+}

@@ -1,0 +1,178 @@
+//! Runs the real startup code on a data directory without changing it, while a member may be running.
+//!
+//! The WAL and snapshots are read in place. The database is replaced by an in-memory copy of
+//! everything but its keys, which is small enough to read between two commits.
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use varve_backend::{Backend, BackendOptions, Batch, Direction, Engine, KeyRange, MemoryEngine};
+use varve_mvcc::{StoreOptions, schema};
+use varve_raftnode::membership::Cluster;
+use varve_vfs::OpenOptions;
+
+use super::bootstrap::{self, Opening};
+use super::data_dir::DataDir;
+use super::release;
+use super::replica::{self, Stored};
+use crate::apply::engine::EngineOptions;
+use crate::apply::{Database, stored_cluster};
+use crate::config::{Config, EngineKind};
+use crate::error::StartError;
+use crate::observe::metrics::Metrics;
+use crate::peers::links::MemberLinks;
+use crate::seeded::Seeded;
+use fs::DryRunFs;
+
+mod fs;
+
+/// Attempts to copy the metadata between two commits.
+const COPY_ATTEMPTS: usize = 50;
+/// Covers both bbolt meta pages at the largest page size.
+const META_BYTES: usize = 128 << 10;
+
+/// What a successful startup would find.
+pub(crate) struct DryRun {
+    /// The membership recorded in the database.
+    pub(crate) cluster: Cluster,
+    pub(crate) applied_index: u64,
+    pub(crate) last_index: u64,
+    pub(crate) has_alarm: bool,
+    pub(crate) database: Database,
+}
+
+/// Opens an existing member's directory and updates `config` with the etcd version found there.
+///
+/// An error can be transient if a member is writing to the directory.
+pub(crate) fn run(config: &mut Config, dir: &DataDir) -> Result<DryRun, StartError> {
+    // The member writes the WAL, then the database, then a snapshot. Reading in the reverse order
+    // gives a state that a crash could have left.
+    let fs = DryRunFs::shared(&dir.snap).map_err(|source| StartError::DataDir {
+        path: dir.snap.clone(),
+        source,
+    })?;
+    dir.prepare(&fs)?;
+    let mut database = Database::find(&fs, &dir.snap, config.engine, EngineOptions::of(config))?;
+    database.options = EngineOptions::default();
+    database.options.btree.read_only = true;
+    database.options.btree.mmap = false;
+    database.options.lsm.read_only = true;
+
+    let engine = (0..COPY_ATTEMPTS)
+        .find_map(|_| between_commits(&database, || without_keys(&*database.open()?)).transpose())
+        .ok_or_else(|| {
+            StartError::Other(
+                "the database changes too fast to be read; retry under lower load".to_owned(),
+            )
+        })??;
+    let opening = Opening {
+        fs: &fs,
+        dir,
+        config,
+        database: &database,
+        wal: bootstrap::wal_options(config),
+        first: &|| {
+            Err(StartError::Other(
+                "the member has not completed its first start".to_owned(),
+            ))
+        },
+    };
+    let mut opened = bootstrap::open_with(&opening, engine)?;
+    // Recovery may have switched to a database received from the leader.
+    opened.engine = without_keys(&*opened.engine)?;
+    release::settle(config, &opened, None)?;
+    let stored = Stored::open(
+        opened,
+        (dir, &database),
+        BackendOptions::default(),
+        StoreOptions::default(),
+    )?;
+    let found = DryRun {
+        cluster: stored_cluster::read(&stored.store, stored.boot.cluster_id, stored.boot.node_id)?,
+        applied_index: stored.durable_index,
+        last_index: stored.boot.last_index(),
+        has_alarm: has_alarm(stored.store.backend())?,
+        database: database.clone(),
+    };
+    replica::refuse_removed(&found.cluster)?;
+    replica::assemble(
+        stored,
+        config,
+        &Arc::new(Metrics::new(config)),
+        MemberLinks::none(found.cluster.local_id),
+        database,
+        Arc::new(|| SystemTime::now().into()),
+        Seeded::default(),
+    )?;
+    Ok(found)
+}
+
+impl DryRun {
+    /// Checks every page of a B+tree database. Returns `false` for the LSM engine, or if a
+    /// concurrent commit invalidated the check.
+    pub(crate) fn check_pages(&self) -> Result<bool, StartError> {
+        let database = &self.database;
+        if database.kind != EngineKind::Btree {
+            return Ok(false);
+        }
+        let checked = between_commits(database, || {
+            let errors = database.open_read_only(&database.path())?.check().errors;
+            errors
+                .into_iter()
+                .next()
+                .map_or(Ok(()), |error| Err(error.into()))
+        });
+        Ok(checked?.is_some())
+    }
+}
+
+/// Returns the outcome of `read`, or `None` if a commit may have reused pages during it.
+fn between_commits<T>(
+    database: &Database,
+    read: impl FnOnce() -> Result<T, StartError>,
+) -> Result<Option<T>, StartError> {
+    if database.kind == EngineKind::Lsm {
+        // Its files are never overwritten.
+        return read().map(Some);
+    }
+    let meta_pages = || {
+        let (path, mut bytes) = (database.path(), vec![0; META_BYTES]);
+        let file = database.fs.open(&path, OpenOptions::read_only());
+        match file.and_then(|file| file.read_at(&mut bytes, 0)) {
+            Ok(_) => Ok(bytes),
+            Err(source) => Err(StartError::DataDir { path, source }),
+        }
+    };
+    let before = meta_pages()?;
+    let outcome = read();
+    (meta_pages()? == before).then_some(outcome).transpose()
+}
+
+fn without_keys(engine: &dyn Engine) -> Result<Arc<dyn Engine>, StartError> {
+    let snapshot = engine.snapshot()?;
+    let mut batch = Batch::new();
+    for bucket in [
+        schema::META,
+        schema::CLUSTER,
+        schema::MEMBERS,
+        schema::MEMBERS_REMOVED,
+        schema::ALARM,
+        schema::AUTH,
+        schema::AUTH_USERS,
+        schema::AUTH_ROLES,
+    ] {
+        batch.create_bucket(bucket);
+        let mut rows = snapshot.scan(bucket, &KeyRange::all(), Direction::Forward)?;
+        while let Some((key, value)) = rows.next()? {
+            batch.put(bucket, key, value);
+        }
+    }
+    let copy = MemoryEngine::new();
+    copy.commit(&batch)?;
+    Ok(Arc::new(copy))
+}
+
+fn has_alarm(backend: &Backend) -> Result<bool, StartError> {
+    let view = backend.view();
+    let mut alarms = view.scan(schema::ALARM, &KeyRange::all(), Direction::Forward)?;
+    Ok(alarms.next()?.is_some())
+}
