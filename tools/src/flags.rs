@@ -156,7 +156,7 @@ impl<'a> Invocation<'a> {
                 (Some(flag), value) => return self.set(flag, OsStr::from_bytes(value)),
                 (None, _) if letter == 'h' => self.builtin = Some("-h"),
                 (None, _) if letter == 'V' && self.path.leaf().get_version().is_some() => {
-                    self.builtin = Some("-V")
+                    self.builtin = Some("-V");
                 }
                 (None, _) => {
                     let message = format!("unknown shorthand flag: {location}\n");

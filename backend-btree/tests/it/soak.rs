@@ -1,7 +1,7 @@
 //! A long random workload on a real file, judged by bbolt's and etcd's own tools.
 //!
 //! `cargo test` runs a short one; the long one, with VARVE_BBOLT and VARVE_ETCD_DIR set, is
-//! `VARVE_SOAK_OPERATIONS=100000 cargo test --release -p varve-backend-btree --test it soak -- --nocapture`.
+//! `VARVE_SOAK_OPERATIONS=100000 cargo test --release -p varve-backend-btree --test it soak -- --ignored --nocapture`.
 use std::path::Path;
 
 use bytes::Bytes;

@@ -1,7 +1,7 @@
 //! The console as a person meets it: a real server and a real browser.
 //!
-//! `browser` drives Chromium, `server` starts `varve`, `pages` goes through the pages. Both programs are looked for; without one of
-//! them the tests say that they did nothing. Pictures of all pages are left in `target/console/`.
+//! `browser` drives Chromium, `server` starts `varve`, `pages` goes through the pages. Tests that need the browser are
+//! ignored by default. Pictures of all pages are left in `target/console/`.
 #![expect(
     clippy::unwrap_used,
     clippy::print_stderr,

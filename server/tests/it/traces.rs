@@ -1,6 +1,6 @@
 //! Spans of gRPC calls, as a collector of the tests' own receives them.
 //!
-//! It reads messages by their field numbers and takes what a genuine etcd 3.6 sends, too, where there is one: both must
+//! It reads messages by their field numbers and takes what a genuine etcd 3.6 sends, too: both must
 //! tell the same.
 
 use std::collections::BTreeMap;

@@ -270,10 +270,10 @@ impl Extensions {
                 self.policies.inhibit_mapping = limits.inhibit_policy_mapping;
             }
             ParsedExtension::InhibitAnyPolicy(limit) => {
-                self.policies.inhibit_any = Some(limit.skip_certs)
+                self.policies.inhibit_any = Some(limit.skip_certs);
             }
             ParsedExtension::SubjectKeyIdentifier(id) if !extension.critical => {
-                self.key_id = Some(id.0.to_vec())
+                self.key_id = Some(id.0.to_vec());
             }
             ParsedExtension::AuthorityKeyIdentifier(id) if !extension.critical => {
                 self.issuer_key_id = id.key_identifier.as_ref().map(|id| id.0.to_vec());

@@ -1,7 +1,6 @@
 //! Data directories that real etcds wrote, unpacked into a scratch directory.
 //!
-//! The archives stand in the directory that `VARVE_GOLDEN` names; without it the tests that need them
-//! say so and pass.
+//! The archives are in the directory that `VARVE_GOLDEN` names. Tests that need them are ignored by default.
 use std::io::{Read, Write as _};
 use std::path::{Path, PathBuf};
 

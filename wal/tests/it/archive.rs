@@ -1,7 +1,6 @@
 //! Data directories that real etcds wrote, unpacked into a simulated disk.
 //!
-//! The archives stand in the directory that `VARVE_GOLDEN` names; without it the tests that need them
-//! say so and pass.
+//! The archives are in the directory that `VARVE_GOLDEN` names. Tests that need them are ignored by default.
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
@@ -19,7 +18,7 @@ pub(crate) struct Archive {
     pub(crate) wal_dirs: Vec<PathBuf>,
 }
 
-/// The archives whose name begins with `prefix`, one after the other; none without `VARVE_GOLDEN`.
+/// The archives whose name begins with `prefix`, one after the other.
 pub(crate) fn archives(prefix: &str) -> impl Iterator<Item = Archive> {
     let dir = varve_testkit::golden_dir();
     let mut paths = Vec::new();

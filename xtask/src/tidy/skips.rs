@@ -43,6 +43,9 @@ pub(super) fn check(file: &str, text: &str) -> Vec<Breach> {
             test = Some(indent);
         } else if test == Some(indent) && code == "}" {
             test = None;
+        } else if test == Some(indent) && code.starts_with("fn ") && !code.contains("()") {
+            // A property test, where `return` ends only one generated case.
+            test = None;
         } else if test.is_some_and(|test| indent == test + 4) && !code.starts_with(['{', '}']) {
             statement = code;
         }
@@ -119,6 +122,13 @@ mod tests {
         assert_eq!(breaches("#[ignore]", "run();"), 1);
         assert_eq!(breaches("#[ignore = \"slow\"]", "run();"), 1);
         assert_eq!(breaches("#[ignore = \"needs etcd\"]", "run();"), 0);
+    }
+
+    #[test]
+    fn a_property_test_may_end_a_case_early() {
+        let body = "if x == 0 { return Ok(()) }";
+        let text = format!("#[test]\nfn t(x in any) {{\n    {body}\n}}\n");
+        assert_eq!(super::check("a/src/b.rs", &text), []);
     }
 
     #[test]
