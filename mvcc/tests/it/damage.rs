@@ -165,9 +165,9 @@ fn a_watch_that_cannot_be_served_is_told_and_the_others_go_on() {
         told(&others.drain(usize::MAX), 1),
         (150..=KEYS).collect::<Vec<_>>()
     );
-    let next = put(&bed.store, "k", "");
-    let items = others.drain(usize::MAX);
-    assert_eq!((told(&items, 1), told(&items, 2)), (vec![next], vec![next]));
+    assert_eq!([1, 2].map(|id| others.is_synced(id)), [Some(true); 2]);
+    let rejected = bed.store.write().put("k".into(), "".into(), 0);
+    assert!(rejected.unwrap_err().is_corruption());
 }
 
 /// Revisions of the events of one watcher.

@@ -15,6 +15,9 @@ struct Ctl<'a> {
 impl Ctl<'_> {
     fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(self.path);
+        if self.path.ends_with("varvectl") {
+            command.arg("--compat-version=3.5");
+        }
         command
             .env("ETCDCTL_API", "3")
             .arg(format!("--endpoints={}", self.server.url()))

@@ -186,7 +186,16 @@ fn check_benchmarks(etcd: &Etcd) {
     assert_eq!(json["watch-latency-watch-from-put-start"]["requests"], 240);
 
     // What the server refuses is an error of the report and of the exit code.
-    let (code, json) = etcd.bench(&["range", "k", "--stream", "--total", "5"]);
+    // Both servers limit a transaction to 128 operations.
+    let (code, json) = etcd.bench(&[
+        "txn-put",
+        "--txn-ops",
+        "129",
+        "--key-space-size",
+        "1000",
+        "--total",
+        "5",
+    ]);
     assert_eq!(
         (code, &json["errors"], &json["requests"]),
         (Some(1), &5.into(), &0.into())

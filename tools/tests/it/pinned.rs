@@ -1,4 +1,4 @@
-//! What every tool prints about every golden data directory, against what a person has looked at.
+//! What every tool prints about every golden data directory, compared with recorded output.
 //!
 //! `tests/data/dumps` holds a file a directory. With `REWRITE=1` in the environment the files are written
 //! anew; read the difference before you commit it.

@@ -53,7 +53,7 @@ struct Hanging(Arc<Switch>);
 impl FsHooks for Hanging {
     fn open(&self, fs: &dyn Fs, path: &Path, options: OpenOptions) -> io::Result<Box<dyn File>> {
         let file = fs.open(path, options)?;
-        if path.extension().is_none_or(|e| e != "wal") {
+        if path.extension().is_none_or(|e| e != "wal") && !path.ends_with("create.tmp") {
             return Ok(file);
         }
         Ok(Box::new(Hooked::new(file, self.clone())))
