@@ -141,7 +141,12 @@ pub(crate) fn build(
         // Members of a domain may show its certificate instead of one of their own.
         peer.server_name = Some(domain.clone());
     }
-    let initial_cluster = match flags.initial_cluster.as_deref().map(InitialCluster::parse) {
+    // With discovery, an empty --initial-cluster counts as unset.
+    let listed = flags
+        .initial_cluster
+        .as_deref()
+        .filter(|text| discovery.is_none() || !text.is_empty());
+    let initial_cluster = match listed.map(InitialCluster::parse) {
         Some(Ok(cluster)) => cluster,
         // etcd only parses the flag when it bootstraps a member.
         Some(Err(reason)) if has_wal(&data_dir, wal_dir.as_deref()) => {

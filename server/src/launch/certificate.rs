@@ -5,5 +5,5 @@ use std::path::Path;
 pub(crate) fn common_name(path: &Path) -> Result<Option<String>, String> {
     let chain = varve_tls::read_certificates(path).map_err(|error| error.to_string())?;
     let name = chain.first().and_then(varve_tls::Certificate::common_name);
-    Ok(name.filter(|name| !name.is_empty()).map(str::to_owned))
+    Ok(name.map(str::to_owned))
 }

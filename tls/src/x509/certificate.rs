@@ -122,9 +122,12 @@ impl Certificate {
         &self.subject.text
     }
 
-    /// The subject's common name (CN). If there are several, the last one counts, as in etcd.
+    /// The subject's common name (CN), unless empty. If there are several, the last one counts, as in etcd.
     pub fn common_name(&self) -> Option<&str> {
-        self.subject.common.as_deref()
+        self.subject
+            .common
+            .as_deref()
+            .filter(|name| !name.is_empty())
     }
 
     /// The end of the validity period.

@@ -43,7 +43,12 @@ pub(super) fn check(file: &str, text: &str) -> Vec<Breach> {
             test = Some(indent);
         } else if test == Some(indent) && code == "}" {
             test = None;
-        } else if test == Some(indent) && code.starts_with("fn ") && !code.contains("()") {
+        } else if test == Some(indent)
+            && code.starts_with("fn ")
+            && code
+                .split_once('(')
+                .is_some_and(|(_, rest)| !rest.starts_with(')'))
+        {
             // A property test, where `return` ends only one generated case.
             test = None;
         } else if test.is_some_and(|test| indent == test + 4) && !code.starts_with(['{', '}']) {
