@@ -283,7 +283,7 @@ fn a_damaged_byte_is_told_with_its_place() {
         assert_eq!(output.status.code(), Some(1), "{args:?}");
         let errors = stderr(&output);
         assert!(
-            errors.contains("0000000000000000.wal:728 "),
+            errors.contains("0000000000000000.wal:728: "),
             "{args:?}: {errors}"
         );
         assert!(!output.stdout.is_empty(), "{args:?}: what is good is shown");
