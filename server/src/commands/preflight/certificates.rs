@@ -69,7 +69,7 @@ fn inspect(path: &Path, report: &mut Report) {
         match certificate.not_after().duration_since(SystemTime::now()) {
             Err(_) => report.warning(format!("{name} has expired")),
             Ok(left) if left < EXPIRY_WARNING => {
-                report.warning(format!("{name} expires within 30 days"))
+                report.warning(format!("{name} expires within 30 days"));
             }
             Ok(_) => {}
         }

@@ -25,7 +25,7 @@ pub(super) fn check(config: &Config, warnings: &[Warning], report: &mut Report) 
     for warning in warnings {
         match warning {
             Warning::FromFile { .. } | Warning::Ignored(_) | Warning::OldName { .. } => {
-                report.note(warning)
+                report.note(warning);
             }
             _ => report.warning(warning),
         }
