@@ -79,7 +79,7 @@ fn command_lines_follow_cobra_and_pflag() {
 fn a_client_certificate_must_not_name_a_user() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let check = || start(&["--cert", file.path().to_str().unwrap()]).check();
-    assert!(check().unwrap_err().contains("failed to read certificate"));
+    assert!(check().unwrap_err().contains("failed to load certificates"));
     let issue = |attribute| {
         let mut params = rcgen::CertificateParams::default();
         params.distinguished_name = rcgen::DistinguishedName::new();

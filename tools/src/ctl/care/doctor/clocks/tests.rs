@@ -35,5 +35,8 @@ fn a_clock_is_compared_with_the_moment_of_the_answer() {
     let then = now - Duration::from_mins(1);
     assert_eq!(found(then, then), Vec::<String>::new());
     let off = found(then, now);
-    assert!(off[0].starts_with("The clock of m1 is 6"), "{off:?}");
+    assert!(
+        off[0].starts_with("Member m1: clock differs from the local clock by 6"),
+        "{off:?}"
+    );
 }
