@@ -45,6 +45,8 @@ pub(crate) struct Opening<'a> {
 /// # Errors
 /// Nothing of an existing directory was changed, except that a torn log was repaired.
 pub(crate) fn open(opening: &Opening<'_>) -> Result<Opened, StartError> {
+    // Opening the database creates it, so reject an unreadable WAL directory first.
+    varve_raftnode::has_wal(opening.fs, &opening.dir.wal)?;
     open_with(opening, opening.database.open_and_clean()?)
 }
 
