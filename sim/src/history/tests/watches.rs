@@ -133,7 +133,7 @@ fn wrong_contents_in_a_watch_are_seen() {
     objects(
         watch(|watch| watch.batches[2].notices[0].previous = None),
         Property::Watch,
-        &["shows [] before it"],
+        &["has prev_kv [], expected [a=a1"],
     );
     objects(
         watch(|watch| watch.with_previous = false),
