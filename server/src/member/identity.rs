@@ -93,6 +93,22 @@ impl Core {
         Ok(())
     }
 
+    /// Like [`Self::require_admin`], for a request that a peer forwarded with the client's token.
+    pub(crate) async fn require_admin_token(&self, token: Option<&str>) -> Result<(), Status> {
+        if !self.auth().is_enabled() {
+            return Ok(());
+        }
+        let who = match token {
+            Some(token) => self
+                .token_holder(token.strip_prefix("Bearer ").unwrap_or(token))
+                .await
+                .and_then(|holder| self.identity_of(&holder, Instant::now()))
+                .ok_or(RpcError::InvalidAuthToken)?,
+            None => Identity::default(),
+        };
+        Ok(self.auth().rules().check_admin(&who)?)
+    }
+
     /// Refuses whoever does not say who he is, once authentication is on.
     pub(crate) async fn require_user(&self, ctx: &RequestCtx) -> Result<(), Status> {
         if self.auth().is_enabled() {

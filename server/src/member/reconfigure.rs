@@ -17,7 +17,7 @@ use super::remote;
 use crate::apply::request::request_error;
 use crate::config::Url;
 use crate::member::core::Core;
-use crate::rpc::{RpcError, Status};
+use crate::rpc::{Code, RpcError, Status};
 
 /// How long a member must have been connected to count as healthy.
 const HEALTH_INTERVAL: Duration = Duration::from_secs(5);
@@ -185,6 +185,16 @@ impl Core {
                         if answer.text().contains("can only promote a learner member") =>
                     {
                         return Err(RpcError::MemberNotLearner.into());
+                    }
+                    // A client certificate cannot be forwarded. etcd retries until the request times out.
+                    StatusCode::INTERNAL_SERVER_ERROR
+                        if authorization.is_none() && self.auth().is_enabled() =>
+                    {
+                        return Err(Status::new(
+                            Code::FailedPrecondition,
+                            "failed to forward the promotion: the leader requires an auth token; \
+                             send the request to the leader or authenticate with a password",
+                        ));
                     }
                     _ => tracing::warn!(
                         status = answer.status.as_u16(),

@@ -19,6 +19,7 @@ mod in_turn;
 mod load;
 mod mixed;
 mod processes;
+mod promotion_auth;
 #[path = "../../../raftnode/tests/it/peer/proxy.rs"]
 mod proxy;
 mod refusals;

@@ -15,7 +15,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 pub(crate) const CLIENT_PORT: u16 = 2379;
-const PEER_PORT: u16 = 2380;
+pub(crate) const PEER_PORT: u16 = 2380;
 
 /// How long a server may take to become healthy, or to stop, before the test fails. Far above
 /// what it takes, because the machine may be busy; nothing waits this long when all is well.

@@ -61,7 +61,11 @@ impl PeerHttp {
                     .headers
                     .get(header::AUTHORIZATION)
                     .and_then(|v| v.to_str().ok());
-                match self.core.promote_member(id, authorization).await {
+                let promotion = async {
+                    self.core.require_admin_token(authorization).await?;
+                    self.core.promote_member(id, authorization).await
+                };
+                match promotion.await {
                     Ok(members) => json(StatusCode::OK, format!("{}\n", to_json(&members))),
                     Err(error) => {
                         tracing::warn!(member_id = %format_args!("{id:x}"), %error,
