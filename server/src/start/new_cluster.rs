@@ -7,9 +7,11 @@
 //! Everything is made in `DATA_DIR/tmp.member` and gets its name by one rename, so that a crash leaves a member or
 //! none, and the same command can be given again. A log in a directory of its own gets its name after that. A crash in
 //! between leaves a database without its log, with which no member starts.
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use rustix::io::Errno;
 use varve_backend::{Batch, Direction, Engine as _, KeyRange, Snapshot};
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_mvcc::{Revision, RowKey, schema};
@@ -147,11 +149,24 @@ fn lock(fs: &DynFs, dir: &Path) -> Result<Option<Box<dyn File>>, StartError> {
     durable::create_dir_all(&**fs, dir, DIR_MODE).map_err(unusable(dir))?;
     let opened = fs.open(dir, OpenOptions::read_only());
     match opened.and_then(|handle| handle.try_lock(LockKind::Flock).map(|()| handle)) {
-        Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => Err(StartError::Other(
-            format!("another restore into {} is in progress", dir.display()),
-        )),
-        locked => Ok(locked.ok()),
+        Err(error) if error.kind() == ErrorKind::WouldBlock => Err(StartError::Other(format!(
+            "another restore into {} is in progress",
+            dir.display()
+        ))),
+        Err(error) if is_locking_unsupported(&error) => Ok(None),
+        locked => locked.map(Some).map_err(unusable(dir)),
     }
+}
+
+/// NFS returns `EBADF` for an exclusive lock on a read-only descriptor, and `ENOLCK` if it has no lock manager.
+fn is_locking_unsupported(error: &std::io::Error) -> bool {
+    matches!(
+        error.kind(),
+        ErrorKind::Unsupported | ErrorKind::IsADirectory
+    ) || matches!(
+        Errno::from_io_error(error),
+        Some(Errno::BADF | Errno::NOLCK)
+    )
 }
 
 fn unusable(path: &Path) -> impl FnOnce(std::io::Error) -> StartError {
