@@ -4,6 +4,8 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use varve_vfs::RealFs;
+
 use super::auth;
 use super::choices::{
     AutoCompaction, EngineKind, FreelistKind, LogFormat, LogLevel, LogOutput, MetricsLevel,
@@ -326,12 +328,7 @@ fn invalid(text: impl Into<String>) -> ConfigError {
 
 fn has_wal(data_dir: &Path, wal_dir: Option<&Path>) -> bool {
     let dir = wal_dir.map_or_else(|| data_dir.join("member/wal"), Path::to_owned);
-    let mut files = std::fs::read_dir(dir).into_iter().flatten().flatten();
-    files.any(|file| {
-        file.path()
-            .extension()
-            .is_some_and(|extension| extension == "wal")
-    })
+    varve_raftnode::has_wal(&RealFs::shared(), &dir).unwrap_or(false)
 }
 
 /// Returns whether a new cluster serves the v2 API, and whether the version of an existing cluster overrides that.
