@@ -3,22 +3,29 @@ use std::path::{Path, PathBuf};
 
 use varve_vfs::{DynFs, OpenOptions};
 
-use crate::dir;
 use crate::error::{Error, Result};
+use crate::{SegmentName, Wal, dir};
 
 /// Removes the oldest segments until `keep` are left, and names what it removed.
 ///
-/// The newest segment is always kept. Call this while the WAL is open: on a closed WAL no segment is locked, so
-/// only `keep` limits what is removed.
+/// The newest segment is always kept. If the WAL is closed, so are all segments needed to replay it from its newest
+/// committed snapshot record.
 ///
 /// A segment an appender still holds is locked; the first such ends the purge, as in etcd. Each
 /// removal is durable before the next, so that a crash never leaves a hole in the sequence. Called now
 /// and then by the server, on any thread.
-/// Errors: the system's.
+/// Errors: the system's, or corruption in a closed WAL.
 pub fn purge(fs: &DynFs, dir: &Path, keep: usize) -> Result<Vec<PathBuf>> {
     let names = dir::list(fs.as_ref(), dir)?;
+    let mut excess = names.len().saturating_sub(keep.max(1));
+    if excess > 0 && is_closed(fs, dir, &names)? {
+        let snapshots = Wal::valid_snapshot_entries(fs, dir)?;
+        let start = snapshots.last().map_or(0, |snapshot| snapshot.index);
+        let first_needed = names.iter().rposition(|name| name.index < start);
+        excess = excess.min(first_needed.unwrap_or(0));
+    }
     let mut removed = Vec::new();
-    for name in &names[..names.len().saturating_sub(keep.max(1))] {
+    for name in &names[..excess] {
         let path = name.path_in(dir);
         let file = fs
             .open(&path, OpenOptions::read_write())
@@ -33,4 +40,16 @@ pub fn purge(fs: &DynFs, dir: &Path, keep: usize) -> Result<Vec<PathBuf>> {
         removed.push(path);
     }
     Ok(removed)
+}
+
+/// Whether no segment is locked. Probes the oldest first, so that it never contends for a segment being created.
+fn is_closed(fs: &DynFs, dir: &Path, names: &[SegmentName]) -> Result<bool> {
+    for name in names {
+        match dir::open_locked(fs, dir, &[*name]) {
+            Ok(_) => {}
+            Err(Error::Locked { .. }) => return Ok(false),
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(true)
 }

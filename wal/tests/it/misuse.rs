@@ -68,3 +68,25 @@ fn purge_keeps_the_newest_segment_of_a_closed_wal() {
     create(&sim).close().unwrap();
     assert!(purge(&sim.shared(), dir(), 0).unwrap().is_empty());
 }
+
+#[test]
+fn a_purged_closed_wal_still_replays_from_its_newest_snapshot() {
+    for start in 0..=20 {
+        let sim = SimFs::new();
+        let mut log = create(&sim);
+        let mut newest = zero();
+        for index in 1..=20 {
+            log.save(Some(&state(1, index)), &[entry(1, index, 1000)], true)
+                .unwrap();
+            if index == start {
+                newest = snapshot(1, index);
+                log.save_snapshot(&newest).unwrap();
+            }
+        }
+        log.close().unwrap();
+        let removed = purge(&sim.shared(), dir(), 1).unwrap();
+        assert!(start < 15 || !removed.is_empty(), "snapshot at {start}");
+        let (replay, _) = open(&sim, &newest).unwrap();
+        assert_eq!(replay.entries.len() as u64, 20 - start);
+    }
+}
