@@ -79,10 +79,10 @@ pub(crate) struct Global {
     #[arg(long, global = true)]
     pub(crate) sample: bool,
     /// Sampling interval; use 100ms to reveal pauses. (Fixed at 1s in etcd's benchmark.)
-    #[arg(long, global = true, default_value = "1s", value_parser = positive_duration)]
+    #[arg(long, value_name = "DURATION", global = true, default_value = "1s", value_parser = positive_duration)]
     pub(crate) sample_interval: Duration,
     /// Connection timeout (0 is no timeout).
-    #[arg(long, global = true, default_value = "0s", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", global = true, default_value = "0s", value_parser = duration)]
     pub(crate) dial_timeout: Duration,
     /// Report format. (Not in etcd's benchmark.)
     #[arg(long, global = true, value_enum, default_value_t = Output::Text)]
@@ -132,10 +132,10 @@ const RATE_LONG_HELP: &str = "Maximum requests per second (0 is no limit).\n\nA 
 #[derive(Debug, Args)]
 pub(crate) struct PutArgs {
     /// Key size of put request, in bytes.
-    #[arg(long, default_value_t = 8)]
+    #[arg(long, value_name = "BYTES", default_value_t = 8)]
     pub(crate) key_size: usize,
     /// Value size of put request, in bytes.
-    #[arg(long, default_value_t = 8)]
+    #[arg(long, value_name = "BYTES", default_value_t = 8)]
     pub(crate) val_size: usize,
     #[arg(long, default_value_t = 0, help = RATE_HELP, long_help = RATE_LONG_HELP)]
     pub(crate) rate: u32,
@@ -143,7 +143,7 @@ pub(crate) struct PutArgs {
     #[arg(long, default_value_t = 10_000)]
     pub(crate) total: u64,
     /// Maximum possible keys.
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) key_space_size: u64,
     /// Use sequential keys.
     #[arg(long)]
@@ -152,10 +152,10 @@ pub(crate) struct PutArgs {
     #[arg(long, default_value = "")]
     pub(crate) prefix: String,
     /// Interval to compact the database (0 is never).
-    #[arg(long, default_value = "0s", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration)]
     pub(crate) compact_interval: Duration,
     /// Delta between current revision and compact revision.
-    #[arg(long, default_value_t = 1000)]
+    #[arg(long, value_name = "N", default_value_t = 1000)]
     pub(crate) compact_index_delta: i64,
     /// Print the HashKV result after the run.
     #[arg(long)]
@@ -198,10 +198,10 @@ pub(crate) struct RangeArgs {
     pub(crate) prefix: bool,
     /// Read a random key per request from the key space written by `put` with the same
     /// --key-space-size and --key-size (0 reads KEY). (Not in etcd's benchmark.)
-    #[arg(long, default_value_t = 0, conflicts_with_all = ["key", "end", "prefix", "paginate"])]
+    #[arg(long, value_name = "N", default_value_t = 0, conflicts_with_all = ["key", "end", "prefix", "paginate"])]
     pub(crate) key_space_size: u64,
     /// Size of the keys of `--key-space-size`, in bytes. (Not in etcd's benchmark.)
-    #[arg(long, default_value_t = 8)]
+    #[arg(long, value_name = "BYTES", default_value_t = 8)]
     pub(crate) key_size: usize,
 }
 
@@ -216,10 +216,10 @@ pub(crate) enum Consistency {
 #[derive(Debug, Args)]
 pub(crate) struct TxnPutArgs {
     /// Key size of txn put, in bytes.
-    #[arg(long, default_value_t = 8)]
+    #[arg(long, value_name = "BYTES", default_value_t = 8)]
     pub(crate) key_size: usize,
     /// Value size of txn put, in bytes.
-    #[arg(long, default_value_t = 8)]
+    #[arg(long, value_name = "BYTES", default_value_t = 8)]
     pub(crate) val_size: usize,
     /// Number of puts per txn.
     #[arg(long, default_value_t = 1)]
@@ -230,7 +230,7 @@ pub(crate) struct TxnPutArgs {
     #[arg(long, default_value_t = 10_000)]
     pub(crate) total: u64,
     /// Maximum possible keys.
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) key_space_size: u64,
 }
 
@@ -240,7 +240,7 @@ pub(crate) struct WatchLatencyArgs {
     #[arg(long, default_value_t = 10, value_parser = at_least_one)]
     pub(crate) streams: usize,
     /// Total watchers per stream.
-    #[arg(long, default_value_t = 10, value_parser = at_least_one)]
+    #[arg(long, value_name = "N", default_value_t = 10, value_parser = at_least_one)]
     pub(crate) watchers_per_stream: usize,
     /// Request the previous key-value pair with each event.
     #[arg(long)]
@@ -252,10 +252,10 @@ pub(crate) struct WatchLatencyArgs {
     #[arg(long, default_value_t = 100)]
     pub(crate) put_rate: u32,
     /// Key size of watch response, in bytes.
-    #[arg(long, default_value_t = 32, value_parser = at_least_one)]
+    #[arg(long, value_name = "BYTES", default_value_t = 32, value_parser = at_least_one)]
     pub(crate) key_size: usize,
     /// Value size of watch response, in bytes.
-    #[arg(long, default_value_t = 32)]
+    #[arg(long, value_name = "BYTES", default_value_t = 32)]
     pub(crate) val_size: usize,
 }
 

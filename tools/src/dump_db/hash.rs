@@ -207,6 +207,7 @@ type Visitor<'a> = dyn FnMut(&[u8], &Bytes, RowKey) -> Result<()> + 'a;
 fn each_row(file: &DbFile, to: i64, visit: &mut Visitor<'_>) -> Result<()> {
     let bucket: Bucket = schema::KEY;
     let end = to
+        .max(0)
         .checked_add(1)
         .map(|end| RowKey::put(Revision::new(end, 0)).encode());
     let range = KeyRange {

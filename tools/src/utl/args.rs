@@ -58,7 +58,12 @@ pub(crate) enum Command {
         #[arg(value_name = "FILENAME")]
         file: PathBuf,
         /// Maximum revision to hash [default: the latest]
-        #[arg(long, default_value_t = 0, hide_default_value = true, value_parser = clap::value_parser!(i64).range(0..))]
+        #[arg(
+            long,
+            default_value_t = 0,
+            hide_default_value = true,
+            allow_negative_numbers = true
+        )]
         rev: i64,
     },
     /// Defragment a database to reclaim disk space

@@ -60,6 +60,14 @@ const ETCD_CASES: &[(&str, &str)] = &[
         "snap\nwal\n",
     ),
     (
+        r#"ctl put from/a 1; "$CTL" --endpoints "$URL" make-mirror "$URL" --prefix from/ --dest-prefix to/ --max-txn-ops 0 >&2 &
+        copied() { until ctl get "$1" | grep to/; do kill -0 $!; sleep 0.1; done; }
+        copied to/a; ctl put from/b 2; copied to/b; kill $!"#,
+        "OK\nto/a\nOK\nto/b\n",
+    ),
+    ("utl hashkv s --rev -5", "1084519789, -5, -1\n"),
+    ("utl hashkv s --rev -1", "1084519789, -1, -1\n"),
+    (
         "echo ' secret x' | ctl user add root --interactive=false >&2; ctl auth enable >&2; ctl --user root:secret get m",
         "m\nv\n",
     ),

@@ -17,7 +17,7 @@ use crate::table::{Table, human_bytes};
 #[derive(Debug, Args)]
 pub(crate) struct Top {
     /// Refresh interval, over which rates are calculated.
-    #[arg(long, default_value = "1s", value_parser = values::duration)]
+    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = values::duration)]
     interval: Duration,
 }
 

@@ -27,7 +27,12 @@ enum Command {
         #[arg(value_name = "NAME", required = true, num_args = 1, action = clap::ArgAction::Set)]
         args: Vec<String>,
         /// Comma-separated peer URLs of the member (required).
-        #[arg(long, default_value = "", hide_default_value = true)]
+        #[arg(
+            long,
+            value_name = "URLS",
+            default_value = "",
+            hide_default_value = true
+        )]
         peer_urls: String,
         /// Add the member as a non-voting learner.
         #[arg(long)]
@@ -45,7 +50,12 @@ enum Command {
         #[arg(value_name = "ID", required = true, num_args = 1, action = clap::ArgAction::Set)]
         args: Vec<String>,
         /// Comma-separated peer URLs of the member (required).
-        #[arg(long, default_value = "", hide_default_value = true)]
+        #[arg(
+            long,
+            value_name = "URLS",
+            default_value = "",
+            hide_default_value = true
+        )]
         peer_urls: String,
     },
     /// List the members.

@@ -12,7 +12,7 @@ use crate::utl::execute;
 #[derive(Debug, Args)]
 pub(super) struct Offline {
     /// Time to wait for a local database file that is in use (0 waits indefinitely).
-    #[arg(long, default_value = "10s", value_parser = values::duration)]
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = values::duration)]
     timeout: Duration,
 }
 

@@ -1,5 +1,6 @@
 //! `make-mirror`: keeps another cluster's keys like those of this one.
 use std::ffi::OsString;
+use std::num::NonZeroUsize;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -32,11 +33,16 @@ pub(crate) struct MakeMirror {
     /// Mirror changes starting at this revision and skip the initial copy.
     #[arg(long, default_value = "0", value_parser = values::int)]
     rev: i64,
-    /// Maximum number of operations per transaction.
-    #[arg(long, default_value_t = 128, value_parser = clap::value_parser!(u32).range(1..))]
-    max_txn_ops: u32,
+    /// Maximum number of operations per transaction (0 keeps each source revision in one transaction).
+    #[arg(long, value_name = "N", default_value_t = 128)]
+    max_txn_ops: usize,
     /// Prefix that replaces --prefix in the destination cluster.
-    #[arg(long, default_value = "", hide_default_value = true)]
+    #[arg(
+        long,
+        value_name = "PREFIX",
+        default_value = "",
+        hide_default_value = true
+    )]
     dest_prefix: OsString,
     /// Strip --prefix from keys in the destination cluster.
     #[arg(long)]
@@ -55,10 +61,20 @@ pub(crate) struct MakeMirror {
     #[arg(long, default_value = "true")]
     dest_insecure_transport: bool,
     /// NAME[:PASSWORD] for authenticating to the destination cluster.
-    #[arg(long, default_value = "", hide_default_value = true)]
+    #[arg(
+        long,
+        value_name = "USER",
+        default_value = "",
+        hide_default_value = true
+    )]
     dest_user: String,
     /// Password for --dest-user.
-    #[arg(long, default_value = "", hide_default_value = true)]
+    #[arg(
+        long,
+        value_name = "PASSWORD",
+        default_value = "",
+        hide_default_value = true
+    )]
     dest_password: String,
 }
 
@@ -67,7 +83,7 @@ struct Destination {
     client: Client,
     from: OsString,
     to: OsString,
-    max_ops: usize,
+    max_ops: Option<NonZeroUsize>,
     copied: u64,
     reported: Instant,
 }
@@ -78,9 +94,9 @@ impl Destination {
         [self.to.as_bytes(), rest].concat()
     }
 
-    /// Carries the requests out, in as few transactions as may be.
-    async fn write(&mut self, requests: Vec<Request>) -> Result<(), Failure> {
-        for requests in requests.chunks(self.max_ops) {
+    /// Sends the requests in transactions of `--max-txn-ops` operations, or of `default_ops` if that flag is 0.
+    async fn write(&mut self, requests: Vec<Request>, default_ops: usize) -> Result<(), Failure> {
+        for requests in requests.chunks(self.max_ops.map_or(default_ops, NonZeroUsize::get)) {
             let success = requests.iter().cloned().map(|request| RequestOp {
                 request: Some(request),
             });
@@ -131,7 +147,7 @@ impl MakeMirror {
             client: connect(&config)?,
             from: self.prefix.clone(),
             to,
-            max_ops: usize::try_from(self.max_txn_ops).unwrap_or(usize::MAX),
+            max_ops: NonZeroUsize::new(self.max_txn_ops),
             copied: 0,
             reported: Instant::now(),
         };
@@ -157,7 +173,7 @@ async fn copy(
             Request::RequestPut(put(key, pair.value))
         });
         let puts = puts.collect();
-        destination.write(puts).await?;
+        destination.write(puts, 1).await?;
     }
     Ok(mirror.revision())
 }
@@ -190,7 +206,7 @@ async fn follow(
                 })
             });
             let requests = requests.collect();
-            destination.write(requests).await?;
+            destination.write(requests, usize::MAX).await?;
         }
     }
     Ok(())

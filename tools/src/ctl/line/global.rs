@@ -41,16 +41,16 @@ pub(crate) struct Global {
     #[arg(long, global = true)]
     pub(crate) debug: bool,
     /// Connection timeout.
-    #[arg(long, global = true, default_value = "2s", value_parser = values::duration)]
+    #[arg(long, value_name = "DURATION", global = true, default_value = "2s", value_parser = values::duration)]
     pub(crate) dial_timeout: Duration,
     /// Timeout for short-running commands.
-    #[arg(long, global = true, default_value = "5s", value_parser = values::duration)]
+    #[arg(long, value_name = "DURATION", global = true, default_value = "5s", value_parser = values::duration)]
     pub(crate) command_timeout: Duration,
     /// Keepalive ping interval. Values below 10s are raised to 10s; 0 disables pings.
-    #[arg(long, global = true, default_value = "2s", value_parser = values::duration)]
+    #[arg(long, value_name = "DURATION", global = true, default_value = "2s", value_parser = values::duration)]
     pub(crate) keepalive_time: Duration,
     /// Timeout for a keepalive ping response.
-    #[arg(long, global = true, default_value = "6s", value_parser = values::duration)]
+    #[arg(long, value_name = "DURATION", global = true, default_value = "6s", value_parser = values::duration)]
     pub(crate) keepalive_timeout: Duration,
     /// Maximum request size (0 means 2 MiB).
     #[arg(long, global = true, value_name = "BYTES", default_value_t = 0)]
@@ -112,7 +112,7 @@ pub(crate) struct Global {
     #[arg(long, global = true, default_value = "true")]
     pub(crate) insecure_discovery: bool,
     /// etcdctl version whose output format to use.
-    #[arg(long, global = true, value_enum, default_value_t = Release::V36)]
+    #[arg(long, value_name = "VERSION", global = true, value_enum, default_value_t = Release::V36)]
     pub(crate) compat_version: Release,
 }
 

@@ -2,7 +2,8 @@ use varve_backend::Engine as _;
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_proto::etcdserverpb::{DowngradeVersionTestRequest, InternalRaftRequest};
 use varve_proto::prost::Message as _;
-use varve_proto::raftpb::Entry;
+use varve_proto::raftpb::{ConfState, Entry, HardState};
+use varve_proto::walpb;
 use varve_vfs::{CrashRule, Fault, SimFs};
 use varve_wal::WalOptions;
 
@@ -152,4 +153,44 @@ fn a_crash_leaves_the_old_version_or_the_new_one() {
         }
     }
     assert_eq!(seen, [Version(3, 5), Version(3, 6)].into());
+}
+
+#[test]
+fn a_downgrade_works_with_a_purged_wal_and_no_snap_files() {
+    let fs = disk(Some("3.7.0"), Some("3.7.0"));
+    assert!(run(&fs, "3.6", false).is_err());
+
+    let wal = Path::new("/data/member/wal");
+    let options = WalOptions {
+        inline_pipeline: true,
+        segment_size_bytes: 512,
+        ..WalOptions::default()
+    };
+    let reader = Wal::open(&fs.shared(), wal, &walpb::Snapshot::default(), options).unwrap();
+    let (_, mut log) = reader.read_all().unwrap();
+    for index in 2..=50 {
+        let state = HardState {
+            term: 1,
+            vote: 1,
+            commit: index,
+        };
+        let entry = Entry {
+            term: 1,
+            index,
+            ..Entry::default()
+        };
+        log.save(Some(&state), [&entry], true).unwrap();
+    }
+    let snapshot = walpb::Snapshot {
+        index: 45,
+        term: 1,
+        conf_state: Some(ConfState::default()),
+    };
+    log.save_snapshot(&snapshot).unwrap();
+    log.release_to(snapshot.index).unwrap();
+    assert!(!varve_wal::purge(&fs.shared(), wal, 1).unwrap().is_empty());
+    log.close().unwrap();
+
+    run(&fs, "3.6", false).unwrap();
+    assert_eq!(version(&fs), Version(3, 6));
 }
