@@ -95,6 +95,6 @@ async fn main() -> anyhow::Result<()> {
     let at = |percent: usize| waits.get(waits.len() * percent / 100);
     let (half, most) = at(50).zip(at(99)).context("nothing was done")?;
     let rate = waits.len() as u128 * 1000 / began.elapsed().as_millis().max(1);
-    println!("{rate} a second; half within {half:.1?}, 99 % within {most:.1?}");
+    println!("{rate} ops/s; p50 {half:.1?}, p99 {most:.1?}");
     Ok(())
 }
