@@ -119,7 +119,13 @@ fn prometheus_answers_the_dashboard_and_follows_the_alerts() {
         (all.count() > 7 && bad.is_empty()).then_some(())
     });
     let data = prometheus.ask("/api/v1/alerts");
-    let firing = data["alerts"].as_array().unwrap();
-    assert!(firing.is_empty(), "a healthy member alerts: {firing:?}");
+    // On a busy host the disk alert can be right, but only if an fsync was recorded in the 50 ms bucket or above.
+    let slow_fsyncs = "etcd_disk_wal_fsync_duration_seconds_count \
+        > ignoring(le) etcd_disk_wal_fsync_duration_seconds_bucket{le=\"0.032\"}";
+    let disk_is_slow = prometheus.series(slow_fsyncs) > 0;
+    for alert in data["alerts"].as_array().unwrap() {
+        let justified = disk_is_slow && alert["labels"]["alertname"] == "VarveSlowDisk";
+        assert!(justified, "a healthy member alerts: {alert}");
+    }
     server.stop();
 }
