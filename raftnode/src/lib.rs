@@ -105,6 +105,7 @@
 //!     let node = Node::start(boot, &config, state, Arc::new(NoPeers), Arc::new(Logger))?;
 //!     node.propose(1, line.clone().into())?;
 //!     let text = applied.iter().find(|text| text.ends_with(&line)).ok_or("the node stopped")?;
+//!     assert!(text.starts_with("started at index 1\n")); // the first run's line survives restarts
 //!     print!("{text}"); // one line for each run of this program
 //!     node.stop();
 //!     Ok(())

@@ -121,7 +121,7 @@ struct OpenBlock {
 /// let mut connection = Connection::new(Options::default());
 /// let mut input = BytesMut::from("GET / HTTP/1.1\r\n\r\n");
 /// let error = connection.next(&mut input, Duration::ZERO).unwrap_err();
-/// assert_eq!(error.to_string(), "PROTOCOL_ERROR: the client does not speak HTTP/2");
+/// assert_eq!(error.to_string(), "PROTOCOL_ERROR: invalid HTTP/2 connection preface");
 /// ```
 #[derive(Debug)]
 pub struct Connection {
