@@ -69,6 +69,14 @@ impl Bootstrapped {
     /// new one, has nothing to do with the cluster these describe.
     pub fn write_initial_members(&mut self, members: &[Member]) -> Result<()> {
         check_initial(members, self.node_id, self.cluster_id, &self.wal_dir)?;
+        self.write_restored_members(members)
+    }
+
+    /// Like [`write_initial_members`](Self::write_initial_members), for a restored cluster whose ID is not derived
+    /// from its members alone. Create the WAL without members first.
+    pub fn write_restored_members(&mut self, members: &[Member]) -> Result<()> {
+        let derived_id = cluster_id(members.iter().map(|member| member.id));
+        check_initial(members, self.node_id, derived_id, &self.wal_dir)?;
         let entries = initial_entries(members);
         let state = HardState {
             term: 1,

@@ -37,6 +37,7 @@ pub(crate) use convert::range_options;
 pub(crate) use engine::Database;
 pub(crate) use error::ApplyError;
 pub(crate) use outcome::{Applied, OpApplied, TxnApplied};
+pub(crate) use snapshot::Image;
 pub(crate) use state::{Applier, ApplierParts};
 pub(crate) use stored_cluster::ClusterView;
 pub(crate) use txn::{FlatTxn, Level, Op, eval_read_only};

@@ -135,6 +135,8 @@ pub struct Config {
     pub bootstrap_defrag_bytes: Option<u64>,
     /// Where everything that is applied is archived.
     pub archive: Option<ArchiveConfig>,
+    /// The age keys that encrypt the archive.
+    pub archive_key_file: Option<PathBuf>,
     /// Operations allowed in a transaction.
     pub max_txn_ops: usize,
     /// Largest proposal in bytes.
@@ -288,6 +290,16 @@ pub struct Run {
 }
 
 impl Config {
+    /// Loads `--archive-key-file`.
+    pub(crate) fn archive_keys(
+        &self,
+    ) -> Result<Option<varve_archive::Keys>, varve_archive::ArchiveError> {
+        self.archive_key_file
+            .as_deref()
+            .map(varve_archive::Keys::load)
+            .transpose()
+    }
+
     /// Reads arguments (without the program's name) and the environment, or the configuration file that they name.
     ///
     /// # Errors

@@ -48,11 +48,12 @@ pub use config::{
     Warning,
 };
 pub use dns::client_urls;
-pub use duties::archive::{Archive, ArchiveError, Chain, Frame, Moment};
 pub use error::StartError;
 pub use notify::notify;
 pub use observe::logging::{FATAL, LogGuard, fatal_line, init as init_logging};
 pub use observe::profile::heap;
 pub use reverse::run;
 pub use start::new_cluster::{Changes, Identity, MemberPlace, create};
-pub use start::replay::{Reached, ReplayError, Rewind, rewind};
+pub use start::recovery::outcome::{Reached, Recovered, ReplayError};
+pub use start::recovery::{RestoreOptions, Rewind, restore_archive, rewind, trial_restore};
+pub use varve_archive::{Archive, ArchiveError, Chain, Frame, Moment};

@@ -2,6 +2,7 @@
 //!
 //! Runs on the main thread, before and after everything else. The order of opening is etcd's:
 //! listeners, data directory, database (locked), log, then replay, then service.
+mod archiving;
 pub(crate) mod bootstrap;
 pub(crate) mod data_dir;
 pub(crate) mod discovery;
@@ -11,8 +12,8 @@ pub(crate) mod join;
 mod lost;
 pub(crate) mod new_cluster;
 mod reclaim;
+pub(crate) mod recovery;
 mod release;
-pub(crate) mod replay;
 pub(crate) mod replica;
 pub(crate) mod store_failure;
 mod unsynced;
@@ -24,6 +25,7 @@ use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use varve_archive::{ArchiveThreads, SystemClock, unix_ms};
 use varve_backend::{BackendOptions, CommitStats};
 use varve_mvcc::{Publish, Store, StoreOptions};
 use varve_raftnode::{
@@ -32,6 +34,7 @@ use varve_raftnode::{
 use varve_tls::ClientTls;
 use varve_vfs::{DynFs, RealFs};
 
+use self::archiving::Archiving;
 use self::bootstrap::{Opened, Opening, wal_options};
 use self::data_dir::DataDir;
 use self::discovery::first_start;
@@ -45,7 +48,7 @@ use crate::apply::engine::EngineOptions;
 use crate::apply::events::{Ending, EndingWatch, LeaderElected, MemberObserver};
 use crate::auth::TokenProvider;
 use crate::config::Config;
-use crate::duties::archive::{Archiver, Queue, Setup, Tapped, unix_ms};
+use crate::duties::archive::ArchiveTap;
 use crate::error::StartError;
 use crate::member::core::{Core, CoreParts};
 use crate::member::remote;
@@ -78,7 +81,7 @@ pub(crate) struct Running {
     pub(crate) is_new: bool,
     store: Store,
     node: Node,
-    archiver: Option<Archiver>,
+    archiver: Option<ArchiveThreads>,
 }
 
 impl Running {
@@ -95,6 +98,9 @@ impl Running {
 
     /// Stops the threads, makes everything applied durable and closes the files.
     pub(crate) fn stop(self) -> Result<(), StartError> {
+        if let Some(archiver) = &self.archiver {
+            archiver.confirm();
+        }
         self.peers.stop();
         self.node.stop();
         if let Some(archiver) = self.archiver {
@@ -117,7 +123,8 @@ pub(crate) fn start<'a>(
         fs = unsynced(fs);
     }
     let dir = DataDir::new(&config.data_dir, config.wal_dir.as_deref());
-    lost::begin_with_archive(&config, &fs, &dir)?;
+    let archiving = Archiving::prepare(&config)?;
+    lost::restore_if_empty(&config, &fs, &dir)?;
     dir.prepare(&fs)?;
 
     let mut timings = PeerTimings::new(config.election_timeout);
@@ -176,6 +183,7 @@ pub(crate) fn start<'a>(
         client,
         database,
         store_failure,
+        archiving,
     };
     parts.assemble(stored)
 }
@@ -206,6 +214,7 @@ struct Parts {
     client: PeerClient,
     database: Database,
     store_failure: StoreFailure,
+    archiving: Option<Archiving>,
 }
 
 fn peer_config(
@@ -242,6 +251,7 @@ impl Parts {
             client,
             database,
             store_failure,
+            archiving,
         } = self;
         let (commit_index, node_id) = (stored.boot.commit_index(), stored.boot.node_id);
         let tokens = TokenProvider::load(&config.auth)?;
@@ -249,7 +259,6 @@ impl Parts {
         let store = stored.store.clone();
         let links = MemberLinks::new(Arc::new(peers.clone()), node_id);
         let fs = database.fs.clone();
-        let dir = DataDir::new(&config.data_dir, config.wal_dir.as_deref());
         let Replica {
             applier,
             boot,
@@ -267,17 +276,20 @@ impl Parts {
             Arc::new(|| SystemTime::now().into()),
             Seeded::default(),
         )?;
-        let archive = config.archive.clone().map(|archive| {
-            let queue = Arc::new(Queue::default());
-            (archive, queue)
-        });
-        let state: Box<dyn StateMachine> = match &archive {
-            Some((_, queue)) => Box::new(Tapped {
-                inner: applier,
-                queue: Arc::clone(queue),
-            }),
-            None => Box::new(applier),
+        // The archive tells histories apart by their requests, so request IDs must not depend on the clock.
+        let request_id_seed = if archiving.is_some() {
+            archiving::nonce()?
+        } else {
+            unix_ms()
         };
+        let mut state: Box<dyn StateMachine> = Box::new(applier);
+        let mut tapped = None;
+        if let Some(archiving) = archiving {
+            let tap;
+            (state, tap) =
+                ArchiveTap::install(state, &store, &v2, Arc::new(SystemClock::default()));
+            tapped = Some((archiving, tap));
+        }
         let (leader, leader_watch) = watch::channel((0, 0));
         let (ending, ending_watch) = watch::channel(None);
         let elected = LeaderElected::default();
@@ -311,25 +323,11 @@ impl Parts {
             node.stop();
             return Err(error);
         }
-        let archiver = archive.map(|(config, queue)| {
-            let setup = Setup {
-                config,
-                fs,
-                member_dir: dir.root.join("member"),
-                wal_dir: dir.wal,
-                member_id: node_id,
-                store: store.clone(),
-                applied: {
-                    let node = node.clone();
-                    Box::new(move || node.published().applied().get())
-                },
-                metrics: Arc::clone(&metrics),
-            };
-            Archiver::start(setup, queue)
-        });
-        let archiver = archiver
-            .transpose()
-            .map_err(|e| StartError::Other(e.to_string()))?;
+        let archiver = tapped
+            .map(|(archiving, tap)| {
+                archiving.start(&config, fs, &cluster.read(), tap, &node, &metrics)
+            })
+            .transpose()?;
         let (shutdown, shutdown_watch) = watch::channel(false);
         let core = Arc::new(Core::new(CoreParts {
             config,
@@ -342,7 +340,7 @@ impl Parts {
             waiters,
             v2,
             metrics,
-            request_ids: RequestIds::new(node_id, unix_ms()),
+            request_ids: RequestIds::new(node_id, request_id_seed),
             leader: leader_watch,
             elected,
             links,

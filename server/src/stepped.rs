@@ -32,6 +32,7 @@ use crate::duties::v2_expiry;
 use crate::error::StartError;
 use crate::rpc::RpcError;
 
+mod archive;
 mod auth;
 mod call;
 mod open;

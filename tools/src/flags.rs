@@ -3,6 +3,7 @@
 //! Commands are declared with clap. [`Invocation`] splits the arguments the way the Go packages
 //! do, then passes them to clap in a canonical form for validation and conversion.
 mod lookup;
+pub(crate) mod time;
 pub(crate) mod values;
 
 use std::any::TypeId;

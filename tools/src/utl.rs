@@ -14,6 +14,7 @@ use clap::CommandFactory as _;
 use crate::console::{Console, report, with_console};
 use crate::flags::{self, Syntax};
 
+mod archive;
 pub(crate) mod args;
 mod completion;
 mod database;
@@ -23,8 +24,8 @@ mod hashkv;
 mod image;
 mod migrate;
 mod print;
+mod recovery;
 mod restore;
-mod rewind;
 mod status;
 mod verify;
 
@@ -68,7 +69,8 @@ fn run(cli: &Cli, console: &mut Console<'_>) -> anyhow::Result<()> {
             }
             SnapshotCommand::Restore(args) => restore::run(args, console),
         },
-        Command::Restore(args) => rewind::run(args, console),
+        Command::Restore(args) => recovery::run(args, cli.write_out == "json", console),
+        Command::Archive { command } => archive::run(command, format()?, console),
         Command::Hashkv { file, rev } => hashkv::run(file, *rev, format()?, cli.timeout, console),
         Command::Defrag { data_dir } => defrag::run(data_dir, cli.timeout, console),
         Command::Migrate(args) => migrate::run(args, cli.timeout, console),

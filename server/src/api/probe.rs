@@ -1,4 +1,5 @@
 //! What the operational endpoints learn about the member.
+use varve_archive::{format_time, unix_ms};
 
 use std::sync::Arc;
 
@@ -6,7 +7,6 @@ use varve_mvcc::RangeOptions;
 use varve_proto::etcdserverpb::{AlarmMember, AlarmType};
 use varve_raftnode::ClusterProgress;
 
-use crate::duties::archive::{shown, unix_ms};
 use crate::listen::http::{Probe, When};
 use crate::member::core::Core;
 use crate::member::times::Unknown;
@@ -62,16 +62,16 @@ impl Probe for CoreProbe {
             When::Ago(ago) => now.saturating_sub(ago),
         };
         let found = times.at(time, now).map_err(|unknown| match unknown {
-            Unknown::Later => format!("{} is in the future", shown(time)),
+            Unknown::Later => format!("{} is in the future", format_time(time)),
             Unknown::Earlier { first_ms } => format!(
                 "this member's revision timestamps start at {}; for earlier times, restore from an archive with \
              varveutl restore --to-time",
-                shown(first_ms)
+                format_time(first_ms)
             ),
             Unknown::Away { from_ms, to_ms } => format!(
                 "this member was down or lagging between {} and {}; try another member",
-                shown(from_ms),
-                shown(to_ms)
+                format_time(from_ms),
+                format_time(to_ms)
             ),
         })?;
         Ok((found.revision, found.time_ms))

@@ -174,7 +174,6 @@ pub(crate) fn is_put(entry: &[u8]) -> bool {
 }
 
 /// A request that nobody in particular made.
-#[cfg(test)]
 pub(crate) fn encode_request(kind: RequestKind, id: u64, request: &[u8]) -> Bytes {
     encode_request_of(&Identity::default(), kind, id, request)
 }

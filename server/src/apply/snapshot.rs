@@ -24,7 +24,7 @@ use super::stored_cluster;
 use super::stored_versions::Storage;
 
 /// An image as the transport reads it.
-struct Image(Box<dyn Export>);
+pub(crate) struct Image(pub(crate) Box<dyn Export>);
 
 impl Read for Image {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {

@@ -24,35 +24,18 @@ pub struct ArchiveConfig {
 }
 
 impl ArchiveConfig {
-    /// Refuses what names no place for an archive.
-    ///
-    /// # Errors
-    /// A sentence with the URLs that do.
-    pub(crate) fn check(url: &str) -> Result<(), String> {
-        let is_usable = match url.split_once("://") {
-            Some(("file", path)) => path.starts_with('/'),
-            Some(("s3" | "gs" | "az", bucket)) => !bucket.is_empty() && !bucket.starts_with('/'),
-            _ => false,
-        };
-        if is_usable {
-            return Ok(());
-        }
-        Err(format!(
-            "invalid archive URL {url}: expected file:///DIRECTORY, or s3://, gs:// or az:// with BUCKET/PREFIX"
-        ))
-    }
-
     pub(super) fn read(
         url: Option<&str>,
         lag: Option<Duration>,
         keep: Option<Duration>,
         max_bytes: Option<u64>,
+        has_key: bool,
     ) -> Result<Option<Self>, ConfigError> {
         let invalid = |text: &str| ConfigError::Invalid(text.to_owned());
         let Some(url) = url.filter(|url| !url.is_empty()) else {
-            if lag.is_some() || keep.is_some() || max_bytes.is_some() {
+            if lag.is_some() || keep.is_some() || max_bytes.is_some() || has_key {
                 return Err(invalid(
-                    "--archive-lag, --archive-keep and --archive-max-bytes need --archive",
+                    "--archive-key-file, --archive-lag, --archive-keep and --archive-max-bytes need --archive",
                 ));
             }
             return Ok(None);
@@ -61,7 +44,7 @@ impl ArchiveConfig {
         if lag < MIN_LAG {
             return Err(invalid("--archive-lag must be at least 100ms"));
         }
-        Self::check(url).map_err(ConfigError::Invalid)?;
+        varve_archive::check_url(url).map_err(ConfigError::Invalid)?;
         Ok(Some(Self {
             url: url.to_owned(),
             lag,

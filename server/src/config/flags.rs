@@ -15,7 +15,7 @@ use super::error::ConfigError;
 use super::gates::check_gates;
 use super::http_proxy::HttpProxyFlags;
 use super::url::UrlList;
-use super::values::{parse_bool, parse_count, parse_duration, parse_int, parse_uint};
+use super::values::{parse_bool, parse_count, parse_days, parse_duration, parse_int, parse_uint};
 
 /// Raw values of the command line and the environment.
 #[derive(Parser, Debug, Default)]
@@ -141,13 +141,17 @@ pub(crate) struct Flags {
     /// Maximum delay before a write is archived, which is the recovery point objective (default 5s)
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, help_heading = "Member")]
     pub archive_lag: Option<Duration>,
-    /// Retention period for point-in-time recovery; older archive files are deleted (default 168h)
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration, help_heading = "Member")]
+    /// Retention period for point-in-time recovery, such as 36h or 30d; older archive files are deleted (default 7d)
+    #[arg(long, value_name = "DURATION", value_parser = parse_days, help_heading = "Member")]
     pub archive_keep: Option<Duration>,
     /// Archive size above which the oldest files are deleted early. The newest base snapshot is always kept; 0 =
     /// unlimited (default 0)
     #[arg(long, value_parser = parse_uint::<u64>, value_name = "BYTES", help_heading = "Member")]
     pub archive_max_bytes: Option<u64>,
+    /// Encrypt the archive with the first age secret key in this file (see varveutl archive keygen). Without it, the
+    /// archive contains all keys, values and login tokens in plain text
+    #[arg(long, value_name = "FILE", help_heading = "Member")]
+    pub archive_key_file: Option<String>,
     /// Maximum number of operations in a transaction (default 128)
     #[arg(long, value_parser = parse_uint::<usize>, value_name = "N", help_heading = "Member")]
     pub max_txn_ops: Option<usize>,

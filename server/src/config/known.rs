@@ -130,6 +130,7 @@ pub(crate) const IGNORED: &[&str] = &[
 pub(crate) const OWN: &[&str] = &[
     "archive",
     "archive-keep",
+    "archive-key-file",
     "archive-lag",
     "archive-max-bytes",
     "backend",

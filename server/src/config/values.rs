@@ -69,6 +69,26 @@ pub(crate) fn parse_count(text: &str) -> Result<usize, String> {
     parse_int(text).map(|number| usize::try_from(number).unwrap_or(0))
 }
 
+/// Reads a non-negative Go duration that may start with a number of days: `7d`, `1d12h`.
+pub(super) fn parse_days(text: &str) -> Result<Duration, String> {
+    let (days, rest) = text.split_once('d').unwrap_or(("0", text));
+    let rest = if rest.is_empty() && !text.is_empty() {
+        "0"
+    } else {
+        rest
+    };
+    let is_valid = !text.contains('-')
+        && days
+            .bytes()
+            .all(|byte| byte.is_ascii_digit() || byte == b'.');
+    match (parse_duration(&format!("{days}h")), parse_duration(rest)) {
+        (Ok(hours), Ok(rest)) if is_valid => Ok(hours * 24 + rest),
+        _ => Err(format!(
+            "expected a duration such as 36h or 7d, found {text:?}"
+        )),
+    }
+}
+
 /// Reads a duration in Go's notation: `300ms`, `1.5h`, `2h45m`, `0`. A negative one means as much as zero.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     let bad = || format!("expected a duration such as 300ms, 10m or 2h45m, found {text:?}");

@@ -1,32 +1,167 @@
-//! The archive: everything that a member applies, in a directory or a bucket elsewhere, so that any moment can be restored.
-//!
-//! Committed entries are noted as the member applies them ([`tap`]). A thread writes them there every few seconds, and
-//! now and then a copy of the database ([`worker`]). Nobody waits for that thread. What it could not take in time it
-//! reads back from the member's log ([`missed`]). The archive's [`place`] is a [`directory`] or a [`bucket`].
-//!
-//! [`chain`] reads an archive: which database to begin with, and which entries follow. `start/replay.rs` applies them.
-//! The files are described in `docs/formats/archive.md`, the reasons in `docs/adr/0012-the-archive.md`.
-//!
-//! # Failure model
-//! Every file gets its name when it is whole and durable. A crash or a failure at any point leaves an archive that
-//! reaches up to some moment; the next start goes on behind it.
-mod bucket;
-mod chain;
-mod directory;
-mod error;
-mod format;
-mod missed;
-mod name;
-mod open;
-mod place;
-mod requests;
-mod tap;
-mod time;
-mod timeline;
-mod worker;
+//! Connects a member to `varve-archive`.
+use std::fmt;
+use std::io::{self, Read};
+use std::path::Path;
+use std::sync::{Arc, OnceLock};
 
-pub use chain::{Archive, Chain, Frame, Moment};
-pub use error::ArchiveError;
-pub(crate) use tap::{Queue, Tapped};
-pub(crate) use time::{shown, unix_ms};
-pub(crate) use worker::{Archiver, Setup};
+use parking_lot::Mutex;
+use varve_archive::{Checkpoint, Clock, Recorder, Source};
+use varve_mvcc::Store;
+use varve_proto::raftpb::{Entry, Snapshot};
+use varve_raftnode::{
+    Fatal, Node, PendingSnapshot, Published, Reconfigure, StateExport, StateMachine,
+};
+
+use crate::apply::Image;
+use crate::apply::request::{RequestKind, encode_request};
+use crate::apply::v2_store::V2View;
+
+/// Passes a member's applied entries to the archive's [`Recorder`].
+#[derive(Clone)]
+pub(crate) struct ArchiveTap {
+    pub(crate) recorder: Arc<Recorder>,
+    store: Store,
+    v2: V2View,
+    /// Set once the node runs.
+    status: Arc<OnceLock<Arc<Published>>>,
+}
+
+impl ArchiveTap {
+    /// Wraps `inner`, the state machine over `store` and `v2`.
+    pub(crate) fn install(
+        inner: Box<dyn StateMachine>,
+        store: &Store,
+        v2: &V2View,
+        clock: Arc<dyn Clock>,
+    ) -> (Box<dyn StateMachine>, Self) {
+        let tap = Self {
+            recorder: Recorder::new(clock, inner.durable_index(), store.revision()),
+            store: store.clone(),
+            v2: Arc::clone(v2),
+            status: Arc::default(),
+        };
+        (
+            Box::new(Recorded {
+                inner,
+                tap: tap.clone(),
+            }),
+            tap,
+        )
+    }
+
+    /// The archiver's access to the running member.
+    pub(crate) fn source(&self, node: &Node, max_learners: usize, seed: u64) -> Box<dyn Source> {
+        self.status.get_or_init(|| Arc::clone(node.published()));
+        Box::new(MemberSource {
+            tap: self.clone(),
+            node: node.clone(),
+            max_learners,
+            request_ids: Mutex::new(fastrand::Rng::with_seed(seed)),
+        })
+    }
+}
+
+/// What a replay needs in addition to the database.
+#[derive(serde::Deserialize)]
+pub(crate) struct ExtraState<'a> {
+    /// Decides which conf changes are rejected.
+    pub(crate) max_learners: usize,
+    #[serde(borrow)]
+    pub(crate) v2: &'a serde_json::value::RawValue,
+}
+
+struct MemberSource {
+    tap: ArchiveTap,
+    node: Node,
+    max_learners: usize,
+    request_ids: Mutex<fastrand::Rng>,
+}
+
+impl fmt::Debug for MemberSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("MemberSource").finish_non_exhaustive()
+    }
+}
+
+impl Source for MemberSource {
+    fn read_index(&self, done: Box<dyn FnOnce(u64) + Send>) {
+        let _retried_by_the_archiver = self.node.read_index(Box::new(|result| {
+            if let Ok(index) = result {
+                done(index);
+            }
+        }));
+    }
+
+    /// An empty `AlarmRequest` lists the alarms. `etcdctl alarm list` puts the same entry into etcd's log.
+    fn propose_noop(&self) {
+        let id = self.request_ids.lock().u64(..);
+        let _retried_by_the_archiver = self
+            .node
+            .propose(id, encode_request(RequestKind::Alarm, id, &[]));
+    }
+
+    fn database(&self) -> io::Result<(u64, Box<dyn Read>)> {
+        let image = self.tap.store.export().map_err(io::Error::other)?.image;
+        Ok((image.len(), Box::new(Image(image))))
+    }
+
+    fn extra_state(&self) -> String {
+        let v2 = self.tap.v2.read().to_json();
+        format!(
+            r#"{{"max_learners":{},"v2":{}}}"#,
+            self.max_learners,
+            String::from_utf8_lossy(&v2)
+        )
+    }
+
+    fn checkpoint(&self, revision: i64) -> Option<Checkpoint> {
+        let hash = self.tap.store.hash_kv(revision).ok()?;
+        (revision > self.tap.store.compact_revision())
+            .then(|| Checkpoint::new(revision, hash.compact_revision, hash.hash))
+    }
+}
+
+struct Recorded {
+    inner: Box<dyn StateMachine>,
+    tap: ArchiveTap,
+}
+
+impl StateMachine for Recorded {
+    fn apply(&mut self, entries: &[Entry], raft: &mut dyn Reconfigure) -> Result<(), Fatal> {
+        let is_sole_voter = self
+            .tap
+            .status
+            .get()
+            .is_some_and(|status| status.reads_are_linearizable());
+        self.tap.recorder.apply(entries, is_sole_voter, || {
+            self.inner.apply(entries, raft)?;
+            Ok(self.tap.store.revision())
+        })
+    }
+
+    fn is_quick(&self, entries: &[Entry]) -> bool {
+        self.inner.is_quick(entries)
+    }
+
+    fn durable_index(&self) -> u64 {
+        self.inner.durable_index()
+    }
+
+    fn wants_snapshot(&self) -> bool {
+        self.inner.wants_snapshot()
+    }
+
+    fn snapshot(&mut self) -> Result<PendingSnapshot, Fatal> {
+        self.inner.snapshot()
+    }
+
+    fn export(&mut self) -> Result<StateExport, Fatal> {
+        self.inner.export()
+    }
+
+    fn restore(&mut self, snapshot: &Snapshot, database: &Path) -> Result<(), Fatal> {
+        self.tap.recorder.install(snapshot.metadata.index, || {
+            self.inner.restore(snapshot, database)
+        })
+    }
+}

@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use tokio::task::spawn_blocking;
 use tokio::time::{MissedTickBehavior, interval};
+use varve_archive::unix_ms;
 use varve_vfs::{File, Fs as _, OpenOptions, RealFs, durable};
 
-use super::archive::unix_ms;
 use crate::member::core::Core;
 use crate::member::times::Sample;
 

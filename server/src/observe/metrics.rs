@@ -113,17 +113,10 @@ impl Metrics {
         Ok(out)
     }
 
-    /// The archive has everything that was applied.
-    pub(crate) fn archive_written(&self) {
+    /// Exports the archiver's health.
+    pub(crate) fn observe_archive(&self, health: std::sync::Arc<varve_archive::Health>) {
         if let Some(archive) = &self.archive {
-            archive.is_complete();
-        }
-    }
-
-    /// The archive could not be written.
-    pub(crate) fn archive_failed(&self) {
-        if let Some(archive) = &self.archive {
-            archive.failures.inc();
+            *archive.health.lock() = Some(health);
         }
     }
 

@@ -1,146 +1,234 @@
-//! A member whose data directory is gone, and whose archive is there.
+//! Decides how a member with an archive and an empty data directory starts.
 //!
-//! Runs before anything is made in the data directory.
-//!
-//! | a member without data | begins |
+//! | Situation | Result |
 //! |---|---|
-//! | that joins, is one of several, or looks for its cluster by discovery | as without an archive: the others have its data |
-//! | whose archive has nothing of it | empty |
-//! | whose archive has all up to some moment, of a cluster of this member alone | there |
-//! | whose archive does not answer, has a gap or damage, or is of a cluster with other members | not: an operator decides |
-//!
-//! Whether an archive is of this member is told by the member's id, which follows from its URLs and the cluster's token.
+//! | It joins an existing cluster | Starts, and gets its data from the leader |
+//! | The archive is empty or provably not this member's | Starts empty |
+//! | It is the only member, and the archive has one complete, current history of it | Restores that history |
+//! | Anything else | Exits with instructions |
+use std::time::{Duration, Instant};
+
+use varve_archive::{Archive, ArchiveError, Ownership, Repository, Target, Writer, format_time};
 use varve_vfs::DynFs;
 
 use super::data_dir::DataDir;
-use super::new_cluster::{Identity, MemberPlace};
-use super::replay::{ReplayError, Rewind, rewind};
+use super::new_cluster::{Identity, MemberPlace, unusable};
+use super::recovery::outcome::ReplayError;
+use super::recovery::{RestoreOptions, restore_archive};
 use crate::apply::Database;
 use crate::apply::engine::EngineOptions;
 use crate::config::{Config, EngineKind};
-use crate::duties::archive::{Archive, Moment, shown};
 use crate::error::StartError;
 
-/// How much the revision rises. Clients have seen some that the archive does not have: none of them may come again with
-/// other content, and watches have to begin anew.
+/// Clients may have seen revisions that were never archived. The bump keeps those from being reused.
 const REVISION_BUMP: i64 = 1_000_000_000;
+/// The limits of the wait for another member's heartbeat.
+const MIN_WAIT: Duration = Duration::from_secs(5);
+const MAX_WAIT: Duration = Duration::from_mins(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Makes the data directory out of the archive if both rules and files say that it is this member's.
-///
-/// # Errors
-/// Nobody but an operator can say what the member begins with. There is no data directory then.
-pub(super) fn begin_with_archive(
+const REJOIN: &str = "If the cluster is still running, remove this member, add it again, and start it with \
+                      --initial-cluster-state=existing.";
+
+/// Restores the data directory if it is empty and the archive is this member's.
+pub(super) fn restore_if_empty(
     config: &Config,
     fs: &DynFs,
     dir: &DataDir,
 ) -> Result<(), StartError> {
-    let is_alone = config.initial_cluster_is_new
-        && config.initial_cluster.len() == 1
-        && config.discovery.is_none();
-    let Some(archive) = config.archive.as_ref().filter(|_| is_alone) else {
+    let Some(url) = config.archive.as_ref().map(|archive| &archive.url) else {
         return Ok(());
     };
-    if !is_empty(fs, dir)? {
+    if !config.initial_cluster_is_new || varve_raftnode::has_wal(fs, &dir.wal)? {
         return Ok(());
     }
-    let (cluster, token) = (&config.initial_cluster, &config.initial_cluster_token);
-    let Ok(identity) = Identity::new(&config.name, cluster, token) else {
-        // The first start says what is wrong with it.
-        return Ok(());
-    };
-    let unsure = |error: &dyn std::fmt::Display, advice: &str| {
+    let refuse = |cause: &dyn std::fmt::Display, advice: &str| {
         StartError::Other(format!(
-            "the data directory is empty, and automatic restore from the archive failed: {error}. {advice} To \
-             start with no data instead, omit --archive"
+            "the data directory is empty, and automatic restore from the archive failed: {cause}. {advice} To start a \
+             new, empty cluster instead, use another --archive URL"
         ))
     };
-    let found = Archive::open(&archive.url).map_err(|e| {
-        unsure(
-            &e,
-            "Restart the member once the archive is readable; for a new archive, create its directory first.",
-        )
+    // With discovery, the IDs are not known yet.
+    let identity = Identity::new(
+        &config.name,
+        &config.initial_cluster,
+        &config.initial_cluster_token,
+    );
+    let identity = identity.ok().filter(|_| config.discovery.is_none());
+    let member_id = identity.as_ref().map_or(0, |identity| identity.own_id);
+    let member = Writer::new(0, member_id, &config.name, &config.initial_cluster_token);
+    let (archive, ownership) = inspect(config, url, &member).map_err(|error| {
+        refuse(&error, "Restart the member once the archive is readable; for a new archive, create its directory first.")
     })?;
-    let Some(timeline) = found.newest_of(identity.own_id) else {
-        tracing::info!(
-            archive = archive.url,
-            "the archive has no data for this member; starting empty"
-        );
-        return Ok(());
+    let (history, identity) = match (ownership, identity) {
+        (Ownership::Unrelated, _) => {
+            tracing::info!(
+                archive = url,
+                "the archive has no data for this member; starting empty"
+            );
+            return Ok(());
+        }
+        (Ownership::Own(history), Some(identity)) if config.initial_cluster.len() == 1 => {
+            (history, identity)
+        }
+        _ => {
+            let histories: Vec<_> = archive
+                .histories()
+                .iter()
+                .filter(|history| history.superseded_by.is_none())
+                .map(ToString::to_string)
+                .collect();
+            let cause = format!(
+                "the archive may hold this member's data ({})",
+                histories.join("; ")
+            );
+            return Err(refuse(
+                &cause,
+                &format!(
+                    "{REJOIN} Otherwise, run: {}.",
+                    command(config, url, &["--timeline", "NAME"])
+                ),
+            ));
+        }
     };
-    let begun = found
-        .chain(Moment::Latest, Some(timeline))
+    for path in [&dir.snap, &dir.wal, &dir.root.join("member")] {
+        if !remove_if_empty(fs, path).map_err(unusable(path))? {
+            return Err(refuse(
+                &format!(
+                    "there is no WAL, but {} contains other files",
+                    path.display()
+                ),
+                "Move them away and restart.",
+            ));
+        }
+    }
+
+    tracing::info!(
+        archive = url,
+        timeline = history,
+        "restoring the data directory from the archive"
+    );
+    let place = MemberPlace::new(dir.root.clone(), config.wal_dir.as_deref());
+    let options = RestoreOptions {
+        revision_bump: Some(REVISION_BUMP),
+        only_if_alone: true,
+        ..RestoreOptions::default()
+    };
+    let recovered = archive
+        .plan(Target::Latest, Some(&history))
         .map_err(ReplayError::from)
         .and_then(|mut chain| {
-            let wanted = Rewind {
-                place: &MemberPlace::new(dir.root.clone(), config.wal_dir.as_deref()),
-                identity: &identity,
-                to: Moment::Latest,
-                only_if_alone: true,
-                revision_bump: Some(REVISION_BUMP),
-            };
-            rewind(&wanted, &mut chain, &mut |_| ())
-        });
-    let reached = begun.map_err(|error| unsure(&error, &advice(config, &error)))?;
+            restore_archive(fs, &mut chain, &place, &identity, options, &mut |_| ())
+        })
+        .map_err(|error| refuse(&error, &advice(config, url, &history, &error)))?;
     if config.engine == Some(EngineKind::Lsm) {
         let database = Database::find(fs, &dir.snap, None, EngineOptions::of(config))?;
         database.convert(EngineKind::Lsm, &mut |_| ())?;
     }
+    for warning in &recovered.warnings {
+        tracing::warn!("{warning}");
+    }
     tracing::warn!(
-        archive = archive.url,
-        timeline,
-        revision = reached.revision,
+        archive = url,
+        timeline = history,
+        revision = recovered.position.revision,
         raised_by = REVISION_BUMP,
-        archived_until = shown(reached.time_ms),
+        archived_until = format_time(recovered.time_ms),
         "restored the empty data directory from the archive; writes after the last archived revision are lost"
     );
     Ok(())
 }
 
-/// Whether there is neither a log nor a database. Empty directories are removed.
-fn is_empty(fs: &DynFs, dir: &DataDir) -> Result<bool, StartError> {
-    for path in [&dir.root.join("member"), &dir.wal] {
-        let unusable = |source| StartError::DataDir {
-            path: path.clone(),
-            source,
-        };
-        if fs.exists(path).map_err(unusable)? {
-            if !fs.read_dir(path).map_err(unusable)?.is_empty() {
-                return Ok(false);
-            }
-            fs.remove_dir_all(path).map_err(unusable)?;
+/// Lists the archive, repeatedly if a heartbeat could show that a history belongs to other members.
+fn inspect(
+    config: &Config,
+    url: &str,
+    member: &Writer,
+) -> Result<(Archive, Ownership), ArchiveError> {
+    let repository = Repository::for_reading(url)?.with_keys(config.archive_keys()?);
+    let first = Archive::read(repository.clone())?;
+    let wait = match first.ownership(member, &first) {
+        Ownership::Unclear { wait, .. } if !wait.is_zero() => wait.clamp(MIN_WAIT, MAX_WAIT),
+        ownership => return Ok((first, ownership)),
+    };
+    tracing::info!(
+        archive = url,
+        "checking whether another member is still writing to the archive"
+    );
+    let began = Instant::now();
+    loop {
+        std::thread::sleep(POLL_INTERVAL);
+        let archive = Archive::read(repository.clone())?;
+        match archive.ownership(member, &first) {
+            Ownership::Unclear { .. } if began.elapsed() < wait => {}
+            ownership => return Ok((archive, ownership)),
         }
+    }
+}
+
+/// Returns false if the directory has contents.
+fn remove_if_empty(fs: &DynFs, path: &std::path::Path) -> std::io::Result<bool> {
+    if fs.exists(path)? {
+        if !fs.read_dir(path)?.is_empty() {
+            return Ok(false);
+        }
+        fs.remove_dir_all(path)?;
     }
     Ok(true)
 }
 
-/// What an operator can do.
-fn advice(config: &Config, error: &ReplayError) -> String {
-    let (ReplayError::NotReached { reached, .. } | ReplayError::NotAlone { reached, .. }) = error
-    else {
-        return "Run varveutl restore for details.".to_owned();
+fn advice(config: &Config, url: &str, history: &str, error: &ReplayError) -> String {
+    let (introduction, reached) = match error {
+        ReplayError::NotAlone { reached, .. } => (format!("{REJOIN} Otherwise"), reached),
+        ReplayError::NotReached { reached, .. } => ("To restore to that revision".to_owned(), reached),
+        _ => return "Fix the cause and restart the member; varveutl archive list shows the recovery points.".to_owned(),
     };
-    let others = match error {
-        ReplayError::NotAlone { .. } => {
-            "If they are running, remove this member from the cluster, add it again, and start it with \
-             --initial-cluster-state=existing. If they are also lost, run: "
-        }
-        _ => "To restore to that revision, run: ",
-    };
-    let urls: Vec<String> = config
+    let target = [
+        "--timeline",
+        history,
+        "--to-revision",
+        &reached.revision.to_string(),
+    ];
+    format!("{introduction}, run: {}.", command(config, url, &target))
+}
+
+/// The shell command that restores this member.
+fn command(config: &Config, url: &str, target: &[&str]) -> String {
+    let peer_urls: Vec<_> = config
         .initial_advertise_peer_urls
         .iter()
         .map(ToString::to_string)
         .collect();
-    format!(
-        "{others}varveutl restore --from {} --to-revision {} --bump-revision {REVISION_BUMP} --mark-compacted \
-         --data-dir {} --name {} --initial-cluster {} \
-         --initial-cluster-token {} --initial-advertise-peer-urls {}.",
-        config.archive.as_ref().map_or("", |archive| &archive.url),
-        reached.revision,
-        config.data_dir.display(),
-        config.name,
-        config.initial_cluster,
-        config.initial_cluster_token,
-        urls.join(","),
-    )
+    let path = |path: &std::path::PathBuf| path.display().to_string();
+    let flags = [
+        (
+            "--archive-key-file",
+            config.archive_key_file.as_ref().map(path),
+        ),
+        ("--data-dir", Some(path(&config.data_dir))),
+        ("--wal-dir", config.wal_dir.as_ref().map(path)),
+        ("--name", Some(config.name.clone())),
+        (
+            "--initial-cluster",
+            Some(config.initial_cluster.to_string()),
+        ),
+        (
+            "--initial-cluster-token",
+            Some(config.initial_cluster_token.clone()),
+        ),
+        ("--initial-advertise-peer-urls", Some(peer_urls.join(","))),
+        ("--bump-revision", Some(REVISION_BUMP.to_string())),
+    ];
+    let mut words = [&["varveutl", "restore", "--from", url], target].concat();
+    words.extend(
+        flags
+            .iter()
+            .filter_map(|(flag, value)| Some([flag, value.as_deref()?]))
+            .flatten(),
+    );
+    words.push("--mark-compacted");
+    shlex::Quoter::new()
+        .allow_nul(true)
+        .join(words)
+        .unwrap_or_default()
 }

@@ -7,6 +7,7 @@
 //! Everything is made in `DATA_DIR/tmp.member` and gets its name by one rename, so that a crash leaves a member or
 //! none, and the same command can be given again. A log in a directory of its own gets its name after that. A crash in
 //! between leaves a database without its log, with which no member starts.
+use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
@@ -17,7 +18,7 @@ use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_mvcc::{Revision, RowKey, schema};
 use varve_proto::raftpb::ConfState;
 use varve_raftnode::membership::{Cluster, Member, cluster_id, conf_state_json, to_json};
-use varve_v2store::Store as V2Store;
+use varve_v2store::{Store as V2Store, Time};
 use varve_vfs::{DynFs, File, LockKind, OpenOptions, durable};
 use varve_wal::WalOptions;
 
@@ -111,6 +112,33 @@ pub fn create<E: From<StartError>>(
     changes: Changes,
     fill: impl FnOnce(&Path) -> Result<(), E>,
 ) -> Result<(), E> {
+    let initial = InitialState {
+        cluster_id: identity.cluster_id(),
+        revision: 0,
+        v2: None,
+    };
+    create_with(fs, place, identity, changes, |_, database| {
+        fill(database).map(|()| (initial, ()))
+    })
+}
+
+/// The state of a new cluster, apart from its database.
+pub(super) struct InitialState {
+    pub(super) cluster_id: u64,
+    /// The store's revision if known, or 0. After a compaction, it can exceed that of the newest row.
+    pub(super) revision: i64,
+    /// A v2 store whose user data is carried over.
+    pub(super) v2: Option<V2Store>,
+}
+
+/// Like [`create`]. `fill` receives the staged member directory and the database path.
+pub(super) fn create_with<T, E: From<StartError>>(
+    fs: &DynFs,
+    place: &MemberPlace,
+    identity: &Identity,
+    changes: Changes,
+    fill: impl FnOnce(&Path, &Path) -> Result<(InitialState, T), E>,
+) -> Result<T, E> {
     let _lock = lock(fs, &place.data_dir)?;
     let member = place.data_dir.join("member");
     let stage = |dir: &Path| durable::stage_dir(&**fs, dir, DIR_MODE).map_err(unusable(dir));
@@ -124,15 +152,15 @@ pub fn create<E: From<StartError>>(
         fs.create_dir_all(&snap, DIR_MODE)
             .map_err(unusable(&snap))?;
         let database = snap.join("db");
-        fill(&database)?;
-        adopt(fs, &database, identity, changes)?;
+        let (initial, output) = fill(&staged, &database)?;
+        adopt(fs, &database, identity, changes, initial.revision)?;
         fs.sync_dir(&snap).map_err(unusable(&snap))?;
-        write_log(fs, &staged_wal, &snap, identity)?;
+        write_log(fs, &staged_wal, &snap, identity, initial)?;
         durable::place_dir(&**fs, &staged, &member).map_err(unusable(&member))?;
         if let Some(wal) = &place.wal_dir {
             durable::place_dir(&**fs, &staged_wal, wal).map_err(unusable(wal))?;
         }
-        Ok(())
+        Ok(output)
     })();
     if made.is_err() {
         // The first error is the one that matters; what stays is removed by the next attempt.
@@ -169,13 +197,19 @@ fn is_locking_unsupported(error: &std::io::Error) -> bool {
     )
 }
 
-fn unusable(path: &Path) -> impl FnOnce(std::io::Error) -> StartError {
+pub(super) fn unusable(path: &Path) -> impl FnOnce(std::io::Error) -> StartError {
     let path = path.to_owned();
     move |source| StartError::DataDir { path, source }
 }
 
 /// Makes the database that of the new cluster.
-fn adopt(fs: &DynFs, path: &Path, identity: &Identity, changes: Changes) -> Result<(), StartError> {
+fn adopt(
+    fs: &DynFs,
+    path: &Path,
+    identity: &Identity,
+    changes: Changes,
+    revision: i64,
+) -> Result<(), StartError> {
     let options = BtreeOptions {
         initial_map_bytes: changes.map_bytes,
         ..BtreeOptions::default()
@@ -200,7 +234,7 @@ fn adopt(fs: &DynFs, path: &Path, identity: &Identity, changes: Changes) -> Resu
     let conf_state = conf_state_json(&identity.conf_state()).to_string();
     meta(schema::META_CONF_STATE, conf_state.into());
     if let Some(bump) = changes.revision_bump {
-        let row = bumped(&*engine.snapshot()?, bump)?.encode();
+        let row = bumped(&*engine.snapshot()?, revision, bump)?.encode();
         meta(schema::META_SCHEDULED_COMPACT, row.clone());
         batch.put(schema::KEY, row, Bytes::new());
     }
@@ -209,11 +243,11 @@ fn adopt(fs: &DynFs, path: &Path, identity: &Identity, changes: Changes) -> Resu
 }
 
 /// The row that stands for a revision `bump` behind the newest one.
-fn bumped(snapshot: &dyn Snapshot, bump: i64) -> Result<RowKey, StartError> {
+fn bumped(snapshot: &dyn Snapshot, revision: i64, bump: i64) -> Result<RowKey, StartError> {
     let mut rows = snapshot.scan(schema::KEY, &KeyRange::all(), Direction::Backward)?;
     let newest = match rows.next()? {
-        Some((key, _)) => RowKey::decode(&key)?.revision.main,
-        None => 0,
+        Some((key, _)) => RowKey::decode(&key)?.revision.main.max(revision),
+        None => revision,
     };
     let raised = newest.checked_add(bump);
     let raised = raised.ok_or_else(|| {
@@ -226,22 +260,35 @@ fn bumped(snapshot: &dyn Snapshot, bump: i64) -> Result<RowKey, StartError> {
 }
 
 /// Writes the beginning of the cluster's log, and a raft snapshot behind it.
-fn write_log(fs: &DynFs, wal: &Path, snap: &Path, identity: &Identity) -> Result<(), StartError> {
+fn write_log(
+    fs: &DynFs,
+    wal: &Path,
+    snap: &Path,
+    identity: &Identity,
+    initial: InitialState,
+) -> Result<(), StartError> {
     let members = &identity.members;
-    let cluster_id = cluster_id(members.iter().map(|m| m.id));
+    let cluster_id = initial.cluster_id;
     let options = WalOptions {
         prefill: false,
         inline_pipeline: true,
         ..WalOptions::default()
     };
     let own_id = identity.own_id;
-    let mut log = varve_raftnode::create(fs, wal, snap, members, own_id, cluster_id, options)?;
+    let mut log = varve_raftnode::create(fs, wal, snap, &[], own_id, cluster_id, options)?;
+    log.write_restored_members(members)?;
     let mut cluster = Cluster::new(cluster_id, own_id);
     for member in members {
         cluster.restore_member(member.clone());
     }
-    let mut v2 = V2Store::new();
+    let mut v2 = initial.v2.unwrap_or_default();
     let other = |e: varve_v2store::Error| StartError::Other(e.to_string());
+    for old_membership in ["/0/members", "/0/removed_members"] {
+        if v2.entry(old_membership).is_some() {
+            v2.delete(old_membership, true, true, Time::from_unix_nanos(0))
+                .map_err(other)?;
+        }
+    }
     cluster.complete_v2(&mut v2).map_err(other)?;
     let index = log.last_index();
     log.continue_behind(
@@ -254,11 +301,17 @@ fn write_log(fs: &DynFs, wal: &Path, snap: &Path, identity: &Identity) -> Result
 }
 
 impl Identity {
+    pub(super) fn member_ids(&self) -> BTreeSet<u64> {
+        self.members.iter().map(|member| member.id).collect()
+    }
+
+    pub(super) fn cluster_id(&self) -> u64 {
+        cluster_id(self.member_ids())
+    }
+
     fn conf_state(&self) -> ConfState {
-        let mut voters: Vec<u64> = self.members.iter().map(|m| m.id).collect();
-        voters.sort_unstable();
         ConfState {
-            voters,
+            voters: self.member_ids().into_iter().collect(),
             ..ConfState::default()
         }
     }

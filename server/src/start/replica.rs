@@ -155,9 +155,7 @@ pub(crate) fn assemble(
 /// Members from 3.6 on leave the keys of the v2 API out of their snapshots, so they must not begin with any. etcd 3.6
 /// refuses them, too.
 fn refuse_v2_keys(config: &Config, v2: &V2Store) -> Result<(), StartError> {
-    let dirs = v2.entry("/").into_iter().flat_map(Entry::children);
-    let mut users = dirs.filter(|(name, _)| **name != *"0");
-    if config.compat.has_v2_api() || !users.any(|(_, dir)| dir.children().next().is_some()) {
+    if config.compat.has_v2_api() || !has_user_data(v2) {
         return Ok(());
     }
     Err(StartError::Other(format!(
@@ -165,6 +163,12 @@ fn refuse_v2_keys(config: &Config, v2: &V2Store) -> Result<(), StartError> {
          start it with --compat-version 3.5, and add --enable-v2 if you want to delete them",
         config.compat
     )))
+}
+
+/// Whether the v2 store holds more than the cluster's membership and version.
+pub(super) fn has_user_data(v2: &V2Store) -> bool {
+    let mut dirs = v2.entry("/").into_iter().flat_map(Entry::children);
+    dirs.any(|(name, dir)| *name != *"0" && dir.children().next().is_some())
 }
 
 fn bad_v2(error: &serde_json::Error) -> StartError {

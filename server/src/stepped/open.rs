@@ -1,6 +1,6 @@
 //! Opening a stepped member: a server's start, without its threads.
 use std::path::Path;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -18,7 +18,7 @@ use super::{Ear, Member, Shared, Told, V2Store};
 use crate::apply::Database;
 use crate::apply::engine::EngineOptions;
 use crate::apply::v2_store::WallClock;
-use crate::config::{CompatVersion, Config, EngineKind, Environment, Parsed};
+use crate::config::{CompatVersion, Config, EngineKind};
 use crate::duties::lease_expiry::Duty;
 use crate::error::StartError;
 use crate::observe::metrics::Metrics;
@@ -27,12 +27,13 @@ use crate::seeded::Seeded;
 use crate::start::bootstrap::{self, Opening, wal_options};
 use crate::start::data_dir::DataDir;
 use crate::start::join::FirstStart;
+use crate::start::recovery::replay::defaults;
 use crate::start::replica::{self, Replica, Stored, refuse_removed};
 use crate::start::store_failure::StoreFailure;
 use crate::start::{backend_options, node_config, store_options};
 
 /// Where a stepped member keeps everything.
-const DATA_DIR: &str = "/data";
+pub(super) const DATA_DIR: &str = "/data";
 
 /// Sizes and times that a simulation varies. The flags of the same meaning are named.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,23 +87,6 @@ pub struct Settings {
     pub started_unix_ms: u64,
     /// A mistake to make.
     pub seeded: Seeded,
-}
-
-/// The configuration of a server without flags, read once.
-fn defaults() -> Result<&'static (Config, Arc<Metrics>), StartError> {
-    static DEFAULTS: OnceLock<Result<(Config, Arc<Metrics>), String>> = OnceLock::new();
-    let defaults = DEFAULTS.get_or_init(|| {
-        match Config::parse(&[], &Environment::default()).map_err(|e| e.to_string())? {
-            Parsed::Run(run) => {
-                let metrics = Arc::new(Metrics::new(&run.config));
-                Ok((run.config, metrics))
-            }
-            Parsed::Print(text) => Err(text),
-        }
-    });
-    defaults
-        .as_ref()
-        .map_err(|error| StartError::Other(error.clone()))
 }
 
 fn config(settings: &Settings) -> Result<Config, StartError> {

@@ -19,6 +19,8 @@ use crate::cluster::group::wait_for;
 use crate::harness::{Member, Server, require_varve, scratch};
 
 mod bucket;
+mod object_store;
+mod recovery;
 
 use bucket::{Bucket, Mood};
 
@@ -135,18 +137,15 @@ impl Archive {
     }
 
     fn files(&self, extension: &str) -> Vec<PathBuf> {
-        let timeline = self.dir.path().join("archive").read_dir().unwrap().next();
-        let Some(timeline) = timeline else {
-            return Vec::new();
-        };
-        let files = timeline.unwrap().path().read_dir().unwrap();
+        let timelines = self.dir.path().join("archive").read_dir().unwrap();
+        let files = timelines.flat_map(|timeline| timeline.unwrap().path().read_dir().unwrap());
         let files = files.map(|file| file.unwrap().path());
         let is_wanted = |file: &PathBuf| {
             let name = file.file_name().unwrap().to_string_lossy();
             file.extension().is_some_and(|e| e == extension) && !name.starts_with("tmp")
         };
         let mut files: Vec<_> = files.filter(is_wanted).collect();
-        files.sort();
+        files.sort_by_key(|file| file.file_name().map(ToOwned::to_owned));
         files
     }
 }
@@ -178,6 +177,9 @@ fn every_moment_of_a_member_that_is_killed_and_restarted_comes_back() {
             traffic(&mut client, &mut random, &mut seen).await;
         });
         if round == 1 {
+            wait_for("a verified point", || {
+                (metric(&server, "varve_archive_restorable_revision") > 0).then_some(())
+            });
             noon = unix_ms();
             while unix_ms() <= noon {
                 std::hint::spin_loop();
@@ -213,6 +215,18 @@ fn every_moment_of_a_member_that_is_killed_and_restarted_comes_back() {
     let (before, after) = (revisions[revisions.len() / 4], newest);
     assert!((before..after).contains(&found.revision), "{found:?}");
 
+    let bases = archive.files("db");
+    let first = bases.iter().min_by_key(|base| {
+        base.file_name()
+            .unwrap()
+            .to_str()
+            .unwrap()
+            .split('-')
+            .nth(2)
+    });
+    for base in bases.iter().filter(|base| Some(*base) != first) {
+        std::fs::remove_file(base).unwrap();
+    }
     // Without its last files the archive ends earlier, and says where. The very last may hold no revision.
     let error = loop {
         std::fs::remove_file(archive.logs().last().unwrap()).unwrap();
@@ -300,10 +314,11 @@ fn a_directory_that_goes_away_costs_a_metric_and_nothing_else() {
 
     std::fs::create_dir(&place).unwrap();
     let server = member.start();
+    recovery::put_verified(&server, "k");
     std::fs::rename(&place, &away).unwrap();
     block_on(async {
         let mut client = Client::connect(&server).await;
-        while metric(&server, "varve_archive_failures_total") < 3 {
+        while !server.output().contains("failed to write to the archive") {
             client.put("k", "v").await;
         }
         std::fs::rename(&away, &place).unwrap();
@@ -311,7 +326,7 @@ fn a_directory_that_goes_away_costs_a_metric_and_nothing_else() {
             server.output().contains("archiving resumed").then_some(())
         });
     });
-    assert!(server.output().contains("failed to write to the archive"));
+    assert!(metric(&server, "varve_archive_failures_total") > 0);
     server.stop();
 }
 

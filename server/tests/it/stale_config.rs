@@ -90,6 +90,26 @@ fn stale_and_colliding_variables_are_ignored_with_a_warning() {
 }
 
 #[test]
+fn the_retention_period_accepts_days() {
+    let line = |keep| format!("--archive=file:///a --archive-keep={keep}");
+    for (keep, hours) in [
+        ("7d", 168),
+        ("1d12h", 36),
+        ("0.5d", 12),
+        ("36h", 36),
+        ("0", 0),
+    ] {
+        assert_eq!(
+            config(&line(keep)).archive.unwrap().keep,
+            Duration::from_hours(hours)
+        );
+    }
+    for keep in ["d", "7", "-7d", "1h2d", "7days"] {
+        assert!(parse(&line(keep)).is_err(), "{keep}");
+    }
+}
+
+#[test]
 #[ignore = "needs etcd 3.7 (VARVE_ETCD37)"]
 fn etcd_serves_with_the_same_stale_variables() {
     let dir = scratch();

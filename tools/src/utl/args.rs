@@ -7,6 +7,7 @@ use clap::{Args, Parser, Subcommand};
 use clap_complete::Shell;
 use varve_server::{CompatVersion, Identity, InitialCluster, Url};
 
+use super::archive::args::{ArchiveCommand, Location, RecoveryTarget};
 use super::exit::bad_arguments;
 use crate::console::Console;
 use crate::flags::values::duration;
@@ -51,7 +52,12 @@ pub(crate) enum Command {
         command: SnapshotCommand,
     },
     /// Restore a data directory from a `varve --archive` archive (point-in-time recovery)
-    Restore(Rewind),
+    Restore(Recovery),
+    /// Inspect and verify a `varve --archive` archive
+    Archive {
+        #[command(subcommand)]
+        command: ArchiveCommand,
+    },
     /// Print the key-value history hash
     Hashkv {
         /// Snapshot file, database file or data directory
@@ -153,24 +159,16 @@ impl Raise {
     }
 }
 
-/// Which moment to restore.
+/// The flags of point-in-time recovery.
 #[derive(Args, Debug)]
-pub(crate) struct Rewind {
-    /// Archive URL, as passed to `varve --archive`; uses the same environment variables
-    #[arg(long, value_name = "URL")]
-    pub(super) from: String,
+pub(crate) struct Recovery {
+    #[command(flatten)]
+    pub(super) location: Location,
     /// Data directory to create
     #[arg(long, value_name = "DIR")]
     pub(super) data_dir: PathBuf,
-    /// Last revision to restore [default: the latest]
-    #[arg(long, value_name = "N", conflicts_with = "to_time")]
-    pub(super) to_revision: Option<i64>,
-    /// Point in time to restore to, such as 2026-12-24T18:00:00Z
-    #[arg(long, value_name = "TIME")]
-    pub(super) to_time: Option<String>,
-    /// Archive timeline (directory) to restore from [default: the latest that covers the target]
-    #[arg(long, value_name = "NAME")]
-    pub(super) timeline: Option<String>,
+    #[command(flatten)]
+    pub(super) target: RecoveryTarget,
     #[command(flatten)]
     pub(super) raise: Raise,
     #[command(flatten)]

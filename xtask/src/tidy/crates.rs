@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::Breach;
 
 /// A crate's directory and the directories of those it may use. `None`: all of them.
-const EDGES: [(&str, Option<&[&str]>); 21] = [
+const EDGES: [(&str, Option<&[&str]>); 22] = [
     ("proto", Some(&[])),
     ("vfs", Some(&[])),
     ("wal", Some(&["proto", "vfs"])),
@@ -25,6 +25,7 @@ const EDGES: [(&str, Option<&[&str]>); 21] = [
         "raftnode",
         Some(&["raft", "wal", "snap", "vfs", "proto", "tls", "v2store"]),
     ),
+    ("archive", Some(&["proto", "vfs", "wal"])),
     ("client", Some(&["proto", "tls", "wire"])),
     ("console", Some(&["client"])),
     ("server", None),
@@ -37,8 +38,8 @@ const EDGES: [(&str, Option<&[&str]>); 21] = [
 
 /// Crates that may be asynchronous. `raftnode` may in its transport (see `sources`); `proto` has
 /// tonic behind a feature.
-const ASYNC: [&str; 9] = [
-    "server", "tools", "benches", "sim", "xtask", "raftnode", "tls", "client", "console",
+const ASYNC: [&str; 10] = [
+    "server", "tools", "benches", "sim", "xtask", "raftnode", "tls", "client", "console", "archive",
 ];
 
 /// Names, and beginnings of names, of crates that bring a runtime along.

@@ -40,6 +40,8 @@ enum Kind {
     Number,
     /// A duration.
     Nanoseconds,
+    /// A duration of one of Varve's own settings: text such as `7d`, or nanoseconds.
+    Duration,
     /// Keys of its own.
     Block,
 }
@@ -53,6 +55,7 @@ const NAMED_AS_FLAGS: &[(Kind, &[&str])] = &[
         &[
             "advertise-client-urls",
             "archive",
+            "archive-key-file",
             "auth-token",
             "auto-compaction-mode",
             "auto-compaction-retention",
@@ -164,11 +167,10 @@ const NAMED_AS_FLAGS: &[(Kind, &[&str])] = &[
             "quota-backend-bytes",
         ],
     ),
+    (Kind::Duration, &["archive-keep", "archive-lag"]),
     (
         Nanoseconds,
         &[
-            "archive-keep",
-            "archive-lag",
             "backend-batch-interval",
             "compact-hash-check-time",
             "compaction-sleep-interval",
@@ -424,6 +426,7 @@ impl Kind {
             Count => "a non-negative integer",
             Number => "an integer",
             Nanoseconds => "an integer number of nanoseconds",
+            Self::Duration => "a duration such as 5s",
             Block => "a mapping",
         }
     }
@@ -435,10 +438,12 @@ impl Kind {
             _ => i64::try_from(number).is_ok(),
         };
         match (self, value) {
-            (Text, Value::Text(text)) => Ok(text.clone()),
+            (Text | Self::Duration, Value::Text(text)) => Ok(text.clone()),
             (Bool, Value::Bool(value)) => Ok(value.to_string()),
             (Count | Number, Value::Integer(number)) if fits(*number) => Ok(number.to_string()),
-            (Nanoseconds, Value::Integer(number)) if fits(*number) => Ok(format!("{number}ns")),
+            (Nanoseconds | Self::Duration, Value::Integer(number)) if fits(*number) => {
+                Ok(format!("{number}ns"))
+            }
             (Texts, Value::List(values)) => {
                 let texts = values.iter().filter(|value| **value != Value::Null);
                 let texts: Result<Vec<_>, _> = texts.map(|value| Text.read(value)).collect();

@@ -1,19 +1,19 @@
-//! The series of the archive, of a member that has one.
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Instant;
+//! Metrics of a member that runs with `--archive`.
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use prometheus::{IntCounter, IntGauge};
+use varve_archive::Health;
 
 use super::registrar::Registrar;
 
-/// How the archive stands.
 #[derive(Debug)]
 pub(super) struct Archive {
     behind: IntGauge,
-    pub(super) failures: IntCounter,
-    began: Instant,
-    /// Seconds from `began` to the last time at which it had everything.
-    complete_at: AtomicU64,
+    revision: IntGauge,
+    failures: IntCounter,
+    /// Set when the archiver starts. The lock also keeps concurrent scrapes from counting a failure twice.
+    pub(super) health: Mutex<Option<Arc<Health>>>,
 }
 
 impl Archive {
@@ -21,23 +21,22 @@ impl Archive {
         Self {
             behind: r.gauge(
                 "varve_archive_behind_seconds",
-                "Seconds since the archive last contained every entry applied by this member.",
+                "Age of the newest recovery point that was read back and verified from its base snapshot.",
             ),
-            failures: r.counter("varve_archive_failures_total", "Failed archive writes."),
-            began: Instant::now(),
-            complete_at: AtomicU64::new(0),
+            revision: r.gauge("varve_archive_restorable_revision", "Revision of the newest verified recovery point, or 0 if there is none."),
+            failures: r.counter("varve_archive_failures_total", "Failed archive uploads, verifications and deletions."),
+            health: Mutex::default(),
         }
     }
 
-    pub(super) fn is_complete(&self) {
-        let now = self.began.elapsed().as_secs();
-        self.complete_at.store(now, Ordering::Relaxed);
-    }
-
-    /// Counts the seconds: whoever writes the archive may hang.
+    /// Computes the values at scrape time, because the archiver's threads may hang.
     pub(super) fn refresh(&self) {
-        let since = self.began.elapsed().as_secs();
-        let since = since.saturating_sub(self.complete_at.load(Ordering::Relaxed));
-        self.behind.set(super::saturating(since));
+        if let Some(health) = &*self.health.lock() {
+            self.behind.set(super::saturating(health.age().as_secs()));
+            self.revision
+                .set(health.restorable().map_or(0, |position| position.revision));
+            self.failures
+                .inc_by(health.failures() - self.failures.get());
+        }
     }
 }

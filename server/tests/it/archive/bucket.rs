@@ -30,7 +30,10 @@ struct State {
     /// Requests that met a mood other than well.
     suffered: usize,
     uploads: usize,
+    interceptor: Option<Interceptor>,
 }
+
+type Interceptor = Box<dyn FnMut(&Request) -> Option<u16> + Send>;
 
 #[derive(Default)]
 struct Shared {
@@ -43,10 +46,11 @@ pub(super) struct Bucket {
     shared: Arc<Shared>,
 }
 
-struct Request {
-    method: String,
-    key: String,
-    query: BTreeMap<String, String>,
+pub(super) struct Request {
+    pub(super) method: String,
+    pub(super) key: String,
+    pub(super) has_checksum: bool,
+    pub(super) query: BTreeMap<String, String>,
     range: Option<(usize, usize)>,
     body: Vec<u8>,
 }
@@ -68,10 +72,11 @@ impl Bucket {
     }
 
     /// What a member finds it by.
-    pub(super) fn environment(&self) -> [String; 5] {
+    pub(super) fn environment(&self) -> [String; 6] {
         [
             format!("AWS_ENDPOINT_URL=http://{}", self.address),
             "AWS_ALLOW_HTTP=true".to_owned(),
+            "NO_PROXY=127.0.0.0/8".to_owned(),
             "AWS_ACCESS_KEY_ID=test".to_owned(),
             "AWS_SECRET_ACCESS_KEY=test".to_owned(),
             "AWS_REGION=here".to_owned(),
@@ -79,7 +84,7 @@ impl Bucket {
     }
 
     /// What a member finds it by when it takes it for Google's. The access is described in a file in `dir`.
-    pub(super) fn as_googles(&self, dir: &Path) -> [String; 2] {
+    pub(super) fn as_googles(&self, dir: &Path) -> [String; 3] {
         let account = dir.join("account.json");
         let base = format!(
             r#""gcs_base_url": "http://{}", "disable_oauth": true"#,
@@ -90,7 +95,20 @@ impl Bucket {
         [
             format!("GOOGLE_SERVICE_ACCOUNT={}", account.display()),
             "GOOGLE_ALLOW_HTTP=true".to_owned(),
+            "NO_PROXY=127.0.0.0/8".to_owned(),
         ]
+    }
+
+    /// Fails the requests for which `interceptor` returns a status.
+    pub(super) fn intercept(
+        &self,
+        interceptor: impl FnMut(&Request) -> Option<u16> + Send + 'static,
+    ) {
+        self.shared.state.lock().unwrap().interceptor = Some(Box::new(interceptor));
+    }
+
+    pub(super) fn unfinished_parts(&self) -> usize {
+        self.shared.state.lock().unwrap().parts.len()
     }
 
     pub(super) fn set(&self, mood: Mood) {
@@ -188,9 +206,14 @@ fn read(reader: &mut BufReader<&TcpStream>) -> Option<Request> {
     let query = query.collect();
     let (method, key) = (
         method.to_owned(),
-        decoded(path.splitn(3, '/').nth(2).unwrap_or("")),
+        decoded(
+            path.trim_start_matches("http://")
+                .splitn(3, '/')
+                .nth(2)
+                .unwrap_or(""),
+        ),
     );
-    let (mut length, mut range) = (0, None);
+    let (mut length, mut range, mut has_checksum) = (0, None, false);
     loop {
         let line = next()?.to_lowercase();
         match line.split_once(": ") {
@@ -203,7 +226,7 @@ fn read(reader: &mut BufReader<&TcpStream>) -> Option<Request> {
                     .unwrap();
                 range = Some((from.parse().unwrap(), to.parse::<usize>().unwrap() + 1));
             }
-            Some(_) => {}
+            Some((name, _)) => has_checksum |= name.starts_with("x-amz-checksum-"),
             None => break,
         }
     }
@@ -212,6 +235,7 @@ fn read(reader: &mut BufReader<&TcpStream>) -> Option<Request> {
     Some(Request {
         method,
         key,
+        has_checksum,
         query,
         range,
         body,
@@ -220,12 +244,20 @@ fn read(reader: &mut BufReader<&TcpStream>) -> Option<Request> {
 
 impl State {
     fn answer(&mut self, request: Request) -> (u16, String, Vec<u8>) {
+        if let Some(status) = self
+            .interceptor
+            .as_mut()
+            .and_then(|intercept| intercept(&request))
+        {
+            return (status, String::new(), Vec::new());
+        }
         let Request {
             method,
             key,
             mut query,
             range,
             body,
+            ..
         } = request;
         let done = |status| (status, String::new(), Vec::new());
         let upload = query.remove("uploadId");

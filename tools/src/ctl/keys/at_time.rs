@@ -2,12 +2,11 @@
 //!
 //! No etcd knows it. Each Varve notes every second which revision it has.
 use serde::Deserialize;
-use varve_v2store::Time;
 
 use crate::ctl::context::Context;
 use crate::ctl::failure::{Exit, Failure};
 use crate::ctl::http::Http;
-use crate::flags::values;
+use crate::flags::time::PointInTime;
 
 /// What a member answers.
 #[derive(Deserialize)]
@@ -37,15 +36,11 @@ pub(super) async fn revision_at(context: &Context, when: &str) -> Result<i64, Fa
 
 /// Servers count by their own clock what is relative.
 fn query(when: &str) -> Result<String, Failure> {
-    if let Some(ago) = when.strip_prefix('-') {
-        let ago = values::duration(ago).map_err(Failure::arguments)?;
-        return Ok(format!("ago={}", ago.as_millis()));
+    match PointInTime::parse(when) {
+        Ok(PointInTime::At(time_ms)) => Ok(format!("at={time_ms}")),
+        Ok(PointInTime::Ago(ago)) => Ok(format!("ago={}", ago.as_millis())),
+        Err(error) => Err(Failure::arguments(format!("--at-time {when}: {error}"))),
     }
-    let time = Time::parse(when).ok_or_else(|| {
-        let text = "expected a time like 2026-12-24T18:00:00Z, or -10m";
-        Failure::arguments(format!("--at-time {when}: {text}"))
-    })?;
-    Ok(format!("at={}", (time.unix_nanos() / 1_000_000).max(0)))
 }
 
 #[cfg(test)]

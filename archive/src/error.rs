@@ -1,0 +1,93 @@
+//! Errors of archiving and restoring.
+use std::io;
+use std::path::{Path, PathBuf};
+
+use crate::clock::format_time;
+
+pub(crate) type Result<T> = std::result::Result<T, ArchiveError>;
+
+/// A failure to write, read or restore an archive.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ArchiveError {
+    /// A file operation or an object store request failed.
+    #[error("failed to {op} {}: {error}", path.display())]
+    Io {
+        /// The operation.
+        op: &'static str,
+        /// The file, directory or object.
+        path: PathBuf,
+        /// The cause.
+        error: io::Error,
+    },
+    /// An object is corrupt.
+    #[error("{} is corrupt at offset {offset}: {what}", path.display())]
+    Damaged {
+        /// The object.
+        path: PathBuf,
+        /// The offset of the corruption.
+        offset: u64,
+        /// The failed check.
+        what: String,
+    },
+    /// The archive has a gap or ends before the target.
+    #[error("{}: the archive is missing entries starting at index {index}", path.display())]
+    Missing {
+        /// The timeline.
+        path: PathBuf,
+        /// The first missing entry.
+        index: u64,
+    },
+    /// No base snapshot precedes the target.
+    #[error("{}: the requested recovery point is not in the archive; {earliest}", path.display())]
+    TooEarly {
+        /// The archive.
+        path: PathBuf,
+        /// A description of the earliest recovery point.
+        earliest: String,
+    },
+    /// Several histories fit the target.
+    #[error("the archive contains several histories; choose one with --timeline:\n  {}", histories.join("\n  "))]
+    #[non_exhaustive]
+    Ambiguous {
+        /// One line for each history.
+        histories: Vec<String>,
+    },
+    /// The archive cannot prove which writes preceded the target time.
+    #[error("the state at {} is uncertain: {reason}", format_time(*time_ms))]
+    #[non_exhaustive]
+    UncertainTime {
+        /// The target in Unix milliseconds.
+        time_ms: u64,
+        /// The evidence.
+        reason: &'static str,
+    },
+    /// An object is encrypted, and its key was not given.
+    #[error("failed to decrypt {}: {reason}", path.display())]
+    #[non_exhaustive]
+    Key {
+        /// The object.
+        path: PathBuf,
+        /// Whether the key is missing or wrong.
+        reason: &'static str,
+    },
+    /// An invalid setting, or a failure of the member.
+    #[error("{0}")]
+    Other(String),
+}
+
+impl ArchiveError {
+    /// Whether the error proves that data is lost. After any other error, a retry may succeed.
+    pub fn is_data_loss(&self) -> bool {
+        match self {
+            Self::Io { op, error, .. } => *op == "read" && error.kind() == io::ErrorKind::NotFound,
+            Self::Damaged { .. } | Self::Missing { .. } => true,
+            _ => false,
+        }
+    }
+
+    pub(crate) fn io(op: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self + use<> {
+        let path = path.to_owned();
+        move |error| Self::Io { op, path, error }
+    }
+}

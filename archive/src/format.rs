@@ -1,0 +1,19 @@
+//! The stored formats; see `docs/formats/archive.md`.
+pub(crate) mod manifest;
+pub(crate) mod name;
+pub(crate) mod position;
+pub(crate) mod segment;
+
+/// Parses `data` as an object name and as a log segment.
+#[cfg(feature = "fuzzing")]
+pub fn fuzz(data: &[u8]) {
+    if let Some(name) = str::from_utf8(data).ok().and_then(name::Name::parse) {
+        assert_eq!(name.to_string().as_bytes(), data);
+    }
+    if let Ok(batches) = segment::decode(data.to_vec().into()) {
+        assert_eq!(
+            segment::encode(&batches).map(|bytes| segment::decode(bytes.into())),
+            Some(Ok(batches))
+        );
+    }
+}

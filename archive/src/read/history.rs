@@ -1,0 +1,226 @@
+//! Groups timelines into histories. Timelines share a history only if their entries prove it.
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use super::timeline::Timeline;
+use crate::error::{ArchiveError, Result};
+use crate::format::manifest::Manifest;
+use crate::format::name::{Kind, Name};
+use crate::format::position::{Position, UNKNOWN};
+use crate::repository::{Object, Repository};
+
+/// One Raft log. Each of its timelines holds a part of it; a timeline from before a fork belongs to both branches.
+#[derive(Clone, Debug)]
+pub(crate) struct History {
+    /// Sorted by descending tip. Never empty.
+    pub(crate) timelines: Vec<Arc<Timeline>>,
+    /// A timeline of the history that replaced this one, by a restore or a rollback.
+    pub(crate) superseded_by: Option<String>,
+}
+
+/// A base snapshot and its companion. Version 1 has no companion.
+#[derive(Clone, Debug)]
+pub(crate) struct BaseObjects {
+    pub(crate) database: Object,
+    pub(crate) state: Option<Object>,
+}
+
+/// Groups `timelines`. Segments encrypted with an unavailable key count as lost.
+pub(crate) fn group(repository: &Repository, timelines: &[Arc<Timeline>]) -> Result<Vec<History>> {
+    let mut sorted: Vec<_> = timelines
+        .iter()
+        .filter(|timeline| timeline.tip.index > 0)
+        .collect();
+    sorted.sort_by_key(|timeline| (Reverse(timeline.tip.index), timeline.is_v1()));
+    let mut histories: Vec<History> = Vec::new();
+    for timeline in sorted {
+        let mut tip = timeline.tip;
+        if timeline.is_v1() && !histories.is_empty() {
+            tip.fingerprint = timeline.fingerprint_at(repository, tip.index)?;
+        }
+        let mut is_prefix = false;
+        for history in &mut histories {
+            if !history.forked_from(timeline) && history.extends(repository, timeline, tip)? {
+                history.timelines.push(Arc::clone(timeline));
+                is_prefix = true;
+            }
+        }
+        if !is_prefix {
+            histories.push(History {
+                timelines: vec![Arc::clone(timeline)],
+                superseded_by: None,
+            });
+        }
+    }
+    for at in 0..histories.len() {
+        let mut others = histories[..at].iter().chain(&histories[at + 1..]);
+        let successor = others.find(|other| other.supersedes(&histories[at]));
+        histories[at].superseded_by = successor.map(|history| history.name().to_owned());
+    }
+    Ok(histories)
+}
+
+impl History {
+    /// The name of the timeline that reaches furthest.
+    pub(crate) fn name(&self) -> &str {
+        &self.timelines[0].name
+    }
+
+    pub(crate) fn tip(&self) -> Position {
+        let revision = self
+            .timelines
+            .iter()
+            .map(|timeline| timeline.tip.revision)
+            .max()
+            .unwrap_or(0);
+        Position {
+            revision,
+            ..self.timelines[0].tip
+        }
+    }
+
+    /// The timelines that reach the tip.
+    pub(crate) fn leading(&self) -> impl Iterator<Item = &Arc<Timeline>> {
+        self.timelines
+            .iter()
+            .take_while(|timeline| timeline.tip.index == self.timelines[0].tip.index)
+    }
+
+    /// The latest time at which the tip was known to be current.
+    pub(crate) fn tip_time_ms(&self) -> u64 {
+        let latest = |timeline: &Arc<Timeline>| {
+            timeline
+                .names()
+                .map(|name| (name.clock_steps, name.time_ms))
+                .max()
+        };
+        self.leading()
+            .filter_map(latest)
+            .map(|(_, time_ms)| time_ms)
+            .max()
+            .unwrap_or(0)
+    }
+
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.timelines.iter().any(|timeline| timeline.name == name)
+    }
+
+    pub(crate) fn has_lineage(&self, lineage: &str) -> bool {
+        self.timelines
+            .iter()
+            .any(|timeline| timeline.lineage() == lineage)
+    }
+
+    pub(crate) fn is_related_to(&self, other: &Self) -> bool {
+        other
+            .timelines
+            .iter()
+            .any(|timeline| self.has_lineage(&timeline.lineage()))
+    }
+
+    pub(crate) fn manifests(&self) -> impl Iterator<Item = &Manifest> {
+        self.timelines
+            .iter()
+            .filter_map(|timeline| timeline.manifest.as_ref())
+    }
+
+    /// The complete bases, oldest first.
+    pub(crate) fn bases(&self) -> Vec<BaseObjects> {
+        let mut bases = Vec::new();
+        for timeline in &self.timelines {
+            for database in timeline.of_kind(Kind::Base) {
+                let name = Name {
+                    kind: Kind::State,
+                    ..database.name
+                };
+                let state = timeline
+                    .of_kind(Kind::State)
+                    .iter()
+                    .find(|state| state.name == name);
+                if state.is_some() || name.is_v1 {
+                    bases.push(BaseObjects {
+                        database: database.clone(),
+                        state: state.cloned(),
+                    });
+                }
+            }
+        }
+        bases.sort_by_key(|base| (base.database.name.end.index, !base.database.name.is_v1));
+        bases
+    }
+
+    /// The segments of all timelines, sorted by first index.
+    pub(crate) fn segments(&self) -> Vec<Object> {
+        let mut segments: Vec<_> = self
+            .timelines
+            .iter()
+            .flat_map(|timeline| timeline.of_kind(Kind::Log))
+            .cloned()
+            .collect();
+        segments.sort_by_key(|segment| segment.name.first);
+        segments
+    }
+
+    /// Whether this history's log includes `tip`, the end of `timeline`.
+    fn extends(&self, repository: &Repository, timeline: &Timeline, tip: Position) -> Result<bool> {
+        let mut proofs = self
+            .manifests()
+            .filter_map(|manifest| manifest.includes.get(&timeline.name));
+        if proofs.any(|proven| proven.index >= tip.index)
+            || self.timelines.iter().rev().any(|own| own.mentions(tip))
+        {
+            return Ok(true);
+        }
+        for own in &self.timelines {
+            let is_other_cluster = own
+                .cluster_id()
+                .zip(timeline.cluster_id())
+                .is_some_and(|(a, b)| a != b);
+            if is_other_cluster || tip.fingerprint == UNKNOWN {
+                break;
+            }
+            match own.fingerprint_at(repository, tip.index) {
+                Ok(UNKNOWN) | Err(ArchiveError::Key { .. }) => {}
+                found => return Ok(found? == tip.fingerprint),
+            }
+        }
+        Ok(false)
+    }
+
+    /// Whether this history started from a copy of `timeline`'s data directory while the original kept running.
+    fn forked_from(&self, timeline: &Timeline) -> bool {
+        let children = self
+            .timelines
+            .iter()
+            .filter(|own| own.predecessor() == Some(&timeline.name));
+        let mut observed =
+            children.filter_map(|child| child.manifest.as_ref()?.supersedes.get(&timeline.name));
+        observed.any(|observed| timeline.progress().exceeds(*observed))
+    }
+
+    /// Whether this history replaced `other`, and `other` has written nothing since.
+    fn supersedes(&self, other: &Self) -> bool {
+        other.leading().all(|timeline| {
+            let mut observed = self
+                .manifests()
+                .filter_map(|manifest| manifest.supersedes.get(&timeline.name));
+            observed.any(|observed| !timeline.progress().exceeds(*observed))
+        })
+    }
+}
+
+/// Picks the fewest of the sorted `segments` that continue from index `after` up to the first gap.
+pub(crate) fn contiguous(segments: &[Object], mut after: u64) -> impl Iterator<Item = &Object> {
+    let mut rest = segments;
+    std::iter::from_fn(move || {
+        let candidates;
+        (candidates, rest) =
+            rest.split_at(rest.partition_point(|segment| segment.name.first <= after + 1));
+        let best = candidates
+            .iter()
+            .max_by_key(|segment| segment.name.end.index)
+            .filter(|best| best.name.end.index > after)?;
+        after = best.name.end.index;
+        Some(best)
+    })
+}

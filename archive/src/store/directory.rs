@@ -1,0 +1,147 @@
+//! An archive in a local or network file system.
+use std::io::{self, Write};
+use std::ops::Range;
+use std::path::PathBuf;
+
+use bytes::Bytes;
+use varve_vfs::{DynFs, File, OpenOptions, durable, parent_dir};
+
+use super::{Content, Store};
+
+/// The prefix of a file that is still being written.
+pub(crate) const TEMPORARY_PREFIX: &str = "tmp.";
+
+/// A [`Store`] in an existing directory. The root is never created, because it may be on an unmounted disk.
+#[derive(Debug)]
+pub struct Directory {
+    fs: DynFs,
+    root: PathBuf,
+}
+
+impl Directory {
+    /// Uses the directory `root` on `fs`.
+    pub fn new(fs: DynFs, root: impl Into<PathBuf>) -> Self {
+        Self {
+            fs,
+            root: root.into(),
+        }
+    }
+
+    /// Lists the subdirectories or the files of a directory, skipping those deleted meanwhile.
+    fn children(
+        &self,
+        directory: &str,
+        after: &str,
+        is_dir: bool,
+    ) -> io::Result<Vec<(String, u64)>> {
+        let directory = self.root.join(directory);
+        let mut children = Vec::new();
+        for name in self
+            .fs
+            .read_dir(&directory)?
+            .into_iter()
+            .filter(|name| **name > *after)
+        {
+            match self.fs.metadata(&directory.join(&name)) {
+                Ok(metadata) if metadata.is_dir == is_dir => {
+                    children.push((name, metadata.len_bytes))
+                }
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                _ => {}
+            }
+        }
+        Ok(children)
+    }
+
+    /// Keeps an unmounted disk from being mistaken for deleted objects.
+    fn check_root(&self) -> io::Result<()> {
+        self.fs
+            .metadata(&self.root)
+            .map(drop)
+            .map_err(io::Error::other)
+    }
+}
+
+impl Store for Directory {
+    fn location(&self) -> String {
+        self.root.display().to_string()
+    }
+
+    fn directories(&self) -> io::Result<Vec<String>> {
+        Ok(self
+            .children("", "", true)?
+            .into_iter()
+            .map(|(name, _)| name)
+            .collect())
+    }
+
+    fn list(&self, directory: &str, after: &str) -> io::Result<Vec<(String, u64)>> {
+        match self.children(directory, after, false) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                self.check_root().map(|()| Vec::new())
+            }
+            listed => listed,
+        }
+    }
+
+    fn write(&self, path: &str, _size_hint: u64, content: Content<'_>) -> io::Result<()> {
+        self.check_root()?;
+        let (fs, path) = (&*self.fs, self.root.join(path));
+        let directory = parent_dir(&path);
+        durable::create_dir_all(fs, &directory, 0o700)?;
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let temporary = directory.join(format!("{TEMPORARY_PREFIX}{name}"));
+        let mut write = || {
+            let file = fs.open(&temporary, OpenOptions::create_truncate().with_mode(0o600))?;
+            content(&mut Appender {
+                file: &*file,
+                offset: 0,
+            })?;
+            file.sync_all()?;
+            fs.rename(&temporary, &path)?;
+            fs.sync_dir(&directory)
+        };
+        // If the cleanup fails too, pruning deletes the file.
+        write().inspect_err(|_| drop(fs.remove_file(&temporary)))
+    }
+
+    fn read(&self, path: &str, range: Range<u64>) -> io::Result<Bytes> {
+        self.check_root()?;
+        let file = self
+            .fs
+            .open(&self.root.join(path), OpenOptions::read_only())?;
+        let len = range.end.min(file.len()?).saturating_sub(range.start);
+        let mut bytes = vec![0; usize::try_from(len).map_err(io::Error::other)?];
+        file.read_exact_at(&mut bytes, range.start)?;
+        Ok(bytes.into())
+    }
+
+    fn remove(&self, path: &str) -> io::Result<()> {
+        self.fs.remove_file(&self.root.join(path))
+    }
+
+    fn remove_empty_directory(&self, directory: &str) -> io::Result<()> {
+        let directory = self.root.join(directory);
+        if self.fs.read_dir(&directory)?.is_empty() {
+            self.fs.remove_dir_all(&directory)?;
+        }
+        Ok(())
+    }
+}
+
+struct Appender<'a> {
+    file: &'a dyn File,
+    offset: u64,
+}
+
+impl Write for Appender<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.file.write_all_at(bytes, self.offset)?;
+        self.offset += bytes.len() as u64;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

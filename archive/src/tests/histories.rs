@@ -1,0 +1,146 @@
+use super::*;
+
+const AMBIGUOUS: &str = "choose one with --timeline";
+
+#[test]
+fn a_restart_fills_the_gap_from_the_wal() {
+    let site = Site::new();
+    let first = site.fresh("abc");
+    first.apply("d");
+    site.start(first.copy(), "ef");
+    assert_eq!(site.archive().histories().len(), 1);
+    for index in 1..=6 {
+        assert_eq!(
+            site.restore(Target::Index(index as u64), None).unwrap(),
+            "abcdef"[..index]
+        );
+    }
+}
+
+#[test]
+fn a_queue_overflow_is_filled_from_the_wal() {
+    let site = Site::new();
+    let member = site.fresh("a");
+    for _ in 0..20 {
+        member.apply(&"x".repeat(4 << 20));
+        site.clock.now.fetch_add(1, Relaxed);
+    }
+    member.archiver.flush().unwrap();
+    assert_eq!(site.latest().len(), 1 + (80 << 20));
+}
+
+#[test]
+fn members_fill_each_others_gaps() {
+    let site = Site::new();
+    let (one, two) = (site.fresh("abcdef"), site.fresh("abcde"));
+    let (logs_one, logs_two) = (site.files(&one, "log"), site.files(&two, "log"));
+    site.delete(&logs_one[1]);
+    site.corrupt(&logs_two[2]);
+    site.corrupt(&logs_one[3]);
+    site.corrupt(&site.files(&two, "base")[0]);
+    assert_eq!(site.latest(), "abcdef");
+    site.delete(&logs_two[3]);
+    site.assert_fails(Target::Latest, "checksum mismatch");
+    site.delete(&logs_two[1]);
+    site.assert_fails(Target::Latest, "missing entries starting at index 2");
+    let gap = site.archive().histories()[0].gaps[0];
+    assert_eq!((gap.first_index, gap.last_index), (2, 6));
+}
+
+#[test]
+fn a_heartbeat_reveals_a_lost_last_segment() {
+    let site = Site::new();
+    site.delete(&site.files(&site.fresh("abc"), "log")[2]);
+    site.assert_fails(Target::Latest, "missing entries starting at index 3");
+}
+
+#[test]
+fn a_rolled_back_directory_supersedes_the_longer_history() {
+    let site = Site::new();
+    let old = site.fresh("ab");
+    let copy = old.copy();
+    old.write("cdef");
+    site.start(copy, "XY");
+    assert_eq!(site.latest(), "abXY");
+    site.assert_fails(Target::Revision(3), AMBIGUOUS);
+    assert_eq!(
+        site.restore(Target::Latest, Some(old.archiver.timeline()))
+            .unwrap(),
+        "abcdef"
+    );
+}
+
+#[test]
+fn a_drill_never_replaces_a_running_cluster_even_an_idle_one() {
+    for is_copy in [false, true] {
+        let mut site = Site::new();
+        let production = site.fresh("ab");
+        (site.keep, site.max_bytes) = (Duration::ZERO, 1);
+        let drill = site.start(
+            if is_copy {
+                production.copy()
+            } else {
+                site.restored()
+            },
+            "X",
+        );
+        for _ in 0..30 {
+            production.idle(1);
+            drill.idle(1);
+        }
+        site.assert_fails(Target::Latest, AMBIGUOUS);
+        assert_eq!(
+            site.restore(Target::Index(1), Some(production.archiver.timeline()))
+                .unwrap(),
+            "a"
+        );
+    }
+}
+
+#[test]
+fn clusters_with_equal_ids_stay_apart() {
+    let site = Site::new();
+    site.fresh("abc");
+    site.fresh("ABCD");
+    site.assert_fails(Target::Latest, AMBIGUOUS);
+    site.assert_fails(Target::Revision(4), AMBIGUOUS);
+    let error = site
+        .restore(Target::Latest, Some("typo"))
+        .unwrap_err()
+        .to_string();
+    assert_eq!(error.matches("also available").count(), 2, "{error}");
+}
+
+#[test]
+fn a_member_without_a_quorum_writes_nothing() {
+    let site = Site::new();
+    let member = site.fresh("");
+    member.toy.is_partitioned.store(true, Relaxed);
+    member.write("abc");
+    assert_eq!(site.files(&member, ""), [""; 0]);
+}
+
+#[test]
+fn an_archive_is_unrelated_only_with_proof() {
+    let site = Site::new();
+    let member = site.fresh("a");
+    let earlier = site.archive();
+    let verdict = |id, name, token| {
+        site.archive()
+            .ownership(&Writer::new(0, id, name, token), &earlier)
+    };
+    assert!(matches!(verdict(1, "a", "token"), Ownership::Own(_)));
+    assert!(matches!(verdict(2, "b", "other"), Ownership::Unrelated));
+    for (id, name, token) in [(2, "a", "other"), (1, "b", "token"), (2, "b", "token")] {
+        assert!(matches!(
+            verdict(id, name, token),
+            Ownership::Unclear { .. }
+        ));
+    }
+    member.idle(1);
+    assert!(matches!(verdict(2, "b", "token"), Ownership::Unrelated));
+    assert!(matches!(
+        verdict(2, "a", "token"),
+        Ownership::Unclear { .. }
+    ));
+}

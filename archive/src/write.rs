@@ -1,0 +1,13 @@
+//! Writing an archive. Independent tasks upload entries, upload bases, verify and prune, so none delays another.
+mod ancestry;
+pub(crate) mod archiver;
+mod backfill;
+mod bases;
+pub(crate) mod context;
+pub(crate) mod health;
+mod pruner;
+pub(crate) mod recorder;
+mod shipper;
+pub(crate) mod threads;
+mod upload;
+mod verifier;

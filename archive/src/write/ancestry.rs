@@ -1,0 +1,131 @@
+//! Works out where a new timeline comes from, and which timelines it replaces.
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+
+use varve_vfs::durable;
+
+use super::context::Context;
+use super::recorder::Confirmed;
+use crate::error::{ArchiveError, Result};
+use crate::format::manifest::{self, Manifest, ORIGIN_FILE, Origin, Parent};
+use crate::format::name::Kind;
+use crate::read::history::group;
+use crate::read::timeline::{Timeline, load_all};
+
+/// The file in the member's directory that names its latest timeline.
+const TIMELINE_FILE: &str = "archive";
+
+/// Returns the new timeline's manifest, and the last index that earlier timelines seem to have archived.
+///
+/// The index is only a hint for filling the gap from the WAL. Readers join timelines by their fingerprints.
+pub(super) fn discover(context: &Context, started: Confirmed) -> Result<(Manifest, Option<u64>)> {
+    let timelines = load_all(&context.repository)?;
+    let initial = context.recorder.initial;
+    let mut manifest = Manifest {
+        lineage: format!("{:016x}", context.local.nonce),
+        writer: context.local.writer.clone(),
+        policy: context.policy,
+        parent: None,
+        started_ms: started.time.wall_ms,
+        started_index: started.position.index,
+        started_revision: initial.revision,
+        supersedes: BTreeMap::new(),
+        includes: BTreeMap::new(),
+        checkpoint: None,
+    };
+    let previous = read_local(context, TIMELINE_FILE)?
+        .map(|name| String::from_utf8_lossy(&name).trim().to_owned());
+    let ancestors: Vec<_> = previous
+        .iter()
+        .flat_map(|name| predecessors(&timelines, name))
+        .collect();
+    let observe = |timeline: &Arc<Timeline>| (timeline.name.clone(), timeline.progress());
+
+    if let Some(parent) = ancestors.iter().find(|timeline| timeline.tip.index > 0) {
+        manifest.lineage = parent.lineage();
+        manifest.parent = Some(Parent {
+            timeline: parent.name.clone(),
+            index: initial.index,
+            revision: initial.revision,
+            restored: false,
+        });
+        // The parent has other descendants if this directory was rolled back. Version 1 recorded no ancestry.
+        let replaced = timelines.iter().filter(|other| {
+            predecessors(&timelines, other.name.trim_end_matches(".v1"))
+                .any(|ancestor| ancestor.name == parent.name)
+                || (parent.is_v1() && other.is_v1() && other.lineage() == manifest.lineage)
+        });
+        manifest.supersedes = replaced.map(observe).collect();
+        let last_segment = ancestors
+            .iter()
+            .find_map(|timeline| timeline.of_kind(Kind::Log).last());
+        return Ok((
+            manifest,
+            Some(last_segment.map_or(parent.tip.index, |segment| segment.name.end.index)),
+        ));
+    }
+
+    // A stale copy whose timelines have expired must not replace anything.
+    let is_first = previous.is_none()
+        || ancestors
+            .last()
+            .and_then(|oldest| oldest.parent())
+            .is_some_and(|parent| parent.restored);
+    if is_first && let Some(bytes) = read_local(context, ORIGIN_FILE)? {
+        let origin: Origin = manifest::decode(&context.local.member_dir.join(ORIGIN_FILE), &bytes)?;
+        let histories = group(&context.repository, &timelines)?;
+        let related = histories
+            .iter()
+            .filter(|history| history.has_lineage(&origin.lineage));
+        manifest.supersedes = related
+            .flat_map(|history| history.leading())
+            .map(observe)
+            .collect();
+        manifest.lineage = origin.lineage;
+        manifest.parent = Some(origin.parent);
+    }
+    let peers = timelines
+        .iter()
+        .filter(|timeline| timeline.cluster_id() == Some(manifest.writer.cluster_id));
+    let archived = peers
+        .map(|timeline| timeline.tip.index)
+        .filter(|index| (1..=started.position.index).contains(index))
+        .max();
+    Ok((manifest, archived))
+}
+
+/// Makes the new timeline the parent of this directory's next one.
+pub(super) fn remember(context: &Context) -> Result<()> {
+    let path = context.local.member_dir.join(TIMELINE_FILE);
+    durable::write_file(
+        &*context.local.fs,
+        &path,
+        context.timeline.as_bytes(),
+        0o600,
+    )
+    .map_err(ArchiveError::io("write", &path))
+}
+
+/// The named timeline and the earlier ones of the same data directory, newest first.
+pub(super) fn predecessors<'a>(
+    timelines: &'a [Arc<Timeline>],
+    name: &str,
+) -> impl Iterator<Item = &'a Arc<Timeline>> + use<'a> {
+    let find = move |name: &str| {
+        timelines
+            .binary_search_by_key(&name, |timeline| &timeline.name)
+            .ok()
+            .map(|at| &timelines[at])
+    };
+    std::iter::successors(find(name), move |timeline| find(timeline.predecessor()?))
+        .take(timelines.len())
+}
+
+fn read_local(context: &Context, name: &str) -> Result<Option<Vec<u8>>> {
+    let path = context.local.member_dir.join(name);
+    match context.local.fs.read(&path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some).map_err(ArchiveError::io("read", &path)),
+    }
+}

@@ -1,0 +1,96 @@
+//! Uploads base snapshots and reads them back.
+use std::io::{self, Read as _};
+
+use aws_lc_rs::digest::{Context as Digest, SHA256};
+
+use super::context::{BaseReceipt, Context};
+use super::upload::upload;
+use crate::error::{ArchiveError, Result};
+use crate::format::manifest::{self, BaseState};
+use crate::format::name::{Kind, Name};
+
+const MAX_AGE_MS: u64 = 24 * 60 * 60 * 1000;
+const READ_BYTES: u64 = 1 << 20;
+
+#[derive(Debug, Default)]
+pub(super) struct Bases {
+    sequence: u64,
+    /// The monotonic time at which the next base is due.
+    due_ms: u64,
+    /// A base that was uploaded but could not be read back yet.
+    unverified: Option<BaseReceipt>,
+    failed_reads: u64,
+}
+
+impl Bases {
+    pub(super) fn step(&mut self, context: &Context) -> Result<()> {
+        let began_ms = context.monotonic_ms();
+        let is_due = began_ms >= self.due_ms || context.handoff.lock().needs_base;
+        if self.unverified.is_none() && is_due && context.manifest.get().is_some() {
+            self.sequence += 1;
+            self.unverified = capture(context, self.sequence)?;
+        }
+        let Some(base) = self.unverified.take() else {
+            return Ok(());
+        };
+        if let Err(error) = context
+            .read_back(&base.state)
+            .and_then(|()| context.read_back(&base.database))
+        {
+            // Upload again less and less often, so that credentials without read access do not fill the bucket.
+            self.failed_reads += 1;
+            if self.failed_reads == 1 || !self.failed_reads.is_power_of_two() {
+                self.unverified = Some(base);
+            }
+            return Err(error);
+        }
+        self.failed_reads = 0;
+        // A very short retention period must not keep the member busy with bases.
+        let min_interval_ms = (context.monotonic_ms() - began_ms)
+            .max(context.policy.lag_ms)
+            .saturating_mul(10);
+        self.due_ms = began_ms
+            + (context.policy.keep_ms / 2)
+                .max(min_interval_ms)
+                .min(MAX_AGE_MS);
+        let mut handoff = context.handoff.lock();
+        handoff.base = Some(base);
+        handoff.needs_base = false;
+        Ok(())
+    }
+}
+
+fn capture(context: &Context, sequence: u64) -> Result<Option<BaseReceipt>> {
+    let source = &context.source;
+    let Some((position, time, (database, extra))) = context
+        .recorder
+        .paused(|| (source.database(), source.extra_state()))
+    else {
+        return Ok(None);
+    };
+    let (size, mut database) = database
+        .map_err(|error| ArchiveError::Other(format!("failed to export the database: {error}")))?;
+    let state = manifest::encode(&BaseState {
+        extra,
+        checkpoint: source.checkpoint(position.revision),
+    })?;
+    let state = context.put(Name::new(Kind::State, sequence, position, time), &state)?;
+    let name = Name::new(Kind::Base, sequence, position, time);
+    let database = upload(
+        &context.repository,
+        &context.timeline,
+        name,
+        size,
+        &mut |output| {
+            let (mut digest, mut block) = (Digest::new(&SHA256), Vec::new());
+            while database.by_ref().take(READ_BYTES).read_to_end(&mut block)? > 0 {
+                context.check_canceled().map_err(io::Error::other)?;
+                digest.update(&block);
+                output.write_all(&block)?;
+                block.clear();
+            }
+            output.write_all(digest.finish().as_ref())
+        },
+    )?;
+    Ok(Some(BaseReceipt { database, state }))
+}

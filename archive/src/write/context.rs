@@ -1,0 +1,130 @@
+//! The state that an archiver's tasks share.
+use std::collections::VecDeque;
+use std::fmt;
+use std::io::{self, Read};
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use parking_lot::Mutex;
+use varve_vfs::DynFs;
+
+use super::health::Health;
+use super::recorder::{Confirmed, Recorder};
+use super::upload::{Receipt, upload};
+use crate::error::{ArchiveError, Result};
+use crate::format::manifest::{Checkpoint, Manifest, Policy, Writer};
+use crate::format::name::Name;
+use crate::repository::{Object, Repository};
+
+/// The member that is being archived.
+pub trait Source: fmt::Debug + Send + Sync {
+    /// Starts a ReadIndex request. Calls `done` with the index if a quorum confirms it, and drops `done` otherwise.
+    fn read_index(&self, done: Box<dyn FnOnce(u64) + Send>);
+
+    /// Proposes a unique request that changes nothing.
+    fn propose_noop(&self);
+
+    /// Returns the size and contents of a stable database snapshot. No entry is applied during the call.
+    fn database(&self) -> io::Result<(u64, Box<dyn Read>)>;
+
+    /// Returns the replicated state outside the database. No entry is applied during the call.
+    fn extra_state(&self) -> String;
+
+    /// Hashes the store at `revision`, unless that has been compacted.
+    fn checkpoint(&self, revision: i64) -> Option<Checkpoint>;
+}
+
+/// The identity and local files of an archiving member.
+#[derive(Debug)]
+pub struct Local {
+    pub(super) writer: Writer,
+    pub(super) fs: DynFs,
+    pub(super) member_dir: PathBuf,
+    pub(super) wal_dir: PathBuf,
+    pub(super) nonce: u64,
+}
+
+impl Local {
+    /// The archiver stores its timeline's name in `member_dir`. `nonce` must be a new random number for each process.
+    pub fn new(
+        writer: Writer,
+        fs: DynFs,
+        member_dir: PathBuf,
+        wal_dir: PathBuf,
+        nonce: u64,
+    ) -> Self {
+        Self {
+            writer,
+            fs,
+            member_dir,
+            wal_dir,
+            nonce,
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Context {
+    pub(super) repository: Repository,
+    pub(super) policy: Policy,
+    pub(super) local: Local,
+    pub(super) source: Box<dyn Source>,
+    pub(super) recorder: Arc<Recorder>,
+    pub(super) health: Arc<Health>,
+    pub(super) timeline: Arc<str>,
+    /// Set once the timeline exists in the archive.
+    pub(super) manifest: OnceLock<Mutex<Manifest>>,
+    pub(super) handoff: Mutex<Handoff>,
+    pub(super) is_canceled: AtomicBool,
+}
+
+/// Work that one task passes to another.
+#[derive(Debug, Default)]
+pub(super) struct Handoff {
+    /// Uploaded segments for the verifier.
+    pub(super) segments: Vec<Receipt>,
+    /// The confirmation that those segments complete.
+    pub(super) confirmed: Option<Confirmed>,
+    /// A base that has been read back, for the verifier.
+    pub(super) base: Option<BaseReceipt>,
+    /// The verifier's request for a new base.
+    pub(super) needs_base: bool,
+    /// The base that the verified point relies on. The pruner deletes nothing after it.
+    pub(super) verified_base: Option<Name>,
+    /// Uploaded heartbeats for the pruner, oldest first.
+    pub(super) heartbeats: VecDeque<Object>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct BaseReceipt {
+    pub(super) database: Receipt,
+    pub(super) state: Receipt,
+}
+
+impl Context {
+    pub(super) fn monotonic_ms(&self) -> u64 {
+        self.recorder.clock.monotonic_ms()
+    }
+
+    pub(super) fn put(&self, name: Name, bytes: &[u8]) -> Result<Receipt> {
+        upload(
+            &self.repository,
+            &self.timeline,
+            name,
+            bytes.len() as u64,
+            &mut |output| output.write_all(bytes),
+        )
+    }
+
+    pub(super) fn read_back(&self, receipt: &Receipt) -> Result<()> {
+        receipt.verify(&self.repository, || self.check_canceled())
+    }
+
+    pub(super) fn check_canceled(&self) -> Result<()> {
+        if self.is_canceled.load(Ordering::Relaxed) {
+            return Err(ArchiveError::Other("canceled by shutdown".to_owned()));
+        }
+        Ok(())
+    }
+}

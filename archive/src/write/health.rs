@@ -1,0 +1,49 @@
+//! The archiver's state for monitoring.
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use super::recorder::Confirmed;
+use crate::clock::Clock;
+use crate::format::position::Position;
+
+/// Reports the newest point that was read back from the archive, together with its base and all entries in between.
+#[derive(Debug)]
+pub struct Health {
+    clock: Arc<dyn Clock>,
+    started_ms: u64,
+    pub(super) verified: Mutex<Option<Confirmed>>,
+    pub(super) failures: AtomicU64,
+}
+
+impl Health {
+    pub(super) fn new(clock: Arc<dyn Clock>) -> Self {
+        Self {
+            started_ms: clock.monotonic_ms(),
+            clock,
+            verified: Mutex::default(),
+            failures: AtomicU64::default(),
+        }
+    }
+
+    /// The newest verified point, if there is one.
+    pub fn restorable(&self) -> Option<Position> {
+        self.verified.lock().map(|verified| verified.position)
+    }
+
+    /// The time since a quorum last confirmed that point as current, or since startup if there is no such point.
+    pub fn age(&self) -> Duration {
+        let since = self
+            .verified
+            .lock()
+            .map_or(self.started_ms, |verified| verified.time.monotonic_ms);
+        Duration::from_millis(self.clock.monotonic_ms().saturating_sub(since))
+    }
+
+    /// The number of failed uploads, verifications and deletions.
+    pub fn failures(&self) -> u64 {
+        self.failures.load(Ordering::Relaxed)
+    }
+}

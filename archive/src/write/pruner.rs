@@ -1,0 +1,322 @@
+//! Enforces retention. Deletes nothing without a verified base, and nothing that another current history needs.
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::ancestry::predecessors;
+use super::context::Context;
+use crate::error::{ArchiveError, Result};
+use crate::format::manifest::Policy;
+use crate::format::name::{Kind, Name};
+use crate::read::history::{History, group};
+use crate::read::timeline::{Timeline, load_all};
+use crate::repository::Object;
+
+/// Old heartbeats stay for a while, because a reader may have listed them.
+const KEPT_HEARTBEATS: usize = 32;
+const MAX_INTERVAL_MS: u64 = 60 * 60 * 1000;
+
+#[derive(Debug, Default)]
+pub(super) struct Pruner {
+    due_ms: u64,
+    last_base: Option<Name>,
+    /// The number of competing histories at the last warning.
+    competing: usize,
+}
+
+impl Pruner {
+    pub(super) fn step(&mut self, context: &Context) -> Result<()> {
+        let (base, heartbeats) = {
+            let mut handoff = context.handoff.lock();
+            let old = handoff.heartbeats.len().saturating_sub(KEPT_HEARTBEATS);
+            (
+                handoff.verified_base,
+                Vec::from_iter(handoff.heartbeats.drain(..old)),
+            )
+        };
+        // Heartbeats that cannot be deleted now, as in a bucket with a retention lock, expire with the data.
+        let result = remove(context, heartbeats.iter().map(Object::path));
+        let now_ms = context.monotonic_ms();
+        if let Some(base) = base.filter(|_| now_ms >= self.due_ms || base != self.last_base) {
+            let interval_ms = match self.last_base {
+                // The first pass spares the previous run's timeline, which could still be active.
+                None => context
+                    .policy
+                    .heartbeat_timeout_ms()
+                    .saturating_add(context.policy.lag_ms),
+                Some(_) => (context.policy.keep_ms / 2).max(context.policy.lag_ms),
+            };
+            self.due_ms = now_ms + interval_ms.min(MAX_INTERVAL_MS);
+            self.last_base = Some(base);
+            self.prune(context, base)?;
+        }
+        result
+    }
+
+    fn prune(&mut self, context: &Context, verified: Name) -> Result<()> {
+        let timelines = load_all(&context.repository)?;
+        let histories = group(&context.repository, &timelines)?;
+        let Some(own) = histories
+            .iter()
+            .find(|history| history.has(&context.timeline))
+        else {
+            return Ok(());
+        };
+        let competing: Vec<_> = histories
+            .iter()
+            .filter(|other| other.superseded_by.is_none() && !other.has(&context.timeline))
+            .collect();
+        if std::mem::replace(&mut self.competing, competing.len()) < competing.len() {
+            tracing::warn!(
+                others = Vec::from_iter(competing.iter().map(|history| history.name())).join(","),
+                "the archive also contains other current histories; a restore will need --timeline"
+            );
+        }
+        let scope = Scope::new(context, &timelines, &histories, own, &competing);
+        let Some(plan) = scope.plan(verified) else {
+            return Ok(());
+        };
+        scope.preserve_ancestry(context, &plan);
+        for timeline in &plan.timelines {
+            // Heartbeats sort last, so an interrupted deletion keeps the manifest.
+            remove(
+                context,
+                timeline
+                    .temporary
+                    .iter()
+                    .cloned()
+                    .chain(timeline.objects.iter().map(Object::path)),
+            )?;
+            let directory = &timeline.objects[0].directory;
+            let removed = context.repository.store.remove_empty_directory(directory);
+            removed.map_err(ArchiveError::io(
+                "delete",
+                &context.repository.location(directory),
+            ))?;
+        }
+        remove(context, plan.objects.iter().map(|object| object.path()))?;
+        remove(
+            context,
+            scope
+                .own
+                .iter()
+                .skip(1)
+                .flat_map(|timeline| timeline.temporary.clone()),
+        )?;
+        if plan.bytes() > 0 {
+            tracing::info!(
+                bytes = plan.bytes(),
+                timelines = plan.timelines.len(),
+                "pruned old archive files"
+            );
+        }
+        Ok(())
+    }
+}
+
+fn remove(context: &Context, mut paths: impl Iterator<Item = String>) -> Result<()> {
+    paths.try_for_each(|path| {
+        context
+            .check_canceled()
+            .and_then(|()| context.repository.remove(&path))
+    })
+}
+
+/// The timelines that this member may prune.
+struct Scope<'a> {
+    history: &'a History,
+    /// This data directory's timelines, newest first.
+    own: Vec<&'a Arc<Timeline>>,
+    /// Timelines of stopped members and of superseded histories. Their own retention settings apply as well.
+    inactive: Vec<&'a Arc<Timeline>>,
+    policy: Policy,
+    now_ms: u64,
+}
+
+/// The deletions that make one base the earliest recovery point.
+struct Plan<'a> {
+    timelines: Vec<&'a Arc<Timeline>>,
+    objects: Vec<&'a Object>,
+}
+
+impl Plan<'_> {
+    fn bytes(&self) -> u64 {
+        self.timelines
+            .iter()
+            .map(|timeline| timeline.bytes())
+            .chain(self.objects.iter().map(|object| object.bytes))
+            .sum()
+    }
+}
+
+impl<'a> Scope<'a> {
+    fn new(
+        context: &Context,
+        timelines: &'a [Arc<Timeline>],
+        histories: &[History],
+        history: &'a History,
+        competing: &[&History],
+    ) -> Self {
+        // A clock that steps ahead must not expire everything.
+        let now = context.recorder.now();
+        let started = context
+            .recorder
+            .first_confirmed()
+            .map_or(now, |first| first.time);
+        let now_ms = now
+            .wall_ms
+            .min(started.wall_ms + (now.monotonic_ms - started.monotonic_ms));
+
+        let is_needed =
+            |timeline: &Timeline| competing.iter().any(|other| other.has(&timeline.name));
+        // A running member writes heartbeats. It may be the original of which this member is a copy.
+        let is_silent = |timeline: &Timeline| {
+            now_ms.saturating_sub(timeline.last_time_ms())
+                > policy_of(timeline, context.policy).heartbeat_timeout_ms()
+        };
+        let own: Vec<_> = predecessors(timelines, &context.timeline)
+            .take_while(|timeline| {
+                history.has(&timeline.name)
+                    && !is_needed(timeline)
+                    && (*timeline.name == *context.timeline || is_silent(timeline))
+            })
+            .collect();
+        let mut replaced = vec![history];
+        for _ in histories {
+            let is_next = |other: &&History| {
+                replaced.iter().all(|known| known.name() != other.name())
+                    && replaced
+                        .iter()
+                        .any(|known| other.superseded_by.as_deref() == Some(known.name()))
+            };
+            replaced.extend(histories.iter().find(is_next));
+        }
+        let names: BTreeSet<_> = replaced
+            .iter()
+            .flat_map(|history| &history.timelines)
+            .map(|timeline| &timeline.name)
+            .collect();
+        let inactive = timelines.iter().filter(|timeline| {
+            let is_related = names.contains(&timeline.name)
+                || (timeline.tip.index == 0 && history.has_lineage(&timeline.lineage()));
+            is_related
+                && !is_needed(timeline)
+                && own.iter().all(|own| own.name != timeline.name)
+                && is_silent(timeline)
+        });
+        Self {
+            history,
+            inactive: inactive.collect(),
+            own,
+            policy: context.policy,
+            now_ms,
+        }
+    }
+
+    /// Keeps the newest base from before the retention period, or a later one if the size limit requires it.
+    fn plan(&self, verified: Name) -> Option<Plan<'a>> {
+        let mut bases: Vec<Name> = self
+            .own
+            .iter()
+            .rev()
+            .flat_map(|timeline| timeline.of_kind(Kind::Base))
+            .map(|base| base.name)
+            .collect();
+        bases.truncate(bases.iter().position(|base| *base == verified)? + 1);
+        let expired = bases
+            .iter()
+            .take_while(|base| self.now_ms.saturating_sub(base.time_ms) >= self.policy.keep_ms)
+            .count();
+        let total: u64 = self
+            .own
+            .iter()
+            .chain(&self.inactive)
+            .map(|timeline| timeline.bytes())
+            .sum();
+        let mut plan = match expired {
+            0 => Plan {
+                timelines: Vec::new(),
+                objects: Vec::new(),
+            },
+            _ => self.before(bases[expired - 1], 0),
+        };
+        for base in &bases[expired.saturating_sub(1)..] {
+            if total - plan.bytes() > self.policy.max_bytes {
+                plan = self.before(*base, total);
+            }
+        }
+        Some(plan)
+    }
+
+    /// Plans to delete what precedes `base`. `total_bytes` is nonzero if the archive is over its size limit.
+    fn before(&self, base: Name, total_bytes: u64) -> Plan<'a> {
+        let mut timelines = self.inactive.clone();
+        timelines.retain(|timeline| {
+            let policy = policy_of(timeline, self.policy);
+            let is_expired = self.now_ms.saturating_sub(timeline.last_time_ms())
+                >= policy.keep_ms.max(self.policy.keep_ms);
+            let is_redundant =
+                !self.history.has(&timeline.name) || timeline.tip.index <= base.end.index;
+            is_redundant && (is_expired || total_bytes > policy.max_bytes)
+        });
+        let mut objects = Vec::new();
+        for timeline in self.own.iter().rev() {
+            if timeline.names().all(|name| *name != base) {
+                timelines.push(timeline);
+                continue;
+            }
+            let newest_heartbeat = timeline.progress().heartbeat;
+            objects.extend(
+                timeline
+                    .objects
+                    .iter()
+                    .filter(|Object { name, .. }| match name.kind {
+                        Kind::Base | Kind::State => {
+                            (name.end.index, name.first) < (base.end.index, base.first)
+                        }
+                        Kind::Log => name.end.index <= base.end.index,
+                        Kind::Idle => false,
+                        Kind::Heartbeat => {
+                            name.time_ms < base.time_ms
+                                && name.first + (KEPT_HEARTBEATS as u64) < newest_heartbeat
+                        }
+                    }),
+            );
+            break;
+        }
+        Plan { timelines, objects }
+    }
+
+    /// Records how the surviving timelines relate to this history, because the plan may delete the evidence.
+    fn preserve_ancestry(&self, context: &Context, plan: &Plan<'_>) {
+        let Some(manifest) = context.manifest.get().filter(|_| plan.bytes() > 0) else {
+            return;
+        };
+        let mut manifest = manifest.lock();
+        let tip = self.own.first().map_or(0, |timeline| timeline.tip.index);
+        let earlier = self
+            .history
+            .timelines
+            .iter()
+            .filter(|timeline| timeline.tip.index < tip);
+        manifest.includes = earlier
+            .map(|timeline| (timeline.name.clone(), timeline.progress()))
+            .collect();
+        for timeline in self
+            .inactive
+            .iter()
+            .filter(|timeline| !self.history.has(&timeline.name))
+        {
+            manifest
+                .supersedes
+                .entry(timeline.name.clone())
+                .or_insert(timeline.progress());
+        }
+    }
+}
+
+fn policy_of(timeline: &Timeline, default: Policy) -> Policy {
+    timeline
+        .manifest
+        .as_ref()
+        .map_or(default, |manifest| manifest.policy)
+}

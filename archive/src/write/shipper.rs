@@ -1,0 +1,221 @@
+//! Uploads entries and heartbeats, in log order. A failed upload is repeated with the same contents.
+use std::collections::VecDeque;
+use std::ops::ControlFlow;
+
+use parking_lot::Mutex;
+use varve_proto::raftpb::Entry;
+
+use super::context::Context;
+use super::recorder::{Confirmed, Queued, SEGMENT_BYTES, memory_size};
+use super::{ancestry, backfill};
+use crate::clock::Timestamp;
+use crate::error::{ArchiveError, Result};
+use crate::format::manifest::{self, Manifest};
+use crate::format::name::{Kind, Name};
+use crate::format::position::{Position, UNKNOWN};
+use crate::format::segment::{self, Batch};
+
+#[derive(Debug, Default)]
+pub(super) struct Shipper {
+    /// The last archived index, in this timeline or an earlier one.
+    archived: Option<u64>,
+    /// Batches taken from the recorder but not uploaded yet.
+    held: VecDeque<Queued>,
+    sequence: u64,
+    heartbeat: Option<Confirmed>,
+}
+
+impl Shipper {
+    /// Uploads everything applied so far. Writes nothing until a quorum has confirmed the member once.
+    pub(super) fn step(&mut self, context: &Context, is_last: bool) -> Result<()> {
+        let Some(started) = context.recorder.first_confirmed() else {
+            return Ok(());
+        };
+        let manifest = match context.manifest.get() {
+            Some(manifest) => manifest,
+            None => self.create_timeline(context, started)?,
+        };
+        self.upload_held(context)?;
+        let confirmed;
+        (self.held, confirmed) = context.recorder.drain();
+        self.upload_held(context)?;
+        let Some(confirmed) = confirmed else {
+            return Ok(());
+        };
+        // Rounds are half the lag apart, so an idle member writes in every second round.
+        let interval_ms = if is_last {
+            1
+        } else {
+            context.policy.lag_ms / 4 * 3
+        };
+        let is_due = self.heartbeat.is_none_or(|last| {
+            last.position != confirmed.position
+                || confirmed.time.monotonic_ms - last.time.monotonic_ms >= interval_ms
+        });
+        if is_due {
+            let manifest = manifest.lock().clone();
+            self.put_heartbeat(context, &manifest, confirmed)?;
+            self.heartbeat = Some(confirmed);
+        }
+        context.handoff.lock().confirmed = Some(confirmed);
+        Ok(())
+    }
+
+    fn create_timeline<'a>(
+        &mut self,
+        context: &'a Context,
+        started: Confirmed,
+    ) -> Result<&'a Mutex<Manifest>> {
+        let (manifest, archived) = ancestry::discover(context, started)?;
+        // The manifest precedes all data and claims no position, so a crash here leaves nothing that affects a restore.
+        self.put_heartbeat(
+            context,
+            &manifest,
+            Confirmed {
+                position: Position::default(),
+                ..started
+            },
+        )?;
+        ancestry::remember(context)?;
+        self.archived = archived;
+        let parent = manifest.parent.as_ref().map(|parent| &parent.timeline);
+        tracing::info!(
+            to = %context.repository.location(&context.timeline).display(),
+            parent,
+            encrypted = context.repository.keys.is_some(),
+            "archiving started"
+        );
+        Ok(context.manifest.get_or_init(|| Mutex::new(manifest)))
+    }
+
+    fn put_heartbeat(
+        &mut self,
+        context: &Context,
+        manifest: &Manifest,
+        confirmed: Confirmed,
+    ) -> Result<()> {
+        self.sequence += 1;
+        let name = Name::new(
+            Kind::Heartbeat,
+            self.sequence,
+            confirmed.position,
+            confirmed.time,
+        );
+        let receipt = context.put(name, &manifest::encode(manifest)?)?;
+        context.handoff.lock().heartbeats.push_back(receipt.object);
+        Ok(())
+    }
+
+    fn upload_held(&mut self, context: &Context) -> Result<()> {
+        while let Some(first) = self.held.front() {
+            let (entry, time, previous) =
+                (first.batch.entries[0].clone(), first.time, first.previous);
+            if let Some(archived) = self.archived
+                && (archived + 1 < entry.index || previous == UNKNOWN)
+            {
+                let recovered =
+                    self.backfill(context, archived.min(entry.index - 1), &entry, time)?;
+                if previous == UNKNOWN {
+                    self.held[0].previous = recovered.fingerprint_before(entry.index);
+                }
+            }
+            let held = self.held.make_contiguous();
+            let mut bytes = 0;
+            let following = held.windows(2).take_while(|pair| {
+                bytes += pair[0].bytes;
+                bytes < SEGMENT_BYTES + SEGMENT_BYTES / 4
+                    && pair[0].end.fingerprint == pair[1].previous
+            });
+            let count = 1 + following.count();
+            self.archived = Some(put_segment(context, &held[..count])?);
+            self.held.drain(..count);
+        }
+        Ok(())
+    }
+
+    /// Uploads the entries between `archived` and `next` from the WAL. Returns the position of the last one read.
+    fn backfill(
+        &mut self,
+        context: &Context,
+        archived: u64,
+        next: &Entry,
+        time: Timestamp,
+    ) -> Result<Position> {
+        let (mut position, mut recovered) = (Position::default(), 0);
+        let mut open: Option<Queued> = None;
+        let mut flush = |full: Option<Queued>| -> Result<()> {
+            if let Some(full) = full {
+                self.archived = Some(put_segment(context, &[full])?);
+            }
+            Ok(())
+        };
+        let mut uploaded = Ok(());
+        let local = &context.local;
+        let read = backfill::read(
+            &local.fs,
+            &local.wal_dir,
+            archived + 1,
+            next,
+            &mut |entry| {
+                let previous = position.fingerprint_before(entry.index);
+                position = position.after(std::slice::from_ref(&entry), 0);
+                if entry.index <= archived || position.fingerprint == UNKNOWN {
+                    return ControlFlow::Continue(());
+                }
+                uploaded = flush(open.take_if(|open| {
+                    open.bytes >= SEGMENT_BYTES || open.end.fingerprint != previous
+                }));
+                if uploaded.is_err() {
+                    return ControlFlow::Break(());
+                }
+                // The WAL has no timestamps, so only the upper bound of the commit time is known.
+                let batch = Batch {
+                    applied_ms: time.wall_ms,
+                    earliest_ms: 0,
+                    revision: 0,
+                    entries: Vec::new(),
+                };
+                let open = open.get_or_insert(Queued {
+                    batch,
+                    previous,
+                    end: position,
+                    time,
+                    bytes: 0,
+                });
+                open.end = position;
+                open.bytes += memory_size(&entry);
+                open.batch.entries.push(entry);
+                recovered += 1;
+                ControlFlow::Continue(())
+            },
+        );
+        uploaded?;
+        flush(open)?;
+        if archived + recovered + 1 < next.index {
+            tracing::warn!(
+                after_index = archived,
+                before_index = next.index,
+                error = read.err().map(|error| error.to_string()),
+                "unarchived entries are not in this member's WAL; point-in-time recovery has a gap unless another member archived them"
+            );
+        }
+        self.archived = Some(next.index - 1);
+        Ok(position)
+    }
+}
+
+/// Uploads consecutive batches and returns their last index.
+fn put_segment(context: &Context, batches: &[Queued]) -> Result<u64> {
+    let (first, last) = (&batches[0], &batches[batches.len() - 1]);
+    let name = Name {
+        previous: first.previous,
+        ..Name::new(Kind::Log, first.batch.first_index(), last.end, last.time)
+    };
+    let bytes = segment::encode(batches.iter().map(|queued| &queued.batch));
+    let bytes = bytes.ok_or_else(|| {
+        ArchiveError::Other("a batch of entries exceeds the 4 GiB frame limit".to_owned())
+    })?;
+    let receipt = context.put(name, &bytes)?;
+    context.handoff.lock().segments.push(receipt);
+    Ok(last.end.index)
+}

@@ -1,0 +1,69 @@
+//! Starts the archiver of a member that runs with `--archive`.
+use std::sync::Arc;
+
+use varve_archive::{ArchiveError, ArchiveThreads, Archiver, Local, Policy, Repository, Writer};
+use varve_raftnode::Node;
+use varve_raftnode::membership::Cluster;
+use varve_vfs::DynFs;
+
+use super::data_dir::DataDir;
+use crate::config::Config;
+use crate::duties::archive::ArchiveTap;
+use crate::error::StartError;
+use crate::observe::metrics::Metrics;
+
+/// The archive's settings, checked before the data directory is touched.
+pub(super) struct Archiving {
+    repository: Repository,
+    policy: Policy,
+}
+
+impl Archiving {
+    pub(super) fn prepare(config: &Config) -> Result<Option<Self>, StartError> {
+        let Some(archive) = &config.archive else {
+            return Ok(None);
+        };
+        let keys = config.archive_keys().map_err(failed)?;
+        Ok(Some(Self {
+            repository: Repository::for_writing(&archive.url)
+                .map_err(failed)?
+                .with_keys(keys),
+            policy: Policy::new(archive.lag, archive.keep, archive.max_bytes),
+        }))
+    }
+
+    pub(super) fn start(
+        self,
+        config: &Config,
+        fs: DynFs,
+        cluster: &Cluster,
+        tap: ArchiveTap,
+        node: &Node,
+        metrics: &Metrics,
+    ) -> Result<ArchiveThreads, StartError> {
+        let dir = DataDir::new(&config.data_dir, config.wal_dir.as_deref());
+        let writer = Writer::new(
+            cluster.cluster_id,
+            cluster.local_id,
+            &config.name,
+            &config.initial_cluster_token,
+        );
+        let local = Local::new(writer, fs, dir.root.join("member"), dir.wal, nonce()?);
+        let source = tap.source(node, cluster.max_learners, nonce()?);
+        let archiver = Archiver::new(self.repository, self.policy, local, tap.recorder, source);
+        metrics.observe_archive(Arc::clone(archiver.health()));
+        ArchiveThreads::start(archiver).map_err(failed)
+    }
+}
+
+/// A random number that differs even between machines that boot from one image with the same clock.
+pub(super) fn nonce() -> Result<u64, StartError> {
+    let mut bytes = [0; 8];
+    aws_lc_rs::rand::fill(&mut bytes)
+        .map_err(|_| StartError::Other("failed to generate a random number".to_owned()))?;
+    Ok(u64::from_le_bytes(bytes))
+}
+
+fn failed(error: ArchiveError) -> StartError {
+    StartError::Other(error.to_string())
+}

@@ -1,0 +1,100 @@
+//! Results and errors of point-in-time recovery.
+use varve_archive::{ArchiveError, Position, format_time};
+use varve_raftnode::Fatal;
+
+use crate::error::StartError;
+
+/// The point that a replay reached.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Reached {
+    /// The store's revision.
+    pub revision: i64,
+    /// The Unix time of that state, in milliseconds.
+    pub time_ms: u64,
+    /// The number of entries applied after the base snapshot.
+    pub entries: u64,
+}
+
+/// The result of a restore or a trial restore.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Recovered {
+    /// The last entry applied, and the revision before any bump.
+    pub position: Position,
+    /// The Unix time of that state, in milliseconds.
+    pub time_ms: u64,
+    /// The number of entries applied after the base snapshot.
+    pub entries: u64,
+    /// The new cluster's ID. `None` for a trial restore.
+    pub cluster_id: Option<u64>,
+    /// The HashKV of the result. Only a trial restore computes it.
+    pub hash: Option<u32>,
+    /// The revisions at which a trial restore matched a hash of the live member.
+    pub matched_revisions: Vec<i64>,
+    /// Limits of the result that the operator must know.
+    pub warnings: Vec<String>,
+}
+
+impl Recovered {
+    pub(super) fn reached(&self) -> Reached {
+        Reached {
+            revision: self.position.revision,
+            time_ms: self.time_ms,
+            entries: self.entries,
+        }
+    }
+}
+
+/// A failed restore.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ReplayError {
+    /// Data before the target is missing or corrupt, or the target time is uncertain.
+    #[error(
+        "{missing}; the nearest earlier recovery point is revision {} at {} (--to-revision {})",
+        reached.revision, format_time(reached.time_ms), reached.revision
+    )]
+    NotReached {
+        /// The obstacle.
+        missing: ArchiveError,
+        /// The last exact point.
+        reached: Reached,
+    },
+    /// The archive could not be read.
+    #[error(transparent)]
+    Archive(#[from] ArchiveError),
+    /// The data directory could not be written.
+    #[error(transparent)]
+    Member(#[from] StartError),
+    /// The archived cluster had other members, which may still be running.
+    #[error("at revision {} the cluster had other members: {others}", reached.revision)]
+    NotAlone {
+        /// Their IDs.
+        others: String,
+        /// The point reached.
+        reached: Reached,
+    },
+    /// An entry could not be applied, or gave a different result than on the live member.
+    #[error("failed to apply entry {index}: {error}")]
+    Entry {
+        /// Its index.
+        index: u64,
+        /// The cause.
+        error: Fatal,
+    },
+    /// The other members of the new cluster were restored earlier, and have already started a new history.
+    #[error(
+        "the other members of this cluster were already restored and started. To join them, restore the same point \
+         with --timeline {parent} --to-index {index} and the same --bump-revision. To restore all members again, pass \
+         --timeline {history} to each"
+    )]
+    #[non_exhaustive]
+    AlreadyRestored {
+        /// The new history.
+        history: String,
+        /// The timeline from which they were restored.
+        parent: String,
+        /// The index to which they were restored.
+        index: u64,
+    },
+}

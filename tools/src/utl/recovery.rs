@@ -1,0 +1,59 @@
+//! `restore`: point-in-time recovery from an archive.
+use anyhow::Result;
+use serde_json::json;
+use varve_archive::format_time;
+use varve_server::{MemberPlace, RestoreOptions, restore_archive};
+use varve_vfs::RealFs;
+
+use super::archive::describe;
+use super::args::Recovery;
+use crate::console::Console;
+
+pub(super) fn run(args: &Recovery, is_json: bool, console: &mut Console<'_>) -> Result<()> {
+    let (target, timeline) = (args.target.target(), args.target.timeline.as_deref());
+    let mut options = RestoreOptions::default();
+    options.revision_bump = args.raise.revision_bump()?;
+    options.reject_unfinished_restore = timeline.is_none();
+    let (fs, identity) = (RealFs::shared(), args.member.identity()?);
+    let place = MemberPlace::new(args.data_dir.clone(), args.member.wal_dir.as_deref());
+    place.check_is_empty(&fs)?;
+
+    let mut chain = args.location.open()?.plan(target, timeline)?;
+    let history = chain.history();
+    console.note(&format_args!("using history {history}"))?;
+    let mut progress = console.progress(chain.total_bytes());
+    let recovered = restore_archive(&fs, &mut chain, &place, &identity, options, &mut |bytes| {
+        progress.advance(bytes)
+    })?;
+    drop(progress);
+    for error in chain.skipped() {
+        console.note(&format_args!("{error}; used other objects instead"))?;
+    }
+    for warning in &recovered.warnings {
+        console.note(warning)?;
+    }
+    let position = recovered.position;
+    console.note(&format_args!(
+        "restored revision {} to {} (time {}, index {}, cluster ID {:x})",
+        position.revision,
+        args.data_dir.display(),
+        format_time(recovered.time_ms),
+        position.index,
+        recovered.cluster_id.unwrap_or_default(),
+    ))?;
+    if args.member.initial_cluster.contains(',') {
+        console.note(&format_args!(
+            "restore the other members with --timeline {} --to-index {}",
+            history.name.escape_debug(),
+            position.index
+        ))?;
+    }
+    if is_json {
+        writeln!(
+            console.out,
+            "{}",
+            json!({ "history": history, "restored": describe(&recovered) })
+        )?;
+    }
+    Ok(())
+}
