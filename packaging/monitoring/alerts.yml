@@ -45,12 +45,12 @@ groups:
   - name: varve-only
     rules:
       - alert: VarveArchiveBehind
-        expr: varve_archive_behind_seconds > 60
+        expr: varve_archive_behind_seconds > 60 or (varve_archive_behind_seconds and varve_archive_restorable_revision == 0)
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Archive lag on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
-          action: "Check that the archive destination is reachable and has free space."
+          summary: "{{ $labels.instance }} has verified no recovery point for {{ $value | humanizeDuration }}"
+          action: "Check that the archive destination is readable and writable, then run varveutl archive verify."
       - alert: VarveClientsWait
         expr: varve_client_waiting_calls > 0
         for: 5m

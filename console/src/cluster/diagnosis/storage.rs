@@ -128,6 +128,20 @@ fn archives(members: &[Examined<'_>]) -> Vec<Finding> {
     });
     let (mut found, mut fresh) = (Vec::new(), 0);
     for (member, seconds) in behind {
+        let revision = member
+            .metrics
+            .and_then(|metrics| metrics.sum("varve_archive_restorable_revision"));
+        if revision.is_some_and(|revision| revision < 1.0) {
+            let what = format!(
+                "Member {}: archive has no verified recovery point",
+                member.name()
+            );
+            let unverified = Finding::bad(what, "A restore from this archive may fail.");
+            found.push(unverified.step(
+                "After a start, wait for the base snapshot to upload. Otherwise, check the member's log.",
+            ));
+            continue;
+        }
         if seconds <= ARCHIVE_SECONDS {
             fresh += 1;
             continue;
@@ -138,11 +152,13 @@ fn archives(members: &[Examined<'_>]) -> Vec<Finding> {
             "Writes from that period cannot be recovered from this archive yet.",
         );
         found.push(late.step(
-            "The archive destination may be unreachable, full or slow. Check the member's log.",
+            "The archive destination may be unreachable, unreadable, full or slow, or the member has no quorum. Check the member's log.",
         ));
     }
     if fresh > 0 {
-        found.push(Finding::good(format!("Archives up to date: {fresh}")));
+        found.push(Finding::good(format!(
+            "Archives verified and up to date: {fresh}"
+        )));
     }
     found
 }

@@ -133,6 +133,15 @@ fn each_trouble_is_found() {
         |a| scrape(a, "varve_archive_behind_seconds 90"),
         &["Member m1: archive is 90 s behind"],
     );
+    check(
+        |a| {
+            scrape(
+                a,
+                "varve_archive_behind_seconds 1\nvarve_archive_restorable_revision 0",
+            )
+        },
+        &["Member m1: archive has no verified recovery point"],
+    );
 }
 
 /// A Varve gives it back by itself, and the console has the metrics of one member only.
