@@ -60,6 +60,8 @@ pub enum Property {
     NoFailure,
     /// Once faults end, the members agree within a bounded time.
     Recovery,
+    /// A restore from the archive yields the state at its target, or fails with the true cause.
+    ExactRestore,
 }
 
 impl fmt::Display for Property {
@@ -84,6 +86,7 @@ impl fmt::Display for Property {
             Self::Permissions => "permissions",
             Self::NoFailure => "no failure",
             Self::Recovery => "recovery",
+            Self::ExactRestore => "exact restore",
         })
     }
 }

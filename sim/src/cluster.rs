@@ -12,7 +12,7 @@
 //! failed; nobody reads or writes what his roles do not permit any more. In the end: everybody agrees to the last byte that counts (HashKV, leases, members), leases
 //! that nobody renews are gone, and the clients' histories are linearizable, their watches whole.
 
-mod carry;
+pub(crate) mod carry;
 mod clients;
 mod ledger;
 mod permissions;
@@ -40,7 +40,7 @@ pub use settings::Settings;
 pub const SLOTS: u64 = 8;
 
 /// Unix time, in milliseconds, at which simulations begin.
-const EPOCH_MS: u64 = 1_700_000_000_000;
+pub(crate) const EPOCH_MS: u64 = 1_700_000_000_000;
 
 /// Milliseconds of virtual time in a tick, the interval of heartbeats.
 pub const TICK: u64 = 100;

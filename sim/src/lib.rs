@@ -13,10 +13,11 @@
 //! key-value store saw, of simulated members and of real processes alike.
 //!
 //! # Running it
-//! `cargo run --release -p varve-sim -- raft --seeds 0..100000`, or `cluster`. A failing seed prints the violation, a
+//! `cargo run --release -p varve-sim -- raft --seeds 0..100000`, or `cluster` or `archive`. A failing seed prints the violation, a
 //! shrunk plan and the end of its trace; `--seeds N` alone runs and explains one.
 #![forbid(unsafe_code)]
 
+pub mod archive;
 mod bugs;
 mod check;
 pub mod cluster;

@@ -14,7 +14,7 @@ use std::time::Instant;
 use clap::{Parser, Subcommand, ValueEnum};
 use varve_sim::cluster::{self, Seeded};
 use varve_sim::raft::{self, StoreKind};
-use varve_sim::{Bugs, Violation};
+use varve_sim::{Bugs, Violation, archive};
 
 /// Deterministic simulation.
 #[derive(Debug, Parser)]
@@ -29,6 +29,8 @@ enum Level {
     Raft(RaftArgs),
     /// Simulate complete servers and their clients.
     Cluster(ClusterArgs),
+    /// Simulate archiving and point-in-time recovery.
+    Archive(Sweep),
 }
 
 /// Raft log storage.
@@ -168,6 +170,9 @@ fn main() -> ExitCode {
                     Some(failure.to_string())
                 },
             )
+        }
+        Level::Archive(sweep) => {
+            sweep.run(archive::run_seed, archive::Stats::add, archive::explain)
         }
         Level::Cluster(args) => {
             let (seeded, sweep) = (args.seeded(), &args.sweep);

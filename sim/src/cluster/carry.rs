@@ -18,12 +18,12 @@ const SNAP_DIR: &str = "/data/member/snap";
 const PIECE_BYTES: usize = 1500;
 
 /// Something on its way.
-pub(super) struct Packet {
-    pub(super) message: Message,
+pub(crate) struct Packet {
+    pub(crate) message: Message,
     /// How often the sender had been started.
-    pub(super) start: u64,
+    pub(crate) start: u64,
     /// The database of a `MsgSnap`; read when it arrives, whatever its sender does meanwhile.
-    pub(super) state: Option<StateExport>,
+    pub(crate) state: Option<StateExport>,
 }
 
 impl fmt::Debug for Packet {
@@ -39,12 +39,12 @@ impl fmt::Debug for Packet {
 impl Packet {
     /// Whether a network may deliver it twice: no transport does that to a proposal that is passed on,
     /// nor to a database.
-    pub(super) fn may_repeat(&self) -> bool {
+    pub(crate) fn may_repeat(&self) -> bool {
         self.state.is_none() && self.message.r#type() != MessageType::MsgProp
     }
 
     /// A second copy.
-    pub(super) fn again(&self) -> Self {
+    pub(crate) fn again(&self) -> Self {
         Self {
             message: self.message.clone(),
             start: self.start,
@@ -54,12 +54,12 @@ impl Packet {
 }
 
 /// What a member has sent and the world has not yet taken.
-pub(super) type Outbox = Arc<Mutex<Vec<Packet>>>;
+pub(crate) type Outbox = Arc<Mutex<Vec<Packet>>>;
 
 /// A member's transport.
-pub(super) struct Port {
-    pub(super) start: u64,
-    pub(super) outbox: Outbox,
+pub(crate) struct Port {
+    pub(crate) start: u64,
+    pub(crate) outbox: Outbox,
 }
 
 impl Transport for Port {
@@ -83,7 +83,7 @@ impl Transport for Port {
 }
 
 /// Writes a database that has arrived where its receiver looks for it. False: it did not arrive whole.
-pub(super) fn receive(fs: &DynFs, index: u64, mut state: StateExport) -> bool {
+pub(crate) fn receive(fs: &DynFs, index: u64, mut state: StateExport) -> bool {
     let snapshotter = Snapshotter::new(fs.clone(), Path::new(SNAP_DIR));
     let Ok(mut receiver) = snapshotter.receive_db(index) else {
         return false;

@@ -2,5 +2,6 @@
 //!
 //! Apart from the other tests, so that these are of the very code that serves, without the switches.
 
+mod archive;
 mod cluster;
 mod raft;

@@ -1,5 +1,6 @@
 //! Integration tests: schedules without violations, and repeatability.
 
+mod archive;
 mod cluster;
 mod cluster_users;
 mod schedules;
