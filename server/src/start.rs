@@ -125,6 +125,7 @@ pub(crate) fn start<'a>(
     let dir = DataDir::new(&config.data_dir, config.wal_dir.as_deref());
     let archiving = Archiving::prepare(&config)?;
     lost::restore_if_empty(&config, &fs, &dir)?;
+    lost::reject_unfinished_restore(&fs, &dir)?;
     dir.prepare(&fs)?;
 
     let mut timings = PeerTimings::new(config.election_timeout);

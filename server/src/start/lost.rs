@@ -12,7 +12,7 @@ use varve_archive::{Archive, ArchiveError, Ownership, Repository, Target, Writer
 use varve_vfs::DynFs;
 
 use super::data_dir::DataDir;
-use super::new_cluster::{Identity, MemberPlace, unusable};
+use super::new_cluster::{Identity, MemberPlace, STAGED, unusable};
 use super::recovery::outcome::ReplayError;
 use super::recovery::{RestoreOptions, restore_archive};
 use crate::apply::Database;
@@ -136,6 +136,19 @@ pub(super) fn restore_if_empty(
         archived_until = format_time(recovered.time_ms),
         "restored the empty data directory from the archive; writes after the last archived revision are lost"
     );
+    Ok(())
+}
+
+/// Keeps a member from starting empty in the target directory of a running or interrupted restore.
+pub(super) fn reject_unfinished_restore(fs: &DynFs, dir: &DataDir) -> Result<(), StartError> {
+    let staged = dir.root.join(STAGED);
+    // An unusable data directory is reported when it is opened.
+    if fs.exists(&staged).unwrap_or(false) && !varve_raftnode::has_wal(fs, &dir.wal)? {
+        return Err(StartError::Other(format!(
+            "a restore into this data directory has not finished: run it again, or delete {} to start empty",
+            staged.display()
+        )));
+    }
     Ok(())
 }
 

@@ -29,7 +29,7 @@ const DIR_MODE: u32 = 0o700;
 /// The term in which the members of a new cluster are written.
 const FIRST_TERM: u64 = 1;
 /// What an interrupted attempt leaves in a data directory.
-const STAGED: &str = "tmp.member";
+pub(super) const STAGED: &str = "tmp.member";
 
 /// Who the member is, and who belongs to its cluster.
 #[derive(Debug)]

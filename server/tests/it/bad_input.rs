@@ -168,6 +168,15 @@ fn a_directory_of_something_else_is_refused() {
 }
 
 #[test]
+fn an_interrupted_restore_does_not_start_empty() {
+    require_varve();
+    let dir = scratch();
+    let member = Member::new(dir.path());
+    std::fs::create_dir_all(member.data_dir.join("tmp.member/snap")).unwrap();
+    assert_refused_untouched(&member, &["has not finished", "tmp.member"]);
+}
+
+#[test]
 fn a_log_without_its_first_segment_is_refused() {
     let dir = scratch();
     let member = Member::new(dir.path()).in_etcds_file();
