@@ -135,7 +135,10 @@ impl Site {
         let mut wal = Wal::create(&disk.shared(), Path::new(&wal_dir), b"", options).unwrap();
         wal.save(
             None,
-            &Vec::from_iter((1..).zip(&entries).map(|(index, data)| entry(index, data))),
+            &(1..)
+                .zip(&entries)
+                .map(|(index, data)| entry(index, data))
+                .collect::<Vec<_>>(),
             true,
         )
         .unwrap();
@@ -280,9 +283,9 @@ impl Member {
     fn idle(&self, rounds: usize) {
         for _ in 0..rounds {
             self.clock.now.fetch_add(100, Relaxed);
-            Task::ALL
-                .iter()
-                .for_each(|task| drop(self.archiver.step(*task)));
+            for task in Task::ALL.iter() {
+                drop(self.archiver.step(*task));
+            }
         }
     }
 

@@ -44,7 +44,7 @@ impl Directory {
         {
             match self.fs.metadata(&directory.join(&name)) {
                 Ok(metadata) if metadata.is_dir == is_dir => {
-                    children.push((name, metadata.len_bytes))
+                    children.push((name, metadata.len_bytes));
                 }
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
                 _ => {}

@@ -1,3 +1,4 @@
+//! Corruption, names, fingerprints, encryption and version 1.
 use bytes::BufMut as _;
 use varve_proto::prost::Message as _;
 

@@ -1,3 +1,4 @@
+//! Gaps, forks and the choice of a history.
 use super::*;
 
 const AMBIGUOUS: &str = "choose one with --timeline";

@@ -1,3 +1,4 @@
+//! Health, retention and crashes.
 use varve_vfs::Fault;
 
 use super::*;
@@ -10,10 +11,12 @@ fn a_lost_or_corrupt_object_ends_health_until_a_new_base() {
             let member = site.fresh("abc");
             assert_eq!(member.restorable(), Some(3));
             damage(&site, site.files(&member, kind).last().unwrap());
-            let mut reports = Vec::from_iter((0..40).map(|_| {
-                member.idle(1);
-                member.restorable()
-            }));
+            let mut reports = (0..40)
+                .map(|_| {
+                    member.idle(1);
+                    member.restorable()
+                })
+                .collect::<Vec<_>>();
             reports.dedup();
             assert_eq!(reports, [Some(3), None, Some(3)], "{kind}");
             assert_eq!(member.archiver.health().failures(), 1);

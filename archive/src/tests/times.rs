@@ -1,3 +1,4 @@
+//! Restores to a time.
 use super::*;
 
 /// Returns a time with idle rounds on both sides.

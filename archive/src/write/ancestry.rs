@@ -10,7 +10,7 @@ use super::recorder::Confirmed;
 use crate::error::{ArchiveError, Result};
 use crate::format::manifest::{self, Manifest, ORIGIN_FILE, Origin, Parent};
 use crate::format::name::Kind;
-use crate::read::history::group;
+use crate::read::history::{History, group};
 use crate::read::timeline::{Timeline, load_all};
 
 /// The file in the member's directory that names its latest timeline.
@@ -78,10 +78,7 @@ pub(super) fn discover(context: &Context, started: Confirmed) -> Result<(Manifes
         let related = histories
             .iter()
             .filter(|history| history.has_lineage(&origin.lineage));
-        manifest.supersedes = related
-            .flat_map(|history| history.leading())
-            .map(observe)
-            .collect();
+        manifest.supersedes = related.flat_map(History::leading).map(observe).collect();
         manifest.lineage = origin.lineage;
         manifest.parent = Some(origin.parent);
     }

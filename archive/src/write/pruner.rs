@@ -30,7 +30,7 @@ impl Pruner {
             let old = handoff.heartbeats.len().saturating_sub(KEPT_HEARTBEATS);
             (
                 handoff.verified_base,
-                Vec::from_iter(handoff.heartbeats.drain(..old)),
+                handoff.heartbeats.drain(..old).collect::<Vec<_>>(),
             )
         };
         // Heartbeats that cannot be deleted now, as in a bucket with a retention lock, expire with the data.
@@ -67,7 +67,11 @@ impl Pruner {
             .collect();
         if std::mem::replace(&mut self.competing, competing.len()) < competing.len() {
             tracing::warn!(
-                others = Vec::from_iter(competing.iter().map(|history| history.name())).join(","),
+                others = competing
+                    .iter()
+                    .map(|history| history.name())
+                    .collect::<Vec<_>>()
+                    .join(","),
                 "the archive also contains other current histories; a restore will need --timeline"
             );
         }

@@ -118,7 +118,7 @@ fn run(archiver: &Archiver, task: Task, is_stopping: &AtomicBool) {
     while !is_stopping.load(Ordering::SeqCst) {
         match archiver.step(task) {
             Ok(()) if std::mem::take(&mut failures) > 0 && task == Task::Ship => {
-                tracing::info!("archiving resumed")
+                tracing::info!("archiving resumed");
             }
             Err(error) if context.check_canceled().is_ok() => {
                 failures += 1u32;

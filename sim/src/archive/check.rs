@@ -142,16 +142,16 @@ impl Checker {
                 match cause {
                     ArchiveError::UncertainTime { .. } => self.stats.uncertain += 1,
                     ArchiveError::Missing { .. } | ArchiveError::TooEarly { .. } => {
-                        self.stats.unavailable += 1
+                        self.stats.unavailable += 1;
                     }
                     ArchiveError::Damaged { .. } if bucket.is_damaged => {
-                        self.stats.unavailable += 1
+                        self.stats.unavailable += 1;
                     }
                     // An outage must not come with advice to discard revisions.
                     ArchiveError::Io { .. }
                         if bucket.failure_rate > 0 && matches!(error, ReplayError::Archive(_)) =>
                     {
-                        self.stats.unavailable += 1
+                        self.stats.unavailable += 1;
                     }
                     _ => return Err(inexact(format!("the error names the wrong cause: {error}"))),
                 }

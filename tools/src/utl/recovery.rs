@@ -23,7 +23,7 @@ pub(super) fn run(args: &Recovery, is_json: bool, console: &mut Console<'_>) -> 
     console.note(&format_args!("using history {history}"))?;
     let mut progress = console.progress(chain.total_bytes());
     let recovered = restore_archive(&fs, &mut chain, &place, &identity, options, &mut |bytes| {
-        progress.advance(bytes)
+        progress.advance(bytes);
     })?;
     drop(progress);
     for error in chain.skipped() {

@@ -138,7 +138,7 @@ fn each_trouble_is_found() {
             scrape(
                 a,
                 "varve_archive_behind_seconds 1\nvarve_archive_restorable_revision 0",
-            )
+            );
         },
         &["Member m1: archive has no verified recovery point"],
     );

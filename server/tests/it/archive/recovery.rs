@@ -59,12 +59,16 @@ fn members_restored_in_turn_form_a_cluster_only_from_one_point() {
         .extend([format!("--archive={url}"), "--archive-lag=200ms".to_owned()]);
     group.start_all();
     group.ctl_at_last(&[0], &["put", "before", "1"]);
-    all.iter().for_each(|seat| wait_verified(&group, *seat, 2));
+    for seat in all.iter() {
+        wait_verified(&group, *seat, 2);
+    }
     let lose = |group: &mut Group, seat: usize| {
         group.seats[seat].kill();
         std::fs::remove_dir_all(&group.seats[seat].data_dir).unwrap();
     };
-    all.iter().for_each(|seat| lose(&mut group, *seat));
+    for seat in all.iter() {
+        lose(&mut group, *seat);
+    }
     group.start(0, &all, "new");
     assert!(!group.seats[0].wait_end().success());
     assert!(
