@@ -11,9 +11,8 @@ pub fn fuzz(data: &[u8]) {
         assert_eq!(name.to_string().as_bytes(), data);
     }
     if let Ok(batches) = segment::decode(data.to_vec().into()) {
-        assert_eq!(
-            segment::encode(&batches).map(|bytes| segment::decode(bytes.into())),
-            Some(Ok(batches))
-        );
+        let mut bytes = Vec::new();
+        segment::encode(&batches, &mut bytes).expect("decoded batches fit a segment");
+        assert_eq!(segment::decode(bytes.into()), Ok(batches));
     }
 }

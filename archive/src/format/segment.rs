@@ -1,12 +1,15 @@
 //! Encodes and decodes log segments.
 #![deny(clippy::indexing_slicing, clippy::as_conversions)]
 
+use std::io::{self, BufWriter, Write};
+
 use bytes::{Buf as _, BufMut as _, Bytes};
 use varve_proto::prost::Message as _;
 use varve_proto::raftpb::Entry;
 
 const MAGIC: &[u8; 8] = b"VARVELOG";
 const VERSION: u32 = 2;
+const BUFFER_BYTES: usize = 256 << 10;
 
 /// Consecutive entries that were applied together. Never empty.
 #[derive(Clone, Debug, PartialEq)]
@@ -36,25 +39,36 @@ pub(crate) struct Corruption {
     pub(crate) what: String,
 }
 
-/// Returns `None` if a batch exceeds 4 GiB.
-pub(crate) fn encode<'a>(batches: impl IntoIterator<Item = &'a Batch>) -> Option<Vec<u8>> {
-    let (mut bytes, mut body, mut crc) = (MAGIC.to_vec(), Vec::new(), 0);
-    bytes.put_u32_le(VERSION);
+/// Streams a segment to `output`, which avoids allocating and faulting in a buffer of its size.
+pub(crate) fn encode<'a>(
+    batches: impl IntoIterator<Item = &'a Batch>,
+    output: &mut dyn Write,
+) -> io::Result<()> {
+    let length = |len| {
+        u32::try_from(len).map_err(|_| io::Error::other("a batch exceeds the 4 GiB frame limit"))
+    };
+    let mut output = BufWriter::with_capacity(BUFFER_BYTES, output);
+    output.write_all(MAGIC)?;
+    output.write_all(&VERSION.to_le_bytes())?;
+    let (mut body, mut crc) = (Vec::new(), 0);
     for batch in batches {
         body.clear();
         body.put_u64_le(batch.applied_ms);
         body.put_u64_le(batch.earliest_ms);
         body.put_i64_le(batch.revision);
         for entry in &batch.entries {
-            body.put_u32_le(entry.encoded_len().try_into().ok()?);
-            entry.encode(&mut body).ok()?;
+            body.put_u32_le(length(entry.encoded_len())?);
+            entry.encode(&mut body).map_err(io::Error::other)?;
         }
         crc = crc32c::crc32c_append(crc, &body);
-        bytes.put_u32_le(body.len().try_into().ok()?);
-        bytes.put_u32_le(crc);
-        bytes.put_slice(&body);
+        output.write_all(
+            [length(body.len())?, crc]
+                .map(u32::to_le_bytes)
+                .as_flattened(),
+        )?;
+        output.write_all(&body)?;
     }
-    Some(bytes)
+    output.flush()
 }
 
 /// Decodes a segment of version 1 or 2. Only the object's name reveals a truncation between two batches.

@@ -7,9 +7,10 @@ use varve_proto::raftpb::Entry;
 
 use super::context::Context;
 use super::recorder::{Confirmed, Queued, SEGMENT_BYTES, memory_size};
+use super::upload::upload;
 use super::{ancestry, backfill};
 use crate::clock::Timestamp;
-use crate::error::{ArchiveError, Result};
+use crate::error::Result;
 use crate::format::manifest::{self, Manifest};
 use crate::format::name::{Kind, Name};
 use crate::format::position::{Position, UNKNOWN};
@@ -211,11 +212,14 @@ fn put_segment(context: &Context, batches: &[Queued]) -> Result<u64> {
         previous: first.previous,
         ..Name::new(Kind::Log, first.batch.first_index(), last.end, last.time)
     };
-    let bytes = segment::encode(batches.iter().map(|queued| &queued.batch));
-    let bytes = bytes.ok_or_else(|| {
-        ArchiveError::Other("a batch of entries exceeds the 4 GiB frame limit".to_owned())
-    })?;
-    let receipt = context.put(name, &bytes)?;
+    let size_hint = batches.iter().map(|queued| queued.bytes as u64).sum();
+    let receipt = upload(
+        &context.repository,
+        &context.timeline,
+        name,
+        size_hint,
+        &mut |output| segment::encode(batches.iter().map(|queued| &queued.batch), output),
+    )?;
     context.handoff.lock().segments.push(receipt);
     Ok(last.end.index)
 }
