@@ -59,14 +59,14 @@ fn members_restored_in_turn_form_a_cluster_only_from_one_point() {
         .extend([format!("--archive={url}"), "--archive-lag=200ms".to_owned()]);
     group.start_all();
     group.ctl_at_last(&[0], &["put", "before", "1"]);
-    for seat in all.iter() {
+    for seat in &all {
         wait_verified(&group, *seat, 2);
     }
     let lose = |group: &mut Group, seat: usize| {
         group.seats[seat].kill();
         std::fs::remove_dir_all(&group.seats[seat].data_dir).unwrap();
     };
-    for seat in all.iter() {
+    for seat in &all {
         lose(&mut group, *seat);
     }
     group.start(0, &all, "new");
