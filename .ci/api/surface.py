@@ -181,13 +181,23 @@ def is_required(trait_item: Json) -> bool:
     return not inner[{"function": "has_body", "assoc_const": "value", "assoc_type": "type"}[kind]]
 
 
+def is_checked_elsewhere(fact: str, api: Api) -> bool:
+    """Whether `fact` is an impl such as `From<A> for B` where B is public, and so has the same guarantee.
+
+    rustdoc lists the impl under A only while both types are in one crate.
+    """
+    trait, _, target = fact.removeprefix("impl ").partition(" for ")
+    return fact.startswith("impl ") and trait in api.get(target, ())
+
+
 def breaking_changes(old: Api, new: Api) -> list[str]:
     changes = []
     for path, before in sorted(old.items()):
         if path not in new:
             changes.append(f"{path}: removed")
             continue
-        lost = sorted(fact for fact in before - new[path] if not fact.startswith(REQUIRES))
+        missing = (fact for fact in before - new[path] if not is_checked_elsewhere(fact, new))
+        lost = sorted(fact for fact in missing if not fact.startswith(REQUIRES))
         gained = sorted(new[path] - before)
         if lost or any(fact.startswith(REQUIRES) for fact in gained):
             lines = [f"  - {fact}" for fact in lost] + [f"  + {fact}" for fact in gained]

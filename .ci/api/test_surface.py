@@ -84,3 +84,8 @@ class ApiCheck(unittest.TestCase):
         for old, new in COMPATIBLE:
             with self.subTest(old=old, new=new):
                 self.assertEqual(self.reported(old, new), [])
+
+    def test_a_conversion_may_move_to_another_crate_but_not_disappear(self) -> None:
+        old = {"a::Io": {"enum", "impl From<a::Io> for a::Error"}, "a::Error": {"enum", "From<a::Io>"}}
+        self.assertEqual(breaking_changes(old, {"a::Io": {"enum"}, "a::Error": old["a::Error"]}), [])
+        self.assertEqual(len(breaking_changes(old, {"a::Io": {"enum"}, "a::Error": {"enum"}})), 2)
