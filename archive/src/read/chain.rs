@@ -92,7 +92,7 @@ impl Chain {
                     Some(base) => format!(
                         "the earliest recovery point is revision {} at {}",
                         base.end.revision,
-                        format_time(base.time_ms)
+                        format_time(history.base_time_ms(base))
                     ),
                     None => "this history has no complete base snapshot".to_owned(),
                 },
@@ -152,7 +152,8 @@ impl Chain {
 
     /// The revision and Unix time of the base snapshot.
     pub fn base_moment(&self) -> (i64, u64) {
-        (self.base().name.end.revision, self.base().name.time_ms)
+        let base = self.base().name;
+        (base.end.revision, self.history.base_time_ms(base))
     }
 
     /// The size of the base snapshot.

@@ -89,16 +89,31 @@ impl History {
     /// The latest time at which the tip was known to be current.
     pub(crate) fn tip_time_ms(&self) -> u64 {
         let latest = |timeline: &Arc<Timeline>| {
+            // A member without a quorum still renews its base, so that time is used only if there is no other.
+            let is_evidence = |name: &Name| {
+                name.is_v1
+                    || (matches!(name.kind, Kind::Log | Kind::Heartbeat)
+                        && name.end.index == timeline.tip.index)
+            };
             timeline
                 .names()
-                .map(|name| (name.clock_steps, name.time_ms))
+                .map(|name| (is_evidence(name), name.clock_steps, name.time_ms))
                 .max()
         };
         self.leading()
             .filter_map(latest)
-            .map(|(_, time_ms)| time_ms)
+            .map(|(is_evidence, _, time_ms)| (is_evidence, time_ms))
             .max()
-            .unwrap_or(0)
+            .map_or(0, |(_, time_ms)| time_ms)
+    }
+
+    /// The time to report for the state in `base`.
+    pub(crate) fn base_time_ms(&self, base: Name) -> u64 {
+        if base.end.index == self.tip().index {
+            base.time_ms.min(self.tip_time_ms())
+        } else {
+            base.time_ms
+        }
     }
 
     pub(crate) fn has(&self, name: &str) -> bool {

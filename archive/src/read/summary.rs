@@ -190,7 +190,10 @@ fn ranges(history: &History, latest: &Point) -> Vec<RestorableRange> {
                 point(last)
             };
             ranges.push(RestorableRange {
-                from: point(base),
+                from: point(Name {
+                    time_ms: history.base_time_ms(base),
+                    ..base
+                }),
                 to,
             });
         }

@@ -69,3 +69,24 @@ fn a_clock_step_between_runs_is_a_contradiction() {
     site.assert_fails(pause(&site.start(member.copy(), "c")), "contradict");
     assert_eq!(site.latest(), "abc");
 }
+
+#[test]
+fn a_base_taken_without_a_quorum_does_not_advance_the_reported_time() {
+    let mut site = Site::new();
+    site.keep = Duration::from_secs(4);
+    let member = site.fresh("ab");
+    let confirmed_ms = site.clock.wall_ms();
+    member.toy.is_partitioned.store(true, Relaxed);
+    let first_base = site.files(&member, "base").remove(0);
+    member.idle(100);
+    assert!(!site.files(&member, "base").contains(&first_base));
+
+    let history = site.archive().histories().remove(0);
+    let range = &history.ranges[0];
+    for point in [&history.latest, &range.from, &range.to] {
+        assert_eq!(point.time, format_time(confirmed_ms));
+    }
+    let chain = site.archive().plan(Target::Latest, None).unwrap();
+    assert_eq!(chain.idle_until_ms(), confirmed_ms);
+    assert_eq!(chain.base_moment(), (2, confirmed_ms));
+}
