@@ -136,3 +136,11 @@ impl fmt::Display for Name {
         })
     }
 }
+
+/// Every timeline's name ends with 16 hexadecimal digits: a random number, or the member ID in version 1.
+pub(crate) fn hex_suffix(name: &str) -> Option<u64> {
+    let (_, digits) = name
+        .split_once('-')
+        .filter(|(_, digits)| digits.len() == 16)?;
+    u64::from_str_radix(digits, 16).ok()
+}

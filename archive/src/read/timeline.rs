@@ -4,7 +4,7 @@ use std::sync::Arc;
 use super::prefetch::Prefetch;
 use crate::error::{ArchiveError, Result};
 use crate::format::manifest::{Manifest, Parent, Progress};
-use crate::format::name::{Kind, Name};
+use crate::format::name::{Kind, Name, hex_suffix};
 use crate::format::position::{Position, UNKNOWN, fingerprint};
 use crate::repository::{Object, Repository};
 use crate::store::directory::TEMPORARY_PREFIX;
@@ -83,14 +83,6 @@ fn load(repository: &Repository, directory: Arc<str>) -> Result<Vec<Arc<Timeline
         }
     }
     Ok(timelines)
-}
-
-/// Every generated name ends with 16 hexadecimal digits: a random number, or the member ID in version 1.
-fn hex_suffix(name: &str) -> Option<u64> {
-    let (_, digits) = name
-        .split_once('-')
-        .filter(|(_, digits)| digits.len() == 16)?;
-    u64::from_str_radix(digits, 16).ok()
 }
 
 impl Timeline {

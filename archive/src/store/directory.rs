@@ -7,6 +7,7 @@ use bytes::Bytes;
 use varve_vfs::{DynFs, File, OpenOptions, durable, parent_dir};
 
 use super::{Content, Store};
+use crate::format::name::{Name, hex_suffix};
 
 /// The prefix of a file that is still being written.
 pub(crate) const TEMPORARY_PREFIX: &str = "tmp.";
@@ -27,7 +28,8 @@ impl Directory {
         }
     }
 
-    /// Lists the subdirectories or the files of a directory, skipping those deleted meanwhile.
+    /// Lists the subdirectories or the files of a directory. Skips those deleted meanwhile, and foreign ones that
+    /// cannot be inspected, such as a symbolic link to an inaccessible path.
     fn children(
         &self,
         directory: &str,
@@ -35,6 +37,7 @@ impl Directory {
         is_dir: bool,
     ) -> io::Result<Vec<(String, u64)>> {
         let directory = self.root.join(directory);
+        let is_own = |name: &str| hex_suffix(name).is_some() || Name::parse(name).is_some();
         let mut children = Vec::new();
         for name in self
             .fs
@@ -46,7 +49,9 @@ impl Directory {
                 Ok(metadata) if metadata.is_dir == is_dir => {
                     children.push((name, metadata.len_bytes));
                 }
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                Err(error) if error.kind() != io::ErrorKind::NotFound && is_own(&name) => {
+                    return Err(error);
+                }
                 _ => {}
             }
         }

@@ -45,6 +45,20 @@ fn foreign_names_are_ignored() {
 }
 
 #[test]
+fn only_foreign_files_may_be_inaccessible() {
+    let site = Site::new();
+    let object = site.files(&site.fresh("a"), "log").remove(0);
+    let (timeline, object) = object[1..].split_once('/').unwrap();
+    for (name, is_foreign) in [("notes", true), (timeline, false), (object, false)] {
+        let root = tempfile::tempdir().unwrap();
+        std::os::unix::fs::symlink(name, root.path().join(name)).unwrap();
+        let store = Directory::new(varve_vfs::RealFs::shared(), root.path());
+        assert_eq!(store.directories().is_ok(), is_foreign, "{name}");
+        assert_eq!(store.list("", "").is_ok(), is_foreign, "{name}");
+    }
+}
+
+#[test]
 fn only_requests_identify_a_log() {
     let (request, election) = (entry(1, "a"), entry(2, ""));
     assert_eq!(
