@@ -102,7 +102,9 @@ impl Archive {
             [] => {
                 let earliest = match timeline {
                     Some(name) => format!("timeline {name:?} does not exist or has no data"),
-                    None => "the archive has no complete base snapshot yet".to_owned(),
+                    None => "no archive data was found: check that the URL is the one passed to --archive, \
+                             and that a member has started archiving"
+                        .to_owned(),
                 };
                 (
                     Err(ArchiveError::TooEarly {

@@ -145,3 +145,13 @@ fn an_archive_is_unrelated_only_with_proof() {
         Ownership::Unclear { .. }
     ));
 }
+
+#[test]
+fn a_url_without_timelines_is_named_as_the_cause() {
+    let site = Site::new();
+    site.put("/other/notes.txt", b"foreign");
+    site.assert_fails(
+        Target::Latest,
+        "no archive data was found: check that the URL",
+    );
+}
