@@ -94,7 +94,7 @@ impl StepDetector {
                 tracing::warn!(
                     from = format_time(expected),
                     to = format_time(wall_ms),
-                    "the system clock stepped; this archive timeline can be restored by revision, but not by time"
+                    "the system clock stepped; this archive timeline can be restored by revision, but not by time. Restart the member to begin a new timeline"
                 );
             } else {
                 wall_ms = wall_ms.max(last.wall_ms);

@@ -80,6 +80,8 @@ pub struct TimelineSummary {
     pub version: u32,
     /// Whether its data is encrypted.
     pub encrypted: bool,
+    /// Whether the member's clock stepped, so that a restore by time cannot use this timeline.
+    pub clock_stepped: bool,
     /// The number of objects.
     pub objects: usize,
     /// Their total size.
@@ -213,6 +215,7 @@ fn describe(timeline: &Timeline) -> TimelineSummary {
         parent: timeline.parent().cloned(),
         version: if timeline.is_v1() { 1 } else { 2 },
         encrypted: timeline.names().any(|name| name.is_encrypted),
+        clock_stepped: timeline.has_clock_step(),
         objects: timeline.objects.len(),
         bytes: timeline.bytes(),
     }

@@ -83,7 +83,7 @@ fn has_steady_clock(timeline: &Timeline, time_ms: u64) -> bool {
             .iter()
             .any(|base| base.name.time_ms <= time_ms)
     };
-    timeline.names().all(|name| name.clock_steps == steps) && (steps == 0 || follows_base())
+    !timeline.has_clock_step() && (steps == 0 || follows_base())
 }
 
 fn bounds(repository: &Repository, timeline: &Timeline, time_ms: u64) -> Result<Bounds> {

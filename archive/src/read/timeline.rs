@@ -114,6 +114,12 @@ impl Timeline {
         self.objects[0].name.is_v1
     }
 
+    /// Whether the wall clock stepped between two of the objects.
+    pub(crate) fn has_clock_step(&self) -> bool {
+        let steps = self.objects[0].name.clock_steps;
+        self.names().any(|name| name.clock_steps != steps)
+    }
+
     pub(crate) fn parent(&self) -> Option<&Parent> {
         self.manifest.as_ref()?.parent.as_ref()
     }

@@ -58,6 +58,9 @@ fn a_clock_step_taints_only_its_timeline() {
     site.assert_fails(pause(&member), "clock stepped");
     let restarted = site.start(member.copy(), "c");
     assert_eq!(site.restore(pause(&restarted), None).unwrap(), "abc");
+    let timelines = site.archive().histories().remove(0).timelines;
+    let stepped: Vec<_> = timelines.iter().map(|one| one.clock_stepped).collect();
+    assert_eq!(stepped, [true, false]);
 }
 
 #[test]

@@ -131,6 +131,12 @@ fn print_history(history: &HistorySummary, console: &mut Console<'_>) -> Result<
                 "not encrypted"
             },
         )?;
+        if timeline.clock_stepped {
+            writeln!(
+                out,
+                "  Warning:     the clock stepped in that timeline, so --to-time cannot use it"
+            )?;
+        }
     }
     Ok(())
 }
