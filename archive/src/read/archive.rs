@@ -8,8 +8,7 @@ use super::summary::{HistorySummary, summarize};
 use super::target::{Moment, Target, narrow};
 use super::timeline::{Timeline, load_all};
 use crate::error::{ArchiveError, Result};
-use crate::format::manifest::{BaseState, Writer};
-use crate::format::name::Kind;
+use crate::format::manifest::Writer;
 use crate::repository::Repository;
 
 /// The contents of an archive at the time it was opened.
@@ -62,20 +61,10 @@ impl Archive {
     /// Fails if the keys cannot decrypt the newest base of a current history. Without the key, the timelines of one
     /// history can appear to be separate histories.
     pub fn check_keys(&self) -> Result<()> {
-        for history in self
-            .histories
+        self.histories
             .iter()
             .filter(|history| history.superseded_by.is_none())
-        {
-            if let Some(state) = history.timelines[0].of_kind(Kind::State).last()
-                && state.name.is_encrypted
-                && let Err(error @ ArchiveError::Key { .. }) =
-                    self.repository.read_json::<BaseState>(state)
-            {
-                return Err(error);
-            }
-        }
-        Ok(())
+            .try_for_each(|history| history.timelines[0].check_keys(&self.repository))
     }
 
     /// Like [`Archive::plan`], for a [`Moment`].

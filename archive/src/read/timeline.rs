@@ -3,7 +3,7 @@ use std::sync::Arc;
 
 use super::prefetch::Prefetch;
 use crate::error::{ArchiveError, Result};
-use crate::format::manifest::{Manifest, Parent, Progress};
+use crate::format::manifest::{BaseState, Manifest, Parent, Progress};
 use crate::format::name::{Kind, Name, hex_suffix};
 use crate::format::position::{Position, UNKNOWN, fingerprint};
 use crate::repository::{Object, Repository};
@@ -94,6 +94,17 @@ impl Timeline {
             }
         }
         Ok(None)
+    }
+
+    /// Fails only if the newest base is encrypted and the keys cannot decrypt it.
+    pub(crate) fn check_keys(&self, repository: &Repository) -> Result<()> {
+        if let Some(state) = self.of_kind(Kind::State).last()
+            && state.name.is_encrypted
+            && let Err(error @ ArchiveError::Key { .. }) = repository.read_json::<BaseState>(state)
+        {
+            return Err(error);
+        }
+        Ok(())
     }
 
     pub(crate) fn of_kind(&self, kind: Kind) -> &[Object] {

@@ -43,6 +43,7 @@ pub(super) fn discover(context: &Context, started: Confirmed) -> Result<(Manifes
     let observe = |timeline: &Arc<Timeline>| (timeline.name.clone(), timeline.progress());
 
     if let Some(parent) = ancestors.iter().find(|timeline| timeline.tip.index > 0) {
+        warn_if_key_changed(context, parent);
         manifest.lineage = parent.lineage();
         manifest.parent = Some(Parent {
             timeline: parent.name.clone(),
@@ -79,6 +80,9 @@ pub(super) fn discover(context: &Context, started: Confirmed) -> Result<(Manifes
             .iter()
             .filter(|history| history.has_lineage(&origin.lineage));
         manifest.supersedes = related.flat_map(History::leading).map(observe).collect();
+        if let Some(parent) = predecessors(&timelines, &origin.parent.timeline).next() {
+            warn_if_key_changed(context, parent);
+        }
         manifest.lineage = origin.lineage;
         manifest.parent = Some(origin.parent);
     }
@@ -90,6 +94,19 @@ pub(super) fn discover(context: &Context, started: Confirmed) -> Result<(Manifes
         .filter(|index| (1..=started.position.index).contains(index))
         .max();
     Ok((manifest, archived))
+}
+
+/// Archiving continues, because the change may be deliberate and a backup is better than none.
+fn warn_if_key_changed(context: &Context, parent: &Timeline) {
+    let Err(error) = parent.check_keys(&context.repository) else {
+        return;
+    };
+    let consequence = if context.repository.keys.is_some() {
+        "was encrypted with another key; add that key to --archive-key-file to keep its recovery points restorable"
+    } else {
+        "was encrypted, but --archive-key-file is not set; new objects are written in plain text"
+    };
+    tracing::warn!(%error, "the previous archive timeline {consequence}");
 }
 
 /// Makes the new timeline the parent of this directory's next one.

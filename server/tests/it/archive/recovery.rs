@@ -242,6 +242,30 @@ fn an_encrypted_archive_is_listed_verified_and_restored() {
 }
 
 #[test]
+fn a_restart_with_another_key_or_none_logs_a_warning() {
+    require_varve();
+    let (dir, archive) = (scratch(), scratch());
+    let member = archived(dir.path(), &url_of(&archive), &[]);
+    let run = |key: Option<&str>, expected: &str| {
+        let mut member = member.clone();
+        if let Some(key) = key {
+            let path = dir.path().join(key).display().to_string();
+            utl(&[], &["archive", "keygen", &path]).unwrap();
+            member.flags.push(format!("--archive-key-file={path}"));
+        }
+        let server = member.start();
+        put_verified(&server, "k");
+        wait_for("the log", || {
+            server.output().contains(expected).then_some(())
+        });
+        server.stop();
+    };
+    run(Some("first"), "archiving started");
+    run(Some("second"), "was encrypted with another key");
+    run(None, "new objects are written in plain text");
+}
+
+#[test]
 fn verify_fails_if_the_hash_differs_from_the_members() {
     require_varve();
     let (dir, archive) = (scratch(), scratch());
