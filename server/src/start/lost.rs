@@ -114,13 +114,21 @@ pub(super) fn restore_if_empty(
         only_if_alone: true,
         ..RestoreOptions::default()
     };
+    let mut reached_index = 0;
     let recovered = archive
         .plan(Target::Latest, Some(&history))
         .map_err(ReplayError::from)
         .and_then(|mut chain| {
-            restore_archive(fs, &mut chain, &place, &identity, options, &mut |_| ())
+            let result = restore_archive(fs, &mut chain, &place, &identity, options, &mut |_| ());
+            reached_index = chain.position().index;
+            result
         })
-        .map_err(|error| refuse(&error, &advice(config, url, &history, &error)))?;
+        .map_err(|error| {
+            refuse(
+                &error,
+                &advice(config, url, &history, reached_index, &error),
+            )
+        })?;
     if config.engine == Some(EngineKind::Lsm) {
         let database = Database::find(fs, &dir.snap, None, EngineOptions::of(config))?;
         database.convert(EngineKind::Lsm, &mut |_| ())?;
@@ -190,18 +198,14 @@ fn remove_if_empty(fs: &DynFs, path: &std::path::Path) -> std::io::Result<bool> 
     Ok(true)
 }
 
-fn advice(config: &Config, url: &str, history: &str, error: &ReplayError) -> String {
-    let (introduction, reached) = match error {
-        ReplayError::NotAlone { reached, .. } => (format!("{REJOIN} Otherwise"), reached),
-        ReplayError::NotReached { reached, .. } => ("To restore to that revision".to_owned(), reached),
+/// Recommends `index` as the target, because a revision would omit later changes to users, leases and v2 keys.
+fn advice(config: &Config, url: &str, history: &str, index: u64, error: &ReplayError) -> String {
+    let introduction = match error {
+        ReplayError::NotAlone { .. } => format!("{REJOIN} Otherwise"),
+        ReplayError::NotReached { .. } => "To restore to that point".to_owned(),
         _ => return "Fix the cause and restart the member; varveutl archive list shows the recovery points.".to_owned(),
     };
-    let target = [
-        "--timeline",
-        history,
-        "--to-revision",
-        &reached.revision.to_string(),
-    ];
+    let target = ["--timeline", history, "--to-index", &index.to_string()];
     format!("{introduction}, run: {}.", command(config, url, &target))
 }
 

@@ -51,8 +51,8 @@ impl Recovered {
 pub enum ReplayError {
     /// Data before the target is missing or corrupt, or the target time is uncertain.
     #[error(
-        "{missing}; the nearest earlier recovery point is revision {} at {} (--to-revision {})",
-        reached.revision, format_time(reached.time_ms), reached.revision
+        "{missing}; the nearest earlier recovery point is revision {} at {}",
+        reached.revision, format_time(reached.time_ms)
     )]
     NotReached {
         /// The obstacle.
