@@ -406,8 +406,12 @@ fn a_member_that_lost_its_disk_begins_with_its_bucket_whatever_that_went_through
     // Whoever follows the advice spares clients a revision that comes again, too.
     assert!(refused.contains("--mark-compacted"), "{refused}");
     let (_, command) = refused.split_once("varveutl restore ").unwrap();
+    let list = ["archive", "list", "--from", "s3://backups/of/varve"];
+    let listed = recovery::json(&bucket.environment(), &list);
+    let latest = &listed["histories"].as_array().unwrap().last().unwrap()["latest"];
+    assert_eq!(latest["revision"], expected.revision);
     assert!(
-        command.contains(&format!("--to-revision {} ", expected.revision)),
+        command.contains(&format!("--to-index {} ", latest["index"])),
         "{command}"
     );
     assert!(!member.data_dir.join("member").exists());

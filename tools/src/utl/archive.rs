@@ -4,10 +4,10 @@ use std::io::Write as _;
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, anyhow, bail};
 use serde_json::{Value, json};
-use varve_archive::{HistorySummary, Keys, format_time};
-use varve_server::{Recovered, trial_restore};
+use varve_archive::{Chain, HistorySummary, Keys, format_time};
+use varve_server::{Recovered, ReplayError, trial_restore};
 use varve_vfs::RealFs;
 
 use self::args::{ArchiveCommand, Location, Verify};
@@ -196,7 +196,8 @@ fn run_trial(
         &mut chain,
         scratch.path(),
         &mut |bytes| progress.advance(bytes),
-    )?;
+    )
+    .map_err(|error| with_advice(error, &chain))?;
     drop(progress);
     for warning in &recovered.warnings {
         console.note(warning)?;
@@ -210,6 +211,19 @@ fn run_trial(
         );
     }
     Ok(recovered)
+}
+
+/// Adds the flags that select the nearest recovery point. A revision would omit later changes to users, leases and
+/// v2 keys, and may exist in several histories.
+pub(super) fn with_advice(error: ReplayError, chain: &Chain) -> anyhow::Error {
+    match error {
+        ReplayError::NotReached { .. } => anyhow!(
+            "{error}. To restore that point, use --timeline {} --to-index {}",
+            chain.history().name.escape_debug(),
+            chain.position().index
+        ),
+        _ => error.into(),
+    }
 }
 
 /// The JSON form of a restore's result.

@@ -5,7 +5,7 @@ use varve_archive::format_time;
 use varve_server::{MemberPlace, RestoreOptions, restore_archive};
 use varve_vfs::RealFs;
 
-use super::archive::describe;
+use super::archive::{describe, with_advice};
 use super::args::Recovery;
 use crate::console::Console;
 
@@ -24,7 +24,8 @@ pub(super) fn run(args: &Recovery, is_json: bool, console: &mut Console<'_>) -> 
     let mut progress = console.progress(chain.total_bytes());
     let recovered = restore_archive(&fs, &mut chain, &place, &identity, options, &mut |bytes| {
         progress.advance(bytes);
-    })?;
+    })
+    .map_err(|error| with_advice(error, &chain))?;
     drop(progress);
     for error in chain.skipped() {
         console.note(&format_args!("{error}; used other objects instead"))?;

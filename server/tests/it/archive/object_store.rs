@@ -96,7 +96,7 @@ fn a_restore_retries_and_uses_the_proxy_settings() {
     bucket.intercept(|request| request.key.contains("/log-").then_some(403));
     let error = verify(&[]).unwrap_err();
     assert!(
-        error.contains("403") && !error.contains("--to-revision"),
+        error.contains("403") && !error.contains("recovery point"),
         "{error}"
     );
 }

@@ -182,6 +182,33 @@ fn v2_keys_are_restored_from_bases_and_entries() {
 }
 
 #[test]
+fn the_suggested_recovery_point_includes_changes_without_a_revision() {
+    require_varve();
+    let (dir, archive) = (scratch(), scratch());
+    let url = url_of(&archive);
+    let server = archived(dir.path(), &url, &[]).start();
+    put_verified(&server, "a");
+    let expected = block_on(async {
+        let mut client = Client::connect(&server).await;
+        client.grant(10_000, 0).await;
+        State::of(&mut client).await
+    });
+    server.stop();
+
+    let restored = dir.path().join("restored");
+    let data_dir = restored.to_str().unwrap();
+    let restore = ["restore", "--from", &url, "--data-dir", data_dir];
+    let error = utl(&[], &[&restore[..], &["--to-revision=1000"]].concat()).unwrap_err();
+    let (_, flags) = error.split_once("To restore that point, use ").unwrap();
+    let flags: Vec<_> = restore
+        .into_iter()
+        .chain(flags.split_whitespace())
+        .collect();
+    utl(&[], &flags).unwrap();
+    assert_eq!(content(&restored), expected);
+}
+
+#[test]
 fn a_member_with_a_new_address_does_not_start_empty() {
     require_varve();
     let (old, new, archive) = (scratch(), scratch(), scratch());
