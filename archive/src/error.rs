@@ -62,6 +62,21 @@ pub enum ArchiveError {
         /// The evidence.
         reason: &'static str,
     },
+    /// Two members applied the same entry and reached different revisions.
+    #[error(
+        "the members diverged: at index {index}, timeline {} has revision {}, but timeline {} has revision {}. \
+         Restore an earlier point, or move the wrong member's timelines out of the archive",
+        first.0.escape_debug(), first.1, second.0.escape_debug(), second.1
+    )]
+    #[non_exhaustive]
+    Diverged {
+        /// The entry.
+        index: u64,
+        /// One member's timeline and revision.
+        first: (String, i64),
+        /// The other member's.
+        second: (String, i64),
+    },
     /// An object is encrypted, and its key was not given.
     #[error("failed to decrypt {}: {reason}", path.display())]
     #[non_exhaustive]

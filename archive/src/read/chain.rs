@@ -98,6 +98,10 @@ impl Chain {
                 },
             });
         };
+        history.check_agreement(|position| {
+            (base.database.name.end.index..=last_index).contains(&position.index)
+                && !matches!(target, Target::Revision(revision) if position.revision > revision)
+        })?;
         let cursor = Mutex::new(Cursor {
             position: base.database.name.end,
             ..Cursor::default()

@@ -1,5 +1,6 @@
 //! Groups timelines into histories. Timelines share a history only if their entries prove it.
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::timeline::Timeline;
@@ -174,6 +175,28 @@ impl History {
             .collect();
         segments.sort_by_key(|segment| segment.name.first);
         segments
+    }
+
+    /// Fails if two timelines have different revisions at a position that `is_relevant` accepts. The members had then
+    /// diverged, and a restore would return the state of an arbitrary one.
+    pub(crate) fn check_agreement(&self, is_relevant: impl Fn(Position) -> bool) -> Result<()> {
+        let mut revisions = BTreeMap::new();
+        for timeline in self.timelines.iter().filter(|timeline| !timeline.is_v1()) {
+            for end in timeline.names().map(|name| name.end) {
+                if end.revision == 0 {
+                    continue;
+                }
+                let (name, known) = *revisions.entry(end.index).or_insert((&timeline.name, end));
+                if known.revision != end.revision && (is_relevant(known) || is_relevant(end)) {
+                    return Err(ArchiveError::Diverged {
+                        index: end.index,
+                        first: (name.clone(), known.revision),
+                        second: (timeline.name.clone(), end.revision),
+                    });
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Whether this history's log includes `tip`, the end of `timeline`.

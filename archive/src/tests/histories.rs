@@ -155,3 +155,24 @@ fn a_url_without_timelines_is_named_as_the_cause() {
         "no archive data was found: check that the URL",
     );
 }
+
+#[test]
+fn members_that_diverged_are_reported_instead_of_mixed() {
+    let site = Site::new();
+    let (_intact, diverged) = (site.fresh("abc"), site.fresh("ab"));
+    let wrong_revision = || Ok::<_, ()>(7);
+    diverged
+        .recorder
+        .apply(&[entry(3, "c")], false, wrong_revision)
+        .unwrap();
+    diverged.idle(1);
+    for target in [Target::Latest, Target::Index(3), Target::Revision(3)] {
+        site.assert_fails(target, "the members diverged: at index 3");
+    }
+    assert_eq!(site.restore(Target::Index(2), None).unwrap(), "ab");
+    site.archive().plan(Target::Revision(2), None).unwrap();
+    for path in site.files(&diverged, "") {
+        site.delete(&path);
+    }
+    assert_eq!(site.latest(), "abc");
+}
