@@ -77,6 +77,18 @@ pub enum ArchiveError {
         /// The other member's.
         second: (String, i64),
     },
+    /// The member has already run in a cluster with the ID that the restore would assign.
+    #[error(
+        "this member was already restored to this point and started (timeline {}). Restoring it again would reuse the \
+         cluster ID, so members of both attempts could join each other and diverge. Restore all members with a new \
+         --initial-cluster-token, or, if the cluster is still running, remove this member and add it again",
+        timeline.escape_debug()
+    )]
+    #[non_exhaustive]
+    IdentityInUse {
+        /// A timeline that the member wrote in that cluster.
+        timeline: String,
+    },
     /// An object is encrypted, and its key was not given.
     #[error("failed to decrypt {}: {reason}", path.display())]
     #[non_exhaustive]

@@ -1,5 +1,6 @@
 //! The entry point for listing and restoring.
 use std::fmt::Write as _;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::chain::Chain;
@@ -16,6 +17,8 @@ use crate::repository::Repository;
 pub struct Archive {
     repository: Repository,
     histories: Vec<History>,
+    /// Includes the timelines that have only a manifest, and so belong to no history.
+    timelines: Vec<Arc<Timeline>>,
 }
 
 /// Whether an archive holds the data of a member whose directory is empty.
@@ -44,10 +47,12 @@ impl Archive {
 
     /// Lists the archive in `repository`.
     pub fn read(repository: Repository) -> Result<Self> {
-        let histories = group(&repository, &load_all(&repository)?)?;
+        let timelines = load_all(&repository)?;
+        let histories = group(&repository, &timelines)?;
         Ok(Self {
             repository,
             histories,
+            timelines,
         })
     }
 
@@ -104,7 +109,7 @@ impl Archive {
                 )
             }
             [history] => (
-                Chain::plan(&self.repository, history, target),
+                Chain::plan(&self.repository, &self.timelines, history, target),
                 history.name(),
             ),
             ref several => {

@@ -1,6 +1,7 @@
 //! A restore in progress: a base snapshot, then the entries up to the target.
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use parking_lot::Mutex;
 use varve_proto::raftpb::Entry;
@@ -10,6 +11,7 @@ use super::history::{BaseObjects, History, contiguous};
 use super::prefetch::Prefetch;
 use super::summary::{HistorySummary, summarize};
 use super::target::{Moment, Target};
+use super::timeline::Timeline;
 use super::{base, time};
 use crate::clock::format_time;
 use crate::error::{ArchiveError, Result};
@@ -46,6 +48,8 @@ pub struct Base {
 #[derive(Debug)]
 pub struct Chain {
     repository: Repository,
+    /// The timelines of all histories.
+    timelines: Vec<Arc<Timeline>>,
     history: History,
     target: Target,
     /// The last entry to replay.
@@ -69,7 +73,12 @@ struct Cursor {
 }
 
 impl Chain {
-    pub(super) fn plan(repository: &Repository, history: &History, target: Target) -> Result<Self> {
+    pub(super) fn plan(
+        repository: &Repository,
+        timelines: &[Arc<Timeline>],
+        history: &History,
+        target: Target,
+    ) -> Result<Self> {
         let (last_index, doubt) = match target {
             Target::Time(time_ms) => {
                 let resolution = time::resolve(repository, history, time_ms)?;
@@ -108,6 +117,7 @@ impl Chain {
         });
         Ok(Self {
             repository: repository.clone(),
+            timelines: timelines.to_vec(),
             history: history.clone(),
             target,
             last_index,
@@ -126,7 +136,7 @@ impl Chain {
     /// Plans again for another target in the same history.
     pub fn retarget(&mut self, target: Target) -> Result<()> {
         if target != self.target {
-            *self = Self::plan(&self.repository, &self.history, target)?;
+            *self = Self::plan(&self.repository, &self.timelines, &self.history, target)?;
         }
         Ok(())
     }
@@ -387,6 +397,21 @@ impl Chain {
                 index: index + 1,
             })
         }
+    }
+
+    /// Fails if the archive shows that a member with these IDs has run before.
+    ///
+    /// Two restores of a cluster to one point derive the same IDs and reuse the same terms. Raft cannot tell their
+    /// logs apart, so a member left over from the first would join the second with different data.
+    pub fn check_identity_is_new(&self, cluster_id: u64, member_id: u64) -> Result<()> {
+        let earlier = self.timelines.iter().find(|timeline| {
+            timeline.cluster_id() == Some(cluster_id) && timeline.member_id() == Some(member_id)
+        });
+        earlier.map_or(Ok(()), |timeline| {
+            Err(ArchiveError::IdentityInUse {
+                timeline: timeline.name.clone(),
+            })
+        })
     }
 
     /// The origin of a data directory restored to `position`.

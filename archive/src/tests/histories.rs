@@ -176,3 +176,18 @@ fn members_that_diverged_are_reported_instead_of_mixed() {
     }
     assert_eq!(site.latest(), "abc");
 }
+
+#[test]
+fn a_restored_identity_is_used_only_once() {
+    let mut site = Site::new();
+    let original = site.fresh("ab");
+    site.writer = Writer::new(2, 1, "a", "token");
+    let restored = site.start(site.restored(), "c");
+    let timeline = Some(original.archiver.timeline());
+    let chain = site.archive().plan(Target::Latest, timeline).unwrap();
+    let error = chain.check_identity_is_new(2, 1).unwrap_err().to_string();
+    assert!(error.contains(restored.archiver.timeline()), "{error}");
+    // A member that is restored late, and a restore with another token.
+    chain.check_identity_is_new(2, 2).unwrap();
+    chain.check_identity_is_new(3, 1).unwrap();
+}
