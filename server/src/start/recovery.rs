@@ -37,6 +37,8 @@ pub struct RestoreOptions {
     pub only_if_alone: bool,
     /// Fails with [`ReplayError::AlreadyRestored`] if the history belongs to a restore that still awaits this member.
     pub reject_unfinished_restore: bool,
+    /// Fails if this member of a multi-member cluster was already restored to the same point, and has archived since.
+    pub reject_repeated_restore: bool,
 }
 
 /// Like [`restore_archive`], on the real file system.
@@ -107,6 +109,9 @@ pub fn restore_archive(
             1 => identity.cluster_id(),
             _ => position.cluster_id(identity.cluster_id(), options.revision_bump.unwrap_or(0)),
         };
+        if options.reject_repeated_restore && identity.member_ids().len() > 1 {
+            chain.check_identity_is_new(cluster_id, identity.own_id)?;
+        }
         recovered.cluster_id = Some(cluster_id);
         Ok((
             InitialState {

@@ -14,6 +14,7 @@ pub(super) fn run(args: &Recovery, is_json: bool, console: &mut Console<'_>) -> 
     let mut options = RestoreOptions::default();
     options.revision_bump = args.raise.revision_bump()?;
     options.reject_unfinished_restore = timeline.is_none();
+    options.reject_repeated_restore = true;
     let (fs, identity) = (RealFs::shared(), args.member.identity()?);
     let place = MemberPlace::new(args.data_dir.clone(), args.member.wal_dir.as_deref());
     place.check_is_empty(&fs)?;

@@ -125,6 +125,18 @@ fn members_restored_in_turn_form_a_cluster_only_from_one_point() {
         "after\n2\nbefore\n1\n"
     );
     group.equal_hashes();
+
+    // Seats 1 and 2 keep the logs of the first attempt.
+    lose(&mut group, 0);
+    let same_point = &options[0][..4];
+    let error = restore(&group, 0, same_point).unwrap_err();
+    assert!(error.contains("new --initial-cluster-token"), "{error}");
+    restore(
+        &group,
+        0,
+        &[same_point, &["--initial-cluster-token=second"]].concat(),
+    )
+    .unwrap();
 }
 
 #[test]
