@@ -1,12 +1,11 @@
-//! TLS as etcd has it, for clients and members alike.
+//! etcd-compatible TLS for clients and servers.
 //!
-//! [`TlsFiles`] says which files and rules one kind of connection has (the flags `--cert-file` and so on, or those
-//! with `--peer-`). [`ClientTls`] makes connections secure that we make, [`ServerTls`] those that others make to us.
+//! [`TlsFiles`] holds the settings for client or peer traffic (`--cert-file` and related flags, or their `--peer-`
+//! equivalents). [`ClientTls`] secures outgoing connections, and [`ServerTls`] incoming ones.
 //! Certificates, keys, CA bundles and CRLs are reloaded for every handshake, so they can be rotated without a restart.
 //! Certificates are verified by the rules of Go's `crypto/x509`. [`self_signed`] generates a certificate.
 //!
-//! # Not here
-//! Sockets, time limits, HTTP (the callers).
+//! Sockets, timeouts and HTTP are left to the caller.
 #![forbid(unsafe_code)]
 
 mod address;
