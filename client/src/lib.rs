@@ -1,11 +1,11 @@
-//! A client for any etcd or Varve cluster.
+//! An async client for etcd and Varve.
 //!
-//! [`Client`] spreads its calls over the endpoints, goes to another one when a server is down, repeats what may be repeated
-//! (etcd's rules), and renews its token. A [`Watcher`] outlives servers without a gap or a repetition, a [`KeepAlive`]
-//! keeps a lease. Requests and answers are the messages of `varve-proto`, so that no field is out of reach.
+//! [`Client`] balances requests across endpoints, fails over, retries by etcd's rules and refreshes its auth token.
+//! A [`Watcher`] resumes after a failover with no gaps or duplicates, and a [`KeepAlive`] renews a lease. Requests and
+//! responses are `varve-proto` messages, so every field is accessible.
 //!
 //! # Example
-//! Paste this into a new project that stands beside a checkout of this repository called `varve`:
+//! To run this example, create a Cargo project next to a checkout of this repository named `varve`:
 //!
 //! ```toml
 //! [dependencies]
@@ -21,8 +21,8 @@
 //!     let client = Client::new(&Config::new(["127.0.0.1:2379"]))?;
 //!     let mut colors = client.watch(watch_prefix("color/")).await?;
 //!     client.put("color/sky", "blue").await?;
-//!     let answer = client.get("color/sky").await?;
-//!     assert_eq!(answer.kvs[0].value, "blue");
+//!     let response = client.get("color/sky").await?;
+//!     assert_eq!(response.kvs[0].value, "blue");
 //!     if let Some(change) = colors.next().await {
 //!         assert_eq!(change?.events.len(), 1);
 //!     }
@@ -31,13 +31,12 @@
 //! ```
 //!
 //! # Layout
-//! `client` is the face, `services` has a function per method, `requests` says them in few words. `rpc` is the way to the servers.
-//! `watch` and `lease` each have one task (`hub`) that shares a stream among all their users. `scope` puts keys into a
-//! namespace and answers in order. On top stand `concurrency` (locks, elections, software transactions), `mirror`, `cache` and
-//! `naming`.
+//! `client` is the entry point, `services` has one function per RPC, `requests` has request builders, and `rpc` is the
+//! transport. `watch` and `lease` each run one task (`hub`) that shares a stream among all callers. `scope` implements key
+//! namespaces and monotonic reads. `concurrency` (locks, elections and software transactions), `mirror`, `cache` and
+//! `naming` are built on these.
 //!
-//! # Not here
-//! Why this is not one of the existing crates: docs/adr/0010-a-client-of-our-own.md.
+//! `docs/adr/0010-a-client-of-our-own.md` compares this crate with `etcd-client`.
 #![forbid(unsafe_code)]
 
 mod cache;

@@ -1,8 +1,11 @@
-//! A console in the browser for any etcd or Varve cluster: members and health, keys as a tree, values and their history,
-//! live changes, leases, space.
+//! A web console for etcd and Varve clusters: member health, a key browser with history, live changes, leases and
+//! space usage.
 //!
-//! [`Console`] turns requests into answers; [`serve`] gives it a listener. Whatever it shows it asks the cluster for, as a
-//! client of the v3 API that speaks for whoever is signed in. Nothing runs while nobody asks.
+//! [`Console`] handles HTTP requests, and [`serve`] runs it on a listener. It reads cluster data through the v3 API with
+//! the signed-in user's permissions, and does no background work.
+//!
+//! [`serve`] has no access control, so any client that can connect uses the console's credentials. If those include a
+//! client certificate, use [`serve_with_token`].
 //!
 //! # Example
 //! ```no_run
@@ -11,12 +14,12 @@
 //! use varve_client::{Client, Config};
 //! use varve_console::{Console, Options, SlowRequest, Source, Told, serve};
 //!
-//! /// A server that tells nothing beside the v3 API.
-//! struct Silent;
+//! /// A server that provides only the v3 API.
+//! struct ApiOnly;
 //!
-//! impl Source for Silent {
+//! impl Source for ApiOnly {
 //!     fn metrics(&self) -> Told<'_, Result<String, String>> {
-//!         Box::pin(async { Err("there are no metrics".to_owned()) })
+//!         Box::pin(async { Err("metrics are unavailable".to_owned()) })
 //!     }
 //!
 //!     fn slow_requests(&self) -> Option<Vec<SlowRequest>> {
@@ -28,26 +31,26 @@
 //! let (_keep, stop) = tokio::sync::watch::channel(false);
 //! let console = Console::new(Options {
 //!     client: Client::new(&Config::new(["127.0.0.1:2379"]))?,
-//!     source: Arc::new(Silent),
+//!     source: Arc::new(ApiOnly),
 //!     may_write: false,
 //!     hosts: Vec::new(),
 //!     stop,
 //! });
 //! let listener = tokio::net::TcpListener::bind("127.0.0.1:8379").await?;
-//! serve(console.ok_or("no random numbers")?, listener).await?;
+//! serve(console.ok_or("failed to generate a random key")?, listener).await?;
 //! # Ok(())
 //! # }
 //! ```
 //!
 //! # Layout
-//! `text` turns bytes into what people read, `cluster` asks, `web` is HTTP, `pages` puts them together with the templates in
-//! `templates/`, `console` finds the page. Each uses only those before it.
+//! `text` formats values, `cluster` queries the cluster, `web` handles HTTP, `pages` renders the templates in
+//! `templates/`, and `console` routes requests. Each module depends only on those listed before it.
 //!
-//! # What keeps strangers out
-//! 1. A page runs and loads nothing but the files in `assets/` (`web::answer`).
-//! 2. Keys and values are escaped by the templates, and what a reader would not see is spelled out (`text::bytes`).
-//! 3. Forms carry a seal that only pages of the same session have (`web::seal`), and come from the same origin.
-//! 4. Only names that nobody else can resolve to us are answered (`web::hosts`).
+//! # Security
+//! 1. A content security policy restricts pages to the files in `assets/` (`web::answer`).
+//! 2. Templates escape keys and values, and invisible characters are shown as escape sequences (`text::bytes`).
+//! 3. Forms require a per-session CSRF token (`web::seal`) and a same-origin request.
+//! 4. Unknown host names are rejected to prevent DNS rebinding (`web::hosts`).
 #![forbid(unsafe_code)]
 
 mod cluster;
