@@ -59,7 +59,9 @@ pub(super) fn run(args: &[OsString]) -> ExitCode {
             return ExitCode::from(MISUSE);
         }
         Err(error) => {
-            report.section("configuration").error(error);
+            report
+                .section("configuration")
+                .error(without_usage(&error.to_string()));
             report.note("the remaining checks need a valid configuration and did not run");
         }
     }
@@ -74,6 +76,17 @@ pub(super) fn run(args: &[OsString]) -> ExitCode {
     }
 }
 
+/// Reduces a clap error to its cause and hint. Its usage line would repeat every flag.
+fn without_usage(message: &str) -> String {
+    let parts: Vec<_> = message
+        .trim_start_matches("error: ")
+        .split("\n\n")
+        .map(str::trim)
+        .take_while(|part| !part.starts_with("Usage:") && !part.starts_with("For more information"))
+        .collect();
+    parts.join("; ")
+}
+
 /// Lets this command's flags appear anywhere among etcd's, which follow Go's syntax and not clap's.
 fn own_flags_first(args: &[OsString]) -> Vec<OsString> {
     let (mut own, mut etcd) = (Vec::new(), vec!["--".into()]);
@@ -81,9 +94,15 @@ fn own_flags_first(args: &[OsString]) -> Vec<OsString> {
     while let Some(arg) = args.next() {
         match arg.to_str().unwrap_or_default() {
             "--" => etcd.extend(&mut args),
-            "--output" => own.extend([arg].into_iter().chain(args.next())),
-            "--offline" | "--help" | "-h" => own.push(arg),
+            "--output" | "-output" => {
+                own.push(OsString::from("--output"));
+                own.extend(args.next());
+            }
+            "--offline" | "-offline" | "--offline=true" => own.push(OsString::from("--offline")),
+            "--offline=false" => {}
+            "--help" | "-h" => own.push(arg),
             text if text.starts_with("--output=") => own.push(arg),
+            text if text.starts_with("-output=") => own.push(OsString::from(format!("-{text}"))),
             _ => etcd.push(arg),
         }
     }

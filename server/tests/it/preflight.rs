@@ -139,6 +139,18 @@ fn bad_settings_fail_with_their_cause() {
 }
 
 #[test]
+fn own_flags_accept_etcd_syntax_and_typos_get_a_short_error() {
+    let dir = scratch();
+    let run = |args: &[&str], text: &str| expect(command().args(args).current_dir(&dir), 1, text);
+    run(&["--offline=true"], "not checked (--offline)");
+    run(&["--offline=false"], "not checked because of the errors");
+    run(&["-offline", "-output", "json"], "\"passed\": false");
+    run(&["-output=json"], "\"passed\": false");
+    let report = run(&["--data-dri", "x"], "'--data-dri' found; tip:");
+    assert!(!report.contains("Usage:"), "{report}");
+}
+
+#[test]
 fn a_configuration_file_is_read_and_no_directory_is_created() {
     let dir = scratch();
     fs::write(dir.path().join("etcd.yml"), "name: m\ndata-dri: data\n").unwrap();
