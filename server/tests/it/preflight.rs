@@ -139,6 +139,16 @@ fn bad_settings_fail_with_their_cause() {
 }
 
 #[test]
+fn the_data_directory_of_another_member_is_reported() {
+    let mut group = single(varve("3.6"), &["--backend=btree"]);
+    group.seats[0].stop();
+    let owner = format!("belongs to member {:?}", group.seats[0].name);
+    expect(preflight(&group, 0).arg("--name=other"), 0, &owner);
+    let report = expect(&mut preflight(&group, 0), 0, "Preflight passed");
+    assert!(!report.contains(&owner), "{report}");
+}
+
+#[test]
 fn own_flags_accept_etcd_syntax_and_typos_get_a_short_error() {
     let dir = scratch();
     let run = |args: &[&str], text: &str| expect(command().args(args).current_dir(&dir), 1, text);

@@ -44,6 +44,16 @@ fn inspect(config: &mut Config, report: &mut Report) -> Result<DryRun, StartErro
         found.applied_index,
         found.last_index
     ));
+    // Only a warning, because etcd lets a member restart under a new name.
+    if let Some(stored) = found.cluster.member(found.cluster.local_id)
+        && !stored.name.is_empty()
+        && stored.name != config.name
+    {
+        report.warning(format!(
+            "the data directory belongs to member {:?}, but --name is {:?}; check --data-dir",
+            stored.name, config.name
+        ));
+    }
     if found.has_alarm {
         report.warning("the cluster has an active alarm; see 'varvectl alarm list'");
     }
