@@ -4,7 +4,7 @@
 //! server puts it behind [`varve_backend::Backend`]; tools open it alone.
 //!
 //! # Example
-//! Paste this into a new project that stands beside a checkout of this repository called `varve`:
+//! To run this example, create a Cargo project next to a checkout of this repository named `varve`:
 //!
 //! ```toml
 //! [dependencies]

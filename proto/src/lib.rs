@@ -5,7 +5,7 @@
 //! and meant for tests, tools and benches (the server speaks gRPC itself).
 //!
 //! # Example
-//! Paste this into a new project that stands beside a checkout of this repository called `varve`:
+//! To run this example, create a Cargo project next to a checkout of this repository named `varve`:
 //!
 //! ```toml
 //! [dependencies]

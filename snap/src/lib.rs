@@ -5,7 +5,7 @@
 //! own. The raft driver saves and loads them; the server's snapshot receiver writes the databases.
 //!
 //! # Example
-//! Paste this into a new project that stands beside a checkout of this repository called `varve`:
+//! To run this example, create a Cargo project next to a checkout of this repository named `varve`:
 //!
 //! ```toml
 //! [dependencies]

@@ -4,7 +4,7 @@
 //! stores, also beside members of etcd 3.4, and save the same bytes.
 //!
 //! # Example
-//! Paste this into a new project that stands beside a checkout of this repository called `varve`:
+//! To run this example, create a Cargo project next to a checkout of this repository named `varve`:
 //!
 //! ```toml
 //! [dependencies]

@@ -9,7 +9,7 @@
 //! `wal`, `snap`, the storage engines and the server's start-up call this crate; it uses none of ours.
 //!
 //! # Example
-//! Paste this into a new project that stands beside a checkout of this repository called `varve`:
+//! To run this example, create a Cargo project next to a checkout of this repository named `varve`:
 //!
 //! ```toml
 //! [dependencies]

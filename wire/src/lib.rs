@@ -4,7 +4,7 @@
 //! those before it, shares large data instead of copying it, and gives out what all streams have to say at once.
 //!
 //! # Example
-//! Paste this into a new project that stands beside a checkout of this repository called `varve`:
+//! To run this example, create a Cargo project next to a checkout of this repository named `varve`:
 //!
 //! ```toml
 //! [dependencies]

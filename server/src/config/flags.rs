@@ -149,7 +149,7 @@ pub(crate) struct Flags {
     #[arg(long, value_parser = parse_uint::<u64>, value_name = "BYTES", help_heading = "Member")]
     pub archive_max_bytes: Option<u64>,
     /// Encrypt the archive with the first age secret key in this file (see varveutl archive keygen). Without it, the
-    /// archive contains all keys, values and login tokens in plain text
+    /// archive contains all keys, values and auth tokens in plain text
     #[arg(long, value_name = "FILE", help_heading = "Member")]
     pub archive_key_file: Option<String>,
     /// Maximum number of operations in a transaction (default 128)

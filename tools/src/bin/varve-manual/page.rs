@@ -10,20 +10,22 @@ pub(crate) fn page(mut program: Command) -> String {
         "# {}\n\n<!-- Written by `cargo xtask reference`. -->\n",
         program.get_name()
     );
-    describe(&program, 1, &mut text);
+    describe(&program, None, 1, &mut text);
     text
 }
 
 /// What a command does, its flags, and the same of the commands below it.
-fn describe(command: &Command, level: usize, text: &mut String) {
+fn describe(command: &Command, parent: Option<&Command>, level: usize, text: &mut String) {
     let about = command.get_long_about().or_else(|| command.get_about());
     if let Some(about) = about {
         paragraph(&about.to_string(), text);
     }
-    // Flags that all commands of a program have stand at its head alone.
-    let shown = |arg: &&Arg| {
-        !arg.is_hide_set() && arg.get_id() != "help" && (level == 1 || !arg.is_global_set())
+    // A global flag is listed only under the command that declares it.
+    let inherited = |arg: &Arg| {
+        let mut above = parent.into_iter().flat_map(Command::get_arguments);
+        arg.is_global_set() && above.any(|other| other.get_id() == arg.get_id())
     };
+    let shown = |arg: &&Arg| !arg.is_hide_set() && arg.get_id() != "help" && !inherited(arg);
     let args: Vec<&Arg> = command.get_arguments().filter(shown).collect();
     let mut headings: Vec<Option<&str>> = Vec::new();
     for arg in &args {
@@ -59,7 +61,7 @@ fn describe(command: &Command, level: usize, text: &mut String) {
     {
         let name = inner.get_bin_name().unwrap_or_else(|| inner.get_name());
         put(text, &format!("\n#{} {name}\n", "#".repeat(level.min(4))));
-        describe(inner, level + 1, text);
+        describe(inner, Some(command), level + 1, text);
     }
 }
 

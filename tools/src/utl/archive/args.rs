@@ -91,7 +91,7 @@ pub(crate) struct Verify {
     /// Replay from the oldest base snapshot instead of the newest, to check the whole retention period
     #[arg(long)]
     pub(super) full: bool,
-    /// Directory with room for a temporary copy of the database [default: $TMPDIR]
+    /// Directory with enough free space for a temporary copy of the database [default: $TMPDIR]
     #[arg(long, value_name = "DIR")]
     pub(super) temp_dir: Option<PathBuf>,
 }
