@@ -161,6 +161,9 @@ class Surface:
                     if associated := child["inner"].get("assoc_type"):
                         fact += f", {child['name']} = {render.type(associated['type'])}"
                 self.api[path].add(fact)
+                if not generics and target != path and target in self.names.values():
+                    # The target may be in another crate, whose rustdoc does not list this impl.
+                    self.api[target].add(trait)
         return inherent
 
 

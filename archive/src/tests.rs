@@ -283,8 +283,8 @@ impl Member {
     fn idle(&self, rounds: usize) {
         for _ in 0..rounds {
             self.clock.now.fetch_add(100, Relaxed);
-            for task in Task::ALL.iter() {
-                drop(self.archiver.step(*task));
+            for &task in Task::ALL {
+                drop(self.archiver.step(task));
             }
         }
     }

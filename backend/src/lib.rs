@@ -71,6 +71,8 @@ mod limits;
 mod memory;
 mod ordered;
 mod range;
+#[cfg(feature = "rpc-status")]
+mod status;
 mod write_behind;
 
 pub use batch::{Batch, Op};

@@ -1,9 +1,7 @@
 //! What the pages ask a cluster, as a client of its v3 API.
-pub mod diagnosis;
 pub(crate) mod history;
 pub(crate) mod leases;
 pub(crate) mod members;
-pub(crate) mod metrics;
 pub(crate) mod pulse;
 pub(crate) mod rights;
 pub(crate) mod source;

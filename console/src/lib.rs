@@ -61,12 +61,15 @@ mod site;
 mod text;
 mod web;
 
-pub use cluster::diagnosis;
-pub use cluster::members::name_of;
-pub use cluster::metrics::Metrics;
 pub use cluster::source::{SlowRequest, Source, Told};
 pub use console::{Console, Options};
 pub use serve::{serve, serve_with_token};
 pub use text::changes::{Side, changed_lines};
+pub use varve_diagnosis::{Metrics, name_of};
 pub use web::answer::Body;
 pub use web::token::AccessToken;
+
+/// The health rules. These items are defined in [`varve_diagnosis`].
+pub mod diagnosis {
+    pub use varve_diagnosis::{Examined, Finding, Weight, diagnose};
+}

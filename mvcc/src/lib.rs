@@ -90,6 +90,7 @@ mod revision;
 pub mod schema;
 mod signal;
 mod stats;
+mod status;
 mod store;
 mod watch;
 mod write;

@@ -44,6 +44,7 @@
 
 mod error;
 pub mod json;
+pub mod rpc;
 pub mod versionpb;
 pub mod wire;
 

@@ -29,7 +29,6 @@ mod body;
 mod client;
 mod codec;
 mod config;
-mod deadline;
 mod dial;
 mod direct;
 mod error;
@@ -56,13 +55,13 @@ pub use codec::{
     AppendDecoder, AppendEncoder, DecodeError, Frame, MessageDecoder, Output, encode_message,
 };
 pub use config::{PeerConfig, PeerTimings};
-pub use deadline::DeadlineIo;
 pub use direct::{DirectIo, DirectSocket};
 pub use error::PeerError;
 pub use host::{PeerHost, ReceiveError};
 pub use metrics::{HistogramFigures, LatencyFigures, MemberFigures, PeerFigures};
 pub use peers::Peers;
 pub use url::{PeerUrl, Scheme};
+pub use varve_rpc::DeadlineIo;
 
 use std::fmt;
 

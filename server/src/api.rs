@@ -37,14 +37,15 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use tokio::sync::Semaphore;
 use varve_console::SlowRequest;
-
-use crate::apply::request::RequestKind;
-use crate::member::core::Core;
-use crate::observe::spans::Tracer;
-use crate::rpc::{
+use varve_rpc::{
     Kind, Method, Reply, RequestCtx, RequestStream, ResponseSink, RpcError, Services, Status,
     decode,
 };
+use varve_state::apply::request::RequestKind;
+
+use crate::member::core::Core;
+use crate::member::identity::MetadataCache;
+use crate::observe::spans::Tracer;
 use call::Call;
 use concurrency::Queues;
 use outbound::Outbound;
@@ -101,7 +102,7 @@ impl Api {
 
     /// Counts the call with those of clients of the same version. Calls with the same head look for it once.
     fn count(&self, ctx: &RequestCtx) -> Result<(), Status> {
-        let counter = &ctx.headers.counter;
+        let counter = &ctx.headers.cache::<MetadataCache>().counter;
         if counter.get().is_none() {
             let version = ctx.client_api_version()?;
             let kind = if ctx.method.kind() == Kind::Unary {

@@ -6,12 +6,13 @@ use std::io::Write;
 use std::process::ExitCode;
 
 mod convert;
+mod gateway;
+mod grpc_proxy;
 mod preflight;
 
 use clap::CommandFactory as _;
 
 use crate::config::Config;
-use crate::{gateway, proxy};
 
 /// Exit status for a command line that cannot be read.
 const MISUSE: u8 = 2;
@@ -22,7 +23,7 @@ pub fn run(args: &[OsString]) -> Option<ExitCode> {
     let command = match name.to_str()? {
         "convert" => convert::run,
         "gateway" => gateway::run,
-        "grpc-proxy" => proxy::run,
+        "grpc-proxy" => grpc_proxy::run,
         "preflight" => preflight::run,
         _ => return None,
     };
@@ -35,7 +36,7 @@ pub fn command_line() -> clap::Command {
         preflight::Args::command().name("preflight"),
         convert::Args::command().name("convert"),
         gateway::command_line().name("gateway"),
-        proxy::command_line().name("grpc-proxy"),
+        grpc_proxy::command_line().name("grpc-proxy"),
     ])
 }
 

@@ -14,7 +14,6 @@ mod argv;
 mod auth;
 mod build;
 mod choices;
-mod compat;
 mod discovery;
 mod environment;
 mod error;
@@ -23,13 +22,11 @@ mod file;
 mod flags;
 mod gates;
 mod http_proxy;
-mod initial_cluster;
 mod known;
 mod rotation;
 mod tls;
 mod traces;
-mod url;
-mod values;
+mod url_list;
 mod variables;
 mod warning;
 
@@ -41,12 +38,10 @@ use clap::CommandFactory;
 
 pub use archive::ArchiveConfig;
 use argv::End;
-pub use auth::{AuthConfig, JwtConfig, TokenKind};
+pub(crate) use choices::parse_engine;
 pub use choices::{
-    AutoCompaction, ConsoleMode, EngineKind, FreelistKind, LogFormat, LogLevel, LogOutput,
-    MetricsLevel,
+    AutoCompaction, ConsoleMode, FreelistKind, LogFormat, LogLevel, LogOutput, MetricsLevel,
 };
-pub use compat::CompatVersion;
 pub use discovery::Discovery;
 pub use environment::Environment;
 pub use error::ConfigError;
@@ -55,13 +50,13 @@ use flags::Flags;
 pub(crate) use gates::Gate;
 use gates::Gates;
 pub use http_proxy::{HttpProxyConfig, ProxyMode};
-pub use initial_cluster::InitialCluster;
 pub use rotation::LogRotation;
 pub(crate) use traces::RATE_BASE;
 pub use traces::TracingConfig;
-pub(crate) use url::split_host_port;
-pub use url::{Scheme, Url};
-pub(crate) use values::{parse_bool, parse_digits, parse_duration, parse_int};
+pub use varve_state::{
+    AuthConfig, CompatVersion, EngineKind, InitialCluster, JwtConfig, TokenKind,
+};
+pub use varve_syntax::{Scheme, Url};
 pub use warning::Warning;
 
 /// The configuration of one member. Field names are the flags'.

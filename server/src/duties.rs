@@ -22,7 +22,7 @@
 //!
 //! # Duties of every member
 //! It publishes its name and URLs ([`publish`]), raises the NOSPACE alarm for itself ([`quota_alarm`]), and
-//! takes its own storage to the cluster version (`apply/stored_versions.rs`). It notes the time of revisions ([`times`]). With `--archive` it archives what it applies
+//! takes its own storage to the cluster version (`varve_state::apply::stored_versions`). It notes the time of revisions ([`times`]). With `--archive` it archives what it applies
 //! ([`archive`]).
 pub(crate) mod archive;
 pub(crate) mod compactor;

@@ -2,6 +2,7 @@
 //!
 //! Runs on the tokio runtime. Changes go through the log only.
 pub(crate) mod core;
+pub(crate) mod events;
 pub(crate) mod identity;
 pub(crate) mod reads;
 pub(crate) mod reconfigure;

@@ -17,14 +17,15 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use varve_client::InProcess;
 use varve_raftnode::{work_before_sleep, write_before_sleep};
+use varve_rpc::{Budget, ConnOptions, Endpoint, HttpHandler, Peer, Port, RpcError, Stream};
+use varve_state::StartError;
+use varve_telemetry::profile::heap;
 
 use crate::api::{Api, CoreProbe};
-use crate::apply::events::Ending;
 use crate::config::Config;
 use crate::duties::{
     Duties, compactor, corruption, lease_expiry, publish, quota_alarm, times, v2_expiry, versions,
 };
-use crate::error::StartError;
 use crate::listen::console::ConsoleHttp;
 use crate::listen::gateway::Gateway;
 use crate::listen::http::{HttpListener, Listener, Operations};
@@ -33,9 +34,8 @@ use crate::listen::peer_http::{NoServices, PeerHttp, PeerListener, answer_early}
 use crate::listen::ports::Ports;
 use crate::listen::v2::V2Api;
 use crate::member::core::Core;
-use crate::observe::profile::heap;
+use crate::member::events::Ending;
 use crate::observe::spans::Tracer;
-use crate::rpc::{Budget, ConnOptions, Endpoint, HttpHandler, Peer, Port, RpcError, Stream};
 use crate::start::{Running, start};
 use signals::Signals;
 use stop::{DRAIN, Tasks};

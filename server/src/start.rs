@@ -4,15 +4,12 @@
 //! listeners, data directory, database (locked), log, then replay, then service.
 mod archiving;
 pub(crate) mod bootstrap;
-pub(crate) mod data_dir;
 pub(crate) mod discovery;
 pub(crate) mod dry_run;
 mod host;
 pub(crate) mod join;
 mod lost;
-pub(crate) mod new_cluster;
 mod reclaim;
-pub(crate) mod recovery;
 mod release;
 pub(crate) mod replica;
 pub(crate) mod store_failure;
@@ -31,32 +28,32 @@ use varve_mvcc::{Publish, Store, StoreOptions};
 use varve_raftnode::{
     Bootstrapped, Node, NodeConfig, PeerConfig, PeerTimings, Peers, RequestIds, StateMachine,
 };
+use varve_rpc::RpcError;
+use varve_state::Seeded;
+use varve_state::StartError;
+use varve_state::auth::TokenProvider;
+use varve_state::data_dir::DataDir;
+use varve_state::database::Database;
 use varve_tls::ClientTls;
 use varve_vfs::{DynFs, RealFs};
 
 use self::archiving::Archiving;
+use self::bootstrap::engine_options;
 use self::bootstrap::{Opened, Opening, wal_options};
-use self::data_dir::DataDir;
 use self::discovery::first_start;
 use self::host::MemberHost;
 use self::reclaim::give_back_unused;
 use self::replica::{Replica, Stored, refuse_removed};
 use self::store_failure::StoreFailure;
 use self::unsynced::unsynced;
-use crate::apply::Database;
-use crate::apply::engine::EngineOptions;
-use crate::apply::events::{Ending, EndingWatch, LeaderElected, MemberObserver};
-use crate::auth::TokenProvider;
 use crate::config::Config;
 use crate::duties::archive::ArchiveTap;
-use crate::error::StartError;
 use crate::member::core::{Core, CoreParts};
+use crate::member::events::{Ending, EndingWatch, LeaderElected, MemberObserver};
 use crate::member::remote;
 use crate::observe::metrics::Metrics;
 use crate::peers::client::PeerClient;
 use crate::peers::links::MemberLinks;
-use crate::rpc::RpcError;
-use crate::seeded::Seeded;
 
 /// Applied log entries kept in memory, in bytes. Followers that lag further are sent a snapshot.
 const LOG_MEMORY_BYTES: usize = 16 << 20;
@@ -138,7 +135,7 @@ pub(crate) fn start<'a>(
     let client = varve_raftnode::PeerClient::new(tls.clone(), timings)
         .from_address(config.member_local_address);
     let client = PeerClient::new(client);
-    let options = EngineOptions::of(&config);
+    let options = engine_options(&config);
     let database = Database::find(&fs, &dir.snap, config.engine, options)?;
     config.engine = Some(database.kind);
     let opened = bootstrap::open(&Opening {

@@ -20,17 +20,17 @@ use varve_raftnode::membership::Cluster;
 use varve_raftnode::{
     Node, Observer, RequestIds, Role, StateMachine, Stepper, Transport, WalWrite,
 };
+use varve_rpc::RpcError;
+use varve_state::StartError;
+use varve_state::apply::ClusterView;
+use varve_state::apply::v2_store::WallClock;
+use varve_state::apply::waiters::Waiters;
+use varve_state::auth::AuthStore;
 use varve_vfs::DynFs;
 
-use crate::apply::ClusterView;
-use crate::apply::v2_store::WallClock;
-use crate::apply::waiters::Waiters;
-use crate::auth::AuthStore;
 use crate::config::CompatVersion;
 use crate::duties::lease_expiry::Duty;
 use crate::duties::v2_expiry;
-use crate::error::StartError;
-use crate::rpc::RpcError;
 
 mod archive;
 mod auth;
@@ -39,15 +39,15 @@ mod open;
 mod publish;
 mod versions;
 
-pub use crate::seeded::Seeded;
-#[cfg(feature = "seeded-bugs")]
-pub use crate::seeded::SeededBug;
 pub use auth::{AuthRequest, ROOT};
 pub use call::{Call, Reply, Request, Response};
 pub use open::{Numbers, Settings};
 use publish::Publishing;
 #[cfg(feature = "seeded-bugs")]
 pub use varve_backend_lsm::SeededBug as EngineBug;
+pub use varve_state::Seeded;
+#[cfg(feature = "seeded-bugs")]
+pub use varve_state::SeededBug;
 
 /// The store of the v2 API, which the member changes as it applies entries.
 pub type V2Store = Arc<RwLock<varve_v2store::Store>>;

@@ -3,7 +3,6 @@
 //! A task of its own (tokio) has the socket. Callers leave their calls in its inbox, and it leaves answers in the calls:
 //! one write for all requests that wait, and one look at a caller for each read. What the bytes mean is for
 //! [`varve_wire`] to say.
-mod alive;
 mod call;
 mod inbox;
 mod incoming;

@@ -4,50 +4,32 @@ use std::fmt;
 
 use varve_wire::Head;
 
-/// The codes of gRPC.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[expect(missing_docs, reason = "gRPC's own names, explained there")]
-pub enum Code {
-    Ok = 0,
-    Canceled = 1,
-    Unknown = 2,
-    InvalidArgument = 3,
-    DeadlineExceeded = 4,
-    NotFound = 5,
-    AlreadyExists = 6,
-    PermissionDenied = 7,
-    ResourceExhausted = 8,
-    FailedPrecondition = 9,
-    Aborted = 10,
-    OutOfRange = 11,
-    Unimplemented = 12,
-    Internal = 13,
-    Unavailable = 14,
-    DataLoss = 15,
-    Unauthenticated = 16,
+macro_rules! define_code {
+    ($($variant:ident = $number:literal,)*) => {
+        /// A gRPC status code.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+        #[expect(missing_docs, reason = "defined by the gRPC specification")]
+        pub enum Code {
+            $($variant = $number,)*
+        }
+
+        impl Code {
+            const ALL: &[Self] = &[$(Self::$variant,)*];
+        }
+
+        impl From<Code> for varve_proto::rpc::Code {
+            fn from(code: Code) -> Self {
+                match code {
+                    $(Code::$variant => Self::$variant,)*
+                }
+            }
+        }
+    };
 }
 
-impl Code {
-    const ALL: [Self; 17] = [
-        Self::Ok,
-        Self::Canceled,
-        Self::Unknown,
-        Self::InvalidArgument,
-        Self::DeadlineExceeded,
-        Self::NotFound,
-        Self::AlreadyExists,
-        Self::PermissionDenied,
-        Self::ResourceExhausted,
-        Self::FailedPrecondition,
-        Self::Aborted,
-        Self::OutOfRange,
-        Self::Unimplemented,
-        Self::Internal,
-        Self::Unavailable,
-        Self::DataLoss,
-        Self::Unauthenticated,
-    ];
+varve_proto::with_status_codes!(define_code);
 
+impl Code {
     /// The code of this number; [`Code::Unknown`] for numbers that gRPC does not have.
     pub fn from_number(number: usize) -> Self {
         Self::ALL.get(number).copied().unwrap_or(Self::Unknown)

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use varve_client::proto::etcdserverpb::{Member, MemberListRequest, StatusRequest, StatusResponse};
 use varve_client::{Client, Error};
+use varve_diagnosis::name_of;
 
 /// How long a member may take before its page is shown without it.
 const PATIENCE: Duration = Duration::from_millis(500);
@@ -32,14 +33,6 @@ impl Seen {
             Ok(status) if status.is_learner => "learner",
             Ok(_) => "follower",
         }
-    }
-}
-
-/// What people call a member: its name, or its ID before it has told one.
-pub fn name_of(member: &Member) -> String {
-    match member.name.as_str() {
-        "" => format!("{:x}", member.id),
-        name => name.to_owned(),
     }
 }
 

@@ -1,8 +1,7 @@
 //! A few figures of one moment. The page that shows them over time asks again and again and keeps the past itself, so that
 //! nothing is measured while nobody looks.
 use serde::Serialize;
-
-use super::metrics::Metrics;
+use varve_diagnosis::Metrics;
 
 /// Totals since the server's start, and sizes of now.
 #[derive(Clone, Debug, Default, Serialize)]

@@ -3,6 +3,7 @@ use askama::Template;
 use http::header::{CONTENT_DISPOSITION, HeaderValue};
 use http::{StatusCode, header};
 use varve_client::proto::mvccpb::KeyValue;
+use varve_diagnosis::units::{number, size};
 
 use super::Shown;
 use super::keys::{Crumb, Separator, crumbs};
@@ -11,7 +12,6 @@ use crate::site::Site;
 use crate::text::bytes::{Markup, key, parameter, plain};
 use crate::text::diff::{self, Line};
 use crate::text::kubernetes::{self, Object};
-use crate::text::units::{number, size};
 use crate::text::value::{self, Form};
 use crate::web::answer::{page, whole};
 use crate::web::failure::Failure;

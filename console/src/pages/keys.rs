@@ -4,13 +4,13 @@ use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use http::StatusCode;
 use varve_client::{Client, Error, prefix_end};
+use varve_diagnosis::units::{self, number};
 
 use super::Shown;
 use crate::cluster::tree::{self, Entry, Page};
 use crate::cluster::{history, rights};
 use crate::site::Site;
 use crate::text::bytes::{Markup, key, parameter, plain};
-use crate::text::units::{self, number};
 use crate::web::answer::{page, see};
 use crate::web::failure::Failure;
 use crate::web::frame::{Frame, Place};

@@ -4,12 +4,12 @@ use std::time::Duration;
 use askama::Template;
 use http::StatusCode;
 use varve_client::proto::etcdserverpb::LeaseTimeToLiveResponse;
+use varve_diagnosis::units::{number, time};
 
 use super::Shown;
 use crate::cluster::leases;
 use crate::site::Site;
 use crate::text::bytes::{Markup, key, parameter};
-use crate::text::units::{number, time};
 use crate::web::answer::page;
 use crate::web::frame::{Frame, Place};
 use crate::web::visit::Visit;

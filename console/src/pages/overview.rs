@@ -2,14 +2,14 @@
 use askama::Template;
 use http::{Response, StatusCode};
 use varve_client::proto::etcdserverpb::{AlarmMember, AlarmRequest};
+use varve_diagnosis::Metrics;
+use varve_diagnosis::units::{number, signed_size, time};
+use varve_diagnosis::{Examined, Finding, Weight, diagnose};
 
 use super::Shown;
-use crate::cluster::diagnosis::{Examined, Finding, Weight, diagnose};
 use crate::cluster::members::{self, Seen};
-use crate::cluster::metrics::Metrics;
 use crate::cluster::pulse::Pulse;
 use crate::site::Site;
-use crate::text::units::{number, signed_size, time};
 use crate::web::answer::{Body, page, whole};
 use crate::web::failure::Failure;
 use crate::web::frame::{Frame, Place};

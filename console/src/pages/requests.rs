@@ -4,13 +4,13 @@ use std::time::{Duration, SystemTime};
 use askama::Template;
 use http::StatusCode;
 use varve_client::proto::etcdserverpb::AuthUserListRequest;
+use varve_diagnosis::Metrics;
+use varve_diagnosis::units::{number, size, time};
 
 use super::Shown;
-use crate::cluster::metrics::Metrics;
 use crate::cluster::pulse::{MethodTimes, by_method};
 use crate::cluster::source::SlowRequest;
 use crate::site::Site;
-use crate::text::units::{number, size, time};
 use crate::web::answer::page;
 use crate::web::failure::Failure;
 use crate::web::frame::{Frame, Place};

@@ -1,13 +1,13 @@
 //! What takes the space, by prefix.
 use askama::Template;
 use http::StatusCode;
+use varve_diagnosis::units::{keys, signed_size};
 
 use super::Shown;
 use super::keys::{Crumb, Separator, crumbs, link};
 use crate::cluster::space::{self, Share};
 use crate::site::Site;
 use crate::text::bytes::{Markup, key};
-use crate::text::units::{keys, signed_size};
 use crate::web::answer::page;
 use crate::web::frame::{Frame, Place};
 use crate::web::visit::Visit;

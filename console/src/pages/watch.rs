@@ -12,12 +12,12 @@ use tokio::sync::watch::Receiver;
 use varve_client::Watcher;
 use varve_client::proto::mvccpb::Event;
 use varve_client::proto::mvccpb::event::EventType;
+use varve_diagnosis::units::{number, size};
 
 use super::Shown;
 use crate::site::Site;
 use crate::text::bytes::{parameter, plain};
 use crate::text::kubernetes;
-use crate::text::units::{number, size};
 use crate::web::answer::{Body, page, with_body};
 use crate::web::frame::{Frame, Place};
 use crate::web::visit::Visit;

@@ -13,11 +13,11 @@ use hyper::client::conn::http1::{self, Connection, SendRequest};
 use hyper_util::rt::TokioIo;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
+use varve_rpc::DeadlineIo;
 use varve_tls::ClientTls;
 
 use super::body::{PeerBody, full};
 use super::config::PeerTimings;
-use super::deadline::DeadlineIo;
 use super::dial::{Io, dial};
 use super::error::PeerError;
 use super::url::PeerUrl;

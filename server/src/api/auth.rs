@@ -14,15 +14,15 @@ use varve_proto::etcdserverpb::{
     AuthenticateRequest, AuthenticateResponse,
 };
 use varve_proto::prost::Message as _;
+use varve_rpc::{EncodedMessage, Method, RequestCtx, Status};
+use varve_state::apply::Applied;
+use varve_state::apply::request::RequestKind;
+use varve_state::auth::{AuthOutcome, password};
 
 use super::header;
 use super::kv::unexpected;
-use crate::apply::Applied;
-use crate::apply::request::RequestKind;
-use crate::auth::{AuthOutcome, password};
 use crate::config::CompatVersion;
 use crate::member::core::Core;
-use crate::rpc::{EncodedMessage, Method, RequestCtx, Status};
 
 /// Carries out one call of the service.
 pub(super) async fn call(

@@ -1,6 +1,6 @@
 //! Work that may take long, off the threads that serve everybody.
 
-use crate::rpc::Status;
+use varve_rpc::Status;
 
 /// Runs what may take long, or read from disk, off the runtime's own threads.
 pub(super) async fn blocking<T: Send + 'static>(

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use varve_rpc::{Code, Method, Reply, Status};
 
 use crate::member::core::Core;
 use crate::observe::spans::OpenSpan;
-use crate::rpc::{Code, Method, Reply, Status};
 
 /// A call that is being served. Dropped before its end, it counts as cancelled: the client went away
 /// or its deadline passed.

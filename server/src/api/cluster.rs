@@ -8,10 +8,10 @@ use varve_proto::etcdserverpb::{
     MemberRemoveResponse, MemberUpdateRequest, MemberUpdateResponse, ResponseHeader,
 };
 use varve_raftnode::membership::Member;
+use varve_rpc::{EncodedMessage, RequestCtx, Status};
 
 use super::header;
 use crate::member::core::Core;
-use crate::rpc::{EncodedMessage, RequestCtx, Status};
 
 /// Responses about members carry no revision.
 fn header(core: &Core) -> Option<ResponseHeader> {

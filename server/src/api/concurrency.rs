@@ -19,9 +19,9 @@ mod queue;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use varve_rpc::{EncodedMessage, Method, RequestCtx, RpcError, Status, decode};
 
 use crate::member::core::Core;
-use crate::rpc::{EncodedMessage, Method, RequestCtx, RpcError, Status, decode};
 pub(super) use election::observe;
 pub(super) use queue::Queues;
 

@@ -7,12 +7,12 @@
 use bytes::Bytes;
 use varve_mvcc::RangeResult;
 use varve_proto::wire;
+use varve_rpc::{EncodedMessage, MessageBuilder};
+use varve_state::apply::{OpApplied, TxnApplied};
 
 use super::header::{INNER, header_len, put_header};
 use super::pairs::Extent;
-use crate::apply::{OpApplied, TxnApplied};
 use crate::member::core::Header;
-use crate::rpc::{EncodedMessage, MessageBuilder};
 
 /// Field numbers of `ResponseOp`, which are those of `RequestOp` as well.
 const OP_RANGE: u32 = 1;

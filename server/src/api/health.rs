@@ -2,9 +2,9 @@
 
 use tokio::sync::watch::Receiver;
 use varve_proto::wire::{self, Fields};
+use varve_rpc::{Code, EncodedMessage, MessageBuilder, Status};
 
 use super::outbound::Outbound;
-use crate::rpc::{Code, EncodedMessage, MessageBuilder, Status};
 
 /// `HealthCheckResponse.ServingStatus`.
 const SERVING: u64 = 1;

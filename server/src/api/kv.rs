@@ -9,15 +9,17 @@ use varve_proto::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, PutRequest, RangeRequest,
 };
 use varve_proto::wire;
+use varve_rpc::{EncodedMessage, Reply, RequestCtx, RpcError, Status, decode, undecodable};
+use varve_state::apply::quota;
+use varve_state::apply::request::RequestKind;
+use varve_state::apply::{
+    Applied, ApplyError, FlatTxn, Op, TxnApplied, eval_read_only, range_options,
+};
+use varve_state::auth::Identity;
 
 use super::blocking::blocking;
 use super::{encode, header, listing, validate};
-use crate::apply::quota;
-use crate::apply::request::RequestKind;
-use crate::apply::{Applied, ApplyError, FlatTxn, Op, TxnApplied, eval_read_only, range_options};
-use crate::auth::Identity;
 use crate::member::core::Core;
-use crate::rpc::{EncodedMessage, Reply, RequestCtx, RpcError, Status, decode, undecodable};
 
 pub(super) async fn range(
     core: &Arc<Core>,

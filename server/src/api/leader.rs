@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crate::apply::events::LeaderWatch;
 use crate::member::core::Core;
+use crate::member::events::LeaderWatch;
 
 /// Election timeouts without a leader after which such a stream ends, as in etcd.
 const PATIENCE: u32 = 3;

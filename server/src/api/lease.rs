@@ -11,16 +11,16 @@ use varve_proto::etcdserverpb::{
     LeaseTimeToLiveResponse,
 };
 use varve_proto::prost::Message as _;
+use varve_rpc::{Code, EncodedMessage, RequestCtx, RequestStream, Status, decode};
+use varve_state::apply::Applied;
+use varve_state::apply::quota;
+use varve_state::apply::request::RequestKind;
+use varve_state::auth::{Access, Identity};
 
 use super::header;
 use super::kv::unexpected;
 use super::outbound::Outbound;
-use crate::apply::Applied;
-use crate::apply::quota;
-use crate::apply::request::RequestKind;
-use crate::auth::{Access, Identity};
 use crate::member::core::Core;
-use crate::rpc::{Code, EncodedMessage, RequestCtx, RequestStream, Status, decode};
 
 pub(super) async fn grant(
     core: &Arc<Core>,

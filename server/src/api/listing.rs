@@ -9,16 +9,16 @@ use std::sync::{Arc, Weak};
 
 use varve_mvcc::RangeOptions;
 use varve_proto::etcdserverpb::RangeRequest;
+use varve_rpc::{
+    Account, EncodedMessage, MAX_SEND_BYTES, Reply, RequestCtx, ResponsePermit, Status, too_long,
+};
+use varve_state::apply::{Op, range_options};
+use varve_state::auth::Identity;
 
 use super::blocking::blocking;
 use super::encode::RangeAnswer;
 use super::long_range;
-use crate::apply::{Op, range_options};
-use crate::auth::Identity;
 use crate::member::core::Core;
-use crate::rpc::{
-    Account, EncodedMessage, MAX_SEND_BYTES, Reply, RequestCtx, Status, Turn, too_long,
-};
 
 /// Pairs a range may be asked for before it is read on a thread where blocking is allowed.
 const INLINE_LIMIT: i64 = 1000;
@@ -128,7 +128,7 @@ fn reads_little(request: &RangeRequest) -> bool {
 }
 
 /// Waits for a turn if `returns_many`.
-pub(super) async fn turn_if(returns_many: bool, account: &Account) -> Option<Turn> {
+pub(super) async fn turn_if(returns_many: bool, account: &Account) -> Option<ResponsePermit> {
     if returns_many {
         Some(account.turn().await)
     } else {

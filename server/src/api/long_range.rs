@@ -10,16 +10,16 @@ use std::sync::{Arc, Weak};
 
 use varve_mvcc::{RangeOptions, ReadView};
 use varve_proto::wire;
+use varve_rpc::{
+    Account, MAX_SEND_BYTES, MessageBuilder, PREFIX_BYTES, Parts, ResponseSink, Status, too_long,
+};
+use varve_state::auth::Identity;
 
 use super::blocking::blocking;
 use super::encode;
 use super::header::put_header;
 use super::pairs::{Extent, Pairs, is_found_at_once};
-use crate::auth::Identity;
 use crate::member::core::{Core, Header};
-use crate::rpc::{
-    Account, MAX_SEND_BYTES, MessageBuilder, PREFIX_BYTES, Parts, ResponseSink, Status, too_long,
-};
 
 /// Bytes in a part, unless a single pair is longer.
 const PART_BYTES: usize = 256 << 10;

@@ -8,15 +8,15 @@ use varve_proto::etcdserverpb::{
     AlarmMember, AlarmResponse, AlarmType, DefragmentResponse, DowngradeInfo, HashKvRequest,
     HashKvResponse, HashResponse, MoveLeaderRequest, MoveLeaderResponse, StatusResponse,
 };
+use varve_rpc::{EncodedMessage, RpcError, Status};
+use varve_state::apply::Applied;
+use varve_state::apply::request::RequestKind;
 
 use super::blocking::blocking;
 use super::header;
 use super::kv::unexpected;
-use crate::apply::Applied;
-use crate::apply::request::RequestKind;
 use crate::config::Gate;
 use crate::member::core::Core;
-use crate::rpc::{EncodedMessage, RpcError, Status};
 
 mod downgrade;
 mod snapshot;

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use varve_rpc::{EncodedMessage, Method, ResponseSink, SinkClosed};
+
 use crate::member::core::Core;
-use crate::rpc::{EncodedMessage, Method, ResponseSink, SinkClosed};
 
 /// Sends responses of a stream and counts messages both ways.
 #[derive(Debug, Clone)]

@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use varve_mvcc::{Pair, RangeOptions, ReadView, Revision};
-
-use crate::rpc::Status;
+use varve_rpc::Status;
 
 /// Pairs that are loaded at once: at first, and at most.
 ///

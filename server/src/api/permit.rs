@@ -6,9 +6,9 @@
 use bytes::Bytes;
 use varve_proto::etcdserverpb::AlarmRequest;
 use varve_proto::etcdserverpb::alarm_request::AlarmAction;
+use varve_rpc::{GATEWAY, Method, RequestCtx, Status, decode};
 
 use crate::member::core::Core;
-use crate::rpc::{GATEWAY, Method, RequestCtx, Status, decode};
 
 /// Who may call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,17 +1,16 @@
 //! What the operational endpoints learn about the member.
-use varve_archive::{format_time, unix_ms};
-
 use std::sync::Arc;
 
+use varve_archive::{format_time, unix_ms};
 use varve_mvcc::RangeOptions;
 use varve_proto::etcdserverpb::{AlarmMember, AlarmType};
 use varve_raftnode::ClusterProgress;
+use varve_rpc::{Budget, Status};
 
 use crate::listen::http::{Probe, When};
 use crate::member::core::Core;
 use crate::member::times::Unknown;
 use crate::observe::metrics::{AlarmSample, Sample, StoreSample};
-use crate::rpc::{Budget, Status};
 
 fn kind(alarm: &AlarmMember) -> &'static str {
     AlarmType::try_from(alarm.alarm).map_or("UNKNOWN", |kind| kind.as_str_name())
@@ -106,7 +105,7 @@ impl Probe for CoreProbe {
                     .collect()
             },
             peers: core.links().figures(),
-            clients: self.budget.figures(),
+            clients: self.budget.stats(),
             store: store_sample(core),
         }
     }

@@ -7,14 +7,14 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use varve_proto::etcdserverpb::RangeRequest;
+use varve_rpc::{RequestCtx, Status};
+use varve_state::apply::range_options;
 
 use super::blocking::blocking;
 use super::outbound::Outbound;
 use super::pairs::Pairs;
 use super::{encode, validate};
-use crate::apply::range_options;
 use crate::member::core::Core;
-use crate::rpc::{RequestCtx, Status};
 
 /// Bytes of pairs in one message, unless a single pair is longer. Clients that set no limit of their own take
 /// messages of up to 4 MiB.

@@ -17,10 +17,10 @@ mod overlap;
 
 use varve_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use varve_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
+use varve_rpc::{Code, RpcError, Status};
+use varve_state::apply::{FlatTxn, Level, Op};
 
-use crate::apply::{FlatTxn, Level, Op};
 use crate::config::Url;
-use crate::rpc::{Code, RpcError, Status};
 
 /// A Range needs a key and an order that exists.
 pub(crate) fn range(request: &RangeRequest) -> Result<(), RpcError> {

@@ -23,11 +23,11 @@ use varve_mvcc::{WatchItem, WatchOptions, WatchStream};
 use varve_proto::etcdserverpb::{
     WatchCreateRequest, WatchRequest, watch_create_request::FilterType, watch_request::RequestUnion,
 };
+use varve_rpc::{RequestCtx, RequestStream, RpcError, SinkClosed, Status, decode};
 
 use super::outbound::Outbound;
 use crate::member::core::Core;
 use crate::observe::metrics::WatchSent;
-use crate::rpc::{RequestCtx, RequestStream, RpcError, SinkClosed, Status, decode};
 use encode::Answer;
 
 /// Bytes of events taken from the store's queue before requests are looked at again.

@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use clap::Parser;
 use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
+use varve_state::StartError;
+use varve_state::data_dir::DataDir;
+use varve_state::database::Database;
+use varve_state::database::EngineOptions;
+use varve_state::database::conversion::ConversionStep;
 use varve_vfs::RealFs;
 
-use crate::apply::Database;
-use crate::apply::engine::EngineOptions;
-use crate::apply::engine::conversion::ConversionStep;
 use crate::config::EngineKind;
-use crate::error::StartError;
-use crate::start::data_dir::DataDir;
 
 /// Convert a stopped member's database to another storage engine.
 ///
@@ -31,7 +31,7 @@ pub(super) struct Args {
 }
 
 fn engine(text: &str) -> Result<EngineKind, String> {
-    EngineKind::parse(text).map_err(|_| "expected btree or lsm".to_owned())
+    crate::config::parse_engine(text).map_err(|_| "expected btree or lsm".to_owned())
 }
 
 pub(super) fn run(args: &[OsString]) -> ExitCode {

@@ -7,7 +7,7 @@ use clap::{Parser, ValueEnum};
 
 use super::{MISUSE, parse, tell};
 use crate::config::{Config, Environment, Parsed, Run};
-use crate::reverse::is_proxy;
+use crate::v2_proxy::is_proxy;
 use peers::Topology;
 use report::Report;
 

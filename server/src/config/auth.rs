@@ -3,9 +3,11 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use varve_state::{AuthConfig, JwtConfig, TokenKind};
+use varve_syntax::parse_duration;
+
 use super::error::ConfigError;
 use super::flags::Flags;
-use super::values::parse_duration;
 use super::warning::Warning;
 
 /// Costs that bcrypt knows, and the one that is used when none, or an impossible one, is given.
@@ -13,42 +15,6 @@ const BCRYPT_COSTS: std::ops::RangeInclusive<u32> = 4..=31;
 const DEFAULT_BCRYPT_COST: u32 = 10;
 const DEFAULT_SIMPLE_TTL: Duration = Duration::from_mins(5);
 const DEFAULT_JWT_TTL: Duration = Duration::from_mins(5);
-
-/// How users are told apart.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AuthConfig {
-    /// What a user gets for name and password (`--auth-token`).
-    pub token: TokenKind,
-    /// How long a simple token lives after its last use (`--auth-token-ttl`).
-    pub simple_ttl: Duration,
-    /// How much work a password's hash is: 2 to this power rounds (`--bcrypt-cost`).
-    pub bcrypt_cost: u32,
-}
-
-/// The kinds of token.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum TokenKind {
-    /// Random letters that the members remember.
-    Simple,
-    /// A signed JSON Web Token, which members check without remembering it.
-    Jwt(JwtConfig),
-    /// None: users are told apart by their certificates alone.
-    None,
-}
-
-/// The options behind `jwt,`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct JwtConfig {
-    /// Such as `RS256` (`sign-method`).
-    pub sign_method: String,
-    /// PEM file that tokens are checked with (`pub-key`).
-    pub public_key: Option<PathBuf>,
-    /// PEM file, or secret of an `HS` method, that tokens are signed with (`priv-key`).
-    pub private_key: Option<PathBuf>,
-    /// How long a token is valid (`ttl`).
-    pub ttl: Duration,
-}
 
 pub(super) fn read(flags: &Flags, warnings: &mut Vec<Warning>) -> Result<AuthConfig, ConfigError> {
     let cost = flags.bcrypt_cost.unwrap_or(DEFAULT_BCRYPT_COST);

@@ -4,23 +4,22 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use varve_state::CompatVersion;
+use varve_state::InitialCluster;
+use varve_syntax::Url;
 use varve_vfs::RealFs;
 
 use super::auth;
-use super::choices::{
-    AutoCompaction, EngineKind, FreelistKind, LogFormat, LogLevel, LogOutput, MetricsLevel,
-};
-use super::compat::CompatVersion;
+use super::choices::{AutoCompaction, FreelistKind, LogFormat, LogLevel, LogOutput, MetricsLevel};
 use super::discovery::{self, Discovery};
 use super::error::ConfigError;
 use super::features;
 use super::flags::Flags;
 use super::http_proxy::{self, ProxyMode};
-use super::initial_cluster::InitialCluster;
 use super::rotation::LogRotation;
 use super::tls;
 use super::traces;
-use super::url::{Url, UrlList};
+use super::url_list::UrlList;
 use super::warning::Warning;
 use super::{Access, ArchiveConfig, Config, DependsOnCompat};
 
@@ -186,7 +185,7 @@ pub(crate) fn build(
         engine: flags
             .backend
             .as_deref()
-            .map(EngineKind::parse)
+            .map(super::choices::parse_engine)
             .transpose()?,
         name,
         data_dir,

@@ -1,46 +1,26 @@
 //! Values that are one of a few words.
 
-use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use varve_state::EngineKind;
+use varve_syntax::{parse_bool, parse_duration};
+
 use super::error::ConfigError;
-use super::values::{parse_bool, parse_duration};
 use super::warning::Warning;
 
 fn invalid(text: String) -> ConfigError {
     ConfigError::Invalid(text)
 }
 
-/// The storage engine under the store.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum EngineKind {
-    /// The copy-on-write B+tree in etcd's own file format.
-    #[default]
-    Btree,
-    /// The log-structured engine, for databases of many gibibytes.
-    Lsm,
-}
-
-impl fmt::Display for EngineKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Btree => "btree",
-            Self::Lsm => "lsm",
-        })
-    }
-}
-
-impl EngineKind {
-    pub(crate) fn parse(text: &str) -> Result<Self, ConfigError> {
-        match text {
-            "btree" => Ok(Self::Btree),
-            "lsm" => Ok(Self::Lsm),
-            other => Err(invalid(format!(
-                "unknown --backend {other:?}: expected btree or lsm"
-            ))),
-        }
+/// Parses the value of `--backend`.
+pub(crate) fn parse_engine(text: &str) -> Result<EngineKind, ConfigError> {
+    match text {
+        "btree" => Ok(EngineKind::Btree),
+        "lsm" => Ok(EngineKind::Lsm),
+        other => Err(invalid(format!(
+            "unknown --backend {other:?}: expected btree or lsm"
+        ))),
     }
 }
 

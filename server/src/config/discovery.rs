@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use varve_client::Config as ClientConfig;
+use varve_syntax::{parse_bool, parse_duration};
 use varve_tls::TlsFiles;
 
 use super::error::ConfigError;
-use super::values::{parse_bool, parse_duration};
 use super::warning::Warning;
 
 /// The flags, as clap reads them.

@@ -5,11 +5,12 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use varve_syntax::Url;
+
 use super::Config;
 use super::error::ConfigError;
 use super::flags::Flags;
 use super::gates::{Gate, Gates, name, named};
-use super::url::Url;
 use super::warning::Warning;
 
 /// How the members' contents are compared.

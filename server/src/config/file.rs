@@ -10,16 +10,16 @@ mod yaml;
 use std::collections::BTreeSet;
 
 use clap::CommandFactory;
-use settings::{CLIENT_ALLOWED_CN, CLIENT_SKIP_SAN, Setting};
+use varve_syntax::parse_bool;
 
 use super::argv::{self, Typed, reason};
 use super::environment::Environment;
 use super::error::ConfigError;
 use super::flags::Flags;
 use super::known::Refusal;
-use super::values::parse_bool;
 use super::warning::Warning;
 use super::{Run, build, known};
+use settings::{CLIENT_ALLOWED_CN, CLIENT_SKIP_SAN, Setting};
 
 /// Whether a flag still applies when a file is used: Varve's own flags, and two that etcd has no keys for.
 fn applies_with_file(flag: &str) -> bool {

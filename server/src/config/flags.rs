@@ -7,15 +7,15 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::{CommandFactory, FromArgMatches, Parser};
+use varve_state::CompatVersion;
+use varve_syntax::{parse_bool, parse_count, parse_days, parse_duration, parse_int, parse_uint};
 
 use super::choices::{ConsoleMode, cluster_is_new};
-use super::compat::CompatVersion;
 use super::discovery::DiscoveryFlags;
 use super::error::ConfigError;
 use super::gates::check_gates;
 use super::http_proxy::HttpProxyFlags;
-use super::url::UrlList;
-use super::values::{parse_bool, parse_count, parse_days, parse_duration, parse_int, parse_uint};
+use super::url_list::UrlList;
 
 /// Raw values of the command line and the environment.
 #[derive(Parser, Debug, Default)]

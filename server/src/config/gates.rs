@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use super::compat::CompatVersion;
-use super::values::parse_bool;
+use varve_state::CompatVersion;
+use varve_syntax::parse_bool;
 
 /// One switch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,7 +1,7 @@
 //! The reverse proxy for the v2 API (`--proxy`), as in etcd up to 3.5.
 use std::time::Duration;
 
-use super::values::parse_uint;
+use varve_syntax::parse_uint;
 
 /// The flags, as clap reads them. Times are in milliseconds; 0 is no limit.
 #[derive(clap::Args, Clone, Debug, Default)]

@@ -2,11 +2,11 @@
 
 use std::path::PathBuf;
 
+use varve_syntax::Url;
 use varve_tls::{CipherSuite, TlsFiles, TlsVersion};
 
 use super::error::ConfigError;
 use super::flags::Flags;
-use super::url::Url;
 use super::warning::Warning;
 
 /// What the flags ask for.

@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use clap::CommandFactory as _;
 
 use super::argv::{self, Typed, variable_of};
-use super::choices::EngineKind;
 use super::error::ConfigError;
 use super::flags::Flags;
 use super::known;
@@ -94,7 +93,7 @@ pub(super) fn read(
 /// Explains why a variable cannot be meant for the Varve flag of the same name.
 fn collision(flag: &str, value: &str, has_archive: bool) -> Option<String> {
     match flag {
-        "backend" => EngineKind::parse(value)
+        "backend" => super::choices::parse_engine(value)
             .err()
             .map(|error| error.to_string()),
         // A mistyped archive URL remains an error: ignoring it would leave the member without backups.

@@ -11,10 +11,9 @@ use varve_proto::raftpb::{Entry, Snapshot};
 use varve_raftnode::{
     Fatal, Node, PendingSnapshot, Published, Reconfigure, StateExport, StateMachine,
 };
-
-use crate::apply::Image;
-use crate::apply::request::{RequestKind, encode_request};
-use crate::apply::v2_store::V2View;
+use varve_state::apply::Image;
+use varve_state::apply::request::{RequestKind, encode_request};
+use varve_state::apply::v2_store::V2View;
 
 /// Passes a member's applied entries to the archive's [`Recorder`].
 #[derive(Clone)]
@@ -59,15 +58,6 @@ impl ArchiveTap {
             request_ids: Mutex::new(fastrand::Rng::with_seed(seed)),
         })
     }
-}
-
-/// What a replay needs in addition to the database.
-#[derive(serde::Deserialize)]
-pub(crate) struct ExtraState<'a> {
-    /// Decides which conf changes are rejected.
-    pub(crate) max_learners: usize,
-    #[serde(borrow)]
-    pub(crate) v2: &'a serde_json::value::RawValue,
 }
 
 struct MemberSource {

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use varve_proto::etcdserverpb::CompactionRequest;
 use varve_proto::prost::Message as _;
+use varve_rpc::Code;
+use varve_state::apply::request::RequestKind;
 
-use crate::apply::request::RequestKind;
 use crate::config::AutoCompaction;
 use crate::member::core::Core;
-use crate::rpc::Code;
 
 /// How often the revision mode looks.
 const REVISION_INTERVAL: Duration = Duration::from_mins(5);

@@ -15,11 +15,11 @@ use varve_proto::etcdserverpb::alarm_request::AlarmAction;
 use varve_proto::etcdserverpb::{AlarmRequest, AlarmType};
 use varve_proto::prost::Message as _;
 use varve_raftnode::membership::Member;
+use varve_rpc::Status;
+use varve_state::apply::request::RequestKind;
 
-use crate::apply::request::RequestKind;
 use crate::member::core::Core;
 use crate::peers::client::PeerError;
-use crate::rpc::Status;
 
 /// What a member is asked for, in Go's JSON.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

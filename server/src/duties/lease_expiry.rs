@@ -14,10 +14,10 @@ use tokio::task::JoinSet;
 use varve_mvcc::Lessor;
 use varve_proto::etcdserverpb::{LeaseCheckpoint, LeaseCheckpointRequest, LeaseRevokeRequest};
 use varve_proto::prost::Message as _;
+use varve_rpc::Code;
+use varve_state::apply::request::RequestKind;
 
-use crate::apply::request::RequestKind;
 use crate::member::core::Core;
-use crate::rpc::Code;
 
 /// How often expired leases are looked for.
 pub(crate) const INTERVAL: Duration = Duration::from_millis(500);

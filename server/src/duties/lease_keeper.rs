@@ -14,11 +14,11 @@ use varve_proto::etcdserverpb::{
 };
 use varve_proto::leasepb::{LeaseInternalRequest, LeaseInternalResponse};
 use varve_proto::prost::Message;
+use varve_rpc::{RpcError, Status};
 
 use crate::config::Gate;
 use crate::member::core::Core;
 use crate::member::reconfigure::RETRY;
-use crate::rpc::{RpcError, Status};
 
 /// How long this member may take to apply what is committed, before it answers for a lease.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(1);

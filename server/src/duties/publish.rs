@@ -8,14 +8,14 @@ use varve_proto::membershippb::{
 };
 use varve_proto::prost::Message as _;
 use varve_raftnode::membership::{Attributes, to_json};
+use varve_rpc::Status;
+use varve_state::apply::compat::publishes_through_v2;
+use varve_state::apply::request::{RequestKind, encode_request_of};
+use varve_state::auth::Identity;
 use varve_v2store::Request;
 
-use crate::apply::compat::publishes_through_v2;
-use crate::apply::request::{RequestKind, encode_request_of};
-use crate::auth::Identity;
 use crate::config::Config;
 use crate::member::core::Core;
-use crate::rpc::Status;
 
 /// Publishes this member's name and client URLs.
 pub(crate) async fn attributes(core: &Core) -> Result<(), Status> {

@@ -7,22 +7,22 @@
 //! Source: etcd `server/etcdserver/version/monitor.go`.
 //!
 //! # Not here
-//! The storage version, which each member changes for itself: `apply/stored_versions.rs`.
+//! The storage version, which each member changes for itself: `varve_state::apply::stored_versions`.
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use varve_proto::membershippb::DowngradeInfoSetRequest;
 use varve_proto::prost::Message as _;
+use varve_rpc::Status;
+use varve_state::apply::compat::{Minor, minor};
+use varve_state::apply::request::RequestKind;
 
 use self::decision::{Decision, Servers, decide, has_arrived};
-use crate::apply::compat::{Minor, minor};
-use crate::apply::request::RequestKind;
 use crate::config::CompatVersion;
 use crate::duties::publish;
 use crate::member::core::Core;
 use crate::member::remote;
-use crate::rpc::Status;
 
 pub(crate) mod decision;
 

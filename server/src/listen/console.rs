@@ -10,12 +10,12 @@ use http::{Request, Response};
 use tokio::sync::watch;
 use varve_client::{Client, InProcess};
 use varve_console::{Console, Options, SlowRequest, Source, Told};
+use varve_rpc::{HttpBody, HttpHandler, Peer};
 use varve_tls::TlsFiles;
 
 use super::http::{Operations, Probe, missing};
 use crate::config::{Access, Config, ConsoleMode, Url};
 use crate::observe::metrics::Metrics;
-use crate::rpc::{HttpBody, HttpHandler, Peer};
 
 /// What the console learns beside the services.
 struct Here<P> {

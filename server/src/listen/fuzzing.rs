@@ -7,15 +7,15 @@ use bytes::Bytes;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::watch;
 use varve_raftnode::ClusterProgress;
+use varve_rpc::{
+    ConnOptions, EncodedMessage, Endpoint, Peer, Reply, RequestCtx, RequestStream, ResponseSink,
+    Services, Status, Stream,
+};
 
 use super::gateway::Gateway;
 use super::http::{HttpListener, Listener, Operations, Probe, When};
 use crate::config::{Config, Environment, Parsed};
 use crate::observe::metrics::{Metrics, Sample};
-use crate::rpc::{
-    ConnOptions, EncodedMessage, Endpoint, Peer, Reply, RequestCtx, RequestStream, ResponseSink,
-    Services, Status, Stream,
-};
 
 /// Most bytes on their way in either direction.
 const BUFFER_BYTES: usize = 1 << 16;

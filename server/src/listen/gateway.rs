@@ -26,12 +26,12 @@ use futures_util::{Stream, StreamExt as _, stream};
 use http::{Method as HttpMethod, Request, Response, StatusCode};
 use http_body_util::BodyExt as _;
 use varve_proto::json::{self, Dialect};
-
-use crate::config::CompatVersion;
-use crate::rpc::{
+use varve_rpc::{
     Account, Budget, Code, HttpBody, HttpHandler, Kind, Peer, RequestCtx, RequestStream, Services,
     Status, call_stream, call_unary, discard, should_drain,
 };
+
+use crate::config::CompatVersion;
 use answer::Answer;
 use texts::Texts;
 

@@ -27,12 +27,13 @@ use http_body_util::{BodyExt as _, Full};
 use percent_encoding::percent_decode_str;
 use varve_console::Console;
 use varve_raftnode::ClusterProgress;
+use varve_rpc::{HttpBody, HttpHandler, Peer, ShortWay, discard, should_drain};
+use varve_syntax::split_host_port;
 
 use super::gateway;
 use super::v2::{self, V2Api};
-use crate::config::{CompatVersion, Config, split_host_port};
+use crate::config::{CompatVersion, Config};
 use crate::observe::metrics::{Metrics, Sample};
-use crate::rpc::{HttpBody, HttpHandler, Peer, ShortWay, discard, should_drain};
 use access::AccessControl;
 pub(crate) use times::When;
 
@@ -267,13 +268,28 @@ async fn get(method: &Method, answer: impl Future<Output = Response<Bytes>>) -> 
     }
 }
 
-/// The answer to a request for a profile; `None` to any other.
-pub(crate) async fn profile(uri: &http::Uri) -> Option<Response<Bytes>> {
-    let query = Query(uri.query().unwrap_or(""));
-    if !pprof::serves(uri.path()) {
-        return None;
+/// Adds `/debug/pprof` to another handler.
+pub(crate) struct WithProfiles<H>(pub(crate) H);
+
+impl<H: HttpHandler> HttpHandler for WithProfiles<H> {
+    fn handle(
+        &self,
+        request: Request<HttpBody>,
+        peer: Peer,
+    ) -> Pin<Box<dyn Future<Output = Response<HttpBody>> + Send + '_>> {
+        if !pprof::serves(request.uri().path()) {
+            return self.0.handle(request, peer);
+        }
+        let uri = request.uri().clone();
+        Box::pin(async move {
+            let response = pprof::answer(uri.path(), Query(uri.query().unwrap_or(""))).await;
+            response.map(|body| {
+                Full::new(body)
+                    .map_err(|never| match never {})
+                    .boxed_unsync()
+            })
+        })
     }
-    Some(pprof::answer(uri.path(), query).await)
 }
 
 /// The endpoints as one kind of listener shows them.

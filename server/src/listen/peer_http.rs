@@ -17,9 +17,9 @@ use varve_raftnode::{DirectSocket, Peers};
 pub(crate) use listener::{PeerListener, answer_early};
 
 use crate::member::core::Core;
-use crate::rpc::{
-    HttpBody, HttpHandler, Peer, Reply, RequestCtx, RequestStream, ResponseSink, Services, Status,
-    Unread, read_whole,
+use varve_rpc::{
+    BodyError, HttpBody, HttpHandler, Peer, Reply, RequestCtx, RequestStream, ResponseSink,
+    Services, Status, read_whole,
 };
 
 /// Longest request body taken; the longest one asks for a lease.
@@ -46,7 +46,7 @@ impl Services for NoServices {
 
 fn not_here(ctx: &RequestCtx) -> Status {
     let text = format!("{} is served on the client URLs", ctx.method.name());
-    Status::new(crate::rpc::Code::Unimplemented, text)
+    Status::new(varve_rpc::Code::Unimplemented, text)
 }
 
 /// What the peer URL answers before there is a member.
@@ -167,8 +167,8 @@ async fn read_body(body: HttpBody) -> Result<Bytes, Response<HttpBody>> {
     read_whole(body, MAX_BODY_BYTES)
         .await
         .map_err(|error| match error {
-            Unread::TooLarge => text(StatusCode::PAYLOAD_TOO_LARGE, "request body too large"),
-            Unread::Failed(_) => text(StatusCode::BAD_REQUEST, "error reading body"),
+            BodyError::TooLarge => text(StatusCode::PAYLOAD_TOO_LARGE, "request body too large"),
+            _ => text(StatusCode::BAD_REQUEST, "error reading body"),
         })
 }
 

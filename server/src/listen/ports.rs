@@ -9,13 +9,13 @@ use std::path::Path;
 use socket2::{Domain, Protocol, SockAddr, Socket, Type};
 use tokio::net::{TcpListener, UnixListener};
 use tokio::runtime::Handle;
+use varve_rpc::Port;
+use varve_state::StartError;
+use varve_telemetry::fd_limit;
 use varve_tls::{ServerTls, TlsError, TlsFiles};
 
 use super::peer_http::PeerListener;
 use crate::config::{Config, Scheme, Url};
-use crate::error::StartError;
-use crate::observe::metrics::fd_limit;
-use crate::rpc::Port;
 
 /// Pending connections the kernel keeps for a listener.
 const BACKLOG: i32 = 1024;

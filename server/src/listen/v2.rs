@@ -21,9 +21,9 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use http::{HeaderName, Method, Request, Response, StatusCode};
+use varve_rpc::{HttpBody, HttpHandler, Peer};
 
 use crate::member::core::Core;
-use crate::rpc::{HttpBody, HttpHandler, Peer};
 use answer::Answer;
 use auth::Users;
 use stats::LastLook;

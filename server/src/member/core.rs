@@ -14,23 +14,23 @@ use varve_proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType, alarm_requ
 use varve_proto::prost::Message as _;
 use varve_raftnode::membership::Member;
 use varve_raftnode::{Node, RequestIds};
+use varve_rpc::{Code, RpcError, Status};
+use varve_state::apply::downgrade::Downgrade;
+use varve_state::apply::quota::counted_bytes;
+use varve_state::apply::request::{RequestKind, encode_request_of, request_error};
+use varve_state::apply::stored_versions;
+use varve_state::apply::v2_store::V2View;
+use varve_state::apply::waiters::Waiters;
+use varve_state::apply::{Alarms, Applied, ClusterView};
+use varve_state::auth::{AuthStore, Identity, TokenProvider};
 
-use crate::apply::downgrade::Downgrade;
-use crate::apply::events::{LeaderElected, LeaderWatch};
-use crate::apply::quota::counted_bytes;
-use crate::apply::request::{RequestKind, encode_request_of, request_error};
-use crate::apply::stored_versions;
-use crate::apply::v2_store::V2View;
-use crate::apply::waiters::Waiters;
-use crate::apply::{Alarms, Applied, ClusterView};
-use crate::auth::{AuthStore, Identity, TokenProvider};
 use crate::config::{Config, Gate};
+use crate::member::events::{LeaderElected, LeaderWatch};
 use crate::member::reads;
 use crate::member::times::Times;
 use crate::observe::metrics::Metrics;
 use crate::peers::client::PeerClient;
 use crate::peers::links::MemberLinks;
-use crate::rpc::{Code, RpcError, Status};
 
 /// Committed entries that may wait to be applied before new requests are refused
 /// (etcd `server/etcdserver/v3_server.go`, maxGapBetweenApplyAndCommitIndex).

@@ -1,18 +1,29 @@
 //! Who a request comes from: by its token, or by the certificate of its connection.
 
 use std::sync::Arc;
+use std::sync::OnceLock;
 use std::time::Instant;
 
+use prometheus::IntCounter;
 use varve_proto::etcdserverpb::InternalAuthenticateRequest;
 use varve_proto::prost::Message as _;
+use varve_rpc::{GATEWAY, Kind, RequestCtx, RpcError, Status};
+use varve_state::apply::Applied;
+use varve_state::apply::access::Access;
+use varve_state::apply::request::RequestKind;
+use varve_state::auth::TokenOwner;
+use varve_state::auth::simple_token;
+use varve_state::auth::{AuthOutcome, Identity, TokenProvider, password};
 
-use crate::apply::Applied;
-use crate::apply::access::Access;
-use crate::apply::request::RequestKind;
-use crate::auth::simple_token;
-use crate::auth::{AuthOutcome, Identity, TokenProvider, password};
 use crate::member::core::Core;
-use crate::rpc::{GATEWAY, Kind, RequestCtx, RpcError, Status, TokenHolder};
+
+/// Values that are computed once for all calls with the same metadata.
+#[derive(Debug, Default)]
+pub(crate) struct MetadataCache {
+    token_owner: OnceLock<Arc<TokenOwner>>,
+    /// The request counter for the client's API version.
+    pub(crate) counter: OnceLock<IntCounter>,
+}
 
 impl Core {
     /// Who a request comes from. Nobody, while authentication is off.
@@ -29,7 +40,8 @@ impl Core {
             _ => Instant::now(),
         };
         // Most calls have a head, and with it a token, that an earlier one had.
-        let remembered = ctx.headers.holder.get();
+        let cache = ctx.headers.cache::<MetadataCache>();
+        let remembered = cache.token_owner.get();
         if let Some(identity) = remembered.and_then(|holder| self.identity_of(holder, now)) {
             return Ok(identity);
         }
@@ -41,7 +53,7 @@ impl Core {
                 return Err(RpcError::InvalidAuthToken.into());
             };
             // Another call with the same head may have been faster.
-            drop(ctx.headers.holder.set(holder));
+            drop(cache.token_owner.set(holder));
             return Ok(identity);
         }
         // With the gateway's metadata the certificate is the gateway's, not the user's.
@@ -55,14 +67,14 @@ impl Core {
     }
 
     /// Who holds a token, if it is good at that moment.
-    fn identity_of(&self, holder: &TokenHolder, now: Instant) -> Option<Identity> {
+    fn identity_of(&self, holder: &TokenOwner, now: Instant) -> Option<Identity> {
         Some(Identity {
             user: holder.user(now)?.clone(),
             revision: holder.revision().unwrap_or_else(|| self.auth().revision()),
         })
     }
 
-    async fn token_holder(&self, token: &str) -> Option<Arc<TokenHolder>> {
+    async fn token_holder(&self, token: &str) -> Option<Arc<TokenOwner>> {
         match self.tokens() {
             TokenProvider::Simple => {
                 let (prefix, index) = simple_token::parse(token)?;

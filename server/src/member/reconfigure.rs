@@ -12,12 +12,12 @@ use tokio::sync::{oneshot, watch};
 use varve_proto::raftpb::{ConfChange, ConfChangeType};
 use varve_raftnode::membership::{Cluster, Member, member_id, to_json};
 use varve_raftnode::{ClusterProgress, RequestError};
+use varve_rpc::{Code, RpcError, Status};
+use varve_state::apply::request::request_error;
 
 use super::remote;
-use crate::apply::request::request_error;
 use crate::config::Url;
 use crate::member::core::Core;
-use crate::rpc::{Code, RpcError, Status};
 
 /// How long a member must have been connected to count as healthy.
 const HEALTH_INTERVAL: Duration = Duration::from_secs(5);

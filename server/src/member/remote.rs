@@ -9,8 +9,8 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use serde::Deserialize;
 use varve_raftnode::membership::{Cluster, Member};
+use varve_syntax::{parse_bool, parse_digits};
 
-use crate::config::{parse_bool, parse_digits};
 use crate::peers::client::{Answer, PeerClient, PeerError};
 
 /// What `/version` answers.

@@ -2,11 +2,11 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use varve_rpc::Status;
+use varve_state::apply::Applied;
 use varve_v2store::{Code, Error, Event, Request};
 
 use super::core::Core;
-use crate::apply::Applied;
-use crate::rpc::Status;
 
 impl Core {
     /// Carries out a request of the v2 API: reads on this member's store, all others through the log.

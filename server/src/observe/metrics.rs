@@ -10,11 +10,7 @@
 //! 2. Recording never blocks, and takes no lock on the path of a request that is in time.
 
 mod archive;
-mod grpc;
 mod network;
-mod process;
-mod proxy;
-mod registrar;
 mod sample;
 mod series;
 mod since_37;
@@ -26,14 +22,10 @@ use prometheus::{Encoder as _, IntCounter, Registry, TextEncoder};
 use varve_backend::CommitStats;
 use varve_mvcc::CompactionStep;
 use varve_raftnode::{SnapshotWrite, WalWrite};
+use varve_telemetry::{GrpcMetrics, ProcessMetrics, Registrar, saturating};
 
 use crate::config::{CompatVersion, Config, MetricsLevel};
 use archive::Archive;
-use grpc::GrpcMetrics;
-use process::ProcessMetrics;
-pub(crate) use process::{fd_limit, resident_bytes};
-pub(crate) use proxy::ProxyMetrics;
-use registrar::Registrar;
 pub(crate) use sample::{AlarmSample, Sample, StoreSample};
 use series::{Disk, Server, Store};
 use since_37::Since37;
@@ -320,11 +312,6 @@ impl Metrics {
             .with_label_values(&[kind, name, status])
             .inc();
     }
-}
-
-/// A gauge's value; sizes beyond `i64` do not occur.
-fn saturating(value: u64) -> i64 {
-    i64::try_from(value).unwrap_or(i64::MAX)
 }
 
 #[expect(

@@ -23,9 +23,9 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use tokio::sync::mpsc;
+use varve_rpc::{Code, Method, RequestCtx};
 
 use crate::config::{CompatVersion, RATE_BASE, TracingConfig};
-use crate::rpc::{Code, Method, RequestCtx};
 use otlp::Span;
 use parent::Parent;
 use words::Words;

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use varve_archive::{ArchiveError, ArchiveThreads, Archiver, Local, Policy, Repository, Writer};
 use varve_raftnode::Node;
 use varve_raftnode::membership::Cluster;
+use varve_state::StartError;
+use varve_state::data_dir::DataDir;
 use varve_vfs::DynFs;
 
-use super::data_dir::DataDir;
 use crate::config::Config;
 use crate::duties::archive::ArchiveTap;
-use crate::error::StartError;
 use crate::observe::metrics::Metrics;
 
 /// The archive's settings, checked before the data directory is touched.

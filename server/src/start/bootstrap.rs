@@ -14,12 +14,15 @@ use varve_v2store::Store as V2Store;
 use varve_vfs::DynFs;
 use varve_wal::WalOptions;
 
-pub(crate) use crate::apply::engine::consistent_index;
-use crate::apply::{Database, stored_cluster};
-use crate::config::Config;
-use crate::error::StartError;
-use crate::start::data_dir::DataDir;
+use crate::config::{Config, FreelistKind};
 use crate::start::join::FirstStart;
+use varve_backend_btree::FreelistType;
+use varve_state::StartError;
+use varve_state::apply::stored_cluster;
+use varve_state::data_dir::DataDir;
+use varve_state::database::Database;
+use varve_state::database::EngineOptions;
+pub(crate) use varve_state::database::consistent_index;
 
 /// An opened data directory.
 pub(crate) struct Opened {
@@ -341,4 +344,21 @@ pub(crate) fn wal_options(config: &Config) -> WalOptions {
         unsafe_no_fsync: config.unsafe_no_fsync,
         ..WalOptions::default()
     }
+}
+
+/// The engine options that the flags select.
+pub(crate) fn engine_options(config: &Config) -> EngineOptions {
+    let mut options = EngineOptions::for_quota(config.quota_bytes().unwrap_or_default());
+    options.btree.freelist_type = match config.backend_freelist {
+        FreelistKind::Map => FreelistType::Map,
+        FreelistKind::Array => FreelistType::Array,
+    };
+    if config.memory_mlock {
+        // Locked memory is counted by the map's length, so the map must stay close to the file's size.
+        options.btree.initial_map_bytes = 0;
+        options.btree.lock_memory = true;
+    }
+    // A saved freelist is trusted without checking the pages, which is safe only if they were synced.
+    options.btree.sidecars = !config.unsafe_no_fsync;
+    options
 }

@@ -7,11 +7,11 @@ mod srv;
 mod v2;
 mod v3;
 
-use crate::config::{Config, Discovery, InitialCluster};
-use crate::error::StartError;
-use crate::peers::client::PeerClient;
+use varve_state::StartError;
 
 use super::join::{self, FirstStart};
+use crate::config::{Config, Discovery, InitialCluster};
+use crate::peers::client::PeerClient;
 use v2::V2Error;
 
 /// Finds the other members if need be, then checks the cluster against whoever answers.

@@ -8,19 +8,20 @@ use std::time::SystemTime;
 use varve_backend::{Backend, BackendOptions, Batch, Direction, Engine, KeyRange, MemoryEngine};
 use varve_mvcc::{StoreOptions, schema};
 use varve_raftnode::membership::Cluster;
+use varve_state::Seeded;
+use varve_state::StartError;
+use varve_state::apply::stored_cluster;
+use varve_state::data_dir::DataDir;
+use varve_state::database::{Database, EngineOptions};
 use varve_vfs::OpenOptions;
 
 use super::bootstrap::{self, Opening};
-use super::data_dir::DataDir;
 use super::release;
 use super::replica::{self, Stored};
-use crate::apply::engine::EngineOptions;
-use crate::apply::{Database, stored_cluster};
 use crate::config::{Config, EngineKind};
-use crate::error::StartError;
 use crate::observe::metrics::Metrics;
 use crate::peers::links::MemberLinks;
-use crate::seeded::Seeded;
+use crate::start::bootstrap::engine_options;
 use fs::DryRunFs;
 
 mod fs;
@@ -51,7 +52,7 @@ pub(crate) fn run(config: &mut Config, dir: &DataDir) -> Result<DryRun, StartErr
         source,
     })?;
     dir.prepare(&fs)?;
-    let mut database = Database::find(&fs, &dir.snap, config.engine, EngineOptions::of(config))?;
+    let mut database = Database::find(&fs, &dir.snap, config.engine, engine_options(config))?;
     database.options = EngineOptions::default();
     database.options.btree.read_only = true;
     database.options.btree.mmap = false;

@@ -8,11 +8,11 @@ use std::time::Duration;
 use tokio::sync::watch;
 use varve_proto::raftpb::Message;
 use varve_raftnode::{Node, PeerHost, ReceiveError, RequestError};
+use varve_state::apply::ClusterView;
+use varve_state::database::check_received;
 use varve_vfs::DynFs;
 
-use crate::apply::ClusterView;
-use crate::apply::engine::check_received;
-use crate::apply::events::Ending;
+use crate::member::events::Ending;
 use crate::observe::metrics::Metrics;
 
 /// Hands messages to the raft thread, and knows who was removed.

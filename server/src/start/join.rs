@@ -10,8 +10,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use varve_raftnode::membership::{Cluster, Member, cluster_id};
+use varve_state::apply::compat::minor;
 
-use crate::apply::compat::minor;
 use crate::config::{Config, Url};
 use crate::member::remote;
 use crate::peers::client::PeerClient;

@@ -9,16 +9,15 @@
 use std::time::{Duration, Instant};
 
 use varve_archive::{Archive, ArchiveError, Ownership, Repository, Target, Writer, format_time};
+use varve_state::StartError;
+use varve_state::data_dir::DataDir;
+use varve_state::data_dir::{STAGED, unusable};
+use varve_state::database::Database;
+use varve_state::{Identity, MemberPlace, ReplayError, RestoreOptions, restore_archive};
 use varve_vfs::DynFs;
 
-use super::data_dir::DataDir;
-use super::new_cluster::{Identity, MemberPlace, STAGED, unusable};
-use super::recovery::outcome::ReplayError;
-use super::recovery::{RestoreOptions, restore_archive};
-use crate::apply::Database;
-use crate::apply::engine::EngineOptions;
 use crate::config::{Config, EngineKind};
-use crate::error::StartError;
+use crate::start::bootstrap::engine_options;
 
 /// Clients may have seen revisions that were never archived. The bump keeps those from being reused.
 const REVISION_BUMP: i64 = 1_000_000_000;
@@ -55,7 +54,7 @@ pub(super) fn restore_if_empty(
         &config.initial_cluster_token,
     );
     let identity = identity.ok().filter(|_| config.discovery.is_none());
-    let member_id = identity.as_ref().map_or(0, |identity| identity.own_id);
+    let member_id = identity.as_ref().map_or(0, Identity::member_id);
     let member = Writer::new(0, member_id, &config.name, &config.initial_cluster_token);
     let (archive, ownership) = inspect(config, url, &member).map_err(|error| {
         refuse(&error, "Restart the member once the archive is readable; for a new archive, create its directory first.")
@@ -109,11 +108,9 @@ pub(super) fn restore_if_empty(
         "restoring the data directory from the archive"
     );
     let place = MemberPlace::new(dir.root.clone(), config.wal_dir.as_deref());
-    let options = RestoreOptions {
-        revision_bump: Some(REVISION_BUMP),
-        only_if_alone: true,
-        ..RestoreOptions::default()
-    };
+    let mut options = RestoreOptions::default();
+    options.revision_bump = Some(REVISION_BUMP);
+    options.only_if_alone = true;
     let mut reached_index = 0;
     let recovered = archive
         .plan(Target::Latest, Some(&history))
@@ -130,7 +127,7 @@ pub(super) fn restore_if_empty(
             )
         })?;
     if config.engine == Some(EngineKind::Lsm) {
-        let database = Database::find(fs, &dir.snap, None, EngineOptions::of(config))?;
+        let database = Database::find(fs, &dir.snap, None, engine_options(config))?;
         database.convert(EngineKind::Lsm, &mut |_| ())?;
     }
     for warning in &recovered.warnings {

@@ -6,11 +6,11 @@
 use varve_backend::Bucket;
 use varve_mvcc::schema;
 use varve_raftnode::membership::stored_version;
+use varve_state::StartError;
+use varve_state::apply::compat::{Minor, minor};
 
 use super::bootstrap::{Opened, consistent_index, v2_store};
-use crate::apply::compat::{Minor, minor};
 use crate::config::{CompatVersion, Config};
-use crate::error::StartError;
 
 /// What a cluster is at whose members have not all answered yet.
 const UNDECIDED: Minor = (3, 0);

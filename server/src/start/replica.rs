@@ -10,26 +10,27 @@ use varve_backend::{Backend, BackendOptions};
 use varve_mvcc::{Store, StoreOptions, schema};
 use varve_raftnode::membership::{Cluster, Member};
 use varve_raftnode::{Bootstrapped, Fatal};
-use varve_v2store::{Entry, Store as V2Store};
+use varve_state::Seeded;
+use varve_state::StartError;
+use varve_state::apply::compat::check_cluster_version;
+use varve_state::apply::downgrade::Downgrade;
+use varve_state::apply::stored_cluster;
+use varve_state::apply::stored_versions::Storage;
+use varve_state::apply::v2_store::{V2View, WallClock, has_user_data};
+use varve_state::apply::waiters::Waiters;
+use varve_state::apply::{Alarms, Applier, ApplierParts, ClusterView};
+use varve_state::auth::AuthStore;
+use varve_state::data_dir::DataDir;
+use varve_state::database::Database;
+use varve_v2store::Store as V2Store;
 
-use crate::apply::compat::check_cluster_version;
-use crate::apply::downgrade::Downgrade;
-use crate::apply::events::AppliedObserver;
-use crate::apply::stored_cluster;
-use crate::apply::stored_versions::Storage;
-use crate::apply::v2_store::{V2View, WallClock};
-use crate::apply::waiters::Waiters;
-use crate::apply::{Alarms, Applier, ApplierParts, ClusterView, Database};
-use crate::auth::AuthStore;
 use crate::config::{Config, EngineKind};
-use crate::error::StartError;
+use crate::member::events::AppliedObserver;
 use crate::observe::metrics::Metrics;
 use crate::peers::links::MemberLinks;
-use crate::seeded::Seeded;
 use crate::start::bootstrap::{
     Opened, consistent_index, continue_behind, recover_membership, v2_store,
 };
-use crate::start::data_dir::DataDir;
 
 /// A store and the log that goes with it.
 pub(crate) struct Stored {
@@ -128,15 +129,15 @@ pub(crate) fn assemble(
         alarms: alarms.clone(),
         auth: auth.clone(),
         waiters: Arc::clone(&waiters),
-        observer: Arc::new(AppliedObserver::new(
-            Arc::clone(metrics),
-            config.warning_apply_duration,
-        )),
+        observer: Box::new(AppliedObserver {
+            metrics: Arc::clone(metrics),
+            links,
+            slow: config.warning_apply_duration,
+        }),
         compat: config.compat,
-        lease_checkpoints: config.lease_checkpoints,
+        persist_lease_checkpoints: config.lease_checkpoints.persist,
         quota_bytes: config.quota_bytes(),
         durable_index,
-        links,
         database,
         seeded,
     })
@@ -163,12 +164,6 @@ fn refuse_v2_keys(config: &Config, v2: &V2Store) -> Result<(), StartError> {
          start it with --compat-version 3.5, and add --enable-v2 if you want to delete them",
         config.compat
     )))
-}
-
-/// Whether the v2 store holds more than the cluster's membership and version.
-pub(super) fn has_user_data(v2: &V2Store) -> bool {
-    let mut dirs = v2.entry("/").into_iter().flat_map(Entry::children);
-    dirs.any(|(name, dir)| *name != *"0" && dir.children().next().is_some())
 }
 
 fn bad_v2(error: &serde_json::Error) -> StartError {
@@ -236,6 +231,6 @@ fn tell_quota(quota_bytes: u64, engine: EngineKind) {
         EngineKind::Btree if quota_bytes > RECOMMENDED_MAXIMUM => tracing::warn!(
             "quota-backend-bytes {quota_bytes} is above the recommended maximum {RECOMMENDED_MAXIMUM}"
         ),
-        EngineKind::Btree => {}
+        _ => {}
     }
 }

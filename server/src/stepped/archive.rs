@@ -5,13 +5,13 @@ use std::sync::Arc;
 use varve_archive::{Archiver, Clock, Local, Policy, Repository, Writer};
 use varve_mvcc::Store;
 use varve_raftnode::{StateMachine, Transport};
+use varve_state::StartError;
+use varve_state::data_dir::DataDir;
 use varve_vfs::DynFs;
 
 use super::open::DATA_DIR;
 use super::{Member, Settings, V2Store};
 use crate::duties::archive::ArchiveTap;
-use crate::error::StartError;
-use crate::start::data_dir::DataDir;
 
 impl Member {
     /// Like [`Member::open`], with an archiver whose tasks the caller runs. `nonce` must differ for each start.

@@ -10,13 +10,13 @@ use varve_proto::etcdserverpb::{
     AuthUserRevokeRoleRequest,
 };
 use varve_proto::prost::Message as _;
+use varve_rpc::{Status, decode, undecodable};
+use varve_state::apply::FlatTxn;
+use varve_state::apply::access::Access;
+use varve_state::apply::request::RequestKind;
+use varve_state::auth::Identity;
 
 use super::Shared;
-use crate::apply::FlatTxn;
-use crate::apply::access::Access;
-use crate::apply::request::RequestKind;
-use crate::auth::Identity;
-use crate::rpc::{Status, decode, undecodable};
 
 /// The user, and the role, that may do everything.
 pub const ROOT: &str = "root";

@@ -17,17 +17,17 @@ use varve_proto::mvccpb::KeyValue;
 use varve_proto::prost::Message as _;
 use varve_proto::raftpb::{ConfChange, ConfChangeType};
 use varve_raftnode::membership::{Member as Peer, to_json};
+use varve_rpc::{RpcError, Status};
+use varve_state::apply::request::{RequestKind, encode_request_of, request_error};
+use varve_state::apply::{Applied, OpApplied, TxnApplied, range_options};
+use varve_state::auth::Identity;
 
 use super::Shared;
 use super::auth::{AuthRequest, ROOT};
-use crate::apply::request::{RequestKind, encode_request_of, request_error};
-use crate::apply::{Applied, OpApplied, TxnApplied, range_options};
-use crate::auth::Identity;
 use crate::duties::lease_expiry::{BATCH, checkpoint_request};
 use crate::duties::lease_keeper::NOT_PRIMARY;
 use crate::member::reads;
 use crate::member::reconfigure::promotion;
-use crate::rpc::{RpcError, Status};
 
 /// What a client may ask.
 #[derive(Clone, Debug, PartialEq)]

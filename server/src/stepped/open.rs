@@ -1,6 +1,7 @@
 //! Opening a stepped member: a server's start, without its threads.
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -9,25 +10,26 @@ use varve_backend_btree::BtreeOptions;
 use varve_backend_lsm::LsmOptions;
 use varve_mvcc::{Clock as _, ManualClock, Store, StoreOptions};
 use varve_raftnode::{NodeConfig, RequestIds, StateMachine, Stepper, Transport};
+use varve_state::Seeded;
+use varve_state::StartError;
+use varve_state::apply::v2_store::WallClock;
+use varve_state::data_dir::DataDir;
+use varve_state::database::Database;
+use varve_state::database::EngineOptions;
 use varve_v2store::Time;
 use varve_vfs::DynFs;
 use varve_wal::WalOptions;
 
 use super::publish::Publishing;
 use super::{Ear, Member, Shared, Told, V2Store};
-use crate::apply::Database;
-use crate::apply::engine::EngineOptions;
-use crate::apply::v2_store::WallClock;
 use crate::config::{CompatVersion, Config, EngineKind};
+use crate::config::{Environment, Parsed};
 use crate::duties::lease_expiry::Duty;
-use crate::error::StartError;
 use crate::observe::metrics::Metrics;
 use crate::peers::links::MemberLinks;
-use crate::seeded::Seeded;
+use crate::start::bootstrap::engine_options;
 use crate::start::bootstrap::{self, Opening, wal_options};
-use crate::start::data_dir::DataDir;
 use crate::start::join::FirstStart;
-use crate::start::recovery::replay::defaults;
 use crate::start::replica::{self, Replica, Stored, refuse_removed};
 use crate::start::store_failure::StoreFailure;
 use crate::start::{backend_options, node_config, store_options};
@@ -130,7 +132,7 @@ pub(super) fn open(
     let metrics = &defaults()?.1;
     let dir = DataDir::new(Path::new(DATA_DIR), None);
     dir.prepare(fs)?;
-    let options = EngineOptions::of(&config);
+    let options = engine_options(&config);
     let options = EngineOptions {
         btree: BtreeOptions {
             page_size: numbers.page_size,
@@ -270,4 +272,21 @@ fn store_options_of(
     };
     options.watch.queue_bytes = numbers.watch_queue_bytes;
     options
+}
+
+/// The configuration and metrics of a server without flags.
+fn defaults() -> Result<&'static (Config, Arc<Metrics>), StartError> {
+    static DEFAULTS: OnceLock<Result<(Config, Arc<Metrics>), String>> = OnceLock::new();
+    let defaults = DEFAULTS.get_or_init(|| {
+        match Config::parse(&[], &Environment::default()).map_err(|e| e.to_string())? {
+            Parsed::Run(run) => {
+                let metrics = Arc::new(Metrics::new(&run.config));
+                Ok((run.config, metrics))
+            }
+            Parsed::Print(text) => Err(text),
+        }
+    });
+    defaults
+        .as_ref()
+        .map_err(|error| StartError::Other(error.clone()))
 }

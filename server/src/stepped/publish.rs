@@ -3,12 +3,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::sync::oneshot;
+use varve_rpc::Status;
+use varve_state::apply::Applied;
 
 use super::Shared;
-use crate::apply::Applied;
 use crate::config::Config;
 use crate::duties::publish::attributes_entry;
-use crate::rpc::Status;
 
 /// Calls after which a proposal counts as lost.
 const PATIENCE: u32 = 4;

@@ -13,14 +13,14 @@ use varve_proto::etcdserverpb::{
 use varve_proto::prost::Message;
 use varve_raftnode::NoPeers;
 use varve_raftnode::membership::{Member as Peer, cluster_id};
+use varve_rpc::decode;
+use varve_state::apply::FlatTxn;
+use varve_state::apply::request::{RequestKind, encode_request};
 use varve_vfs::SimFs;
 
 use super::*;
 use crate::api::validate;
-use crate::apply::FlatTxn;
-use crate::apply::request::{RequestKind, encode_request};
 use crate::config::{CompatVersion, EngineKind};
-use crate::rpc::decode;
 
 const TICK_MS: u64 = 100;
 

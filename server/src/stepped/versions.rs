@@ -4,17 +4,17 @@ use std::sync::Arc;
 use varve_backend::View;
 use varve_proto::membershippb::{ClusterVersionSetRequest, DowngradeInfoSetRequest};
 use varve_proto::prost::Message as _;
+use varve_rpc::{RpcError, Status};
+use varve_state::apply::compat::{Minor, minor, one_below};
+use varve_state::apply::downgrade::Downgrade;
+use varve_state::apply::request::RequestKind;
+use varve_state::apply::stored_versions::storage_version;
 
 use super::Shared;
 use super::call::Look;
-use crate::apply::compat::{Minor, minor, one_below};
-use crate::apply::downgrade::Downgrade;
-use crate::apply::request::RequestKind;
-use crate::apply::stored_versions::storage_version;
 use crate::config::CompatVersion;
 use crate::duties::versions::decision::Servers;
 use crate::duties::versions::{Leader, downgrade_is_over, text, version_change};
-use crate::rpc::{RpcError, Status};
 
 /// Decides once, if the member leads.
 pub(super) fn look(shared: &Arc<Shared>, releases: Option<Vec<CompatVersion>>) -> Look {

@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result, anyhow, bail};
 use serde_json::{Value, json};
 use varve_archive::{Chain, HistorySummary, Keys, format_time};
-use varve_server::{Recovered, ReplayError, trial_restore};
+use varve_state::{Recovered, ReplayError, trial_restore};
 use varve_vfs::RealFs;
 
 use self::args::{ArchiveCommand, Location, Verify};

@@ -5,7 +5,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use clap::{Args, Parser, Subcommand};
 use clap_complete::Shell;
-use varve_server::{CompatVersion, Identity, InitialCluster, Url};
+use varve_state::{CompatVersion, Identity, InitialCluster};
+use varve_syntax::Url;
 
 use super::archive::args::{ArchiveCommand, Location, RecoveryTarget};
 use super::exit::bad_arguments;

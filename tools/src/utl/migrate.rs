@@ -16,7 +16,7 @@ use varve_backend::{Batch, Snapshot};
 use varve_mvcc::schema;
 use varve_proto::raftpb::EntryType;
 use varve_proto::versionpb::required_release;
-use varve_server::CompatVersion;
+use varve_state::CompatVersion;
 use varve_vfs::{DynFs, RealFs};
 use varve_wal::Wal;
 

@@ -2,7 +2,7 @@
 use anyhow::Result;
 use serde_json::json;
 use varve_archive::format_time;
-use varve_server::{MemberPlace, RestoreOptions, restore_archive};
+use varve_state::{MemberPlace, RestoreOptions, restore_archive};
 use varve_vfs::RealFs;
 
 use super::archive::{describe, with_advice};

@@ -1,6 +1,6 @@
 //! `snapshot restore`: a new cluster that begins with what a snapshot holds.
 use anyhow::Result;
-use varve_server::{Changes, MemberPlace, create};
+use varve_state::{Changes, MemberPlace, create};
 use varve_vfs::RealFs;
 
 use super::args::{Restore, one_file};

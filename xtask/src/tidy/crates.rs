@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::Breach;
 
 /// A crate's directory and the directories of those it may use. `None`: all of them.
-const EDGES: [(&str, Option<&[&str]>); 22] = [
+const EDGES: [(&str, Option<&[&str]>); 29] = [
     ("proto", Some(&[])),
     ("vfs", Some(&[])),
     ("wal", Some(&["proto", "vfs"])),
@@ -23,13 +23,62 @@ const EDGES: [(&str, Option<&[&str]>); 22] = [
     ("wire", Some(&[])),
     (
         "raftnode",
-        Some(&["raft", "wal", "snap", "vfs", "proto", "tls", "v2store"]),
+        Some(&[
+            "raft", "wal", "snap", "vfs", "proto", "rpc", "tls", "v2store",
+        ]),
     ),
     ("archive", Some(&["proto", "vfs", "wal"])),
-    ("client", Some(&["proto", "tls", "wire"])),
-    ("console", Some(&["client"])),
+    ("client", Some(&["proto", "rpc", "tls", "wire"])),
+    ("console", Some(&["client", "diagnosis"])),
+    ("rpc", Some(&["proto", "tls", "wire"])),
+    ("syntax", Some(&[])),
+    (
+        "state",
+        Some(&[
+            "archive",
+            "backend",
+            "backend-btree",
+            "backend-lsm",
+            "mvcc",
+            "proto",
+            "raftnode",
+            "syntax",
+            "tls",
+            "v2store",
+            "vfs",
+            "wal",
+        ]),
+    ),
+    ("telemetry", Some(&["proto"])),
+    (
+        "proxy",
+        Some(&["client", "proto", "rpc", "syntax", "telemetry", "tls"]),
+    ),
+    ("diagnosis", Some(&["proto"])),
+    ("manual", Some(&["server", "tools"])),
     ("server", None),
-    ("tools", None),
+    (
+        "tools",
+        Some(&[
+            "archive",
+            "backend",
+            "backend-btree",
+            "backend-lsm",
+            "client",
+            "console",
+            "diagnosis",
+            "mvcc",
+            "proto",
+            "raftnode",
+            "rpc",
+            "snap",
+            "state",
+            "syntax",
+            "v2store",
+            "vfs",
+            "wal",
+        ]),
+    ),
     ("benches", None),
     ("sim", None),
     ("testkit", Some(&[])),
@@ -38,8 +87,21 @@ const EDGES: [(&str, Option<&[&str]>); 22] = [
 
 /// Crates that may be asynchronous. `raftnode` may in its transport (see `sources`); `proto` has
 /// tonic behind a feature.
-const ASYNC: [&str; 10] = [
-    "server", "tools", "benches", "sim", "xtask", "raftnode", "tls", "client", "console", "archive",
+const ASYNC: [&str; 14] = [
+    "proxy",
+    "telemetry",
+    "state",
+    "rpc",
+    "server",
+    "tools",
+    "benches",
+    "sim",
+    "xtask",
+    "raftnode",
+    "tls",
+    "client",
+    "console",
+    "archive",
 ];
 
 /// Names, and beginnings of names, of crates that bring a runtime along.
@@ -47,8 +109,9 @@ const RUNTIMES: [&str; 6] = ["tokio", "hyper", "tonic", "axum", "async-", "futur
 
 /// Crates that use no packages of others but these. The consensus core and the v2 store build alone in seconds,
 /// and the messages that the core speaks must not take that away.
-const FEW: [(&str, &[&str]); 4] = [
+const FEW: [(&str, &[&str]); 5] = [
     ("raft", &["bytes"]),
+    ("syntax", &[]),
     ("proto", &["bytes", "prost"]),
     ("v2store", &["memchr", "thiserror"]),
     ("wire", &["bytes"]),

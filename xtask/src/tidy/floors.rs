@@ -5,10 +5,9 @@ use super::Breach;
 const ROOT: &str = "server/src/";
 
 /// The rooms of `server/src`, from the top floor down. Each may use those after it.
-const ROOMS: [&str; 23] = [
-    "commands", "proxy", "gateway", "reverse", "launch", "serve", "stepped", "api", "listen",
-    "start", "duties", "member", "apply", "auth", "peers", "observe", "fetch", "rpc", "error",
-    "config", "dns", "notify", "seeded",
+const ROOMS: [&str; 16] = [
+    "commands", "run", "v2_proxy", "launch", "serve", "stepped", "api", "listen", "start",
+    "duties", "member", "peers", "observe", "rpc", "config", "notify",
 ];
 
 pub(super) fn check(file: &str, text: &str) -> Vec<Breach> {

@@ -169,10 +169,10 @@ fn the_hash_is_sha_256() {
 fn a_room_of_the_server_uses_only_what_stands_below_it() {
     let lines =
         |file, text| -> Vec<usize> { floors::check(file, text).iter().map(|b| b.line).collect() };
-    let up = "use crate::apply::Applied;\nuse crate::member::core::Core;\n";
-    assert_eq!(lines("server/src/apply/txn.rs", up), [2]);
+    let up = "use crate::config::Config;\nuse crate::member::core::Core;\n";
+    assert_eq!(lines("server/src/peers/links.rs", up), [2]);
     assert_eq!(lines("server/src/duties/publish.rs", up), [0; 0]);
-    assert_eq!(lines("server/src/apply/txn/tests.rs", up), [0; 0]);
+    assert_eq!(lines("server/src/peers/links/tests.rs", up), [0; 0]);
     assert_eq!(lines("server/src/lib.rs", up), [0; 0]);
     assert_eq!(lines("server/src/attic.rs", ""), [0]);
     assert_eq!(lines("raft/src/apply.rs", up), [0; 0]);

@@ -15,9 +15,9 @@ use bytes::BytesMut;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
+use varve_rpc::KeepaliveTimer;
 use varve_wire::{Connection, Due, Event, Head, Keepalive, Options, Reason, StreamId};
 
-use super::alive::Alive;
 use super::call::{Call, State};
 use super::inbox::Inbox;
 use crate::rpc::status::Status;
@@ -63,7 +63,7 @@ pub(super) struct Task<S> {
     /// Calls to look at. Empty between two rounds, like the next one: only their memory stays.
     calls: Vec<Arc<Call>>,
     callers: Vec<Waker>,
-    alive: Option<Alive>,
+    alive: Option<KeepaliveTimer>,
     heard: Instant,
     /// Told when the server has said how it wants to be spoken to.
     greeted: Option<oneshot::Sender<()>>,
@@ -96,7 +96,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Task<S> {
             waiting: VecDeque::new(),
             calls: Vec::new(),
             callers: Vec::new(),
-            alive: keepalive.map(Alive::new),
+            alive: keepalive.map(KeepaliveTimer::new),
             heard: Instant::now(),
             greeted: Some(greeted),
             why: "the connection is closed".to_owned(),

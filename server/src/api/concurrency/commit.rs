@@ -5,15 +5,15 @@ use varve_proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
 use varve_proto::etcdserverpb::request_op::Request;
 use varve_proto::etcdserverpb::{Compare, RequestOp, TxnRequest};
 use varve_proto::prost::Message as _;
+use varve_rpc::{Status, undecodable};
+use varve_state::apply::quota;
+use varve_state::apply::request::RequestKind;
+use varve_state::apply::{Applied, FlatTxn, TxnApplied};
+use varve_state::auth::Identity;
 
 use crate::api::kv::unexpected;
 use crate::api::validate;
-use crate::apply::quota;
-use crate::apply::request::RequestKind;
-use crate::apply::{Applied, FlatTxn, TxnApplied};
-use crate::auth::Identity;
 use crate::member::core::Core;
-use crate::rpc::{Status, undecodable};
 
 /// A key, and the revision that created it; 0 for a key that does not exist. Ordered by age.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -8,14 +8,14 @@ use tokio::sync::oneshot;
 use varve_mvcc::{RangeOptions, SortOrder, SortTarget, prefix_end};
 use varve_proto::etcdserverpb::request_op::Request;
 use varve_proto::etcdserverpb::{DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest};
+use varve_rpc::{RpcError, Status};
+use varve_state::apply::{OpApplied, quota};
+use varve_state::auth::{Access, Identity};
 
 use super::commit::{Place, if_unchanged};
 use super::queue::{Queues, Turn};
 use crate::api::lease;
-use crate::apply::{OpApplied, quota};
-use crate::auth::{Access, Identity};
 use crate::member::core::Core;
-use crate::rpc::{RpcError, Status};
 
 /// Time to live, in seconds, of the lease of a caller who brings none. Nobody renews it.
 const LEASE_TTL_SECONDS: i64 = 60;

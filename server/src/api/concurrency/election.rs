@@ -12,6 +12,8 @@ use varve_proto::v3electionpb::{
     CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
     ProclaimResponse, ResignRequest, ResignResponse,
 };
+use varve_rpc::{EncodedMessage, RequestCtx, Status};
+use varve_state::auth::Identity;
 
 use super::commit::{Place, if_unchanged};
 use super::contender::{Contender, prefix, session};
@@ -19,9 +21,7 @@ use super::events::Events;
 use super::queue::Queues;
 use crate::api::outbound::Outbound;
 use crate::api::{header, kv};
-use crate::auth::Identity;
 use crate::member::core::Core;
-use crate::rpc::{EncodedMessage, RequestCtx, Status};
 
 /// Waits until the caller leads.
 pub(super) async fn campaign(

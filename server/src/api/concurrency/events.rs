@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use tokio::sync::Notify;
 use varve_mvcc::{Event, WatchItem, WatchOptions, WatchStream};
+use varve_rpc::{RpcError, Status};
 
 use crate::member::core::Core;
-use crate::rpc::{RpcError, Status};
 
 /// Gives out the events of one watcher.
 pub(super) struct Events {

@@ -6,15 +6,15 @@ use bytes::Bytes;
 use varve_proto::etcdserverpb::DeleteRangeRequest;
 use varve_proto::prost::Message as _;
 use varve_proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
+use varve_rpc::{EncodedMessage, RequestCtx, Status};
+use varve_state::apply::Applied;
+use varve_state::apply::request::RequestKind;
 
 use super::contender::{Contender, session};
 use super::queue::Queues;
 use crate::api::kv::unexpected;
 use crate::api::{header, validate};
-use crate::apply::Applied;
-use crate::apply::request::RequestKind;
 use crate::member::core::Core;
-use crate::rpc::{EncodedMessage, RequestCtx, Status};
 
 /// Waits until the caller owns the name.
 pub(super) async fn lock(

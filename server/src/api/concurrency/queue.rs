@@ -21,11 +21,11 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OnceCell};
 use varve_mvcc::{RangeOptions, WatchOptions, WatchStream};
+use varve_rpc::Status;
 
 use super::commit::Place;
 use crate::api::blocking::blocking;
 use crate::member::core::Core;
-use crate::rpc::Status;
 use line::Line;
 pub(super) use line::Turn;
 

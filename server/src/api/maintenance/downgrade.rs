@@ -6,12 +6,12 @@ use varve_proto::etcdserverpb::downgrade_request::DowngradeAction;
 use varve_proto::etcdserverpb::{DowngradeRequest, DowngradeResponse};
 use varve_proto::membershippb::DowngradeInfoSetRequest;
 use varve_proto::prost::Message as _;
+use varve_rpc::{EncodedMessage, RpcError, Status};
+use varve_state::apply::compat::{Minor, minor, one_below};
+use varve_state::apply::request::RequestKind;
 
 use crate::api::header;
-use crate::apply::compat::{Minor, minor, one_below};
-use crate::apply::request::RequestKind;
 use crate::member::core::Core;
-use crate::rpc::{EncodedMessage, RpcError, Status};
 
 /// Validates, begins or ends a downgrade.
 pub(in crate::api) async fn downgrade(

@@ -6,11 +6,11 @@ use std::time::Instant;
 use bytes::{Bytes, BytesMut};
 use sha2::{Digest as _, Sha256};
 use varve_proto::etcdserverpb::SnapshotResponse;
+use varve_rpc::{EncodedMessage, SinkClosed, Status};
 
 use crate::api::blocking::blocking;
 use crate::api::outbound::Outbound;
 use crate::member::core::Core;
-use crate::rpc::{EncodedMessage, SinkClosed, Status};
 
 /// Bytes of one blob, as etcd sends them.
 const BLOB_BYTES: usize = 32 * 1024;

@@ -12,9 +12,8 @@ use std::collections::{BTreeMap, HashSet};
 use std::ops::Bound;
 
 use bytes::Bytes;
-
-use crate::apply::{FlatTxn, Op};
-use crate::rpc::RpcError;
+use varve_rpc::RpcError;
+use varve_state::apply::{FlatTxn, Op};
 
 /// What a list of operations writes.
 #[derive(Default)]

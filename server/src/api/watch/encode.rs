@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use varve_proto::wire;
+use varve_rpc::{EncodedMessage, MessageBuilder};
 
 use crate::api::header::{header_len, put_header};
 use crate::member::core::Header;
-use crate::rpc::{EncodedMessage, MessageBuilder};
 
 /// Field number of the events.
 const EVENTS: u32 = 11;

@@ -1,8 +1,9 @@
 //! Settings that would fail at startup or behave differently than in etcd.
 use std::net::UdpSocket;
 
+use varve_state::auth::TokenProvider;
+
 use super::report::Report;
-use crate::auth::TokenProvider;
 use crate::config::{CompatVersion, Config, ConsoleMode, EngineKind, Gate, Scheme, Url, Warning};
 
 pub(super) fn listen_urls(config: &Config) -> impl Iterator<Item = &Url> {

@@ -6,12 +6,12 @@ use std::time::Duration;
 use tracing::field::Field;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
+use varve_state::StartError;
+use varve_state::data_dir::DataDir;
 use varve_vfs::RealFs;
 
 use super::report::Report;
 use crate::config::Config;
-use crate::error::StartError;
-use crate::start::data_dir::DataDir;
 use crate::start::dry_run::{self, DryRun};
 
 /// A running member may be halfway through a write or purge, so a failure must repeat to count.

@@ -5,10 +5,10 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use varve_raftnode::PeerTimings;
 use varve_raftnode::membership::{Cluster, Member};
+use varve_state::apply::compat::minor;
 use varve_tls::TlsFiles;
 
 use super::report::Report;
-use crate::apply::compat::minor;
 use crate::config::{Config, EngineKind};
 use crate::member::remote::{fetch_versions, parse_cluster};
 use crate::peers::client::PeerClient;

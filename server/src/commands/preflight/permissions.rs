@@ -5,12 +5,12 @@ use std::path::Path;
 
 use rustix::fs::{Access, AtFlags, CWD, accessat, statvfs};
 use rustix::process::geteuid;
+use varve_state::data_dir::DataDir;
 use varve_vfs::parent_dir;
 
 use super::configuration::{is_unix, listen_urls};
 use super::report::Report;
 use crate::config::{Config, LogOutput};
-use crate::start::data_dir::DataDir;
 
 /// Room for the current and the next WAL segment.
 const MIN_FREE_BYTES: u64 = 128 << 20;

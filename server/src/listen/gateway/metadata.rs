@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use tokio::time::Instant;
-
-use crate::rpc::{Account, Code, GATEWAY, Method, Peer, RequestCtx, Status, timeout};
+use varve_rpc::{Account, Code, GATEWAY, Method, Peer, RequestCtx, Status, timeout};
 
 /// Headers that begin so are metadata without it.
 const PREFIX: &str = "grpc-metadata-";

@@ -1,6 +1,6 @@
 //! From a path to its method: the `google.api.http` options of etcd's services.
 
-use crate::rpc::Method;
+use varve_rpc::Method;
 
 /// The part of a path behind the gateway's prefix. The older prefix means the same.
 pub(super) fn rest(path: &str) -> Option<&str> {

@@ -3,8 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use futures_util::{Stream, StreamExt as _};
 use varve_proto::json::{self, Dialect, JsonError, Message, Scanner};
-
-use crate::rpc::{Code, Status, discard};
+use varve_rpc::{Code, Status, discard};
 
 /// Bytes of JSON that a byte of a message may take. Bytes take four thirds of their length, and some blanks are fine.
 const BLOWN_UP: usize = 2;

@@ -23,9 +23,9 @@ use http_body_util::{BodyExt as _, Full};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::mpsc;
+use varve_rpc::HttpBody;
 
 use super::answer::Answer;
-use crate::rpc::HttpBody;
 use frame::Frame;
 
 /// What RFC 6455 has servers append to the client's key.

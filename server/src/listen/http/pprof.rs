@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Response, StatusCode};
+use varve_telemetry::profile::{cpu, heap};
 
 use super::{Query, response};
-use crate::observe::profile::{cpu, heap};
 
 /// Time of a profile for which none is asked, in seconds: Go's.
 const SECONDS: u64 = 30;

@@ -4,9 +4,9 @@ use bytes::Bytes;
 use http::{Response, StatusCode};
 use serde_json::{Map, Value, json};
 use varve_raftnode::MemberProgress;
+use varve_telemetry::{fd_limit, resident_bytes};
 
 use super::{Probe, response};
-use crate::observe::metrics::{fd_limit, resident_bytes};
 
 /// Answers in etcd's shape: one variable a line, in the order of their names.
 pub(super) async fn vars<P: Probe>(probe: &P) -> Response<Bytes> {

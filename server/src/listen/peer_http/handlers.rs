@@ -9,12 +9,12 @@ use varve_proto::etcdserverpb::{
 use varve_proto::leasepb::{LeaseInternalRequest, LeaseInternalResponse};
 use varve_proto::prost::Message as _;
 use varve_raftnode::membership::{Member, to_json};
+use varve_rpc::{HttpBody, RpcError, Status};
+use varve_syntax::parse_digits;
 
 use super::{PeerHttp, answer, json, read_body, text, wrong_method};
-use crate::config::parse_digits;
 use crate::duties::corruption::{HashAnswer, HashRequest, hash};
 use crate::duties::lease_keeper::{APPLY_LAGS, NOT_FOUND, NOT_PRIMARY};
-use crate::rpc::{HttpBody, RpcError, Status};
 
 impl PeerHttp {
     /// Answered from what this member knows, without asking another.

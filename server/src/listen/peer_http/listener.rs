@@ -9,9 +9,9 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::sync::watch;
 use varve_raftnode::DirectIo;
+use varve_rpc::{ConnOptions, Endpoint, Port, Serving, Stream};
 
 use super::{NoServices, NothingYet, PeerHttp};
-use crate::rpc::{ConnOptions, Endpoint, Port, Serving, Stream};
 
 /// How long connections may go on once the server stops.
 const DRAIN: Duration = Duration::from_millis(100);

@@ -8,9 +8,8 @@ use http_body_util::{BodyExt as _, Full};
 use httpdate::HttpDate;
 use serde::Serialize;
 use varve_raftnode::membership::to_json;
+use varve_rpc::{HttpBody, LongPoll};
 use varve_v2store::Error;
-
-use crate::rpc::{HttpBody, Rests};
 
 const JSON: &str = "application/json";
 const TEXT: &str = "text/plain; charset=utf-8";
@@ -163,7 +162,7 @@ impl Answer {
         let mut response = Response::new(body);
         *response.status_mut() = answer.status;
         if rests {
-            response.extensions_mut().insert(Rests);
+            response.extensions_mut().insert(LongPoll);
         }
         for (name, value) in answer.headers {
             // Names and numbers of our own, and paths that a URI could hold.

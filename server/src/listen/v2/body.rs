@@ -1,9 +1,9 @@
 //! Bodies of requests.
 use bytes::Bytes;
 use http::{HeaderMap, Method, StatusCode, header};
+use varve_rpc::{BodyError, HttpBody, read_whole};
 
 use super::answer::Answer;
-use crate::rpc::{HttpBody, Unread, read_whole};
 
 /// Reads a body of at most `limit_bytes`.
 pub(super) async fn read(body: HttpBody, limit_bytes: usize) -> Result<Bytes, Answer> {
@@ -11,9 +11,9 @@ pub(super) async fn read(body: HttpBody, limit_bytes: usize) -> Result<Bytes, An
         Ok(body) => Ok(body),
         Err(error) => {
             let status = match error {
-                Unread::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+                BodyError::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
                 // Nobody is there to read it.
-                Unread::Failed(_) => StatusCode::BAD_REQUEST,
+                _ => StatusCode::BAD_REQUEST,
             };
             Err(Answer::text(status, &format!("{error}\n")))
         }

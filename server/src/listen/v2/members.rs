@@ -2,11 +2,12 @@
 use http::{Method, StatusCode};
 use serde::{Deserialize, Serialize};
 use varve_raftnode::membership::Member;
+use varve_rpc::{RpcError, Status};
+use varve_syntax::parse_digits;
 
 use super::answer::Answer;
 use super::{Asked, CLUSTER_ID, V2Api, body};
-use crate::config::{Url, parse_digits};
-use crate::rpc::{RpcError, Status};
+use crate::config::Url;
 
 /// A member as the API shows it.
 #[derive(Serialize)]

@@ -9,10 +9,10 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use http_body::{Body, Frame};
 use http_body_util::BodyExt as _;
+use varve_rpc::HttpBody;
 use varve_v2store::{KEYS, Watcher};
 
 use crate::member::core::Core;
-use crate::rpc::HttpBody;
 
 struct Events {
     watcher: Watcher,

@@ -4,8 +4,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use prometheus::{IntCounter, IntGauge};
 use varve_archive::Health;
-
-use super::registrar::Registrar;
+use varve_telemetry::Registrar;
 
 #[derive(Debug)]
 pub(super) struct Archive {

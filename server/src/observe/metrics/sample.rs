@@ -1,6 +1,6 @@
 //! What is read from the member's parts when somebody scrapes.
 
-use crate::rpc::BudgetFigures;
+use varve_rpc::BudgetStats;
 
 /// State of the whole member at one scrape.
 #[derive(Clone, Debug, Default)]
@@ -20,7 +20,7 @@ pub(crate) struct Sample {
     /// What the peer transport counted.
     pub(crate) peers: varve_raftnode::PeerFigures,
     /// What is in flight to and from clients.
-    pub(crate) clients: BudgetFigures,
+    pub(crate) clients: BudgetStats,
     pub(crate) store: StoreSample,
 }
 

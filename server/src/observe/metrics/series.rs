@@ -4,8 +4,8 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
+use varve_telemetry::Registrar;
 
-use super::registrar::Registrar;
 use super::sample::{Sample, StoreSample};
 use super::saturating;
 use crate::config::{CompatVersion, Config};

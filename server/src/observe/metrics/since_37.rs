@@ -4,8 +4,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use prometheus::{Histogram, HistogramVec};
-
-use super::registrar::Registrar;
+use varve_telemetry::Registrar;
 
 const LATENCY: (f64, f64, usize) = (0.001, 2.0, 14);
 

@@ -1,6 +1,7 @@
+use varve_rpc::{Code, Method};
+
 use super::*;
 use crate::config::{Environment, Parsed};
-use crate::rpc::{Code, Method};
 
 fn metrics(args: &[&str]) -> Metrics {
     let args: Vec<String> = args.iter().map(|a| (*a).to_owned()).collect();
@@ -251,7 +252,7 @@ fn methods_and_codes_are_indexed_by_their_place_in_their_lists() {
     for (at, method) in Method::ALL.iter().enumerate() {
         assert_eq!(*method as usize, at);
     }
-    for (at, code) in grpc::CODES.iter().enumerate() {
+    for (at, code) in Code::ALL.iter().enumerate() {
         assert_eq!(*code as usize, at);
     }
 }

@@ -9,9 +9,9 @@ use varve_proto::etcdserverpb::{
     RangeRequest, RequestOp, TxnRequest,
 };
 use varve_proto::prost::Message as _;
+use varve_rpc::Method;
 
 use super::otlp::KeyValue;
-use crate::rpc::Method;
 
 /// Name and attributes of the operation that a call asks for; none for calls without such a span, and for messages that
 /// cannot be read.

@@ -1,8 +1,8 @@
 use http::HeaderMap;
+use varve_rpc::{Budget, Method, Peer};
 
 use super::otlp::KeyValue;
 use super::*;
-use crate::rpc::{Budget, Method, Peer};
 
 fn tracer(sampling_rate: u32) -> (Tracer, mpsc::Receiver<Span>) {
     let (spans, waiting) = mpsc::channel(QUEUE);

@@ -4,8 +4,9 @@
 
 use std::net::SocketAddr;
 
+use varve_rpc::{Code, RequestCtx};
+
 use super::otlp::KeyValue;
-use crate::rpc::{Code, RequestCtx};
 
 /// Which words are used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

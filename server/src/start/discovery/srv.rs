@@ -4,8 +4,9 @@
 //! Source: `GetCluster` in etcd's `client/pkg/srv/srv.go`.
 use std::net::SocketAddr;
 
+use varve_rpc::dns::{self, Target};
+
 use crate::config::{Config, InitialCluster, Scheme, Url};
-use crate::dns::{self, Target};
 
 const SERVICE: &str = "etcd-server";
 
@@ -119,12 +120,7 @@ mod tests {
 
     #[test]
     fn others_get_numbers() {
-        let target = |host: &str| Target {
-            host: host.to_owned(),
-            port: 2380,
-            priority: 0,
-            weight: 0,
-        };
+        let target = |host: &str| Target::new(host, 2380);
         let found = [
             ("https", target("a"), false),
             ("http", target("b"), true),

@@ -8,11 +8,11 @@ use bytes::Bytes;
 use http::{Method, Request, header};
 use http_body_util::Full;
 use serde::Deserialize;
+use varve_rpc::fetch::{Dialing, Fetcher};
 use varve_tls::TlsFiles;
 
 use super::registry::{Patience, Registration, Registry, parse_size};
 use crate::config::InitialCluster;
-use crate::fetch::{Dialing, Fetcher};
 
 /// How long an answer may take that does not wait for somebody.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);

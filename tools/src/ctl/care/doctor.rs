@@ -6,7 +6,7 @@ mod space;
 
 use clap::Args;
 use varve_client::proto::etcdserverpb::AlarmRequest;
-use varve_console::diagnosis::{Examined, Finding, diagnose};
+use varve_diagnosis::{Examined, Finding, diagnose};
 
 use super::survey;
 use crate::ctl::context::Context;

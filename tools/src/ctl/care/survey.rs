@@ -6,7 +6,7 @@ use varve_client::Client;
 use varve_client::proto::etcdserverpb::{
     Member, MemberListRequest, RangeRequest, StatusRequest, StatusResponse,
 };
-use varve_console::{Metrics, name_of};
+use varve_diagnosis::{Metrics, name_of};
 
 use crate::ctl::context::{Context, checked};
 use crate::ctl::failure::{Failure, words};

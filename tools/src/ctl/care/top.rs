@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use varve_client::Client;
-use varve_console::Metrics;
+use varve_diagnosis::Metrics;
 
 use super::survey::{self, Seen};
 use crate::ctl::context::Context;

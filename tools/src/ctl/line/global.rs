@@ -181,7 +181,8 @@ impl Global {
         if self.discovery_srv.is_empty() {
             return Ok(());
         }
-        let found = varve_server::client_urls(&self.discovery_srv, &self.discovery_srv_name).await;
+        let found =
+            varve_rpc::dns::client_urls(&self.discovery_srv, &self.discovery_srv_name).await;
         let mut found = found.map_err(|error| Failure::new(Exit::Error, error))?;
         if !self.insecure_discovery {
             found.retain(|url| url.starts_with("https://"));

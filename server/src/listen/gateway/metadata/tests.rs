@@ -1,7 +1,8 @@
 use std::time::Duration;
 
+use varve_rpc::Budget;
+
 use super::*;
-use crate::rpc::Budget;
 
 fn headers(fields: &[(&'static str, &'static str)]) -> HeaderMap {
     let mut headers = HeaderMap::new();

@@ -2,11 +2,11 @@ use std::time::Duration;
 
 use tokio::io::DuplexStream;
 use varve_proto::json::Dialect;
+use varve_rpc::Status;
 
 use super::frame::tests::masked;
 use super::*;
 use crate::listen::gateway::answer;
-use crate::rpc::Status;
 
 #[test]
 fn the_key_is_accepted_as_in_the_rfc() {

@@ -9,13 +9,13 @@ use http::StatusCode;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use varve_raftnode::membership::to_json;
+use varve_state::auth::password;
 use varve_v2store::{Code, Entry, Error, Event, Request};
 
 use super::error::AuthError;
 use super::merge;
 use super::records::{GUEST, ROOT, Role, User};
 use super::verified::Verified;
-use crate::auth::password;
 use crate::member::core::Core;
 
 const DIR: &str = "/2";

@@ -1,7 +1,7 @@
 //! When the certificates end that servers show.
 use std::time::SystemTime;
 
-use varve_console::diagnosis::Finding;
+use varve_diagnosis::Finding;
 use x509_parser::parse_x509_certificate;
 
 use super::report::Report;

@@ -1,7 +1,7 @@
 //! Whether the members' clocks agree with this machine's.
 use std::time::Duration;
 
-use varve_console::diagnosis::Finding;
+use varve_diagnosis::Finding;
 
 use super::report::Report;
 use crate::ctl::care::survey::Seen;

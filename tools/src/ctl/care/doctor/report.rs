@@ -1,7 +1,7 @@
 //! Findings, the good ones, too: who reads them wants to know what was looked at.
 use std::io::IsTerminal as _;
 
-use varve_console::diagnosis::{Finding, Weight};
+use varve_diagnosis::{Finding, Weight};
 
 use crate::console::terminal_shows_colours;
 use crate::ctl::failure::Failure;

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use varve_client::proto::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
 use varve_client::proto::etcdserverpb::{request_op::Request, response_op::Response};
 use varve_client::{Client, Error, range_prefix};
-use varve_console::diagnosis::Finding;
+use varve_diagnosis::Finding;
 
 use super::report::Report;
 use crate::go_text::go_quoted;

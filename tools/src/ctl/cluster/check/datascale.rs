@@ -1,5 +1,5 @@
 //! `check datascale`: the memory that a server takes for many keys.
-use varve_console::Metrics;
+use varve_diagnosis::Metrics;
 
 use super::load::{self, Plan};
 use super::{Common, Size};

@@ -1,7 +1,7 @@
 use std::time::SystemTime;
 
 use varve_client::proto::etcdserverpb::{Member, StatusResponse};
-use varve_console::Metrics;
+use varve_diagnosis::Metrics;
 
 use super::*;
 use crate::ctl::http::Reply;

@@ -1,0 +1,11 @@
+//! The rules that judge a cluster's health, shared by `varvectl doctor` and the web console.
+//!
+//! [`diagnose`] turns the members' status responses and [`Metrics`] into [`Finding`]s. The crate does no I/O.
+#![forbid(unsafe_code)]
+
+mod metrics;
+mod rules;
+pub mod units;
+
+pub use metrics::Metrics;
+pub use rules::{Examined, Finding, Weight, diagnose, name_of};

@@ -1,0 +1,126 @@
+//! What is wrong with a cluster, and what to do about it: for the console's first page and for `varvectl doctor`.
+mod alarms;
+mod members;
+mod storage;
+
+use varve_proto::etcdserverpb::{AlarmMember, Member, StatusResponse};
+
+use super::metrics::Metrics;
+
+/// A member, and what it says of itself.
+#[derive(Clone, Copy, Debug)]
+pub struct Examined<'a> {
+    /// What the cluster knows of it.
+    pub member: &'a Member,
+    /// Its answer, or why there is none.
+    pub status: Result<&'a StatusResponse, &'a str>,
+    /// What it measures, where somebody has asked.
+    pub metrics: Option<&'a Metrics>,
+}
+
+impl Examined<'_> {
+    fn name(&self) -> String {
+        name_of(self.member)
+    }
+}
+
+/// What people call a member: its name, or its ID before it has told one.
+pub fn name_of(member: &Member) -> String {
+    match member.name.as_str() {
+        "" => format!("{:x}", member.id),
+        name => name.to_owned(),
+    }
+}
+
+/// How much it matters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Weight {
+    /// Something has to be done.
+    Bad,
+    /// Worth knowing.
+    Note,
+    /// As it should be.
+    Good,
+}
+
+/// One thing that was found out.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finding {
+    /// How much it matters.
+    pub weight: Weight,
+    /// What there is, without a full stop.
+    pub what: String,
+    /// What it means; may be empty.
+    pub why: String,
+    /// What to do, one step after another. Those that begin with `varvectl` are commands.
+    pub steps: Vec<String>,
+    /// The alarm that can be cleared once that is done.
+    pub alarm: Option<AlarmMember>,
+}
+
+impl Finding {
+    /// Something that is as it should be.
+    pub fn good(what: impl Into<String>) -> Self {
+        Self {
+            weight: Weight::Good,
+            what: what.into(),
+            why: String::new(),
+            steps: Vec::new(),
+            alarm: None,
+        }
+    }
+
+    /// Something worth knowing.
+    pub fn note(what: impl Into<String>, why: impl Into<String>) -> Self {
+        Self {
+            weight: Weight::Note,
+            why: why.into(),
+            ..Self::good(what)
+        }
+    }
+
+    /// Something about which something has to be done.
+    pub fn bad(what: impl Into<String>, why: impl Into<String>) -> Self {
+        Self {
+            weight: Weight::Bad,
+            ..Self::note(what, why)
+        }
+    }
+
+    /// Adds what to do next.
+    #[must_use]
+    pub fn step(mut self, step: impl Into<String>) -> Self {
+        self.steps.push(step.into());
+        self
+    }
+
+    /// Whether something has to be done.
+    pub fn is_bad(&self) -> bool {
+        self.weight == Weight::Bad
+    }
+}
+
+/// Everything that these answers tell, the worst first. What is good is in it, too: who reads it wants to know what was
+/// looked at. `alarms` is `None` if nobody could tell them.
+///
+/// # Example
+/// ```
+/// use varve_proto::etcdserverpb::{Member, StatusResponse};
+/// use varve_diagnosis::{Examined, Weight, diagnose};
+///
+/// let member = Member { id: 1, name: "a".to_owned(), ..Member::default() };
+/// let status = StatusResponse { leader: 0, ..StatusResponse::default() };
+/// let examined = Examined { member: &member, status: Ok(&status), metrics: None };
+/// let worst = &diagnose(&[examined], None)[0];
+/// assert_eq!((worst.weight, &worst.what[..]), (Weight::Bad, "The cluster has no leader"));
+/// ```
+pub fn diagnose(members: &[Examined<'_>], alarms: Option<&[AlarmMember]>) -> Vec<Finding> {
+    let mut found = alarms.map_or_else(Vec::new, |alarms| alarms::diagnose(members, alarms));
+    found.extend(members::diagnose(members));
+    found.extend(storage::diagnose(members));
+    found.sort_by_key(|finding| finding.weight);
+    found
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,179 @@
+//! Who answers, who leads, and who keeps up.
+use std::collections::BTreeMap;
+
+use super::{Examined, Finding};
+use crate::units::number;
+
+/// Entries that a healthy member may be behind.
+const LAG: u64 = 5_000;
+
+pub(super) fn diagnose(members: &[Examined<'_>]) -> Vec<Finding> {
+    let mut found = Vec::new();
+    found.extend(members.iter().filter_map(absent));
+    found.extend(majority(members));
+    found.extend(leader(members));
+    found.extend(versions(members));
+    found.extend(lag(members));
+    found
+}
+
+/// Whether nobody could ask it, which says nothing about the member.
+fn is_untrusted(member: &Examined<'_>) -> bool {
+    // The error for a closed connection mentions certificates only as a hint.
+    member
+        .status
+        .is_err_and(|why| why.contains("certificate") && !why.contains("HTTP/2 handshake"))
+}
+
+/// Without the frame that clients of gRPC put around the reason.
+fn plain(why: &str) -> &str {
+    let reason = why.rsplit_once("Error while dialing: ");
+    reason.map_or(why, |(_, reason)| reason.trim_end_matches('"'))
+}
+
+fn absent(member: &Examined<'_>) -> Option<Finding> {
+    let (name, id, urls) = (member.name(), member.member.id, &member.member.client_urls);
+    let why = member.status.err()?;
+    if is_untrusted(member) {
+        let found = Finding::note(
+            format!("Member {name} could not be checked"),
+            format!("Certificate verification failed, so its health is unknown: {why}."),
+        );
+        return Some(found.step(
+            "Specify the members' CA bundle with --trusted-ca-file (built-in console) or --cacert (varvectl).",
+        ));
+    }
+    let found = if urls.is_empty() {
+        let why = if member.member.is_learner {
+            "It is a learner, so quorum is not affected."
+        } else {
+            "It counts as a failed voting member until it starts."
+        };
+        Finding::bad(
+            format!("Member {name} was added but has never started"),
+            why,
+        )
+        .step("Start it with --initial-cluster-state existing, or remove it:")
+    } else {
+        Finding::bad(
+            format!("Member {name} is unreachable"),
+            format!("{}.", plain(why)),
+        )
+        .step("Check that the process is running, and read its log.")
+        .step("If its data is lost, remove the member and add it again:")
+    };
+    Some(found.step(format!("varvectl member remove {id:x}")))
+}
+
+/// How many more may be lost.
+fn majority(members: &[Examined<'_>]) -> Vec<Finding> {
+    let voters = || members.iter().filter(|member| !member.member.is_learner);
+    let count = voters().count();
+    let silent = voters().filter(|it| it.status.is_err() && !is_untrusted(it));
+    let silent = silent.count();
+    let spare = count.saturating_sub(count / 2 + 1);
+    let mut found = Vec::new();
+    match (silent, spare) {
+        _ if count == 0 => {}
+        (0, 0) => found.push(Finding::good(format!(
+            "Voting members reachable: {count} of {count}; tolerating a failure requires 3"
+        ))),
+        (0, _) => found.push(Finding::good(format!(
+            "Voting members reachable: {count} of {count}; failure tolerance: {spare}"
+        ))),
+        (silent, spare) if silent > spare => found.push(
+            Finding::bad(
+                format!("Quorum lost: {silent} of {count} voting members unreachable"),
+                "The cluster cannot accept writes.",
+            )
+            .step("Restart the failed members. If quorum is permanently lost, restore a snapshot."),
+        ),
+        (silent, spare) if silent == spare => found.push(Finding::note(
+            "The cluster is available, but one more failure will lose quorum",
+            "",
+        )),
+        (silent, spare) => found.push(Finding::good(format!(
+            "The cluster is available; remaining failure tolerance: {}",
+            spare - silent
+        ))),
+    }
+    if count > 0 && count.is_multiple_of(2) {
+        let what = format!(
+            "A cluster of {count} voting members tolerates no more failures than a cluster of {}",
+            count - 1
+        );
+        found.push(Finding::note(what, "").step("Use an odd number of voting members."));
+    }
+    found
+}
+
+fn leader(members: &[Examined<'_>]) -> Option<Finding> {
+    let answers = members.iter().filter_map(|member| member.status.ok());
+    let mut leaders: Vec<u64> = answers.map(|status| status.leader).collect();
+    leaders.sort_unstable();
+    leaders.dedup();
+    Some(match *leaders {
+        [] => return None,
+        [0] => Finding::bad(
+            "The cluster has no leader",
+            "Writes and linearizable reads fail. Only serializable reads work.",
+        )
+        .step("Make sure a quorum of members is running and can connect through their peer URLs."),
+        [leader] => {
+            let led = members.iter().find(|it| it.member.id == leader);
+            let name = led.map_or_else(|| format!("{leader:x}"), Examined::name);
+            Finding::good(format!("Member {name} is the leader"))
+        }
+        _ => Finding::bad(
+            "Members report different leaders",
+            "This is normal during a leader election.",
+        )
+        .step("Retry in a few seconds. If it persists, check connectivity between the peer URLs."),
+    })
+}
+
+fn versions(members: &[Examined<'_>]) -> Option<Finding> {
+    let mut versions: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for member in members {
+        if let Ok(status) = member.status {
+            let same = versions.entry(&status.version).or_default();
+            same.push(member.name());
+        }
+    }
+    let list = versions.iter();
+    let list = list.map(|(version, names)| format!("{version} ({})", names.join(", ")));
+    let list = list.collect::<Vec<_>>().join(", ");
+    match versions.len() {
+        0 => None,
+        1 => Some(Finding::good(format!("All members run version {list}"))),
+        _ => {
+            let what = format!("Members run different versions: {list}");
+            Some(Finding::note(what, "").step("Finish the upgrade."))
+        }
+    }
+}
+
+fn lag(members: &[Examined<'_>]) -> Vec<Finding> {
+    let answers = || members.iter().filter_map(|it| Some((it, it.status.ok()?)));
+    let Some(newest) = answers().map(|(_, status)| status.raft_index).max() else {
+        return Vec::new();
+    };
+    let late = answers().filter_map(|(member, status)| {
+        let behind = newest.saturating_sub(status.raft_applied_index);
+        let shown = number(i64::try_from(behind).unwrap_or(i64::MAX));
+        let found = Finding::bad(
+            format!("Member {} is {shown} entries behind", member.name()),
+            "Serializable reads from this member may be stale, and it is not ready to take over as leader.",
+        );
+        let found = found
+            .step("Check its disk and network. Lag is normal shortly after a restart.");
+        (behind > LAG).then_some(found)
+    });
+    let mut found: Vec<Finding> = late.collect();
+    if found.is_empty() {
+        found.push(Finding::good(format!(
+            "No member is more than {LAG} entries behind"
+        )));
+    }
+    found
+}

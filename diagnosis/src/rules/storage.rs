@@ -1,0 +1,164 @@
+//! Room and disks.
+use super::{Examined, Finding};
+use crate::metrics::Metrics;
+use crate::units::signed_size;
+
+/// 99 of 100 writes to a disk that is good enough take less. The bounds are those that etcd's documentation gives.
+const SLOW_FSYNC_SECONDS: f64 = 0.010;
+const SLOW_COMMIT_SECONDS: f64 = 0.025;
+/// More than an archive takes by `--archive-lag` and a busy moment.
+const ARCHIVE_SECONDS: f64 = 60.0;
+/// Part of the quota from which on it is time to act, in percent.
+const FULL: i64 = 80;
+/// Unused space that is worth a defragmentation.
+const UNUSED_BYTES: i64 = 256 << 20;
+/// A metric that no etcd has.
+const ONLY_VARVE: &str = "varve_client_in_flight_bytes";
+
+pub(super) fn diagnose(members: &[Examined<'_>]) -> Vec<Finding> {
+    let mut found: Vec<Finding> = members.iter().flat_map(sizes).collect();
+    let largest = members
+        .iter()
+        .filter_map(|it| Some(it.status.ok()?.db_size));
+    if let Some(largest) = largest.max() {
+        let largest = signed_size(largest);
+        found.push(Finding::good(format!("Largest database: {largest}")));
+    }
+    found.extend(disks(members));
+    found.extend(archives(members));
+    found
+}
+
+fn sizes(member: &Examined<'_>) -> Vec<Finding> {
+    let Ok(status) = member.status else {
+        return Vec::new();
+    };
+    let (size, used, name) = (status.db_size, status.db_size_in_use, member.name());
+    let mut found = Vec::new();
+    // Only etcd 3.6 and later tell their quota in the status; all have it among their metrics.
+    let from_metrics = member.metrics;
+    let from_metrics = from_metrics.and_then(|it| it.sum("etcd_server_quota_backend_bytes"));
+    #[expect(clippy::cast_possible_truncation, reason = "a size, as a float")]
+    let from_metrics = from_metrics.map_or(0, |bytes| bytes as i64);
+    let quota = status.db_size_quota.max(from_metrics);
+    if quota > 0 && size / FULL > quota / 100 {
+        let (size, quota) = (signed_size(size), signed_size(quota));
+        let what = format!("Member {name}: database uses {size} of its {quota} quota");
+        let full = Finding::bad(what, "Writes are rejected once the quota is exceeded.");
+        found.push(full.step(
+            "Compact and defragment it, or start the member with a larger --quota-backend-bytes.",
+        ));
+    }
+    // A Varve gives it back by itself. Without metrics nobody knows what the member is.
+    let is_etcd = member
+        .metrics
+        .is_some_and(|it| it.sum(ONLY_VARVE).is_none());
+    if size - used > UNUSED_BYTES && used < size / 2 && is_etcd {
+        let (unused, size) = (signed_size(size - used), signed_size(size));
+        let what = format!("Member {name}: {unused} of the {size} database is unused");
+        let endpoint = member.member.client_urls.first().map_or("", String::as_str);
+        let why = "Defragmentation reclaims this space. etcd blocks requests while it runs.";
+        let unused = Finding::note(what, why);
+        found.push(unused.step(format!("varvectl defrag --endpoints {endpoint}")));
+    }
+    found
+}
+
+fn disks(members: &[Examined<'_>]) -> Vec<Finding> {
+    let nothing = Metrics::default();
+    let (mut found, mut slowest) = (Vec::new(), 0.0_f64);
+    for member in members {
+        for (what, metric, limit) in [
+            (
+                "WAL fsync",
+                "etcd_disk_wal_fsync_duration_seconds",
+                SLOW_FSYNC_SECONDS,
+            ),
+            (
+                "backend commit",
+                "etcd_disk_backend_commit_duration_seconds",
+                SLOW_COMMIT_SECONDS,
+            ),
+        ] {
+            let metrics = member.metrics;
+            let seconds = metrics.and_then(|it| it.quantile(metric, 0.99, &nothing));
+            let Some(seconds) = seconds else { continue };
+            slowest = slowest.max(seconds);
+            if seconds > limit {
+                // A histogram only shows which bucket contains the percentile.
+                let buckets = metrics.into_iter().flat_map(|it| it.buckets(metric, ""));
+                let lower = buckets
+                    .map(|(bound, _)| bound)
+                    .filter(|bound| *bound < seconds)
+                    .fold(0.0, f64::max);
+                let range = if seconds.is_finite() {
+                    format!("between {:.0} and {:.0}", lower * 1e3, seconds * 1e3)
+                } else {
+                    format!("above {:.0}", lower * 1e3)
+                };
+                let summary = format!(
+                    "Member {}: {what} p99 is {range} ms (recommended: under {:.0} ms)",
+                    member.name(),
+                    limit * 1e3
+                );
+                let impact = "Slow disks delay writes, especially on the leader.";
+                let slow = if lower >= limit {
+                    Finding::bad(summary, impact)
+                } else {
+                    Finding::note(summary, impact)
+                };
+                found.push(slow.step("Use a dedicated SSD."));
+            }
+        }
+    }
+    if slowest > 0.0 && slowest <= SLOW_FSYNC_SECONDS {
+        let millis = slowest * 1e3;
+        found.push(Finding::good(format!(
+            "Disk latency: p99 is at most {millis:.0} ms"
+        )));
+    }
+    found
+}
+
+/// Only a Varve has one, with `--archive`.
+fn archives(members: &[Examined<'_>]) -> Vec<Finding> {
+    let behind = members.iter().filter_map(|member| {
+        let seconds = member.metrics?.sum("varve_archive_behind_seconds")?;
+        Some((member, seconds))
+    });
+    let (mut found, mut fresh) = (Vec::new(), 0);
+    for (member, seconds) in behind {
+        let revision = member
+            .metrics
+            .and_then(|metrics| metrics.sum("varve_archive_restorable_revision"));
+        if revision.is_some_and(|revision| revision < 1.0) {
+            let what = format!(
+                "Member {}: archive has no verified recovery point",
+                member.name()
+            );
+            let unverified = Finding::bad(what, "A restore from this archive may fail.");
+            found.push(unverified.step(
+                "After a start, wait for the base snapshot to upload. Otherwise, check the member's log.",
+            ));
+            continue;
+        }
+        if seconds <= ARCHIVE_SECONDS {
+            fresh += 1;
+            continue;
+        }
+        let what = format!("Member {}: archive is {seconds:.0} s behind", member.name());
+        let late = Finding::bad(
+            what,
+            "Writes from that period cannot be recovered from this archive yet.",
+        );
+        found.push(late.step(
+            "The archive destination may be unreachable, unreadable, full or slow, or the member has no quorum. Check the member's log.",
+        ));
+    }
+    if fresh > 0 {
+        found.push(Finding::good(format!(
+            "Archives verified and up to date: {fresh}"
+        )));
+    }
+    found
+}

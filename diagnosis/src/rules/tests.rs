@@ -1,0 +1,212 @@
+use varve_proto::etcdserverpb::AlarmType;
+
+use super::*;
+
+const REFUSED: &str = "connection refused";
+
+struct Answer {
+    member: Member,
+    status: Result<StatusResponse, &'static str>,
+    metrics: Option<Metrics>,
+}
+
+fn three() -> Vec<Answer> {
+    let answer = |id: u64| Answer {
+        member: Member {
+            id,
+            name: format!("m{id}"),
+            client_urls: vec!["http://127.0.0.1:2379".to_owned()],
+            ..Member::default()
+        },
+        status: Ok(StatusResponse {
+            version: "3.6.17".to_owned(),
+            leader: 1,
+            raft_index: 10_000,
+            raft_applied_index: 10_000,
+            db_size: 1 << 20,
+            db_size_in_use: 1 << 20,
+            ..StatusResponse::default()
+        }),
+        metrics: Some(Metrics::default()),
+    };
+    (1..=3).map(answer).collect()
+}
+
+/// What is not as it should be.
+fn found(answers: &[Answer], alarms: &[AlarmMember]) -> Vec<Finding> {
+    let examined = answers.iter().map(|answer| Examined {
+        member: &answer.member,
+        status: answer.status.as_ref().map_err(|why| *why),
+        metrics: answer.metrics.as_ref(),
+    });
+    let mut found = diagnose(&examined.collect::<Vec<_>>(), Some(alarms));
+    found.retain(|finding| finding.weight != Weight::Good);
+    found
+}
+
+fn texts(found: &[Finding]) -> Vec<&str> {
+    found.iter().map(|finding| &finding.what[..]).collect()
+}
+
+#[test]
+fn a_cluster_that_does_well_has_no_findings() {
+    assert_eq!(texts(&found(&three(), &[])), [""; 0]);
+    assert_eq!(texts(&found(&three()[..1], &[])), [""; 0]);
+}
+
+#[test]
+fn each_trouble_is_found() {
+    let check = |change: fn(&mut Vec<Answer>), expected: &[&str]| {
+        let mut answers = three();
+        change(&mut answers);
+        assert_eq!(texts(&found(&answers, &[])), expected);
+    };
+    fn status(answers: &mut [Answer]) -> &mut StatusResponse {
+        answers[1].status.as_mut().unwrap()
+    }
+    fn scrape(answers: &mut [Answer], text: &str) {
+        answers[0].metrics = Some(Metrics::parse(text));
+    }
+    check(
+        |a| a[2].status = Err(REFUSED),
+        &[
+            "Member m3 is unreachable",
+            "The cluster is available, but one more failure will lose quorum",
+        ],
+    );
+    check(
+        |a| {
+            a[2].status = Err(REFUSED);
+            a[2].member.client_urls.clear();
+            a[2].member.is_learner = true;
+        },
+        &[
+            "Member m3 was added but has never started",
+            "A cluster of 2 voting members tolerates no more failures than a cluster of 1",
+        ],
+    );
+    check(
+        |a| {
+            a[1].status = Err(REFUSED);
+            a[2].status = Err(REFUSED);
+        },
+        &[
+            "Member m2 is unreachable",
+            "Member m3 is unreachable",
+            "Quorum lost: 2 of 3 voting members unreachable",
+        ],
+    );
+    check(
+        |a| a[1].status = Err("invalid peer certificate: UnknownIssuer"),
+        &["Member m2 could not be checked"],
+    );
+    check(
+        |a| status(a).leader = 2,
+        &["Members report different leaders"],
+    );
+    check(
+        |a| status(a).version = "3.5.1".to_owned(),
+        &["Members run different versions: 3.5.1 (m2), 3.6.17 (m1, m3)"],
+    );
+    check(
+        |a| status(a).raft_applied_index = 1,
+        &["Member m2 is 9,999 entries behind"],
+    );
+    check(
+        |a| status(a).db_size_quota = 1 << 20,
+        &["Member m2: database uses 1.0 MiB of its 1.0 MiB quota"],
+    );
+    check(
+        |a| scrape(a, "etcd_server_quota_backend_bytes 1048576"),
+        &["Member m1: database uses 1.0 MiB of its 1.0 MiB quota"],
+    );
+    check(
+        |a| {
+            scrape(
+                a,
+                "etcd_disk_wal_fsync_duration_seconds_bucket{le=\"0.5\"} 9",
+            );
+        },
+        &["Member m1: WAL fsync p99 is between 0 and 500 ms (recommended: under 10 ms)"],
+    );
+    check(
+        |a| scrape(a, "varve_archive_behind_seconds 90"),
+        &["Member m1: archive is 90 s behind"],
+    );
+    check(
+        |a| {
+            scrape(
+                a,
+                "varve_archive_behind_seconds 1\nvarve_archive_restorable_revision 0",
+            );
+        },
+        &["Member m1: archive has no verified recovery point"],
+    );
+}
+
+/// A Varve gives it back by itself, and the console has the metrics of one member only.
+#[test]
+fn only_an_etcd_is_told_to_give_back_unused_space() {
+    let mut answers = three();
+    answers[0].status.as_mut().unwrap().db_size = 1 << 30;
+    let unused = "Member m1: 1023 MiB of the 1.0 GiB database is unused";
+    assert_eq!(texts(&found(&answers, &[])), [unused]);
+    for metrics in [Some(Metrics::parse("varve_client_in_flight_bytes 0")), None] {
+        answers[0].metrics = metrics;
+        assert_eq!(texts(&found(&answers, &[])), [""; 0]);
+    }
+}
+
+#[test]
+fn the_reason_is_told_in_plain_words() {
+    let mut answers = three();
+    answers[2].status = Err(
+        "connection error: desc = \"transport: Error while dialing: http://a:1: connection refused\"",
+    );
+    let found = found(&answers, &[]);
+    assert_eq!(found[0].why, "http://a:1: connection refused.");
+}
+
+#[test]
+fn what_stops_the_cluster_comes_first() {
+    let mut answers = three();
+    answers[1].status.as_mut().unwrap().version = "3.5.1".to_owned();
+    for answer in &mut answers {
+        answer.status.as_mut().unwrap().leader = 0;
+    }
+    let alarm = AlarmMember {
+        member_id: 1,
+        alarm: AlarmType::Nospace.into(),
+    };
+    let found = found(&answers, &[alarm]);
+    let expected = [
+        "Member m1 exceeded its storage quota (NOSPACE)",
+        "The cluster has no leader",
+        "Members run different versions: 3.5.1 (m2), 3.6.17 (m1, m3)",
+    ];
+    assert_eq!(texts(&found), expected);
+    assert_eq!(found[0].alarm, Some(alarm));
+    assert!(
+        found[0]
+            .steps
+            .iter()
+            .any(|step| step == "varvectl alarm disarm")
+    );
+}
+
+#[test]
+fn disk_latency_is_reported_as_a_bucket_range() {
+    for (lower, upper, range, weight) in [
+        ("0.008", "0.016", "between 8 and 16 ms", Weight::Note),
+        ("0.016", "0.032", "between 16 and 32 ms", Weight::Bad),
+        ("8.192", "+Inf", "above 8192 ms", Weight::Bad),
+    ] {
+        let name = "etcd_disk_wal_fsync_duration_seconds_bucket";
+        let text = format!("{name}{{le=\"{lower}\"}} 1\n{name}{{le=\"{upper}\"}} 9");
+        let mut members = three();
+        members[0].metrics = Some(Metrics::parse(&text));
+        let finding = &found(&members, &[])[0];
+        assert!(finding.what.contains(range), "{}", finding.what);
+        assert_eq!(finding.weight, weight);
+    }
+}

@@ -1,0 +1,11 @@
+//! The method names, status codes and error messages of etcd's gRPC API.
+
+mod code;
+mod error;
+mod method;
+mod status;
+
+pub use code::Code;
+pub use error::RpcError;
+pub use method::{Kind, Method};
+pub use status::Status;

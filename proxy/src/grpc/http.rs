@@ -1,0 +1,183 @@
+//! HTTP beside gRPC at the proxy: its own health and metrics, and those of a member.
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{Request, Response, StatusCode, header};
+use http_body_util::{BodyExt as _, Full};
+use varve_client::{Client, Code};
+use varve_proto::etcdserverpb::WatchCreateRequest;
+use varve_rpc::fetch::{Dialing, Fetcher};
+use varve_rpc::{HttpBody, HttpHandler, Peer};
+use varve_tls::TlsFiles;
+
+use super::options::Options;
+use super::services::Proxy;
+
+/// How long the cluster may take to answer a read.
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a watcher may take.
+const WATCH_TIMEOUT: Duration = Duration::from_secs(3);
+/// Read to see whether the cluster answers; etcd's name.
+const KEY: &str = "a";
+
+/// The health and metrics endpoints of a gRPC proxy.
+#[derive(Debug)]
+pub struct ProxyHttp {
+    client: Client,
+    proxy: Arc<Proxy>,
+    fetcher: Fetcher<Full<Bytes>>,
+    has_tls: bool,
+    is_advertised: bool,
+}
+
+impl ProxyHttp {
+    /// Fails if the TLS files cannot be loaded.
+    pub fn new(options: &Options, proxy: Arc<Proxy>) -> Result<Self, String> {
+        let client = proxy.client().clone();
+        let tls = options.tls.clone();
+        let has_tls = tls.is_some();
+        let is_secure = client
+            .endpoints()
+            .iter()
+            .any(|url| url.starts_with("https"));
+        let dialing = Dialing {
+            tls: tls.or_else(|| is_secure.then(TlsFiles::default)),
+            dial_timeout: Some(Duration::from_secs(5)),
+            ..Dialing::default()
+        };
+        Ok(Self {
+            client,
+            proxy,
+            fetcher: Fetcher::new(&dialing).map_err(|error| error.to_string())?,
+            has_tls,
+            is_advertised: !options.advertise_client_url.is_empty(),
+        })
+    }
+
+    async fn answer(&self, request: Request<HttpBody>) -> Response<Bytes> {
+        let uri = request.uri();
+        match uri.path() {
+            "/metrics" => self.metrics_of_a_member().await,
+            "/health" => health(self.read().await),
+            "/proxy/metrics" => match self.proxy.metrics().render() {
+                Ok(text) => answer(StatusCode::OK, METRICS, text.into()),
+                Err(error) => failed(&error.to_string()),
+            },
+            "/proxy/health" if !self.is_advertised => {
+                health(Err("no connection to proxy".to_owned()))
+            }
+            "/proxy/health" => health(self.watches().await),
+            _ => not_found(),
+        }
+    }
+
+    /// As a member gives them out: monitoring that only reaches the proxy sees the cluster.
+    async fn metrics_of_a_member(&self) -> Response<Bytes> {
+        let endpoints = self.client.endpoints();
+        let Some(endpoint) = endpoints.get(fastrand::usize(..endpoints.len().max(1))) else {
+            return failed("no endpoints available");
+        };
+        let scheme = if self.has_tls { "https" } else { "http" };
+        let url = if endpoint.contains("://") {
+            format!("{endpoint}/metrics")
+        } else {
+            format!("{scheme}://{endpoint}/metrics")
+        };
+        let request = Request::get(url).body(Bytes::new());
+        let fetched = match request {
+            Ok(request) => self.fetcher.ask(request).await,
+            Err(error) => Err(error.to_string()),
+        };
+        match fetched {
+            Ok(fetched) => answer(StatusCode::OK, METRICS, fetched.body),
+            Err(error) => failed(&error),
+        }
+    }
+
+    /// Whether the cluster answers.
+    async fn read(&self) -> Result<(), String> {
+        let client = self.client.clone().with_timeout(READ_TIMEOUT);
+        match client.get(KEY).await {
+            Ok(_) => Ok(()),
+            Err(error) if error.code() == Some(Code::PermissionDenied) => Ok(()),
+            Err(error) => Err(format!("GET ERROR:{error}")),
+        }
+    }
+
+    /// Whether the proxy's own services work, too.
+    async fn watches(&self) -> Result<(), String> {
+        self.read().await?;
+        let request = WatchCreateRequest {
+            key: KEY.into(),
+            ..WatchCreateRequest::default()
+        };
+        let watching = self.proxy.client().watch(request);
+        match tokio::time::timeout(WATCH_TIMEOUT, watching).await {
+            Ok(_) => Ok(()),
+            Err(_) => Err("WATCH TIMEOUT".to_owned()),
+        }
+    }
+}
+
+const TEXT: &str = "text/plain; charset=utf-8";
+const METRICS: &str = "text/plain; version=0.0.4";
+
+fn answer(status: StatusCode, content_type: &'static str, body: Bytes) -> Response<Bytes> {
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    let content_type = http::HeaderValue::from_static(content_type);
+    response
+        .headers_mut()
+        .insert(header::CONTENT_TYPE, content_type);
+    response
+}
+
+fn not_found() -> Response<Bytes> {
+    answer(StatusCode::NOT_FOUND, TEXT, "404 page not found\n".into())
+}
+
+fn failed(why: &str) -> Response<Bytes> {
+    tracing::warn!(error = why, "failed to serve HTTP request");
+    answer(
+        StatusCode::INTERNAL_SERVER_ERROR,
+        TEXT,
+        "Internal server error\n".into(),
+    )
+}
+
+fn health(verdict: Result<(), String>) -> Response<Bytes> {
+    match verdict {
+        Ok(()) => answer(
+            StatusCode::OK,
+            TEXT,
+            r#"{"health":"true","reason":""}"#.into(),
+        ),
+        Err(reason) => {
+            let text = serde_json::json!({ "health": "false", "reason": reason });
+            answer(
+                StatusCode::SERVICE_UNAVAILABLE,
+                TEXT,
+                format!("{text}\n").into(),
+            )
+        }
+    }
+}
+
+impl HttpHandler for ProxyHttp {
+    fn handle(
+        &self,
+        request: Request<HttpBody>,
+        _: Peer,
+    ) -> Pin<Box<dyn Future<Output = Response<HttpBody>> + Send + '_>> {
+        Box::pin(async move {
+            let answer = self.answer(request).await;
+            answer.map(|body| {
+                Full::new(body)
+                    .map_err(|never| match never {})
+                    .boxed_unsync()
+            })
+        })
+    }
+}

@@ -1,0 +1,249 @@
+//! One client's watcher, as the shared watcher of its range sees it.
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tokio::sync::{Notify, mpsc};
+use varve_proto::etcdserverpb::{
+    ResponseHeader, WatchCreateRequest, WatchResponse, watch_create_request::FilterType,
+};
+use varve_proto::mvccpb::{Event, event::EventType};
+use varve_proto::prost::Message as _;
+use varve_proto::wire;
+use varve_rpc::{EncodedMessage, MessageBuilder};
+
+use super::response::header;
+
+/// Field number of the events in a `WatchResponse`.
+const EVENTS: u32 = 11;
+
+/// An answer on its way to a client.
+#[derive(Clone, Debug)]
+pub(super) struct Item {
+    /// Everything but the events.
+    answer: WatchResponse,
+    /// Encoded once for all receivers.
+    events: Arc<[Bytes]>,
+}
+
+impl Item {
+    pub(super) fn answer(answer: WatchResponse) -> Self {
+        Self {
+            answer,
+            events: Arc::default(),
+        }
+    }
+
+    pub(super) fn watch_id(&self) -> i64 {
+        self.answer.watch_id
+    }
+
+    /// Whether nothing follows for its watcher.
+    pub(super) fn is_last(&self) -> bool {
+        self.answer.canceled
+    }
+
+    pub(super) fn encode(&self) -> EncodedMessage {
+        let events: usize = self.events.iter().map(|event| event.len() + 8).sum();
+        let mut out =
+            MessageBuilder::with_capacity(self.answer.encoded_len() + events.min(16 << 10));
+        out.merge(&self.answer);
+        for event in &*self.events {
+            wire::put_len_delimited_head(out.buf(), EVENTS, event.len());
+            out.push(event.clone());
+        }
+        out.finish()
+    }
+}
+
+/// Events of one answer, and their encodings for those who want all of them.
+pub(super) struct EventBatch {
+    header: ResponseHeader,
+    events: Vec<Event>,
+    with_previous: Option<Arc<[Bytes]>>,
+    without_previous: Option<Arc<[Bytes]>>,
+}
+
+impl EventBatch {
+    pub(super) fn new(header: ResponseHeader, events: Vec<Event>) -> Self {
+        Self {
+            header,
+            events,
+            with_previous: None,
+            without_previous: None,
+        }
+    }
+
+    /// The newest revision this tells of.
+    pub(super) fn revision(&self) -> i64 {
+        let last = self.events.last().and_then(|event| event.kv.as_ref());
+        last.map_or(self.header.revision, |kv| kv.mod_revision)
+    }
+
+    fn encode(events: impl Iterator<Item = Event>, previous: bool) -> Arc<[Bytes]> {
+        let encoded = events.map(|mut event| {
+            if !previous {
+                event.prev_kv = None;
+            }
+            Bytes::from(event.encode_to_vec())
+        });
+        encoded.collect()
+    }
+
+    fn all(&mut self, previous: bool) -> Arc<[Bytes]> {
+        let kept = if previous {
+            &mut self.with_previous
+        } else {
+            &mut self.without_previous
+        };
+        let events = &self.events;
+        Arc::clone(kept.get_or_insert_with(|| Self::encode(events.iter().cloned(), previous)))
+    }
+}
+
+/// What became of an answer.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Delivery {
+    Done,
+    /// The client does not read: nothing more may be sent before it has caught up.
+    Behind,
+}
+
+/// A client's watcher.
+#[derive(Debug)]
+pub(super) struct Receiver {
+    id: i64,
+    queue: mpsc::Sender<Item>,
+    behind: Arc<Notify>,
+    /// The oldest revision it still wants; 0: from now on.
+    pub(super) next: i64,
+    pub(super) is_created: bool,
+    wants_progress: bool,
+    wants_previous: bool,
+    no_put: bool,
+    no_delete: bool,
+}
+
+impl Receiver {
+    pub(super) fn new(
+        id: i64,
+        create: &WatchCreateRequest,
+        queue: mpsc::Sender<Item>,
+        behind: Arc<Notify>,
+    ) -> Self {
+        let filters = |kind: FilterType| create.filters.contains(&i32::from(kind));
+        Self {
+            id,
+            queue,
+            behind,
+            next: create.start_revision,
+            is_created: false,
+            wants_progress: create.progress_notify,
+            wants_previous: create.prev_kv,
+            no_put: filters(FilterType::Noput),
+            no_delete: filters(FilterType::Nodelete),
+        }
+    }
+
+    /// Tells the client that its watcher is there, once. `revision` is the store's as far as known.
+    pub(super) fn created(&mut self, revision: i64) -> Delivery {
+        if self.next == 0 {
+            self.next = revision + 1;
+        }
+        if self.is_created {
+            return Delivery::Done;
+        }
+        let answer = WatchResponse {
+            header: Some(header(revision)),
+            watch_id: self.id,
+            created: true,
+            ..WatchResponse::default()
+        };
+        let delivery = self.post(Item::answer(answer));
+        self.is_created = delivery == Delivery::Done;
+        delivery
+    }
+
+    /// Sends what of an answer the client wants and does not have.
+    pub(super) fn deliver(&mut self, happened: &mut EventBatch) -> Delivery {
+        let revision = happened.revision();
+        if happened.events.is_empty() {
+            if !self.wants_progress || revision + 1 < self.next {
+                return Delivery::Done;
+            }
+            return self.send(happened.header, Arc::default(), revision);
+        }
+        if revision < self.next {
+            return Delivery::Done;
+        }
+        let first = happened.events.first().and_then(|event| event.kv.as_ref());
+        let has_all = first.is_some_and(|kv| kv.mod_revision >= self.next);
+        let events = if has_all && !self.no_put && !self.no_delete {
+            happened.all(self.wants_previous)
+        } else {
+            let wanted = happened
+                .events
+                .iter()
+                .filter(|event| self.wants(event))
+                .cloned();
+            EventBatch::encode(wanted, self.wants_previous)
+        };
+        if events.is_empty() {
+            self.next = revision + 1;
+            return Delivery::Done;
+        }
+        self.send(happened.header, events, revision)
+    }
+
+    fn wants(&self, event: &Event) -> bool {
+        let is_new = event
+            .kv
+            .as_ref()
+            .is_some_and(|kv| kv.mod_revision >= self.next);
+        let is_delete = event.r#type == i32::from(EventType::Delete);
+        is_new
+            && !(if is_delete {
+                self.no_delete
+            } else {
+                self.no_put
+            })
+    }
+
+    fn send(&mut self, header: ResponseHeader, events: Arc<[Bytes]>, revision: i64) -> Delivery {
+        let answer = WatchResponse {
+            header: Some(header),
+            watch_id: self.id,
+            ..WatchResponse::default()
+        };
+        let delivery = self.post(Item { answer, events });
+        if delivery == Delivery::Done {
+            self.next = self.next.max(revision + 1);
+        }
+        delivery
+    }
+
+    /// Tells the client that its watcher is over.
+    pub(super) fn end(&self, answer: WatchResponse) {
+        let answer = WatchResponse {
+            watch_id: self.id,
+            created: !self.is_created,
+            ..answer
+        };
+        let (queue, item) = (self.queue.clone(), Item::answer(answer));
+        // Behind what waits, however long that takes.
+        drop(tokio::spawn(async move { drop(queue.send(item).await) }));
+    }
+
+    fn post(&self, item: Item) -> Delivery {
+        match self.queue.try_send(item) {
+            Err(mpsc::error::TrySendError::Full(_)) => {
+                self.behind.notify_one();
+                Delivery::Behind
+            }
+            // Who is gone leaves by himself.
+            Ok(()) | Err(mpsc::error::TrySendError::Closed(_)) => Delivery::Done,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,111 @@
+use std::sync::Arc;
+
+use tokio::sync::mpsc;
+use varve_proto::etcdserverpb::{
+    ResponseHeader, WatchCreateRequest, WatchResponse, watch_create_request::FilterType,
+};
+use varve_proto::mvccpb::{Event, KeyValue, event::EventType};
+use varve_proto::prost::Message as _;
+
+use super::{Delivery, EventBatch, Item, Receiver};
+
+fn receiver(create: &WatchCreateRequest, room: usize) -> (Receiver, mpsc::Receiver<Item>) {
+    let (queue, items) = mpsc::channel(room);
+    (Receiver::new(7, create, queue, Arc::default()), items)
+}
+
+/// Puts with a previous value at these revisions, and a deletion at the last.
+fn events(revisions: &[i64]) -> EventBatch {
+    let event = |(at, revision): (usize, &i64)| Event {
+        r#type: i32::from(if at + 1 == revisions.len() {
+            EventType::Delete
+        } else {
+            EventType::Put
+        }),
+        kv: Some(KeyValue {
+            mod_revision: *revision,
+            ..KeyValue::default()
+        }),
+        prev_kv: Some(KeyValue::default()),
+    };
+    EventBatch::new(
+        ResponseHeader::default(),
+        revisions.iter().enumerate().map(event).collect(),
+    )
+}
+
+/// The revisions that the client gets next, and whether they have previous values.
+fn next(items: &mut mpsc::Receiver<Item>) -> Option<(Vec<i64>, bool)> {
+    let item = items.try_recv().ok()?;
+    let answer = WatchResponse::decode(item.encode().into_bytes()).unwrap();
+    assert_eq!(answer.watch_id, 7);
+    let revisions = answer
+        .events
+        .iter()
+        .map(|e| e.kv.as_ref().unwrap().mod_revision)
+        .collect();
+    Some((revisions, answer.events.iter().any(|e| e.prev_kv.is_some())))
+}
+
+#[test]
+fn a_receiver_gets_what_it_wants_once() {
+    let (mut all, mut items) = receiver(&WatchCreateRequest::default(), 9);
+    assert_eq!(all.created(4), Delivery::Done);
+    assert_eq!(next(&mut items), Some((vec![], false)));
+    all.deliver(&mut events(&[3, 4]));
+    assert_eq!(next(&mut items), None);
+    all.deliver(&mut events(&[4, 5, 5]));
+    assert_eq!(next(&mut items), Some((vec![5, 5], false)));
+    all.deliver(&mut events(&[6, 7]));
+    assert_eq!(next(&mut items), Some((vec![6, 7], false)));
+    assert_eq!(all.next, 8);
+}
+
+#[test]
+fn filters_and_previous_values_are_each_receivers_own() {
+    let create = WatchCreateRequest {
+        filters: vec![FilterType::Noput.into()],
+        prev_kv: true,
+        start_revision: 1,
+        ..WatchCreateRequest::default()
+    };
+    let (mut receiver, mut items) = receiver(&create, 9);
+    receiver.created(9);
+    next(&mut items);
+    receiver.deliver(&mut events(&[2, 3]));
+    assert_eq!(next(&mut items), Some((vec![3], true)));
+}
+
+#[test]
+fn who_does_not_read_is_told_apart_and_keeps_its_place() {
+    let (mut receiver, mut items) = receiver(&WatchCreateRequest::default(), 1);
+    receiver.created(1);
+    assert_eq!(receiver.deliver(&mut events(&[2])), Delivery::Behind);
+    assert_eq!(receiver.next, 2);
+    next(&mut items);
+    assert_eq!(receiver.deliver(&mut events(&[2])), Delivery::Done);
+}
+
+#[test]
+fn progress_comes_to_who_wants_it() {
+    let progress = || {
+        EventBatch::new(
+            ResponseHeader {
+                revision: 9,
+                ..Default::default()
+            },
+            vec![],
+        )
+    };
+    for wanted in [false, true] {
+        let create = WatchCreateRequest {
+            progress_notify: wanted,
+            ..Default::default()
+        };
+        let (mut receiver, mut items) = receiver(&create, 9);
+        receiver.created(1);
+        next(&mut items);
+        receiver.deliver(&mut progress());
+        assert_eq!(next(&mut items).is_some(), wanted);
+    }
+}

@@ -1,0 +1,101 @@
+//! HTTP/1 requests to servers that are no members of this one's cluster: discovery services, members behind a proxy.
+//!
+//! On the caller's tokio runtime. Connections are kept and used again.
+mod connector;
+
+use bytes::Bytes;
+use http::{HeaderMap, Request, Response, StatusCode, header};
+use http_body::Body;
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::body::Incoming;
+use hyper_util::client::legacy;
+use hyper_util::rt::{TokioExecutor, TokioTimer};
+use varve_tls::TlsError;
+
+use connector::Connector;
+pub use connector::Dialing;
+
+/// Redirects followed for one request, as Go does.
+const MAX_REDIRECTS: usize = 10;
+/// Longest answer that is read whole.
+const MAX_ANSWER_BYTES: usize = 16 << 20;
+
+/// Sends requests with bodies of type `B`.
+#[derive(Clone, Debug)]
+pub struct Fetcher<B> {
+    client: legacy::Client<Connector, B>,
+}
+
+/// A whole answer.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct FetchedResponse {
+    /// The status code.
+    pub status: StatusCode,
+    /// The headers.
+    pub headers: HeaderMap,
+    /// The complete body.
+    pub body: Bytes,
+}
+
+impl<B> Fetcher<B>
+where
+    B: Body<Data = Bytes> + Send + Unpin + 'static,
+    B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
+{
+    /// Fails if the TLS files cannot be loaded.
+    pub fn new(dialing: &Dialing) -> Result<Self, TlsError> {
+        let connector = Connector::new(dialing)?;
+        let mut builder = legacy::Client::builder(TokioExecutor::new());
+        builder.pool_timer(TokioTimer::new());
+        Ok(Self {
+            client: builder.build(connector),
+        })
+    }
+
+    /// Sends a request to the absolute URL that it names.
+    pub async fn send(&self, request: Request<B>) -> Result<Response<Incoming>, String> {
+        self.client
+            .request(request)
+            .await
+            .map_err(|error| in_full(&error))
+    }
+}
+
+impl Fetcher<Full<Bytes>> {
+    /// Sends a request, follows redirects, and reads the whole answer.
+    pub async fn ask(&self, request: Request<Bytes>) -> Result<FetchedResponse, String> {
+        let (mut parts, body) = request.into_parts();
+        for _ in 0..=MAX_REDIRECTS {
+            let request = Request::from_parts(parts.clone(), Full::new(body.clone()));
+            let (head, body) = self.send(request).await?.into_parts();
+            let location = head
+                .headers
+                .get(header::LOCATION)
+                .filter(|_| head.status.is_redirection());
+            let Some(location) = location.and_then(|location| location.to_str().ok()) else {
+                let body = Limited::new(body, MAX_ANSWER_BYTES).collect().await;
+                return Ok(FetchedResponse {
+                    status: head.status,
+                    headers: head.headers,
+                    body: body.map_err(|error| error.to_string())?.to_bytes(),
+                });
+            };
+            parts.uri = location
+                .parse()
+                .map_err(|e| format!("redirected to {location}: {e}"))?;
+        }
+        Err("too many redirects".to_owned())
+    }
+}
+
+/// An error with what is behind it: hyper's own text says little.
+fn in_full(error: &dyn std::error::Error) -> String {
+    let mut text = error.to_string();
+    let mut source = error.source();
+    while let Some(error) = source {
+        text = format!("{text}: {error}");
+        source = error.source();
+    }
+    text
+}

@@ -1,0 +1,183 @@
+//! Connections: TCP, TLS on top for `https`, an HTTP proxy in between if there is one.
+use std::fmt;
+use std::future::Future;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use http::Uri;
+use hyper::rt::{Read, ReadBufCursor, Write};
+use hyper_util::client::legacy::connect::{Connected, Connection};
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tower_service::Service;
+use varve_tls::{ClientTls, TlsError, TlsFiles};
+
+use crate::DeadlineIo;
+use crate::Io;
+
+/// Longest head of a proxy's answer.
+const MAX_HEAD_BYTES: usize = 16 << 10;
+
+/// How connections are made.
+#[derive(Clone, Debug, Default)]
+pub struct Dialing {
+    /// For `https`, which is refused without.
+    pub tls: Option<TlsFiles>,
+    /// An HTTP proxy that everything goes through: `host:port`.
+    pub via: Option<String>,
+    /// How long a connection may take.
+    pub dial_timeout: Option<Duration>,
+    /// How long a single read may wait.
+    pub read_timeout: Option<Duration>,
+    /// The same for a write.
+    pub write_timeout: Option<Duration>,
+}
+
+/// Makes connections.
+#[derive(Clone, Debug)]
+pub(crate) struct Connector {
+    tls: Option<ClientTls>,
+    via: Option<Arc<str>>,
+    dial_timeout: Option<Duration>,
+    read_timeout: Option<Duration>,
+    write_timeout: Option<Duration>,
+}
+
+impl Connector {
+    pub(super) fn new(dialing: &Dialing) -> Result<Self, TlsError> {
+        Ok(Self {
+            tls: dialing.tls.as_ref().map(TlsFiles::client).transpose()?,
+            via: dialing.via.as_deref().map(Arc::from),
+            dial_timeout: dialing.dial_timeout,
+            read_timeout: dialing.read_timeout,
+            write_timeout: dialing.write_timeout,
+        })
+    }
+
+    async fn connect(self, uri: Uri) -> io::Result<Stream> {
+        let is_secure = uri.scheme_str() == Some("https");
+        let host = uri.host().unwrap_or_default();
+        let host = host.trim_start_matches('[').trim_end_matches(']');
+        let port = uri.port_u16().unwrap_or(if is_secure { 443 } else { 80 });
+        let mut stream = match &self.via {
+            Some(proxy) => TcpStream::connect(&**proxy).await?,
+            None => TcpStream::connect((host, port)).await?,
+        };
+        stream.set_nodelay(true)?;
+        if self.via.is_some() && is_secure {
+            tunnel(&mut stream, uri.host().unwrap_or_default(), port).await?;
+        }
+        let stream = DeadlineIo::new(stream, self.read_timeout, self.write_timeout);
+        let io: Box<dyn Io> = if is_secure {
+            let tls = self
+                .tls
+                .ok_or_else(|| io::Error::other("TLS is not configured for this https URL"))?;
+            Box::new(tls.connect(host, stream).await?)
+        } else {
+            Box::new(stream)
+        };
+        Ok(Stream {
+            io: TokioIo::new(io),
+            is_proxied: self.via.is_some() && !is_secure,
+        })
+    }
+}
+
+/// Asks an HTTP proxy for a way through.
+async fn tunnel(stream: &mut TcpStream, host: &str, port: u16) -> io::Result<()> {
+    let request = format!("CONNECT {host}:{port} HTTP/1.1\r\nHost: {host}:{port}\r\n\r\n");
+    stream.write_all(request.as_bytes()).await?;
+    let mut head = Vec::new();
+    while !head.ends_with(b"\r\n\r\n") {
+        if head.len() == MAX_HEAD_BYTES {
+            return Err(io::Error::other(
+                "the proxy's response headers are too long",
+            ));
+        }
+        // Not one byte more: what follows belongs to the tunnel.
+        head.push(stream.read_u8().await?);
+    }
+    let line = String::from_utf8_lossy(&head);
+    let line = line.lines().next().unwrap_or_default();
+    if line.split(' ').nth(1) == Some("200") {
+        return Ok(());
+    }
+    Err(io::Error::other(format!(
+        "the proxy refused the connection: {line}"
+    )))
+}
+
+impl Service<Uri> for Connector {
+    type Response = Stream;
+    type Error = io::Error;
+    type Future = Pin<Box<dyn Future<Output = io::Result<Stream>> + Send>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, uri: Uri) -> Self::Future {
+        let connector = self.clone();
+        Box::pin(async move {
+            let limit = connector.dial_timeout;
+            let connecting = connector.connect(uri);
+            match limit {
+                None => connecting.await,
+                Some(limit) => match tokio::time::timeout(limit, connecting).await {
+                    Ok(connected) => connected,
+                    Err(_) => Err(io::ErrorKind::TimedOut.into()),
+                },
+            }
+        })
+    }
+}
+
+/// A connection as hyper's client wants it.
+pub(crate) struct Stream {
+    io: TokioIo<Box<dyn Io>>,
+    is_proxied: bool,
+}
+
+impl fmt::Debug for Stream {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Stream").finish_non_exhaustive()
+    }
+}
+
+impl Connection for Stream {
+    fn connected(&self) -> Connected {
+        Connected::new().proxy(self.is_proxied)
+    }
+}
+
+impl Read for Stream {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: ReadBufCursor<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_read(cx, buf)
+    }
+}
+
+impl Write for Stream {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.io).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_shutdown(cx)
+    }
+}

@@ -1,0 +1,177 @@
+//! `--proxy on|readonly`: a process that is no member and passes requests of the v2 API on to the members.
+//!
+//! A member that finds its cluster full may become one (`--discovery-fallback=proxy`), and stays one: its data directory
+//! then holds `proxy/cluster`, the peer URLs it knew last. Behaviour is that of etcd up to 3.5.
+//!
+//! # Failure model
+//! A member that does not answer is left out for `--proxy-failure-wait`; the request goes to the next. Nothing is lost by a
+//! restart but that knowledge.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use varve_proxy::v2::{ClusterUrls, Handler, MemberSource, Members};
+use varve_raftnode::PeerTimings;
+use varve_rpc::fetch::{Dialing, Fetcher};
+use varve_rpc::{ConnOptions, Endpoint};
+use varve_state::StartError;
+use varve_tls::TlsFiles;
+use varve_vfs::RealFs;
+
+use crate::config::{Config, Discovery, ProxyMode};
+use crate::launch;
+use crate::launch::common_name;
+use crate::listen::own_certificates;
+use crate::listen::peer_http::NoServices;
+use crate::listen::ports;
+use crate::member::remote;
+use crate::peers::client::PeerClient;
+use crate::start::discovery;
+
+/// Whether the flags ask for it, or the data directory is that of a proxy.
+pub(crate) fn is_proxy(config: &Config) -> bool {
+    let has = |name| config.data_dir.join(name).is_dir();
+    if !has("member") {
+        return config.http_proxy.mode != ProxyMode::Off || has("proxy");
+    }
+    // A member that fell back to a proxy leaves an empty database behind, but never a WAL.
+    let default_wal = config.data_dir.join("member/wal");
+    let wal = config.wal_dir.as_ref().unwrap_or(&default_wal);
+    has("proxy") && matches!(varve_raftnode::has_wal(&RealFs::shared(), wal), Ok(false))
+}
+
+/// Runs the proxy until a signal stops it.
+pub(crate) fn run(mut config: Config) -> Result<(), StartError> {
+    let failed = |error: &dyn std::fmt::Display| StartError::Other(error.to_string());
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .build();
+    let runtime = runtime.map_err(|error| failed(&error))?;
+    runtime.block_on(async {
+        own_certificates::complete(&mut config)?;
+        let ports = ports::bind_clients(&config)?;
+        let members = Arc::new(open_members(&config).await?);
+        let handler = Handler::new(
+            Arc::clone(&members),
+            fetcher(&config)?,
+            config.http_proxy.mode == ProxyMode::Readonly,
+        );
+        let endpoint = Endpoint::new(
+            Arc::new(NoServices),
+            Arc::new(handler),
+            ConnOptions::default(),
+        );
+        let (stop, stopped) = watch::channel(false);
+        let mut serving = tokio::task::JoinSet::new();
+        for port in ports.client {
+            serving.spawn(Arc::clone(&endpoint).serve(port, stopped.clone()));
+        }
+        for url in &config.listen_client_urls {
+            tracing::info!(host = %url, "v2 proxy started listening on client requests");
+        }
+        launch::ready();
+        tokio::select! {
+            asked = launch::stopped() => asked.map_err(|error| failed(&error))?,
+            () = members.follow() => {}
+        }
+        stop.send_replace(true);
+        while serving.join_next().await.is_some() {}
+        Ok(())
+    })
+}
+
+/// How long a member may take to say who the others are.
+const MEMBERS_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Reads the membership from a member's peer URL.
+#[derive(Debug)]
+struct PeerSource(PeerClient);
+
+impl MemberSource for PeerSource {
+    async fn fetch(&self, peer_urls: &[String]) -> Option<ClusterUrls> {
+        let requests = peer_urls
+            .iter()
+            .map(|url| remote::fetch_cluster(&self.0, url, MEMBERS_TIMEOUT, true));
+        let cluster = remote::first(requests).await?;
+        Some(ClusterUrls::new(
+            cluster
+                .members()
+                .flat_map(|m| m.peer_urls.clone())
+                .collect(),
+            cluster
+                .members()
+                .flat_map(|m| m.client_urls.clone())
+                .collect(),
+        ))
+    }
+}
+
+/// Starts from the peer URLs of the previous run, or else from those that the flags lead to.
+async fn open_members(config: &Config) -> Result<Members<PeerSource>, StartError> {
+    let tls = config.peer_tls.as_ref().map(TlsFiles::client).transpose()?;
+    let client = varve_raftnode::PeerClient::new(tls, PeerTimings::new(config.election_timeout));
+    let (dir, proxy) = (config.data_dir.join("proxy"), &config.http_proxy);
+    let members = Members::open(
+        &dir,
+        PeerSource(PeerClient::new(client)),
+        proxy.failure_wait,
+        proxy.refresh_interval,
+    )
+    .map_err(|source| StartError::DataDir { path: dir, source })?;
+    if !members.has_peer_urls() {
+        members.set_peer_urls(find(config).await?);
+    }
+    members.refresh().await;
+    Ok(members)
+}
+
+/// The peer URLs that the flags lead to.
+async fn find(config: &Config) -> Result<Vec<String>, StartError> {
+    let cluster = match &config.discovery {
+        None | Some(Discovery::Endpoints { .. }) => Ok(config.initial_cluster.clone()),
+        Some(Discovery::Url { url, proxy, .. }) => discovery::look_up(url, proxy.as_deref()).await,
+        Some(Discovery::Srv { domain, service }) => {
+            discovery::look_up_srv(config, domain, service).await
+        }
+    };
+    let cluster = cluster.map_err(StartError::Other)?;
+    Ok(cluster.iter().flat_map(|(_, urls)| urls.clone()).collect())
+}
+
+/// The HTTP client for requests to members.
+fn fetcher(config: &Config) -> Result<Fetcher<http_body_util::Full<bytes::Bytes>>, StartError> {
+    // As etcd: who has no certificate for clients shows the one for members.
+    let tls = config
+        .client_tls
+        .clone()
+        .or_else(|| config.peer_tls.clone());
+    if let Some(files) = &tls
+        && let Ok(Some(common_name)) =
+            common_name(files.client.as_ref().map_or(&files.cert, |pair| &pair.0))
+    {
+        // etcd's v2 proxy has no such restriction, and often runs with a member's certificate.
+        tracing::warn!(
+            common_name,
+            "if a v2 user has the common name of the proxy's certificate, clients without credentials get that user's permissions"
+        );
+    }
+    let dialing = Dialing {
+        tls: Some(tls.unwrap_or_default())
+            .filter(|_| has_secure(config))
+            .map(|files| TlsFiles {
+                skip_server_verification: config.auto_tls || files.skip_server_verification,
+                ..files
+            }),
+        via: None,
+        dial_timeout: config.http_proxy.dial_timeout,
+        read_timeout: config.http_proxy.read_timeout,
+        write_timeout: config.http_proxy.write_timeout,
+    };
+    Ok(Fetcher::new(&dialing)?)
+}
+
+/// Whether members may have to be reached with TLS: certificates are there, or auto TLS.
+fn has_secure(config: &Config) -> bool {
+    config.client_tls.is_some() || config.peer_tls.is_some() || config.auto_tls
+}

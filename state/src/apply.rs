@@ -1,0 +1,41 @@
+//! The replicated state: what an entry of the log does to the store.
+//!
+//! Runs on the apply thread, synchronously and in log order. Every entry's effect, its raft index and
+//! its term are one backend batch, so they become durable together or not at all; an entry at or below
+//! the index found in the backend at start was applied before and changes only the v2 view of
+//! membership, which lives in `.snap` files.
+//!
+//! # Invariants
+//! 1. What an entry does depends on the entry and the state only: not on time, not on who waits.
+//! 2. A waiter is answered after the change is visible to readers.
+pub mod access;
+mod alarm;
+pub mod compat;
+mod convert;
+mod dispatch;
+pub mod downgrade;
+mod entry;
+mod error;
+mod membership;
+mod observer;
+mod outcome;
+pub mod quota;
+pub mod request;
+mod snapshot;
+mod state;
+pub mod stored_cluster;
+pub mod stored_versions;
+mod txn;
+mod v2;
+pub mod v2_store;
+pub mod waiters;
+
+pub use alarm::Alarms;
+pub use convert::range_options;
+pub use error::ApplyError;
+pub use observer::ApplyObserver;
+pub use outcome::{Applied, OpApplied, TxnApplied};
+pub use snapshot::Image;
+pub use state::{Applier, ApplierParts};
+pub use stored_cluster::ClusterView;
+pub use txn::{FlatTxn, Level, Op, eval_read_only};

@@ -1,0 +1,305 @@
+//! Normal entries: decode the request, run it, answer whoever waits.
+use std::time::Instant;
+
+use bytes::Bytes;
+use varve_mvcc::WriteTxn;
+use varve_proto::etcdserverpb::{AlarmType, InternalRaftRequest};
+use varve_proto::raftpb::Entry;
+use varve_proto::rpc::RpcError;
+use varve_raftnode::Fatal;
+
+use super::access::{self, Access};
+use super::entry::{self, Asked, NotCarriedOut, Request};
+use super::error::ApplyError;
+use super::outcome::Applied;
+use super::quota;
+use super::state::Applier;
+use super::txn::{self, FlatTxn, Op};
+use crate::auth::Identity;
+
+impl Applier {
+    pub(super) fn normal(&mut self, entry: &Entry, data: Bytes) -> Result<(), Fatal> {
+        match entry::v3(&data) {
+            Ok(Asked {
+                request: Request::Other(request),
+                ..
+            }) if request.v2.is_some() => self.v2_request(entry, &entry::v2_inside(&data)?),
+            Ok(asked) => self.internal(entry, asked),
+            Err(not_v3) => match entry::v2(&data) {
+                Ok(request) => self.v2_request(entry, &request),
+                Err(not_v2) => {
+                    let what = format!(
+                        "neither a v3 request ({not_v3}) nor a v2 request ({not_v2}) in {} bytes",
+                        data.len()
+                    );
+                    Err(NotCarriedOut::new(entry, what).into())
+                }
+            },
+        }
+    }
+
+    fn internal(&mut self, entry: &Entry, asked: Asked) -> Result<(), Fatal> {
+        let Asked { header, request } = asked;
+        let id = header.id;
+        let request = match request {
+            Request::Other(request) if Self::is_membership(&request) => {
+                return self.membership_request(entry, id, *request);
+            }
+            other => other,
+        };
+        if !self.is_new(entry.index) {
+            return Ok(());
+        }
+        let start = Instant::now();
+        let op = name(&request);
+        let mut write = self.parts.store.write();
+        let mut exceeded = false;
+        let outcome = match self.execute(&mut write, entry, &access::identity(header), request)? {
+            Ok(applied) => Ok(applied),
+            Err(ApplyError::Refused(refused)) => {
+                let alarmed = self.parts.alarms.is_active(AlarmType::Nospace);
+                exceeded = refused == RpcError::NoSpace && !alarmed;
+                Err(refused.into())
+            }
+            Err(ApplyError::Broken(error)) => return Err(error),
+        };
+        self.end_write(write, entry);
+        self.parts
+            .observer
+            .applied(op, outcome.is_ok(), start.elapsed());
+        if exceeded {
+            self.parts.waiters.complete_after_alarm(id, outcome);
+        } else {
+            self.parts.waiters.complete(id, outcome);
+        }
+        Ok(())
+    }
+
+    /// Runs a request in an open write. The outer error is fatal: the log holds something that this
+    /// version cannot carry out, and going on would make this member differ from the others.
+    fn execute(
+        &self,
+        write: &mut WriteTxn<'_>,
+        entry: &Entry,
+        who: &Identity,
+        request: Request,
+    ) -> Result<Result<Applied, ApplyError>, Fatal> {
+        let alarms = &self.parts.alarms;
+        let mut access = Access::new(&self.parts.auth, self.parts.store.lessor(), who);
+        if self.parts.seeded.permits_when_proposed() {
+            access.permit_everything();
+        }
+        if alarms.is_active(AlarmType::Corrupt) && is_barred_by_corruption(&request) {
+            return Ok(Err(RpcError::Corrupt.into()));
+        }
+        let no_space = alarms.is_active(AlarmType::Nospace);
+        Ok(match request {
+            Request::Put(_) if no_space => Err(RpcError::NoSpace.into()),
+            Request::Put(put) => match access.put(&put) {
+                Ok(()) => {
+                    let fits = self.fits(quota::put_cost(&put));
+                    self.put(write, put).and_then(|a| within(fits, a))
+                }
+                Err(refused) => Err(refused.into()),
+            },
+            Request::Txn(txn) => self.txn(write, &txn, no_space, &access),
+            Request::Other(request) => {
+                return self.execute_other(write, entry, who, &access, *request);
+            }
+        })
+    }
+
+    /// Runs what is neither a put nor a transaction.
+    fn execute_other(
+        &self,
+        write: &mut WriteTxn<'_>,
+        entry: &Entry,
+        who: &Identity,
+        access: &Access<'_>,
+        request: InternalRaftRequest,
+    ) -> Result<Result<Applied, ApplyError>, Fatal> {
+        let alarms = &self.parts.alarms;
+        let outcome = if let Some(delete) = request.delete_range {
+            match access.delete_range(&delete) {
+                Ok(()) => Self::delete_range(write, &delete),
+                Err(refused) => Err(refused.into()),
+            }
+        } else if request.range.is_some() {
+            // etcd proposes no ranges; one that stands in a log changes nothing.
+            Ok(Applied::Empty)
+        } else if let Some(compaction) = request.compaction {
+            self.compact(write, compaction.revision)
+        } else if let Some(grant) = request.lease_grant {
+            if alarms.is_active(AlarmType::Nospace) {
+                return Ok(Err(RpcError::NoSpace.into()));
+            }
+            let fits = self.fits(quota::LEASE_COST);
+            write
+                .lease_grant(grant.id, grant.ttl)
+                .map(|lease| Applied::LeaseGrant {
+                    revision: write.revision(),
+                    id: lease.id,
+                    ttl: lease.ttl,
+                })
+                .map_err(Into::into)
+                .and_then(|a| within(fits, a))
+        } else if let Some(revoke) = request.lease_revoke {
+            if let Err(refused) = access.lease_revoke(revoke.id) {
+                return Ok(Err(refused.into()));
+            }
+            write
+                .lease_revoke(revoke.id)
+                .map(|()| Applied::LeaseRevoke {
+                    revision: after(write),
+                })
+                .map_err(Into::into)
+        } else if let Some(checkpoint) = request.lease_checkpoint {
+            for point in checkpoint.checkpoints {
+                write.lease_checkpoint(point.id, point.remaining_ttl);
+            }
+            Ok(Applied::Empty)
+        } else if let Some(alarm) = request.alarm {
+            let alarms = alarms.apply(write, &alarm);
+            Ok(Applied::Alarm {
+                revision: write.revision(),
+                alarms,
+            })
+        } else if let Some(outcome) = self.parts.auth.apply(write, who, &request, entry.index) {
+            let revision = write.revision();
+            outcome
+                .map(|outcome| Applied::Auth { revision, outcome })
+                .map_err(Into::into)
+        } else {
+            return Err(NotCarriedOut::new(entry, "a request from a newer etcd version").into());
+        };
+        Ok(outcome)
+    }
+
+    fn put(
+        &self,
+        write: &mut WriteTxn<'_>,
+        put: varve_proto::etcdserverpb::PutRequest,
+    ) -> Result<Applied, ApplyError> {
+        txn::check_put(write, &put, self.parts.store.lessor())?;
+        let prev_kv = txn::put(write, put)?;
+        Ok(Applied::Put {
+            revision: after(write),
+            prev_kv,
+        })
+    }
+
+    fn delete_range(
+        write: &mut WriteTxn<'_>,
+        delete: &varve_proto::etcdserverpb::DeleteRangeRequest,
+    ) -> Result<Applied, ApplyError> {
+        let (deleted, prev_kvs) = txn::delete_range(write, delete)?;
+        Ok(Applied::DeleteRange {
+            revision: after(write),
+            deleted,
+            prev_kvs,
+        })
+    }
+
+    fn txn(
+        &self,
+        write: &mut WriteTxn<'_>,
+        request: &FlatTxn,
+        no_space: bool,
+        access: &Access<'_>,
+    ) -> Result<Applied, ApplyError> {
+        let cost = quota::txn_cost(request);
+        if no_space && cost > 0 {
+            return Err(RpcError::NoSpace.into());
+        }
+        access.txn(request)?;
+        let fits = cost == 0 || self.fits(cost);
+        let applied = txn::apply_txn(write, self.parts.store.lessor(), request)?;
+        within(fits, Applied::Txn(applied))
+    }
+
+    fn compact(&self, write: &mut WriteTxn<'_>, revision: i64) -> Result<Applied, ApplyError> {
+        write.compact(revision)?;
+        let (done, physical) = tokio::sync::oneshot::channel();
+        self.parts.store.on_compaction_done(
+            revision,
+            Box::new(move |_| {
+                // Nobody waits unless the client asked for a physical compaction.
+                let _gone = done.send(());
+            }),
+        );
+        Ok(Applied::Compaction {
+            revision: write.revision(),
+            physical,
+        })
+    }
+
+    fn fits(&self, cost: u64) -> bool {
+        let Some(limit) = self.parts.quota_bytes else {
+            return true;
+        };
+        let sizes = self.parts.store.backend().sizes();
+        let counted = quota::counted_bytes(self.parts.database.kind, sizes);
+        counted.saturating_add(cost) < limit
+    }
+}
+
+/// What was applied beyond the quota stands in the store as on every other member; the client is told
+/// otherwise (etcd `server/etcdserver/apply/apply_quota.go`).
+fn within(fits: bool, applied: Applied) -> Result<Applied, ApplyError> {
+    if fits {
+        Ok(applied)
+    } else {
+        Err(RpcError::NoSpace.into())
+    }
+}
+
+/// The store's revision once this write ends.
+fn after(write: &WriteTxn<'_>) -> i64 {
+    write.revision() + i64::from(write.changes() > 0)
+}
+
+/// Whether a member whose data is in doubt refuses the request.
+fn is_barred_by_corruption(request: &Request) -> bool {
+    match request {
+        Request::Put(_) | Request::Txn(_) => true,
+        Request::Other(request) => {
+            request.alarm.is_none()
+                && (request.delete_range.is_some()
+                    || request.range.is_some()
+                    || request.compaction.is_some()
+                    || request.lease_grant.is_some()
+                    || request.lease_revoke.is_some())
+        }
+    }
+}
+
+/// Label of the apply histogram, as etcd names operations.
+fn name(request: &Request) -> &'static str {
+    let request = match request {
+        Request::Put(_) => return "Put",
+        Request::Txn(txn) if txn.operations().all(|op| matches!(op, Op::Range(_))) => {
+            return "TxnReadOnly";
+        }
+        Request::Txn(_) => return "Txn",
+        Request::Other(request) => request,
+    };
+    if request.delete_range.is_some() {
+        "DeleteRange"
+    } else if request.range.is_some() {
+        "Range"
+    } else if request.compaction.is_some() {
+        "Compaction"
+    } else if request.lease_grant.is_some() {
+        "LeaseGrant"
+    } else if request.lease_revoke.is_some() {
+        "LeaseRevoke"
+    } else if request.lease_checkpoint.is_some() {
+        "LeaseCheckpoint"
+    } else if request.alarm.is_some() {
+        "Alarm"
+    } else if request.authenticate.is_some() {
+        "Authenticate"
+    } else {
+        "Auth"
+    }
+}

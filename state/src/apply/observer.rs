@@ -1,0 +1,18 @@
+//! The state machine's notifications to its owner.
+use std::time::Duration;
+
+use varve_raftnode::membership::Cluster;
+
+/// Receives notifications on the apply thread. `()` ignores them.
+pub trait ApplyObserver: Send + Sync {
+    /// A request of type `op` was applied.
+    fn applied(&self, _op: &'static str, _success: bool, _took: Duration) {}
+
+    /// The installation of a received snapshot has started or ended.
+    fn restoring(&self, _in_progress: bool) {}
+
+    /// The membership was loaded or has changed.
+    fn membership_changed(&self, _cluster: &Cluster) {}
+}
+
+impl ApplyObserver for () {}

@@ -1,0 +1,382 @@
+//! Transactions: which branch runs, whether it may, and running it.
+//!
+//! Source of the semantics: etcd `server/etcdserver/txn/txn.go`. All comparisons, nested ones too, are
+//! decided on the state before the transaction; then every operation on the chosen path is checked
+//! against that same state, so that a transaction that cannot run whole does not run at all.
+mod flat;
+
+use std::cmp::Ordering;
+
+use bytes::Bytes;
+use varve_mvcc::{Lessor, RangeOptions, RangeResult, ReadView, WriteTxn};
+use varve_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use varve_proto::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest, RangeRequest};
+use varve_proto::rpc::RpcError;
+use varve_proto::wire::KeyValueView;
+
+use super::convert::{range_options, single_key};
+use super::error::ApplyError;
+use super::outcome::{OpApplied, TxnApplied};
+
+pub(crate) use flat::Unreadable;
+#[cfg(test)]
+pub(crate) use flat::tests::nested_puts;
+pub use flat::{FlatTxn, Level, Op};
+
+/// What both a snapshot and a write transaction can read.
+pub(crate) trait Reader {
+    fn range(&self, options: &RangeOptions) -> varve_mvcc::Result<RangeResult>;
+    fn revision(&self) -> i64;
+    fn compact_revision(&self) -> i64;
+}
+
+impl Reader for ReadView {
+    fn range(&self, options: &RangeOptions) -> varve_mvcc::Result<RangeResult> {
+        self.range(options)
+    }
+    fn revision(&self) -> i64 {
+        self.revision()
+    }
+    fn compact_revision(&self) -> i64 {
+        self.compact_revision()
+    }
+}
+
+impl Reader for WriteTxn<'_> {
+    fn range(&self, options: &RangeOptions) -> varve_mvcc::Result<RangeResult> {
+        self.range(options)
+    }
+    fn revision(&self) -> i64 {
+        self.revision()
+    }
+    fn compact_revision(&self) -> i64 {
+        self.compact_revision()
+    }
+}
+
+/// Which transactions run, and their branches.
+struct Path<'a> {
+    txn: &'a FlatTxn,
+    /// By place in the request; `None` where an outer transaction takes the other branch.
+    succeeded: Vec<Option<bool>>,
+}
+
+/// The operations that run, in order; a nested transaction comes before its own.
+struct Steps<'a> {
+    path: &'a Path<'a>,
+    open: Vec<std::slice::Iter<'a, Op>>,
+}
+
+/// Runs a transaction inside a write.
+pub(crate) fn apply_txn(
+    txn: &mut WriteTxn<'_>,
+    lessor: &Lessor,
+    request: &FlatTxn,
+) -> Result<TxnApplied, ApplyError> {
+    let path = Path::choose(txn, request)?;
+    check(txn, &path, Some(lessor))?;
+    let responses = run(txn, &path)?;
+    Ok(TxnApplied {
+        revision: txn.revision() + i64::from(txn.changes() > 0),
+        succeeded: path.succeeded(0),
+        responses,
+    })
+}
+
+/// Evaluates a transaction that only reads (every operation is a range).
+pub fn eval_read_only(request: &FlatTxn, view: &ReadView) -> Result<TxnApplied, ApplyError> {
+    let path = Path::choose(view, request)?;
+    check(view, &path, None)?;
+    let mut responses = Vec::new();
+    for op in path.steps() {
+        if let Op::Range(range) = op {
+            responses.push(OpApplied::Range(view.range(&range_options(range))?));
+        }
+    }
+    Ok(TxnApplied {
+        revision: view.revision(),
+        succeeded: path.succeeded(0),
+        responses,
+    })
+}
+
+impl<'a> Path<'a> {
+    fn choose(reader: &impl Reader, txn: &'a FlatTxn) -> Result<Self, ApplyError> {
+        let levels = txn.levels();
+        let mut runs = vec![false; levels.len()];
+        runs[0] = true;
+        let mut succeeded = vec![None; levels.len()];
+        // Nested ones stand behind those that hold them, so who runs is known in time.
+        for (place, level) in levels.iter().enumerate() {
+            if !runs[place] {
+                continue;
+            }
+            let mut holds_all = true;
+            for compare in &level.compare {
+                if !holds(reader, compare)? {
+                    holds_all = false;
+                    break;
+                }
+            }
+            succeeded[place] = Some(holds_all);
+            for op in level.branch(holds_all) {
+                if let Op::Txn(inner) = op {
+                    runs[*inner] = true;
+                }
+            }
+        }
+        Ok(Self { txn, succeeded })
+    }
+
+    /// Whether the comparisons of the transaction at this place hold.
+    fn succeeded(&self, place: usize) -> bool {
+        self.succeeded[place] == Some(true)
+    }
+
+    /// The branch of the transaction at this place.
+    fn branch(&self, place: usize) -> &'a [Op] {
+        self.txn.levels()[place].branch(self.succeeded(place))
+    }
+
+    fn steps(&'a self) -> Steps<'a> {
+        Steps {
+            path: self,
+            open: vec![self.branch(0).iter()],
+        }
+    }
+}
+
+impl<'a> Iterator for Steps<'a> {
+    type Item = &'a Op;
+
+    fn next(&mut self) -> Option<&'a Op> {
+        loop {
+            let Some(op) = self.open.last_mut()?.next() else {
+                self.open.pop();
+                continue;
+            };
+            if let Op::Txn(inner) = op {
+                self.open.push(self.path.branch(*inner).iter());
+            }
+            return Some(op);
+        }
+    }
+}
+
+/// Whether a comparison holds for every key of its range; a missing key counts as one with all
+/// numbers zero, except that a comparison of values never holds for it.
+fn holds(reader: &impl Reader, compare: &Compare) -> Result<bool, ApplyError> {
+    let options = RangeOptions {
+        key: compare.key.clone(),
+        end: compare.range_end.clone(),
+        ..RangeOptions::default()
+    };
+    let found = reader.range(&options)?;
+    if found.kvs.is_empty() {
+        if compare.target() == CompareTarget::Value {
+            return Ok(false);
+        }
+        return Ok(matches(compare, &KeyValueView::default()));
+    }
+    for kv in &found.kvs {
+        let view = KeyValueView::parse(kv)?;
+        if !matches(compare, &view) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+fn matches(compare: &Compare, kv: &KeyValueView<'_>) -> bool {
+    let number = |wanted: Option<i64>, actual: i64| actual.cmp(&wanted.unwrap_or(0));
+    let union = compare.target_union.as_ref();
+    let ordering = match compare.target() {
+        CompareTarget::Version => number(
+            union.and_then(|u| {
+                if let TargetUnion::Version(n) = u {
+                    Some(*n)
+                } else {
+                    None
+                }
+            }),
+            kv.version,
+        ),
+        CompareTarget::Create => number(
+            union.and_then(|u| {
+                if let TargetUnion::CreateRevision(n) = u {
+                    Some(*n)
+                } else {
+                    None
+                }
+            }),
+            kv.create_revision,
+        ),
+        CompareTarget::Mod => number(
+            union.and_then(|u| {
+                if let TargetUnion::ModRevision(n) = u {
+                    Some(*n)
+                } else {
+                    None
+                }
+            }),
+            kv.mod_revision,
+        ),
+        CompareTarget::Lease => number(
+            union.and_then(|u| {
+                if let TargetUnion::Lease(n) = u {
+                    Some(*n)
+                } else {
+                    None
+                }
+            }),
+            kv.lease,
+        ),
+        CompareTarget::Value => {
+            let wanted: &[u8] = match union {
+                Some(TargetUnion::Value(v)) => v,
+                _ => &[],
+            };
+            kv.value.cmp(wanted)
+        }
+    };
+    match compare.result() {
+        CompareResult::Equal => ordering == Ordering::Equal,
+        CompareResult::NotEqual => ordering != Ordering::Equal,
+        CompareResult::Greater => ordering == Ordering::Greater,
+        CompareResult::Less => ordering == Ordering::Less,
+    }
+}
+
+/// Refuses a transaction of which some operation on the chosen path could not run. Without a lessor
+/// the transaction only reads.
+fn check<R: Reader>(
+    reader: &R,
+    path: &Path<'_>,
+    lessor: Option<&Lessor>,
+) -> Result<(), ApplyError> {
+    for op in path.steps() {
+        match op {
+            Op::Range(range) => check_range(reader, range)?,
+            Op::Put(put) => {
+                if let Some(lessor) = lessor {
+                    check_put(reader, put, lessor)?;
+                }
+            }
+            Op::DeleteRange(_) | Op::Txn(_) | Op::Nothing => {}
+        }
+    }
+    Ok(())
+}
+
+fn check_range(reader: &impl Reader, range: &RangeRequest) -> Result<(), ApplyError> {
+    if range.revision == 0 {
+        Ok(())
+    } else if range.revision > reader.revision() {
+        Err(RpcError::FutureRev.into())
+    } else if range.revision < reader.compact_revision() {
+        Err(RpcError::Compacted.into())
+    } else {
+        Ok(())
+    }
+}
+
+pub(crate) fn check_put(
+    reader: &impl Reader,
+    put: &PutRequest,
+    lessor: &Lessor,
+) -> Result<(), ApplyError> {
+    if (put.ignore_value || put.ignore_lease)
+        && reader
+            .range(&RangeOptions {
+                count_only: true,
+                ..single_key(&put.key)
+            })?
+            .count
+            == 0
+    {
+        return Err(RpcError::KeyNotFound.into());
+    }
+    if put.lease != 0 && !lessor.lookup(put.lease) {
+        return Err(RpcError::LeaseNotFound.into());
+    }
+    Ok(())
+}
+
+fn run(txn: &mut WriteTxn<'_>, path: &Path<'_>) -> Result<Vec<OpApplied>, ApplyError> {
+    let mut responses = Vec::with_capacity(path.branch(0).len());
+    for op in path.steps() {
+        responses.push(match op {
+            Op::Range(range) => OpApplied::Range(txn.range(&range_options(range))?),
+            Op::Put(request) => {
+                let prev_kv = put(txn, request.clone())?;
+                OpApplied::Put {
+                    revision: txn.revision() + 1,
+                    prev_kv,
+                }
+            }
+            Op::DeleteRange(request) => {
+                let (deleted, prev_kvs) = delete_range(txn, request)?;
+                let revision = txn.revision() + i64::from(txn.changes() > 0);
+                OpApplied::DeleteRange {
+                    revision,
+                    deleted,
+                    prev_kvs,
+                }
+            }
+            Op::Txn(inner) => {
+                let ops = path.branch(*inner);
+                let is_answered = |op: &&Op| !matches!(op, Op::Nothing);
+                OpApplied::Txn {
+                    succeeded: path.succeeded(*inner),
+                    responses: ops.iter().filter(is_answered).count(),
+                }
+            }
+            Op::Nothing => continue,
+        });
+    }
+    Ok(responses)
+}
+
+/// Stores a pair; the pair it replaced, if that was asked for. Checked by [`check_put`] before.
+pub(crate) fn put(
+    txn: &mut WriteTxn<'_>,
+    request: PutRequest,
+) -> Result<Option<Bytes>, ApplyError> {
+    let mut previous = None;
+    if request.prev_kv || request.ignore_value || request.ignore_lease {
+        previous = txn.range(&single_key(&request.key))?.kvs.pop();
+    }
+    let (mut value, mut lease) = (request.value, request.lease);
+    if request.ignore_value || request.ignore_lease {
+        let kv = previous.as_ref().ok_or(RpcError::KeyNotFound)?;
+        let view = KeyValueView::parse(kv)?;
+        if request.ignore_value {
+            value = kv.slice_ref(view.value);
+        }
+        if request.ignore_lease {
+            lease = view.lease;
+        }
+    }
+    txn.put(request.key, value, lease)?;
+    Ok(previous.filter(|_| request.prev_kv))
+}
+
+/// Deletes a range: how many keys, and the pairs if they were asked for.
+pub(crate) fn delete_range(
+    txn: &mut WriteTxn<'_>,
+    request: &DeleteRangeRequest,
+) -> Result<(i64, Vec<Bytes>), ApplyError> {
+    let mut previous = Vec::new();
+    if request.prev_kv {
+        let options = RangeOptions {
+            key: request.key.clone(),
+            end: request.range_end.clone(),
+            ..RangeOptions::default()
+        };
+        previous = txn.range(&options)?.kvs;
+    }
+    Ok((
+        txn.delete_range(&request.key, &request.range_end)?,
+        previous,
+    ))
+}

@@ -1,0 +1,158 @@
+//! A transaction and all that are nested in it, side by side.
+//!
+//! A client may nest transactions as deep as `--max-txn-ops` allows, and an etcd may write deeper ones
+//! into the log. So nothing that reads, checks, runs or drops a transaction calls itself: depth costs
+//! memory in proportion to the request, never stack.
+//!
+//! # Invariants
+//!
+//! 1. A transaction stands before those nested in it.
+use bytes::Bytes;
+use varve_proto::etcdserverpb::{
+    Compare, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest,
+};
+use varve_proto::prost::{self, Message};
+use varve_proto::wire::{self, Fields, Shape};
+
+/// The whole of a `TxnRequest`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct FlatTxn {
+    levels: Vec<Level>,
+}
+
+/// One transaction: its comparisons and its two branches.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Level {
+    pub compare: Vec<Compare>,
+    pub success: Vec<Op>,
+    pub failure: Vec<Op>,
+}
+
+/// One operation.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Op {
+    Range(RangeRequest),
+    Put(PutRequest),
+    DeleteRange(DeleteRangeRequest),
+    /// The transaction at this place in [`FlatTxn::levels`].
+    Txn(usize),
+    /// An operation without a request.
+    Nothing,
+}
+
+/// The bytes are no transaction.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Unreadable {
+    #[error(transparent)]
+    Field(#[from] varve_proto::Error),
+    #[error(transparent)]
+    Message(#[from] prost::DecodeError),
+}
+
+impl FlatTxn {
+    /// Reads an encoded `TxnRequest`; keys and values share its buffer.
+    pub fn decode(message: &Bytes) -> Result<Self, Unreadable> {
+        let mut nested = Vec::new();
+        let mut levels = vec![Level::decode(message, message, &mut nested)?];
+        // The outermost transaction is not in the list, so that most requests need none.
+        while let Some(inner) = nested.get(levels.len() - 1).copied() {
+            levels.push(Level::decode(message, inner, &mut nested)?);
+        }
+        Ok(Self { levels })
+    }
+
+    /// Every transaction, the outermost first.
+    pub fn levels(&self) -> &[Level] {
+        &self.levels
+    }
+
+    /// The outermost one's operations, of both branches.
+    pub fn operations(&self) -> impl Iterator<Item = &Op> {
+        let outermost = self.levels.first();
+        outermost
+            .into_iter()
+            .flat_map(|level| level.success.iter().chain(&level.failure))
+    }
+
+    /// The operations of all transactions and branches.
+    pub fn all_operations(&self) -> impl Iterator<Item = &Op> {
+        let levels = self.levels.iter();
+        levels.flat_map(|level| level.success.iter().chain(&level.failure))
+    }
+}
+
+impl From<&TxnRequest> for FlatTxn {
+    fn from(request: &TxnRequest) -> Self {
+        Self::decode(&request.encode_to_vec().into()).expect("an encoded transaction is one")
+    }
+}
+
+impl Level {
+    /// The operations that run if the comparisons hold, or if they do not.
+    pub(crate) fn branch(&self, succeeded: bool) -> &[Op] {
+        if succeeded {
+            &self.success
+        } else {
+            &self.failure
+        }
+    }
+
+    /// Reads one transaction, which is a part of `whole`; the bytes of those in it go to `nested`.
+    fn decode<'a>(
+        whole: &Bytes,
+        message: &'a [u8],
+        nested: &mut Vec<&'a [u8]>,
+    ) -> Result<Self, Unreadable> {
+        let mut level = Self::default();
+        for field in Fields::tolerant(message) {
+            let field = field?;
+            let branch = match field.number {
+                1 => {
+                    level.compare.push(leaf(whole, field.bytes()?)?);
+                    continue;
+                }
+                2 => &mut level.success,
+                3 => &mut level.failure,
+                _ => continue,
+            };
+            branch.push(Op::decode(whole, field.bytes()?, nested)?);
+        }
+        Ok(level)
+    }
+}
+
+impl Op {
+    fn decode<'a>(
+        whole: &Bytes,
+        message: &'a [u8],
+        nested: &mut Vec<&'a [u8]>,
+    ) -> Result<Self, Unreadable> {
+        let mut op = Self::Nothing;
+        // Of several requests in one operation the last counts.
+        for field in Fields::tolerant(message) {
+            let field = field?;
+            op = match field.number {
+                1 => Self::Range(leaf(whole, field.bytes()?)?),
+                2 => {
+                    let put = whole.slice_ref(field.bytes()?);
+                    Self::Put(wire::put_request(&put).map_or_else(|| leaf(&put, &put), Ok)?)
+                }
+                3 => Self::DeleteRange(leaf(whole, field.bytes()?)?),
+                4 => {
+                    nested.push(field.bytes()?);
+                    Self::Txn(nested.len())
+                }
+                _ => continue,
+            };
+        }
+        Ok(op)
+    }
+}
+
+/// A message that holds no others.
+fn leaf<M: Message + Default>(whole: &Bytes, message: &[u8]) -> Result<M, Unreadable> {
+    Ok(wire::decode(whole.slice_ref(message), &Shape::PLAIN)?)
+}
+
+#[cfg(test)]
+pub(super) mod tests;

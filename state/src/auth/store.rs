@@ -1,0 +1,149 @@
+//! The auth state that the apply thread and the requests share.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::RwLock;
+use varve_backend::View;
+use varve_mvcc::WriteTxn;
+use varve_proto::etcdserverpb::InternalRaftRequest;
+use varve_proto::rpc::RpcError;
+
+use super::change::{AuthOutcome, Change};
+use super::records;
+use super::rules::{Access, Identity, ROOT, Rules};
+use super::simple_token::SimpleTokens;
+use crate::error::StartError;
+
+/// The rules as of the last applied entry, and the tokens this member remembers.
+#[derive(Clone, Debug)]
+pub struct AuthStore {
+    shared: Arc<Shared>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    /// Says whether `rules` need to be looked at: every request asks.
+    enabled: AtomicBool,
+    /// That of `rules`, which every request with a token asks for, twice.
+    revision: AtomicU64,
+    rules: RwLock<Arc<Rules>>,
+    tokens: SimpleTokens,
+    /// For passwords that an etcd before 3.5 left in the log as they were typed.
+    bcrypt_cost: u32,
+}
+
+impl AuthStore {
+    /// Reads the state. `token_ttl` is how long a simple token lives after its last use.
+    pub fn load(view: &View, token_ttl: Duration, bcrypt_cost: u32) -> Result<Self, StartError> {
+        let rules = records::load(view)?;
+        Ok(Self {
+            shared: Arc::new(Shared {
+                enabled: AtomicBool::new(rules.is_enabled()),
+                revision: AtomicU64::new(rules.revision()),
+                rules: RwLock::new(Arc::new(rules)),
+                tokens: SimpleTokens::new(token_ttl),
+                bcrypt_cost,
+            }),
+        })
+    }
+
+    /// Reads the state again, after the database was replaced.
+    pub(crate) fn reload(&self, view: &View) -> Result<(), StartError> {
+        self.publish(records::load(view)?);
+        Ok(())
+    }
+
+    /// Whether requests are checked at all.
+    pub fn is_enabled(&self) -> bool {
+        self.shared.enabled.load(Ordering::Acquire)
+    }
+
+    /// The rules as of now.
+    pub fn rules(&self) -> Arc<Rules> {
+        Arc::clone(&self.shared.rules.read())
+    }
+
+    /// Whether `who` may read all keys of a range; of one key when `range_end` is empty. Every read asks: the rules are looked
+    /// at where they are, not shared as [`rules`](Self::rules) has it.
+    ///
+    /// # Errors
+    /// As [`Rules::check`].
+    pub fn check_read(&self, who: &Identity, key: &[u8], range_end: &[u8]) -> Result<(), RpcError> {
+        if !self.is_enabled() {
+            return Ok(());
+        }
+        let rules = self.shared.rules.read();
+        rules.check(who, key, range_end, Access::Read)
+    }
+
+    /// The revision of the rules.
+    pub fn revision(&self) -> u64 {
+        self.shared.revision.load(Ordering::Acquire)
+    }
+
+    /// The user whom a connection's certificate names, as of now. Nobody, while authentication is off.
+    pub fn certified(&self, user: &str) -> Identity {
+        if !self.is_enabled() {
+            return Identity::default();
+        }
+        Identity {
+            user: Bytes::copy_from_slice(user.as_bytes()),
+            revision: self.revision(),
+        }
+    }
+
+    /// Who this member is in what it asks for by itself: root, once authentication is on.
+    pub fn own_identity(&self) -> Identity {
+        self.certified(ROOT)
+    }
+
+    /// The simple tokens that this member knows.
+    pub fn tokens(&self) -> &SimpleTokens {
+        &self.shared.tokens
+    }
+
+    /// Carries out an auth request; `None` when the request is none. `who` made it; `index` is its
+    /// raft index.
+    pub fn apply(
+        &self,
+        txn: &mut WriteTxn<'_>,
+        who: &Identity,
+        request: &InternalRaftRequest,
+        index: u64,
+    ) -> Option<Result<AuthOutcome, RpcError>> {
+        let rules = self.rules();
+        let mut change = Change {
+            rules: Rules::clone(&rules),
+            txn,
+            tokens: &self.shared.tokens,
+            bcrypt_cost: self.shared.bcrypt_cost,
+            index,
+        };
+        let outcome = change.carry_out(who, request)?;
+        let changed = change.rules;
+        if outcome.is_ok()
+            && (changed.revision() != rules.revision()
+                || changed.is_enabled() != rules.is_enabled())
+        {
+            self.publish(changed);
+        }
+        Some(outcome)
+    }
+
+    fn publish(&self, rules: Rules) {
+        let enabled = rules.is_enabled();
+        if !enabled {
+            self.shared.tokens.forget_all();
+        }
+        let mut current = self.shared.rules.write();
+        self.shared
+            .revision
+            .store(rules.revision(), Ordering::Release);
+        *current = Arc::new(rules);
+        drop(current);
+        self.shared.enabled.store(enabled, Ordering::Release);
+    }
+}

@@ -1,0 +1,236 @@
+//! The member's database: the one place that names engines.
+//!
+//! A data directory has one of two: the file `member/snap/db` of etcd (`btree`), or stores below `member/snap/lsm`. What is
+//! there decides; a start with the other engine is refused and told how to convert.
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use varve_backend::{Engine, copy};
+use varve_backend_btree::{BtreeEngine, BtreeOptions};
+use varve_backend_lsm::LsmOptions;
+use varve_mvcc::schema;
+use varve_vfs::{DynFs, parent_dir};
+
+use crate::engine_kind::EngineKind;
+use crate::error::StartError;
+use generations::Generations;
+
+pub mod conversion;
+pub(crate) mod generations;
+mod leftovers;
+
+/// How long a database that another process holds is waited for: a restart may overlap the old one.
+const LOCK_WAIT: Duration = Duration::from_secs(2);
+
+/// Least address space that a database is mapped into.
+const MIN_MAP_BYTES: u64 = 10 << 30;
+
+/// etcd's database file, in its directory.
+const FILE: &str = "db";
+/// The stores of the other engine.
+const STORES: &str = "lsm";
+
+/// The B+tree file that a conversion is writing.
+const NEW_FILE: &str = "db.tmp-converted";
+/// The LSM directory after a conversion has replaced it.
+const OLD_STORES: &str = "tmp-lsm";
+
+/// The member's database.
+#[derive(Clone, Debug)]
+pub struct Database {
+    pub fs: DynFs,
+    /// The directory that it stands in.
+    pub dir: PathBuf,
+    pub kind: EngineKind,
+    pub options: EngineOptions,
+}
+
+/// How each engine is opened.
+#[derive(Clone, Debug, Default)]
+pub struct EngineOptions {
+    pub btree: BtreeOptions,
+    pub lsm: LsmOptions,
+}
+
+impl EngineOptions {
+    /// The options of a member with this backend quota.
+    pub fn for_quota(quota_bytes: u64) -> Self {
+        Self {
+            btree: BtreeOptions {
+                lock_wait: LOCK_WAIT,
+                // etcd's rule: address space for a tenth more than the quota, at least 10 GiB.
+                initial_map_bytes: (quota_bytes / 10 * 11).max(MIN_MAP_BYTES),
+                ..BtreeOptions::default()
+            },
+            lsm: LsmOptions {
+                lock_wait: LOCK_WAIT,
+                ..LsmOptions::default()
+            },
+        }
+    }
+}
+
+impl Database {
+    /// The database in `dir`, of the engine that it has. One that does not exist yet is of the engine that is asked for.
+    ///
+    /// # Errors
+    /// The directory has a database of another engine than the one asked for, or the engine cannot do what the flags ask.
+    pub fn find(
+        fs: &DynFs,
+        dir: &Path,
+        asked: Option<EngineKind>,
+        options: EngineOptions,
+    ) -> Result<Self, StartError> {
+        // Both exist after an interrupted conversion, or if etcd was started on an LSM directory. See `leftovers`.
+        let present = if stores(fs, dir, &options).newest()?.is_some() {
+            Some(EngineKind::Lsm)
+        } else if exists(fs, &dir.join(FILE))? {
+            Some(EngineKind::Btree)
+        } else {
+            None
+        };
+        if let (Some(present), Some(asked)) = (present, asked)
+            && present != asked
+        {
+            return Err(StartError::OtherEngine {
+                path: dir.to_owned(),
+                present,
+                asked,
+            });
+        }
+        let kind = present.or(asked).unwrap_or_default();
+        if kind == EngineKind::Lsm && options.btree.lock_memory {
+            let what = "--memory-mlock requires --backend btree: the lsm engine is designed for databases larger than memory";
+            return Err(StartError::Other(what.to_owned()));
+        }
+        Ok(Self {
+            fs: fs.clone(),
+            dir: dir.to_owned(),
+            kind,
+            options,
+        })
+    }
+
+    /// Where it stands: a file or a directory.
+    pub fn path(&self) -> PathBuf {
+        match self.kind {
+            EngineKind::Btree => self.dir.join(FILE),
+            EngineKind::Lsm => self.dir.join(STORES),
+        }
+    }
+
+    /// Opens it, waiting for a moment if another process holds it.
+    pub fn open(&self) -> Result<Arc<dyn Engine>, StartError> {
+        match self.kind {
+            EngineKind::Btree => {
+                let engine = self.open_file(&self.path())?;
+                // A conversion may have finished, and unlinked the file, while this process waited for the lock.
+                Self::find(&self.fs, &self.dir, Some(self.kind), self.options.clone())?;
+                Ok(Arc::new(engine))
+            }
+            EngineKind::Lsm => self.stores().open(),
+        }
+    }
+
+    /// Puts an image in its place that another member sent, and opens that. The engine that is open reads what it
+    /// had before.
+    ///
+    /// # Errors
+    /// The old database is in its place, and the image is still there for the next start.
+    pub fn receive(&self, image: &Path) -> Result<Arc<dyn Engine>, StartError> {
+        let io = |source| StartError::DataDir {
+            path: image.to_owned(),
+            source,
+        };
+        if self.kind == EngineKind::Btree {
+            self.fs.rename(image, &self.path()).map_err(io)?;
+            self.fs.sync_dir(&self.dir).map_err(io)?;
+            return self.open();
+        }
+        let received = self.open_read_only(image)?;
+        let engine = self.stores().replace(|new| {
+            let snapshot = received.snapshot()?;
+            Ok(copy(&*snapshot, new, &mut |_| ())?)
+        })?;
+        drop(received);
+        self.fs.remove_file(image).map_err(io)?;
+        self.fs.sync_dir(&parent_dir(image)).map_err(io)?;
+        Ok(engine)
+    }
+
+    /// Removes what [`receive`](Self::receive) replaced, once nobody opens it any more. What cannot be removed is by the
+    /// next start.
+    pub fn discard_replaced(&self) {
+        if self.kind == EngineKind::Lsm
+            && let Err(error) = self.stores().discard_replaced()
+        {
+            tracing::warn!(%error, "failed to remove the replaced database");
+        }
+    }
+
+    /// Opens and locks a B+tree file without modifying it.
+    pub fn open_read_only(&self, path: &Path) -> Result<BtreeEngine, StartError> {
+        let options = BtreeOptions {
+            read_only: true,
+            ..self.options.btree.clone()
+        };
+        Ok(BtreeEngine::open(self.fs.clone(), path, options)?)
+    }
+
+    fn open_file(&self, path: &Path) -> Result<BtreeEngine, StartError> {
+        let options = self.options.btree.clone();
+        Ok(BtreeEngine::open(self.fs.clone(), path, options)?)
+    }
+
+    fn stores(&self) -> Generations {
+        stores(&self.fs, &self.dir, &self.options)
+    }
+}
+
+fn stores(fs: &DynFs, dir: &Path, options: &EngineOptions) -> Generations {
+    Generations {
+        fs: fs.clone(),
+        dir: dir.join(STORES),
+        options: options.lsm.clone(),
+    }
+}
+
+/// The Raft index of the last entry applied to a database.
+pub fn consistent_index(engine: &dyn Engine) -> Result<u64, StartError> {
+    let snapshot = engine.snapshot()?;
+    let value = snapshot.get(schema::META, b"consistent_index")?;
+    let Some(value) = value else { return Ok(0) };
+    let bytes = <[u8; 8]>::try_from(value.as_ref()).map_err(|_| {
+        StartError::Other(format!(
+            "consistent_index has {} bytes, expected 8",
+            value.len()
+        ))
+    })?;
+    Ok(u64::from_be_bytes(bytes))
+}
+
+fn exists(fs: &DynFs, path: &Path) -> Result<bool, StartError> {
+    fs.exists(path).map_err(|source| StartError::DataDir {
+        path: path.to_owned(),
+        source,
+    })
+}
+
+/// Walks the whole of a database that another member sent: an etcd copies its pages without a look at them. Takes about
+/// as long as reading the file.
+pub fn check_received(fs: &DynFs, path: &Path) -> Result<(), String> {
+    let options = BtreeOptions {
+        read_only: true,
+        ..BtreeOptions::default()
+    };
+    let damaged = |error| format!("the received database is corrupt: {error}");
+    let engine = BtreeEngine::open(fs.clone(), path, options).map_err(damaged)?;
+    match engine.check().errors.into_iter().next() {
+        Some(error) => Err(damaged(error)),
+        None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,37 @@
+//! The replicated state machine of a Varve member, and its data directory.
+//!
+//! The crate applies Raft log entries to the key-value store, the auth store and the membership. It also creates a
+//! data directory from a snapshot ([`create`]) or from an archive ([`restore_archive`]). It opens no sockets, parses
+//! no flags and records no metrics.
+//!
+//! The hidden modules are an internal interface to `varve-server`, and may change in any release.
+#![forbid(unsafe_code)]
+
+#[doc(hidden)]
+pub mod apply;
+#[doc(hidden)]
+pub mod auth;
+mod auth_config;
+mod compat_version;
+#[doc(hidden)]
+pub mod data_dir;
+#[doc(hidden)]
+pub mod database;
+mod engine_kind;
+mod error;
+mod initial_cluster;
+mod new_cluster;
+mod recovery;
+mod seeded;
+
+pub use auth_config::{AuthConfig, JwtConfig, TokenKind};
+pub use compat_version::CompatVersion;
+pub use engine_kind::EngineKind;
+pub use error::StartError;
+pub use initial_cluster::InitialCluster;
+pub use new_cluster::{Changes, Identity, MemberPlace, create};
+pub use recovery::outcome::{Reached, Recovered, ReplayError};
+pub use recovery::{RestoreOptions, Rewind, restore_archive, rewind, trial_restore};
+pub use seeded::Seeded;
+#[cfg(feature = "seeded-bugs")]
+pub use seeded::SeededBug;

@@ -1,0 +1,319 @@
+//! The data directory of a member whose new cluster begins with a given database.
+//!
+//! Called by `varveutl` and by a member that begins with its archive. Snapshot and log are what etcdutl writes: one conf change for each member, all committed in term 1, and a raft
+//! snapshot behind them. The members of the cluster that the database comes from are forgotten.
+//!
+//! # Failure model
+//! Everything is made in `DATA_DIR/tmp.member` and gets its name by one rename, so that a crash leaves a member or
+//! none, and the same command can be given again. A log in a directory of its own gets its name after that. A crash in
+//! between leaves a database without its log, with which no member starts.
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use rustix::io::Errno;
+use varve_backend::{Batch, Direction, Engine as _, KeyRange, Snapshot};
+use varve_backend_btree::{BtreeEngine, BtreeOptions};
+use varve_mvcc::{Revision, RowKey, schema};
+use varve_proto::raftpb::ConfState;
+use varve_raftnode::membership::{Cluster, Member, cluster_id, conf_state_json, to_json};
+use varve_v2store::{Store as V2Store, Time};
+use varve_vfs::{DynFs, File, LockKind, OpenOptions, durable};
+use varve_wal::WalOptions;
+
+use crate::data_dir::{STAGED, unusable};
+use crate::error::StartError;
+use crate::initial_cluster::InitialCluster;
+
+const DIR_MODE: u32 = 0o700;
+/// The term in which the members of a new cluster are written.
+const FIRST_TERM: u64 = 1;
+/// Who the member is, and who belongs to its cluster.
+#[derive(Debug)]
+pub struct Identity {
+    members: Vec<Member>,
+    pub(super) own_id: u64,
+}
+
+impl Identity {
+    /// The member with this name, of a cluster with this token.
+    ///
+    /// # Errors
+    /// It is none of them, or two members have the same id.
+    pub fn new(name: &str, cluster: &InitialCluster, token: &str) -> Result<Self, String> {
+        let members = cluster.members(token)?;
+        let own = members.iter().find(|member| member.name == name);
+        let own_id = own.map(|member| member.id);
+        let own_id = own_id.ok_or_else(|| format!("{name} is not a member of {cluster}"))?;
+        Ok(Self { members, own_id })
+    }
+}
+
+/// Where the member's data will stand.
+#[derive(Debug)]
+pub struct MemberPlace {
+    data_dir: PathBuf,
+    /// The log's directory, when it is not below the data directory.
+    wal_dir: Option<PathBuf>,
+}
+
+impl MemberPlace {
+    /// The log may stand elsewhere.
+    pub fn new(data_dir: PathBuf, wal_dir: Option<&Path>) -> Self {
+        let below = data_dir.join("member/wal");
+        let wal_dir = wal_dir.filter(|dir| *dir != below).map(Path::to_owned);
+        Self { data_dir, wal_dir }
+    }
+
+    /// Refuses directories that hold something.
+    ///
+    /// # Errors
+    /// What etcdutl says of them.
+    pub fn check_is_empty(&self, fs: &DynFs) -> Result<(), StartError> {
+        let exists = |path| fs.exists(path).map_err(unusable(path));
+        if exists(&self.data_dir)? {
+            let names = fs.read_dir(&self.data_dir);
+            if names.is_ok_and(|names| names.iter().any(|name| name != STAGED)) {
+                let dir = self.data_dir.display();
+                let what = format!("data-dir \"{dir}\" not empty or could not be read");
+                return Err(StartError::Other(what));
+            }
+        }
+        match &self.wal_dir {
+            Some(wal) if exists(wal)? => {
+                let what = format!("wal-dir \"{}\" exists", wal.display());
+                Err(StartError::Other(what))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// What to change in the database beside its members.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Changes {
+    /// Raises the newest revision by this much and calls everything up to there compacted.
+    pub revision_bump: Option<i64>,
+    /// Address space to map the database into.
+    pub map_bytes: u64,
+}
+
+/// Makes a member's directory around the database that `fill` writes to the path it is given.
+///
+/// # Errors
+/// There is a member, `fill` failed, or the system refused. Nothing is left then, and the space is free.
+pub fn create<E: From<StartError>>(
+    fs: &DynFs,
+    place: &MemberPlace,
+    identity: &Identity,
+    changes: Changes,
+    fill: impl FnOnce(&Path) -> Result<(), E>,
+) -> Result<(), E> {
+    let initial = InitialState {
+        cluster_id: identity.cluster_id(),
+        revision: 0,
+        v2: None,
+    };
+    create_with(fs, place, identity, changes, |_, database| {
+        fill(database).map(|()| (initial, ()))
+    })
+}
+
+/// The state of a new cluster, apart from its database.
+pub(super) struct InitialState {
+    pub(super) cluster_id: u64,
+    /// The store's revision if known, or 0. After a compaction, it can exceed that of the newest row.
+    pub(super) revision: i64,
+    /// A v2 store whose user data is carried over.
+    pub(super) v2: Option<V2Store>,
+}
+
+/// Like [`create`]. `fill` receives the staged member directory and the database path.
+pub(super) fn create_with<T, E: From<StartError>>(
+    fs: &DynFs,
+    place: &MemberPlace,
+    identity: &Identity,
+    changes: Changes,
+    fill: impl FnOnce(&Path, &Path) -> Result<(InitialState, T), E>,
+) -> Result<T, E> {
+    let _lock = lock(fs, &place.data_dir)?;
+    let member = place.data_dir.join("member");
+    let stage = |dir: &Path| durable::stage_dir(&**fs, dir, DIR_MODE).map_err(unusable(dir));
+    let staged = stage(&member)?;
+    let staged_wal = match &place.wal_dir {
+        None => staged.join("wal"),
+        Some(wal) => stage(wal)?,
+    };
+    let made = (|| {
+        let snap = staged.join("snap");
+        fs.create_dir_all(&snap, DIR_MODE)
+            .map_err(unusable(&snap))?;
+        let database = snap.join("db");
+        let (initial, output) = fill(&staged, &database)?;
+        adopt(fs, &database, identity, changes, initial.revision)?;
+        fs.sync_dir(&snap).map_err(unusable(&snap))?;
+        write_log(fs, &staged_wal, &snap, identity, initial)?;
+        durable::place_dir(&**fs, &staged, &member).map_err(unusable(&member))?;
+        if let Some(wal) = &place.wal_dir {
+            durable::place_dir(&**fs, &staged_wal, wal).map_err(unusable(wal))?;
+        }
+        Ok(output)
+    })();
+    if made.is_err() {
+        // The first error is the one that matters; what stays is removed by the next attempt.
+        for staged in [&staged, &staged_wal] {
+            drop(fs.remove_dir_all(staged));
+        }
+    }
+    made
+}
+
+/// Keeps a concurrent restore from deleting this one's staging directory as a leftover. Returns `None` on a file
+/// system that cannot lock directories.
+fn lock(fs: &DynFs, dir: &Path) -> Result<Option<Box<dyn File>>, StartError> {
+    durable::create_dir_all(&**fs, dir, DIR_MODE).map_err(unusable(dir))?;
+    let opened = fs.open(dir, OpenOptions::read_only());
+    match opened.and_then(|handle| handle.try_lock(LockKind::Flock).map(|()| handle)) {
+        Err(error) if error.kind() == ErrorKind::WouldBlock => Err(StartError::Other(format!(
+            "another restore into {} is in progress",
+            dir.display()
+        ))),
+        Err(error) if is_locking_unsupported(&error) => Ok(None),
+        locked => locked.map(Some).map_err(unusable(dir)),
+    }
+}
+
+/// NFS returns `EBADF` for an exclusive lock on a read-only descriptor, and `ENOLCK` if it has no lock manager.
+fn is_locking_unsupported(error: &std::io::Error) -> bool {
+    matches!(
+        error.kind(),
+        ErrorKind::Unsupported | ErrorKind::IsADirectory
+    ) || matches!(
+        Errno::from_io_error(error),
+        Some(Errno::BADF | Errno::NOLCK)
+    )
+}
+
+/// Makes the database that of the new cluster.
+fn adopt(
+    fs: &DynFs,
+    path: &Path,
+    identity: &Identity,
+    changes: Changes,
+    revision: i64,
+) -> Result<(), StartError> {
+    let options = BtreeOptions {
+        initial_map_bytes: changes.map_bytes,
+        ..BtreeOptions::default()
+    };
+    let engine = BtreeEngine::open(fs.clone(), path, options)?;
+    let mut batch = Batch::new();
+    for bucket in [schema::MEMBERS, schema::MEMBERS_REMOVED] {
+        batch.delete_bucket(bucket);
+        batch.create_bucket(bucket);
+    }
+    for member in &identity.members {
+        let key = Bytes::from(format!("{:x}", member.id));
+        batch.put(schema::MEMBERS, key, to_json(member).into());
+    }
+    let mut meta = |name: &'static str, value: Bytes| {
+        batch.put(schema::META, Bytes::from_static(name.as_bytes()), value);
+    };
+    let number = |number: u64| Bytes::copy_from_slice(&number.to_be_bytes());
+    let index = identity.members.len() as u64;
+    meta(schema::META_CONSISTENT_INDEX, number(index));
+    meta(schema::META_TERM, number(FIRST_TERM));
+    let conf_state = conf_state_json(&identity.conf_state()).to_string();
+    meta(schema::META_CONF_STATE, conf_state.into());
+    if let Some(bump) = changes.revision_bump {
+        let row = bumped(&*engine.snapshot()?, revision, bump)?.encode();
+        meta(schema::META_SCHEDULED_COMPACT, row.clone());
+        batch.put(schema::KEY, row, Bytes::new());
+    }
+    engine.commit(&batch)?;
+    Ok(engine.close()?)
+}
+
+/// The row that stands for a revision `bump` behind the newest one.
+fn bumped(snapshot: &dyn Snapshot, revision: i64, bump: i64) -> Result<RowKey, StartError> {
+    let mut rows = snapshot.scan(schema::KEY, &KeyRange::all(), Direction::Backward)?;
+    let newest = match rows.next()? {
+        Some((key, _)) => RowKey::decode(&key)?.revision.main.max(revision),
+        None => revision,
+    };
+    let raised = newest.checked_add(bump);
+    let raised = raised.ok_or_else(|| {
+        let what = "revisions must be below 2^63";
+        StartError::Other(format!(
+            "failed to bump revision {newest} by {bump}: {what}"
+        ))
+    })?;
+    Ok(RowKey::put(Revision::new(raised, 0)))
+}
+
+/// Writes the beginning of the cluster's log, and a raft snapshot behind it.
+fn write_log(
+    fs: &DynFs,
+    wal: &Path,
+    snap: &Path,
+    identity: &Identity,
+    initial: InitialState,
+) -> Result<(), StartError> {
+    let members = &identity.members;
+    let cluster_id = initial.cluster_id;
+    let options = WalOptions {
+        prefill: false,
+        inline_pipeline: true,
+        ..WalOptions::default()
+    };
+    let own_id = identity.own_id;
+    let mut log = varve_raftnode::create(fs, wal, snap, &[], own_id, cluster_id, options)?;
+    log.write_restored_members(members)?;
+    let mut cluster = Cluster::new(cluster_id, own_id);
+    for member in members {
+        cluster.restore_member(member.clone());
+    }
+    let mut v2 = initial.v2.unwrap_or_default();
+    let other = |e: varve_v2store::Error| StartError::Other(e.to_string());
+    for old_membership in ["/0/members", "/0/removed_members"] {
+        if v2.entry(old_membership).is_some() {
+            v2.delete(old_membership, true, true, Time::from_unix_nanos(0))
+                .map_err(other)?;
+        }
+    }
+    cluster.complete_v2(&mut v2).map_err(other)?;
+    let index = log.last_index();
+    log.continue_behind(
+        index,
+        FIRST_TERM,
+        identity.conf_state(),
+        v2.to_json().into(),
+    )?;
+    Ok(())
+}
+
+impl Identity {
+    /// The ID of this member.
+    pub fn member_id(&self) -> u64 {
+        self.own_id
+    }
+
+    pub(super) fn member_ids(&self) -> BTreeSet<u64> {
+        self.members.iter().map(|member| member.id).collect()
+    }
+
+    pub(super) fn cluster_id(&self) -> u64 {
+        cluster_id(self.member_ids())
+    }
+
+    fn conf_state(&self) -> ConfState {
+        ConfState {
+            voters: self.member_ids().into_iter().collect(),
+            ..ConfState::default()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,258 @@
+//! Applies archived entries to a base snapshot with the server's state machine, without Raft or a network.
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use parking_lot::RwLock;
+use varve_archive::{ArchiveError, Base, Chain, Checkpoint, Target};
+use varve_backend::{Backend, BackendOptions};
+use varve_mvcc::{Publish, Store, StoreOptions};
+use varve_proto::raftpb::{ConfChangeV2, ConfState};
+use varve_raftnode::membership::Cluster;
+use varve_raftnode::{Fatal, Reconfigure, StateMachine as _};
+use varve_v2store::Store as V2Store;
+use varve_vfs::DynFs;
+
+use super::outcome::{Recovered, ReplayError};
+use crate::apply::stored_versions::Storage;
+use crate::apply::v2_store::has_user_data;
+use crate::apply::{Alarms, Applier, ApplierParts, stored_cluster};
+use crate::auth::AuthStore;
+use crate::compat_version::CompatVersion;
+use crate::database::{Database, EngineOptions, consistent_index};
+use crate::error::StartError;
+use crate::seeded::Seeded;
+
+/// The server's defaults. Archived entries carry password hashes and issue no usable tokens, so only the minimum
+/// lease TTL affects the result.
+const TOKEN_TTL: Duration = Duration::from_mins(5);
+const BCRYPT_COST: u32 = 10;
+const LEASE_MIN_TTL_SECONDS: i64 = 2;
+
+/// The result of a replay, apart from the database.
+pub(super) struct Replayed {
+    pub(super) recovered: Recovered,
+    /// The archived cluster's membership.
+    pub(super) cluster: Cluster,
+    /// The v2 store, if it holds user data.
+    pub(super) v2: Option<V2Store>,
+}
+
+/// What a replay needs in addition to the database.
+#[derive(serde::Deserialize)]
+struct ExtraState<'a> {
+    /// Decides which conf changes are rejected.
+    max_learners: usize,
+    #[serde(borrow)]
+    v2: &'a serde_json::value::RawValue,
+}
+
+/// The Raft configuration does not matter, because the restored cluster gets a new one.
+struct NoRaft;
+
+impl Reconfigure for NoRaft {
+    fn apply_conf_change(&mut self, _: u64, _: ConfChangeV2) -> Result<ConfState, Fatal> {
+        Ok(ConfState::default())
+    }
+}
+
+/// Creates `dir/db` with the state at the chain's target.
+pub(super) fn replay(
+    fs: &DynFs,
+    dir: &Path,
+    chain: &mut Chain,
+    check_hashes: bool,
+    progress: &mut dyn FnMut(u64),
+) -> Result<Replayed, ReplayError> {
+    let mut base = chain.fetch_base(fs, &dir.join("db"), progress)?;
+    let mut applier = open(fs, dir, &base)?;
+    if !check_hashes {
+        base.checkpoints.clear();
+    }
+    let mut recovered = apply_chain(&mut applier, chain, &mut base, progress)?;
+    let store = &applier.parts.store;
+    if check_hashes {
+        recovered.hash = Some(store.hash_kv(0).map_err(StartError::from)?.hash);
+    }
+    store.close().map_err(StartError::from)?;
+
+    let mut v2 = Some(std::mem::replace(
+        &mut *applier.parts.v2.write(),
+        V2Store::new(),
+    ))
+    .filter(has_user_data);
+    let cluster = applier.parts.cluster.read().clone();
+    if base.extra.is_none() {
+        if v2.take().is_some() || applier.parts.v2_is_authority {
+            recovered.warnings.push(
+                "a version 1 archive cannot restore v2 API keys; any that existed are lost"
+                    .to_owned(),
+            );
+        }
+        if matches!(chain.target(), Target::Time(_)) {
+            recovered.warnings.push("a version 1 archive has no record of partitions or clock steps; check the restored revision".to_owned());
+        }
+    }
+    Ok(Replayed {
+        recovered,
+        cluster,
+        v2,
+    })
+}
+
+fn apply_chain(
+    applier: &mut Applier,
+    chain: &mut Chain,
+    base: &mut Base,
+    progress: &mut dyn FnMut(u64),
+) -> Result<Recovered, ReplayError> {
+    let store = applier.parts.store.clone();
+    let mut recovered = Recovered {
+        position: base.position,
+        time_ms: chain.base_moment().1,
+        ..Recovered::default()
+    };
+    compare_hashes(&store, &mut base.checkpoints, &mut recovered)?;
+    let target = chain.target();
+    let is_done = |recovered: &Recovered| target == Target::Revision(recovered.position.revision);
+    while !is_done(&recovered) {
+        let bytes = chain.replayed_bytes();
+        let Some(frame) = chain
+            .next_frame()
+            .map_err(|error| stopped(error, &recovered))?
+        else {
+            if chain.idle_until_ms() > 0 {
+                recovered.time_ms = chain.idle_until_ms();
+            }
+            chain.finish().map_err(|error| stopped(error, &recovered))?;
+            break;
+        };
+        progress(chain.replayed_bytes() - bytes);
+        recovered.time_ms = frame.time_ms;
+        for entry in frame.entries.chunks(1) {
+            applier
+                .apply(entry, &mut NoRaft)
+                .map_err(|error| ReplayError::Entry {
+                    index: entry[0].index,
+                    error,
+                })?;
+            recovered.position = recovered.position.after(entry, store.revision());
+            recovered.entries += 1;
+            compare_hashes(&store, &mut base.checkpoints, &mut recovered)?;
+            if is_done(&recovered) {
+                return Ok(recovered);
+            }
+        }
+        let (live, replayed) = (chain.position().revision, recovered.position.revision);
+        if live != 0 && live != replayed {
+            return Err(diverged(
+                &recovered,
+                format!("the replay reached revision {replayed}, but the member was at {live}"),
+            ));
+        }
+    }
+    Ok(recovered)
+}
+
+/// Suggests an earlier point only if a retry cannot help.
+fn stopped(error: ArchiveError, recovered: &Recovered) -> ReplayError {
+    if error.is_data_loss() || matches!(error, ArchiveError::UncertainTime { .. }) {
+        ReplayError::NotReached {
+            missing: error,
+            reached: recovered.reached(),
+        }
+    } else {
+        error.into()
+    }
+}
+
+fn diverged(recovered: &Recovered, what: String) -> ReplayError {
+    ReplayError::Entry {
+        index: recovered.position.index,
+        error: what.into(),
+    }
+}
+
+/// Checks and removes the checkpoints that the store has reached.
+fn compare_hashes(
+    store: &Store,
+    checkpoints: &mut Vec<Checkpoint>,
+    recovered: &mut Recovered,
+) -> Result<(), ReplayError> {
+    let is_due = |live: &mut Checkpoint| {
+        live.revision <= store.revision()
+            && live.compact_revision.max(0) == store.compact_revision().max(0)
+    };
+    for live in checkpoints.extract_if(.., is_due) {
+        let hash = store.hash_kv(live.revision).map_err(StartError::from)?.hash;
+        if hash != live.hash {
+            return Err(diverged(
+                recovered,
+                format!(
+                    "the hash at revision {} is {hash}, but the member's was {}",
+                    live.revision, live.hash
+                ),
+            ));
+        }
+        recovered.matched_revisions.push(live.revision);
+    }
+    Ok(())
+}
+
+/// Opens the state machine of the archived member, with its original membership: conf changes advance the v2 index.
+fn open(fs: &DynFs, dir: &Path, base: &Base) -> Result<Applier, StartError> {
+    let invalid = |error: &dyn std::fmt::Display| {
+        StartError::Other(format!("invalid base snapshot: {error}"))
+    };
+    let database = Database::find(fs, dir, None, EngineOptions::for_quota(0))?;
+    let engine = database.open()?;
+    let durable_index = consistent_index(&*engine)?;
+    let options = StoreOptions {
+        lease_min_ttl_seconds: LEASE_MIN_TTL_SECONDS,
+        publish: Publish::WhenRead,
+        ..StoreOptions::default()
+    };
+    let store = Store::open(Backend::open(engine, BackendOptions::default())?, options)?;
+    if (durable_index, store.revision()) != (base.position.index, base.position.revision) {
+        return Err(invalid(&"its index or revision does not match its name"));
+    }
+    let mut v2 = V2Store::new();
+    let extra: Option<ExtraState<'_>> = base
+        .extra
+        .as_deref()
+        .map(serde_json::from_str)
+        .transpose()
+        .map_err(|error| invalid(&error))?;
+    match &extra {
+        Some(extra) => v2
+            .recover(extra.v2.get().as_bytes())
+            .map_err(|error| invalid(&error))?,
+        None => stored_cluster::read(&store, 0, 0)?
+            .complete_v2(&mut v2)
+            .map_err(|error| invalid(&error))?,
+    }
+    let stored = stored_cluster::load(&store, 0, 0)?;
+    let v2_is_authority = stored.is_none();
+    let mut cluster = stored.unwrap_or_else(|| Cluster::new(0, 0));
+    cluster.max_learners = extra.map_or(usize::MAX, |extra| extra.max_learners);
+    let view = store.backend().view();
+    Applier::new(ApplierParts {
+        alarms: Alarms::load(&view)?,
+        auth: AuthStore::load(&view, TOKEN_TTL, BCRYPT_COST)?,
+        store,
+        cluster: Arc::new(RwLock::new(cluster)),
+        v2: Arc::new(RwLock::new(v2)),
+        clock: Arc::new(|| SystemTime::now().into()),
+        v2_is_authority,
+        storage: Storage::Settled,
+        waiters: Arc::default(),
+        observer: Box::new(()),
+        compat: CompatVersion::ALL.into_iter().max().unwrap_or_default(),
+        persist_lease_checkpoints: false,
+        quota_bytes: None,
+        durable_index,
+        database,
+        seeded: Seeded::default(),
+    })
+    .map_err(|error| invalid(&error))
+}
