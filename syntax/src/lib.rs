@@ -14,5 +14,6 @@ mod values;
 
 pub use url::{Scheme, Url, split_host_port};
 pub use values::{
-    parse_bool, parse_count, parse_days, parse_digits, parse_duration, parse_int, parse_uint,
+    DurationError, parse_bool, parse_count, parse_days, parse_digits, parse_duration,
+    parse_go_duration, parse_int, parse_uint,
 };

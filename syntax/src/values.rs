@@ -91,7 +91,25 @@ pub fn parse_days(text: &str) -> Result<Duration, String> {
 
 /// Reads a duration in Go's notation: `300ms`, `1.5h`, `2h45m`, `0`. A negative one means as much as zero.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let bad = || format!("expected a duration such as 300ms, 10m or 2h45m, found {text:?}");
+    parse_go_duration(text)
+        .map_err(|_| format!("expected a duration such as 300ms, 10m or 2h45m, found {text:?}"))
+}
+
+/// The ways in which Go's `time.ParseDuration` fails.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum DurationError {
+    /// A number is malformed, or the duration is too long.
+    Invalid,
+    /// A number has no unit.
+    MissingUnit,
+    /// A number has this unknown unit.
+    UnknownUnit(String),
+}
+
+/// Like [`parse_duration`], for callers that reproduce Go's error messages.
+pub fn parse_go_duration(text: &str) -> Result<Duration, DurationError> {
+    let bad = || DurationError::Invalid;
     let negative = text.starts_with('-');
     let mut rest = text.strip_prefix(['+', '-']).unwrap_or(text);
     if rest == "0" {
@@ -104,8 +122,9 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
     while !rest.is_empty() {
         let digits = rest
             .find(|c: char| !c.is_ascii_digit() && c != '.')
-            .ok_or_else(bad)?;
+            .unwrap_or(rest.len());
         let (number, tail) = rest.split_at(digits);
+        nanos(number, 0).ok_or_else(bad)?;
         let unit_len = tail
             .find(|c: char| c.is_ascii_digit() || c == '.')
             .unwrap_or(tail.len());
@@ -119,7 +138,8 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
             "h" => 3_600 * 1_000_000_000,
             // The two micro signs Go accepts, written as code points to keep the source ASCII.
             "\u{b5}s" | "\u{3bc}s" => 1_000,
-            _ => return Err(bad()),
+            "" => return Err(DurationError::MissingUnit),
+            _ => return Err(DurationError::UnknownUnit(unit.to_owned())),
         };
         total = total
             .checked_add(nanos(number, unit_nanos).ok_or_else(bad)?)

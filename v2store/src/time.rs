@@ -5,6 +5,8 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::time::SystemTime;
 
+use chrono::{DateTime, Datelike as _, NaiveDate};
+
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
 const SECONDS_PER_DAY: i64 = 86_400;
 
@@ -90,16 +92,17 @@ impl Time {
             return None;
         };
         let year = digits(&[*y0, *y1, *y2, *y3])?;
-        let month = digits(&[*mo0, *mo1]).filter(|m| (1..=12).contains(m))?;
+        let month = digits(&[*mo0, *mo1])?;
         let day = digits(&[*d0, *d1])?;
         let hour = digits(&[h0, h1]).filter(|h| *h < 24)?;
         let minute = digits(&[mi0, mi1]).filter(|m| *m < 60)?;
         let second = digits(&[s0, s1]).filter(|s| *s < 60)?;
-        let days = days_from_date(year, month, day);
-        // The 31st of a shorter month is a day of the next one.
-        if date_from_days(days) != (year, month, day) {
-            return None;
-        }
+        let date = NaiveDate::from_ymd_opt(
+            year.try_into().ok()?,
+            month.try_into().ok()?,
+            day.try_into().ok()?,
+        )?;
+        let days = i64::from(date.to_epoch_days());
         let mut nanos = 0;
         if let Some(fraction) = rest.strip_prefix(b".") {
             let len = fraction.iter().take_while(|b| b.is_ascii_digit()).count();
@@ -176,7 +179,8 @@ impl Eq for Time {}
 impl fmt::Display for Time {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let local = self.seconds + i64::from(self.offset_minutes) * 60;
-        let (year, month, day) = date_from_days(local.div_euclid(SECONDS_PER_DAY));
+        let date = DateTime::from_timestamp(local, 0).ok_or(fmt::Error)?;
+        let (year, month, day) = (date.year(), date.month(), date.day());
         let second = local.rem_euclid(SECONDS_PER_DAY);
         let (hour, minute) = (second / 3600, second / 60 % 60);
         write!(
@@ -207,30 +211,6 @@ fn digits(text: &[u8]) -> Option<i64> {
         let digit = byte.is_ascii_digit().then(|| i64::from(byte - b'0'))?;
         Some(value * 10 + digit)
     })
-}
-
-/// Days since 1970 of a date in the Gregorian calendar. Years are counted from March, so that a leap day is the
-/// last day of its year.
-fn days_from_date(year: i64, month: i64, day: i64) -> i64 {
-    let year = if month <= 2 { year - 1 } else { year };
-    let (era, year_of_era) = (year.div_euclid(400), year.rem_euclid(400));
-    let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
-    let day_of_era = year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year;
-    era * 146_097 + day_of_era - 719_468
-}
-
-/// Year, month and day. The reverse of [`days_from_date`].
-fn date_from_days(days: i64) -> (i64, i64, i64) {
-    let days = days + 719_468;
-    let (era, day_of_era) = (days.div_euclid(146_097), days.rem_euclid(146_097));
-    let year_of_era =
-        (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let from_march = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * from_march + 2) / 5 + 1;
-    let month = (from_march + 2) % 12 + 1;
-    let year = year_of_era + era * 400 + i64::from(month <= 2);
-    (year, month, day)
 }
 
 #[cfg(test)]

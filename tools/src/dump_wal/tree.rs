@@ -135,16 +135,7 @@ struct Input<'a> {
 
 impl<'a> Input<'a> {
     fn varint(&mut self) -> Result<u64, Malformed> {
-        let mut value = 0;
-        for shift in (0..64).step_by(7) {
-            let (first, rest) = self.bytes.split_first().ok_or(Malformed)?;
-            self.bytes = rest;
-            value |= u64::from(first & 0x7f) << shift;
-            if *first < 0x80 {
-                return Ok(value);
-            }
-        }
-        Err(Malformed)
+        prost::encoding::decode_varint(&mut self.bytes).map_err(|_| Malformed)
     }
 
     fn take(&mut self, len: u64) -> Result<&'a [u8], Malformed> {

@@ -3,6 +3,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
+use varve_syntax::DurationError;
 
 use crate::go_text::go_quoted;
 
@@ -11,11 +12,7 @@ const RANGE: &str = "value out of range";
 
 /// A switch: `--prefix`, `--prefix=false`.
 pub(crate) fn boolean(text: &str) -> Result<bool, String> {
-    match text {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
-        _ => Err(strconv_error("ParseBool", text, SYNTAX)),
-    }
+    varve_syntax::parse_bool(text).map_err(|_| strconv_error("ParseBool", text, SYNTAX))
 }
 
 /// A decimal number.
@@ -106,46 +103,16 @@ pub(crate) fn path() -> impl TypedValueParser<Value = PathBuf> {
 
 /// A duration in Go's syntax, such as `5s` or `1m30s`. Negative durations become zero.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    let error = |cause: &str| format!("time: {cause} duration {}", go_quoted(text.as_bytes()));
-    let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
-    let mut rest = text.strip_prefix(['+', '-']).unwrap_or(text);
-    let mut total = Duration::ZERO;
-    if rest == "0" {
-        return Ok(total);
-    }
-    loop {
-        let (number, tail) = rest.split_at(rest.find(|c| !is_numeric(c)).unwrap_or(rest.len()));
-        let (unit, tail) = tail.split_at(tail.find(is_numeric).unwrap_or(tail.len()));
-        let number: f64 = number.parse().map_err(|_| error("invalid"))?;
-        let unit_seconds = match unit {
-            "h" => 3600.0,
-            "m" => 60.0,
-            "s" => 1.0,
-            "ms" => 1e-3,
-            "us" | "\u{b5}s" | "\u{3bc}s" => 1e-6,
-            "ns" => 1e-9,
-            "" => return Err(error("missing unit in")),
-            _ => {
-                return Err(error(&format!(
-                    "unknown unit {} in",
-                    go_quoted(unit.as_bytes())
-                )));
+    varve_syntax::parse_go_duration(text).map_err(|error| {
+        let cause = match error {
+            DurationError::MissingUnit => "missing unit in".to_owned(),
+            DurationError::UnknownUnit(unit) => {
+                format!("unknown unit {} in", go_quoted(unit.as_bytes()))
             }
+            _ => "invalid".to_owned(),
         };
-        total = Duration::try_from_secs_f64(number * unit_seconds)
-            .ok()
-            .and_then(|part| total.checked_add(part))
-            .filter(|total| i64::try_from(total.as_nanos()).is_ok())
-            .ok_or_else(|| error("invalid"))?;
-        rest = tail;
-        if rest.is_empty() {
-            return Ok(if text.starts_with('-') {
-                Duration::ZERO
-            } else {
-                total
-            });
-        }
-    }
+        format!("time: {cause} duration {}", go_quoted(text.as_bytes()))
+    })
 }
 
 #[cfg(test)]

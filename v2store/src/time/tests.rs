@@ -21,13 +21,18 @@ fn times_are_written_as_go_writes_them_and_read_back() {
 
 #[test]
 fn every_day_of_eight_centuries_has_one_date() {
-    let mut before = (0, 0, 0);
-    for days in days_from_date(1600, 1, 1)..days_from_date(2400, 1, 1) {
-        let date = date_from_days(days);
-        assert!(before < date, "{before:?} {date:?}");
-        assert_eq!(days_from_date(date.0, date.1, date.2), days);
-        before = date;
+    let mut before = String::new();
+    for days in -135_140..157_054 {
+        let time = Time {
+            seconds: days * SECONDS_PER_DAY,
+            ..Time::ZERO
+        };
+        let text = time.to_string();
+        assert!(before < text, "{before} {text}");
+        assert_eq!(Time::parse(&text), Some(time));
+        before = text;
     }
+    assert_eq!(before, "2399-12-31T00:00:00Z");
 }
 
 #[test]

@@ -13,7 +13,7 @@ const EDGES: [(&str, Option<&[&str]>); 29] = [
     ("vfs", Some(&[])),
     ("wal", Some(&["proto", "vfs"])),
     ("snap", Some(&["proto", "vfs"])),
-    ("backend", Some(&[])),
+    ("backend", Some(&["proto"])),
     ("backend-btree", Some(&["backend", "vfs"])),
     ("backend-lsm", Some(&["backend", "vfs"])),
     ("mvcc", Some(&["backend", "proto"])),
@@ -112,8 +112,8 @@ const RUNTIMES: [&str; 6] = ["tokio", "hyper", "tonic", "axum", "async-", "futur
 const FEW: [(&str, &[&str]); 5] = [
     ("raft", &["bytes"]),
     ("syntax", &[]),
-    ("proto", &["bytes", "prost"]),
-    ("v2store", &["memchr", "thiserror"]),
+    ("proto", &["base64", "bytes", "prost"]),
+    ("v2store", &["chrono", "memchr", "thiserror"]),
     ("wire", &["bytes"]),
 ];
 
