@@ -1,7 +1,7 @@
 //! The member's database: the one place that names engines.
 //!
-//! A data directory has one of two: the file `member/snap/db` of etcd (`btree`), or stores below `member/snap/lsm`. What is
-//! there decides; a start with the other engine is refused and told how to convert.
+//! A data directory holds etcd's file `member/snap/db` (`btree`), the stores in `member/snap/lsm`, or those of a custom
+//! engine in `member/snap/engine-NAME`. The files determine the engine, and a request for another one fails.
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,9 +14,11 @@ use varve_vfs::{DynFs, parent_dir};
 
 use crate::engine_kind::EngineKind;
 use crate::error::StartError;
+pub use custom::{CustomEngine, DIR_PREFIX as CUSTOM_DIR_PREFIX};
 use generations::Generations;
 
 pub mod conversion;
+mod custom;
 pub(crate) mod generations;
 mod leftovers;
 
@@ -51,9 +53,16 @@ pub struct Database {
 pub struct EngineOptions {
     pub btree: BtreeOptions,
     pub lsm: LsmOptions,
+    /// Takes the place of the LSM engine.
+    pub custom: Option<CustomEngine>,
 }
 
 impl EngineOptions {
+    /// The name of the engine that keeps its stores in numbered directories.
+    fn stores_engine(&self) -> &str {
+        self.custom.as_ref().map_or("lsm", CustomEngine::name)
+    }
+
     /// The options of a member with this backend quota.
     pub fn for_quota(quota_bytes: u64) -> Self {
         Self {
@@ -67,6 +76,7 @@ impl EngineOptions {
                 lock_wait: LOCK_WAIT,
                 ..LsmOptions::default()
             },
+            custom: None,
         }
     }
 }
@@ -82,9 +92,14 @@ impl Database {
         asked: Option<EngineKind>,
         options: EngineOptions,
     ) -> Result<Self, StartError> {
+        reject_other_engines(fs, dir, &options)?;
         // Both exist after an interrupted conversion, or if etcd was started on an LSM directory. See `leftovers`.
         let present = if stores(fs, dir, &options).newest()?.is_some() {
-            Some(EngineKind::Lsm)
+            Some(if options.custom.is_some() {
+                EngineKind::Custom
+            } else {
+                EngineKind::Lsm
+            })
         } else if exists(fs, &dir.join(FILE))? {
             Some(EngineKind::Btree)
         } else {
@@ -93,6 +108,24 @@ impl Database {
         if let (Some(present), Some(asked)) = (present, asked)
             && present != asked
         {
+            if options.custom.is_some() {
+                let name = |kind| {
+                    if kind == EngineKind::Btree {
+                        "btree"
+                    } else {
+                        options.stores_engine()
+                    }
+                };
+                return Err(StartError::Mismatch {
+                    path: dir.to_owned(),
+                    what: format!(
+                        "the database uses the {} engine, but the member is configured with {}; convert it first with \
+                         ServerBuilder::convert",
+                        name(present),
+                        name(asked)
+                    ),
+                });
+            }
             return Err(StartError::OtherEngine {
                 path: dir.to_owned(),
                 present,
@@ -100,7 +133,12 @@ impl Database {
             });
         }
         let kind = present.or(asked).unwrap_or_default();
-        if kind == EngineKind::Lsm && options.btree.lock_memory {
+        if kind == EngineKind::Custom && options.custom.is_none() {
+            return Err(StartError::Other(
+                "no custom engine is registered; use ServerBuilder::custom_engine".to_owned(),
+            ));
+        }
+        if kind != EngineKind::Btree && options.btree.lock_memory {
             let what = "--memory-mlock requires --backend btree: the lsm engine is designed for databases larger than memory";
             return Err(StartError::Other(what.to_owned()));
         }
@@ -116,7 +154,7 @@ impl Database {
     pub fn path(&self) -> PathBuf {
         match self.kind {
             EngineKind::Btree => self.dir.join(FILE),
-            EngineKind::Lsm => self.dir.join(STORES),
+            EngineKind::Lsm | EngineKind::Custom => self.stores().dir,
         }
     }
 
@@ -129,7 +167,7 @@ impl Database {
                 Self::find(&self.fs, &self.dir, Some(self.kind), self.options.clone())?;
                 Ok(Arc::new(engine))
             }
-            EngineKind::Lsm => self.stores().open(),
+            EngineKind::Lsm | EngineKind::Custom => self.stores().open(),
         }
     }
 
@@ -162,7 +200,7 @@ impl Database {
     /// Removes what [`receive`](Self::receive) replaced, once nobody opens it any more. What cannot be removed is by the
     /// next start.
     pub fn discard_replaced(&self) {
-        if self.kind == EngineKind::Lsm
+        if self.kind != EngineKind::Btree
             && let Err(error) = self.stores().discard_replaced()
         {
             tracing::warn!(%error, "failed to remove the replaced database");
@@ -191,9 +229,51 @@ impl Database {
 fn stores(fs: &DynFs, dir: &Path, options: &EngineOptions) -> Generations {
     Generations {
         fs: fs.clone(),
-        dir: dir.join(STORES),
-        options: options.lsm.clone(),
+        dir: match &options.custom {
+            Some(custom) => dir.join(format!("{CUSTOM_DIR_PREFIX}{}", custom.name())),
+            None => dir.join(STORES),
+        },
+        lsm: options.lsm.clone(),
+        custom: options.custom.clone(),
     }
+}
+
+/// Fails if `dir` holds a store of an engine that `options` cannot open, which would otherwise look like an empty
+/// directory.
+fn reject_other_engines(fs: &DynFs, dir: &Path, options: &EngineOptions) -> Result<(), StartError> {
+    if let Some(custom) = &options.custom {
+        custom.check_name()?;
+    }
+    if !exists(fs, dir)? {
+        return Ok(());
+    }
+    for entry in fs.read_dir(dir).map_err(crate::data_dir::unusable(dir))? {
+        let (engine, advice) = match entry.strip_prefix(CUSTOM_DIR_PREFIX) {
+            Some(name) => (
+                name,
+                "open it with a program that registers this engine through ServerBuilder::custom_engine",
+            ),
+            None if entry == STORES => (
+                "lsm",
+                "to use a custom engine, first run: varve convert --to btree DATA_DIR",
+            ),
+            None => continue,
+        };
+        let other = Generations {
+            dir: dir.join(&entry),
+            ..stores(fs, dir, options)
+        };
+        if engine != options.stores_engine() && other.newest()?.is_some() {
+            return Err(StartError::Mismatch {
+                path: other.dir,
+                what: format!(
+                    "the database uses the {} engine; {advice}",
+                    engine.escape_debug()
+                ),
+            });
+        }
+    }
+    Ok(())
 }
 
 /// The Raft index of the last entry applied to a database.

@@ -10,6 +10,8 @@ pub enum EngineKind {
     Btree,
     /// The log-structured engine, for databases of many gibibytes.
     Lsm,
+    /// An engine that the embedding program supplies.
+    Custom,
 }
 
 impl fmt::Display for EngineKind {
@@ -17,6 +19,7 @@ impl fmt::Display for EngineKind {
         f.write_str(match self {
             Self::Btree => "btree",
             Self::Lsm => "lsm",
+            Self::Custom => "custom",
         })
     }
 }

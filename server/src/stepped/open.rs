@@ -145,6 +145,7 @@ pub(super) fn open(
             seeded: settings.seeded.engine(),
             ..options.lsm
         },
+        custom: None,
     };
     let database = Database::find(fs, &dir.snap, Some(numbers.engine), options)?;
     let opened = bootstrap::open(&Opening {

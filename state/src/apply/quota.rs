@@ -15,7 +15,7 @@ pub const LEASE_COST: u64 = 64;
 pub fn counted_bytes(engine: EngineKind, sizes: Sizes) -> u64 {
     match engine {
         EngineKind::Btree => sizes.total_bytes,
-        EngineKind::Lsm => sizes.in_use_bytes,
+        EngineKind::Lsm | EngineKind::Custom => sizes.in_use_bytes,
     }
 }
 

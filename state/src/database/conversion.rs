@@ -3,13 +3,14 @@
 //! A single rename is the commit point. A crash before it leaves the old database in use, and a crash after it leaves
 //! a redundant copy, which the next conversion verifies and removes.
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use varve_backend::{Engine, copy};
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_mvcc::hash_snapshot;
 
 use super::leftovers::{remove, unusable};
-use super::{Database, FILE, NEW_FILE, OLD_STORES, STORES};
+use super::{Database, FILE, NEW_FILE, OLD_STORES};
 use crate::engine_kind::EngineKind;
 use crate::error::StartError;
 
@@ -30,7 +31,7 @@ pub enum ConversionStep {
 
 /// What a conversion did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Converted {
+pub struct Converted {
     /// The engine before.
     pub from: EngineKind,
     /// Hash of the content, the same before and after.
@@ -62,7 +63,7 @@ impl Database {
             Ok(copy(&*old.snapshot()?, new, &mut copied)?)
         };
         let written = match to {
-            EngineKind::Lsm => self.stores().write_new(fill),
+            EngineKind::Lsm | EngineKind::Custom => self.stores().write_new(fill),
             EngineKind::Btree => self.write_file(&mut fill),
         };
         let compared = written.and_then(|()| {
@@ -96,7 +97,7 @@ impl Database {
             }
         };
         match to {
-            EngineKind::Lsm => {
+            EngineKind::Lsm | EngineKind::Custom => {
                 let _locked = self.stores().install_new()?;
                 // Unlink the file while it is still locked: it is known to equal the copy only until then.
                 self.remove_names(&[FILE])?;
@@ -135,17 +136,17 @@ impl Database {
     }
 
     /// The copy, read from its files.
-    fn open_new(&self, kind: EngineKind) -> Result<Box<dyn Engine>, StartError> {
+    fn open_new(&self, kind: EngineKind) -> Result<Arc<dyn Engine>, StartError> {
         Ok(match kind {
-            EngineKind::Lsm => Box::new(self.stores().open_new()?),
-            EngineKind::Btree => Box::new(self.open_new_file()?),
+            EngineKind::Lsm | EngineKind::Custom => self.stores().open_new()?,
+            EngineKind::Btree => Arc::new(self.open_new_file()?),
         })
     }
 
     fn discard_new(&self, kind: EngineKind) -> Result<(), StartError> {
         let path = self.new_file();
         match kind {
-            EngineKind::Lsm => self.stores().discard_new(),
+            EngineKind::Lsm | EngineKind::Custom => self.stores().discard_new(),
             EngineKind::Btree => remove(&self.fs, &path)
                 .map(drop)
                 .map_err(|e| unusable(&path, e)),
@@ -156,7 +157,7 @@ impl Database {
     fn install_file(&self) -> Result<(), StartError> {
         let steps = [
             (self.new_file(), self.dir.join(FILE)),
-            (self.dir.join(STORES), self.dir.join(OLD_STORES)),
+            (self.stores().dir, self.dir.join(OLD_STORES)),
         ];
         for (from, to) in &steps {
             let renamed = self.fs.rename(from, to);

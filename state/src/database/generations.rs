@@ -1,4 +1,4 @@
-//! Stores of the engine `lsm`, one of which counts.
+//! The numbered store directories of the LSM engine or of a custom engine.
 //!
 //! A store is a directory, and a directory cannot take the place of another one. So each has a number, and the greatest
 //! one counts: `lsm/0000000000000001`, `lsm/0000000000000002`. One that is being filled has another name until it is
@@ -11,6 +11,7 @@ use varve_backend::Engine;
 use varve_backend_lsm::{LsmEngine, LsmOptions};
 use varve_vfs::{DynFs, parent_dir};
 
+use super::custom::CustomEngine;
 use crate::error::StartError;
 
 /// Name of a store that is being filled.
@@ -22,12 +23,14 @@ pub(crate) struct Generations {
     pub fs: DynFs,
     /// The directory that they stand in.
     pub dir: PathBuf,
-    pub options: LsmOptions,
+    pub(crate) lsm: LsmOptions,
+    /// If set, the stores belong to this engine instead.
+    pub(crate) custom: Option<CustomEngine>,
 }
 
 impl Generations {
     /// Opens the store that counts, or makes the first one. Removes the others.
-    pub fn open(&self) -> Result<Arc<dyn Engine>, StartError> {
+    pub(crate) fn open(&self) -> Result<Arc<dyn Engine>, StartError> {
         let Some(newest) = self.newest()? else {
             return self.replace(|_| Ok(()));
         };
@@ -47,11 +50,11 @@ impl Generations {
         // Whoever holds it may be about to replace it: nothing is removed before it is ours.
         let engine = self.open_store(&name(newest))?;
         self.discard_replaced()?;
-        Ok(Arc::new(engine))
+        Ok(engine)
     }
 
     /// Has `fill` write a new store, puts that in the place of the old one and opens it.
-    pub fn replace(
+    pub(crate) fn replace(
         &self,
         fill: impl FnOnce(&dyn Engine) -> Result<(), StartError>,
     ) -> Result<Arc<dyn Engine>, StartError> {
@@ -68,13 +71,19 @@ impl Generations {
         made.and_then(|()| self.fs.sync_dir(&parent_dir(&self.dir)))
             .map_err(|e| self.unusable(e))?;
         self.discard_new()?;
-        let store = self.open_store(UNFINISHED)?;
+        if self.custom.is_some() {
+            let store = self.open_new()?;
+            fill(&*store)?;
+            store.prepare_reopening();
+            return Ok(());
+        }
+        let store = self.open_lsm(UNFINISHED)?;
         fill(&store)?;
         Ok(store.close()?)
     }
 
     /// The store that does not count yet, read from its files.
-    pub(crate) fn open_new(&self) -> Result<LsmEngine, StartError> {
+    pub(crate) fn open_new(&self) -> Result<Arc<dyn Engine>, StartError> {
         self.open_store(UNFINISHED)
     }
 
@@ -87,7 +96,7 @@ impl Generations {
         renamed
             .and_then(|()| self.fs.sync_dir(&self.dir))
             .map_err(|e| self.unusable(e))?;
-        Ok(Arc::new(self.open_store(&next)?))
+        self.open_store(&next)
     }
 
     /// Removes a store that was not finished.
@@ -100,7 +109,7 @@ impl Generations {
     }
 
     /// Removes all stores but the one that counts.
-    pub fn discard_replaced(&self) -> Result<(), StartError> {
+    pub(crate) fn discard_replaced(&self) -> Result<(), StartError> {
         let newest = self.newest()?.map(name);
         for other in self.names()? {
             if is_store(&other) && Some(&other) != newest.as_ref() {
@@ -135,13 +144,20 @@ impl Generations {
         }
     }
 
-    fn open_store(&self, name: &str) -> Result<LsmEngine, StartError> {
-        let (fs, options) = (self.fs.clone(), self.options.clone());
+    fn open_store(&self, name: &str) -> Result<Arc<dyn Engine>, StartError> {
+        match &self.custom {
+            Some(custom) => custom.open(&self.fs, &self.dir.join(name)),
+            None => Ok(Arc::new(self.open_lsm(name)?)),
+        }
+    }
+
+    fn open_lsm(&self, name: &str) -> Result<LsmEngine, StartError> {
+        let (fs, options) = (self.fs.clone(), self.lsm.clone());
         Ok(LsmEngine::open(fs, self.dir.join(name), options)?)
     }
 
     /// Number of the store that counts.
-    pub fn newest(&self) -> Result<Option<u64>, StartError> {
+    pub(crate) fn newest(&self) -> Result<Option<u64>, StartError> {
         let numbers = self.names()?.into_iter().filter_map(|n| number(&n));
         Ok(numbers.max())
     }

@@ -74,7 +74,7 @@ impl Database {
         {
             return Err(self.conflict(index, consistent_index(active)?));
         }
-        tracing::warn!(path = %path.display(), "ignoring a B+tree database file because this member uses the lsm engine");
+        tracing::warn!(path = %path.display(), "ignoring a B+tree database file because this member uses the {} engine", self.options.stores_engine());
         Ok(())
     }
 
@@ -86,7 +86,9 @@ impl Database {
     pub fn remove_leftovers(&self, active: &dyn Engine) -> Result<bool, StartError> {
         let mut removed = match self.kind {
             EngineKind::Btree => self.stores().remove_if_unused()?,
-            EngineKind::Lsm => self.remove_redundant_file(active)? | self.remove_sidecars()?,
+            EngineKind::Lsm | EngineKind::Custom => {
+                self.remove_redundant_file(active)? | self.remove_sidecars()?
+            }
         };
         if !is_empty(active)? {
             removed |= self.remove_names(&[OLD_STORES])?;
@@ -134,16 +136,17 @@ impl Database {
     }
 
     fn conflict(&self, file_index: u64, lsm_index: u64) -> StartError {
+        let engine = self.options.stores_engine();
         let (keep, discard) = if file_index > lsm_index {
             ("db", self.path())
         } else {
-            ("lsm", self.dir.join(FILE))
+            (engine, self.dir.join(FILE))
         };
         StartError::Mismatch {
             path: self.dir.clone(),
             what: format!(
-                "found two databases with different content: db at raft index {file_index} and lsm at raft index \
-                 {lsm_index}. This can happen when etcd is started on an lsm data directory. Both were kept. To \
+                "found two databases with different content: db at raft index {file_index} and {engine} at raft index \
+                 {lsm_index}. This can happen when etcd is started on another engine's data directory. Both were kept. To \
                  continue with {keep}, move {} out of the data directory and retry",
                 discard.display()
             ),

@@ -46,7 +46,7 @@ fn disk(kind: EngineKind) -> (SimFs, u32) {
 fn other(kind: EngineKind) -> EngineKind {
     match kind {
         EngineKind::Btree => EngineKind::Lsm,
-        EngineKind::Lsm => EngineKind::Btree,
+        _ => EngineKind::Btree,
     }
 }
 
