@@ -382,7 +382,7 @@ fn make_source(
     end: u64,
 ) -> Result<Arc<dyn PageSource>> {
     let path = path.to_path_buf();
-    if let Some(real) = file.as_real().filter(|_| options.mmap) {
+    if let Some(real) = file.as_mappable().filter(|_| options.mmap) {
         // Twice the need, so that a growing file is not mapped anew with every growth.
         let len = end
             .saturating_mul(2)

@@ -102,7 +102,7 @@ impl DataFile {
         len: u64,
         map_bytes: Option<u64>,
     ) -> Result<Self> {
-        let source = match (map_bytes, handle.as_real()) {
+        let source = match (map_bytes, handle.as_mappable()) {
             (Some(bytes), Some(real)) if bytes > 0 => {
                 let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
                 Source::Map(Map::new(real, bytes, &path).map_err(|e| Error::io("map", &path, e))?)

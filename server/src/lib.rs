@@ -3,6 +3,7 @@
 
 // The floors of the house: each may use what stands below it (`cargo xtask tidy` checks).
 pub mod commands;
+mod embed;
 mod launch;
 mod run;
 mod serve;
@@ -36,10 +37,13 @@ pub use config::{
     LogRotation, MetricsLevel, Parsed, ProxyMode, Run, Scheme, TokenKind, TracingConfig, Url,
     Warning,
 };
+pub use embed::{BoundServer, Server, ServerBuilder};
 pub use notify::notify;
 pub use observe::logging::{FATAL, LogGuard, fatal_line, init as init_logging};
 pub use run::run;
 pub use varve_archive::{Archive, ArchiveError, Chain, Frame, Moment};
+/// The client that [`Server::client`] returns.
+pub use varve_client as client;
 pub use varve_rpc::dns::client_urls;
 pub use varve_state::{
     Changes, Identity, MemberPlace, Reached, Recovered, ReplayError, RestoreOptions, Rewind,

@@ -1,8 +1,15 @@
 //! Runs a member or a v2 proxy as the main task of a process.
+mod descriptors;
+mod signals;
+
 use varve_state::StartError;
+use varve_telemetry::profile::heap;
 
 use crate::config::{Config, Discovery};
+use crate::serve::Bound;
+use crate::start::Storage;
 use crate::v2_proxy;
+use signals::Signals;
 
 /// Runs a server or a v2 proxy, as the configuration says, until a signal or a failure ends it.
 ///
@@ -20,11 +27,22 @@ pub fn run(config: Config) -> Result<(), StartError> {
         })
     );
     let fallback = may_fall_back.then(|| config.clone());
-    match (crate::serve::run(config), fallback) {
+    match (member(config), fallback) {
         (Err(StartError::ClusterFull), Some(config)) => {
             tracing::warn!("discovery cluster is full, falling back to proxy");
             v2_proxy::run(config)
         }
         (outcome, _) => outcome,
     }
+}
+
+fn member(mut config: Config) -> Result<(), StartError> {
+    if config.enable_pprof {
+        heap::watch();
+    }
+    let signals = Signals::listen().map_err(|error| {
+        StartError::Other(format!("failed to install signal handlers: {error}"))
+    })?;
+    descriptors::raise_limit();
+    Bound::new(&mut config)?.run(config, Storage::default(), &signals)
 }

@@ -1,25 +1,20 @@
 //! A whole server: listeners, the member behind them, and the stop.
 //!
-//! [`Signals`] says when to stop, [`Tasks`] is what has to end.
-//!
-//! Called by `main` on the main thread with the logger up. Listeners are bound before anything of the
-//! data directory is touched, as etcd does, so that a port in use leaves the directory alone.
-mod descriptors;
-mod signals;
+//! A [`Supervisor`] decides when to stop. Listeners are bound before the data directory is touched, as in etcd, so
+//! that a port in use leaves the directory alone.
 mod stop;
 
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::runtime::{Builder, Handle};
+use tokio::io::DuplexStream;
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use varve_client::InProcess;
 use varve_raftnode::{work_before_sleep, write_before_sleep};
 use varve_rpc::{Budget, ConnOptions, Endpoint, HttpHandler, Peer, Port, RpcError, Stream};
 use varve_state::StartError;
-use varve_telemetry::profile::heap;
 
 use crate::api::{Api, CoreProbe};
 use crate::config::Config;
@@ -36,8 +31,7 @@ use crate::listen::v2::V2Api;
 use crate::member::core::Core;
 use crate::member::events::Ending;
 use crate::observe::spans::Tracer;
-use crate::start::{Running, start};
-use signals::Signals;
+use crate::start::{Running, Storage, start};
 use stop::{DRAIN, Tasks};
 
 /// How long threads of a runtime may take to end. One that reads a hung disk or asks a dead name server changes
@@ -55,48 +49,97 @@ const IN_PROCESS_BYTES: usize = 64 << 10;
 /// Room a request may take beyond `--max-request-bytes`, for what surrounds the payload.
 const REQUEST_OVERHEAD_BYTES: usize = 512 << 10;
 
-/// Runs a server until a signal or a failure ends it.
-///
-/// # Errors
-/// [`StartError`] when it cannot start, or when the member had to stop by itself.
-pub(crate) fn run(mut config: Config) -> Result<(), StartError> {
-    if config.enable_pprof {
-        heap::watch();
+/// Opens a connection to a member without a socket. It keeps the member's store open.
+pub(crate) type Connector = Arc<dyn Fn() -> DuplexStream + Send + Sync>;
+
+/// The owner of a member: the process, or a program that embeds it.
+pub(crate) trait Supervisor {
+    /// The WAL is replayed, and a stop request is honored from now on. An error stops the member.
+    fn started(&self, core: &Core) -> Result<(), StartError>;
+
+    /// The member serves clients.
+    fn ready(&self, connector: Connector);
+
+    /// Resolves with a reason for the log when the member must stop.
+    async fn stop_requested(&self) -> &'static str;
+
+    /// The member has begun to stop, for any reason.
+    fn stopping(&self);
+}
+
+/// A member's runtimes and bound listeners.
+pub(crate) struct Bound {
+    listeners: Ports,
+    clients: Runtime,
+    peers: Runtime,
+}
+
+impl Bound {
+    /// Binds the listen URLs, and replaces port 0 in them.
+    pub(crate) fn new(config: &mut Config) -> Result<Self, StartError> {
+        let failed = |e| StartError::Other(format!("failed to start the async runtime: {e}"));
+        let mut clients = Builder::new_multi_thread();
+        clients.enable_all().thread_name("tokio");
+        // Other members have a thread of their own: clients do not keep them waiting, and a message wakes
+        // no second thread that then finds nothing to do.
+        let mut peers = Builder::new_multi_thread();
+        peers.worker_threads(1).enable_all().thread_name("peers");
+        // Both work on what they bring the member, instead of waking another thread for it. Clients do not wait
+        // for the disk meanwhile.
+        let clients = clients.on_thread_park(work_before_sleep).build();
+        let peers = peers.on_thread_park(write_before_sleep).build();
+        let (clients, peers) = (clients.map_err(failed)?, peers.map_err(failed)?);
+        own_certificates::complete(config)?;
+        let listeners = Ports::bind(config, clients.handle(), peers.handle())?;
+        Ok(Self {
+            listeners,
+            clients,
+            peers,
+        })
     }
-    let failed = |e| StartError::Other(format!("failed to start the async runtime: {e}"));
-    let mut clients = Builder::new_multi_thread();
-    clients.enable_all().thread_name("tokio");
-    // Other members have a thread of their own: clients do not keep them waiting, and a message wakes
-    // no second thread that then finds nothing to do.
-    let mut peers = Builder::new_multi_thread();
-    peers.worker_threads(1).enable_all().thread_name("peers");
-    // Both work on what they bring the member, instead of waking another thread for it. Clients do not wait
-    // for the disk meanwhile.
-    let clients = clients.on_thread_park(work_before_sleep).build();
-    let peers = peers.on_thread_park(write_before_sleep).build();
-    let (clients, peers) = (clients.map_err(failed)?, peers.map_err(failed)?);
-    let signals = Signals::listen().map_err(signal_error)?;
-    descriptors::raise_limit();
-    own_certificates::complete(&mut config)?;
-    let listeners = Ports::bind(&config, clients.handle(), peers.handle())?;
-    let running = start(config, peers.handle(), &|| {
-        Box::pin(answer_early(&listeners.peer))
-    })?;
-    let outcome = clients.block_on(serve(&running, listeners, peers.handle(), &signals));
-    clients.shutdown_timeout(RUNTIME_END);
-    peers.shutdown_timeout(RUNTIME_END);
-    let stopped = running.stop();
-    outcome.and(stopped)
+
+    /// Blocks on `future`. Meanwhile, peers that are starting learn that this member has not started yet.
+    pub(crate) fn wait_for<T>(&self, future: impl Future<Output = T>) -> T {
+        self.peers.block_on(async {
+            tokio::select! {
+                output = future => output,
+                never = answer_early(&self.listeners.peer) => match never {},
+            }
+        })
+    }
+
+    /// Runs the member until it fails, is removed from its cluster, or is stopped by the supervisor.
+    pub(crate) fn run(
+        self,
+        config: Config,
+        storage: Storage,
+        supervisor: &impl Supervisor,
+    ) -> Result<(), StartError> {
+        let Self {
+            listeners,
+            clients,
+            peers,
+        } = self;
+        let running = start(config, storage, peers.handle(), &|| {
+            Box::pin(answer_early(&listeners.peer))
+        })?;
+        let outcome = supervisor.started(&running.core).and_then(|()| {
+            clients.block_on(serve(&running, listeners, peers.handle(), supervisor))
+        });
+        clients.shutdown_timeout(RUNTIME_END);
+        peers.shutdown_timeout(RUNTIME_END);
+        let stopped = running.stop();
+        outcome.and(stopped)
+    }
 }
 
 async fn serve(
     running: &Running,
     listeners: Ports,
     peer_runtime: &Handle,
-    signals: &Signals,
+    supervisor: &impl Supervisor,
 ) -> Result<(), StartError> {
     let core = Arc::clone(&running.core);
-    signals.serving();
     let mut ending = running.ending.clone();
     let mut tasks = Tasks::default();
 
@@ -123,7 +166,7 @@ async fn serve(
     };
     let joined = tokio::select! {
         joined = checked => joined.map(|()| None),
-        signal = signals.asked() => Ok(Some(signal)),
+        signal = supervisor.stop_requested() => Ok(Some(signal)),
         ended = ending.wait_for(Option::is_some) => ended_with(ended.ok()),
     };
     let why = match joined {
@@ -132,21 +175,22 @@ async fn serve(
             tasks.duties.start(compactor::run(Arc::clone(&core)));
             tasks.duties.start(times::run(Arc::clone(&core)));
             start_checks(&core, &mut tasks.duties);
-            accept(
+            let connector = accept(
                 &core,
                 (client, client_http, metrics),
                 running,
                 &mut tasks.clients,
             );
             announce(&core);
+            supervisor.ready(connector);
             tokio::select! {
-                signal = signals.asked() => Ok(Some(signal)),
+                signal = supervisor.stop_requested() => Ok(Some(signal)),
                 ended = ending.wait_for(Option::is_some) => ended_with(ended.ok()),
             }
         }
         early => early,
     };
-    signals.stopping();
+    supervisor.stopping();
     let signal = match &why {
         Ok(signal) => signal.unwrap_or("removed"),
         Err(_) => "failed",
@@ -231,7 +275,7 @@ fn accept(
     (clients, clients_http, metrics): (Vec<Port>, Vec<Port>, Vec<Port>),
     running: &Running,
     tasks: &mut JoinSet<()>,
-) {
+) -> Connector {
     let options = options(core);
     let config = core.config();
     let budget = Arc::clone(&options.budget);
@@ -257,11 +301,13 @@ fn accept(
         .enable_v2
         .then(|| Arc::new(V2Api::new(Arc::clone(core), options.max_receive_bytes)));
     let stop = || running.shutdown.subscribe();
-    let within = {
+    let connector = {
         let http = HttpListener::new(Arc::clone(&operations), Listener::GrpcOnly);
         let endpoint = Endpoint::new(Arc::clone(&api), Arc::new(http), options.clone());
-        within_process(endpoint, stop())
+        in_process(endpoint, stop())
     };
+    let connect = Arc::clone(&connector);
+    let within = InProcess::new(move || connect());
     let (pages, metrics_of_core) = (Arc::clone(&operations), Arc::clone(core.metrics()));
     let console = ConsoleHttp::new(config, within, pages, metrics_of_core, stop());
     let console = console.map(|console| -> Arc<dyn HttpHandler> { Arc::new(console) });
@@ -290,15 +336,15 @@ fn accept(
             tasks.spawn(Arc::clone(&endpoint).serve(port, stop()));
         }
     }
+    connector
 }
 
-/// Connections to this member that need no socket.
-fn within_process(endpoint: Arc<Endpoint<Api>>, stop: watch::Receiver<bool>) -> InProcess {
-    InProcess::new(move || {
+fn in_process(endpoint: Arc<Endpoint<Api>>, stop: watch::Receiver<bool>) -> Connector {
+    let runtime = Handle::current();
+    Arc::new(move || {
         let (near, far) = tokio::io::duplex(IN_PROCESS_BYTES);
         let (endpoint, far) = (Arc::clone(&endpoint), Stream::other(far));
-        let serving = endpoint.serve_stream(far, Peer::default(), stop.clone());
-        drop(tokio::spawn(serving));
+        drop(runtime.spawn(endpoint.serve_stream(far, Peer::default(), stop.clone())));
         near
     })
 }
@@ -328,10 +374,6 @@ fn announce(core: &Core) {
             tracing::info!(address = %url, "serving client traffic insecurely; this is strongly discouraged!");
         }
     }
-    let socket = std::env::var_os("NOTIFY_SOCKET");
-    if let Err(error) = crate::notify(socket.as_deref(), "READY=1") {
-        tracing::warn!(%error, "failed to notify the service manager");
-    }
 }
 
 /// How a member that ended by itself ends its process: a removal is a clean end, as in etcd.
@@ -347,8 +389,4 @@ fn ended_with(
         Some(Ending::Damaged(text)) => Err(StartError::Damaged(text)),
         None => Err(StartError::Other("the member stopped".to_owned())),
     }
-}
-
-fn signal_error(error: io::Error) -> StartError {
-    StartError::Other(format!("failed to install signal handlers: {error}"))
 }

@@ -33,7 +33,7 @@ use varve_state::Seeded;
 use varve_state::StartError;
 use varve_state::auth::TokenProvider;
 use varve_state::data_dir::DataDir;
-use varve_state::database::Database;
+use varve_state::database::{CustomEngine, Database};
 use varve_tls::ClientTls;
 use varve_vfs::{DynFs, RealFs};
 
@@ -67,6 +67,22 @@ const MAX_WAITING_REQUESTS: usize = 20_000;
 
 /// What goes on beside something else, and ends with it.
 pub(crate) type Meanwhile<'a> = Pin<Box<dyn Future<Output = Infallible> + 'a>>;
+
+/// The file system and engine that a member uses.
+#[derive(Clone, Debug)]
+pub(crate) struct Storage {
+    pub(crate) fs: DynFs,
+    pub(crate) custom_engine: Option<CustomEngine>,
+}
+
+impl Default for Storage {
+    fn default() -> Self {
+        Self {
+            fs: RealFs::shared(),
+            custom_engine: None,
+        }
+    }
+}
 
 /// A member that runs; dropped parts stop with [`Member::stop`].
 pub(crate) struct Running {
@@ -112,16 +128,19 @@ impl Running {
 /// that starts for the first time asks others who it is.
 pub(crate) fn start<'a>(
     mut config: Config,
+    storage: Storage,
     runtime: &tokio::runtime::Handle,
     meanwhile: &dyn Fn() -> Meanwhile<'a>,
 ) -> Result<Running, StartError> {
-    let mut fs: DynFs = RealFs::shared();
+    let mut fs = storage.fs;
     if config.unsafe_no_fsync {
         fs = unsynced(fs);
     }
     let dir = DataDir::new(&config.data_dir, config.wal_dir.as_deref());
     let archiving = Archiving::prepare(&config)?;
-    lost::restore_if_empty(&config, &fs, &dir)?;
+    let mut options = engine_options(&config);
+    options.custom = storage.custom_engine;
+    lost::restore_if_empty(&config, &fs, &dir, &options)?;
     lost::reject_unfinished_restore(&fs, &dir)?;
     dir.prepare(&fs)?;
 
@@ -135,7 +154,6 @@ pub(crate) fn start<'a>(
     let client = varve_raftnode::PeerClient::new(tls.clone(), timings)
         .from_address(config.member_local_address);
     let client = PeerClient::new(client);
-    let options = engine_options(&config);
     let database = Database::find(&fs, &dir.snap, config.engine, options)?;
     config.engine = Some(database.kind);
     let opened = bootstrap::open(&Opening {
@@ -325,7 +343,11 @@ impl Parts {
             .map(|(archiving, tap)| {
                 archiving.start(&config, fs, &cluster.read(), tap, &node, &metrics)
             })
-            .transpose()?;
+            .transpose()
+            .inspect_err(|_| {
+                peers.stop();
+                node.stop();
+            })?;
         let (shutdown, shutdown_watch) = watch::channel(false);
         let core = Arc::new(Core::new(CoreParts {
             config,

@@ -50,7 +50,7 @@ pub(crate) fn run(mut config: Config) -> Result<(), StartError> {
     let runtime = runtime.map_err(|error| failed(&error))?;
     runtime.block_on(async {
         own_certificates::complete(&mut config)?;
-        let ports = ports::bind_clients(&config)?;
+        let ports = ports::bind_clients(&mut config)?;
         let members = Arc::new(open_members(&config).await?);
         let handler = Handler::new(
             Arc::clone(&members),
@@ -90,9 +90,10 @@ struct PeerSource(PeerClient);
 
 impl MemberSource for PeerSource {
     async fn fetch(&self, peer_urls: &[String]) -> Option<ClusterUrls> {
-        let requests = peer_urls
+        let requests: Vec<_> = peer_urls
             .iter()
-            .map(|url| remote::fetch_cluster(&self.0, url, MEMBERS_TIMEOUT, true));
+            .map(|url| remote::fetch_cluster(&self.0, url, MEMBERS_TIMEOUT, true))
+            .collect();
         let cluster = remote::first(requests).await?;
         Some(ClusterUrls::new(
             cluster

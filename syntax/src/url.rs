@@ -156,6 +156,24 @@ impl Url {
         }
     }
 
+    /// The same URL with another TCP port. A Unix socket's URL is returned unchanged.
+    #[must_use]
+    pub fn with_port(&self, port: u16) -> Self {
+        match self.authority.rsplit_once(':') {
+            Some((host, _)) if !self.is_unix() => Self {
+                authority: format!("{host}:{port}"),
+                port,
+                ..self.clone()
+            },
+            _ => self.clone(),
+        }
+    }
+
+    /// Whether it names a Unix socket.
+    pub const fn is_unix(&self) -> bool {
+        matches!(self.scheme, Scheme::Unix | Scheme::Unixs)
+    }
+
     /// A URL to listen on must name an address of this machine, never a name to be resolved.
     pub fn check_bind(&self) -> Result<(), String> {
         let unix = matches!(self.scheme, Scheme::Unix | Scheme::Unixs);

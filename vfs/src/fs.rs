@@ -160,6 +160,11 @@ pub trait File: Send + Sync + Debug {
         None
     }
 
+    /// The real file behind this handle, if it may be memory-mapped. Mapping a file installs a SIGBUS handler.
+    fn as_mappable(&self) -> Option<&std::fs::File> {
+        self.as_real()
+    }
+
     /// Reads exactly `buf.len()` bytes or fails with `UnexpectedEof`.
     fn read_exact_at(&self, mut buf: &mut [u8], mut offset: u64) -> io::Result<()> {
         while !buf.is_empty() {

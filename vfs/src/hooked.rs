@@ -56,6 +56,11 @@ pub trait FileHooks: Send + Sync + Debug {
     fn sync_all(&self, file: &dyn File) -> io::Result<()> {
         file.sync_all()
     }
+
+    /// Whether [`File::as_mappable`] returns the file. If not, engines read it through [`File::read_at`].
+    fn allows_mapping(&self) -> bool {
+        true
+    }
 }
 
 /// A file system ([`DynFs`] with [`FsHooks`]) or an open file (`Box<dyn File>` with [`FileHooks`]) behind hooks.
@@ -163,5 +168,11 @@ impl<H: FileHooks> File for Hooked<Box<dyn File>, H> {
 
     fn as_real(&self) -> Option<&std::fs::File> {
         self.inner.as_real()
+    }
+
+    fn as_mappable(&self) -> Option<&std::fs::File> {
+        self.inner
+            .as_mappable()
+            .filter(|_| self.hooks.allows_mapping())
     }
 }

@@ -44,6 +44,6 @@ fn with_limits(generated: TlsFiles, config: &Config) -> TlsFiles {
 }
 
 fn hosts(urls: &[Url]) -> Vec<String> {
-    let tcp = urls.iter().filter(|url| url.port() != 0);
+    let tcp = urls.iter().filter(|url| !url.is_unix());
     tcp.map(|url| url.host().to_owned()).collect()
 }

@@ -15,7 +15,7 @@ use varve_telemetry::fd_limit;
 use varve_tls::{ServerTls, TlsError, TlsFiles};
 
 use super::peer_http::PeerListener;
-use crate::config::{Config, Scheme, Url};
+use crate::config::{Config, Url};
 
 /// Pending connections the kernel keeps for a listener.
 const BACKLOG: i32 = 1024;
@@ -40,27 +40,41 @@ pub(crate) struct ClientPorts {
 }
 
 /// Binds what clients use. Must be called within a tokio runtime.
-pub(crate) fn bind_clients(config: &Config) -> Result<ClientPorts, StartError> {
+pub(crate) fn bind_clients(config: &mut Config) -> Result<ClientPorts, StartError> {
     let tls = server(client_tls(config), HTTP)?;
     let max_connections = max_connections();
-    let client = bind(&config.listen_client_urls, tls.as_ref(), config)?.into_iter();
+    let client = bind(
+        &mut config.listen_client_urls,
+        tls.as_ref(),
+        config.socket_reuse_port,
+    )?
+    .into_iter();
     Ok(ClientPorts {
         client: client.map(|port| port.limited(max_connections)).collect(),
-        metrics: bind(&config.listen_metrics_urls, tls.as_ref(), config)?,
+        metrics: bind(
+            &mut config.listen_metrics_urls,
+            tls.as_ref(),
+            config.socket_reuse_port,
+        )?,
     })
 }
 
 impl Ports {
-    /// Sockets belong to the runtime in whose context they are made.
+    /// Sockets belong to the runtime in whose context they are made. Port 0 in a listen URL is replaced with the port
+    /// that the system chose.
     pub(crate) fn bind(
-        config: &Config,
+        config: &mut Config,
         clients: &Handle,
         peers: &Handle,
     ) -> Result<Self, StartError> {
         let peer = {
             let _context = peers.enter();
             let tls = server(config.peer_tls.as_ref(), &[])?;
-            let ports = bind(&config.listen_peer_urls, tls.as_ref(), config)?;
+            let ports = bind(
+                &mut config.listen_peer_urls,
+                tls.as_ref(),
+                config.socket_reuse_port,
+            )?;
             let listener = |port: Port| PeerListener {
                 port: port.of("peer"),
                 write_timeout: config.raft_write_timeout,
@@ -81,10 +95,22 @@ impl Ports {
             ports.map(|port| port.limited(max_connections)).collect()
         };
         Ok(Self {
-            client: limited(bind(&config.listen_client_urls, tls.as_ref(), config)?),
-            client_http: limited(bind(&config.listen_client_http_urls, tls.as_ref(), config)?),
+            client: limited(bind(
+                &mut config.listen_client_urls,
+                tls.as_ref(),
+                config.socket_reuse_port,
+            )?),
+            client_http: limited(bind(
+                &mut config.listen_client_http_urls,
+                tls.as_ref(),
+                config.socket_reuse_port,
+            )?),
             peer,
-            metrics: bind(&config.listen_metrics_urls, metrics_tls.as_ref(), config)?,
+            metrics: bind(
+                &mut config.listen_metrics_urls,
+                metrics_tls.as_ref(),
+                config.socket_reuse_port,
+            )?,
         })
     }
 }
@@ -121,32 +147,46 @@ fn server(files: Option<&TlsFiles>, protocols: &[&str]) -> Result<Option<ServerT
 }
 
 /// Binds each address once: a plain and a secure URL may share theirs.
-fn bind(urls: &[Url], tls: Option<&ServerTls>, config: &Config) -> Result<Vec<Port>, StartError> {
+fn bind(
+    urls: &mut [Url],
+    tls: Option<&ServerTls>,
+    reuse_port: bool,
+) -> Result<Vec<Port>, StartError> {
+    let requested = urls.to_vec();
     let mut bound = Vec::new();
-    for (at, url) in urls.iter().enumerate() {
+    for (at, url) in requested.iter().enumerate() {
         let same = |other: &&Url| other.address() == url.address();
-        if urls[..at].iter().any(|earlier| same(&earlier)) {
+        if requested[..at].iter().any(|earlier| same(&earlier)) {
             continue;
         }
-        let plain = urls.iter().filter(same).any(|url| !url.is_secure());
-        let secure = urls.iter().filter(same).any(Url::is_secure);
-        for port in listen(url, config)? {
-            bound.push(match tls {
-                Some(tls) if secure => port.secured(tls.clone(), plain),
-                _ => port,
-            });
+        let plain = requested.iter().filter(same).any(|url| !url.is_secure());
+        let secure = requested.iter().filter(same).any(Url::is_secure);
+        let (ports, number) = listen(url, reuse_port)?;
+        bound.extend(ports.into_iter().map(|port| match tls {
+            Some(tls) if secure => port.secured(tls.clone(), plain),
+            _ => port,
+        }));
+        for other in urls
+            .iter_mut()
+            .filter(|other| other.address() == url.address())
+        {
+            *other = other.with_port(number);
         }
     }
     Ok(bound)
 }
 
-fn listen(url: &Url, config: &Config) -> Result<Vec<Port>, StartError> {
+/// Returns the listeners for all addresses of a URL, and their port number.
+fn listen(url: &Url, reuse_port: bool) -> Result<(Vec<Port>, u16), StartError> {
     let failed = |source| StartError::Listen {
         url: url.to_string(),
         source,
     };
-    if matches!(url.scheme(), Scheme::Unix | Scheme::Unixs) {
-        return Ok(vec![listen_at(Path::new(url.address())).map_err(failed)?]);
+    if url.is_unix() {
+        return Ok((
+            vec![listen_at(Path::new(url.address())).map_err(failed)?],
+            0,
+        ));
     }
     let addresses: Vec<SocketAddr> = (url.host(), url.port())
         .to_socket_addrs()
@@ -157,8 +197,8 @@ fn listen(url: &Url, config: &Config) -> Result<Vec<Port>, StartError> {
         .any(|address| address.ip().is_unspecified())
     {
         // As Go's listeners: `0.0.0.0` and `[::]` both mean every address of both families.
-        match listen_on((Ipv6Addr::UNSPECIFIED, url.port()).into(), config) {
-            Ok(listener) => return Ok(vec![listener.into()]),
+        match listen_on((Ipv6Addr::UNSPECIFIED, url.port()).into(), reuse_port) {
+            Ok((listener, port)) => return Ok((vec![listener.into()], port)),
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => return Err(failed(error)),
             // A machine without IPv6.
             Err(_) => {}
@@ -167,16 +207,20 @@ fn listen(url: &Url, config: &Config) -> Result<Vec<Port>, StartError> {
     // `localhost` has two addresses; one of them may not exist on this machine.
     let mut bound = Vec::new();
     let mut last = None;
+    let mut port = url.port();
     for address in addresses {
-        match listen_on(address, config) {
-            Ok(listener) => bound.push(listener.into()),
+        match listen_on((address.ip(), port).into(), reuse_port) {
+            Ok((listener, chosen)) => {
+                bound.push(listener.into());
+                port = chosen;
+            }
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => return Err(failed(error)),
             Err(error) => last = Some(error),
         }
     }
     match last {
         Some(error) if bound.is_empty() => Err(failed(error)),
-        _ => Ok(bound),
+        _ => Ok((bound, port)),
     }
 }
 
@@ -200,7 +244,7 @@ fn listen_at(path: &Path) -> io::Result<Port> {
     Ok(Port::unix(UnixListener::bind(path)?, path.to_owned()))
 }
 
-fn listen_on(address: SocketAddr, config: &Config) -> io::Result<TcpListener> {
+fn listen_on(address: SocketAddr, reuse_port: bool) -> io::Result<(TcpListener, u16)> {
     let socket = Socket::new(
         Domain::for_address(address),
         Type::STREAM,
@@ -208,7 +252,7 @@ fn listen_on(address: SocketAddr, config: &Config) -> io::Result<TcpListener> {
     )?;
     // As Go's listeners: a port is free again at once after a restart.
     socket.set_reuse_address(true)?;
-    if config.socket_reuse_port {
+    if reuse_port {
         socket.set_reuse_port(true)?;
     }
     if address.is_ipv6() {
@@ -217,7 +261,9 @@ fn listen_on(address: SocketAddr, config: &Config) -> io::Result<TcpListener> {
     socket.set_nonblocking(true)?;
     socket.bind(&address.into())?;
     socket.listen(BACKLOG)?;
-    TcpListener::from_std(socket.into())
+    let listener = TcpListener::from_std(socket.into())?;
+    let port = listener.local_addr()?.port();
+    Ok((listener, port))
 }
 
 #[cfg(test)]

@@ -12,12 +12,11 @@ use varve_archive::{Archive, ArchiveError, Ownership, Repository, Target, Writer
 use varve_state::StartError;
 use varve_state::data_dir::DataDir;
 use varve_state::data_dir::{STAGED, unusable};
-use varve_state::database::Database;
+use varve_state::database::{Database, EngineOptions};
 use varve_state::{Identity, MemberPlace, ReplayError, RestoreOptions, restore_archive};
 use varve_vfs::DynFs;
 
 use crate::config::{Config, EngineKind};
-use crate::start::bootstrap::engine_options;
 
 /// Clients may have seen revisions that were never archived. The bump keeps those from being reused.
 const REVISION_BUMP: i64 = 1_000_000_000;
@@ -34,6 +33,7 @@ pub(super) fn restore_if_empty(
     config: &Config,
     fs: &DynFs,
     dir: &DataDir,
+    engines: &EngineOptions,
 ) -> Result<(), StartError> {
     let Some(url) = config.archive.as_ref().map(|archive| &archive.url) else {
         return Ok(());
@@ -126,9 +126,9 @@ pub(super) fn restore_if_empty(
                 &advice(config, url, &history, reached_index, &error),
             )
         })?;
-    if config.engine == Some(EngineKind::Lsm) {
-        let database = Database::find(fs, &dir.snap, None, engine_options(config))?;
-        database.convert(EngineKind::Lsm, &mut |_| ())?;
+    if let Some(engine) = config.engine.filter(|engine| *engine != EngineKind::Btree) {
+        let database = Database::find(fs, &dir.snap, None, engines.clone())?;
+        database.convert(engine, &mut |_| ())?;
     }
     for warning in &recovered.warnings {
         tracing::warn!("{warning}");

@@ -5,8 +5,8 @@ use super::Breach;
 const ROOT: &str = "server/src/";
 
 /// The rooms of `server/src`, from the top floor down. Each may use those after it.
-const ROOMS: [&str; 16] = [
-    "commands", "run", "v2_proxy", "launch", "serve", "stepped", "api", "listen", "start",
+const ROOMS: [&str; 17] = [
+    "commands", "run", "v2_proxy", "launch", "embed", "serve", "stepped", "api", "listen", "start",
     "duties", "member", "peers", "observe", "rpc", "config", "notify",
 ];
 

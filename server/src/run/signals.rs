@@ -8,6 +8,10 @@ use std::time::Duration;
 use tokio::runtime::Builder;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
+use varve_state::StartError;
+
+use crate::member::core::Core;
+use crate::serve::{Connector, Supervisor};
 
 /// How long a stop may take; a disk that has stopped answering would hold it up for ever.
 const LIMIT: Duration = Duration::from_secs(10);
@@ -51,14 +55,21 @@ impl Signals {
             .spawn(move || runtime.block_on(listener.run()))?;
         Ok(Self { phase, asked })
     }
+}
 
+impl Supervisor for Signals {
     /// From now on the first signal asks for a clean stop.
-    pub(super) fn serving(&self) {
+    fn started(&self, _: &Core) -> Result<(), StartError> {
         self.phase.send_replace(Phase::Serving);
+        Ok(())
+    }
+
+    fn ready(&self, _: Connector) {
+        crate::launch::ready();
     }
 
     /// Waits for the signal that asks for it; its name.
-    pub(super) async fn asked(&self) -> &'static str {
+    async fn stop_requested(&self) -> &'static str {
         let mut asked = self.asked.clone();
         let asked = asked.wait_for(Option::is_some).await;
         match asked.ok().and_then(|asked| *asked) {
@@ -69,7 +80,7 @@ impl Signals {
     }
 
     /// The stop has begun, for whatever reason: it has only so much time.
-    pub(super) fn stopping(&self) {
+    fn stopping(&self) {
         self.phase.send_replace(Phase::Stopping);
     }
 }
