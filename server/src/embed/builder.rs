@@ -28,7 +28,7 @@ use crate::start::bootstrap::engine_options;
 ///     member.ready().await?;
 /// }
 /// cluster[0].client().put("color", "blue").await?;
-/// assert_eq!(cluster[2].client().get("color").await?.unwrap().value, "blue");
+/// assert_eq!(cluster[2].client().get("color").await?.kvs[0].value, "blue");
 /// # Ok(())
 /// # }
 /// ```

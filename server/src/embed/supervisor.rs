@@ -170,7 +170,7 @@ impl Supervisor for Embedded {
 /// A restarted member that picked a new peer port would be unreachable for the rest of its cluster.
 fn check_peer_urls(core: &Core) -> Result<(), StartError> {
     let advertised = &core.config().initial_advertise_peer_urls;
-    let cluster = core.cluster();
+    let cluster = core.cluster().read();
     match cluster.member(core.member_id()) {
         Some(own)
             if cluster.members().count() > 1

@@ -20,6 +20,7 @@ mod commands;
 mod concurrency;
 mod crash;
 mod damage;
+mod embedded;
 mod engines;
 mod etcdctl;
 mod flags;

@@ -99,10 +99,10 @@ fn crash_everywhere(
     for step in 0.. {
         let (fs, hashes) = setup();
         let database = find(&fs, None, options(&fs, "mine")).unwrap();
-        fs.inject(fs.op_count() + step, Fault::Crash);
+        fs.fail_at(fs.op_count() + step, Fault::Crash);
         let is_complete = operation(&database).is_ok();
-        for rule in [CrashRule::LoseUnsynced, CrashRule::KeepAll] {
-            let image = fs.crash_image(rule);
+        for rule in CrashRule::ALL {
+            let image = fs.crash_image(rule, step);
             let engine = find(&image, None, options(&image, "mine"))
                 .unwrap()
                 .open_and_clean()
