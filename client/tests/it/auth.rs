@@ -7,10 +7,10 @@ use varve_client::proto::etcdserverpb::{
 };
 use varve_client::{Client, Code, watch_prefix};
 
-use crate::cluster::{Cluster, test_each_server, with_cluster};
+use crate::cluster::{Cluster, test_each_server, with_processes};
 
 fn a_token_that_the_server_forgot_is_renewed(server: &Path) {
-    with_cluster(server, 1, &[], async |mut cluster: Cluster| {
+    with_processes(server, 1, &[], async |mut cluster: Cluster| {
         let nobody = cluster.client();
         let (name, password) = ("root".to_owned(), "secret".to_owned());
         let mut config = cluster.config();

@@ -7,7 +7,7 @@ use varve_client::proto::etcdserverpb::CompactionRequest;
 use varve_client::proto::mvccpb::KeyValue;
 use varve_client::{Cache, Change, Client, range_prefix};
 
-use crate::cluster::{Cluster, put, test_each_server, with_cluster};
+use crate::cluster::{Cluster, put, test_each_server, with_cluster, with_processes};
 
 /// Fails unless the cache has what the store has.
 async fn check(client: &Client, cache: &Cache) {
@@ -31,7 +31,7 @@ fn listen(cache: &Cache) -> (Arc<Mutex<Vec<Change>>>, varve_client::Subscription
 }
 
 fn a_cache_whose_history_was_compacted_shows_and_tells_the_difference(server: &Path) {
-    with_cluster(server, 3, &[], async |mut cluster: Cluster| {
+    with_processes(server, 3, &[], async |mut cluster: Cluster| {
         let client = cluster.client().with_timeout(Duration::from_secs(5));
         for key in ["c/deleted", "c/changed", "c/same"] {
             put(&client, key, "old".to_owned()).await;

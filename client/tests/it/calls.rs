@@ -7,7 +7,7 @@ use varve_client::proto::etcdserverpb::{
 };
 use varve_client::{Client, Code, Config, delete_prefix, range_prefix};
 
-use crate::cluster::{Cluster, test_each_server, with_cluster};
+use crate::cluster::{Cluster, test_each_server, with_cluster, with_processes};
 
 /// Stores, reads and deletes some keys.
 async fn use_keys(client: &Client) {
@@ -82,7 +82,7 @@ fn tls_without_a_certificate_of_the_client_works(server: &Path) {
 test_each_server!(tls_without_a_certificate_of_the_client_works);
 
 fn calls_go_on_while_members_are_killed(server: &Path) {
-    with_cluster(server, 3, &[], async |mut cluster: Cluster| {
+    with_processes(server, 3, &[], async |mut cluster: Cluster| {
         let client = cluster.client().with_timeout(Duration::from_secs(20));
         for member in 0..3 {
             cluster.kill(member);

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 use varve_client::{Client, Config};
+use varve_server::Server;
 
 /// How long a cluster may take to answer; far above what it takes.
 const PATIENCE: Duration = Duration::from_mins(1);
@@ -38,15 +39,36 @@ macro_rules! test_each_server {
 }
 pub(crate) use test_each_server;
 
-/// Runs `test` against a new cluster of `size` members.
+/// Runs `test` against a new cluster of `size` members. This workspace's Varve runs embedded.
 pub(crate) fn with_cluster<F: Future<Output = ()>>(
     server: &Path,
     size: usize,
     flags: &[&str],
     test: impl Fn(Cluster) -> F,
 ) {
-    eprintln!("with {}", server.display());
-    let cluster = Cluster::start(server, size, flags);
+    let mut cluster = Cluster::new(server, size, flags);
+    if server == varve_testkit::program("varve") {
+        cluster.embed();
+    } else {
+        cluster.spawn();
+    }
+    run(cluster, test);
+}
+
+/// Like [`with_cluster`], for tests that kill members.
+pub(crate) fn with_processes<F: Future<Output = ()>>(
+    server: &Path,
+    size: usize,
+    flags: &[&str],
+    test: impl Fn(Cluster) -> F,
+) {
+    let mut cluster = Cluster::new(server, size, flags);
+    cluster.spawn();
+    run(cluster, test);
+}
+
+fn run<F: Future<Output = ()>>(cluster: Cluster, test: impl Fn(Cluster) -> F) {
+    eprintln!("with {}", cluster.program.display());
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(async {
         cluster.wait().await;
@@ -66,6 +88,7 @@ pub(crate) async fn put(client: &Client, key: &str, value: String) -> i64 {
 
 /// The members of a cluster, whether or not they run.
 pub(crate) struct Cluster {
+    embedded: Vec<Server>,
     dir: TempDir,
     program: PathBuf,
     flags: Vec<String>,
@@ -75,22 +98,39 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    fn start(program: &Path, size: usize, flags: &[&str]) -> Self {
+    fn new(program: &Path, size: usize, flags: &[&str]) -> Self {
         static NEXT: AtomicU8 = AtomicU8::new(1);
         let [.., high, low] = std::process::id().to_be_bytes();
         let address = |_| Ipv4Addr::new(127, 64 | high, low, NEXT.fetch_add(1, Ordering::Relaxed));
-        let mut cluster = Self {
+        Self {
+            embedded: Vec::new(),
             dir: tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap(),
             program: program.to_owned(),
             flags: flags.iter().map(|flag| (*flag).to_owned()).collect(),
             addresses: (0..size).map(address).collect(),
             members: (0..size).map(|_| None).collect(),
             secure: flags.contains(&"--auto-tls"),
-        };
-        for member in 0..size {
-            cluster.restart(member);
         }
-        cluster
+    }
+
+    fn spawn(&mut self) {
+        for member in 0..self.members.len() {
+            self.restart(member);
+        }
+    }
+
+    fn embed(&mut self) {
+        let members = self.urls().into_iter().enumerate().map(|(member, url)| {
+            let builder = Server::builder()
+                .temporary()
+                .name(&format!("m{member}"))
+                .client_url(url);
+            self.flags.iter().fold(builder, |builder, flag| {
+                let (name, value) = flag.split_once('=').unwrap_or((flag, "true"));
+                builder.flag(name, value)
+            })
+        });
+        self.embedded = Server::start_cluster(members).unwrap();
     }
 
     pub(crate) fn urls(&self) -> Vec<String> {
@@ -119,6 +159,7 @@ impl Cluster {
     }
 
     pub(crate) fn kill(&mut self, member: usize) {
+        assert!(self.embedded.is_empty(), "use with_processes");
         if let Some(mut child) = self.members[member].take() {
             child.kill().unwrap();
             child.wait().unwrap();
@@ -193,6 +234,7 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
+        self.embedded.clear();
         for member in 0..self.members.len() {
             self.kill(member);
         }

@@ -12,7 +12,7 @@ use varve_client::{
     Cache, Client, Election, LockGuard, Mutex, Operation as _, Session, delete, put, watch_prefix,
 };
 
-use crate::cluster::{self, Cluster, test_each_server, with_cluster};
+use crate::cluster::{self, Cluster, test_each_server, with_processes};
 use crate::watch::until_end;
 
 const KILLS: usize = 4;
@@ -132,7 +132,7 @@ fn read(cache: &Cache, is_over: &AtomicBool) -> u64 {
 
 fn no_event_is_lost_or_doubled_and_no_lock_shared_while_members_are_killed(server: &Path) {
     let kills = std::env::var("VARVE_KILLS").map_or(KILLS, |kills| kills.parse().unwrap());
-    with_cluster(server, 3, &[], async |mut cluster: Cluster| {
+    with_processes(server, 3, &[], async |mut cluster: Cluster| {
         let client = cluster.client().with_timeout(Duration::from_secs(5));
         let is_over = Arc::new(AtomicBool::new(false));
         let mut watchers = Vec::new();

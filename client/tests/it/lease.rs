@@ -5,10 +5,10 @@ use std::time::Duration;
 use varve_client::proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest};
 use varve_client::{Error, put};
 
-use crate::cluster::{Cluster, test_each_server, with_cluster};
+use crate::cluster::{Cluster, test_each_server, with_processes};
 
 fn a_lease_lives_while_it_is_kept_and_through_the_end_of_its_server(server: &Path) {
-    with_cluster(server, 3, &[], async |mut cluster: Cluster| {
+    with_processes(server, 3, &[], async |mut cluster: Cluster| {
         let client = cluster.client().with_timeout(Duration::from_secs(10));
         let grant = LeaseGrantRequest {
             ttl: 4,

@@ -86,7 +86,7 @@ async fn visit(
 #[tokio::test]
 #[ignore = "needs Chromium and ChromeDriver"]
 async fn every_page_is_whole_quiet_and_harmless() {
-    let server = Server::start(1).await;
+    let server = Server::start().await;
     let browser = Browser::start().await.unwrap();
     let keys = std::env::var("VARVE_CONSOLE_KEYS")
         .ok()
@@ -166,7 +166,7 @@ async fn sign_in(browser: &Browser, name: &str, password: &str) {
 #[tokio::test]
 #[ignore = "needs Chromium and ChromeDriver"]
 async fn users_sign_in_and_see_what_they_may_see() {
-    let server = Server::start(2).await;
+    let server = Server::start().await;
     let browser = Browser::start().await.unwrap();
     fill(&server.client(), KEYS).await;
     ask_for_users(&server.client()).await;
@@ -273,7 +273,7 @@ async fn users_sign_in_and_see_what_they_may_see() {
 
 #[tokio::test]
 async fn pages_of_other_sites_cannot_read_it() {
-    let server = Server::start(3).await;
+    let server = Server::start().await;
     let mut stream = TcpStream::connect(&server.address).unwrap();
     let address = &server.address;
     let request = format!(

@@ -1,22 +1,42 @@
 //! varve-bench against a real etcd 3.5.1 (`VARVE_ETCD_DIR`): what it reports is what happened.
 
 use std::io::{Read, Write};
-use std::net::{Ipv4Addr, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-/// An etcd on an address of its own, killed at the end.
+/// A single-member cluster that stops at the end.
 pub(crate) struct Etcd {
-    child: Child,
-    address: Ipv4Addr,
+    runner: Runner,
+    address: SocketAddr,
     dir: tempfile::TempDir,
 }
 
+enum Runner {
+    Process(Child),
+    Embedded(Option<Box<varve_server::Server>>),
+}
+
 impl Etcd {
-    /// Starts one; `number` tells it from others of this process.
+    /// Starts an embedded Varve member.
+    pub(crate) fn varve() -> Self {
+        let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+        let server = varve_server::Server::builder()
+            .data_dir(dir.path().join("data"))
+            .start()
+            .unwrap();
+        server.wait_ready(Duration::from_mins(1)).unwrap();
+        Self {
+            address: server.client_addr().unwrap(),
+            runner: Runner::Embedded(Some(server.into())),
+            dir,
+        }
+    }
+
+    /// Starts an etcd process; `number` tells it from others of this process.
     pub(crate) fn start(binary: &PathBuf, number: u8) -> Self {
         let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
         let [.., high, low] = std::process::id().to_be_bytes();
@@ -47,8 +67,8 @@ impl Etcd {
             .spawn()
             .unwrap();
         let etcd = Self {
-            child,
-            address,
+            runner: Runner::Process(child),
+            address: (address, 2379).into(),
             dir,
         };
         let give_up = Instant::now() + Duration::from_mins(1);
@@ -66,11 +86,11 @@ impl Etcd {
 
     /// Where it serves its clients.
     pub(crate) fn endpoint(&self) -> String {
-        format!("{}:2379", self.address)
+        self.address.to_string()
     }
 
     fn is_healthy(&self) -> bool {
-        let Ok(mut stream) = TcpStream::connect((self.address, 2379)) else {
+        let Ok(mut stream) = TcpStream::connect(self.address) else {
             return false;
         };
         let request = format!("GET /health HTTP/1.0\r\nHost: {}\r\n\r\n", self.address);
@@ -82,7 +102,11 @@ impl Etcd {
 
     /// Runs the benchmark and returns its exit code and JSON.
     pub(crate) fn bench(&self, args: &[&str]) -> (Option<i32>, Value) {
-        let pid = self.child.id().to_string();
+        let pid = match &self.runner {
+            Runner::Process(child) => child.id(),
+            Runner::Embedded(_) => std::process::id(),
+        };
+        let pid = pid.to_string();
         let endpoint = self.endpoint();
         let output: Output = Command::new(env!("CARGO_BIN_EXE_varve-bench"))
             .args(args)
@@ -107,8 +131,13 @@ impl Etcd {
 
 impl Drop for Etcd {
     fn drop(&mut self) {
-        drop(self.child.kill());
-        drop(self.child.wait());
+        match &mut self.runner {
+            Runner::Process(child) => {
+                drop(child.kill());
+                drop(child.wait());
+            }
+            Runner::Embedded(server) => drop(server.take()),
+        }
     }
 }
 
@@ -120,7 +149,7 @@ fn every_request_reaches_the_server_and_is_reported() {
 
 #[test]
 fn every_request_reaches_varve_and_is_reported() {
-    check_benchmarks(&Etcd::start(&varve_testkit::program("varve"), 201));
+    check_benchmarks(&Etcd::varve());
 }
 
 fn check_benchmarks(etcd: &Etcd) {

@@ -100,14 +100,14 @@ fn check(server: &Etcd, ctl: &Path, utl: &Path, cases: &[(&str, &str)]) {
 
 #[test]
 fn etcd_command_lines_work() {
-    let server = Etcd::start(&program("varve"), 41);
+    let server = Etcd::varve();
     check(&server, VARVECTL.as_ref(), VARVEUTL.as_ref(), ETCD_CASES);
 }
 
 #[test]
 #[ignore = "needs etcdctl and etcdutl 3.7 (VARVE_ETCDCTL37, VARVE_ETCDUTL37)"]
 fn etcd_tools_produce_the_expected_output() {
-    let server = Etcd::start(&program("varve"), 42);
+    let server = Etcd::varve();
     check(
         &server,
         &required_path("VARVE_ETCDCTL37"),
@@ -118,7 +118,7 @@ fn etcd_tools_produce_the_expected_output() {
 
 #[test]
 fn offline_commands_accept_global_flags_and_reject_two_databases() {
-    let server = Etcd::start(&program("varve"), 43);
+    let server = Etcd::varve();
     let cases = [
         (
             "ctl snapshot save s >&2; ctl snapshot restore s --data-dir d --cacert missing; ctl defrag --data-dir d; ls d",
@@ -195,7 +195,7 @@ impl Drop for Console {
 
 #[test]
 fn the_console_requires_the_token_from_its_url() {
-    let server = Etcd::start(&program("varve"), 44);
+    let server = Etcd::varve();
     check(
         &server,
         VARVECTL.as_ref(),

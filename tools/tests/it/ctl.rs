@@ -39,7 +39,7 @@ fn a_cluster_is_used_looked_at_and_saved() {
 
 #[test]
 fn varvectl_uses_inspects_and_saves_a_varve_cluster() {
-    check_commands(&Etcd::start(&varve_testkit::program("varve"), 203));
+    check_commands(&Etcd::varve());
 }
 
 fn check_commands(etcd: &Etcd) {
@@ -97,8 +97,7 @@ fn check_commands(etcd: &Etcd) {
 /// The server that this workspace builds beside the tools.
 #[test]
 fn a_value_comes_back_as_it_was_at_a_time() {
-    let varve = varve_testkit::program("varve");
-    let server = Etcd::start(&varve, 4);
+    let server = Etcd::varve();
     let ctl = Ctl {
         endpoint: server.endpoint(),
     };

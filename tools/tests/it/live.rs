@@ -34,7 +34,7 @@ fn an_etcd_under_writes_is_looked_at_and_does_not_notice() {
 
 #[test]
 fn dump_tools_read_a_varve_member_under_load() {
-    inspect_under_load(&Etcd::start(&varve_testkit::program("varve"), 202));
+    inspect_under_load(&Etcd::varve());
 }
 
 fn inspect_under_load(etcd: &Etcd) {
