@@ -1,4 +1,6 @@
 //! The assembled Varve server.
+//!
+//! [`Server`] runs members inside another program. [`run()`] runs one as the `varve` binary does.
 #![forbid(unsafe_code)]
 
 // The floors of the house: each may use what stands below it (`cargo xtask tidy` checks).
@@ -50,3 +52,8 @@ pub use varve_state::{
     StartError, create, restore_archive, rewind, trial_restore,
 };
 pub use varve_telemetry::profile::heap;
+
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+#[doc = include_str!("../../docs/guide/src/embedding-the-server.md")]
+struct Pages;
