@@ -5,6 +5,8 @@
 //! the normal mode: while a batch is synced, the next one gathers. Synchronous code on four threads;
 //! see [`Node`].
 //!
+//! For in-memory state, start with [`Replica`], which adds the data directory, the network and membership changes.
+//!
 //! # Example
 //! Paste this into a new project next to a checkout of this repository named `varve`:
 //!
@@ -113,7 +115,7 @@
 //! ```
 //!
 //! # Not here
-//! What entries mean (the server's `apply`), and how peers are reached ([`Transport`]).
+//! What entries mean (the server's `apply`).
 #![forbid(unsafe_code)]
 #![warn(unnameable_types)]
 
@@ -135,6 +137,7 @@ mod node;
 mod peer;
 mod progress;
 mod raft_thread;
+mod replica;
 mod request_id;
 mod roles;
 mod snapshotter;
@@ -156,10 +159,11 @@ pub use node::{Ender, Node};
 pub use peer::{
     AppendDecoder, AppendEncoder, DeadlineIo, DecodeError, DirectIo, DirectSocket, Frame,
     HistogramFigures, LatencyFigures, MemberFigures, MessageDecoder, Output, PeerBody, PeerClient,
-    PeerConfig, PeerError, PeerFigures, PeerHost, PeerTimings, PeerUrl, Peers, ReceiveError,
-    Scheme, encode_message,
+    PeerConfig, PeerError, PeerFigures, PeerHost, PeerListener, PeerTimings, PeerUrl, Peers,
+    ReceiveError, Scheme, encode_message,
 };
 pub use progress::{ClusterProgress, MemberProgress};
+pub use replica::{Replica, ReplicaConfig, ReplicaError, ReplicatedState};
 pub use request_id::RequestIds;
 pub use state_machine::{
     Fatal, NoPeers, Observer, PendingSnapshot, Reconfigure, SnapshotWrite, StateExport,

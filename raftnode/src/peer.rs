@@ -1,7 +1,7 @@
 //! How members reach each other: etcd's peer protocol (rafthttp), over HTTP/1.1.
 //!
 //! The only asynchronous part of this crate. [`Peers`] is the handle: the raft and apply threads give it
-//! messages and membership (none of these calls blocks), the server's peer listener gives it requests,
+//! messages and membership (none of these calls blocks), a [`PeerListener`] gives it requests,
 //! and tokio tasks carry bytes. What arrives goes to the [`PeerHost`].
 //!
 //! For each ordered pair of members and each of two kinds of messages the *receiver* opens an endless GET
@@ -23,7 +23,7 @@
 //! link makes it active again.
 //!
 //! # Not here
-//! Which members there are (the server's apply), what messages mean (`varve-raft`), the listener itself
+//! Which members there are (the server's apply), what messages mean (`varve-raft`)
 //! and the other paths of the peer URL (`/members`, `/version`, ...: the server).
 mod body;
 mod client;
@@ -38,12 +38,14 @@ mod headers;
 mod host;
 mod json_time;
 mod link;
+mod listener;
 mod metrics;
 mod peers;
 mod pipeline;
 mod probing;
 mod received;
 mod respond;
+mod runtime;
 mod snapshot;
 mod status;
 mod stream;
@@ -60,8 +62,10 @@ pub use deadline::DeadlineIo;
 pub use direct::{DirectIo, DirectSocket};
 pub use error::PeerError;
 pub use host::{PeerHost, ReceiveError};
+pub use listener::PeerListener;
 pub use metrics::{HistogramFigures, LatencyFigures, MemberFigures, PeerFigures};
 pub use peers::Peers;
+pub(crate) use runtime::PeerRuntime;
 pub use url::{PeerUrl, Scheme};
 
 use std::fmt;

@@ -43,7 +43,7 @@ const READ_RETRY: Duration = Duration::from_millis(500);
 const SNAPSHOT_HOLD: Duration = Duration::from_secs(30);
 
 /// How long a removed member goes on, so that others learn of the commit. etcd's number.
-const REMOVAL_DELAY: Duration = Duration::from_secs(1);
+pub(crate) const REMOVAL_DELAY: Duration = Duration::from_secs(1);
 
 pub(crate) struct Roles {
     pub(crate) raft: RaftThread,

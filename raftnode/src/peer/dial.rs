@@ -58,11 +58,16 @@ async fn tcp(url: &PeerUrl, from: Option<IpAddr>) -> io::Result<TcpStream> {
         Some(from) => connect_from(from, address).await?,
         None => TcpStream::connect(address).await?,
     };
+    set_socket_options(&stream)?;
+    Ok(stream)
+}
+
+/// Configures a dialed or accepted connection.
+pub(crate) fn set_socket_options(stream: &TcpStream) -> io::Result<()> {
     // Messages are small and each one is waited for.
     stream.set_nodelay(true)?;
     let keepalive = TcpKeepalive::new().with_time(TCP_KEEPALIVE);
-    SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
-    Ok(stream)
+    SockRef::from(stream).set_tcp_keepalive(&keepalive)
 }
 
 /// Connects to the first address of a host that answers, among those of the same family as `from`.

@@ -92,4 +92,13 @@ pub enum PeerError {
     /// The stream ended.
     #[error("the peer closed the stream")]
     Ended,
+    /// The peer port could not be opened.
+    #[error("failed to listen on {url}: {source}")]
+    #[non_exhaustive]
+    Listen {
+        /// The URL.
+        url: String,
+        /// The cause.
+        source: std::io::Error,
+    },
 }

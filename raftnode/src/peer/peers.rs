@@ -327,6 +327,10 @@ impl Peers {
         &self.inner.identity
     }
 
+    pub(crate) fn runtime(&self) -> &Handle {
+        &self.inner.runtime
+    }
+
     pub(crate) fn timings(&self) -> &PeerTimings {
         &self.inner.timings
     }

@@ -66,6 +66,19 @@ impl PeerUrl {
         })
     }
 
+    /// Parses a TCP URL whose scheme must match whether TLS is configured.
+    pub(crate) fn parse_tcp(text: &str, tls: bool) -> Result<Self, PeerError> {
+        let parsed = Self::parse(text)?;
+        let url = parsed.to_string();
+        let what = match (parsed.scheme, tls) {
+            (Scheme::Http, false) | (Scheme::Https, true) => return Ok(parsed),
+            (Scheme::Https, false) => return Err(PeerError::NoTls { url }),
+            (Scheme::Http, true) => "the scheme must be https, because peer TLS is configured",
+            (Scheme::Unix | Scheme::Unixs, _) => "the scheme must be http or https",
+        };
+        Err(PeerError::Url { url, what })
+    }
+
     /// Reads several, of which there must be one.
     pub fn parse_all(texts: &[String]) -> Result<Vec<Self>, PeerError> {
         if texts.is_empty() {

@@ -13,6 +13,8 @@ mod counter;
 mod crash;
 mod deprecated_api;
 mod errors;
+mod example;
 mod peer;
 mod recovery;
+mod replica;
 mod single;

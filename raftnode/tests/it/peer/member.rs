@@ -7,22 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::Request;
-use hyper::body::Incoming;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tempfile::TempDir;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::task::JoinHandle;
 use varve_proto::raftpb::{Entry, Message, MessageType};
-use varve_raftnode::{
-    DeadlineIo, DirectIo, DirectSocket, PeerConfig, PeerHost, PeerTimings, Peers, ReceiveError,
-};
+use varve_raftnode::{PeerConfig, PeerHost, PeerListener, PeerTimings, Peers, ReceiveError};
 use varve_tls::TlsFiles;
 use varve_vfs::RealFs;
 
@@ -126,7 +118,7 @@ pub(crate) struct Member {
     pub(crate) reports: UnboundedReceiver<Report>,
     /// Requests answered so far, by method and path.
     pub(crate) requests: Arc<Mutex<BTreeMap<String, usize>>>,
-    server: JoinHandle<()>,
+    server: JoinHandle<Infallible>,
 }
 
 impl Drop for Member {
@@ -181,12 +173,15 @@ impl Member {
         });
         peers.bind(host.clone());
         let requests = Arc::new(Mutex::new(BTreeMap::new()));
-        let server = tokio::spawn(serve(
-            listener,
-            peers.clone(),
-            Arc::clone(&requests),
-            options,
-        ));
+        let counts = Arc::clone(&requests);
+        let tls = options.tls.map(|files| files.server(&[]).unwrap());
+        let listener = PeerListener::from_std(listener.into_std().unwrap(), tls).on_response(
+            move |method, path, status| {
+                let request = format!("{method} {path} {}", status.as_u16());
+                *counts.lock().entry(request).or_default() += 1;
+            },
+        );
+        let server = tokio::spawn(listener.serve(peers.clone()).unwrap());
         Self {
             id,
             peers,
@@ -237,62 +232,6 @@ impl Member {
         let matching = requests.iter().filter(|(path, _)| path.starts_with(what));
         matching.map(|(_, count)| count).sum()
     }
-}
-
-async fn serve(
-    listener: TcpListener,
-    peers: Peers,
-    requests: Arc<Mutex<BTreeMap<String, usize>>>,
-    options: Options,
-) {
-    let tls = options.tls.map(|files| files.server(&[]).unwrap());
-    let mut connections = JoinSet::new();
-    loop {
-        let (stream, remote) = listener.accept().await.unwrap();
-        let (peers, requests, tls) = (peers.clone(), Arc::clone(&requests), tls.clone());
-        let write = options.write;
-        connections.spawn(async move {
-            match tls {
-                None => {
-                    let stream = DirectIo::new(stream);
-                    let way = (remote, Some(stream.socket()));
-                    serve_connection(stream, way, peers, requests, write).await;
-                }
-                Some(tls) => {
-                    if let Ok(stream) = tls.accept(stream, Some(remote.ip())).await {
-                        serve_connection(stream, (remote, None), peers, requests, write).await;
-                    }
-                }
-            }
-        });
-    }
-}
-
-async fn serve_connection<I>(
-    io: I,
-    (remote, socket): (SocketAddr, Option<DirectSocket>),
-    peers: Peers,
-    requests: Arc<Mutex<BTreeMap<String, usize>>>,
-    write: Duration,
-) where
-    I: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-{
-    let io = DeadlineIo::new(io, None, Some(write));
-    let service = service_fn(|mut request: Request<Incoming>| {
-        let (peers, requests) = (peers.clone(), Arc::clone(&requests));
-        if let Some(socket) = &socket {
-            request.extensions_mut().insert(socket.clone());
-        }
-        async move {
-            let path = format!("{} {}", request.method(), request.uri().path());
-            let response = peers.handle(request, Some(remote.ip())).await;
-            let answered = format!("{path} {}", response.status().as_u16());
-            *requests.lock().entry(answered).or_default() += 1;
-            Ok::<_, Infallible>(response)
-        }
-    });
-    let served = http1::Builder::new().serve_connection(TokioIo::new(io), service);
-    drop(served.await);
 }
 
 /// Waits for something that comes by itself.

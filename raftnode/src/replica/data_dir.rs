@@ -1,0 +1,73 @@
+//! Creates or opens the data directory of a replica, which contains `wal/` and `snap/`.
+use std::io;
+use std::path::{Path, PathBuf};
+
+use varve_snap::Snapshotter;
+use varve_vfs::{DynFs, durable};
+use varve_wal::WalOptions;
+
+use super::config::ReplicaConfig;
+use super::error::ReplicaError;
+use crate::bootstrap::{self, Bootstrapped};
+use crate::error::Error;
+
+pub(super) fn snap_dir(dir: &Path) -> PathBuf {
+    dir.join("snap")
+}
+
+pub(super) fn open(fs: &DynFs, config: &ReplicaConfig) -> Result<Bootstrapped, ReplicaError> {
+    let unusable = |source| ReplicaError::DataDir {
+        dir: config.dir.clone(),
+        source,
+    };
+    let (wal, snap) = (config.dir.join("wal"), snap_dir(&config.dir));
+    let (id, cluster_id, options) = (config.id, config.cluster_id(), WalOptions::default());
+    durable::create_dir_all(&**fs, &config.dir, 0o700).map_err(unusable)?;
+    let mut boot = if bootstrap::has_wal(fs, &wal)? {
+        bootstrap::open(fs, &wal, &snap, options)?
+    } else {
+        check_unused(fs, &config.dir).map_err(unusable)?;
+        durable::create_dir_all(&**fs, &snap, 0o700).map_err(unusable)?;
+        bootstrap::create(fs, &wal, &snap, &[], id, cluster_id, options)?
+    };
+    check_owner(&boot, id, cluster_id).map_err(unusable)?;
+    // This also completes an interrupted first start. A joining member gets its log from the leader.
+    if boot.is_unfinished() && config.initial_members.iter().any(|member| member.id == id) {
+        boot.write_restored_members(&config.initial_members)?;
+    }
+    let snapshotter = Snapshotter::new(DynFs::clone(fs), snap);
+    snapshotter.clean_leftovers().map_err(Error::Snap)?;
+    Ok(boot)
+}
+
+/// A directory without a WAL may contain only what an interrupted first start leaves behind.
+fn check_unused(fs: &DynFs, dir: &Path) -> io::Result<()> {
+    for name in fs.read_dir(dir)? {
+        let is_expected = match name.as_str() {
+            "wal" | "lost+found" => true,
+            "snap" => fs.read_dir(&snap_dir(dir))?.is_empty(),
+            hidden => hidden.starts_with('.'),
+        };
+        if !is_expected {
+            return Err(io::Error::other(format!(
+                "it contains {name:?} but no WAL; a new member needs an empty directory"
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn check_owner(boot: &Bootstrapped, id: u64, cluster_id: u64) -> io::Result<()> {
+    if boot.cluster_id != cluster_id {
+        return Err(io::Error::other(
+            "it belongs to a cluster with different initial members; pass the list that the cluster was created with",
+        ));
+    }
+    if boot.node_id != id {
+        let owner = boot.node_id;
+        return Err(io::Error::other(format!(
+            "it belongs to member {owner}, not member {id}"
+        )));
+    }
+    Ok(())
+}

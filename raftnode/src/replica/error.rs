@@ -1,0 +1,58 @@
+//! Errors of a replica.
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use varve_tls::TlsError;
+
+use crate::error::{Error, RequestError};
+use crate::membership::MembershipError;
+use crate::peer::PeerError;
+
+/// Why a [`Replica`](crate::Replica) failed to start or to serve a request.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ReplicaError {
+    /// A member ID or the list of initial members is invalid.
+    #[error("invalid configuration: {0}")]
+    Config(String),
+    /// The data directory is unusable, or belongs to another member or cluster.
+    #[error("failed to open data directory {}: {source}", dir.display())]
+    #[non_exhaustive]
+    DataDir {
+        /// The data directory.
+        dir: PathBuf,
+        /// The cause.
+        source: io::Error,
+    },
+    /// The WAL or a snapshot is unusable, or the node did not start.
+    #[error("failed to start the replica: {0}")]
+    Start(#[from] Error),
+    /// A peer URL is invalid, or its port cannot be bound.
+    #[error(transparent)]
+    Peer(#[from] PeerError),
+    /// The certificates are unusable.
+    #[error("failed to set up peer TLS: {0}")]
+    Tls(#[from] TlsError),
+    /// The request had no effect and can be retried.
+    #[error("failed to submit the request: {0}")]
+    Rejected(#[source] RequestError),
+    /// The request did not complete in time. A command or membership change may still take effect.
+    #[error("request timed out after {0:?}: the cluster may have no quorum, or its leader changed")]
+    Timeout(Duration),
+    /// The membership change conflicts with the current members.
+    #[error("failed to change the membership: {0}")]
+    Membership(#[from] MembershipError),
+    /// The last voter cannot be removed.
+    #[error("failed to remove the member: it is the last voter")]
+    LastVoter,
+    /// The replica was stopped. An in-flight command may still take effect.
+    #[error("the replica is stopped")]
+    Stopped,
+    /// This member was removed from the cluster. An in-flight command may still take effect.
+    #[error("this member was removed from the cluster")]
+    Removed,
+    /// The replica stopped after an error. An in-flight command may still take effect.
+    #[error("the replica failed: {0}")]
+    Failed(String),
+}
