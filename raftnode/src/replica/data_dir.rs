@@ -22,6 +22,9 @@ pub(super) fn open(fs: &DynFs, config: &ReplicaConfig) -> Result<Bootstrapped, R
     };
     let (wal, snap) = (config.dir.join("wal"), snap_dir(&config.dir));
     let (id, cluster_id, options) = (config.id, config.cluster_id(), WalOptions::default());
+    if fs.metadata(&config.dir).is_ok_and(|found| !found.is_dir) {
+        return Err(unusable(io::ErrorKind::NotADirectory.into()));
+    }
     durable::create_dir_all(&**fs, &config.dir, 0o700).map_err(unusable)?;
     let mut boot = if bootstrap::has_wal(fs, &wal)? {
         bootstrap::open(fs, &wal, &snap, options)?

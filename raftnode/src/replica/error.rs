@@ -41,7 +41,7 @@ pub enum ReplicaError {
     #[error("request timed out after {0:?}: the cluster may have no quorum, or its leader changed")]
     Timeout(Duration),
     /// The membership change conflicts with the current members.
-    #[error("failed to change the membership: {0}")]
+    #[error("failed to reconfigure the cluster: {0}")]
     Membership(#[from] MembershipError),
     /// The last voter cannot be removed.
     #[error("failed to remove the member: it is the last voter")]

@@ -244,6 +244,8 @@ fn operator_mistakes_are_reported_and_do_no_harm() {
         &["3", ".", &initial],
         "a new member needs an empty directory",
     );
+    std::fs::write(cluster.dir.path().join("file"), "").unwrap();
+    fails(&["3", "file", &initial], "not a directory");
     fails(&["4", "4", &initial], "needs a peer URL to join with");
     fails(&["3", "3", &initial, &other_url], "cannot join");
     fails(&["1", "new", "127.0.0.1:1"], "missing scheme");
