@@ -91,7 +91,7 @@ impl OpenOptions {
     }
 }
 
-/// Which of the two lock families of Linux a lock belongs to; etcd uses both.
+/// Which of the two lock families of Linux a lock belongs to; etcd uses both. On macOS, both are `flock`.
 ///
 /// ```
 /// # let scratch = tempfile::tempdir().unwrap();
@@ -145,10 +145,10 @@ pub trait File: Send + Sync + Debug {
     /// (`fallocate` mode 0, with `ftruncate` where the file system has none).
     fn allocate(&self, len_bytes: u64) -> io::Result<()>;
 
-    /// Makes the content and the length durable (`fdatasync`).
+    /// Makes the content and the length durable (`fdatasync`, or `F_FULLFSYNC` on macOS).
     fn sync_data(&self) -> io::Result<()>;
 
-    /// Makes the content and all metadata durable (`fsync`).
+    /// Makes the content and all metadata durable (`fsync`, or `F_FULLFSYNC` on macOS).
     fn sync_all(&self) -> io::Result<()>;
 
     /// Takes an exclusive lock without waiting; `WouldBlock` when another handle holds it.

@@ -26,6 +26,7 @@ mod last_word;
 mod tests;
 
 /// Bytes of a cache line.
+#[cfg(target_arch = "x86_64")]
 const LINE: usize = 64;
 
 /// A file as memory, for reading.
@@ -65,21 +66,25 @@ impl Map {
     }
 
     /// Keeps the map in memory: its first `filled` bytes are read now, the others stay once they were read.
+    /// macOS cannot lock pages on first access, so it locks only the first `filled` bytes.
     /// Errors: the system's, when the process may not lock so much.
     pub fn lock(&self, filled: usize) -> io::Result<()> {
         let filled = filled.min(self.raw.len());
-        // SAFETY: the range is the whole of one map, which stays mapped; locking changes no byte of it.
-        let on_fault = unsafe {
-            libc::mlock2(
-                self.raw.as_ptr().cast(),
-                self.raw.len(),
-                libc::MLOCK_ONFAULT,
-            )
-        };
-        if on_fault != 0 {
-            return Err(io::Error::last_os_error());
+        #[cfg(not(target_os = "macos"))]
+        {
+            // SAFETY: the range is the whole of one map, which stays mapped; locking changes no byte of it.
+            let on_fault = unsafe {
+                libc::mlock2(
+                    self.raw.as_ptr().cast(),
+                    self.raw.len(),
+                    libc::MLOCK_ONFAULT,
+                )
+            };
+            if on_fault != 0 {
+                return Err(io::Error::last_os_error());
+            }
         }
-        // SAFETY: the same for its beginning, which is backed by the file.
+        // SAFETY: the range is the beginning of the map, which is backed by the file; locking changes no byte of it.
         let now = unsafe { libc::mlock(self.raw.as_ptr().cast(), filled) };
         if now == 0 {
             Ok(())

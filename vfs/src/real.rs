@@ -14,14 +14,22 @@ use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 use std::sync::Arc;
 
-use rustix::fs::FallocateFlags;
+use rustix::fs::FlockOperation;
 use rustix::io::Errno;
 
 use crate::fs::{DynFs, File, Fs, LockKind, Metadata, OpenOptions};
 
-mod lock;
+#[cfg(not(target_os = "macos"))]
+mod linux;
+#[cfg(target_os = "macos")]
+mod macos;
 #[cfg(test)]
 mod tests;
+
+#[cfg(not(target_os = "macos"))]
+use linux as os;
+#[cfg(target_os = "macos")]
+use macos as os;
 
 /// The file system of this process.
 ///
@@ -60,6 +68,19 @@ fn retry<T>(mut call: impl FnMut() -> Result<T, Errno>) -> io::Result<T> {
     }
 }
 
+/// Takes an exclusive BSD lock; `WouldBlock` when it is taken.
+fn try_flock(file: &fs::File) -> io::Result<()> {
+    retry(|| rustix::fs::flock(file, FlockOperation::NonBlockingLockExclusive))
+}
+
+/// Grows a file to at least `len_bytes`.
+fn extend(file: &fs::File, len_bytes: u64) -> io::Result<()> {
+    if file.metadata()?.len() < len_bytes {
+        retry(|| rustix::fs::ftruncate(file, len_bytes))?;
+    }
+    Ok(())
+}
+
 impl File for RealFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         loop {
@@ -91,33 +112,21 @@ impl File for RealFile {
         if len_bytes == 0 {
             return Ok(());
         }
-        let reserve =
-            retry(|| rustix::fs::fallocate(&self.0, FallocateFlags::empty(), 0, len_bytes));
-        match reserve {
-            Err(e) if e.raw_os_error() == Some(Errno::OPNOTSUPP.raw_os_error()) => {
-                // A file system without fallocate: the length is right, the space is not reserved.
-                if self.len()? < len_bytes {
-                    self.set_len(len_bytes)
-                } else {
-                    Ok(())
-                }
-            }
-            other => other,
-        }
+        os::allocate(&self.0, len_bytes)
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        retry(|| rustix::fs::fdatasync(&self.0))
+        os::sync_data(&self.0)
     }
 
     fn sync_all(&self) -> io::Result<()> {
-        retry(|| rustix::fs::fsync(&self.0))
+        os::sync_all(&self.0)
     }
 
     fn try_lock(&self, kind: LockKind) -> io::Result<()> {
         match kind {
-            LockKind::OpenFileDescription => lock::try_ofd(&self.0),
-            LockKind::Flock => lock::try_flock(&self.0),
+            LockKind::OpenFileDescription => os::try_ofd(&self.0),
+            LockKind::Flock => try_flock(&self.0),
         }
     }
 
@@ -171,8 +180,7 @@ impl Fs for RealFs {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        let dir = fs::File::open(path)?;
-        retry(|| rustix::fs::fsync(&dir))
+        os::sync_all(&fs::File::open(path)?)
     }
 
     fn metadata(&self, path: &Path) -> io::Result<Metadata> {

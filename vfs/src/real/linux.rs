@@ -1,4 +1,4 @@
-//! The two whole-file locks etcd takes.
+//! The file operations that differ on Linux.
 //!
 //! An open-file-description lock (`F_OFD_SETLK`, Linux 3.15) belongs to the open file and goes with
 //! its last descriptor; unlike a POSIX record lock it does not vanish when the process closes some
@@ -10,7 +10,10 @@ use std::io;
 use nix::errno::Errno as NixErrno;
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::libc;
-use rustix::fs::FlockOperation;
+use rustix::fs::FallocateFlags;
+use rustix::io::Errno;
+
+use super::{extend, retry, try_flock};
 
 #[expect(
     clippy::cast_possible_truncation,
@@ -22,6 +25,24 @@ const F_WRLCK: libc::c_short = libc::F_WRLCK as libc::c_short;
     reason = "constants of the kernel ABI, 0 to 2"
 )]
 const SEEK_SET: libc::c_short = libc::SEEK_SET as libc::c_short;
+
+pub(super) fn sync_all(file: &File) -> io::Result<()> {
+    retry(|| rustix::fs::fsync(file))
+}
+
+pub(super) fn sync_data(file: &File) -> io::Result<()> {
+    retry(|| rustix::fs::fdatasync(file))
+}
+
+pub(super) fn allocate(file: &File, len_bytes: u64) -> io::Result<()> {
+    match retry(|| rustix::fs::fallocate(file, FallocateFlags::empty(), 0, len_bytes)) {
+        // A file system without fallocate: the length is right, the space is not reserved.
+        Err(e) if e.raw_os_error() == Some(Errno::OPNOTSUPP.raw_os_error()) => {
+            extend(file, len_bytes)
+        }
+        other => other,
+    }
+}
 
 /// Takes an exclusive open-file-description lock; `WouldBlock` when it is taken.
 pub(super) fn try_ofd(file: &File) -> io::Result<()> {
@@ -35,11 +56,6 @@ pub(super) fn try_ofd(file: &File) -> io::Result<()> {
             Err(e) => Err(e.into()),
         };
     }
-}
-
-/// Takes an exclusive BSD lock; `WouldBlock` when it is taken.
-pub(super) fn try_flock(file: &File) -> io::Result<()> {
-    super::retry(|| rustix::fs::flock(file, FlockOperation::NonBlockingLockExclusive))
 }
 
 /// Start 0 and length 0 mean the whole file, however long it grows.
