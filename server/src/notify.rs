@@ -5,6 +5,7 @@
 
 use std::ffi::OsStr;
 use std::io;
+#[cfg(target_os = "linux")]
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
@@ -18,7 +19,13 @@ pub fn notify(socket: Option<&OsStr>, state: &str) -> io::Result<bool> {
         return Ok(false);
     };
     let address = match name.as_bytes().strip_prefix(b"@") {
+        #[cfg(target_os = "linux")]
         Some(abstract_name) => SocketAddr::from_abstract_name(abstract_name)?,
+        #[cfg(not(target_os = "linux"))]
+        Some(_) => {
+            let cause = "abstract socket names require Linux";
+            return Err(io::Error::new(io::ErrorKind::Unsupported, cause));
+        }
         None => SocketAddr::from_pathname(name)?,
     };
     UnixDatagram::unbound()?.send_to_addr(state.as_bytes(), &address)?;
@@ -36,13 +43,17 @@ mod tests {
     }
 
     #[test]
-    fn the_state_reaches_a_socket_with_a_path_and_one_without() {
+    fn the_state_reaches_a_socket_with_a_path() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("notify");
         let socket = UnixDatagram::bind(&path).unwrap();
         assert!(notify(Some(path.as_os_str()), "READY=1").unwrap());
         assert_eq!(received(&socket), "READY=1");
+    }
 
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn the_state_reaches_an_abstract_socket() {
         let name = format!("varve-test-{}", std::process::id());
         let address = SocketAddr::from_abstract_name(name.as_bytes()).unwrap();
         let socket = UnixDatagram::bind_addr(&address).unwrap();

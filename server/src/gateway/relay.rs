@@ -1,18 +1,23 @@
 //! Bytes from one connection to another, both ways.
 //!
 //! Small messages are read and written. Once more comes than fits into a small buffer, the kernel moves the pages from socket
-//! to socket (splice), and nothing is copied.
+//! to socket (splice), and nothing is copied. Only Linux has splice; other systems copy everything.
 use std::io;
+#[cfg(target_os = "linux")]
 use std::os::fd::OwnedFd;
 
+#[cfg(target_os = "linux")]
 use rustix::pipe::{PipeFlags, SpliceFlags, fcntl_setpipe_size, pipe_with, splice};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, Interest};
+#[cfg(target_os = "linux")]
+use tokio::io::Interest;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 
 /// A read that fills this is the beginning of something long.
 const SMALL_BYTES: usize = 16 << 10;
 /// What a pipe holds; the most that an unprivileged process gets.
+#[cfg(target_os = "linux")]
 const PIPE_BYTES: usize = 1 << 20;
 
 /// Passes bytes on until both sides are done, or one of them breaks.
@@ -30,6 +35,7 @@ pub(super) async fn relay(mut client: TcpStream, mut member: TcpStream) -> io::R
 
 async fn one_way(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>) -> io::Result<()> {
     let mut buffer = vec![0; SMALL_BYTES];
+    #[cfg(target_os = "linux")]
     let mut pipe = None;
     loop {
         let length = from.read(&mut buffer).await?;
@@ -37,6 +43,7 @@ async fn one_way(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>) -> io::Result<()
             break;
         }
         to.write_all(&buffer[..length]).await?;
+        #[cfg(target_os = "linux")]
         if length == buffer.len() {
             let pipe = match &pipe {
                 Some(pipe) => pipe,
@@ -52,11 +59,13 @@ async fn one_way(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>) -> io::Result<()
 }
 
 /// Where pages are between two sockets. Empty between two calls.
+#[cfg(target_os = "linux")]
 struct Pipe {
     read: OwnedFd,
     write: OwnedFd,
 }
 
+#[cfg(target_os = "linux")]
 impl Pipe {
     fn new() -> io::Result<Self> {
         let (read, write) = pipe_with(PipeFlags::CLOEXEC | PipeFlags::NONBLOCK)?;

@@ -9,7 +9,17 @@ pub(super) fn raise_limit() {
     if limit.current == limit.maximum {
         return;
     }
-    limit.current = limit.maximum;
+    #[cfg(not(target_os = "macos"))]
+    {
+        limit.current = limit.maximum;
+    }
+    // The hard limit is usually unlimited on macOS, which can reject a soft limit above `OPEN_MAX`.
+    #[cfg(target_os = "macos")]
+    {
+        const OPEN_MAX: u64 = 10_240;
+        let allowed = limit.maximum.unwrap_or(OPEN_MAX).min(OPEN_MAX);
+        limit.current = limit.current.map(|current| current.max(allowed));
+    }
     if let Err(error) = setrlimit(Resource::Nofile, limit) {
         tracing::warn!(%error, "failed to raise the file descriptor limit");
     }

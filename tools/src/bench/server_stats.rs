@@ -102,8 +102,26 @@ impl Snapshot {
         Self::read(PathBuf::from(format!("/proc/{pid}")))
     }
 
+    #[cfg(not(target_os = "macos"))]
     pub(crate) fn of_self() -> anyhow::Result<Self> {
         Self::read(PathBuf::from("/proc/self"))
+    }
+
+    /// macOS has no /proc. `getrusage` reports only the peak resident size, which it gives in bytes.
+    #[cfg(target_os = "macos")]
+    pub(crate) fn of_self() -> anyhow::Result<Self> {
+        use nix::sys::resource::{UsageWho, getrusage};
+        use nix::sys::time::TimeValLike as _;
+
+        let usage = getrusage(UsageWho::RUSAGE_SELF).context("failed to read the CPU time")?;
+        let peak_rss_bytes = usage.max_rss().try_into()?;
+        Ok(Self {
+            user: Duration::from_micros(usage.user_time().num_microseconds().try_into()?),
+            system: Duration::from_micros(usage.system_time().num_microseconds().try_into()?),
+            rss_bytes: peak_rss_bytes,
+            peak_rss_bytes,
+            written_bytes: None,
+        })
     }
 
     fn read(dir: PathBuf) -> anyhow::Result<Self> {

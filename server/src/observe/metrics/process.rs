@@ -103,6 +103,9 @@ impl ProcessMetrics {
 
 /// How many files the process may have open.
 pub(crate) fn fd_limit() -> Option<u64> {
+    if cfg!(target_os = "macos") {
+        return rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
+    }
     field(
         &fs::read_to_string("/proc/self/limits").ok()?,
         "Max open files",
