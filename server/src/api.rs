@@ -42,10 +42,10 @@ use varve_rpc::{
     decode,
 };
 use varve_state::apply::request::RequestKind;
+use varve_telemetry::spans::Tracer;
 
 use crate::member::core::Core;
 use crate::member::identity::MetadataCache;
-use crate::observe::spans::Tracer;
 use call::Call;
 use concurrency::Queues;
 use outbound::Outbound;
@@ -242,7 +242,7 @@ impl Api {
                 Method::RangeStream => {
                     let message = requests.single().await?;
                     out.received(message.len());
-                    call.asks(&message);
+                    call.record_request(&message);
                     range_stream::serve(&self.core, ctx, decode(message)?, out).await
                 }
                 Method::Snapshot => {

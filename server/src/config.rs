@@ -23,7 +23,6 @@ mod flags;
 mod gates;
 mod http_proxy;
 mod known;
-mod rotation;
 mod tls;
 mod traces;
 mod url_list;
@@ -39,9 +38,7 @@ use clap::CommandFactory;
 pub use archive::ArchiveConfig;
 use argv::End;
 pub(crate) use choices::parse_engine;
-pub use choices::{
-    AutoCompaction, ConsoleMode, FreelistKind, LogFormat, LogLevel, LogOutput, MetricsLevel,
-};
+pub use choices::{AutoCompaction, ConsoleMode, FreelistKind, MetricsLevel};
 pub use discovery::Discovery;
 pub use environment::Environment;
 pub use error::ConfigError;
@@ -50,13 +47,12 @@ use flags::Flags;
 pub(crate) use gates::Gate;
 use gates::Gates;
 pub use http_proxy::{HttpProxyConfig, ProxyMode};
-pub use rotation::LogRotation;
-pub(crate) use traces::RATE_BASE;
-pub use traces::TracingConfig;
 pub use varve_state::{
     AuthConfig, CompatVersion, EngineKind, InitialCluster, JwtConfig, TokenKind,
 };
 pub use varve_syntax::{Scheme, Url};
+pub use varve_telemetry::logging::{LogFormat, LogLevel, LogOutput, LogRotation};
+pub use varve_telemetry::spans::TracingConfig;
 pub use warning::Warning;
 
 /// The configuration of one member. Field names are the flags'.

@@ -10,9 +10,10 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use tokio::signal::unix::{SignalKind, signal};
+use varve_telemetry::logging::{FATAL, LogGuard};
 
 use crate::config::{Config, Environment, Parsed};
-use crate::observe::logging::{self, LogGuard};
+use crate::observe::logging;
 pub(crate) use certificate::common_name;
 pub(crate) use cobra::list_item;
 
@@ -72,7 +73,7 @@ pub(crate) fn run(command: impl Future<Output = Result<(), String>>) -> ExitCode
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
-            tracing::error!(target: logging::FATAL, error = why, "command exited with an error");
+            tracing::error!(target: FATAL, error = why, "command exited with an error");
             ExitCode::FAILURE
         }
     }

@@ -41,7 +41,7 @@ pub use config::{
 };
 pub use embed::{BoundServer, Server, ServerBuilder};
 pub use notify::notify;
-pub use observe::logging::{FATAL, LogGuard, fatal_line, init as init_logging};
+pub use observe::logging::init as init_logging;
 pub use run::run;
 pub use varve_archive::{Archive, ArchiveError, Chain, Frame, Moment};
 /// The client that [`Server::client`] returns.
@@ -51,6 +51,7 @@ pub use varve_state::{
     Changes, Identity, MemberPlace, Reached, Recovered, ReplayError, RestoreOptions, Rewind,
     StartError, create, restore_archive, rewind, trial_restore,
 };
+pub use varve_telemetry::logging::{FATAL, LogGuard, fatal_line};
 pub use varve_telemetry::profile::heap;
 
 #[cfg(doctest)]

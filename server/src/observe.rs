@@ -1,4 +1,3 @@
-//! What an operator sees of a running member: logs, metrics, spans and profiles.
+//! The member's metrics and logging setup.
 pub(crate) mod logging;
 pub(crate) mod metrics;
-pub(crate) mod spans;

@@ -15,9 +15,10 @@ use varve_client::InProcess;
 use varve_raftnode::{work_before_sleep, write_before_sleep};
 use varve_rpc::{Budget, ConnOptions, Endpoint, HttpHandler, Peer, Port, RpcError, Stream};
 use varve_state::StartError;
+use varve_telemetry::spans::Tracer;
 
 use crate::api::{Api, CoreProbe};
-use crate::config::Config;
+use crate::config::{CompatVersion, Config};
 use crate::duties::{
     Duties, compactor, corruption, lease_expiry, publish, quota_alarm, times, v2_expiry, versions,
 };
@@ -30,7 +31,6 @@ use crate::listen::ports::Ports;
 use crate::listen::v2::V2Api;
 use crate::member::core::Core;
 use crate::member::events::Ending;
-use crate::observe::spans::Tracer;
 use crate::start::{Running, Storage, start};
 use stop::{DRAIN, Tasks};
 
@@ -282,7 +282,7 @@ fn accept(
     let probe = Arc::new(CoreProbe::new(Arc::clone(core), budget));
     let operations = Arc::new(Operations::new(probe, Arc::clone(core.metrics()), config));
     let tracer = config.tracing.as_ref().map(|tracing| {
-        let (tracer, sending) = Tracer::new(tracing, config.compat);
+        let (tracer, sending) = Tracer::new(tracing, config.compat >= CompatVersion::V37);
         tasks.spawn(sending);
         tracer
     });

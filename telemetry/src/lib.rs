@@ -1,10 +1,12 @@
-//! The Prometheus metrics and pprof profiles that Varve's server and proxies share.
+//! The logs, shared metrics, traces and profiles of Varve's server and proxies.
 #![forbid(unsafe_code)]
 
 mod grpc;
+pub mod logging;
 mod process;
 pub mod profile;
 mod registrar;
+pub mod spans;
 
 pub use grpc::{GrpcMetrics, MethodMetrics};
 pub use process::{ProcessMetrics, fd_limit, resident_bytes};

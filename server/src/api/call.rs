@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use varve_rpc::{Code, Method, Reply, Status};
+use varve_telemetry::spans::OpenSpan;
 
 use crate::member::core::Core;
-use crate::observe::spans::OpenSpan;
 
 /// A call that is being served. Dropped before its end, it counts as cancelled: the client went away
 /// or its deadline passed.
@@ -44,13 +44,13 @@ impl Call {
         let grpc = self.core.metrics().grpc();
         grpc.method(self.method).received();
         grpc.received_bytes(message.len());
-        self.asks(message);
+        self.record_request(message);
     }
 
     /// Tells the trace collector what the call asks for.
-    pub(super) fn asks(&mut self, message: &Bytes) {
+    pub(super) fn record_request(&mut self, message: &Bytes) {
         if let Some(span) = &mut self.span {
-            span.asks(self.method, message);
+            span.record_request(self.method, message);
         }
     }
 

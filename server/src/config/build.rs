@@ -7,16 +7,16 @@ use std::time::Duration;
 use varve_state::CompatVersion;
 use varve_state::InitialCluster;
 use varve_syntax::Url;
+use varve_telemetry::logging::{LogLevel, LogOutput, LogRotation};
 use varve_vfs::RealFs;
 
 use super::auth;
-use super::choices::{AutoCompaction, FreelistKind, LogFormat, LogLevel, LogOutput, MetricsLevel};
+use super::choices::{AutoCompaction, FreelistKind, MetricsLevel};
 use super::discovery::{self, Discovery};
 use super::error::ConfigError;
 use super::features;
 use super::flags::Flags;
 use super::http_proxy::{self, ProxyMode};
-use super::rotation::LogRotation;
 use super::tls;
 use super::traces;
 use super::url_list::UrlList;
@@ -171,10 +171,11 @@ pub(crate) fn build(
     }
 
     let member_local_address = features::local_address(&features.gates, &peer_urls, warnings);
-    let log_outputs = LogOutput::parse_list(flags.log_outputs.as_deref().unwrap_or("default"))?;
+    let log_outputs =
+        super::choices::parse_log_outputs(flags.log_outputs.as_deref().unwrap_or("default"))?;
     let log_level = match flags.debug {
         Some(true) => LogLevel::Debug,
-        _ => LogLevel::parse(flags.log_level.as_deref().unwrap_or("info"))?,
+        _ => super::choices::parse_log_level(flags.log_level.as_deref().unwrap_or("info"))?,
     };
 
     Ok(Config {
@@ -293,7 +294,9 @@ pub(crate) fn build(
             _ => None,
         },
         log_outputs,
-        log_format: LogFormat::parse(flags.log_format.as_deref().unwrap_or("json"))?,
+        log_format: super::choices::parse_log_format(
+            flags.log_format.as_deref().unwrap_or("json"),
+        )?,
         metrics: {
             check_logger(flags.logger.as_deref(), warnings)?;
             MetricsLevel::parse(flags.metrics.as_deref().unwrap_or("basic"), warnings)

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use varve_state::EngineKind;
 use varve_syntax::{parse_bool, parse_duration};
+use varve_telemetry::logging::{LogFormat, LogLevel, LogOutput};
 
 use super::error::ConfigError;
 use super::warning::Warning;
@@ -148,101 +149,55 @@ impl AutoCompaction {
     }
 }
 
-/// The least severe level that is logged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
-pub enum LogLevel {
-    /// Everything.
-    Debug,
-    /// What an operator wants to see.
-    Info,
-    /// What may need attention.
-    Warn,
-    /// What failed.
-    Error,
-    /// Only what ends the process (etcd's `panic` and `fatal`).
-    Fatal,
-}
-
-impl LogLevel {
-    pub(super) fn parse(text: &str) -> Result<Self, ConfigError> {
-        match text.to_ascii_lowercase().as_str() {
-            "debug" => Ok(Self::Debug),
-            "info" | "" => Ok(Self::Info),
-            "warn" | "warning" => Ok(Self::Warn),
-            "error" => Ok(Self::Error),
-            "dpanic" | "panic" | "fatal" => Ok(Self::Fatal),
-            other => Err(invalid(format!(
-                "unknown --log-level {other:?}: expected debug, info, warn, error, panic or fatal"
-            ))),
-        }
+pub(super) fn parse_log_level(text: &str) -> Result<LogLevel, ConfigError> {
+    match text.to_ascii_lowercase().as_str() {
+        "debug" => Ok(LogLevel::Debug),
+        "info" | "" => Ok(LogLevel::Info),
+        "warn" | "warning" => Ok(LogLevel::Warn),
+        "error" => Ok(LogLevel::Error),
+        "dpanic" | "panic" | "fatal" => Ok(LogLevel::Fatal),
+        other => Err(invalid(format!(
+            "unknown --log-level {other:?}: expected debug, info, warn, error, panic or fatal"
+        ))),
     }
 }
 
-/// Where log lines go.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum LogOutput {
-    /// Standard error.
-    Stderr,
-    /// Standard output.
-    Stdout,
-    /// The journal of systemd, by its own protocol.
-    Journal,
-    /// A file, appended to.
-    File(PathBuf),
-}
-
-impl LogOutput {
-    pub(super) fn parse_list(text: &str) -> Result<Vec<Self>, ConfigError> {
-        let mut outputs = Vec::new();
-        let words: Vec<&str> = text
-            .split(',')
-            .map(str::trim)
-            .filter(|w| !w.is_empty())
-            .collect();
-        for word in &words {
-            let output = match *word {
-                "default" if words.len() > 1 => {
-                    return Err(invalid(
-                        "--log-outputs: default cannot be combined with another output".to_owned(),
-                    ));
-                }
-                "default" | "stderr" => Self::Stderr,
-                "stdout" => Self::Stdout,
-                "systemd/journal" => Self::Journal,
-                path => Self::File(PathBuf::from(path.strip_prefix("file://").unwrap_or(path))),
-            };
-            if !outputs.contains(&output) {
-                outputs.push(output);
+pub(super) fn parse_log_outputs(text: &str) -> Result<Vec<LogOutput>, ConfigError> {
+    let mut outputs = Vec::new();
+    let words: Vec<&str> = text
+        .split(',')
+        .map(str::trim)
+        .filter(|w| !w.is_empty())
+        .collect();
+    for word in &words {
+        let output = match *word {
+            "default" if words.len() > 1 => {
+                return Err(invalid(
+                    "--log-outputs: default cannot be combined with another output".to_owned(),
+                ));
             }
+            "default" | "stderr" => LogOutput::Stderr,
+            "stdout" => LogOutput::Stdout,
+            "systemd/journal" => LogOutput::Journal,
+            path => LogOutput::File(PathBuf::from(path.strip_prefix("file://").unwrap_or(path))),
+        };
+        if !outputs.contains(&output) {
+            outputs.push(output);
         }
-        if outputs.is_empty() {
-            return Err(invalid("--log-outputs is empty".to_owned()));
-        }
-        Ok(outputs)
     }
+    if outputs.is_empty() {
+        return Err(invalid("--log-outputs is empty".to_owned()));
+    }
+    Ok(outputs)
 }
 
-/// Shape of a log line.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum LogFormat {
-    /// One JSON object per line.
-    Json,
-    /// Tab-separated columns for people.
-    Console,
-}
-
-impl LogFormat {
-    pub(super) fn parse(text: &str) -> Result<Self, ConfigError> {
-        match text {
-            "json" | "" => Ok(Self::Json),
-            "console" => Ok(Self::Console),
-            other => Err(invalid(format!(
-                "unknown --log-format {other:?}: expected json or console"
-            ))),
-        }
+pub(super) fn parse_log_format(text: &str) -> Result<LogFormat, ConfigError> {
+    match text {
+        "json" | "" => Ok(LogFormat::Json),
+        "console" => Ok(LogFormat::Console),
+        other => Err(invalid(format!(
+            "unknown --log-format {other:?}: expected json or console"
+        ))),
     }
 }
 

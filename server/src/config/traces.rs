@@ -1,27 +1,12 @@
 //! `--enable-distributed-tracing` and its neighbours: which collector is told of gRPC calls, and of which.
 
+use varve_telemetry::spans::{RATE_BASE, TracingConfig};
+
 use super::error::ConfigError;
 use super::flags::Flags;
 
 const DEFAULT_ADDRESS: &str = "localhost:4317";
 const DEFAULT_SERVICE: &str = "etcd";
-/// Sampling rates are for so many calls.
-pub(crate) const RATE_BASE: u32 = 1_000_000;
-
-/// Where spans go, and what they say of this member.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct TracingConfig {
-    /// `host:port` that takes OTLP over gRPC, without TLS.
-    pub address: String,
-    /// The attribute `service.name`.
-    pub service_name: String,
-    /// The attribute `service.instance.id`, if there is one.
-    pub instance_id: Option<String>,
-    /// Of a million calls without a traced client, how many are told of.
-    pub sampling_rate: u32,
-}
-
 pub(super) fn read(flags: &Flags) -> Result<Option<TracingConfig>, ConfigError> {
     if flags.enable_distributed_tracing != Some(true) {
         return Ok(None);
@@ -39,13 +24,13 @@ pub(super) fn read(flags: &Flags) -> Result<Option<TracingConfig>, ConfigError> 
         Some(text) => text.clone(),
         None => default.to_owned(),
     };
-    Ok(Some(TracingConfig {
-        address: text(&flags.distributed_tracing_address, DEFAULT_ADDRESS),
-        service_name: text(&flags.distributed_tracing_service_name, DEFAULT_SERVICE),
-        instance_id: flags
+    Ok(Some(TracingConfig::new(
+        text(&flags.distributed_tracing_address, DEFAULT_ADDRESS),
+        text(&flags.distributed_tracing_service_name, DEFAULT_SERVICE),
+        flags
             .distributed_tracing_instance_id
             .clone()
             .filter(|id| !id.is_empty()),
         sampling_rate,
-    }))
+    )))
 }

@@ -49,7 +49,7 @@ const EDGES: [(&str, Option<&[&str]>); 29] = [
             "wal",
         ]),
     ),
-    ("telemetry", Some(&["proto"])),
+    ("telemetry", Some(&["client", "proto", "rpc", "vfs"])),
     (
         "proxy",
         Some(&["client", "proto", "rpc", "syntax", "telemetry", "tls"]),

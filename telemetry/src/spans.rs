@@ -9,6 +9,7 @@
 //! # Not here
 //! Baggage, spans of watchers and of leases that are renewed, and events within spans.
 
+mod config;
 mod export;
 mod operation;
 mod otlp;
@@ -25,7 +26,7 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 use varve_rpc::{Code, Method, RequestCtx};
 
-use crate::config::{CompatVersion, RATE_BASE, TracingConfig};
+pub use config::{RATE_BASE, TracingConfig};
 use otlp::Span;
 use parent::Parent;
 use words::Words;
@@ -35,7 +36,7 @@ const QUEUE: usize = 2048;
 
 /// Begins spans. Clones share everything.
 #[derive(Clone, Debug)]
-pub(crate) struct Tracer {
+pub struct Tracer {
     shared: Arc<Shared>,
 }
 
@@ -52,7 +53,7 @@ struct Shared {
 
 /// A span whose call goes on.
 #[derive(Debug)]
-pub(crate) struct OpenSpan {
+pub struct OpenSpan {
     span: Span,
     began: Instant,
     /// Of what the call does.
@@ -61,11 +62,11 @@ pub(crate) struct OpenSpan {
 }
 
 impl Tracer {
-    /// A tracer that tells what the release `compat` does, and the task that sends its spans away. The task ends when all
-    /// tracers and their spans are gone.
-    pub(crate) fn new(
+    /// Returns a tracer with the attributes of etcd 3.7 or of earlier releases, and the task that exports its spans.
+    /// The task ends when all tracers and their spans are gone.
+    pub fn new(
         config: &TracingConfig,
-        compat: CompatVersion,
+        like_etcd_37: bool,
     ) -> (Self, impl Future<Output = ()> + Send + 'static) {
         let (spans, waiting) = mpsc::channel(QUEUE);
         let threshold = (u128::from(config.sampling_rate) << 63) / u128::from(RATE_BASE);
@@ -73,7 +74,7 @@ impl Tracer {
             threshold: u64::try_from(threshold).unwrap_or(u64::MAX),
             ids: RandomState::new(),
             counter: AtomicU64::new(0),
-            words: if compat >= CompatVersion::V37 {
+            words: if like_etcd_37 {
                 Words::Of37
             } else {
                 Words::Of36
@@ -87,7 +88,7 @@ impl Tracer {
     }
 
     /// Begins the span of a call, if it is sampled.
-    pub(crate) fn begin(&self, ctx: &RequestCtx) -> Option<Box<OpenSpan>> {
+    pub fn begin(&self, ctx: &RequestCtx) -> Option<Box<OpenSpan>> {
         let parent = Parent::of(&ctx.headers);
         let trace_id = match &parent {
             Some(parent) if parent.is_sampled => parent.trace_id,
@@ -150,8 +151,8 @@ impl Shared {
 }
 
 impl OpenSpan {
-    /// The call asks for this.
-    pub(crate) fn asks(&mut self, method: Method, message: &Bytes) {
+    /// Adds the request's attributes.
+    pub fn record_request(&mut self, method: Method, message: &Bytes) {
         if self.shared.words == Words::Of36 {
             return;
         }
@@ -171,7 +172,7 @@ impl OpenSpan {
     }
 
     /// The call ended so.
-    pub(crate) fn end(self, code: Code, message: &str) {
+    pub fn end(self, code: Code, message: &str) {
         let Self {
             mut span,
             began,

@@ -11,11 +11,11 @@ use tokio::time::{Instant, sleep, timeout};
 use varve_client::{Client, Code, Method};
 use varve_proto::prost::Message as _;
 
+use super::config::TracingConfig;
 use super::otlp::{
     ExportTraceServiceRequest, InstrumentationScope, KeyValue, Resource, ResourceSpans, ScopeSpans,
     Span,
 };
-use crate::config::TracingConfig;
 
 const EXPORT: Method = Method::once("/opentelemetry.proto.collector.trace.v1.TraceService/Export");
 /// Spans sent at once.

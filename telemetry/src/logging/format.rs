@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use tracing::field::{Field, Visit};
 
 use super::timestamp;
-use crate::config::LogFormat;
+use crate::logging::options::LogFormat;
 
 /// A line under construction.
 pub(super) struct Line {

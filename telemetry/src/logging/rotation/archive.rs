@@ -12,7 +12,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 
 use super::{name_parts, written_time};
-use crate::config::LogRotation;
+use crate::logging::rotation_config::LogRotation;
 
 const COMPRESSED: &str = ".gz";
 const DAY: Duration = Duration::from_hours(24);

@@ -36,7 +36,7 @@ impl Default for LogRotation {
 
 impl LogRotation {
     /// Reads the flag's JSON object. As in etcd, keys may be in any case, and those that nobody knows are passed over.
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, String> {
         let Value::Object(keys) = serde_json::from_str(text).map_err(|e| e.to_string())? else {
             return Err("expected an object".to_owned());
         };

@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::timestamp;
-use crate::config::LogRotation;
+use crate::logging::rotation_config::LogRotation;
 use archive::Archive;
 
 /// Who may read a new log: its owner.
