@@ -1,7 +1,11 @@
 //! What can go wrong, one type for the crate.
 
+use std::path::PathBuf;
+
 use bytes::Bytes;
 use varve_backend::View;
+
+use crate::engine_kind::EngineKind;
 
 /// Shorthand for this crate's results.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -99,6 +103,59 @@ pub enum Error {
     /// The storage engine failed; it refuses all further writes until it is reopened.
     #[error(transparent)]
     Backend(#[from] varve_backend::Error),
+    /// The [`Db`](crate::Db) was closed.
+    #[error("the database is closed")]
+    Closed,
+    /// The calling thread holds a [`Transaction`](crate::Transaction), so another write would deadlock.
+    #[error(
+        "failed to start a write: this thread already has an open transaction; \
+         write through it, or commit or drop it first"
+    )]
+    TransactionOpen,
+    /// A time to live is zero.
+    #[error("failed to set the TTL: it must be greater than zero")]
+    ZeroTtl,
+    /// The database is open in this process or another one.
+    #[error(
+        "failed to open {}: the database is locked by another process, \
+         or by a Db, snapshot or iterator in this one",
+        path.display()
+    )]
+    #[non_exhaustive]
+    Locked {
+        /// The path that was opened.
+        path: PathBuf,
+    },
+    /// The database was created with a different engine from the requested one.
+    #[error(
+        "failed to open {}: the database uses the {found} engine, but {requested} was requested",
+        path.display()
+    )]
+    #[non_exhaustive]
+    WrongEngine {
+        /// The path that was opened.
+        path: PathBuf,
+        /// The engine of the existing database.
+        found: EngineKind,
+        /// The engine in the options.
+        requested: EngineKind,
+    },
+    /// The path cannot be opened as a database.
+    #[error("failed to open {}: {reason}", path.display())]
+    #[non_exhaustive]
+    Open {
+        /// The path that was opened.
+        path: PathBuf,
+        /// The cause.
+        reason: String,
+    },
+    /// The options of a watcher are invalid.
+    #[error("failed to create the watcher: {reason}")]
+    #[non_exhaustive]
+    InvalidWatch {
+        /// The cause.
+        reason: &'static str,
+    },
 }
 
 impl Error {

@@ -24,6 +24,7 @@ use std::sync::Arc;
 use crate::key_history::{Entry, Found, KeyHistory};
 use crate::revision::{Revision, RowKey};
 
+mod cursor;
 mod due;
 mod keys;
 mod loader;

@@ -160,7 +160,7 @@ impl KeyHistory {
     }
 
     /// Write `i`, counted from the oldest.
-    fn entry(&self, i: usize) -> Entry {
+    pub(crate) fn entry(&self, i: usize) -> Entry {
         match &self.versions {
             Versions::Two(two) => two[i].entry(),
             Versions::List(List::Packed(list)) => list[i].entry(),
@@ -198,7 +198,7 @@ impl KeyHistory {
     }
 
     /// Number of writes whose main revision is at most `at`.
-    fn up_to(&self, at: i64) -> usize {
+    pub(crate) fn up_to(&self, at: i64) -> usize {
         match &self.versions {
             Versions::Two(two) => two.partition_point(|v| v.main() <= at),
             Versions::List(List::Packed(list)) => list.partition_point(|v| v.main() <= at),

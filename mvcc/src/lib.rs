@@ -1,60 +1,65 @@
-//! Revisions, key index, transactions, compaction, hashes, watch and leases over any backend.
+//! An embedded key-value database with transactions, history, watches and TTLs.
 //!
-//! A [`Store`] keeps every version of every key until a compaction forgets the old ones. It is
-//! synchronous and works alone. In a server, the apply thread writes, any thread reads, and a
-//! thread of its own compacts and serves watchers that are behind.
+//! Start with [`Db`]. [`Store`] is the low-level layer under it, for replicated state machines such as Varve's
+//! server. Neither needs an async runtime.
 //!
 //! # Example
-//! Paste this into a new project that stands beside a checkout of this repository called `varve`:
+//!
+//! To run this example, create a Cargo project next to a checkout of this repository named `varve`:
 //!
 //! ```toml
 //! [dependencies]
-//! varve-backend-btree = { path = "../varve/backend-btree" }
 //! varve-mvcc = { path = "../varve/mvcc" }
 //! ```
 //!
 //! ```no_run
-//! use std::sync::Arc;
+//! use std::time::Duration;
 //!
-//! use varve_backend_btree::BtreeEngine;
-//! use varve_mvcc::{Error, Store, WatchOptions};
+//! use varve_mvcc::{Db, Error};
 //!
-//! fn main() -> Result<(), Box<dyn std::error::Error>> {
-//!     let store = Store::open_engine(Arc::new(BtreeEngine::open_file("colors.db")?))?;
-//!     let watch = store.watch_stream(Arc::new(|| { /* called when there is something to take */ }));
-//!     watch.watch(WatchOptions::prefix("color/"))?;
+//! fn main() -> Result<(), Error> {
+//!     let db = Db::open("colors")?;
+//!     let watcher = db.watch_prefix("color/")?;
 //!
-//!     let mut txn = store.write();
-//!     txn.put("color/sky".into(), "blue".into(), 0)?;
-//!     let day = txn.end();
-//!     let mut txn = store.write();
-//!     txn.put("color/sky".into(), "black".into(), 0)?;
-//!     let night = txn.end_durable()?; // on disk now; `end` leaves it to the next batch
+//!     let day = db.put("color/sky", "blue")?; // on disk when this returns
+//!     db.put_with_ttl("session/ada", "active", Duration::from_secs(60))?;
 //!
-//!     let now = store.read().get("color/sky")?;
-//!     assert_eq!(now.map(|pair| pair.value), Some("black".into()));
-//!     let before = store.read().get_at("color/sky", day)?;
-//!     assert_eq!(before.map(|pair| pair.value), Some("blue".into()));
-//!     for item in watch.drain(usize::MAX) {
-//!         for event in item.events()? {
-//!             println!("{:?} is now {:?}", event.key(), event.value());
-//!         }
+//!     // Rolls back if the closure returns an error or panics.
+//!     db.transaction(|tx| {
+//!         tx.put("color/sky", "black")?;
+//!         tx.put("color/moon", "white")
+//!     })?;
+//!
+//!     assert_eq!(db.get("color/sky")?, Some("black".into()));
+//!     assert_eq!(db.snapshot_at(day)?.get("color/sky")?, Some("blue".into()));
+//!
+//!     for pair in db.prefix("color/")?.rev() {
+//!         let (key, value) = pair?;
+//!         println!("{key:?} = {value:?}");
 //!     }
-//!
-//!     let mut txn = store.write();
-//!     txn.compact(night)?; // forgets what that revision replaced
-//!     txn.end();
-//!     assert!(matches!(store.read().get_at("color/sky", day), Err(Error::Compacted)));
-//!     Ok(store.close()?)
+//!     for event in watcher.take(3) {
+//!         let event = event?;
+//!         println!("revision {} changed {:?}", event.revision(), event.key());
+//!     }
+//!     db.close()
 //! }
 //! ```
+//!
+//! # Features
+//!
+//! | Feature | Enables |
+//! |---|---|
+//! | `btree` (default) | [`EngineKind::Btree`], in pure Rust |
+//! | `lsm` | [`EngineKind::Lsm`], which needs a C compiler |
+//!
+//! Without either feature, a database opens only in memory or on an engine that you supply.
 //!
 //! # Stored bytes
 //! What is stored is what etcd stores, byte for byte (docs/formats/mvcc-keys.md): the value under a
 //! revision is the encoded `mvccpb.KeyValue` that responses and events carry. Reads hand out these bytes and
 //! never rebuild them. [`Pair`] and [`Event`] decode them for those who look inside.
 //!
-//! # Consistency and durability
+//! # Consistency and durability of `Store`
 //!
 //! One transaction writes at a time. [`WriteTxn::end`] shows it to readers and watchers at once; a
 //! [`ReadView`] shows one revision and stays as it is whatever happens meanwhile. The backend commits
@@ -64,7 +69,7 @@
 //!
 //! # Not here
 //!
-//! Raft, requests and their validation, authentication, timers: the server's.
+//! Raft, request validation and authentication belong to the server.
 #![forbid(unsafe_code)]
 #![warn(unnameable_types)]
 
@@ -72,6 +77,8 @@ mod background;
 mod clock;
 mod compact;
 mod core;
+mod db;
+mod engine_kind;
 mod error;
 mod hash;
 mod hint;
@@ -94,7 +101,13 @@ mod store;
 mod watch;
 mod write;
 
+pub use bytes::Bytes;
 pub use clock::{Clock, ManualClock, SystemClock};
+pub use db::{
+    Db, DbOptions, EventStream, History, Iter, KeyBounds, Keys, Snapshot, Transaction,
+    TransactionIter, Watcher,
+};
+pub use engine_kind::EngineKind;
 pub use error::{Error, Result};
 pub use hash::{HashKv, hash_snapshot};
 pub use lease::{Lease, LeaseCheckpoint, LeaseCounts, LeaseInfo, Lessor, MAX_LEASE_TTL_SECONDS};

@@ -31,11 +31,14 @@ use crate::watch::event::Change;
 /// Deleting more keys than this takes long enough to leave readers a picture from before.
 const MANY_KEYS: usize = 64;
 
-/// The exclusive writer of a store. What one transaction does has one revision, and readers see all of it or
-/// nothing.
+/// The exclusive writer of a store. Its changes share one revision and become visible together when it ends.
 ///
-/// There is no rollback: dropping a transaction ends it with the changes made so far. On a closed or failed store,
-/// puts, deletes, lease grants and revocations, and compactions return [`Error::Backend`] and change nothing.
+/// **There is no rollback.** Dropping a `WriteTxn`, including through `?` or a panic, publishes and commits the
+/// changes made so far. Check all preconditions before the first write, or use [`Transaction`](crate::Transaction),
+/// which rolls back.
+///
+/// On a closed or failed store, puts, deletes, lease grants and revocations, and compactions return
+/// [`Error::Backend`] and change nothing.
 ///
 /// ```
 /// # use std::sync::Arc;

@@ -21,6 +21,7 @@ use super::keys::{Keys, Parts, common_parts_len, make_room};
 
 mod merge;
 mod remove;
+mod reverse;
 #[cfg(test)]
 mod tests;
 mod weight;

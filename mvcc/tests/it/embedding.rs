@@ -24,7 +24,16 @@ fn a_dozen_lines_open_write_read_watch_and_compact() {
     assert_eq!(lines[1], r#"at 3: b"color" = b"blue", version 2"#);
     assert!(lines[2].contains("mod_revision: 2") && lines[3].contains("mod_revision: 3"));
     assert!(lines[4].contains("required revision has been compacted"));
-    assert!(dir.path().join("embed.db").is_file());
+    assert!(dir.path().join("embed/db").is_file());
+}
+
+#[test]
+fn the_bank_example_rolls_back_a_rejected_transfer() {
+    let program = varve_testkit::example("bank");
+    let dir = tempfile::tempdir().unwrap();
+    let expected = "transfer of 40 committed\ntransfer of 500 rolled back: insufficient funds\n\
+                    account/ada: 60\naccount/bob: 40\n";
+    assert_eq!(run(&program, dir.path()), expected);
 }
 
 #[test]
@@ -54,7 +63,8 @@ fn no_asynchronous_runtime_comes_along() {
         .filter_map(|line| line.split_whitespace().next())
         .collect();
     assert!(crates.contains(&"varve-backend") && crates.contains(&"prost"));
-    for name in crates {
+    // `futures-core` only defines the `Stream` trait.
+    for name in crates.into_iter().filter(|name| *name != "futures-core") {
         let runtime = [
             "tokio", "async-", "smol", "futures", "hyper", "tonic", "mio",
         ];

@@ -1,0 +1,44 @@
+//! [`Db`], the API for embedding: a layer over [`Store`](crate::Store) that adds rollback, lazy iterators,
+//! blocking and asynchronous watches, TTLs and automatic compaction.
+//!
+//! # Invariants
+//!
+//! 1. Every change goes through `commit` under the write lock. A transaction buffers its writes until then, so
+//!    rolling back means dropping the buffer.
+//! 2. Readers and watchers see only revisions up to the visible one. A durable commit advances it after the
+//!    sync, and waits for that sync without the write lock, so that concurrent writers share it.
+//! 3. The compaction revision never exceeds the visible revision.
+//! 4. Locks nest in this order: write lock, store handle, then the store's own locks. Nothing acquires the store
+//!    handle twice.
+
+mod bounds;
+mod commit;
+mod handle;
+mod history;
+mod iter;
+mod maintenance;
+mod merge;
+#[cfg(any(feature = "btree", feature = "lsm"))]
+mod open;
+mod options;
+mod reads;
+mod retention;
+mod rows;
+mod shared;
+mod snapshot;
+mod subscriptions;
+mod transaction;
+mod ttl;
+mod watcher;
+mod write_set;
+mod writes;
+
+pub use bounds::KeyBounds;
+pub use handle::Db;
+pub use history::History;
+pub use iter::{Iter, Keys};
+pub use merge::TransactionIter;
+pub use options::DbOptions;
+pub use snapshot::Snapshot;
+pub use transaction::Transaction;
+pub use watcher::{EventStream, Watcher};

@@ -1,0 +1,247 @@
+//! The `Db` handle: opening, maintenance and closing.
+
+use std::fmt;
+use std::panic::{RefUnwindSafe, UnwindSafe};
+#[cfg(any(feature = "btree", feature = "lsm"))]
+use std::path::Path;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+
+use parking_lot::Mutex;
+use varve_backend::{Engine, MemoryEngine};
+
+use super::maintenance;
+use super::options::DbOptions;
+use super::shared::Shared;
+use crate::error::Result;
+
+/// An embedded key-value database with transactions, history, watches and TTLs.
+///
+/// Keys and values are byte strings, and keys must not be empty. Each commit that changes a key creates a
+/// *revision*. All revisions stay readable until they are [compacted](Self::compact).
+///
+/// Clones share one database and can be sent to other threads. Dropping the last clone [closes](Self::close) it.
+///
+/// ```
+/// # let dir = tempfile::tempdir().unwrap();
+/// # let path = dir.path();
+/// let db = varve_mvcc::Db::open(path)?;
+/// db.put("color", "red")?; // on disk when this returns
+/// assert_eq!(db.get("color")?, Some("red".into()));
+/// # Ok::<(), varve_mvcc::Error>(())
+/// ```
+#[derive(Clone)]
+pub struct Db {
+    handle: Arc<Handle>,
+}
+
+// A panic rolls back the open transaction, so it cannot expose a partial update.
+impl UnwindSafe for Db {}
+impl RefUnwindSafe for Db {}
+
+struct Handle {
+    shared: Arc<Shared>,
+    /// Locked during all of `close`, so that a concurrent call also returns only once the files are released.
+    maintenance: Mutex<Option<JoinHandle<()>>>,
+}
+
+impl Handle {
+    fn close(&self) -> Result<()> {
+        let mut thread = self.maintenance.lock();
+        self.shared.maintenance.stop();
+        if let Some(thread) = thread.take() {
+            // The panic hook has already reported any panic, and the store must still be closed.
+            drop(thread.join());
+        }
+        self.shared.close()
+    }
+}
+
+impl Drop for Handle {
+    fn drop(&mut self) {
+        // Callers that need the error use `Db::close`.
+        drop(self.close());
+    }
+}
+
+impl DbOptions {
+    /// Like [`Db::open`], with these settings.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// # let path = dir.path();
+    /// let db = varve_mvcc::Db::options().retain_revisions(10_000).open(path)?;
+    /// assert_eq!(db.revision(), 1);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    #[cfg(any(feature = "btree", feature = "lsm"))]
+    pub fn open(self, path: impl AsRef<Path>) -> Result<Db> {
+        let engine = super::open::engine(&self.fs, path.as_ref(), self.engine)?;
+        self.open_engine(engine)
+    }
+
+    /// Like [`Db::in_memory`], with these settings.
+    ///
+    /// ```
+    /// let cache = varve_mvcc::Db::options().retain_revisions(0).in_memory()?;
+    /// assert_eq!(cache.get("color")?, None);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn in_memory(self) -> Result<Db> {
+        self.open_engine(Arc::new(MemoryEngine::new()))
+    }
+
+    /// Opens a database on any [`Engine`], such as your own or a built-in one with custom options. Nothing else
+    /// may write to the engine while the database is open.
+    ///
+    /// ```
+    /// use std::sync::Arc;
+    /// use varve_backend::MemoryEngine;
+    ///
+    /// let db = varve_mvcc::Db::options().open_engine(Arc::new(MemoryEngine::new()))?;
+    /// assert_eq!(db.put("color", "red")?, 2);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn open_engine(self, engine: Arc<dyn Engine>) -> Result<Db> {
+        let shared = Arc::new(Shared::open(engine, self)?);
+        // Keys that expired while the database was closed must never be read.
+        shared.run_maintenance()?;
+        let thread = maintenance::spawn(Arc::clone(&shared))?;
+        let handle = Arc::new(Handle {
+            shared,
+            maintenance: Mutex::new(Some(thread)),
+        });
+        Ok(Db { handle })
+    }
+}
+
+impl Db {
+    /// Opens the database in the directory `path`, creating both if necessary.
+    ///
+    /// `path` can also be an existing file in bbolt's format, such as a copy of an etcd snapshot, which is then
+    /// modified in place. Returns [`Error::Locked`](crate::Error::Locked) if the database is already open.
+    ///
+    /// ```
+    /// use varve_mvcc::{Db, Error};
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// # let path = dir.path();
+    ///
+    /// let db = Db::open(path)?;
+    /// assert!(matches!(Db::open(path), Err(Error::Locked { .. })));
+    /// # Ok::<(), Error>(())
+    /// ```
+    #[cfg(any(feature = "btree", feature = "lsm"))]
+    pub fn open(path: impl AsRef<Path>) -> Result<Self> {
+        Self::options().open(path)
+    }
+
+    /// Creates an empty database that exists only in memory.
+    ///
+    /// ```
+    /// let db = varve_mvcc::Db::in_memory()?;
+    /// assert_eq!(db.range(..)?.count(), 0);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn in_memory() -> Result<Self> {
+        Self::options().in_memory()
+    }
+
+    /// Returns the default settings, as a builder.
+    ///
+    /// ```
+    /// use varve_mvcc::{Db, Durability};
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// # let path = dir.path();
+    ///
+    /// let db = Db::options().durability(Durability::Batch).open(path)?;
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn options() -> DbOptions {
+        DbOptions::default()
+    }
+
+    pub(super) fn shared(&self) -> &Shared {
+        &self.handle.shared
+    }
+
+    /// Waits until all earlier commits are on disk. Only [`Durability::Batch`](crate::Durability::Batch) needs it.
+    ///
+    /// ```
+    /// # use varve_mvcc::{Db, Durability};
+    /// let db = Db::options().durability(Durability::Batch).in_memory()?;
+    /// db.put("color", "red")?;
+    /// db.flush()?;
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn flush(&self) -> Result<()> {
+        Ok(self.shared().store()?.backend().force_commit()?)
+    }
+
+    /// Discards the history before `revision`. The state at `revision` and all later ones stay readable.
+    ///
+    /// Space is freed in the background. Existing snapshots and iterators are unaffected, and a watcher that
+    /// loses changes gets [`Error::Compacted`](crate::Error::Compacted). An already compacted revision is a
+    /// no-op, and a future one is an error. See also [`DbOptions::retain_revisions`].
+    ///
+    /// ```
+    /// # use varve_mvcc::Error;
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// let old = db.put("color", "red")?;
+    /// let new = db.put("color", "blue")?;
+    /// db.compact(new)?;
+    /// assert!(matches!(db.snapshot_at(old), Err(Error::Compacted)));
+    /// # Ok::<(), Error>(())
+    /// ```
+    pub fn compact(&self, revision: i64) -> Result<()> {
+        let shared = self.shared();
+        shared.compact(shared.lock_writes()?, revision)
+    }
+
+    /// Deletes expired keys and applies the retention settings now. A background thread does the same, so this
+    /// is mainly for tests.
+    ///
+    /// ```
+    /// # use std::{sync::Arc, time::Duration};
+    /// # use varve_mvcc::{Db, ManualClock};
+    /// let clock = Arc::new(ManualClock::new());
+    /// let db = Db::options().clock(clock.clone()).in_memory()?;
+    /// db.put_with_ttl("session", "ada", Duration::from_secs(60))?;
+    /// clock.advance_ms(60_000);
+    /// db.run_maintenance()?;
+    /// assert_eq!(db.get("session")?, None);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn run_maintenance(&self) -> Result<()> {
+        self.shared().run_maintenance()
+    }
+
+    /// Flushes pending writes, stops the background threads, ends all watchers and releases the files.
+    ///
+    /// This applies to all clones. Their operations, including the commit of an open transaction, then return
+    /// [`Error::Closed`](crate::Error::Closed). Snapshots and iterators stay readable, and keep the database
+    /// locked until they are dropped. Closing again is a no-op.
+    ///
+    /// Dropping the last clone does the same, but cannot report an error.
+    ///
+    /// ```
+    /// # use varve_mvcc::{Db, Error};
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// # let path = dir.path();
+    /// let db = Db::open(path)?;
+    /// db.close()?;
+    /// assert!(matches!(db.get("color"), Err(Error::Closed)));
+    /// let reopened = Db::open(path)?;
+    /// # Ok::<(), Error>(())
+    /// ```
+    pub fn close(&self) -> Result<()> {
+        self.handle.close()
+    }
+}
+
+impl fmt::Debug for Db {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Db")
+            .field("revision", &self.shared().visible())
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,102 @@
+//! Lazy iteration over the versions of one key.
+
+use std::fmt;
+use std::iter::FusedIterator;
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use super::rows;
+use super::shared::PinnedView;
+use crate::error::Result;
+use crate::pair::Event;
+
+/// A lazy, double-ended iterator over the puts and deletions of one key, oldest first.
+///
+/// It omits versions removed by compaction, and never sets an event's `previous`. Later writes and compactions do
+/// not affect it. See [`Db::history`](crate::Db::history).
+#[must_use = "iterators are lazy"]
+pub struct History {
+    view: PinnedView,
+    key: Bytes,
+    positions: Range<usize>,
+}
+
+impl History {
+    pub(super) fn new(view: PinnedView, key: &[u8]) -> Self {
+        let published = &view.view.published;
+        let positions = if key.is_empty() {
+            0..0
+        } else {
+            let index = &published.index;
+            index.write_positions(key, published.compacted, view.revision)
+        };
+        Self {
+            view,
+            key: Bytes::copy_from_slice(key),
+            positions,
+        }
+    }
+
+    fn load(&self, position: usize) -> Result<Event> {
+        let view = &self.view.view;
+        let write = view.published.index.write_at_position(&self.key, position);
+        let write = write.expect("a key with positions is in the index view");
+        Ok(if write.is_tombstone() {
+            Event::Delete {
+                key: self.key.clone(),
+                revision: write.revision.main,
+                previous: None,
+            }
+        } else {
+            Event::Put {
+                pair: rows::load(&view.view, write.revision)?,
+                previous: None,
+            }
+        })
+    }
+}
+
+impl Iterator for History {
+    type Item = Result<Event>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.nth(0)
+    }
+
+    fn nth(&mut self, n: usize) -> Option<Self::Item> {
+        self.positions.nth(n).map(|position| self.load(position))
+    }
+
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        self.positions.size_hint()
+    }
+
+    fn last(mut self) -> Option<Self::Item> {
+        self.next_back()
+    }
+}
+
+impl DoubleEndedIterator for History {
+    fn next_back(&mut self) -> Option<Self::Item> {
+        self.nth_back(0)
+    }
+
+    fn nth_back(&mut self, n: usize) -> Option<Self::Item> {
+        let position = self.positions.nth_back(n);
+        position.map(|position| self.load(position))
+    }
+}
+
+impl ExactSizeIterator for History {}
+
+impl FusedIterator for History {}
+
+impl fmt::Debug for History {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("History")
+            .field("key", &self.key)
+            .field("remaining", &self.positions.len())
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,159 @@
+//! Settings for opening a database.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::retention::Retention;
+use super::ttl::{self, WallClock};
+use crate::clock::Clock;
+#[cfg(any(feature = "btree", feature = "lsm"))]
+use crate::engine_kind::EngineKind;
+use crate::options::Durability;
+
+/// Settings for opening a [`Db`](crate::Db). Start with [`Db::options`](crate::Db::options).
+///
+/// By default, commits are durable and all history is kept. Settings are not stored in the database.
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct DbOptions {
+    #[cfg(any(feature = "btree", feature = "lsm"))]
+    pub(super) engine: Option<EngineKind>,
+    #[cfg(any(feature = "btree", feature = "lsm"))]
+    pub(super) fs: varve_vfs::DynFs,
+    pub(super) durability: Durability,
+    pub(super) retention: Retention,
+    pub(super) clock: Arc<dyn Clock>,
+}
+
+impl Default for DbOptions {
+    fn default() -> Self {
+        Self {
+            #[cfg(any(feature = "btree", feature = "lsm"))]
+            engine: None,
+            #[cfg(any(feature = "btree", feature = "lsm"))]
+            fs: varve_vfs::RealFs::shared(),
+            durability: Durability::Immediate,
+            retention: Retention::default(),
+            clock: Arc::new(WallClock),
+        }
+    }
+}
+
+impl DbOptions {
+    /// Selects the engine for a new database, and requires it of an existing one.
+    ///
+    /// Without this setting, an existing database opens with its own engine. A new one uses the B+tree, or the
+    /// LSM engine if `lsm` is the only enabled feature.
+    ///
+    /// ```
+    /// use varve_mvcc::{Db, EngineKind, Error};
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// # let path = dir.path();
+    ///
+    /// Db::options().engine(EngineKind::Lsm).open(path)?.close()?;
+    /// let reopened = Db::options().engine(EngineKind::Btree).open(path);
+    /// assert!(matches!(reopened, Err(Error::WrongEngine { .. })));
+    /// # Ok::<(), Error>(())
+    /// ```
+    #[cfg(any(feature = "btree", feature = "lsm"))]
+    pub fn engine(mut self, engine: EngineKind) -> Self {
+        self.engine = Some(engine);
+        self
+    }
+
+    /// Replaces the file system, for example with `varve-vfs`'s simulated disk in a crash test.
+    ///
+    /// ```
+    /// use varve_mvcc::Db;
+    /// use varve_vfs::{CrashRule, SimFs};
+    ///
+    /// let disk = SimFs::new();
+    /// let db = Db::options().file_system(disk.shared()).open("/data")?;
+    /// db.put("color", "red")?;
+    ///
+    /// let after_power_loss = disk.crash_image(CrashRule::LoseUnsynced, 0);
+    /// let db = Db::options().file_system(after_power_loss.shared()).open("/data")?;
+    /// assert_eq!(db.get("color")?, Some("red".into()));
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    #[cfg(any(feature = "btree", feature = "lsm"))]
+    pub fn file_system(mut self, fs: varve_vfs::DynFs) -> Self {
+        self.fs = fs;
+        self
+    }
+
+    /// Sets the default durability of writes.
+    ///
+    /// With [`Durability::Batch`], a write returns at once and its commit to disk starts within 100 ms. A crash
+    /// can lose the most recent transactions, but never part of one.
+    ///
+    /// ```
+    /// use varve_mvcc::{Db, Durability};
+    ///
+    /// let db = Db::options().durability(Durability::Batch).in_memory()?;
+    /// for n in 0..1000_u32 {
+    ///     db.put(n.to_be_bytes(), "")?;
+    /// }
+    /// db.flush()?;
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn durability(mut self, durability: Durability) -> Self {
+        self.durability = durability;
+        self
+    }
+
+    /// Compacts automatically, about once a second, keeping the current revision and `count` earlier ones.
+    ///
+    /// ```
+    /// let db = varve_mvcc::Db::options().retain_revisions(1).in_memory()?;
+    /// for color in ["red", "green", "blue"] {
+    ///     db.put("color", color)?;
+    /// }
+    /// db.run_maintenance()?; // instead of waiting for the background thread
+    /// assert_eq!(db.history("color")?.len(), 2);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn retain_revisions(mut self, count: u64) -> Self {
+        self.retention.revisions = Some(count);
+        self
+    }
+
+    /// Compacts automatically, keeping every revision that was current within the last `period`.
+    ///
+    /// Revisions have no timestamps, so existing history counts as written when the database is opened. A
+    /// process that exits within `period` never compacts. If [`retain_revisions`](Self::retain_revisions) is
+    /// also set, a revision is kept while either setting covers it.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    ///
+    /// let db = varve_mvcc::Db::options().retain_for(Duration::from_secs(3600)).in_memory()?;
+    /// db.put("color", "red")?;
+    /// db.put("color", "blue")?;
+    /// assert_eq!(db.history("color")?.len(), 2); // 1 in an hour
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn retain_for(mut self, period: Duration) -> Self {
+        self.retention.period_ms = Some(ttl::ceil_ms(period));
+        self
+    }
+
+    /// Replaces the clock for TTLs and retention. The default is the system time, in milliseconds since the Unix
+    /// epoch. TTL deadlines are stored, so every clock used with one database must have the same epoch.
+    ///
+    /// ```
+    /// use std::{sync::Arc, time::Duration};
+    /// use varve_mvcc::{Db, ManualClock};
+    ///
+    /// let clock = Arc::new(ManualClock::new());
+    /// let db = Db::options().clock(clock.clone()).in_memory()?;
+    /// db.put_with_ttl("session", "ada", Duration::from_secs(60))?;
+    /// clock.advance_ms(45_000);
+    /// assert_eq!(db.ttl("session")?, Some(Duration::from_secs(15)));
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn clock(mut self, clock: Arc<dyn Clock>) -> Self {
+        self.clock = clock;
+        self
+    }
+}

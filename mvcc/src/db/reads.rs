@@ -1,0 +1,224 @@
+//! The read and watch methods of `Db`.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::bounds::{Interval, KeyBounds};
+use super::handle::Db;
+use super::history::History;
+use super::iter::Iter;
+use super::rows;
+use super::snapshot::Snapshot;
+use super::subscriptions::Subscription;
+use super::watcher::Watcher;
+use crate::error::{Error, Result};
+use crate::pair::Pair;
+use crate::watch::WatchOptions;
+
+/// # Reading and watching
+impl Db {
+    /// Returns the value of a key.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// db.put("color", "red")?;
+    /// assert_eq!(db.get("color")?, Some("red".into()));
+    /// assert_eq!(db.get("shape")?, None);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>> {
+        Ok(self.get_pair(key)?.map(|pair| pair.value))
+    }
+
+    /// Returns the value of a key with its revisions and version.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// let created = db.put("color", "red")?;
+    /// let modified = db.put("color", "blue")?;
+    /// let pair = db.get_pair("color")?.expect("it exists");
+    /// assert_eq!((pair.create_revision, pair.mod_revision, pair.version), (created, modified, 2));
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn get_pair(&self, key: impl AsRef<[u8]>) -> Result<Option<Pair>> {
+        let (key, shared) = (key.as_ref(), self.shared());
+        let store = shared.store()?;
+        let (view, revision) = shared.read(&store);
+        rows::get(&view, key, revision)
+    }
+
+    /// Returns the time until a key expires, or `None` if it does not exist or has no TTL.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// db.put_with_ttl("session", "ada", Duration::from_secs(600))?;
+    /// assert!(db.ttl("session")?.is_some());
+    /// db.put("session", "bob")?;
+    /// assert_eq!(db.ttl("session")?, None);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn ttl(&self, key: impl AsRef<[u8]>) -> Result<Option<Duration>> {
+        let shared = self.shared();
+        let pair = self.get_pair(key)?;
+        let deadline = pair.and_then(|pair| shared.deadlines.of(pair.lease));
+        let left_ms = deadline.map(|deadline| deadline.saturating_sub(shared.clock.now_ms()));
+        Ok(left_ms.map(Duration::from_millis))
+    }
+
+    /// Iterates over a range of keys at the current revision. `..` covers all keys.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// for key in ["a", "b", "c"] {
+    ///     db.put(key, "value")?;
+    /// }
+    /// for pair in db.range("a".."c")?.rev() {
+    ///     let (key, value) = pair?;
+    ///     assert!(key == "b" || key == "a");
+    /// }
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn range(&self, range: impl KeyBounds) -> Result<Iter> {
+        Ok(Iter::new(self.shared().pin()?, Interval::of(&range)))
+    }
+
+    /// Iterates over the keys that start with `prefix`, at the current revision.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// db.put("user/ada", "admin")?;
+    /// db.put("zone/eu", "up")?;
+    /// assert_eq!(db.prefix("user/")?.keys().collect::<Vec<_>>(), ["user/ada"]);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn prefix(&self, prefix: impl AsRef<[u8]>) -> Result<Iter> {
+        let interval = Interval::of_prefix(prefix.as_ref());
+        Ok(Iter::new(self.shared().pin()?, interval))
+    }
+
+    /// Iterates over the puts and deletions of a key that have not been compacted, oldest first.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// db.put("color", "red")?;
+    /// db.delete("color")?;
+    /// let events = db.history("color")?.collect::<Result<Vec<_>, _>>()?;
+    /// assert_eq!(events[0].value(), Some(&"red".into()));
+    /// assert_eq!(events[1].value(), None);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn history(&self, key: impl AsRef<[u8]>) -> Result<History> {
+        Ok(History::new(self.shared().pin()?, key.as_ref()))
+    }
+
+    /// Returns a consistent view of the current revision, for several reads.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// let snapshot = db.snapshot()?;
+    /// db.put("color", "red")?;
+    /// assert_eq!(snapshot.get("color")?, None);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn snapshot(&self) -> Result<Snapshot> {
+        self.shared().pin().map(Snapshot)
+    }
+
+    /// Returns a view of an earlier revision: [`Error::Compacted`] below the [oldest](Self::oldest_revision) one,
+    /// and [`Error::FutureRevision`] above the current one.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// let before = db.put("color", "red")?;
+    /// db.put("color", "blue")?;
+    /// assert_eq!(db.snapshot_at(before)?.get("color")?, Some("red".into()));
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn snapshot_at(&self, revision: i64) -> Result<Snapshot> {
+        let mut pinned = self.shared().pin()?;
+        if revision > pinned.revision {
+            return Err(Error::FutureRevision);
+        }
+        if revision < pinned.view.compact_revision().max(1) {
+            return Err(Error::Compacted);
+        }
+        pinned.revision = revision;
+        Ok(Snapshot(pinned))
+    }
+
+    /// The current revision. A new database is at revision 1.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// assert_eq!(db.revision(), 1);
+    /// db.put("color", "red")?;
+    /// assert_eq!(db.revision(), 2);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn revision(&self) -> i64 {
+        self.shared().visible()
+    }
+
+    /// The oldest readable revision: that of the last compaction, or 1.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// let revision = db.put("color", "red")?;
+    /// db.compact(revision)?;
+    /// assert_eq!(db.oldest_revision()?, revision);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn oldest_revision(&self) -> Result<i64> {
+        self.shared().oldest_revision()
+    }
+
+    /// Watches one key for changes after the current revision.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// let mut watcher = db.watch("color")?;
+    /// db.put("color", "red")?;
+    /// let event = watcher.next().expect("the database is open")?;
+    /// assert_eq!(event.value(), Some(&"red".into()));
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn watch(&self, key: impl AsRef<[u8]>) -> Result<Watcher> {
+        self.watch_with(WatchOptions::key(key.as_ref().to_vec()))
+    }
+
+    /// Watches the keys that start with `prefix` for changes after the current revision.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// let mut watcher = db.watch_prefix("job/")?;
+    /// db.put("job/1", "build")?;
+    /// assert_eq!(watcher.next().expect("the database is open")?.key(), "job/1");
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn watch_prefix(&self, prefix: impl AsRef<[u8]>) -> Result<Watcher> {
+        self.watch_with(WatchOptions::prefix(prefix.as_ref().to_vec()))
+    }
+
+    /// Watches with a start revision, a key range, filters or previous values. Returns [`Error::Compacted`] if
+    /// the start revision has been compacted.
+    ///
+    /// To follow a snapshot without missing a change, start at the revision after it:
+    ///
+    /// ```
+    /// # use varve_mvcc::WatchOptions;
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// let snapshot = db.snapshot()?;
+    /// db.put("config/level", "debug")?;
+    /// let options = WatchOptions::prefix("config/").since(snapshot.revision() + 1);
+    /// let event = db.watch_with(options)?.next().expect("the database is open")?;
+    /// assert_eq!(event.key(), "config/level");
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn watch_with(&self, options: WatchOptions) -> Result<Watcher> {
+        let shared = self.shared();
+        let store = shared.store()?;
+        Subscription::new(&shared.subscriptions, &store, options).map(Watcher)
+    }
+}

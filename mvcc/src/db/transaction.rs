@@ -1,0 +1,290 @@
+//! Serializable transactions that buffer their writes until they commit.
+
+use std::cell::OnceCell;
+use std::fmt;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::bounds::{Interval, KeyBounds};
+use super::iter::Iter;
+use super::merge::TransactionIter;
+use super::rows;
+use super::shared::{PinnedView, Shared, WriteGuard};
+use super::ttl;
+use super::write_set::{Write, WriteSet};
+use crate::error::Result;
+use crate::options::Durability;
+
+/// A read-write transaction. It **rolls back unless it is [committed](Self::commit)**, including on an early return
+/// or a panic, and the database stays usable afterwards.
+///
+/// One transaction runs at a time, so transactions are serializable and never conflict. Other writers and TTL
+/// expiry wait for it, but readers do not. It reads its own writes, and buffers them in memory until the commit.
+/// Only the last write of each key is stored, and all of them share one revision.
+///
+/// A transaction stays on the thread that began it. While it is open, other writes from that thread return
+/// [`Error::TransactionOpen`](crate::Error::TransactionOpen) instead of deadlocking.
+///
+/// Create one with [`Db::begin`](crate::Db::begin) or [`Db::transaction`](crate::Db::transaction).
+#[must_use = "a transaction rolls back unless it is committed"]
+pub struct Transaction<'db> {
+    shared: &'db Shared,
+    writes: WriteSet,
+    has_ttl: bool,
+    durability: Durability,
+    /// The committed state, captured by the first read.
+    base: OnceCell<PinnedView>,
+    lock: WriteGuard<'db>,
+}
+
+impl<'db> Transaction<'db> {
+    pub(super) fn begin(shared: &'db Shared) -> Result<Self> {
+        let lock = shared.lock_writes()?;
+        drop(shared.store()?);
+        Ok(Self {
+            shared,
+            writes: WriteSet::default(),
+            has_ttl: false,
+            durability: shared.durability,
+            base: OnceCell::new(),
+            lock,
+        })
+    }
+
+    fn base(&self) -> Result<&PinnedView> {
+        if let Some(base) = self.base.get() {
+            return Ok(base);
+        }
+        let shared = self.shared;
+        shared.await_pending(&self.lock, &*shared.store()?)?;
+        let base = shared.pin()?;
+        Ok(self.base.get_or_init(|| base))
+    }
+
+    /// Returns the value of a key, including this transaction's writes.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// let mut tx = db.begin()?;
+    /// tx.put("color", "red")?;
+    /// assert_eq!(tx.get("color")?, Some("red".into()));
+    /// assert_eq!(db.get("color")?, None); // not committed
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>> {
+        let key = key.as_ref();
+        if let Some(write) = self.writes.get(key) {
+            return Ok(write.value().cloned());
+        }
+        let base = self.base()?;
+        Ok(rows::get(&base.view, key, base.revision)?.map(|pair| pair.value))
+    }
+
+    /// Iterates over a range of keys, including this transaction's writes.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// db.put("a", "committed")?;
+    /// let mut tx = db.begin()?;
+    /// tx.put("b", "pending")?;
+    /// let pairs = tx.range("a".."z")?.collect::<Result<Vec<_>, _>>()?;
+    /// assert_eq!(pairs, [("a".into(), "committed".into()), ("b".into(), "pending".into())]);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn range(&self, range: impl KeyBounds) -> Result<TransactionIter<'_>> {
+        self.scan(Interval::of(&range))
+    }
+
+    /// Iterates over the keys that start with `prefix`, including this transaction's writes.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// # db.put("job/1", "build")?;
+    /// let mut tx = db.begin()?;
+    /// let first = tx.prefix("job/")?.next().transpose()?;
+    /// if let Some((key, _job)) = first {
+    ///     tx.delete(key)?;
+    /// }
+    /// assert_eq!(tx.prefix("job/")?.count(), 0);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn prefix(&self, prefix: impl AsRef<[u8]>) -> Result<TransactionIter<'_>> {
+        self.scan(Interval::of_prefix(prefix.as_ref()))
+    }
+
+    fn scan(&self, interval: Interval) -> Result<TransactionIter<'_>> {
+        let writes = self.writes.range(&interval);
+        let committed = Iter::new(self.base()?.clone(), interval);
+        Ok(TransactionIter::new(committed, writes))
+    }
+
+    /// Sets the value of a key and removes any TTL. An empty key or a pair of 2 GiB is an error, which leaves
+    /// the transaction unchanged.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// let mut tx = db.begin()?;
+    /// tx.put("count", 7_u64.to_be_bytes())?;
+    /// assert!(tx.put("", "no key").is_err());
+    /// tx.commit()?;
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn put(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
+        let (key, write) = Write::put(key.as_ref(), value.as_ref(), 0)?;
+        self.writes.insert(key, write);
+        Ok(())
+    }
+
+    /// Sets the value of a key that expires `ttl` after the commit. See
+    /// [`Db::put_with_ttl`](crate::Db::put_with_ttl).
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// let mut tx = db.begin()?;
+    /// if tx.get("leader")?.is_none() {
+    ///     tx.put_with_ttl("leader", "ada", Duration::from_secs(600))?;
+    /// }
+    /// tx.commit()?;
+    /// assert!(db.ttl("leader")?.is_some());
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn put_with_ttl(
+        &mut self,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+        ttl: Duration,
+    ) -> Result<()> {
+        let (key, write) = Write::put(key.as_ref(), value.as_ref(), ttl::checked_ms(ttl)?)?;
+        self.writes.insert(key, write);
+        self.has_ttl = true;
+        Ok(())
+    }
+
+    /// Deletes a key. Returns whether it existed.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// db.put("color", "red")?;
+    /// let mut tx = db.begin()?;
+    /// assert!(tx.delete("color")?);
+    /// assert!(!tx.delete("color")?);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn delete(&mut self, key: impl AsRef<[u8]>) -> Result<bool> {
+        let key = key.as_ref();
+        let existed = match self.writes.get(key) {
+            Some(write) => write.value().is_some(),
+            None => {
+                let base = self.base()?;
+                !key.is_empty() && base.view.published.index.get(key, base.revision).is_some()
+            }
+        };
+        if existed {
+            let key = Bytes::copy_from_slice(key);
+            self.writes.insert(key, Write::Delete);
+        }
+        Ok(existed)
+    }
+
+    /// Deletes a range of keys. Returns how many existed.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// db.put("a", "")?;
+    /// let mut tx = db.begin()?;
+    /// tx.put("b", "")?;
+    /// assert_eq!(tx.delete_range("a"..="b")?, 2);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn delete_range(&mut self, range: impl KeyBounds) -> Result<usize> {
+        self.delete_interval(Interval::of(&range))
+    }
+
+    /// Deletes the keys that start with `prefix`. Returns how many existed.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// db.put("config/old", "1")?;
+    /// let mut tx = db.begin()?;
+    /// assert_eq!(tx.delete_prefix("config/")?, 1);
+    /// tx.put("config/new", "2")?;
+    /// tx.commit()?;
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn delete_prefix(&mut self, prefix: impl AsRef<[u8]>) -> Result<usize> {
+        self.delete_interval(Interval::of_prefix(prefix.as_ref()))
+    }
+
+    fn delete_interval(&mut self, interval: Interval) -> Result<usize> {
+        let own = self.writes.range(&interval);
+        let own = own.filter_map(|(key, write)| write.value().map(|_| key.clone()));
+        let committed = Iter::new(self.base()?.clone(), interval).keys();
+        let untouched = committed.filter(|key| self.writes.get(key).is_none());
+        let keys: Vec<Bytes> = untouched.chain(own).collect();
+        let count = keys.len();
+        for key in keys {
+            self.writes.insert(key, Write::Delete);
+        }
+        Ok(count)
+    }
+
+    /// Overrides the database's [default durability](crate::DbOptions::durability) for this transaction.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// let mut tx = db.begin()?;
+    /// tx.set_durability(varve_mvcc::Durability::Batch);
+    /// tx.put("last-seen", "12:00")?;
+    /// tx.commit()?; // does not wait for the disk
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn set_durability(&mut self, durability: Durability) {
+        self.durability = durability;
+    }
+
+    /// Applies all writes atomically and returns the resulting revision, which is the current one if no key
+    /// changed. By default, the writes are on disk before any reader or watcher sees them.
+    ///
+    /// After an I/O error, the writes stay invisible and the database rejects further writes. Reopening it finds
+    /// either all of this transaction or none of it.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// let mut tx = db.begin()?;
+    /// tx.put("from", "90")?;
+    /// tx.put("to", "10")?;
+    /// assert_eq!(tx.commit()?, db.revision());
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn commit(self) -> Result<i64> {
+        // The view would prevent this commit from reusing disk space.
+        drop(self.base);
+        let (shared, writes) = (self.shared, self.writes.into_sorted());
+        let (_, revision) =
+            shared.commit_writes(self.lock, self.durability, writes, self.has_ttl)?;
+        Ok(revision)
+    }
+
+    /// Discards all writes. This is the same as dropping the transaction.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// let mut tx = db.begin()?;
+    /// tx.put("color", "red")?;
+    /// tx.rollback();
+    /// assert_eq!(db.get("color")?, None);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn rollback(self) {}
+}
+
+impl fmt::Debug for Transaction<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Transaction")
+            .field("writes", &self.writes.len())
+            .field("durability", &self.durability)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,101 @@
+//! TTLs with absolute deadlines, stored as ordinary etcd leases.
+//!
+//! A lease record has no field for a deadline, so the lease ID carries it: a fixed tag in the upper 20 bits and
+//! the Unix time in milliseconds in the lower 44. Keys with the same deadline share a lease, and the lessor's
+//! ordered map of IDs doubles as the expiry queue. The record's TTL is rounded up to seconds, for other readers.
+//!
+//! A lease without the tag was granted by etcd or through `Store`. As in etcd, its time restarts on opening.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, SystemTime};
+
+use parking_lot::Mutex;
+
+use crate::clock::Clock;
+use crate::error::{Error, Result};
+use crate::lease::{Lessor, MAX_LEASE_TTL_SECONDS};
+
+const DEADLINE_BITS: u32 = 44;
+/// In the year 2527.
+const MAX_DEADLINE_MS: u64 = (1 << DEADLINE_BITS) - 1;
+const TAG: u64 = 0x7_7E11 << DEADLINE_BITS;
+
+/// Milliseconds since the Unix epoch.
+#[derive(Debug)]
+pub(super) struct WallClock;
+
+impl Clock for WallClock {
+    fn now_ms(&self) -> u64 {
+        let since_epoch = SystemTime::UNIX_EPOCH.elapsed();
+        since_epoch.map_or(0, ceil_ms)
+    }
+}
+
+/// Rounds a duration up to milliseconds.
+pub(super) fn ceil_ms(duration: Duration) -> u64 {
+    u64::try_from(duration.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
+}
+
+/// Validates a TTL and converts it to milliseconds.
+pub(super) fn checked_ms(ttl: Duration) -> Result<u64> {
+    if ttl.is_zero() {
+        return Err(Error::ZeroTtl);
+    }
+    if ttl > Duration::from_secs(MAX_LEASE_TTL_SECONDS.unsigned_abs()) {
+        return Err(Error::LeaseTtlTooLarge);
+    }
+    Ok(ceil_ms(ttl))
+}
+
+/// The ID of the lease that expires at `deadline_ms`.
+pub(super) fn lease_id(deadline_ms: u64) -> i64 {
+    (TAG | deadline_ms.min(MAX_DEADLINE_MS)).cast_signed()
+}
+
+fn tagged_deadline(id: i64) -> Option<u64> {
+    let id = id.cast_unsigned();
+    (id & !MAX_DEADLINE_MS == TAG).then_some(id & MAX_DEADLINE_MS)
+}
+
+/// The deadlines of all leases in a store.
+#[derive(Debug)]
+pub(super) struct Deadlines {
+    /// Deadline by ID, for the leases without a tag. `Db` never grants such a lease.
+    untagged: BTreeMap<i64, u64>,
+    /// The same leases as `(deadline, ID)`, until they are revoked.
+    untagged_queue: Mutex<BTreeSet<(u64, i64)>>,
+}
+
+impl Deadlines {
+    pub(super) fn new(lessor: &Lessor, now_ms: u64) -> Self {
+        let ids = lessor.leases().into_iter();
+        let untagged: BTreeMap<i64, u64> = ids
+            .filter(|id| tagged_deadline(*id).is_none())
+            .filter_map(|id| lessor.time_to_live(id))
+            .map(|lease| {
+                let left_ms = lease.remaining_ttl.unsigned_abs().saturating_mul(1000);
+                (lease.id, now_ms.saturating_add(left_ms))
+            })
+            .collect();
+        let queue = untagged.iter().map(|(id, deadline)| (*deadline, *id));
+        Self {
+            untagged_queue: Mutex::new(queue.collect()),
+            untagged,
+        }
+    }
+
+    pub(super) fn of(&self, id: i64) -> Option<u64> {
+        tagged_deadline(id).or_else(|| self.untagged.get(&id).copied())
+    }
+
+    /// The deadline and ID of the lease that expires first.
+    pub(super) fn first(&self, lessor: &Lessor) -> Option<(u64, i64)> {
+        let mut queue = self.untagged_queue.lock();
+        while queue.first().is_some_and(|(_, id)| !lessor.lookup(*id)) {
+            queue.pop_first();
+        }
+        let tagged = lessor.first_in(lease_id(0)..=lease_id(MAX_DEADLINE_MS));
+        let tagged = tagged.and_then(|id| Some((tagged_deadline(id)?, id)));
+        tagged.into_iter().chain(queue.first().copied()).min()
+    }
+}

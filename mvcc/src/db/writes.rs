@@ -1,0 +1,223 @@
+//! The write methods of `Db`: single operations and transactions.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::bounds::KeyBounds;
+use super::handle::Db;
+use super::transaction::Transaction;
+use super::ttl;
+use super::write_set::Write;
+use crate::error::{Error, Result};
+
+/// # Writing
+///
+/// Each method is one transaction, and is durable on return unless
+/// [configured otherwise](crate::DbOptions::durability).
+impl Db {
+    /// Sets the value of a key and removes any TTL. Returns the new revision.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// db.put("name", "Ada")?;
+    /// let revision = db.put(7_u64.to_be_bytes(), vec![1, 2, 3])?;
+    /// assert_eq!(revision, 3);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<i64> {
+        let write = Write::put(key.as_ref(), value.as_ref(), 0)?;
+        Ok(self.write_one(write, false)?.1)
+    }
+
+    /// Sets the value of a key that expires after `ttl`. Returns the new revision.
+    ///
+    /// A background thread deletes the key at its deadline, or after any open transaction, and watchers see an
+    /// ordinary deletion. The deadline is in system time and survives reopening, which deletes overdue keys.
+    /// Writing the key again replaces or removes its TTL.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// let watcher = db.watch("session")?;
+    /// db.put_with_ttl("session", "ada", Duration::from_millis(10))?;
+    /// let expiry = watcher.skip(1).next().expect("the database is open")?;
+    /// assert_eq!(expiry.value(), None);
+    /// assert_eq!(db.get("session")?, None);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn put_with_ttl(
+        &self,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+        ttl: Duration,
+    ) -> Result<i64> {
+        let write = Write::put(key.as_ref(), value.as_ref(), ttl::checked_ms(ttl)?)?;
+        Ok(self.write_one(write, true)?.1)
+    }
+
+    /// Deletes a key. Returns whether it existed.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// db.put("color", "red")?;
+    /// assert!(db.delete("color")?);
+    /// assert!(!db.delete("color")?);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn delete(&self, key: impl AsRef<[u8]>) -> Result<bool> {
+        let write = (Bytes::copy_from_slice(key.as_ref()), Write::Delete);
+        Ok(self.write_one(write, false)?.0 > 0)
+    }
+
+    fn write_one(&self, write: (Bytes, Write), has_ttl: bool) -> Result<(usize, i64)> {
+        let shared = self.shared();
+        shared.commit_writes(shared.lock_writes()?, shared.durability, [write], has_ttl)
+    }
+
+    /// Deletes a range of keys. Returns how many existed.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// for day in ["03-01", "03-02", "04-01"] {
+    ///     db.put(day, "")?;
+    /// }
+    /// assert_eq!(db.delete_range(.."04-01")?, 2);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn delete_range(&self, range: impl KeyBounds) -> Result<usize> {
+        self.transaction(|tx| tx.delete_range(range))
+    }
+
+    /// Deletes the keys that start with `prefix`, which is all keys if it is empty. Returns how many existed.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// db.put("job/1", "")?;
+    /// db.put("job/2", "")?;
+    /// assert_eq!(db.delete_prefix("job/")?, 2);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn delete_prefix(&self, prefix: impl AsRef<[u8]>) -> Result<usize> {
+        self.transaction(|tx| tx.delete_prefix(prefix))
+    }
+
+    /// Sets a key to `new` if its value is `expected`, and removes any TTL. Returns whether it matched.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// db.put("state", "queued")?;
+    /// assert!(db.compare_and_swap("state", "queued", "running")?);
+    /// assert!(!db.compare_and_swap("state", "queued", "canceled")?);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn compare_and_swap(
+        &self,
+        key: impl AsRef<[u8]>,
+        expected: impl AsRef<[u8]>,
+        new: impl AsRef<[u8]>,
+    ) -> Result<bool> {
+        self.write_if(key.as_ref(), Some(expected.as_ref()), Some(new.as_ref()))
+    }
+
+    /// Deletes a key if its value is `expected`. Returns whether it matched.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// db.put("owner", "ada")?;
+    /// assert!(!db.compare_and_delete("owner", "bob")?);
+    /// assert!(db.compare_and_delete("owner", "ada")?);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn compare_and_delete(
+        &self,
+        key: impl AsRef<[u8]>,
+        expected: impl AsRef<[u8]>,
+    ) -> Result<bool> {
+        self.write_if(key.as_ref(), Some(expected.as_ref()), None)
+    }
+
+    /// Creates a key if it does not exist. Returns whether it was created.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// assert!(db.put_if_absent("owner", "ada")?);
+    /// assert!(!db.put_if_absent("owner", "bob")?);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn put_if_absent(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<bool> {
+        self.write_if(key.as_ref(), None, Some(value.as_ref()))
+    }
+
+    fn write_if(&self, key: &[u8], expected: Option<&[u8]>, new: Option<&[u8]>) -> Result<bool> {
+        let write = match new {
+            Some(value) => Write::put(key, value, 0)?,
+            None => (Bytes::copy_from_slice(key), Write::Delete),
+        };
+        let shared = self.shared();
+        let lock = shared.lock_writes()?;
+        shared.await_pending(&lock, &*shared.store()?)?;
+        if self.get(key)?.as_deref() != expected {
+            return Ok(false);
+        }
+        shared.commit_writes(lock, shared.durability, [write], false)?;
+        Ok(true)
+    }
+
+    /// Begins a transaction, after any other one has ended. It rolls back unless it is committed.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// let mut tx = db.begin()?;
+    /// tx.put("from", "90")?;
+    /// tx.put("to", "10")?;
+    /// tx.commit()?;
+    /// assert_eq!(db.range(..)?.count(), 2);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn begin(&self) -> Result<Transaction<'_>> {
+        Transaction::begin(self.shared())
+    }
+
+    /// Runs `f` once in a transaction. Commits if it returns `Ok`, and rolls back if it returns `Err` or panics.
+    ///
+    /// To return your own error type, use [`try_transaction`](Self::try_transaction).
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// db.put("draft", "text")?;
+    /// db.transaction(|tx| {
+    ///     let text = tx.get("draft")?.unwrap_or_default();
+    ///     tx.delete("draft")?;
+    ///     tx.put("published", text)
+    /// })?;
+    /// assert_eq!(db.get("published")?, Some("text".into()));
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn transaction<T>(&self, f: impl FnOnce(&mut Transaction<'_>) -> Result<T>) -> Result<T> {
+        self.try_transaction(f)
+    }
+
+    /// Like [`transaction`](Self::transaction), with any error type that can hold an [`Error`].
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// let result: Result<(), Box<dyn std::error::Error>> = db.try_transaction(|tx| {
+    ///     tx.put("order/1", "placed")?;
+    ///     tx.get("stock/widget")?.ok_or("out of stock")?;
+    ///     Ok(())
+    /// });
+    /// assert!(result.is_err());
+    /// assert_eq!(db.get("order/1")?, None);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn try_transaction<T, E: From<Error>>(
+        &self,
+        f: impl FnOnce(&mut Transaction<'_>) -> Result<T, E>,
+    ) -> Result<T, E> {
+        let mut tx = self.begin()?;
+        let output = f(&mut tx)?;
+        tx.commit()?;
+        Ok(output)
+    }
+}

@@ -1,0 +1,58 @@
+//! Index lookups for lazy iterators: scans in either direction, and a key's writes by position.
+
+use std::ops::{ControlFlow, Range};
+
+use varve_backend::Direction;
+
+use super::IndexView;
+use super::slot::Slot;
+use super::tree::{Bounds, KeyParts};
+use crate::key_history::Entry;
+use crate::revision::Revision;
+
+impl IndexView {
+    /// Calls `f` with each key in `bounds` that exists at revision `at`, until it breaks.
+    ///
+    /// `f` also receives the key's row and a size estimate: the size of its newest record.
+    pub(crate) fn scan<'t>(
+        &'t self,
+        bounds: Bounds<'_>,
+        at: i64,
+        direction: Direction,
+        mut f: impl FnMut(KeyParts<'t>, Revision, u32) -> ControlFlow<()>,
+    ) {
+        let mut each = |key, slot: &Slot, weight| match slot.get(at) {
+            Some(found) => f(key, found.revision, weight),
+            None => ControlFlow::Continue(()),
+        };
+        match direction {
+            Direction::Forward => self.tree.visit(bounds, &mut each),
+            Direction::Backward => self.tree.visit_reverse(bounds, &mut each),
+        }
+    }
+
+    /// Positions of the writes of `key` up to revision `at` that survive a compaction at `compacted`.
+    ///
+    /// A view's histories are append-only, so positions are stable. A view taken during a compaction can
+    /// still list writes whose rows are already deleted, which is why those are excluded.
+    pub(crate) fn write_positions(&self, key: &[u8], compacted: i64, at: i64) -> Range<usize> {
+        match self.tree.get(key) {
+            None => 0..0,
+            Some((Slot::One(one), _)) => {
+                usize::from(one.entry().dies_as_newest(compacted))..usize::from(one.main() <= at)
+            }
+            Some((Slot::Many(history), _)) => {
+                let history = history.lock();
+                history.dying_at(compacted)..history.up_to(at)
+            }
+        }
+    }
+
+    /// The write of `key` at one of its [`write_positions`](Self::write_positions).
+    pub(crate) fn write_at_position(&self, key: &[u8], position: usize) -> Option<Entry> {
+        Some(match self.tree.get(key)?.0 {
+            Slot::One(one) => one.entry(),
+            Slot::Many(history) => history.lock().entry(position),
+        })
+    }
+}
