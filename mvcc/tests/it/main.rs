@@ -9,6 +9,7 @@ mod closed;
 mod compaction_hashes;
 mod crash;
 mod damage;
+mod db;
 mod embedding;
 mod etcd_model;
 mod golden;

@@ -1,0 +1,169 @@
+//! A power loss or an I/O error at every disk operation, from creating the database to closing it.
+//!
+//! Recovery must find a prefix of the committed transactions that includes every durable one, and no aborted write.
+
+use std::panic::{self, AssertUnwindSafe};
+use std::time::Duration;
+
+use varve_mvcc::{Db, Durability, EngineKind, Error, Result, Transaction};
+use varve_vfs::{CrashRule, Fault};
+
+use super::support::{Fixture, PATH, texts};
+
+const TRANSACTIONS: i64 = 12;
+const TTL: Duration = Duration::from_secs(60);
+
+/// Transaction `n` (from 1) rewrites every key, so the state identifies the last one.
+fn write(tx: &mut Transaction<'_>, n: i64) -> Result<()> {
+    tx.delete_prefix("item/")?;
+    for (key, value) in items(n) {
+        tx.put(key, value)?;
+    }
+    tx.put_with_ttl("session", n.to_string(), TTL)
+}
+
+fn items(n: i64) -> impl Iterator<Item = (String, String)> {
+    (0..3).map(move |i| (format!("item/{n}/{i}"), n.to_string().repeat(700)))
+}
+
+fn expected(n: i64) -> Vec<String> {
+    let pairs = items(n).chain([("session".to_owned(), n.to_string())]);
+    let texts = pairs.map(|(key, value)| format!("{key}={value}"));
+    texts.filter(|_| n > 0).collect()
+}
+
+fn abort(db: &Db, n: i64) {
+    let outcome = panic::catch_unwind(AssertUnwindSafe(|| {
+        db.transaction(|tx| {
+            tx.delete_prefix("")?;
+            tx.put("aborted", "")?;
+            if n % 2 == 0 {
+                panic::resume_unwind(Box::new(()));
+            }
+            Err::<(), _>(Error::EmptyKey)
+        })
+    }));
+    assert!(!matches!(outcome, Ok(Ok(()))));
+}
+
+/// Works until the disk fails. Returns the number of transactions that were reported durable.
+fn work(fixture: &Fixture) -> i64 {
+    let Ok(db) = fixture.options().open(PATH) else {
+        return 0;
+    };
+    let watcher = db.watch_prefix("").unwrap();
+    let (mut committed, mut durable) = (0, 0);
+    for n in 1..=TRANSACTIONS {
+        abort(&db, n);
+        let batched = n % 3 == 0;
+        let result = db.transaction(|tx| {
+            if batched {
+                tx.set_durability(Durability::Batch);
+            }
+            write(tx, n)
+        });
+        if result.is_err() {
+            break;
+        }
+        committed = n;
+        if !batched {
+            durable = n;
+        }
+        if n % 5 == 0 && db.compact(n).is_err() {
+            break;
+        }
+    }
+    // Neither readers nor watchers see a commit that failed.
+    assert_eq!(db.revision(), committed + 1);
+    if !fixture.disk.is_crashed() {
+        assert_eq!(texts(db.range(..).unwrap()), expected(committed));
+    }
+    let closed = db.close();
+    for event in watcher.map_while(Result::ok) {
+        assert!(event.revision() <= committed + 1 && event.key() != "aborted");
+    }
+    if closed.is_ok() { committed } else { durable }
+}
+
+fn verify(crashed: &Fixture, rule: CrashRule, seed: u64, durable: i64) {
+    let fixture = Fixture {
+        disk: crashed.disk.crash_image(rule, seed),
+        ..Fixture::new(crashed.engine)
+    };
+    let what = format!("{rule:?} after operation {seed}");
+    let db = fixture.options().open(PATH).expect(&what);
+    let recovered = db.revision() - 1;
+    assert!(recovered >= durable, "{what}: {recovered} of {durable}");
+    assert_eq!(texts(db.range(..).unwrap()), expected(recovered), "{what}");
+    assert_eq!(db.history("aborted").unwrap().len(), 0, "{what}");
+    assert_eq!(db.ttl("session").unwrap(), (recovered > 0).then_some(TTL));
+
+    db.transaction(|tx| write(tx, 99)).expect(&what);
+    fixture.clock.advance_ms(60_000);
+    db.run_maintenance().expect(&what);
+    assert_eq!(texts(db.range(..).unwrap()), expected(99)[..3], "{what}");
+}
+
+fn fail_each_operation(engine: EngineKind, fault: Fault, rules: &[CrashRule]) {
+    let undisturbed = Fixture::new(engine);
+    assert_eq!(work(&undisturbed), TRANSACTIONS);
+    let operations = undisturbed.disk.op_count();
+    assert!(operations > 30, "only {operations} operations");
+    for operation in 0..operations {
+        let fixture = Fixture::new(engine);
+        fixture.disk.fail_at(operation, fault);
+        let durable = work(&fixture);
+        for rule in rules {
+            verify(&fixture, *rule, operation, durable);
+        }
+    }
+}
+
+#[test]
+fn the_btree_engine_survives_a_crash_at_any_operation() {
+    fail_each_operation(EngineKind::Btree, Fault::Crash, &CrashRule::ALL);
+}
+
+#[test]
+fn the_lsm_engine_survives_a_crash_at_any_operation() {
+    fail_each_operation(EngineKind::Lsm, Fault::Crash, &CrashRule::ALL);
+}
+
+#[test]
+fn the_btree_engine_survives_an_io_error_at_any_operation() {
+    fail_each_operation(EngineKind::Btree, Fault::Eio, &[CrashRule::LoseUnsynced]);
+}
+
+#[test]
+fn the_lsm_engine_survives_an_io_error_at_any_operation() {
+    fail_each_operation(EngineKind::Lsm, Fault::Eio, &[CrashRule::LoseUnsynced]);
+}
+
+#[test]
+fn a_database_is_durable_after_its_first_creation_failed() {
+    for engine in super::support::ENGINES {
+        let undisturbed = Fixture::new(engine);
+        undisturbed
+            .disk
+            .shared()
+            .create_dir_all("/data".as_ref(), 0o700)
+            .unwrap();
+        let db = undisturbed.open();
+        for operation in 0..undisturbed.disk.op_count() {
+            let fixture = Fixture::new(engine);
+            fixture
+                .disk
+                .shared()
+                .create_dir_all("/data".as_ref(), 0o700)
+                .unwrap();
+            fixture.disk.sync_everything();
+            fixture.disk.fail_at(operation, Fault::Enospc);
+            drop(fixture.options().open(PATH));
+            fixture.disk.heal();
+            let db = fixture.open();
+            db.transaction(|tx| write(tx, 1)).unwrap();
+            verify(&fixture, CrashRule::LoseUnsynced, operation, 1);
+        }
+        db.close().unwrap();
+    }
+}

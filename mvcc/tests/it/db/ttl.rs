@@ -1,0 +1,140 @@
+//! Expiry, overwrites and reopening of keys with a TTL.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use varve_backend::MemoryEngine;
+use varve_mvcc::{Db, Durability, ManualClock, Store};
+use varve_vfs::CrashRule;
+
+use super::support::{ENGINES, Fixture, texts};
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+#[test]
+fn the_background_thread_expires_keys_in_deadline_order() {
+    let db = Db::in_memory().unwrap();
+    let watcher = db.watch_prefix("").unwrap();
+    db.put_with_ttl("long", "", 1000 * MINUTE).unwrap();
+    db.transaction(|tx| {
+        tx.put_with_ttl("a", "", Duration::from_millis(30))?;
+        tx.put_with_ttl("b", "", Duration::from_nanos(1))
+    })
+    .unwrap();
+    let events = watcher.map(Result::unwrap).filter(|e| e.value().is_none());
+    let expired: Vec<_> = events.take(2).map(|e| e.key().clone()).collect();
+    assert_eq!(expired, ["b", "a"]);
+    assert_eq!(texts(db.range(..).unwrap()), ["long="]);
+}
+
+#[test]
+fn deadlines_survive_closing_and_crashing() {
+    for engine in ENGINES {
+        for crash in [false, true] {
+            let mut fixture = Fixture::new(engine);
+            let db = fixture.open();
+            db.put_with_ttl("short", "", MINUTE).unwrap();
+            db.put_with_ttl("long", "", 3 * MINUTE).unwrap();
+            if crash {
+                fixture.disk = fixture.disk.crash_image(CrashRule::LoseUnsynced, 0);
+            }
+            drop(db);
+            fixture.clock.advance_ms(120_000);
+
+            let db = fixture.open();
+            assert_eq!(texts(db.range(..).unwrap()), ["long="]);
+            assert_eq!(db.ttl("long").unwrap(), Some(MINUTE));
+            fixture.clock.advance_ms(59_999);
+            db.run_maintenance().unwrap();
+            assert!(db.get("long").unwrap().is_some());
+            fixture.clock.advance_ms(1);
+            db.run_maintenance().unwrap();
+            assert_eq!(db.get("long").unwrap(), None);
+        }
+    }
+}
+
+#[test]
+fn a_later_write_replaces_the_ttl_of_only_that_key() {
+    for engine in ENGINES {
+        let fixture = Fixture::new(engine);
+        let db = fixture.open();
+        for key in [
+            "extended",
+            "kept",
+            "recreated",
+            "rolled-back",
+            "swapped",
+            "untouched",
+        ] {
+            db.put_with_ttl(key, "1", MINUTE).unwrap();
+        }
+        db.put_with_ttl("extended", "2", 2 * MINUTE).unwrap();
+        db.put("kept", "2").unwrap();
+        db.delete("recreated").unwrap();
+        db.put("recreated", "2").unwrap();
+        db.begin().unwrap().put("rolled-back", "2").unwrap();
+        db.compare_and_swap("swapped", "1", "2").unwrap();
+        drop(db);
+
+        fixture.clock.advance_ms(60_000);
+        let left = ["extended=2", "kept=2", "recreated=2", "swapped=2"];
+        assert_eq!(texts(fixture.open().range(..).unwrap()), left);
+    }
+}
+
+#[test]
+fn refreshing_a_key_does_not_accumulate_leases() {
+    let (engine, clock) = (Arc::new(MemoryEngine::new()), Arc::new(ManualClock::new()));
+    let db = Db::options().clock(clock.clone());
+    let db = db.open_engine(engine.clone()).unwrap();
+    for _ in 0..50 {
+        clock.advance_ms(1);
+        db.put_with_ttl("heartbeat", "", MINUTE).unwrap();
+    }
+    drop(db);
+    let store = Store::open_engine(engine).unwrap();
+    let [lease] = store.lessor().leases()[..] else {
+        panic!("expected one lease: {:?}", store.lessor().leases());
+    };
+    let lease = store.lessor().time_to_live(lease).unwrap();
+    assert_eq!(
+        (lease.granted_ttl, lease.keys),
+        (60, vec!["heartbeat".into()])
+    );
+}
+
+#[test]
+fn a_lease_granted_through_the_store_restarts_on_opening() {
+    let (engine, clock) = (Arc::new(MemoryEngine::new()), Arc::new(ManualClock::new()));
+    let store = Store::open_engine(engine.clone()).unwrap();
+    let mut txn = store.write();
+    txn.lease_grant(7, 60).unwrap();
+    txn.put("session".into(), "".into(), 7).unwrap();
+    txn.end();
+    drop(store);
+
+    clock.advance_ms(1_000_000);
+    let db = Db::options()
+        .clock(clock.clone())
+        .open_engine(engine)
+        .unwrap();
+    assert_eq!(db.ttl("session").unwrap(), Some(MINUTE));
+    clock.advance_ms(60_000);
+    db.run_maintenance().unwrap();
+    assert_eq!(db.get("session").unwrap(), None);
+}
+
+#[test]
+fn opening_expires_more_leases_than_fit_in_one_commit() {
+    let fixture = Fixture::new(ENGINES[0]);
+    let options = fixture.options().durability(Durability::Batch);
+    let db = options.open(super::support::PATH).unwrap();
+    for n in 1..=2500_u64 {
+        db.put_with_ttl(n.to_be_bytes(), "", Duration::from_millis(n))
+            .unwrap();
+    }
+    drop(db);
+    fixture.clock.advance_ms(2499);
+    assert_eq!(fixture.open().range(..).unwrap().count(), 1);
+}
