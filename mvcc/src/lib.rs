@@ -127,3 +127,8 @@ pub use write::WriteTxn;
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;
+
+// So do those of the guide's page on embedding.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/src/embedding.md")]
+struct Guide;

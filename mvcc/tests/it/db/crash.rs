@@ -11,7 +11,7 @@ use varve_vfs::{CrashRule, Fault};
 use super::support::{Fixture, PATH, texts};
 
 const TRANSACTIONS: i64 = 12;
-const TTL: Duration = Duration::from_secs(60);
+const TTL: Duration = Duration::from_mins(1);
 
 /// Transaction `n` (from 1) rewrites every key, so the state identifies the last one.
 fn write(tx: &mut Transaction<'_>, n: i64) -> Result<()> {

@@ -97,7 +97,7 @@ fn dropping_the_last_clone_commits_and_stops_the_threads() {
         .clock(clock.clone())
         .open_engine(engine.clone())
         .unwrap();
-    db.put_with_ttl("a", "1", Duration::from_secs(600)).unwrap();
+    db.put_with_ttl("a", "1", Duration::from_mins(10)).unwrap();
     let _watcher = db.watch("a").unwrap();
     drop(db);
     // The store's threads own the engine, and the maintenance thread owns the clock.

@@ -289,6 +289,7 @@ fn single_operation(db: &Db, rng: &mut Rng, draft: &mut Draft) {
 }
 
 /// Returns the number of rolled-back transactions that had written something.
+#[expect(clippy::print_stdout, reason = "identifies the failing seed")]
 fn run(engine: EngineKind, seed: u64) -> usize {
     println!("{engine}, seed {seed}");
     let rng = &mut Rng::with_seed(seed);

@@ -37,7 +37,7 @@ fn oldest_by_minute(options: varve_mvcc::DbOptions) -> Vec<i64> {
 
 #[test]
 fn a_revision_is_kept_while_any_setting_covers_it() {
-    let by_age = || Db::options().retain_for(Duration::from_secs(120));
+    let by_age = || Db::options().retain_for(Duration::from_mins(2));
     assert_eq!(oldest_by_minute(Db::options()), [1; 6]);
     assert_eq!(oldest_by_minute(by_age()), [1, 1, 2, 3, 4, 5]);
     assert_eq!(

@@ -9,7 +9,7 @@ use varve_vfs::CrashRule;
 
 use super::support::{ENGINES, Fixture, texts};
 
-const MINUTE: Duration = Duration::from_secs(60);
+const MINUTE: Duration = Duration::from_mins(1);
 
 #[test]
 fn the_background_thread_expires_keys_in_deadline_order() {
