@@ -68,6 +68,7 @@ mod reader;
 mod records;
 mod repair;
 mod replay;
+mod salvage;
 mod scan;
 mod wal;
 
@@ -81,6 +82,7 @@ pub use read_only::ReadOnly;
 pub use reader::Reader;
 pub use records::{Record, Records};
 pub use replay::Replay;
+pub use salvage::{Gap, SegmentSalvage};
 pub use wal::Wal;
 
 // The examples of the README compile and run with the documentation tests.

@@ -2,7 +2,7 @@
 use std::path::Path;
 
 use varve_proto::walpb::Snapshot;
-use varve_vfs::DynFs;
+use varve_vfs::{DynFs, OpenOptions};
 
 use crate::dir::{self, Segment};
 use crate::error::{Error, Result};
@@ -36,6 +36,22 @@ impl ReadOnly {
             dir: dir.to_path_buf(),
             start: Snapshot::default(),
             segments,
+        })
+    }
+
+    /// Opens one segment file. A name that is not a segment name is reported as the first segment's.
+    pub(crate) fn open_segment(fs: &DynFs, path: &Path) -> Result<Self> {
+        let file = fs.open(path, OpenOptions::read_only());
+        let name = path.file_name().and_then(|name| name.to_str());
+        let name = name.and_then(SegmentName::parse);
+        Ok(Self {
+            dir: varve_vfs::parent_dir(path),
+            start: Snapshot::default(),
+            segments: vec![Segment {
+                name: name.unwrap_or(SegmentName::FIRST),
+                path: path.into(),
+                file: file.map_err(Error::io("open", path))?.into(),
+            }],
         })
     }
 

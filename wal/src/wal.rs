@@ -107,6 +107,12 @@ impl Wal {
         ReadOnly::open_all(fs, dir)
     }
 
+    /// Opens a single segment file, under any name, for reading only. The segment's first record
+    /// seeds the checksum, so the segments before it are not needed.
+    pub fn open_segment_read_only(fs: &DynFs, path: &Path) -> Result<ReadOnly> {
+        ReadOnly::open_segment(fs, path)
+    }
+
     /// The recorded snapshots a start may use, oldest first: those whose index does not exceed the
     /// last recorded commit. A torn tail is tolerated.
     /// Other damage is an error that names file and offset.

@@ -11,6 +11,7 @@ mod life;
 mod long;
 mod misuse;
 mod real;
+mod salvage;
 mod segments;
 mod support;
 mod vanishing;
