@@ -55,6 +55,7 @@ mod out;
 mod page;
 mod persisted;
 mod readers;
+mod salvage;
 mod scan;
 mod search;
 mod slice;
@@ -68,6 +69,7 @@ pub use check::CheckReport;
 pub use dump::{LeafValue, PageContent, PageDump, PageInfo, PageKind, TreePage};
 pub use engine::BtreeEngine;
 pub use options::{BtreeOptions, FreelistType};
+pub use salvage::BtreeSalvage;
 pub use snapshot::Element;
 pub use view::BtreeSnapshot;
 

@@ -10,7 +10,7 @@ use std::path::Path;
 use libfuzzer_sys::fuzz_target;
 use varve_backend::bbolt::{META_LEN, Meta, NO_FREELIST};
 use varve_backend::{Batch, Bucket, Direction, Engine, KeyRange};
-use varve_backend_btree::{BtreeEngine, BtreeOptions};
+use varve_backend_btree::{BtreeEngine, BtreeOptions, BtreeSalvage};
 use varve_vfs::{DynFs, OpenOptions, SimFs};
 
 const PAGE: usize = 512;
@@ -46,6 +46,29 @@ fn file(data: &[u8]) -> Vec<u8> {
     bytes
 }
 
+/// Within a bucket, the salvage reader returns keys in strictly ascending order.
+fn salvage(fs: &DynFs, path: &Path) {
+    let Ok(mut db) = BtreeSalvage::open(fs, path) else {
+        return;
+    };
+    let proceed = Ok::<(), std::convert::Infallible>(());
+    let mut roots: Vec<u64> = db.metas().iter().map(|meta| meta.root).collect();
+    roots.extend(db.scan_roots());
+    for root in roots {
+        for name in db.buckets(root).into_iter().flatten() {
+            let mut last = Vec::new();
+            let Ok(()) = db.read_bucket(root, &name, &mut |pair| {
+                if let Ok((key, _)) = pair {
+                    assert!(key[..] > last[..], "keys out of order");
+                    last = key.to_vec();
+                }
+                proceed
+            });
+        }
+    }
+    let Ok(()) = db.read_unreferenced(&mut |_, _| proceed);
+}
+
 fuzz_target!(|data: &[u8]| {
     let fs: DynFs = SimFs::new().shared();
     let path = Path::new("/db");
@@ -54,6 +77,7 @@ fuzz_target!(|data: &[u8]| {
         .expect("a fresh disk");
     db.write_all_at(&file(data), 0).expect("a fresh disk");
     drop(db);
+    salvage(&fs, path);
     let options = BtreeOptions {
         initial_map_bytes: 0,
         ..BtreeOptions::default()

@@ -15,6 +15,7 @@ mod dump;
 mod golden;
 mod model;
 mod readers;
+mod salvage;
 mod shape;
 mod sidecar;
 mod soak;
