@@ -51,12 +51,14 @@ mod keeper;
 mod log;
 mod manifest;
 mod options;
+mod salvage;
 mod seeded;
 mod store;
 mod version;
 
 pub use engine::{CheckReport, LsmEngine, SegmentInfo};
 pub use options::LsmOptions;
+pub use salvage::{LsmSalvage, StoredPair};
 pub use seeded::Seeded;
 #[cfg(feature = "seeded-bugs")]
 pub use seeded::SeededBug;

@@ -16,7 +16,7 @@ use crate::format::wire::{Reader, put_u32, put_u64};
 mod tests;
 
 /// What this version of the format is called.
-const FORMAT: u32 = 1;
+pub(crate) const FORMAT: u32 = 1;
 
 /// Bytes looked at together behind the end.
 const WINDOW: usize = 1 << 20;
@@ -54,7 +54,16 @@ pub(crate) struct Record<'a> {
     bytes: Buf<'a>,
 }
 
-impl Record<'_> {
+impl<'a> Record<'a> {
+    /// A block whose checksum the caller has verified. `bytes` includes the header.
+    pub(crate) const fn new(header: Header, offset: u64, bytes: Buf<'a>) -> Self {
+        Self {
+            header,
+            offset,
+            bytes,
+        }
+    }
+
     pub(crate) fn body(&self) -> &[u8] {
         self.bytes.get(HEADER_LEN..).unwrap_or_default()
     }

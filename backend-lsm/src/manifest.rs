@@ -234,7 +234,7 @@ impl Loaded {
         Ok(Some(loaded))
     }
 
-    fn take(&mut self, record: &Record<'_>) -> Option<()> {
+    pub(crate) fn take(&mut self, record: &Record<'_>) -> Option<()> {
         let header = &record.header;
         match header.kind {
             Kind::State => self.state = State::decode(record.body())?,

@@ -10,7 +10,7 @@ use std::sync::OnceLock;
 
 use crc32fast::Hasher;
 use varve_backend::{Batch, Bucket, Direction, Engine, KeyRange};
-use varve_backend_lsm::{LsmEngine, LsmOptions};
+use varve_backend_lsm::{LsmEngine, LsmOptions, LsmSalvage};
 use varve_vfs::{Fs, OpenOptions, SimFs};
 
 const DB: &str = "/db";
@@ -146,6 +146,18 @@ fn read_all(db: &LsmEngine) {
     }
 }
 
+fn salvage(fs: &SimFs) {
+    let Ok(db) = LsmSalvage::open(&fs.shared(), DB.as_ref()) else {
+        return;
+    };
+    let proceed = Ok::<(), std::convert::Infallible>(());
+    for (id, _) in db.buckets() {
+        let Ok(()) = db.read_bucket(id, &mut |_| proceed);
+    }
+    let Ok(()) = db.read_unreferenced(&mut |_, _| proceed);
+    let Ok(()) = db.scan(&mut |_| proceed);
+}
+
 /// Everything one can do with a store; with one to three bytes behind the last edit only a part of it, so that more
 /// inputs get their turn. Returns whether it opened.
 pub(crate) fn try_store(input: &[u8]) -> bool {
@@ -156,6 +168,7 @@ pub(crate) fn try_store(input: &[u8]) -> bool {
         let file = file.expect("a fresh disk");
         file.write_all_at(&bytes, 0).expect("a fresh disk");
     }
+    salvage(&fs);
     let Ok(db) = LsmEngine::open(fs.shared(), DB, options()) else {
         return false;
     };

@@ -14,5 +14,6 @@ mod defaults;
 mod golden;
 mod model;
 mod mutations;
+mod salvage;
 #[cfg(feature = "seeded-bugs")]
 mod seeded;
