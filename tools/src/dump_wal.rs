@@ -3,7 +3,7 @@
 //! Read-only: nothing is locked, written or renamed, so a live member's directory may be looked at. The
 //! default listing and `--raw` print what `etcd-dump-logs` of 3.6 prints; `--json`, `--stat`, `--verify` and
 //! the filters are ours. Where the log is damaged, everything before the damage is shown, then where and
-//! why it stops.
+//! why it stops. `--skip-corrupt` continues instead, and reports each gap.
 //!
 //! The log is read by `varve-wal`; this module chooses, decodes and prints.
 use anyhow::Result;
@@ -24,11 +24,14 @@ mod start;
 mod stat;
 mod steady;
 mod text;
+mod tolerant;
 mod tree;
+mod unapplied;
 mod verify;
 
 pub use args::Cli;
 pub(crate) use json::{bytes_value, hex};
+pub(crate) use unapplied::Unapplied;
 
 use crate::console::Console;
 use args::Mode;

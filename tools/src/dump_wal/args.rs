@@ -15,6 +15,8 @@ Examples:
   etcd-dump-wal --stat /var/lib/etcd                    # usage by request type
   etcd-dump-wal --verify --wal-dir /backup/member/wal   # check for corruption
   etcd-dump-wal --raw /var/lib/etcd                     # all records
+  etcd-dump-wal 0000000000000003-00000000000186a1.wal   # one segment
+  etcd-dump-wal --skip-corrupt /var/lib/etcd            # continue past corrupt records
 
 Files are not modified or locked, so the member may be running.
 Exit codes: 0 success, 1 corrupt or unreadable data, 2 usage error.";
@@ -23,7 +25,7 @@ Exit codes: 0 success, 1 corrupt or unreadable data, 2 usage error.";
 #[derive(Debug, Parser)]
 #[command(name = "etcd-dump-wal", version, after_help = EXAMPLES)]
 pub struct Cli {
-    /// Data directory of the member (required unless --wal-dir is set)
+    /// Data directory of the member, or a single .wal file (required unless --wal-dir is set)
     #[arg(value_name = "DATA_DIR", required_unless_present = "wal_dir")]
     pub(super) data_dir: Option<PathBuf>,
 
@@ -76,6 +78,10 @@ pub struct Cli {
     #[arg(long, conflicts_with_all = ["start_snap", "stream_decoder", "entry_type", "request_type", "key_prefix"])]
     raw: bool,
 
+    /// Continue past corrupt records and missing segments, and report each gap
+    #[arg(long, conflicts_with_all = ["stat", "verify"])]
+    pub(super) skip_corrupt: bool,
+
     /// Print one JSON object per line
     #[arg(long)]
     pub(super) json: bool,
@@ -111,6 +117,14 @@ impl Cli {
     pub(super) fn wal_dir(&self) -> PathBuf {
         let below = || self.data_dir.clone().unwrap_or_default().join("member/wal");
         self.wal_dir.clone().unwrap_or_else(below)
+    }
+
+    /// The path that was given in place of a directory, if it is a file.
+    pub(super) fn segment(&self) -> Option<&PathBuf> {
+        let given = self.wal_dir.as_ref().or(self.data_dir.as_ref());
+        given.filter(|path| {
+            path.is_file() || (path.extension() == Some("wal".as_ref()) && !path.exists())
+        })
     }
 
     pub(super) fn mode(&self) -> Mode {

@@ -22,7 +22,7 @@ use crate::console::Console;
 pub(super) fn run(cli: &Cli, place: &Place, console: &mut Console<'_>) -> Result<bool> {
     let filter = Filter::of(cli)?;
     let start = Start::choose(cli, place)?;
-    let log = Log::read(place, start.after(), console)?;
+    let log = Log::read(cli, place, start.after(), console)?;
     writeln!(console.out, "{}", head(&start, &log.metadata, &log.state))?;
     for placed in log.below(cli.end_index) {
         let request = Request::of(&placed.entry);
@@ -30,7 +30,7 @@ pub(super) fn run(cli: &Cli, place: &Place, console: &mut Console<'_>) -> Result
             writeln!(console.out, "{}", entry(placed, &request))?;
         }
     }
-    log.report_stop(console)
+    log.report_stop(true, console)
 }
 
 /// The first line: whose log this is.

@@ -18,7 +18,7 @@ use crate::go_text::{excerpt, go_quoted, go_time, printable};
 pub(super) fn run(cli: &Cli, place: &Place, console: &mut Console<'_>) -> Result<bool> {
     let filter = Filter::of(cli)?;
     let start = Start::choose(cli, place)?;
-    let log = Log::read(place, start.after(), console)?;
+    let log = Log::read(cli, place, start.after(), console)?;
     let shown: Vec<_> = log.below(cli.end_index).collect();
     print_head(&start, &log, console)?;
     writeln!(console.out, "WAL entries: {}", shown.len())?;
@@ -63,7 +63,7 @@ pub(super) fn run(cli: &Cli, place: &Place, console: &mut Console<'_>) -> Result
         "\nEntry types ({}) count is : {count}",
         cli.entry_type
     )?;
-    log.report_stop(console)
+    log.report_stop(false, console)
 }
 
 fn print_head(start: &Start, log: &Log, console: &mut Console<'_>) -> Result<()> {

@@ -10,7 +10,9 @@ use varve_proto::walpb::Snapshot;
 use varve_wal::{Record, RecordKind};
 
 use super::Place;
+use super::args::Cli;
 use super::steady::{Steady, Stop};
+use super::tolerant::{self, Gap, Item};
 use crate::console::Console;
 
 /// An entry and where its record stands.
@@ -31,6 +33,8 @@ pub(super) struct Log {
     pub(super) overridden: u64,
     /// Why reading ended before the end.
     pub(super) stop: Option<Stop>,
+    /// What `--skip-corrupt` skipped.
+    gaps: Vec<Gap>,
 }
 
 /// Why records cannot be put together; the record's place is added by who knows it.
@@ -46,6 +50,8 @@ pub(super) struct Run {
     base: Option<u64>,
     /// The newest snapshot recorded so far.
     pub(super) snapshot: u64,
+    /// Whether earlier segments are not read, so that entries may replace ones that were never seen.
+    is_excerpt: bool,
 }
 
 impl Run {
@@ -57,9 +63,21 @@ impl Run {
         }
     }
 
+    /// Begins at the first entry that is read from `place`.
+    pub(super) fn of(place: &Place) -> Self {
+        Self {
+            is_excerpt: place.segment.is_some(),
+            ..Self::default()
+        }
+    }
+
     /// How many of `count` entries stay when one of `index` comes: it takes the place of those from its
     /// own index on.
     pub(super) fn place(&mut self, index: u64, count: usize) -> Result<usize, Flaw> {
+        if self.is_excerpt && self.base.is_some_and(|base| index <= base) {
+            (self.from, self.base) = (0, Some(index.saturating_sub(1)));
+            return Ok(0);
+        }
         let base = *self.base.get_or_insert(index.saturating_sub(1));
         let Some(keep) = index.checked_sub(base).and_then(|n| n.checked_sub(1)) else {
             return Err(format!("entry {index} precedes the start index {base}"));
@@ -78,9 +96,20 @@ impl Run {
 
 impl Log {
     /// Reads the entries above `after`, in what is left of the log when its beginning was purged.
-    pub(super) fn read(place: &Place, after: u64, console: &Console<'_>) -> Result<Self> {
+    pub(super) fn read(
+        cli: &Cli,
+        place: &Place,
+        after: u64,
+        console: &Console<'_>,
+    ) -> Result<Self> {
+        if cli.skip_corrupt {
+            return Self::read_tolerantly(place, after);
+        }
         let records = Steady::new(place, console, || place.open_after(after))?;
-        let mut run = Run::after(after);
+        let mut run = match place.segment {
+            Some(_) => Run::of(place),
+            None => Run::after(after),
+        };
         let mut log = Self::default();
         for record in records {
             let outcome = record.and_then(|record| {
@@ -92,6 +121,36 @@ impl Log {
                 break;
             }
         }
+        Ok(log)
+    }
+
+    fn read_tolerantly(place: &Place, after: u64) -> Result<Self> {
+        let mut log = Self::default();
+        tolerant::read(place, &mut |item| {
+            match item {
+                Item::Gap(gap) => log.gaps.push(gap),
+                Item::Record(record) if record.kind == RecordKind::Entry => {
+                    let entry = Entry::decode(record.data)?;
+                    let keep = log
+                        .entries
+                        .partition_point(|placed| placed.entry.index < entry.index);
+                    log.entries.truncate(keep);
+                    if entry.index > after {
+                        log.entries.push(Placed {
+                            entry,
+                            segment: record.segment,
+                            offset: record.offset,
+                        });
+                    }
+                }
+                Item::Record(record) => {
+                    if let Err(flaw) = log.add(&record, after, &mut Run::default()) {
+                        log.stop = Some(Stop::at(&record, &flaw));
+                    }
+                }
+            }
+            Ok(())
+        })?;
         Ok(log)
     }
 
@@ -129,6 +188,7 @@ impl Log {
             self.entries.clear();
             *run = Run {
                 snapshot: run.snapshot,
+                is_excerpt: run.is_excerpt,
                 ..Run::after(after)
             };
             return Ok(());
@@ -152,10 +212,14 @@ impl Log {
             .filter(move |placed| placed.entry.index < end)
     }
 
-    /// Says where and why reading ended; false for damage.
-    pub(super) fn report_stop(&self, console: &mut Console<'_>) -> Result<bool> {
+    /// Reports the gaps, and where and why reading ended; false for damage.
+    pub(super) fn report_stop(&self, json: bool, console: &mut Console<'_>) -> Result<bool> {
+        let mut is_intact = true;
+        for gap in &self.gaps {
+            is_intact &= gap.report(json, console)?;
+        }
         match &self.stop {
-            None => Ok(true),
+            None => Ok(is_intact),
             Some(stop) => stop.report(console),
         }
     }

@@ -1,7 +1,8 @@
 //! Where the parts of a member's data are, and which segments of its log make one log.
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use varve_proto::walpb::Snapshot;
 use varve_vfs::DynFs;
 use varve_wal::{ReadOnly, SegmentName, Wal};
@@ -22,6 +23,8 @@ pub(super) struct Place {
     /// Shows the segments up to what is missing.
     pub(super) fs: DynFs,
     pub(super) wal: PathBuf,
+    /// The only segment to read, if a file was given instead of a directory.
+    pub(super) segment: Option<PathBuf>,
     /// Unknown when only the log's directory was given.
     pub(super) snap: Option<PathBuf>,
     /// Why the log cannot go on after the last segment shown.
@@ -38,10 +41,19 @@ impl Place {
         let mut place = Self {
             fs: LookFs::shared(),
             wal: cli.wal_dir(),
+            segment: cli.segment().cloned(),
             snap: cli.data_dir.as_ref().map(|dir| dir.join("member/snap")),
             missing: None,
             notes: Vec::new(),
         };
+        if let Some(segment) = &place.segment {
+            check_is_segment(segment)?;
+            ensure!(
+                cli.start_snap.is_none(),
+                "--start-snap requires a data directory; use --start-index with a single segment"
+            );
+            return Ok(place);
+        }
         let mut listed = place.list()?;
         for _ in 1..ATTEMPTS {
             if gaps(&listed.segments).next().is_none() {
@@ -107,12 +119,18 @@ impl Place {
 
     /// The snapshots a start may use, oldest first; none when the log is damaged.
     pub(super) fn known_snapshots(&self) -> Option<Vec<Snapshot>> {
+        if self.segment.is_some() {
+            return None;
+        }
         // What is being written may look damaged.
         (0..ATTEMPTS).find_map(|_| Wal::valid_snapshot_entries(&self.fs, &self.wal).ok())
     }
 
     /// Opens what is needed for the entries above `after`, or all there is when that was purged.
     pub(super) fn open_after(&self, after: u64) -> varve_wal::Result<ReadOnly> {
+        if self.segment.is_some() {
+            return self.open_all();
+        }
         let start = Snapshot {
             index: after,
             term: 0,
@@ -126,8 +144,24 @@ impl Place {
 
     /// Opens all that is left of the log.
     pub(super) fn open_all(&self) -> varve_wal::Result<ReadOnly> {
-        Wal::open_all_read_only(&self.fs, &self.wal)
+        match &self.segment {
+            Some(segment) => Wal::open_segment_read_only(&self.fs, segment),
+            None => Wal::open_all_read_only(&self.fs, &self.wal),
+        }
     }
+}
+
+/// Accepts a file that is named like a segment or starts with a CRC record.
+fn check_is_segment(path: &Path) -> Result<()> {
+    let mut start = Vec::new();
+    let read = std::fs::File::open(path).and_then(|file| file.take(11).read_to_end(&mut start));
+    read.with_context(|| format!("failed to read {}", path.display()))?;
+    ensure!(
+        file_name(path).contains(EXTENSION) || start.get(8..) == Some(b"\x08\x04\x10"),
+        "failed to read {}: not a WAL segment; expected a .wal file or a data directory",
+        path.display()
+    );
+    Ok(())
 }
 
 /// The names in a log's directory.

@@ -12,25 +12,23 @@ use super::json::bytes_value;
 use super::schema::requests::METADATA;
 use super::steady::{Steady, Stop};
 use super::text::compact;
+use super::tolerant::{self, Item};
 use super::tree::Tree;
 use super::{Place, file_name};
 use crate::console::Console;
 use crate::go_text::octal_quoted;
 
 pub(super) fn run(cli: &Cli, place: &Place, console: &mut Console<'_>) -> Result<bool> {
-    let from = cli.start_index.unwrap_or_default();
-    let end = cli.end_index.unwrap_or(u64::MAX);
+    if cli.skip_corrupt {
+        return run_tolerantly(cli, place, console);
+    }
     for record in Steady::new(place, console, || place.open_all())? {
         let decoded = record.and_then(|record| match Content::of(&record) {
             Ok(content) => Ok((record, content)),
             Err(e) => Err(Stop::at(&record, &e.to_string())),
         });
         match decoded {
-            Ok((_, content)) if content.place().is_some_and(|at| at < from || at >= end) => {}
-            Ok((record, content)) if cli.json => {
-                writeln!(console.out, "{}", content.json(&record))?;
-            }
-            Ok((record, content)) => writeln!(console.out, "{}", content.text(&record))?,
+            Ok((record, content)) => print(cli, &record, &content, console)?,
             Err(stop) => {
                 if !cli.json && matches!(stop, Stop::Torn(_)) {
                     let text = "ErrUnexpectedEOF: The last record might be corrupted, error: unexpected EOF.";
@@ -44,6 +42,32 @@ pub(super) fn run(cli: &Cli, place: &Place, console: &mut Console<'_>) -> Result
         writeln!(console.out, "EOF: All entries were processed.")?;
     }
     Ok(true)
+}
+
+fn run_tolerantly(cli: &Cli, place: &Place, console: &mut Console<'_>) -> Result<bool> {
+    let mut is_intact = true;
+    tolerant::read(place, &mut |item| {
+        match item {
+            Item::Record(record) => print(cli, &record, &Content::of(&record)?, console)?,
+            Item::Gap(gap) => is_intact &= gap.report(cli.json, console)?,
+        }
+        Ok(())
+    })?;
+    if is_intact && !cli.json {
+        writeln!(console.out, "EOF: All entries were processed.")?;
+    }
+    Ok(is_intact)
+}
+
+/// Prints a record if it is within the selected indexes.
+fn print(cli: &Cli, record: &Record, content: &Content, console: &mut Console<'_>) -> Result<()> {
+    let selected = cli.start_index.unwrap_or_default()..cli.end_index.unwrap_or(u64::MAX);
+    match content.place() {
+        Some(index) if !selected.contains(&index) => {}
+        _ if cli.json => writeln!(console.out, "{}", content.json(record))?,
+        _ => writeln!(console.out, "{}", content.text(record))?,
+    }
+    Ok(())
 }
 
 /// A record's data, decoded.

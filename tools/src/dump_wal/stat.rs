@@ -68,7 +68,10 @@ pub(super) fn run(cli: &Cli, place: &Place, console: &mut Console<'_>) -> Result
     };
     let end = cli.end_index.unwrap_or(u64::MAX);
     let indexes = start.after()..end;
-    let mut statistics = Statistics::default();
+    let mut statistics = Statistics {
+        run: Run::of(place),
+        ..Statistics::default()
+    };
     let mut records = Steady::new(place, console, || place.open_all())?;
     let mut stop = None;
     for record in records.by_ref() {

@@ -34,6 +34,8 @@ struct Checker {
     end_offset: u64,
     /// Index of the newest entry record, overridden or not; none before the first.
     newest: Option<u64>,
+    /// Whether a single file is checked. It may be renamed, and may refer to entries before it.
+    is_excerpt: bool,
 }
 
 /// What one reading found.
@@ -92,6 +94,7 @@ pub(super) fn run(cli: &Cli, place: &Place, console: &mut Console<'_>) -> Result
 fn inspect(place: &Place, console: &Console<'_>) -> Result<Verdict> {
     let mut records = Steady::new(place, console, || place.open_all())?;
     let mut verdict = Verdict::default();
+    verdict.checker.is_excerpt = place.segment.is_some();
     for record in records.by_ref() {
         let outcome = record.and_then(|record| {
             let added = verdict.checker.add(&record);
@@ -118,7 +121,9 @@ impl Checker {
     fn add(&mut self, record: &Record) -> Result<(), String> {
         let new_segment = self.segment.as_ref() != Some(&record.segment);
         if new_segment {
-            self.segment_name(&record.segment)?;
+            if !self.is_excerpt {
+                self.segment_name(&record.segment)?;
+            }
             self.segment = Some(Arc::clone(&record.segment));
         }
         self.end_offset = record.offset + record.frame_bytes;
@@ -171,7 +176,10 @@ impl Checker {
         let (index, term) = (entry.index, entry.term);
         self.newest = Some(index);
         let follows_snapshot = self.snapshot.index > 0 && index == self.snapshot.index + 1;
-        if self.terms.is_empty() || (index > self.last() + 1 && follows_snapshot) {
+        if self.terms.is_empty()
+            || (self.is_excerpt && index < self.first)
+            || (index > self.last() + 1 && follows_snapshot)
+        {
             self.first = index;
             self.terms.clear();
         }
@@ -212,7 +220,7 @@ impl Checker {
 
     fn at_end(&self) -> Result<(), String> {
         let covered = self.last().max(self.snapshot.index);
-        if self.state.commit > covered {
+        if self.state.commit > covered && !(self.is_excerpt && self.terms.is_empty()) {
             let commit = self.state.commit;
             let segment = self.segment.as_deref().unwrap_or(Path::new(""));
             return Err(format!(
