@@ -14,25 +14,31 @@ mod args;
 mod buckets;
 mod check;
 mod decode;
+mod diff;
 mod file;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
+mod get;
 mod hash;
+mod keyspace;
 mod pages;
+pub(crate) mod recover;
 mod rows;
 mod scan;
+mod size;
 mod store;
 mod summary;
 
 pub use args::Cli;
 pub(crate) use file::DbFile;
 pub(crate) use hash::hash_kv;
+pub(crate) use keyspace::Latest;
 pub(crate) use store::newest_store;
 pub(crate) use summary::Summary;
 
 use args::Command;
 
-/// Does what the command line asks; false when the file is damaged.
+/// Does what the command line asks; false when the file is damaged, or `diff` finds a difference.
 ///
 /// Errors: the command line makes no sense, the system refuses to read, or a running member changes the
 /// file faster than it can be read.
@@ -46,6 +52,12 @@ pub fn run(cli: &Cli, console: &mut Console<'_>) -> Result<bool> {
             path,
             start_revision,
         } => scan::run(&open(path)?, *start_revision, console),
+        Command::Get(args) => get::get(&open(&args.keys.path)?, args, console),
+        Command::History(args) => get::history(&open(&args.path)?, args, console),
+        Command::Size(args) => size::run(&open(&args.path)?, args, console),
+        Command::Diff(args) => {
+            diff::run([&open(&args.first)?, &open(&args.second)?], args, console)
+        }
         Command::Hash { path } => hash::all(&open(path)?, console),
         Command::HashKv { path, rev } => hash::kv(&open(path)?, *rev, console),
         Command::Info { path, json } => summary::run(&open(path)?, *json, console),

@@ -15,11 +15,17 @@ Examples:
   etcd-dump-db iterate-bucket --decode --json snapshot.db lease | jq .ttl
   etcd-dump-db hash-kv --rev 1234 /var/lib/etcd   # offline `endpoint hashkv`
   etcd-dump-db check /backup/member/snap/db       # check for corruption
-  etcd-dump-db scan-keys corrupt.db 0             # salvage readable keys
+  etcd-dump-db scan-keys corrupt.db 0             # list every readable revision
+  etcd-dump-db get --raw snapshot.db /my/key > value.bin
+  etcd-dump-db get --prefix /var/lib/etcd /registry/pods/
+  etcd-dump-db history /var/lib/etcd /my/key
+  etcd-dump-db size --depth 2 snapshot.db         # space by key prefix
+  etcd-dump-db diff yesterday.db /var/lib/etcd
 
 PATH is a data directory, a snapshot directory, or a db, .snap.db or saved snapshot file.
 Files are not modified or locked, so the member may be running.
-Exit codes: 0 success, 1 corrupt or unreadable data, 2 usage error.";
+Exit codes: 0 success, 1 corrupt or unreadable data, 2 usage error.
+`get` and `history` also exit with 1 if no key matches, and `diff` if the databases differ.";
 
 /// Inspect the database of an etcd or Varve member.
 #[derive(Debug, Parser)]
@@ -54,13 +60,21 @@ pub(super) enum Command {
     },
     /// List a bucket's key-value pairs in reverse order
     IterateBucket(Iterate),
-    /// Scan all readable pages for key revisions, including stale ones; works on corrupt files
+    /// Scan all readable pages or blocks for key revisions, including stale ones; works on corrupt files
     ScanKeys {
         /// Data directory or database file
         path: PathBuf,
         /// First revision to show; 0 for all
         start_revision: i64,
     },
+    /// Print a key's value, or all keys with a prefix; works on corrupt files
+    Get(Get),
+    /// Print every stored revision of a key, oldest first; works on corrupt files
+    History(Keys),
+    /// Show the space used by each key prefix, largest first
+    Size(Size),
+    /// List the keys that differ between two databases
+    Diff(Diff),
     /// Compute the hash of all buckets, like etcd's Hash RPC
     Hash {
         /// Data directory or database file
@@ -129,4 +143,85 @@ pub(super) struct Iterate {
     /// Print one JSON object per key-value pair
     #[arg(long)]
     pub(super) json: bool,
+}
+
+/// Selects keys in a database.
+#[derive(Args, Debug)]
+pub(super) struct Keys {
+    /// Data directory or database file
+    pub(super) path: PathBuf,
+    /// Key to look up
+    pub(super) key: OsString,
+    /// Select all keys that start with KEY
+    #[arg(long)]
+    pub(super) prefix: bool,
+    /// Read KEY as hexadecimal, for binary keys
+    #[arg(long)]
+    pub(super) hex: bool,
+    /// Print one JSON object per revision
+    #[arg(long)]
+    pub(super) json: bool,
+}
+
+/// The flags of `get`.
+#[derive(Args, Debug)]
+pub(super) struct Get {
+    #[command(flatten)]
+    pub(super) keys: Keys,
+    /// Revision to read at (0 is the latest)
+    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(i64).range(0..))]
+    pub(super) rev: i64,
+    /// Print only the value's exact bytes, without a newline
+    #[arg(long, conflicts_with_all = ["prefix", "json"])]
+    pub(super) raw: bool,
+}
+
+/// The flags of `size`.
+#[derive(Args, Debug)]
+pub(super) struct Size {
+    /// Data directory or database file
+    pub(super) path: PathBuf,
+    /// Count only keys with this prefix, and group them by the segments after it
+    #[arg(long)]
+    pub(super) prefix: Option<OsString>,
+    /// Number of key segments to group by
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
+    pub(super) depth: u32,
+    /// ASCII character that separates key segments
+    #[arg(long, value_name = "CHAR", default_value = "/", value_parser = separator)]
+    pub(super) separator: u8,
+    /// Maximum number of prefixes to show (0 is no limit)
+    #[arg(long, default_value_t = 0)]
+    pub(super) limit: usize,
+    /// Print one JSON object per prefix
+    #[arg(long)]
+    pub(super) json: bool,
+}
+
+/// The flags of `diff`.
+#[derive(Args, Debug)]
+pub(super) struct Diff {
+    /// First data directory or database file
+    pub(super) first: PathBuf,
+    /// Second data directory or database file
+    pub(super) second: PathBuf,
+    /// Compare only keys with this prefix
+    #[arg(long)]
+    pub(super) prefix: Option<OsString>,
+    /// Revision at which to compare both databases (0 is the latest of each)
+    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(i64).range(0..))]
+    pub(super) rev: i64,
+    /// Ignore revisions, versions and leases
+    #[arg(long)]
+    pub(super) values_only: bool,
+    /// Print one JSON object per differing key
+    #[arg(long)]
+    pub(super) json: bool,
+}
+
+fn separator(text: &str) -> Result<u8, &'static str> {
+    match text.as_bytes() {
+        [byte] => Ok(*byte),
+        _ => Err("expected one ASCII character"),
+    }
 }

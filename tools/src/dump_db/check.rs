@@ -157,7 +157,7 @@ fn row_fault(key: &[u8], value: &[u8]) -> Option<String> {
 }
 
 /// Whether the digest behind a snapshot is right; none when there is none.
-fn digest(file: &dyn File, console: &Console<'_>) -> Result<Option<bool>> {
+pub(super) fn digest(file: &dyn File, console: &Console<'_>) -> Result<Option<bool>> {
     let len_bytes = file.len()?;
     if len_bytes % SECTOR_BYTES != DIGEST_BYTES {
         return Ok(None);

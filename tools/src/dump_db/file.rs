@@ -6,7 +6,7 @@
 //!    nothing it uses has been written to. bbolt and `varve-backend-btree` both keep to this.
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, bail};
 use varve_backend::Snapshot;
@@ -31,6 +31,14 @@ pub(crate) struct DbFile {
     watched: bool,
     /// None for a file.
     pub(super) store: Option<Store>,
+}
+
+/// A value that changes whenever a member commits to the database.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Fingerprint {
+    Commit(Option<u64>),
+    /// The length and modification time of each file of an LSM store.
+    Files(Vec<(u64, Option<SystemTime>)>),
 }
 
 /// One reading of one commit.
@@ -150,6 +158,34 @@ impl DbFile {
                 );
             }
         }
+    }
+
+    pub(crate) fn is_lsm(&self) -> bool {
+        self.store.is_some()
+    }
+
+    pub(super) fn fingerprint(&self) -> Fingerprint {
+        if !self.is_lsm() {
+            return Fingerprint::Commit(self.open().ok().and_then(|file| newest(&*file, None)));
+        }
+        let entries = self.path.read_dir().into_iter().flatten().flatten();
+        let files = entries.filter_map(|entry| entry.metadata().ok());
+        let mut files: Vec<_> = files
+            .map(|file| (file.len(), file.modified().ok()))
+            .collect();
+        files.sort_unstable();
+        Fingerprint::Files(files)
+    }
+
+    /// Fails if a read that began at `started` may not be retried again.
+    pub(super) fn check_timeout(&self, started: Instant) -> Result<()> {
+        if !self.timeout.is_zero() && started.elapsed() >= self.timeout {
+            bail!(
+                "failed to read {}: a running member keeps changing it; increase --timeout, or use a snapshot",
+                self.path.display()
+            );
+        }
+        Ok(())
     }
 
     /// One attempt, and whether the file changed meanwhile.

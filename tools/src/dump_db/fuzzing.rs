@@ -15,6 +15,9 @@ const BUCKETS: [&[u8]; 7] = [
 
 /// What would be shown of a pair.
 pub(crate) fn pair(bucket: usize, key: &[u8], value: &[u8]) {
+    for bucket in schema::ALL_BUCKETS {
+        let _is_valid = super::recover::is_valid(bucket, key, &value.to_vec().into());
+    }
     let bucket = BUCKETS[bucket % BUCKETS.len()];
     let text = decode::text(bucket, key, value);
     let json = decode::json(bucket, key, value);

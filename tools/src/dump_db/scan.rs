@@ -15,6 +15,8 @@ use super::decode::row_text;
 use super::file::{DbFile, metas};
 use crate::console::Console;
 
+mod lsm;
+
 /// Page sizes there are, for a file whose first meta is damaged.
 const PAGE_SIZES: [u64; 8] = [512, 1024, 2048, 4096, 8192, 16384, 32768, 65536];
 
@@ -23,6 +25,9 @@ const USUAL_PAGE_SIZE: u64 = 4096;
 
 /// Prints the rows from `start` on.
 pub(super) fn run(db: &DbFile, start: i64, console: &mut Console<'_>) -> Result<bool> {
+    if db.is_lsm() {
+        return lsm::run(db, start, console);
+    }
     let file = db.open()?;
     let len_bytes = file.len()?;
     let page_size = page_size(&*file);

@@ -1,0 +1,168 @@
+//! `get` and `history`: look up keys without a running member.
+use std::collections::BTreeMap;
+use std::os::unix::ffi::OsStrExt as _;
+
+use anyhow::{Context as _, Result, bail};
+use bytes::Bytes;
+use prost::Message as _;
+use varve_mvcc::{RowKey, schema};
+use varve_proto::mvccpb::KeyValue;
+
+use super::args::{Get, Keys};
+use super::decode;
+use super::file::DbFile;
+use super::keyspace::Latest;
+use super::recover::{self, Recovered, Row};
+use crate::console::Console;
+use crate::go_text::go_quoted;
+
+/// The key or prefix to look up.
+struct Selector {
+    key: Vec<u8>,
+    is_prefix: bool,
+}
+
+impl Selector {
+    fn new(args: &Keys) -> Result<Self> {
+        let mut key = args.key.as_bytes().to_vec();
+        if args.hex {
+            key = unhex(&key).with_context(|| {
+                let key = go_quoted(&key);
+                format!("failed to parse key {key}: expected pairs of hexadecimal digits")
+            })?;
+        }
+        let is_prefix = args.prefix;
+        Ok(Self { key, is_prefix })
+    }
+
+    fn matches(&self, row: &Row) -> bool {
+        let key = &row.kv.key;
+        !row.is_placeholder()
+            && (*key == self.key || (self.is_prefix && key.starts_with(&self.key)))
+    }
+
+    fn describe(&self) -> String {
+        let kind = if self.is_prefix { "prefix" } else { "key" };
+        format!("{kind} {}", go_quoted(&self.key))
+    }
+}
+
+fn unhex(text: &[u8]) -> Option<Vec<u8>> {
+    let digit = |byte: u8| char::from(byte).to_digit(16);
+    let byte = |pair: &[u8]| u8::try_from(digit(pair[0])? << 4 | digit(*pair.get(1)?)?).ok();
+    text.chunks(2).map(byte).collect()
+}
+
+/// Copies a row's record, so that it does not keep its whole page or block in memory.
+fn detached(row: &Row) -> (RowKey, Bytes) {
+    (row.key, Bytes::copy_from_slice(&row.stored))
+}
+
+pub(super) fn get(db: &DbFile, args: &Get, console: &mut Console<'_>) -> Result<bool> {
+    let selector = Selector::new(&args.keys)?;
+    let (latest, recovered) = recover::fold(db, console, |latest: &mut Latest<_>, row| {
+        if selector.matches(&row) && (args.rev == 0 || row.key.revision.main <= args.rev) {
+            latest.add(&row, || detached(&row));
+        }
+    })?;
+    let is_intact = recovered.report(console)?;
+    recovered.check_revision(db, args.rev)?;
+    for (_, (row, stored)) in latest.live() {
+        if args.raw {
+            console
+                .out
+                .write_all(&KeyValue::decode(stored.clone())?.value)?;
+        } else {
+            print(*row, stored, args.keys.json, console)?;
+        }
+    }
+    if latest.live().next().is_none() {
+        let cause = match latest.all().map(|(_, revision, _)| revision.main).max() {
+            Some(deleted) => format!("it was deleted at revision {deleted}; see `history`"),
+            None => absence(&recovered).to_owned(),
+        };
+        bail!(
+            "failed to find {} in {}: {cause}",
+            selector.describe(),
+            db.path.display()
+        );
+    }
+    let uncertain = latest
+        .all()
+        .filter(|(_, revision, _)| *revision < recovered.uncertain_before);
+    match uncertain.count() {
+        0 => {}
+        _ if !selector.is_prefix => {
+            console.note(&"a lost revision may have changed or deleted this key")?
+        }
+        count => console.note(&format_args!(
+            "a lost revision may have changed {count} of the matching keys"
+        ))?,
+    }
+    Ok(is_intact)
+}
+
+pub(super) fn history(db: &DbFile, args: &Keys, console: &mut Console<'_>) -> Result<bool> {
+    let selector = Selector::new(args)?;
+    let (rows, recovered) = recover::fold(db, console, |rows: &mut BTreeMap<_, _>, row| {
+        if selector.matches(&row) {
+            rows.extend([detached(&row)]);
+        }
+    })?;
+    let is_intact = recovered.report(console)?;
+    if recovered.compacted > 0 {
+        let compacted = recovered.compacted;
+        console.note(&format_args!(
+            "history before revision {compacted} is compacted"
+        ))?;
+    }
+    if rows.is_empty() {
+        let cause = absence(&recovered);
+        bail!(
+            "failed to find {} in {}: {cause}",
+            selector.describe(),
+            db.path.display()
+        );
+    }
+    for (row, stored) in &rows {
+        print(*row, stored, args.json, console)?;
+    }
+    Ok(is_intact)
+}
+
+fn absence(recovered: &Recovered) -> &'static str {
+    if recovered.losses.is_empty() {
+        "no such key"
+    } else {
+        "no such key in the readable data"
+    }
+}
+
+fn print(row: RowKey, stored: &Bytes, json: bool, console: &mut Console<'_>) -> Result<()> {
+    if json {
+        let object = decode::json(schema::KEY.as_bytes(), &row.encode(), stored);
+        writeln!(console.out, "{}", object.context("failed to decode a row")?)?;
+        return Ok(());
+    }
+    let kv = KeyValue::decode(stored.clone())?;
+    write!(
+        console.out,
+        "key={} revision={}",
+        go_quoted(&kv.key),
+        row.revision.main
+    )?;
+    if row.tombstone {
+        writeln!(console.out, " deleted")?;
+        return Ok(());
+    }
+    write!(
+        console.out,
+        " created={} version={}",
+        kv.create_revision, kv.version
+    )?;
+    if kv.lease != 0 {
+        write!(console.out, " lease={:x}", kv.lease)?;
+    }
+    writeln!(console.out, " value={}", go_quoted(&kv.value))?;
+    Ok(())
+}

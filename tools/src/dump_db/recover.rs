@@ -1,0 +1,191 @@
+//! Reads a database of either engine as far as it is readable, and records what is not.
+//!
+//! `get`, `history`, `size`, `diff` and `varveutl salvage` all read through this module, so they agree
+//! on what a corrupt database contains.
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use anyhow::{Result, bail};
+use bytes::Bytes;
+use varve_backend::Bucket;
+use varve_mvcc::{Revision, RowKey, schema};
+
+use super::file::DbFile;
+use crate::console::Console;
+
+mod loss;
+mod records;
+mod revisions;
+mod source;
+
+pub(crate) use loss::{Loss, LossKind};
+pub(crate) use records::Row;
+#[cfg(feature = "fuzzing")]
+pub(super) use records::is_valid;
+
+use revisions::Revisions;
+use source::Source;
+
+/// Which buckets to read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scope {
+    /// `key` and `meta`.
+    Keys,
+    All,
+}
+
+/// The result of a read, apart from the rows of the `key` bucket.
+#[derive(Debug, Default)]
+pub(crate) struct Recovered {
+    /// The valid records of the other buckets.
+    pub(crate) records: BTreeMap<Bucket, BTreeMap<Bytes, Bytes>>,
+    pub(crate) losses: Vec<Loss>,
+    /// Whether a checksum covers every record that was returned.
+    pub(crate) is_checksummed: bool,
+    pub(crate) rows: usize,
+    /// The store's revision, as a member would restore it.
+    pub(crate) revision: i64,
+    /// The compaction revision, or 0.
+    pub(crate) compacted: i64,
+    /// A key that was last written before this revision may have a newer, lost revision.
+    pub(crate) uncertain_before: Revision,
+}
+
+impl Recovered {
+    pub(crate) fn record(&self, bucket: Bucket, key: &[u8]) -> Option<&Bytes> {
+        self.records.get(&bucket)?.get(key)
+    }
+
+    /// Prints each loss as an error. Returns whether there was none.
+    pub(super) fn report(&self, console: &mut Console<'_>) -> Result<bool> {
+        for loss in &self.losses {
+            console.complain(loss)?;
+        }
+        Ok(self.losses.is_empty())
+    }
+
+    /// Checks that `revision` is readable. 0 stands for the latest.
+    pub(super) fn check_revision(&self, db: &DbFile, revision: i64) -> Result<()> {
+        let (path, latest, compacted) = (db.path.display(), self.revision, self.compacted);
+        if revision > latest {
+            bail!("failed to read {path} at revision {revision}: the latest revision is {latest}");
+        }
+        if revision > 0 && revision < compacted {
+            bail!(
+                "failed to read {path} at revision {revision}: it is compacted up to {compacted}"
+            );
+        }
+        Ok(())
+    }
+}
+
+/// Folds the rows of the `key` bucket, and starts over if a running member interferes.
+pub(super) fn fold<T: Default>(
+    db: &DbFile,
+    console: &Console<'_>,
+    add: impl Fn(&mut T, Row),
+) -> Result<(T, Recovered)> {
+    let started = Instant::now();
+    loop {
+        let before = db.fingerprint();
+        let mut state = T::default();
+        let outcome = read(db, Scope::Keys, console, &mut |row| {
+            add(&mut state, row);
+            Ok(())
+        });
+        // LSM files are append-only, so a read without losses is valid even if they grew.
+        let is_intact = outcome.as_ref().is_ok_and(|read| read.losses.is_empty());
+        if (db.store.is_some() && is_intact) || db.fingerprint() == before {
+            return Ok((state, outcome?));
+        }
+        db.check_timeout(started)?;
+    }
+}
+
+/// Calls `visit` once with each readable row of the `key` bucket, in no particular order. The database
+/// must not change during the read.
+pub(crate) fn read(
+    db: &DbFile,
+    scope: Scope,
+    console: &Console<'_>,
+    visit: &mut dyn FnMut(Row) -> Result<()>,
+) -> Result<Recovered> {
+    let mut losses = Vec::new();
+    let mut source = Source::open(db, console, &mut losses)?;
+    losses.retain(|loss| scope == Scope::All || loss.kind != LossKind::UnknownBucket);
+    let mut recovered = Recovered {
+        is_checksummed: source.is_checksummed,
+        losses,
+        ..Recovered::default()
+    };
+    for bucket in schema::ALL_BUCKETS {
+        if bucket == schema::META || (scope == Scope::All && bucket != schema::KEY) {
+            read_records(&mut source, bucket, &mut recovered)?;
+        }
+    }
+    let compaction = |name: &str| {
+        let row = RowKey::decode(recovered.record(schema::META, name.as_bytes())?);
+        row.ok().map(|row| row.revision.main)
+    };
+    let scheduled = compaction(schema::META_SCHEDULED_COMPACT);
+    recovered.compacted = scheduled
+        .max(compaction(schema::META_FINISHED_COMPACT))
+        .unwrap_or(0);
+    read_rows(&mut source, &mut recovered, visit)?;
+    Ok(recovered)
+}
+
+fn read_records(source: &mut Source, bucket: Bucket, recovered: &mut Recovered) -> Result<()> {
+    let records = recovered.records.entry(bucket).or_default();
+    source.read_bucket(bucket, &mut |pair| {
+        let cause = match pair {
+            Ok((key, value))
+                if recovered.is_checksummed || records::is_valid(bucket, &key, &value) =>
+            {
+                records.insert(key, value);
+                return Ok(());
+            }
+            Ok((key, _)) => format!("dropped the invalid record \"{}\"", key.escape_ascii()),
+            Err(cause) => cause,
+        };
+        let loss = Loss::in_bucket(bucket, &cause);
+        if recovered.losses.last() != Some(&loss) {
+            recovered.losses.push(loss);
+        }
+        Ok(())
+    })
+}
+
+fn read_rows(
+    source: &mut Source,
+    recovered: &mut Recovered,
+    visit: &mut dyn FnMut(Row) -> Result<()>,
+) -> Result<()> {
+    let mut revisions = Revisions::new(recovered.compacted);
+    let is_checksummed = source.is_checksummed;
+    source.read_bucket(schema::KEY, &mut |pair| {
+        let row = pair.and_then(|(key, value)| {
+            Row::decode(&key, value, is_checksummed)
+                .ok_or_else(|| format!("dropped the invalid row \"{}\"", key.escape_ascii()))
+        });
+        match row {
+            Ok(row) if revisions.insert(row.key.revision) => return visit(row),
+            Ok(_) => {}
+            Err(cause) => revisions.gap(cause),
+        }
+        Ok(())
+    })?;
+    // A revision's row never changes, so an unreferenced copy can fill a gap. It may have been
+    // compacted, though, which is why filling a gap does not make any key certain.
+    recovered.uncertain_before = revisions.finish();
+    if recovered.uncertain_before > Revision::default() {
+        source.read_unreferenced(&mut |key, value| match Row::decode(&key, value, false) {
+            Some(row) if revisions.fill(row.key.revision) => visit(row),
+            _ => Ok(()),
+        })?;
+    }
+    recovered.rows = revisions.len();
+    recovered.revision = revisions.latest().max(recovered.compacted).max(1);
+    recovered.losses.extend(revisions.losses());
+    Ok(())
+}

@@ -1,0 +1,96 @@
+//! `size`: the space that each key prefix uses, now and with its history.
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::os::unix::ffi::OsStrExt as _;
+
+use anyhow::Result;
+use serde_json::json;
+
+use super::args::Size;
+use super::file::DbFile;
+use super::keyspace::Latest;
+use super::recover;
+use crate::console::Console;
+use crate::dump_wal::bytes_value;
+use crate::go_text::go_quoted;
+
+/// Sizes are the bytes of keys and values, without the engine's overhead.
+#[derive(Clone, Copy, Debug, Default)]
+struct Usage {
+    keys: u64,
+    live_bytes: usize,
+    revisions: u64,
+    total_bytes: usize,
+}
+
+#[derive(Debug, Default)]
+struct Tally {
+    latest: Latest<usize>,
+    groups: BTreeMap<Vec<u8>, Usage>,
+}
+
+pub(super) fn run(db: &DbFile, args: &Size, console: &mut Console<'_>) -> Result<bool> {
+    let prefix = args.prefix.as_deref().unwrap_or_default().as_bytes();
+    let (mut tally, recovered) = recover::fold(db, console, |tally: &mut Tally, row| {
+        if row.kv.key.starts_with(prefix) && !row.is_placeholder() {
+            let bytes = row.kv.key.len() + row.kv.value.len();
+            tally.latest.add(&row, || bytes);
+            let group = group(&row.kv.key, prefix.len(), args);
+            let usage = tally.groups.entry(group.to_vec()).or_default();
+            usage.revisions += 1;
+            usage.total_bytes += bytes;
+        }
+    })?;
+    for (key, bytes) in tally.latest.live() {
+        if let Some(usage) = tally.groups.get_mut(group(key, prefix.len(), args)) {
+            usage.keys += 1;
+            usage.live_bytes += bytes;
+        }
+    }
+    let mut groups: Vec<_> = tally.groups.into_iter().collect();
+    groups.sort_by_key(|(_, usage)| Reverse(usage.total_bytes));
+    let total = groups
+        .iter()
+        .fold(Usage::default(), |sum, (_, usage)| Usage {
+            keys: sum.keys + usage.keys,
+            live_bytes: sum.live_bytes + usage.live_bytes,
+            revisions: sum.revisions + usage.revisions,
+            total_bytes: sum.total_bytes + usage.total_bytes,
+        });
+    if args.limit > 0 {
+        groups.truncate(args.limit);
+    }
+    if args.json {
+        for (prefix, usage) in &groups {
+            let object = json!({
+                "prefix": bytes_value(prefix),
+                "keys": usage.keys,
+                "live_bytes": usage.live_bytes,
+                "revisions": usage.revisions,
+                "total_bytes": usage.total_bytes,
+            });
+            writeln!(console.out, "{object}")?;
+        }
+    } else {
+        console.heading("      keys     live bytes  revisions    total bytes  prefix")?;
+        let rows = groups
+            .iter()
+            .map(|(prefix, usage)| (go_quoted(prefix), *usage));
+        for (label, usage) in rows.chain([("total".to_owned(), total)]) {
+            writeln!(
+                console.out,
+                "{:>10} {:>14} {:>10} {:>14}  {label}",
+                usage.keys, usage.live_bytes, usage.revisions, usage.total_bytes
+            )?;
+        }
+    }
+    recovered.report(console)
+}
+
+/// The key up to its `depth`-th separator after the prefix, or the whole key if it has fewer.
+/// A separator directly after the prefix does not count.
+fn group<'a>(key: &'a [u8], prefix_len: usize, args: &Size) -> &'a [u8] {
+    let mut ends = (prefix_len + 1..key.len()).filter(|at| key[*at] == args.separator);
+    let end = ends.nth(args.depth as usize - 1);
+    end.map_or(key, |end| &key[..=end])
+}
