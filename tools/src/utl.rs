@@ -26,6 +26,7 @@ mod migrate;
 mod print;
 mod recovery;
 mod restore;
+mod salvage;
 mod status;
 mod verify;
 
@@ -39,7 +40,7 @@ pub(crate) fn command_line() -> clap::Command {
 /// Runs the process's command line.
 ///
 /// Exit codes are etcdutl's: 1 when something could not be done or the command line cannot be read, 4 for an output
-/// format that there is not, 128 for arguments that make no sense.
+/// format that there is not, 128 for arguments that make no sense. `salvage` also uses 2 and 3.
 pub fn main() -> ExitCode {
     match flags::parse(Syntax::Etcdctl, std::env::args_os()) {
         Ok(cli) => execute(&cli).into(),
@@ -54,14 +55,14 @@ pub fn main() -> ExitCode {
 /// Runs a command and returns its exit code.
 pub(crate) fn execute(cli: &Cli) -> u8 {
     match with_console(|console| run(cli, console)) {
-        Ok(()) => 0,
+        Ok(code) => code,
         Err(error) => report("Error", &error, exit::code(&error)),
     }
 }
 
-fn run(cli: &Cli, console: &mut Console<'_>) -> anyhow::Result<()> {
+fn run(cli: &Cli, console: &mut Console<'_>) -> anyhow::Result<u8> {
     let format = || print::Format::parse(&cli.write_out);
-    match &cli.command {
+    let done = match &cli.command {
         Command::Snapshot { command } => match command {
             SnapshotCommand::Status { files } => {
                 let file = one_file(files, "snapshot status")?;
@@ -75,7 +76,9 @@ fn run(cli: &Cli, console: &mut Console<'_>) -> anyhow::Result<()> {
         Command::Defrag { data_dir } => defrag::run(data_dir, cli.timeout, console),
         Command::Migrate(args) => migrate::run(args, cli.timeout, console),
         Command::Verify { data_dir, wal_dir } => verify::run(data_dir, wal_dir.as_deref(), console),
+        Command::Salvage(args) => return salvage::run(args, format()?, cli.timeout, console),
         Command::Version => args::version(console),
         Command::Completion { shell } => completion::run(*shell, console),
-    }
+    };
+    done.map(|()| 0)
 }

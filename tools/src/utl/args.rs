@@ -9,6 +9,7 @@ use varve_server::{CompatVersion, Identity, InitialCluster, Url};
 
 use super::archive::args::{ArchiveCommand, Location, RecoveryTarget};
 use super::exit::bad_arguments;
+use super::salvage::args::Salvage;
 use crate::console::Console;
 use crate::flags::values::duration;
 
@@ -18,6 +19,7 @@ Examples:
   varveutl snapshot restore backup.db --data-dir /var/lib/etcd
   varveutl snapshot restore backup.db --bump-revision 1000000000 --mark-compacted
   varveutl verify --data-dir /var/lib/etcd
+  varveutl salvage /var/lib/etcd --output salvaged.db
 
 Supports data directories of etcd 3.4 to 3.7 and of both Varve storage engines.";
 
@@ -47,6 +49,8 @@ pub(crate) struct Cli {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Inspect and restore snapshots
+    // etcdutl accepts this abbreviation, which `salvage` would make ambiguous.
+    #[command(alias = "s")]
     Snapshot {
         #[command(subcommand)]
         command: SnapshotCommand,
@@ -89,6 +93,8 @@ pub(crate) enum Command {
         #[arg(long, value_name = "DIR")]
         wal_dir: Option<PathBuf>,
     },
+    /// Copy the readable data of a corrupt database to a new snapshot, and list what was lost
+    Salvage(Salvage),
     /// Print the varveutl version and the compatible etcdutl version
     Version,
     /// Generate a shell completion script

@@ -1,0 +1,98 @@
+//! Varve and etcd restore a salvaged snapshot and serve its keys.
+use std::net::{Ipv4Addr, TcpListener};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+use crate::member_fixture::{KINDS, Member, flip, salvage};
+
+struct Server(Child);
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        drop(self.0.kill());
+        drop(self.0.wait());
+    }
+}
+
+fn output(command: &mut Command) -> String {
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{command:?}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+/// `number` gives each test its own loopback address.
+fn restore_and_serve(utl: &Path, server: &Path, number: u8) {
+    for kind in KINDS {
+        let scratch = tempfile::tempdir().unwrap();
+        let dir = scratch.path();
+        let mut member = Member::create(&dir.join("data"), kind);
+        member.fill();
+        member.put("lost", "corrupt value");
+        member.put("kept", "intact value");
+        member.close();
+        flip(&dir.join("data"), b"corrupt value", -1);
+        flip(
+            &dir.join("data"),
+            &crate::member_fixture::LEASE.to_be_bytes(),
+            7,
+        );
+        assert_eq!(salvage(dir, "data", &[]).0, 2);
+
+        let [.., high, low] = std::process::id().to_be_bytes();
+        let address = Ipv4Addr::new(127, high | 0x80, low, number);
+        let listeners = [(); 2].map(|()| TcpListener::bind((address, 0)).unwrap());
+        let [client, peer] = listeners.map(|free| format!("http://{}", free.local_addr().unwrap()));
+        let identity = [
+            "--data-dir=restored".to_owned(),
+            format!("--initial-cluster=default={peer}"),
+            format!("--initial-advertise-peer-urls={peer}"),
+        ];
+        let mut restore = Command::new(utl);
+        output(
+            restore
+                .args(["snapshot", "restore", "out.db"])
+                .args(&identity)
+                .current_dir(dir),
+        );
+        let mut serve = Command::new(server);
+        serve.args(&identity).current_dir(dir).stderr(Stdio::null());
+        serve.args(["--listen-peer-urls", &peer, "--listen-client-urls", &client]);
+        let _server = Server(
+            serve
+                .args(["--advertise-client-urls", &client])
+                .spawn()
+                .unwrap(),
+        );
+        let ctl = |args: &[&str]| {
+            let mut ctl = Command::new(env!("CARGO_BIN_EXE_varvectl"));
+            ctl.args([
+                "--endpoints",
+                &client,
+                "--dial-timeout=60s",
+                "--command-timeout=60s",
+            ]);
+            output(ctl.args(args))
+        };
+        assert_eq!(ctl(&["get", "kept"]), "kept\nintact value\n");
+        assert_eq!(ctl(&["get", "lost"]), "");
+        assert_eq!(ctl(&["put", "/app/09", "new"]), "OK\n");
+        assert!(ctl(&["compaction", "--physical", "124"]).contains("compacted"));
+        assert!(ctl(&["get", "--prefix", "/app/"]).contains("/app/09\nnew\n"));
+    }
+}
+
+#[test]
+fn varve_serves_a_salvaged_snapshot() {
+    let utl = Path::new(env!("CARGO_BIN_EXE_varveutl"));
+    restore_and_serve(utl, &varve_testkit::program("varve"), 210);
+}
+
+#[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
+fn etcd_serves_a_salvaged_snapshot() {
+    restore_and_serve(
+        &varve_testkit::etcd35("etcdutl"),
+        &varve_testkit::etcd35("etcd"),
+        10,
+    );
+}
