@@ -42,7 +42,7 @@ impl ReadOnly {
     /// Opens one segment file. A name that is not a segment name is reported as the first segment's.
     pub(crate) fn open_segment(fs: &DynFs, path: &Path) -> Result<Self> {
         let file = fs.open(path, OpenOptions::read_only());
-        let name = path.file_name().and_then(|name| name.to_str());
+        let name = path.file_name().and_then(std::ffi::OsStr::to_str);
         let name = name.and_then(SegmentName::parse);
         Ok(Self {
             dir: varve_vfs::parent_dir(path),

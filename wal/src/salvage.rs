@@ -182,6 +182,9 @@ impl Iterator for SegmentSalvage {
             }
         }
         let end = self.offset.min(self.bytes.len());
+        if self.offset >= self.data_end {
+            self.offset = usize::MAX;
+        }
         let mut unreadable = self.unreadable.iter();
         if unreadable.any(|range| range.start < end && start < range.end) {
             cause = "I/O error";
