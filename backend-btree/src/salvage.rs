@@ -123,7 +123,7 @@ impl BtreeSalvage {
         &mut self,
         root: u64,
         name: &[u8],
-        visit: &mut dyn FnMut(Result<(Bytes, Bytes), Error>) -> Result<(), E>,
+        visit: &mut impl FnMut(Result<(Bytes, Bytes), Error>) -> Result<(), E>,
     ) -> Result<(), E> {
         let file = &self.file;
         let mut items = self.root_items(root).into_iter().flatten();

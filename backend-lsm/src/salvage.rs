@@ -106,6 +106,7 @@ impl LsmSalvage {
             None if files.is_empty() => return Err(missing(&dir.join(NAME))),
             None => Edits::default(),
         };
+        let is_outdated = !has_files(&edits.loaded.state);
         errors.append(&mut edits.errors);
         let mut store = Self {
             dir: dir.to_owned(),
@@ -118,6 +119,7 @@ impl LsmSalvage {
         };
         if edits.has_state {
             store.check_listed_files();
+            edits.is_lossy |= is_outdated && store.replay_unlisted_sorted_files();
             store.replay_logs()?;
         } else {
             store.replay_all_files();
@@ -146,6 +148,21 @@ impl LsmSalvage {
                 Some(_) => {}
             }
         }
+    }
+
+    /// If later manifest edits are lost, the data of missing files may have been relocated to sorted files
+    /// that the state does not list. Returns whether there are any.
+    fn replay_unlisted_sorted_files(&mut self) -> bool {
+        let listed = &self.loaded.state.files;
+        let mut found = false;
+        for (number, (file, is_log)) in &self.files {
+            if !is_log && listed.iter().all(|listed| listed.number != *number) {
+                self.referenced.insert(*number);
+                self.replay.blocks(file);
+                found = true;
+            }
+        }
+        found
     }
 
     fn replay_logs(&mut self) -> Result<(), Error> {
@@ -209,7 +226,7 @@ impl LsmSalvage {
     pub fn read_bucket<E>(
         &self,
         id: u32,
-        visit: &mut dyn FnMut(Result<(Bytes, Bytes), Error>) -> Result<(), E>,
+        visit: &mut impl FnMut(Result<(Bytes, Bytes), Error>) -> Result<(), E>,
     ) -> Result<(), E> {
         let overlay = self.replay.overlays.get(&id);
         let mut visit_current = |pair: Result<(Bytes, Bytes), Error>| match &pair {
@@ -250,7 +267,7 @@ impl LsmSalvage {
         &self,
         bucket: u32,
         part: &PartState,
-        visit: &mut dyn FnMut(Result<(Bytes, Bytes), Error>) -> Result<(), E>,
+        visit: &mut impl FnMut(Result<(Bytes, Bytes), Error>) -> Result<(), E>,
     ) -> Result<(), E> {
         let Some((file, is_log)) = self.files.get(&part.file) else {
             let mut listed = self.loaded.state.files.iter();
@@ -288,7 +305,7 @@ impl LsmSalvage {
     /// with an error for each unreadable range.
     pub fn scan<E>(
         &self,
-        visit: &mut dyn FnMut(Result<StoredPair<'_>, Error>) -> Result<(), E>,
+        visit: &mut impl FnMut(Result<StoredPair<'_>, Error>) -> Result<(), E>,
     ) -> Result<(), E> {
         let mut files = self
             .files
@@ -301,7 +318,7 @@ impl LsmSalvage {
 
 fn scan_file<E>(
     file: &ScannedFile,
-    visit: &mut dyn FnMut(Result<StoredPair<'_>, Error>) -> Result<(), E>,
+    visit: &mut impl FnMut(Result<StoredPair<'_>, Error>) -> Result<(), E>,
 ) -> Result<(), E> {
     for extent in &file.extents {
         let pairs = match extent {

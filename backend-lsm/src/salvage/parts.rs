@@ -17,7 +17,7 @@ pub(super) fn read<E>(
     bucket: u32,
     part: &PartState,
     dead: &Dead,
-    visit: &mut dyn FnMut(Result<(Bytes, Bytes), Error>) -> Result<(), E>,
+    visit: &mut impl FnMut(Result<(Bytes, Bytes), Error>) -> Result<(), E>,
 ) -> Result<(), E> {
     // A log interleaves its buckets. In a sorted file, a part directly precedes its index.
     let end = part.extent.offset;
