@@ -10,7 +10,7 @@ use varve_proto::mvccpb::KeyValue;
 use super::args::Diff;
 use super::file::DbFile;
 use super::keyspace::Latest;
-use super::recover;
+use super::recover::{self, plural};
 use crate::console::Console;
 use crate::dump_wal::{bytes_value, hex};
 use crate::go_text::go_quoted;
@@ -55,7 +55,11 @@ impl State {
     }
 
     fn text(&self) -> String {
-        format!("revision {}, {} bytes", self.mod_revision, self.value_bytes)
+        format!(
+            "revision {}, {}",
+            self.mod_revision,
+            plural(self.value_bytes, "byte")
+        )
     }
 
     fn json(&self) -> Json {

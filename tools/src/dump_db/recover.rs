@@ -18,7 +18,7 @@ mod records;
 mod revisions;
 mod source;
 
-pub(crate) use loss::{Loss, LossKind};
+pub(crate) use loss::{Loss, LossKind, plural};
 pub(crate) use records::Row;
 #[cfg(feature = "fuzzing")]
 pub(super) use records::is_valid;

@@ -160,7 +160,7 @@ fn diff_compares_keys_across_engines() {
         out,
         "- \"\\x00\\xff\" revision 8, 0 bytes\n\
          ~ \"/a/x\" revision 4, 8 bytes -> revision 3, 4 bytes: value\n\
-         + \"/new\\n\" revision 4, 1 bytes\n"
+         + \"/new\\n\" revision 4, 1 byte\n"
     );
     assert!(
         err.contains("1 removed, 1 added, 1 changed, 1 identical"),

@@ -96,3 +96,10 @@ fn etcd_serves_a_salvaged_snapshot() {
         10,
     );
 }
+
+#[test]
+#[ignore = "needs etcd 3.7 (VARVE_ETCD37, VARVE_ETCDUTL37)"]
+fn etcd_37_serves_a_salvaged_snapshot() {
+    let [utl, etcd] = ["VARVE_ETCDUTL37", "VARVE_ETCD37"].map(varve_testkit::required_path);
+    restore_and_serve(&utl, &etcd, 11);
+}

@@ -66,3 +66,8 @@ impl fmt::Display for Loss {
         f.write_str(&self.message)
     }
 }
+
+/// A count with its noun, such as `1 key` or `2 keys`.
+pub(crate) fn plural(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use varve_mvcc::{Revision, schema};
 
-use super::loss::{Loss, LossKind};
+use super::loss::{Loss, LossKind, plural};
 
 const END: Revision = Revision::new(i64::MAX, i64::MAX);
 
@@ -115,8 +115,8 @@ impl Revisions {
         let mut losses: Vec<_> = self.gaps.iter().map(Gap::loss).collect();
         if self.filled > 0 {
             let note = format!(
-                "{} rows were recovered from unreferenced pages or files, and may include compacted ones",
-                self.filled
+                "recovered {} from unreferenced pages or files, which can hold compacted rows",
+                plural(self.filled, "row")
             );
             losses.push(Loss::in_bucket(schema::KEY, &note));
         }
@@ -143,7 +143,7 @@ impl Gap {
         };
         let more = match self.more_causes {
             0 => String::new(),
-            count => format!(" (and {count} more errors)"),
+            count => format!(" (and {})", plural(count, "more error")),
         };
         let cause = format!("changes {range} may be lost: {}{more}", self.cause);
         Loss::in_bucket(schema::KEY, &cause)

@@ -1,7 +1,7 @@
 //! Locates etcd's buckets in a corrupt database of either engine.
 use std::collections::BTreeMap;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Result, anyhow};
 use bytes::Bytes;
 use varve_backend::Bucket;
 use varve_backend_btree::BtreeSalvage;
@@ -47,10 +47,10 @@ pub(super) struct Source {
 impl Source {
     pub(super) fn open(db: &DbFile, console: &Console<'_>, losses: &mut Vec<Loss>) -> Result<Self> {
         let fs = LookFs::shared();
-        let context = || format!("failed to read {}", db.path.display());
+        let failed = |error| anyhow!("failed to read the database: {error}");
         let file_loss = |error: &varve_backend::Error| Loss::new(LossKind::File, error);
         let (engine, stored, is_checksummed) = if db.store.is_some() {
-            let lsm = LsmSalvage::open(&fs, &db.path).with_context(context)?;
+            let lsm = LsmSalvage::open(&fs, &db.path).map_err(failed)?;
             losses.extend(lsm.errors().iter().map(file_loss));
             // If a deletion record is lost, a recreated bucket's newer number comes first.
             let stored = lsm.buckets().into_iter().rev().map(|(id, name)| Stored {
@@ -61,7 +61,7 @@ impl Source {
             let stored = stored.collect();
             (Engine::Lsm(Box::new(lsm)), stored, true)
         } else {
-            let mut btree = BtreeSalvage::open(&fs, &db.path).with_context(context)?;
+            let mut btree = BtreeSalvage::open(&fs, &db.path).map_err(failed)?;
             losses.extend(btree.errors().iter().map(file_loss));
             let stored = btree_buckets(&mut btree, losses);
             let digest = digest(&*db.open()?, console).unwrap_or(Some(false));
@@ -163,7 +163,7 @@ impl Engine {
     fn read<E>(
         &mut self,
         stored: &Stored,
-        visit: &mut dyn FnMut(varve_backend::Result<(Bytes, Bytes)>) -> Result<(), E>,
+        visit: &mut impl FnMut(varve_backend::Result<(Bytes, Bytes)>) -> Result<(), E>,
     ) -> Result<(), E> {
         match self {
             Self::Btree(btree) => {

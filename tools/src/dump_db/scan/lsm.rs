@@ -2,7 +2,7 @@
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Result, anyhow};
 use prost::Message as _;
 use varve_backend_lsm::LsmSalvage;
 use varve_mvcc::RowKey;
@@ -51,7 +51,7 @@ fn open(db: &DbFile) -> Result<(LsmSalvage, BTreeSet<String>)> {
         });
         let is_intact = opened.as_ref().is_ok_and(|(_, errors)| errors.is_empty());
         if is_intact || db.fingerprint() == before {
-            return opened.with_context(|| format!("failed to read {}", db.path.display()));
+            return opened.map_err(|error| anyhow!("failed to read the database: {error}"));
         }
         db.check_timeout(started)?;
     }

@@ -8,7 +8,7 @@ use varve_proto::authpb::User;
 
 use super::input::Input;
 use crate::dump_db::Latest;
-use crate::dump_db::recover::{Loss, LossKind, Recovered};
+use crate::dump_db::recover::{Loss, LossKind, Recovered, plural};
 use crate::dump_wal::Unapplied;
 
 pub(super) const AUTH_ENABLED: &[u8] = b"authEnabled";
@@ -122,6 +122,12 @@ impl<'a> Assessment<'a> {
                 return self.doubts.push(doubt);
             }
         };
+        // The consistent index itself may be lost or stale.
+        let verb = if self.has_loss(|kind| *kind == LossKind::Bucket(schema::META)) {
+            "may not have"
+        } else {
+            "has not"
+        };
         let mut lose = |first, last, message| {
             let loss = Loss::new(LossKind::Entries { first, last }, message);
             self.recovered.losses.push(loss);
@@ -129,15 +135,15 @@ impl<'a> Assessment<'a> {
         if wal.compacted > applied {
             let (first, last) = (applied + 1, wal.compacted);
             let message = format!(
-                "the database has not applied Raft entries {first} to {last}, which precede the WAL's latest snapshot"
+                "the database {verb} applied Raft entries {first} to {last}, which precede the WAL's latest snapshot"
             );
             lose(first, last, message);
         }
         if let (Some(&first), Some(&last)) = (wal.requests.first(), wal.requests.last()) {
             let message = format!(
-                "the database has not applied {} requests in WAL entries {first} to {last}; list them with \
+                "the database {verb} applied {} in WAL entries {first} to {last}; list them with \
                  `etcd-dump-wal --skip-corrupt --start-index {first} --wal-dir {}`",
-                wal.requests.len(),
+                plural(wal.requests.len(), "request"),
                 dir.display()
             );
             lose(first, last, message);
@@ -181,7 +187,10 @@ impl<'a> Assessment<'a> {
             }
         }
         for (lease, keys) in lost {
-            let message = format!("lease {lease:x} is missing, but {keys} keys are attached to it");
+            let message = format!(
+                "lease {lease:x} is missing, but is used by {}",
+                plural(keys, "key")
+            );
             self.recovered
                 .losses
                 .push(Loss::new(LossKind::Lease(lease), message));

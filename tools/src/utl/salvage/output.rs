@@ -2,7 +2,7 @@
 use std::io::{Read as _, Write as _};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, anyhow, bail};
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 use tempfile::NamedTempFile;
@@ -55,7 +55,7 @@ impl Output {
             batch.create_bucket(bucket);
         }
         Ok(Self {
-            engine: BtreeEngine::open_file(temporary.path())?,
+            engine: BtreeEngine::open_file(temporary.path()).map_err(engine_error)?,
             batch,
             file: Unpublished {
                 temporary,
@@ -67,16 +67,18 @@ impl Output {
     pub(super) fn put(&mut self, bucket: Bucket, key: Bytes, value: &[u8]) -> Result<()> {
         self.batch.put(bucket, key, Bytes::copy_from_slice(value));
         if self.batch.bytes() >= BATCH_BYTES {
-            self.engine.commit(&std::mem::take(&mut self.batch))?;
+            self.engine
+                .commit(&std::mem::take(&mut self.batch))
+                .map_err(engine_error)?;
         }
         Ok(())
     }
 
     /// Commits the last batch, appends the checksum and syncs the file.
     pub(super) fn finish(self) -> Result<Unpublished> {
-        self.engine.commit(&self.batch)?;
+        self.engine.commit(&self.batch).map_err(engine_error)?;
         let len = self.engine.sizes().total_bytes;
-        self.engine.close()?;
+        self.engine.close().map_err(engine_error)?;
         drop(self.engine);
         let append_checksum = |mut file: &std::fs::File| {
             file.set_len(len)?;
@@ -103,4 +105,9 @@ impl Unpublished {
             .sync_dir(&parent_dir(&self.path))
             .with_context(context)
     }
+}
+
+/// An engine error's message already includes its causes, so they are not chained again.
+fn engine_error(error: varve_backend::Error) -> anyhow::Error {
+    anyhow!("{error}")
 }

@@ -7,7 +7,7 @@ use varve_mvcc::schema;
 
 use super::assess::{Assessment, Verdict};
 use crate::console::Console;
-use crate::dump_db::recover::Loss;
+use crate::dump_db::recover::{Loss, plural};
 use crate::dump_wal::bytes_value;
 use crate::go_text::go_quoted;
 
@@ -18,13 +18,13 @@ pub(super) fn text(assessment: &Assessment<'_>, console: &mut Console<'_>) -> Re
     let recovered = &assessment.recovered;
     writeln!(
         console.out,
-        "Recovered {} keys ({} rows) at revision {}, {} leases, {} users and {} roles; authentication is {}.",
-        assessment.keys,
-        recovered.rows,
+        "Recovered {} ({}) at revision {}, {}, {} and {}; authentication is {}.",
+        plural(assessment.keys, "key"),
+        plural(recovered.rows, "row"),
         recovered.revision,
-        assessment.count(schema::LEASE),
-        assessment.count(schema::AUTH_USERS),
-        assessment.count(schema::AUTH_ROLES),
+        plural(assessment.count(schema::LEASE), "lease"),
+        plural(assessment.count(schema::AUTH_USERS), "user"),
+        plural(assessment.count(schema::AUTH_ROLES), "role"),
         if assessment.auth_enabled {
             "enabled"
         } else {
