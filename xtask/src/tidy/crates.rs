@@ -16,7 +16,10 @@ const EDGES: [(&str, Option<&[&str]>); 29] = [
     ("backend", Some(&["proto"])),
     ("backend-btree", Some(&["backend", "vfs"])),
     ("backend-lsm", Some(&["backend", "vfs"])),
-    ("mvcc", Some(&["backend", "proto"])),
+    (
+        "mvcc",
+        Some(&["backend", "backend-btree", "backend-lsm", "proto", "vfs"]),
+    ),
     ("raft", Some(&["proto"])),
     ("tls", Some(&[])),
     ("v2store", Some(&[])),
@@ -161,7 +164,9 @@ pub(super) fn check(metadata: &str) -> Result<Vec<Breach>> {
                 let what = format!("{directory} builds alone in seconds; {used} is not for it");
                 breaches.push(Breach::new(&manifest, 0, what));
             }
-            let runtime = RUNTIMES.iter().any(|runtime| used.starts_with(runtime));
+            // futures-core has only traits.
+            let runtime =
+                used != "futures-core" && RUNTIMES.iter().any(|runtime| used.starts_with(runtime));
             if runtime && !hidden && !ASYNC.contains(&directory) {
                 let what = format!("{directory} is synchronous and may not use {used}");
                 breaches.push(Breach::new(&manifest, 0, what));
