@@ -12,6 +12,7 @@ use anyhow::{Context as _, Result};
 use varve_backend::bbolt::{META_LEN, Meta};
 use varve_backend::{Engine as _, Snapshot};
 use varve_backend_lsm::{LsmEngine, LsmOptions};
+use varve_state::database::CUSTOM_DIR_PREFIX;
 
 use crate::console::Progress;
 use crate::look_fs::LookFs;
@@ -25,6 +26,7 @@ pub(crate) fn newest_store(path: &Path) -> Result<Option<PathBuf>> {
     if path.join("manifest").is_file() {
         return Ok(Some(path.to_owned()));
     }
+    reject_custom_engine(path)?;
     for below in ["member/snap/lsm", "lsm", ""] {
         let dir = path.join(below);
         let Ok(names) = dir.read_dir() else { continue };
@@ -48,6 +50,26 @@ pub(crate) fn newest_store(path: &Path) -> Result<Option<PathBuf>> {
         }
     }
     Ok(None)
+}
+
+/// A `db` file next to a custom engine's directory would be stale, so it must not be read in its place.
+fn reject_custom_engine(path: &Path) -> Result<()> {
+    let dirs = [path.join("member/snap"), path.to_owned()];
+    let entries = dirs.iter().filter_map(|dir| dir.read_dir().ok()).flatten();
+    for entry in entries.flatten().filter(|entry| entry.path().is_dir()) {
+        if let Some(engine) = entry
+            .file_name()
+            .to_string_lossy()
+            .strip_prefix(CUSTOM_DIR_PREFIX)
+        {
+            anyhow::bail!(
+                "{}: the database uses the {} engine, which this tool cannot read; use a snapshot instead",
+                entry.path().display(),
+                engine.escape_debug()
+            );
+        }
+    }
+    Ok(())
 }
 
 /// etcd ignores an LSM store and writes its own `db`, so either one may hold the newer data.

@@ -143,7 +143,13 @@ async fn only_the_same_engine_opens_the_directory_until_it_is_converted() {
         .arg(&binary.data_dir)
         .output()
         .unwrap();
+    let dump = Command::new(varve_testkit::program("etcd-dump-db"))
+        .arg("info")
+        .arg(&binary.data_dir)
+        .output()
+        .unwrap();
     for error in [
+        String::from_utf8(dump.stderr).unwrap(),
         start_error(plain.clone()),
         start_error(plain.clone().engine(EngineKind::Lsm)),
         start_error(renamed),
