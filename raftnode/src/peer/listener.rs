@@ -13,9 +13,9 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
+use varve_rpc::DeadlineIo;
 use varve_tls::ServerTls;
 
-use super::deadline::DeadlineIo;
 use super::dial::{Io, set_socket_options};
 use super::direct::{DirectIo, DirectSocket};
 use super::error::PeerError;

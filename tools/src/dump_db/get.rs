@@ -93,7 +93,7 @@ pub(super) fn get(db: &DbFile, args: &Get, console: &mut Console<'_>) -> Result<
     match uncertain.count() {
         0 => {}
         _ if !selector.is_prefix => {
-            console.note(&"a lost revision may have changed or deleted this key")?
+            console.note(&"a lost revision may have changed or deleted this key")?;
         }
         count => console.note(&format_args!(
             "a lost revision may have changed {count} of the matching keys"

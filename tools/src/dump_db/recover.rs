@@ -139,9 +139,7 @@ fn read_records(source: &mut Source, bucket: Bucket, recovered: &mut Recovered) 
     let records = recovered.records.entry(bucket).or_default();
     source.read_bucket(bucket, &mut |pair| {
         let cause = match pair {
-            Ok((key, value))
-                if recovered.is_checksummed || records::is_valid(bucket, &key, &value) =>
-            {
+            Ok((key, value)) if recovered.is_checksummed || is_valid(bucket, &key, &value) => {
                 records.insert(key, value);
                 return Ok(());
             }

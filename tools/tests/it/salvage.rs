@@ -55,7 +55,7 @@ fn only_checksummed_data_is_reported_as_complete() {
             std::fs::remove_file(dir.join("out.db")).unwrap();
         }
         edit(&dir.join("saved.db"), |bytes| {
-            *bytes.last_mut().unwrap() ^= 1
+            *bytes.last_mut().unwrap() ^= 1;
         });
         let (code, report) = salvage(dir, "saved.db", &[]);
         assert_eq!(
@@ -186,7 +186,7 @@ fn keys_and_users_survive_the_loss_of_the_meta_pages_or_manifest() {
         let keys = live_keys(&member.close());
         match kind {
             Kind::Btree => edit(&dir.join("data/member/snap/db"), |bytes| {
-                bytes[..8192].fill(0)
+                bytes[..8192].fill(0);
             }),
             Kind::Lsm => edit(
                 &dir.join("data/member/snap/lsm/0000000000000001/manifest"),

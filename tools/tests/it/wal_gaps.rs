@@ -149,13 +149,13 @@ fn a_torn_tail_is_a_note_but_a_zeroed_record_before_valid_ones_is_an_error() {
     let segments = write(scratch.path());
     let entries = listing(&segments[1], &[]).1;
     edit(&segments[1], |bytes| {
-        bytes.truncate(offset(&entries[8]) + 50)
+        bytes.truncate(offset(&entries[8]) + 50);
     });
     let (code, found, gaps) = listing(&segments[1], &["--skip-corrupt"]);
     assert_eq!((code, found.len(), &gaps[0]["torn"]), (0, 8, &true.into()));
     assert_eq!(listing(scratch.path(), &["--skip-corrupt"]).0, 1);
     edit(&segments[1], |bytes| {
-        bytes[offset(&entries[2])..][..8].fill(0)
+        bytes[offset(&entries[2])..][..8].fill(0);
     });
     let (code, found, gaps) = listing(&segments[1], &["--skip-corrupt"]);
     assert_eq!((code, found.len(), &gaps[0]["torn"]), (1, 7, &false.into()));
