@@ -124,20 +124,6 @@ fn the_page_size_and_root_are_found_without_meta_pages() {
 }
 
 #[test]
-fn an_unreadable_sector_is_a_gap() {
-    let sample = sample();
-    let sim = disk(&sample.bytes);
-    let leaf = sample.pages[sample.pages.len() / 2].0;
-    sim.spoil(Path::new(DB), (leaf * PAGE) as u64).unwrap();
-    let (pairs, gaps) = read_newest(&mut salvage(&sim));
-    assert!(
-        gaps > 0 && (150..300).contains(&pairs.len()),
-        "{gaps} {}",
-        pairs.len()
-    );
-}
-
-#[test]
 fn a_bit_flip_never_hides_a_pair_without_a_gap() {
     let sample = sample();
     let mut numbers = Numbers(0x5eed);

@@ -149,13 +149,3 @@ fn truncated_and_missing_files_are_gaps() {
         assert!(name != "manifest" || found == sample.live());
     }
 }
-
-#[test]
-fn an_unreadable_sector_is_a_gap() {
-    let sample = sample(7);
-    for name in sample.files.keys() {
-        let sim = disk(&sample.files);
-        sim.spoil(&Path::new(DB).join(name), 100).unwrap();
-        assert!(sample.check(&sim, name) > 0);
-    }
-}

@@ -3,6 +3,7 @@
 
 mod against_etcd;
 mod archive;
+mod bad_sector;
 mod bench;
 mod command_lines;
 mod ctl;

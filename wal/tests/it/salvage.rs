@@ -84,7 +84,7 @@ fn any_bit_flip_loses_at_most_two_records() {
 }
 
 #[test]
-fn reading_resumes_after_zeroed_and_unreadable_sectors() {
+fn reading_resumes_after_a_zeroed_sector() {
     let bytes = segment();
     let written = salvage(&disk(&bytes)).0;
     for start in (0..bytes.len() - 1024).step_by(512) {
@@ -95,10 +95,6 @@ fn reading_resumes_after_zeroed_and_unreadable_sectors() {
             "offset {start}"
         );
     }
-    let sim = disk(&bytes);
-    sim.spoil(Path::new(COPY), 100).unwrap();
-    assert!(lost(&written, &sim) > 0);
-    assert_eq!(salvage(&sim).1[0].cause, "I/O error");
 }
 
 #[test]
