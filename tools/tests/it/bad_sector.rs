@@ -12,12 +12,12 @@ use varve_wal::SegmentSalvage;
 
 use crate::member_fixture::{Kind, Member, append, create_wal, files, put_entry};
 
-/// A read-only file system on which every read that covers this offset fails.
+/// A read-only file system on which every read that covers one of these offsets fails.
 #[derive(Debug)]
-struct BadSector(u64);
+struct BadSector(Vec<u64>);
 
 #[derive(Debug)]
-struct BadFile(Box<dyn File>, u64);
+struct BadFile(Box<dyn File>, Vec<u64>);
 
 fn read_only<T>() -> io::Result<T> {
     Err(io::ErrorKind::ReadOnlyFilesystem.into())
@@ -25,12 +25,12 @@ fn read_only<T>() -> io::Result<T> {
 
 impl Fs for BadSector {
     fn open(&self, path: &Path, options: OpenOptions) -> io::Result<Box<dyn File>> {
-        let offset = if path.ends_with("manifest") {
-            u64::MAX
+        let offsets = if path.ends_with("manifest") {
+            Vec::new()
         } else {
-            self.0
+            self.0.clone()
         };
-        Ok(Box::new(BadFile(RealFs.open(path, options)?, offset)))
+        Ok(Box::new(BadFile(RealFs.open(path, options)?, offsets)))
     }
     fn read_dir(&self, path: &Path) -> io::Result<Vec<String>> {
         RealFs.read_dir(path)
@@ -57,7 +57,8 @@ impl Fs for BadSector {
 
 impl File for BadFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-        if (offset..offset + buf.len() as u64).contains(&self.1) {
+        let range = offset..offset + buf.len() as u64;
+        if self.1.iter().any(|bad| range.contains(bad)) {
             return Err(io::Error::other("bad sector"));
         }
         self.0.read_at(buf, offset)
@@ -85,13 +86,13 @@ impl File for BadFile {
     }
 }
 
-/// A file system with a bad sector at the first copy of `needle` in a file.
+/// A file system with a bad sector at each copy of `needle` in a file.
 fn failing_at(path: &Path, needle: &[u8]) -> DynFs {
     let bytes = std::fs::read(path).unwrap();
-    let offset = bytes
-        .windows(needle.len())
-        .position(|window| window == needle);
-    Arc::new(BadSector(offset.unwrap() as u64))
+    let copies = (0..)
+        .zip(bytes.windows(needle.len()))
+        .filter(|(_, window)| *window == needle);
+    Arc::new(BadSector(copies.map(|(offset, _)| offset).collect()))
 }
 
 #[test]
@@ -102,8 +103,10 @@ fn both_engines_continue_after_a_bad_sector() {
     ] {
         let scratch = tempfile::tempdir().unwrap();
         let mut member = Member::create(scratch.path(), kind);
-        member.put("bad", "x".repeat(5000) + "needle");
-        member.put("good", "y".repeat(5000));
+        // Large enough for separate B+tree leaves, or small enough for one LSM log.
+        let len = if kind == Kind::Btree { 40_000 } else { 5000 };
+        member.put("bad", "x".repeat(len) + "needle");
+        member.put("good", "y".repeat(len));
         member.close();
         let path = scratch.path().join("member/snap").join(file);
         let fs = failing_at(&path, b"needle");
