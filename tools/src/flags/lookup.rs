@@ -8,7 +8,9 @@ use crate::go_text::go_quoted;
 
 /// Commands that etcd's tools lack. They reject stray operands, and they never make an
 /// abbreviation of an etcd command ambiguous.
-const EXTENSIONS: [&str; 6] = ["console", "doctor", "history", "restore", "top", "verify"];
+const EXTENSIONS: [&str; 7] = [
+    "console", "doctor", "history", "restore", "salvage", "top", "verify",
+];
 /// Maximum edit distance of a suggestion.
 const MAX_DISTANCE: usize = 2;
 

@@ -50,8 +50,6 @@ pub(crate) struct Cli {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Inspect and restore snapshots
-    // etcdutl accepts this abbreviation, which `salvage` would make ambiguous.
-    #[command(alias = "s")]
     Snapshot {
         #[command(subcommand)]
         command: SnapshotCommand,
