@@ -20,7 +20,6 @@ mod source;
 
 pub(crate) use loss::{Loss, LossKind, plural};
 pub(crate) use records::Row;
-#[cfg(feature = "fuzzing")]
 pub(super) use records::is_valid;
 
 use revisions::Revisions;
