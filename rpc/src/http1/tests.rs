@@ -124,7 +124,7 @@ async fn a_whole_request_takes_the_short_way_and_any_other_the_long_one() {
             "short /short 2;",
         ),
         (
-            "GET /short HTTP/1.1\r\nConnection: Keep-KeepaliveTimer\r\n\r\n",
+            "GET /short HTTP/1.1\r\nConnection: Keep-Alive\r\n\r\n",
             "short /short 0;",
         ),
         // From here on hyper serves the connection.

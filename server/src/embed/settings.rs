@@ -89,6 +89,10 @@ impl Settings {
                 .entry(listen.to_owned())
                 .or_insert_with(|| ANY_LOOPBACK_PORT.to_owned())
                 .clone();
+            // The parser would substitute etcd's fixed default ports.
+            if urls.trim().is_empty() {
+                return Err(invalid(format!("invalid flags: --{listen} is empty")));
+            }
             flags.entry(advertise.to_owned()).or_insert(urls);
         }
         let args: Vec<_> = flags
@@ -112,14 +116,6 @@ impl Settings {
                 ));
             }
         };
-        if config.listen_client_urls.is_empty()
-            || config.advertise_client_urls.is_empty()
-            || config.initial_advertise_peer_urls.is_empty()
-        {
-            return Err(invalid(
-                "invalid flags: an embedded member needs a client URL and a peer URL",
-            ));
-        }
         if self.custom_engine.is_some() && config.engine.replace(EngineKind::Custom).is_some() {
             return Err(invalid(
                 "invalid flags: --backend conflicts with custom_engine()",
