@@ -63,6 +63,9 @@ class Surface:
     def export(self, crate: Json, item_id: int, path: str) -> None:
         key = key_of(crate, item_id)
         item = crate["index"].get(str(item_id))
+        if not item and key[:1] == ("module",) and key in self.definitions:
+            # A re-exported module of another crate in the workspace.
+            crate, item = self.definitions[key]
         kind, inner = tagged(item["inner"]) if item else ("external", {})
         if kind == "type_alias" and (target := inner["type"].get("resolved_path")) and not target["args"]:
             # `type Old = New` keeps a renamed type available.

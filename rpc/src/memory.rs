@@ -72,7 +72,7 @@ struct ProgressCheck {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct BudgetStats {
-    /// Bytes held; of each connection up to [`FREE_BYTES`] may be missing.
+    /// Bytes held, apart from a small allowance for each connection.
     pub held_bytes: u64,
     /// Calls that wait for room.
     pub waiting: u64,
