@@ -97,7 +97,8 @@ class Packages(unittest.TestCase):
     def setUpClass(cls) -> None:
         cls.work = work = Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
         (work / "bin").mkdir()
-        for binary in tomllib.loads((ROOT / "tools/Cargo.toml").read_text())["bin"] + [{"name": "varve"}]:
+        manifests = [(ROOT / crate / "Cargo.toml").read_text() for crate in ("server", "tools", "manual")]
+        for binary in (binary for manifest in manifests for binary in tomllib.loads(manifest)["bin"]):
             run("strip", "-o", work / "bin" / binary["name"], Path(sys.argv[1], binary["name"]))
         options = find(r"^RUN packaging/release (.*)", (ROOT / "packaging/Dockerfile").read_text()).split()
         options = [f"{work}{option}" if option.startswith("/") else option for option in options]
