@@ -156,10 +156,18 @@ fn a_member_archives_in_a_cluster_with_etcd() {
     group.ctl_at_last(&[0], &["put", "b", "2"]);
     group.restart(2);
     wait_verified(&group, 2, 3);
-    let report = json(
-        &[],
-        &["archive", "verify", "--full", "--from", &url_of(&archive)],
-    );
+    // The new base can be verified before the segment that leads up to it is uploaded.
+    let verify = [
+        "archive",
+        "verify",
+        "--full",
+        "--from",
+        &url_of(&archive),
+        "-w",
+        "json",
+    ];
+    let report = wait_for("a log without gaps", || utl(&[], &verify).ok());
+    let report: Value = serde_json::from_str(&report).unwrap();
     assert_eq!(report["restored"]["hash"], group.equal_hashes());
 }
 
