@@ -14,6 +14,7 @@ use varve_vfs::{CrashRule, SimFs};
 
 use super::bucket::Bucket;
 use super::check::{Checker, Restored, Stats};
+use super::ledger::SharedLedger;
 use super::site::{Site, failure};
 use crate::check::{Checked, Property, Violation};
 use crate::cluster::{EPOCH_MS, Settings, TICK};
@@ -404,8 +405,20 @@ impl World {
         let is_complete = if is_production {
             restored.index >= promised
         } else {
-            self.checker
-                .began_after(&restored.history, &self.production.ledger)
+            // A copy of the disks shares the timelines and entries from before it was made.
+            let record = |ledger: &SharedLedger| {
+                ledger
+                    .lock()
+                    .records
+                    .get(&promised)
+                    .map(|record| (record.digest, record.time_ms))
+            };
+            let is_shared =
+                record(&self.checker.ledgers[&restored.history]) == record(&self.production.ledger);
+            (is_shared && restored.index >= promised)
+                || self
+                    .checker
+                    .began_after(&restored.history, &self.production.ledger)
         };
         if !is_complete {
             let what = format!(
