@@ -295,13 +295,6 @@ impl World {
             .filter_map(|machine| machine.disk.as_ref())
             .all(has_parent);
         self.may_be_ambiguous |= self.checker.stats.forks > 0 || !is_traceable;
-        // A cut-off member whose clock is ahead never looks stopped. Its timeline then outlives the segments of the
-        // other members that link it to their history.
-        let has_clock_ahead = self
-            .production
-            .processes()
-            .any(|process| process.clock.offset_ms.load(Ordering::Relaxed) > 0);
-        self.may_be_ambiguous |= self.has_short_retention && has_clock_ahead;
         self.checker.stats.forks += 1;
         self.production = site;
         self.promised = None;
