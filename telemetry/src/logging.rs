@@ -1,7 +1,7 @@
 //! Log lines in the shapes operators of etcd know: zap's JSON and console encodings.
 //!
 //! Every crate logs through `tracing`; this layer turns an event into one line on the thread that
-//! logs and hands it to a writer thread, so that a slow disk or terminal stalls nobody.
+//! logs and hands it to a writer thread, so that a slow disk or terminal blocks no caller.
 //!
 //! # Invariants
 //! 1. Lines of one thread keep their order.

@@ -125,7 +125,7 @@ impl ServerBuilder {
         self
     }
 
-    /// Reads the database through a memory map, as the `varve` binary does. This is faster, but a disk error then ends
+    /// Reads the database through a memory map, as the `varve` binary does. This avoids system calls, but a disk error ends
     /// the process with SIGBUS, and a handler is installed that logs the file and offset. The default is `false`.
     pub fn memory_map(mut self, enabled: bool) -> Self {
         self.0.memory_map = enabled;
