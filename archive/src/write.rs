@@ -1,4 +1,5 @@
 //! Writing an archive. Independent tasks upload entries, upload bases, verify and prune, so none delays another.
+mod activity;
 mod ancestry;
 pub(crate) mod archiver;
 mod backfill;

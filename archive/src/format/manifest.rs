@@ -1,5 +1,5 @@
 //! JSON documents: a timeline's manifest, a base's extra state, and the origin of a restored directory.
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
@@ -32,6 +32,9 @@ pub(crate) struct Manifest {
     pub(crate) supersedes: BTreeMap<String, Progress>,
     /// The timelines proven to be a prefix of this one. Kept because pruning deletes the proof.
     pub(crate) includes: BTreeMap<String, Progress>,
+    /// The timelines that were ahead of this cluster's commit index, and so belong to another branch.
+    #[serde(default)]
+    pub(crate) excludes: BTreeSet<String>,
     pub(crate) checkpoint: Option<Checkpoint>,
 }
 

@@ -41,7 +41,8 @@ pub(crate) fn group(repository: &Repository, timelines: &[Arc<Timeline>]) -> Res
         }
         let mut is_prefix = false;
         for history in &mut histories {
-            if !history.forked_from(timeline) && history.extends(repository, timeline, tip)? {
+            let is_fork = history.forked_from(timeline) || history.is_excluded_by(timeline);
+            if !is_fork && history.extends(repository, timeline, tip)? {
                 history.timelines.push(Arc::clone(timeline));
                 is_prefix = true;
             }
@@ -234,6 +235,14 @@ impl History {
         let mut observed =
             children.filter_map(|child| child.manifest.as_ref()?.supersedes.get(&timeline.name));
         observed.any(|observed| timeline.progress().exceeds(*observed))
+    }
+
+    /// Whether `timeline`'s cluster was still behind this history after it had been written.
+    fn is_excluded_by(&self, timeline: &Timeline) -> bool {
+        timeline
+            .manifest
+            .as_ref()
+            .is_some_and(|manifest| manifest.excludes.iter().any(|name| self.has(name)))
     }
 
     /// Whether this history replaced `other`, and `other` has written nothing since.

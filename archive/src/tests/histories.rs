@@ -191,3 +191,17 @@ fn a_restored_identity_is_used_only_once() {
     chain.check_identity_is_new(2, 2).unwrap();
     chain.check_identity_is_new(3, 1).unwrap();
 }
+
+#[test]
+fn a_rolled_back_cluster_that_only_held_an_election_is_a_new_branch() {
+    let site = Site::new();
+    let old = site.fresh("ab");
+    let copy = old.copy();
+    old.apply("");
+    old.write("cd");
+    let new = site.start(copy, "");
+    new.apply("");
+    new.idle(5);
+    assert_eq!(new.restorable(), Some(3));
+    assert_eq!(site.latest(), "ab");
+}

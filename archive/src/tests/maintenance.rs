@@ -101,3 +101,16 @@ fn a_power_cut_at_any_operation_keeps_what_health_reported() {
         }
     }
 }
+
+#[test]
+fn a_timeline_whose_clock_was_ahead_expires() {
+    let mut site = Site::new();
+    site.keep = Duration::from_secs(2);
+    site.clock.offset.store(86_400_000, Relaxed);
+    let old = site.fresh("ab");
+    site.clock.offset.store(0, Relaxed);
+    let member = site.start(old.copy(), &"x".repeat(80));
+    assert_eq!(site.files(&old, ""), [""; 0]);
+    assert!(site.files(&member, "base").len() <= 4);
+    assert_eq!(site.latest().len(), 82);
+}

@@ -1,5 +1,5 @@
 //! Works out where a new timeline comes from, and which timelines it replaces.
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
@@ -16,11 +16,61 @@ use crate::read::timeline::{Timeline, load_all};
 /// The file in the member's directory that names its latest timeline.
 const TIMELINE_FILE: &str = "archive";
 
-/// Returns the new timeline's manifest, and the last index that earlier timelines seem to have archived.
-///
-/// The index is only a hint for filling the gap from the WAL. Readers join timelines by their fingerprints.
-pub(super) fn discover(context: &Context, started: Confirmed) -> Result<(Manifest, Option<u64>)> {
-    let timelines = load_all(&context.repository)?;
+/// What a listing of the archive showed about a timeline that is about to be created.
+#[derive(Debug)]
+pub(super) struct Discovery {
+    pub(super) manifest: Manifest,
+    /// The last index that earlier timelines seem to have archived.
+    ///
+    /// It is only a hint for filling the gap from the WAL. Readers join timelines by their fingerprints.
+    pub(super) archived: Option<u64>,
+    /// The name and last index of each timeline with this cluster's ID that was ahead of this member.
+    ahead: Vec<(String, u64)>,
+    listed_ms: u64,
+}
+
+impl Discovery {
+    pub(super) fn new(context: &Context, started: Confirmed) -> Result<Self> {
+        let timelines = load_all(&context.repository)?;
+        let listed_ms = context.monotonic_ms();
+        let (manifest, archived) = discover(context, started, &timelines)?;
+        let ahead = timelines.iter().filter(|timeline| {
+            timeline.cluster_id() == Some(manifest.writer.cluster_id)
+                && timeline.tip.index > started.position.index
+        });
+        Ok(Self {
+            ahead: ahead
+                .map(|timeline| (timeline.name.clone(), timeline.tip.index))
+                .collect(),
+            manifest,
+            archived,
+            listed_ms,
+        })
+    }
+
+    /// Decides which of the timelines that were ahead are on another branch. Returns false if `latest` is too old.
+    ///
+    /// A commit index never decreases, so a timeline that was beyond a later confirmation is not this cluster's.
+    /// Fingerprints cannot show that if the cluster has only held elections since it was rolled back.
+    pub(super) fn exclude_branches(&mut self, latest: Option<Confirmed>) -> bool {
+        if let Some(latest) = latest.filter(|latest| latest.time.monotonic_ms > self.listed_ms) {
+            let branches = self
+                .ahead
+                .drain(..)
+                .filter(|(_, index)| *index > latest.position.index);
+            self.manifest
+                .excludes
+                .extend(branches.map(|(name, _)| name));
+        }
+        self.ahead.is_empty()
+    }
+}
+
+fn discover(
+    context: &Context,
+    started: Confirmed,
+    timelines: &[Arc<Timeline>],
+) -> Result<(Manifest, Option<u64>)> {
     let initial = context.recorder.initial;
     let mut manifest = Manifest {
         lineage: format!("{:016x}", context.local.nonce),
@@ -32,13 +82,14 @@ pub(super) fn discover(context: &Context, started: Confirmed) -> Result<(Manifes
         started_revision: initial.revision,
         supersedes: BTreeMap::new(),
         includes: BTreeMap::new(),
+        excludes: BTreeSet::new(),
         checkpoint: None,
     };
     let previous = read_local(context, TIMELINE_FILE)?
         .map(|name| String::from_utf8_lossy(&name).trim().to_owned());
     let ancestors: Vec<_> = previous
         .iter()
-        .flat_map(|name| predecessors(&timelines, name))
+        .flat_map(|name| predecessors(timelines, name))
         .collect();
     let observe = |timeline: &Arc<Timeline>| (timeline.name.clone(), timeline.progress());
 
@@ -53,7 +104,7 @@ pub(super) fn discover(context: &Context, started: Confirmed) -> Result<(Manifes
         });
         // The parent has other descendants if this directory was rolled back. Version 1 recorded no ancestry.
         let replaced = timelines.iter().filter(|other| {
-            predecessors(&timelines, other.name.trim_end_matches(".v1"))
+            predecessors(timelines, other.name.trim_end_matches(".v1"))
                 .any(|ancestor| ancestor.name == parent.name)
                 || (parent.is_v1() && other.is_v1() && other.lineage() == manifest.lineage)
         });
@@ -75,12 +126,12 @@ pub(super) fn discover(context: &Context, started: Confirmed) -> Result<(Manifes
             .is_some_and(|parent| parent.restored);
     if is_first && let Some(bytes) = read_local(context, ORIGIN_FILE)? {
         let origin: Origin = manifest::decode(&context.local.member_dir.join(ORIGIN_FILE), &bytes)?;
-        let histories = group(&context.repository, &timelines)?;
+        let histories = group(&context.repository, timelines)?;
         let related = histories
             .iter()
             .filter(|history| history.has_lineage(&origin.lineage));
         manifest.supersedes = related.flat_map(History::leading).map(observe).collect();
-        if let Some(parent) = predecessors(&timelines, &origin.parent.timeline).next() {
+        if let Some(parent) = predecessors(timelines, &origin.parent.timeline).next() {
             warn_if_key_changed(context, parent);
         }
         manifest.lineage = origin.lineage;

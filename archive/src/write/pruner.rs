@@ -2,6 +2,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::activity::Activity;
 use super::ancestry::predecessors;
 use super::context::Context;
 use crate::error::{ArchiveError, Result};
@@ -21,6 +22,7 @@ pub(super) struct Pruner {
     last_base: Option<Name>,
     /// The number of competing histories at the last warning.
     competing: usize,
+    activity: Activity,
 }
 
 impl Pruner {
@@ -54,6 +56,7 @@ impl Pruner {
 
     fn prune(&mut self, context: &Context, verified: Name) -> Result<()> {
         let timelines = load_all(&context.repository)?;
+        self.activity.observe(&timelines, context.monotonic_ms());
         let histories = group(&context.repository, &timelines)?;
         let Some(own) = histories
             .iter()
@@ -75,11 +78,21 @@ impl Pruner {
                 "the archive also contains other current histories; a restore will need --timeline"
             );
         }
-        let scope = Scope::new(context, &timelines, &histories, own, &competing);
+        let scope = Scope::new(
+            context,
+            &self.activity,
+            &timelines,
+            &histories,
+            own,
+            &competing,
+        );
         let Some(plan) = scope.plan(verified) else {
             return Ok(());
         };
-        scope.preserve_ancestry(context, &plan);
+        if !scope.preserve_ancestry(context, &plan) {
+            self.due_ms = context.monotonic_ms() + context.policy.lag_ms;
+            return Ok(());
+        }
         for timeline in &plan.timelines {
             // Heartbeats sort last, so an interrupted deletion keeps the manifest.
             remove(
@@ -132,12 +145,18 @@ struct Scope<'a> {
     own: Vec<&'a Arc<Timeline>>,
     /// Timelines of stopped members and of superseded histories. Their own retention settings apply as well.
     inactive: Vec<&'a Arc<Timeline>>,
+    /// All timelines of superseded histories, including those that are not inactive.
+    superseded: Vec<&'a Arc<Timeline>>,
+    activity: &'a Activity,
     policy: Policy,
     now_ms: u64,
 }
 
 /// The deletions that make one base the earliest recovery point.
+#[derive(Default)]
 struct Plan<'a> {
+    /// The index of that base.
+    index: u64,
     timelines: Vec<&'a Arc<Timeline>>,
     objects: Vec<&'a Object>,
 }
@@ -155,6 +174,7 @@ impl Plan<'_> {
 impl<'a> Scope<'a> {
     fn new(
         context: &Context,
+        activity: &'a Activity,
         timelines: &'a [Arc<Timeline>],
         histories: &[History],
         history: &'a History,
@@ -174,7 +194,7 @@ impl<'a> Scope<'a> {
             |timeline: &Timeline| competing.iter().any(|other| other.has(&timeline.name));
         // A running member writes heartbeats. It may be the original of which this member is a copy.
         let is_silent = |timeline: &Timeline| {
-            now_ms.saturating_sub(timeline.last_time_ms())
+            activity.idle_ms(timeline, now_ms)
                 > policy_of(timeline, context.policy).heartbeat_timeout_ms()
         };
         let own: Vec<_> = predecessors(timelines, &context.timeline)
@@ -207,8 +227,13 @@ impl<'a> Scope<'a> {
                 && own.iter().all(|own| own.name != timeline.name)
                 && is_silent(timeline)
         });
+        let superseded = timelines.iter().filter(|timeline| {
+            names.contains(&timeline.name) && !history.has(&timeline.name) && !is_needed(timeline)
+        });
         Self {
             history,
+            superseded: superseded.collect(),
+            activity,
             inactive: inactive.collect(),
             own,
             policy: context.policy,
@@ -226,10 +251,13 @@ impl<'a> Scope<'a> {
             .map(|base| base.name)
             .collect();
         bases.truncate(bases.iter().position(|base| *base == verified)? + 1);
-        let expired = bases
-            .iter()
-            .take_while(|base| self.now_ms.saturating_sub(base.time_ms) >= self.policy.keep_ms)
-            .count();
+        // A base from a clock that was ahead has an unknown age. It expires together with a later one.
+        let expired = (1..)
+            .zip(&bases)
+            .filter(|(_, base)| base.time_ms <= self.now_ms || self.policy.keep_ms == 0)
+            .take_while(|(_, base)| self.now_ms.saturating_sub(base.time_ms) >= self.policy.keep_ms)
+            .last()
+            .map_or(0, |(count, _)| count);
         let total: u64 = self
             .own
             .iter()
@@ -237,10 +265,7 @@ impl<'a> Scope<'a> {
             .map(|timeline| timeline.bytes())
             .sum();
         let mut plan = match expired {
-            0 => Plan {
-                timelines: Vec::new(),
-                objects: Vec::new(),
-            },
+            0 => Plan::default(),
             _ => self.before(bases[expired - 1], 0),
         };
         for base in &bases[expired.saturating_sub(1)..] {
@@ -256,7 +281,7 @@ impl<'a> Scope<'a> {
         let mut timelines = self.inactive.clone();
         timelines.retain(|timeline| {
             let policy = policy_of(timeline, self.policy);
-            let is_expired = self.now_ms.saturating_sub(timeline.last_time_ms())
+            let is_expired = self.activity.idle_ms(timeline, self.now_ms)
                 >= policy.keep_ms.max(self.policy.keep_ms);
             let is_redundant =
                 !self.history.has(&timeline.name) || timeline.tip.index <= base.end.index;
@@ -287,34 +312,55 @@ impl<'a> Scope<'a> {
             );
             break;
         }
-        Plan { timelines, objects }
+        Plan {
+            index: base.end.index,
+            timelines,
+            objects,
+        }
     }
 
     /// Records how the surviving timelines relate to this history, because the plan may delete the evidence.
-    fn preserve_ancestry(&self, context: &Context, plan: &Plan<'_>) {
-        let Some(manifest) = context.manifest.get().filter(|_| plan.bytes() > 0) else {
-            return;
+    ///
+    /// Returns false until a heartbeat has stored that record in the archive.
+    fn preserve_ancestry(&self, context: &Context, plan: &Plan<'_>) -> bool {
+        let (Some(manifest), Some(newest)) = (context.manifest.get(), self.own.first()) else {
+            return true;
         };
-        let mut manifest = manifest.lock();
-        let tip = self.own.first().map_or(0, |timeline| timeline.tip.index);
+        if plan.bytes() == 0 {
+            return true;
+        }
         let earlier = self
             .history
             .timelines
             .iter()
-            .filter(|timeline| timeline.tip.index < tip);
+            .filter(|timeline| timeline.tip.index < newest.tip.index);
+        let mut manifest = manifest.lock();
         manifest.includes = earlier
+            .clone()
             .map(|timeline| (timeline.name.clone(), timeline.progress()))
             .collect();
-        for timeline in self
-            .inactive
-            .iter()
-            .filter(|timeline| !self.history.has(&timeline.name))
-        {
+        for timeline in &self.superseded {
             manifest
                 .supersedes
                 .entry(timeline.name.clone())
                 .or_insert(timeline.progress());
         }
+
+        let survives = |timeline: &&Arc<Timeline>| {
+            plan.timelines
+                .iter()
+                .all(|deleted| deleted.name != timeline.name)
+        };
+        newest.manifest.as_ref().is_some_and(|stored| {
+            let is_included = |timeline: &Arc<Timeline>| {
+                let proven = stored.includes.get(&timeline.name);
+                timeline.tip.index > plan.index
+                    || proven.is_some_and(|proven| proven.index >= timeline.tip.index)
+            };
+            let mut superseded = self.superseded.iter().copied().filter(survives);
+            earlier.filter(survives).all(is_included)
+                && superseded.all(|timeline| stored.supersedes.contains_key(&timeline.name))
+        })
     }
 }
 

@@ -163,6 +163,10 @@ impl Recorder {
         self.state.lock().first_confirmed
     }
 
+    pub(super) fn last_confirmed(&self) -> Option<Confirmed> {
+        self.state.lock().confirmation()
+    }
+
     /// Takes the queue, with the confirmation that holds once it is uploaded.
     pub(super) fn drain(&self) -> (VecDeque<Queued>, Option<Confirmed>) {
         let mut state = self.state.lock();

@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 use parking_lot::Mutex;
 use varve_proto::raftpb::Entry;
 
+use super::ancestry::Discovery;
 use super::context::Context;
 use super::recorder::{Confirmed, Queued, SEGMENT_BYTES, memory_size};
 use super::upload::upload;
@@ -22,6 +23,8 @@ pub(super) struct Shipper {
     archived: Option<u64>,
     /// Batches taken from the recorder but not uploaded yet.
     held: VecDeque<Queued>,
+    /// Set while the timeline's creation waits for another confirmation.
+    discovery: Option<Discovery>,
     sequence: u64,
     heartbeat: Option<Confirmed>,
 }
@@ -34,7 +37,17 @@ impl Shipper {
         };
         let manifest = match context.manifest.get() {
             Some(manifest) => manifest,
-            None => self.create_timeline(context, started)?,
+            None => {
+                let mut discovery = match self.discovery.take() {
+                    Some(discovery) => discovery,
+                    None => Discovery::new(context, started)?,
+                };
+                if !discovery.exclude_branches(context.recorder.last_confirmed()) && !is_last {
+                    self.discovery = Some(discovery);
+                    return Ok(());
+                }
+                self.create_timeline(context, started, discovery)?
+            }
         };
         self.upload_held(context)?;
         let confirmed;
@@ -66,8 +79,10 @@ impl Shipper {
         &mut self,
         context: &'a Context,
         started: Confirmed,
+        Discovery {
+            manifest, archived, ..
+        }: Discovery,
     ) -> Result<&'a Mutex<Manifest>> {
-        let (manifest, archived) = ancestry::discover(context, started)?;
         // The manifest precedes all data and claims no position, so a crash here leaves nothing that affects a restore.
         self.put_heartbeat(
             context,
