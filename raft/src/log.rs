@@ -7,7 +7,7 @@ use std::fmt;
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
-use varve_proto::raftpb::{Entry, Snapshot};
+use varve_proto::raftpb::{Entry, EntryType, Snapshot};
 
 use crate::entry::{EntryId, encoded_size_of, prefix_within};
 use crate::error::Error;
@@ -34,6 +34,8 @@ pub(crate) struct RaftLog<S> {
     max_applying_size: u64,
     applying_size: u64,
     applying_paused: bool,
+    /// See [`crate::RawNode::set_apply_unsynced`].
+    pub(crate) applies_unsynced: bool,
     logger: Arc<dyn Logger>,
 }
 
@@ -55,6 +57,7 @@ impl<S: Storage> RaftLog<S> {
             max_applying_size,
             applying_size: 0,
             applying_paused: false,
+            applies_unsynced: false,
             logger,
         })
     }
@@ -315,11 +318,25 @@ impl<S: Storage> RaftLog<S> {
     }
 
     fn max_appliable(&self, allow_unstable: bool) -> Index {
-        if allow_unstable {
-            self.committed
-        } else {
-            self.committed.min(self.unstable.offset().before())
+        let stable = self.unstable.offset().before();
+        if allow_unstable || self.committed <= stable {
+            return self.committed;
         }
+        if !self.applies_unsynced {
+            return stable;
+        }
+        // A configuration change takes effect only once it is durable here.
+        let start = stable.max(self.applying);
+        let unsynced = self.unstable.slice(start.next()..self.committed.next());
+        let normal = unsynced
+            .iter()
+            .take_while(|entry| entry.r#type == EntryType::EntryNormal as i32);
+        start.plus(normal.count() as u64)
+    }
+
+    /// The highest index that is both committed and in storage; `None` while a snapshot is being saved.
+    pub(crate) fn durable_commit(&self) -> Option<Index> {
+        (!self.has_unstable_snapshot()).then(|| self.committed.min(self.unstable.offset().before()))
     }
 
     pub(crate) fn has_next_committed(&self, allow_unstable: bool) -> bool {

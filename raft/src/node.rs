@@ -28,6 +28,8 @@ use crate::ready::{
 use crate::status::{BasicStatus, Status};
 use crate::storage::Storage;
 
+mod extensions;
+
 /// Whether a snapshot reached its receiver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum SnapshotStatus {

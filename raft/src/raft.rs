@@ -14,6 +14,7 @@ mod follower;
 mod leader;
 mod proposal;
 mod reads;
+mod receipts;
 mod reconfigure;
 mod replication;
 mod snapshot;
@@ -21,6 +22,7 @@ mod step;
 mod tick;
 mod transfer;
 
+pub(crate) use receipts::Extensions;
 pub(crate) use step::AppliedEntries;
 
 use varve_proto::raftpb::{HardState, Message, MessageType};
@@ -52,6 +54,7 @@ pub(crate) struct Raft<S> {
     /// already has the changes up to there.
     pub(crate) config_snapshot: Index,
     pub(crate) config: Config,
+    pub(crate) extensions: Extensions,
     /// To be sent now.
     pub(crate) messages: Vec<Message>,
     /// To be sent, or stepped, once everything that is unstable now is durable.
@@ -83,6 +86,7 @@ impl<S: Storage> Raft<S> {
             }),
             config_snapshot: Index::ZERO,
             config,
+            extensions: Extensions::default(),
             messages: Vec::new(),
             after_append: Vec::new(),
             read_states: Vec::new(),
@@ -179,6 +183,8 @@ impl<S: Storage> Raft<S> {
             Some(T::MsgVote | T::MsgVoteResp | T::MsgPreVote | T::MsgPreVoteResp) => {
                 assert!(message.term != 0, "a vote message names its term");
             }
+            // Bound to the current term by `RawNode::propose_in_current_term`.
+            Some(T::MsgProp) if message.term != 0 && self.leader_has_extensions() => {}
             // Forwarded to a leader of whatever term.
             Some(T::MsgProp | T::MsgReadIndex) => message.term = 0,
             _ => message.term = self.term.get(),

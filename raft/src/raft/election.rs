@@ -308,6 +308,9 @@ impl<S: Storage> Raft<S> {
             VoteResult::Won if !own_vote => Ok(()),
             VoteResult::Won => {
                 self.become_leader();
+                if self.extensions.enabled {
+                    self.broadcast_heartbeat();
+                }
                 self.broadcast_append()
             }
             VoteResult::Lost => {

@@ -128,18 +128,12 @@ impl<S: Storage> Raft<S> {
         let committed = self.log.committed();
         if previous.index < committed {
             // Delayed; what is committed agrees anyway.
-            self.send(Message {
-                index: committed.get(),
-                ..message(MessageType::MsgAppResp, from)
-            });
+            self.acknowledge(from, committed);
             return Ok(());
         }
         let commit = m.commit_index();
         if let Some(last) = self.log.maybe_append(previous, &mut m.entries, commit)? {
-            self.send(Message {
-                index: last.get(),
-                ..message(MessageType::MsgAppResp, from)
-            });
+            self.acknowledge(from, last);
             return Ok(());
         }
         self.config.logger.debug(format_args!(
@@ -157,7 +151,7 @@ impl<S: Storage> Raft<S> {
             ..previous
         };
         let hint = self.log.find_conflict_by_term(reach)?;
-        self.send(Message {
+        self.reject_append(Message {
             index: previous.index.get(),
             reject: true,
             reject_hint: hint.index.get(),
@@ -172,6 +166,7 @@ impl<S: Storage> Raft<S> {
             return Ok(());
         };
         self.log.commit_to(m.commit_index())?;
+        self.extensions.observe_heartbeat(m, self.term);
         self.send(Message {
             context: m.context.take(),
             ..message(MessageType::MsgHeartbeatResp, from)

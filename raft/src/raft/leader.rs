@@ -39,6 +39,9 @@ impl<S: Storage> Raft<S> {
                     self.handle_append_ack(from, m)
                 }
             }
+            T::MsgHeartbeatResp if m.index != 0 && self.extensions.enabled => {
+                self.handle_receipt(from, m.at())
+            }
             T::MsgHeartbeatResp => self.handle_heartbeat_response(from, m),
             T::MsgSnapStatus => {
                 self.handle_snapshot_status(from, m.reject);

@@ -124,6 +124,7 @@ impl<S: Storage> Raft<S> {
             self.send(Message {
                 commit: commit.get(),
                 context: context.clone(),
+                reject_hint: self.extensions.announcement(),
                 ..heartbeat
             });
         }

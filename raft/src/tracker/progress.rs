@@ -57,6 +57,8 @@ pub struct Progress {
     /// Highest commit index the member was told of, or is about to be. May fall back when messages
     /// turn out to be lost.
     sent_commit: Index,
+    /// Highest index that the member has sent a receipt for. It may lose these entries in a crash.
+    received: Index,
 }
 
 /// A member's answer to an append it could not take.
@@ -80,6 +82,7 @@ impl Progress {
             inflights,
             is_learner,
             sent_commit: Index::ZERO,
+            received: Index::ZERO,
         }
     }
 
@@ -97,14 +100,28 @@ impl Progress {
             ProgressState::Probe | ProgressState::Replicate => Index::ZERO,
         };
         self.enter(ProgressState::Probe);
-        self.next = self.matched.max(snapshot).next();
+        self.next = self.matched.max(self.received).max(snapshot).next();
         self.sent_commit = self.sent_commit.min(self.next.before());
     }
 
     /// Starts to pipeline, after what is known to match.
     pub(crate) fn become_replicate(&mut self) {
         self.enter(ProgressState::Replicate);
-        self.next = self.matched.next();
+        self.next = self.matched.max(self.received).next();
+    }
+
+    /// The member holds entries up to `index` in memory. This affects flow control only, never `matched`.
+    pub(crate) fn record_receipt(&mut self, index: Index) {
+        self.received = self.received.max(index);
+        match self.state {
+            ProgressState::Probe => self.become_replicate(),
+            ProgressState::Replicate => {
+                self.inflights.free_to(index);
+                self.next = self.next.max(index.next());
+                self.paused = self.inflights.is_full();
+            }
+            ProgressState::Snapshot { .. } => {}
+        }
     }
 
     /// Waits for a snapshot with this index to arrive.
@@ -182,6 +199,8 @@ impl Progress {
         if self.next.before() != rejected {
             return false;
         }
+        // The member may have restarted and lost what it had received.
+        self.received = Index::ZERO;
         let mut next = rejected;
         if hint < rejected {
             next = hint.next();

@@ -347,3 +347,60 @@ fn both_ways_of_writing_agree() {
     };
     assert_eq!(run(plain), run(asynchronous));
 }
+
+#[test]
+fn a_receipt_never_counts_towards_the_quorum() {
+    let mut network = Network::with(3, asynchronous);
+    (1..=3).for_each(|id| network.raw(id).enable_extensions());
+    network.campaign(1);
+    network.isolate(3);
+    network.raw(2).set_send_receipts(true);
+    network.raw(1).propose(bytes("x")).unwrap();
+    let append = network.work(1).into_iter().find(|m| m.to == 2).unwrap();
+    network.raw(2).step(append).unwrap();
+    let receipt = to(&network.raw(2).ready(), 1).unwrap();
+    assert_eq!(
+        (receipt.r#type(), receipt.index),
+        (MessageType::MsgHeartbeatResp, 2)
+    );
+    network.raw(1).step(receipt).unwrap();
+    assert_eq!(network.status(1).commit, 1);
+}
+
+#[test]
+fn extensions_are_not_used_with_a_leader_that_has_not_announced_them() {
+    let mut node = Node::new(&[1, 2, 3]);
+    node.raw.enable_extensions();
+    node.raw.set_send_receipts(true);
+    node.raw
+        .step(message(MessageType::MsgHeartbeat, 2, 1, 1))
+        .unwrap();
+    assert!(to(&node.raw.ready(), 2).is_some());
+    node.raw.step(append(2, 1, (0, 0), &[(1, 1)])).unwrap();
+    assert_eq!(to(&node.raw.ready(), 2), None);
+    assert!(node.raw.propose_in_current_term(vec![bytes("x")]).is_err());
+}
+
+#[test]
+fn unsynced_entries_are_applied_up_to_a_configuration_change() {
+    let mut node = Node::new(&[1, 2, 3]);
+    node.raw.set_apply_unsynced(true);
+    let mut append = Message {
+        commit: 3,
+        ..append(2, 1, (0, 0), &[(1, 1), (1, 2), (1, 3)])
+    };
+    append.entries[1] = Entry {
+        term: 1,
+        index: 2,
+        ..ConfChange::default().to_entry()
+    };
+    node.raw.step(append).unwrap();
+    assert_eq!(
+        to(&node.raw.ready(), LOCAL_APPLY_THREAD)
+            .unwrap()
+            .entries
+            .len(),
+        1
+    );
+    assert_eq!(node.raw.durable_commit(), Some(0));
+}
