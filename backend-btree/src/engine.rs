@@ -21,11 +21,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 use varve_backend::bbolt::{Meta, NO_FREELIST};
 use varve_backend::{
-    Batch, Checkpoint, Engine, Error, ErrorKind, Export, Hint, Reclaimed, Result, Sizes, Snapshot,
+    Batch, Bucket, Checkpoint, Engine, Error, ErrorKind, Export, Hint, Reclaimed, Result,
+    ScrubPosition, Sizes, Snapshot,
 };
 use varve_vfs::{DynFs, File, HintFile, Map, RealFs, open_hint, replace_hint};
 
 use crate::check::{CheckReport, check};
+use crate::checksums::file::ChecksumFile;
 use crate::commit::{Move, Tx};
 use crate::export::FileExport;
 use crate::freelist::{FreeList, Run};
@@ -39,9 +41,12 @@ use crate::view::BtreeSnapshot;
 use crate::walk::{PageSet, claim, each_run, freelist_run};
 
 mod checkpoint;
+mod integrity;
 mod reclaim;
 mod sidecar;
 mod write;
+
+pub use integrity::ChecksumOptions;
 
 /// What the name of the file with a hint adds to that of the database.
 const HINT: &str = ".hint";
@@ -58,6 +63,7 @@ pub struct BtreeEngine {
     /// Length of the file, shared with the maps.
     file_len: Arc<AtomicU64>,
     writer: Mutex<Writer>,
+    write_once: Option<Bucket>,
 }
 
 /// Whether a commit that changes nothing is written all the same.
@@ -81,6 +87,7 @@ struct Writer {
     buffer: Vec<u8>,
     /// The list of free pages beside a closed file.
     free_list: HintFile,
+    checksums: Option<ChecksumFile>,
 }
 
 impl BtreeEngine {
@@ -90,7 +97,15 @@ impl BtreeEngine {
     /// not a sound bbolt file, [`ErrorKind::Invalid`] for options that make no sense. Nothing is written
     /// to a file that is refused.
     pub fn open(fs: DynFs, path: impl AsRef<Path>, options: BtreeOptions) -> Result<Self> {
-        let path = path.as_ref();
+        Self::open_as(fs, path.as_ref(), options, None)
+    }
+
+    fn open_as(
+        fs: DynFs,
+        path: &Path,
+        options: BtreeOptions,
+        checksums: Option<ChecksumOptions>,
+    ) -> Result<Self> {
         let opened = open(&fs, path, &options)?;
         let meta = opened.meta;
         let file: Arc<dyn File> = Arc::from(opened.file);
@@ -103,12 +118,18 @@ impl BtreeEngine {
             &file_len,
             meta.high_water * page_size,
         )?;
-        let pages = Pages {
+        let mut pages = Pages {
             source,
             path: Arc::from(path),
             page_size: usize::try_from(meta.page_size).unwrap_or(usize::MAX),
             high_water: meta.high_water,
+            checksums: None,
+            trusts_branches: false,
         };
+        let write_once = checksums.and_then(|checksums| checksums.write_once);
+        let checksums = checksums
+            .map(|_| integrity::attach_checksums(&fs, &*file, &meta, &mut pages, options.read_only))
+            .transpose()?;
         let (mut free, mut freelist_page) = (FreeList::default(), None);
         let free_list = HintFile::new(&*fs, sidecar::beside(path, ".freelist"));
         if !options.read_only {
@@ -118,8 +139,9 @@ impl BtreeEngine {
                 None => find_free_pages(&pages, &meta, options.freelist_type)?,
             };
         }
-        let state = State::new(meta, pages, free.free_pages());
+        let state = State::new(meta, pages, free.free_pages(), write_once);
         Ok(Self {
+            write_once,
             file,
             fs,
             path: path.to_path_buf(),
@@ -135,6 +157,7 @@ impl BtreeEngine {
                 search_below: None,
                 buffer: Vec::new(),
                 free_list,
+                checksums,
             }),
         })
     }
@@ -227,7 +250,11 @@ impl BtreeEngine {
         writer.free.release(&self.registry.open());
         moves.sort();
         let old_list = writer.freelist_page;
-        let out = Out::new(self.target(), std::mem::take(&mut writer.buffer));
+        let out = Out::new(
+            self.target(),
+            std::mem::take(&mut writer.buffer),
+            writer.checksums.is_some(),
+        );
         let mut tx = Tx::new(&state.pages, &mut writer.free, &self.options, out);
         let root = match tx.apply_batch(state.meta.root, batch, &moves) {
             Ok(root) => root,
@@ -260,7 +287,11 @@ impl BtreeEngine {
                 txid: state.meta.txid + 1,
                 ..state.meta
             };
-            Ok((meta, self.finish(&state, &meta)?))
+            let written = tx.out.checksums.as_deref().unwrap_or_default();
+            Ok((
+                meta,
+                self.finish(&state, &meta, writer.checksums.as_mut(), written)?,
+            ))
         });
         let (written, freed) = (tx.written, tx.freed);
         writer.buffer = tx.out.into_buffer();
@@ -282,7 +313,8 @@ impl BtreeEngine {
             .flatten();
         writer.previous_high_water = state.meta.high_water;
         let free_pages = writer.free.free_pages();
-        self.registry.publish(State::new(meta, pages, free_pages));
+        self.registry
+            .publish(State::new(meta, pages, free_pages, self.write_once));
         Ok(true)
     }
 
@@ -348,6 +380,10 @@ impl Engine for BtreeEngine {
 
     fn reclaim(&self) -> Result<Reclaimed> {
         self.reclaim_space()
+    }
+
+    fn scrub(&self, from: ScrubPosition, max_bytes: u64) -> Result<Option<ScrubPosition>> {
+        self.scrub_from(from.offset, max_bytes)
     }
 
     fn checkpoint(&self, to: &Path) -> Result<Checkpoint> {

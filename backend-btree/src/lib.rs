@@ -42,6 +42,7 @@
 #![warn(unnameable_types)]
 
 mod check;
+mod checksums;
 mod commit;
 mod content;
 mod cursor;
@@ -67,7 +68,7 @@ mod walk;
 
 pub use check::CheckReport;
 pub use dump::{LeafValue, PageContent, PageDump, PageInfo, PageKind, TreePage};
-pub use engine::BtreeEngine;
+pub use engine::{BtreeEngine, ChecksumOptions};
 pub use options::{BtreeOptions, FreelistType};
 pub use salvage::BtreeSalvage;
 pub use snapshot::Element;

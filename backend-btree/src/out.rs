@@ -14,6 +14,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use varve_backend::{Error, Result};
 use varve_vfs::{File, SyncAhead};
 
+use crate::checksums::{RunChecksum, checksum};
+use crate::freelist::Run;
+
 /// Bytes written at a time: enough that the call itself costs little, and no more, because for larger
 /// writes Linux takes large folios into its page cache, which are memory that nobody used lately. In a
 /// virtual machine that was measured at ten times the CPU time per byte (docs/PERFORMANCE.md).
@@ -42,11 +45,14 @@ pub(crate) struct Out<'e> {
     /// Offset in the file of the first byte in `buf`.
     at: u64,
     ahead: SyncAhead,
+    /// The runs written so far, if the file has checksums.
+    pub(crate) checksums: Option<Vec<RunChecksum>>,
 }
 
 impl<'e> Out<'e> {
-    pub(crate) fn new(target: Target<'e>, buf: Vec<u8>) -> Self {
+    pub(crate) fn new(target: Target<'e>, buf: Vec<u8>, has_checksums: bool) -> Self {
         Self {
+            checksums: has_checksums.then(Vec::new),
             target,
             buf,
             at: 0,
@@ -61,7 +67,18 @@ impl<'e> Out<'e> {
             self.flush()?;
             self.at = offset;
         }
+        let start = self.buf.len();
         self.buf = build(std::mem::take(&mut self.buf));
+        if let Some(checksums) = &mut self.checksums {
+            let bytes = &self.buf[start..];
+            checksums.push((
+                Run {
+                    start: id,
+                    len: bytes.len() as u64 / self.target.page_size,
+                },
+                checksum(bytes),
+            ));
+        }
         let whole = self.buf.len() - self.buf.len() % WRITE_BYTES;
         self.write(whole)
     }

@@ -17,6 +17,7 @@ use varve_backend::bbolt::{
 };
 use varve_backend::{Error, ErrorKind, Result};
 
+use crate::checksums::{Table, checksum};
 use crate::slice::Slice;
 use crate::source::{PageBuf, PageSource};
 
@@ -41,6 +42,9 @@ pub(crate) struct Pages {
     pub(crate) page_size: usize,
     /// First page that does not belong to the file's content.
     pub(crate) high_water: u64,
+    pub(crate) checksums: Option<Table>,
+    /// Whether only leaves are verified; see [`State::lookup`](crate::readers::State::lookup).
+    pub(crate) trusts_branches: bool,
 }
 
 /// Damage found at a place of the file.
@@ -157,6 +161,24 @@ impl Pages {
         Ok((header, page))
     }
 
+    /// Compares the run at `id` with its checksum, if the file has checksums.
+    pub(crate) fn verify(&self, id: u64, bytes: &[u8]) -> Result<()> {
+        let Some(table) = &self.checksums else {
+            return Ok(());
+        };
+        let (expected, found) = (table.get(id), checksum(bytes));
+        if expected == found {
+            return Ok(());
+        }
+        Err(corrupt(
+            &self.path,
+            self.offset(id),
+            "page checksum",
+            format!("{expected:#010x}"),
+            format!("{found:#010x}"),
+        ))
+    }
+
     /// A leaf or branch page.
     pub(crate) fn node(&self, id: u64) -> Result<Node<'_>> {
         let (header, first) = self.checked_header(id)?;
@@ -170,6 +192,9 @@ impl Pages {
             self.source
                 .read(offset, pages.saturating_mul(self.page_size))?
         };
+        if !(self.trusts_branches && header.flags == BRANCH) {
+            self.verify(id, &page)?;
+        }
         let end = page.len();
         let node = Node {
             pages: self,

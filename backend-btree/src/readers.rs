@@ -10,8 +10,8 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use varve_backend::Result;
 use varve_backend::bbolt::Meta;
+use varve_backend::{Bucket, Result};
 
 use crate::page::{Node, Pages};
 
@@ -24,14 +24,27 @@ pub(crate) struct State {
     pub(crate) free_pages: u64,
     /// Names and root pages of buckets with a tree of their own, once somebody asked.
     roots: OnceLock<Vec<(Bytes, u64)>>,
+    /// The same pages, with unverified branches.
+    lookup_pages: Pages,
+    write_once: Option<Bucket>,
 }
 
 /// Buckets remembered by name; a file with more of them is read without.
 const MAX_ROOTS: usize = 32;
 
 impl State {
-    pub(crate) fn new(meta: Meta, pages: Pages, free_pages: u64) -> Self {
+    pub(crate) fn new(
+        meta: Meta,
+        pages: Pages,
+        free_pages: u64,
+        write_once: Option<Bucket>,
+    ) -> Self {
         Self {
+            lookup_pages: Pages {
+                trusts_branches: true,
+                ..pages.clone()
+            },
+            write_once,
             meta,
             pages,
             free_pages,
@@ -41,10 +54,38 @@ impl State {
 
     /// The root node of a bucket.
     pub(crate) fn bucket(&self, name: &[u8]) -> Result<Option<Node<'_>>> {
+        self.bucket_in(&self.pages, name)
+    }
+
+    /// Runs `search` from the root of `bucket`; `None` if the bucket does not exist.
+    ///
+    /// In the write-once bucket, any intact leaf that has a key also has its only value, no matter how the leaf was
+    /// reached. So the first attempt skips the checksums of branches, and counts only if it `found_all` keys.
+    pub(crate) fn lookup<'a, T>(
+        &'a self,
+        bucket: Bucket,
+        search: impl Fn(&'a Pages, Node<'a>) -> Result<T>,
+        found_all: impl Fn(&T) -> bool,
+    ) -> Result<Option<T>> {
+        let attempt = |pages: &'a Pages| {
+            self.bucket_in(pages, bucket.as_bytes())?
+                .map(|root| search(pages, root))
+                .transpose()
+        };
+        if self.write_once == Some(bucket)
+            && let Ok(Some(result)) = attempt(&self.lookup_pages)
+            && found_all(&result)
+        {
+            return Ok(Some(result));
+        }
+        attempt(&self.pages)
+    }
+
+    fn bucket_in<'a>(&'a self, pages: &'a Pages, name: &[u8]) -> Result<Option<Node<'a>>> {
         // Damage on the way is for the lookup that follows to report.
         let roots = self.roots.get_or_init(|| self.roots().unwrap_or_default());
         match roots.iter().find(|(n, _)| n[..] == *name) {
-            Some((_, root)) => self.pages.node(*root).map(Some),
+            Some((_, root)) => pages.node(*root).map(Some),
             None => self.pages.bucket(self.meta.root, name),
         }
     }

@@ -14,6 +14,7 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 
 use varve_backend::Result;
+use varve_backend::bbolt::LEAF;
 
 use crate::page::{MAX_DEPTH, Node, Pages, SHARES};
 
@@ -192,6 +193,10 @@ impl Pages {
                 return Ok(levels);
             }
             let (_, child) = node.branch(0)?;
+            // Reading the first leaf as a node would compute a checksum that no key needs.
+            if self.header(child)?.flags == LEAF {
+                return Ok(levels + 1);
+            }
             node = Cow::Owned(self.node(child)?);
         }
         Err(node.corrupt(0, "tree depth", format!("at most {MAX_DEPTH}"), "more"))

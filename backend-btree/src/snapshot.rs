@@ -25,6 +25,25 @@ impl BtreeSnapshot {
         self.state.bucket(name)
     }
 
+    /// The leaf that has `key`, and the range of its value there.
+    fn find_value(
+        &self,
+        bucket: Bucket,
+        key: &[u8],
+    ) -> Result<Option<(Node<'_>, std::ops::Range<usize>)>> {
+        let found = self.state.lookup(
+            bucket,
+            |pages, root| {
+                let (leaf, place) = pages.find(root, key)?;
+                let Ok(index) = place else { return Ok(None) };
+                let entry = leaf.leaf(index)?;
+                Ok((!entry.is_bucket()).then_some((leaf, entry.value)))
+            },
+            Option::is_some,
+        )?;
+        Ok(found.flatten())
+    }
+
     /// Number of the commit this snapshot shows.
     pub fn txid(&self) -> u64 {
         self.state.meta.txid
@@ -89,44 +108,37 @@ impl Snapshot for BtreeSnapshot {
     }
 
     fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Bytes>> {
-        let Some(root) = self.root(bucket.as_bytes())? else {
-            return Ok(None);
-        };
-        let (leaf, place) = self.state.pages.find(root, key)?;
-        let Ok(index) = place else { return Ok(None) };
-        let entry = leaf.leaf(index)?;
-        Ok((!entry.is_bucket()).then(|| self.take(&leaf, &entry.value)))
+        Ok(self
+            .find_value(bucket, key)?
+            .map(|(leaf, value)| self.take(&leaf, &value)))
     }
 
     fn get_with(&self, bucket: Bucket, key: &[u8], look: &mut dyn FnMut(&[u8])) -> Result<bool> {
-        let Some(root) = self.root(bucket.as_bytes())? else {
-            return Ok(false);
-        };
-        let (leaf, place) = self.state.pages.find(root, key)?;
-        let Ok(index) = place else { return Ok(false) };
-        let entry = leaf.leaf(index)?;
-        if entry.is_bucket() {
-            return Ok(false);
-        }
-        look(leaf.bytes(&entry.value));
-        Ok(true)
+        Ok(self
+            .find_value(bucket, key)?
+            .map(|(leaf, value)| look(leaf.bytes(&value)))
+            .is_some())
     }
 
     fn get_many(&self, bucket: Bucket, keys: &[&[u8]]) -> Result<Vec<Option<Bytes>>> {
-        let Some(root) = self.root(bucket.as_bytes())? else {
-            return Ok(vec![None; keys.len()]);
-        };
-        let mut values = vec![None; keys.len()];
-        self.state.pages.find_each(&root, keys, |at, leaf, place| {
-            if let Some(index) = place
-                && let Some(value) = values.get_mut(at)
-            {
-                let entry = leaf.leaf(index)?;
-                *value = (!entry.is_bucket()).then(|| self.take(leaf, &entry.value));
-            }
-            Ok(())
-        })?;
-        Ok(values)
+        let values = self.state.lookup(
+            bucket,
+            |pages, root| {
+                let mut values = vec![None; keys.len()];
+                pages.find_each(&root, keys, |at, leaf, place| {
+                    if let Some(index) = place
+                        && let Some(value) = values.get_mut(at)
+                    {
+                        let entry = leaf.leaf(index)?;
+                        *value = (!entry.is_bucket()).then(|| self.take(leaf, &entry.value));
+                    }
+                    Ok(())
+                })?;
+                Ok(values)
+            },
+            |values| values.iter().all(Option::is_some),
+        )?;
+        Ok(values.unwrap_or_else(|| vec![None; keys.len()]))
     }
 
     fn scan_bucket_name(

@@ -12,8 +12,8 @@ use std::sync::atomic::Ordering;
 
 use parking_lot::{Mutex, MutexGuard};
 use varve_backend::{
-    Batch, Checkpoint, Engine, ErrorKind, Export, Hint, ImageExport, Reclaimed, Result, Sizes,
-    Snapshot,
+    Batch, Checkpoint, Engine, ErrorKind, Export, Hint, ImageExport, Reclaimed, Result,
+    ScrubPosition, Sizes, Snapshot,
 };
 use varve_vfs::{DynFs, RealFs, open_hint, replace_hint};
 
@@ -24,6 +24,7 @@ use crate::store::{Store, Writer};
 mod check;
 mod open;
 mod recovery;
+mod scrub;
 mod snapshot;
 
 pub use check::{CheckReport, SegmentInfo};
@@ -205,6 +206,10 @@ impl Engine for LsmEngine {
 
     fn export(&self) -> Result<Box<dyn Export>> {
         Ok(Box::new(ImageExport::new(self.snapshot()?)?))
+    }
+
+    fn scrub(&self, from: ScrubPosition, max_bytes: u64) -> Result<Option<ScrubPosition>> {
+        self.scrub_from(from, max_bytes)
     }
 
     fn reclaim(&self) -> Result<Reclaimed> {

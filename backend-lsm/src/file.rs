@@ -117,10 +117,6 @@ impl DataFile {
         })
     }
 
-    pub(crate) fn is_mapped(&self) -> bool {
-        matches!(self.source, Source::Map(_))
-    }
-
     /// Bytes that may be read.
     pub(crate) fn len(&self) -> u64 {
         self.len.load(Ordering::Acquire)

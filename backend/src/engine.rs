@@ -114,6 +114,15 @@ pub trait Engine: Send + Sync + Debug + 'static {
     /// remains usable; what it left must do no harm after further commits. Nothing depends on it, so a
     /// failure is nobody's concern.
     fn prepare_reopening(&self) {}
+
+    /// Reads about `max_bytes` of stored data from the disk, starting at `from`, and verifies its checksums. Returns where
+    /// to continue, or `None` at the end. A pass begins at the default position. The default does nothing.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Corrupt`] if the data is unreadable or does not match its checksum.
+    fn scrub(&self, _from: ScrubPosition, _max_bytes: u64) -> Result<Option<ScrubPosition>> {
+        Ok(None)
+    }
 }
 
 /// An immutable view of one commit.
@@ -202,4 +211,21 @@ pub trait Export: Send {
 
     /// Fills the front of `buf` with the next bytes; 0 at the end.
     fn read(&mut self, buf: &mut [u8]) -> Result<usize>;
+}
+
+/// Where [`Engine::scrub`] continues.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub struct ScrubPosition {
+    /// The engine's number for a file.
+    pub file: u64,
+    /// The offset in that file.
+    pub offset: u64,
+}
+
+impl ScrubPosition {
+    /// The position at `offset` in `file`.
+    pub const fn new(file: u64, offset: u64) -> Self {
+        Self { file, offset }
+    }
 }

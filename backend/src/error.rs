@@ -65,6 +65,9 @@ pub enum ErrorKind {
     /// The batch was dropped because another engine took the place of this one.
     #[error("batch discarded: the engine was replaced before the batch was committed")]
     Superseded,
+    /// Writes cannot be committed, because they are above the [commit limit](crate::Backend::set_commit_limit).
+    #[error("the log entries of pending writes are not durable yet")]
+    AboveCommitLimit,
     /// The engine was opened for reading only.
     #[error("{}: opened read-only", path.display())]
     ReadOnly {

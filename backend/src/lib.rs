@@ -78,7 +78,9 @@ mod write_behind;
 pub use batch::{Batch, Op};
 pub use bucket::Bucket;
 pub use copy::copy;
-pub use engine::{Checkpoint, Engine, Export, Hint, Reclaimed, Scan, Sizes, Snapshot};
+pub use engine::{
+    Checkpoint, Engine, Export, Hint, Reclaimed, Scan, ScrubPosition, Sizes, Snapshot,
+};
 pub use error::{Error, ErrorKind, Result};
 pub use image::ImageExport;
 pub use limits::{MAX_KEY_LEN, MAX_VALUE_LEN};

@@ -20,6 +20,8 @@
 //! batch limit (operations or bytes); then [`Backend::begin`] waits for the committer. Memory is thus
 //! bounded by about five batches, and four more that were committed and that views read (`retired`).
 //!
+//! Batches above the commit limit (`limit`) are bounded by bytes only.
+//!
 //! # Failure model
 //! When a commit fails, or a read finds the store damaged, the backend keeps that error
 //! ([`Backend::failure`]): nothing is committed any more and everybody who waits gets the error (`owner`
@@ -33,11 +35,12 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex, RwLock};
 
-use crate::{Engine, Error, ErrorKind, Export, Reclaimed, Result, Sizes, Snapshot};
+use crate::{Engine, Error, ErrorKind, Export, Reclaimed, Result, ScrubPosition, Sizes, Snapshot};
 
 mod committer;
 mod guard;
 mod layer;
+mod limit;
 mod owner;
 mod retired;
 #[cfg(test)]
@@ -46,6 +49,7 @@ mod view;
 
 pub use guard::Guard;
 use layer::Layer;
+use limit::Limit;
 use owner::{OwnedExport, Owner};
 use retired::Retired;
 pub use view::{View, ViewScan};
@@ -253,6 +257,7 @@ struct Shared {
     /// Committed batches that views may still read.
     retired: Mutex<Retired>,
     durable_tag: AtomicU64,
+    limit: Limit,
     on_durable: Mutex<Vec<DurableCallback>>,
 }
 
@@ -297,6 +302,7 @@ impl Backend {
             )),
             retired: Mutex::default(),
             durable_tag: AtomicU64::new(0),
+            limit: Limit::default(),
             on_durable: Mutex::new(Vec::new()),
         });
         let thread = if manual {
@@ -458,6 +464,18 @@ impl Backend {
         Ok(Box::new(OwnedExport { image, owner }))
     }
 
+    /// [`Engine::scrub`]. Corruption fails the backend, as it does when a read finds it.
+    pub fn scrub(&self, from: ScrubPosition, max_bytes: u64) -> Result<Option<ScrubPosition>> {
+        let owner = self.owner();
+        let result = self.engine().scrub(from, max_bytes);
+        if let Err(error) = &result
+            && error.is_corruption()
+        {
+            owner.tell(error);
+        }
+        result
+    }
+
     fn owner(&self) -> Owner {
         self.shared().published.read().0.owner.clone()
     }
@@ -480,6 +498,7 @@ impl Handle {
         self.shared.writer.lock().closed = true;
         let result = match self.shared.force_commit() {
             Err(error) if error.is_closed() && self.shared.queue.lock().frozen.is_empty() => Ok(()),
+            Err(error) if matches!(error.kind(), ErrorKind::AboveCommitLimit) => Ok(()),
             other => other,
         };
         self.stop();

@@ -44,6 +44,7 @@ mod map;
 mod real;
 #[cfg(feature = "sim")]
 mod sim;
+mod uncached;
 
 pub use ahead::SyncAhead;
 pub use fs::{DynFs, File, Fs, LockKind, Metadata, OpenOptions, parent_dir};
@@ -53,6 +54,7 @@ pub use map::Map;
 pub use real::RealFs;
 #[cfg(feature = "sim")]
 pub use sim::{CrashRule, Fault, Latency, OpCounts, SECTOR_BYTES, SimFs};
+pub use uncached::read_uncached;
 
 // The examples of the README compile and run with the documentation tests.
 #[cfg(all(doctest, feature = "sim"))]

@@ -45,6 +45,8 @@ fn page_of(keys: &[Vec<u8>], branch: bool) -> Pages {
         path,
         page_size: PAGE,
         high_water: 3,
+        checksums: None,
+        trusts_branches: false,
     }
 }
 

@@ -5,6 +5,7 @@
 )]
 #![expect(clippy::print_stdout, reason = "tests print statistics")]
 mod ahead;
+mod checksums;
 mod common;
 mod concurrency;
 mod conformance;

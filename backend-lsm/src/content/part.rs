@@ -5,12 +5,10 @@
 //!
 //! # Invariants
 //! 1. Keys ascend strictly, so a key stands in at most one place of a part.
-//! 2. Blocks of a mapped file are checked when they are first read, others every time. Blocks that this process wrote
-//!    are as good as checked.
+//! 2. A block's checksum is verified on every read from its file, because the kernel may reload a mapped page at any time.
 //!
 //! # Not here
 //! Which pairs are dead: `dead.rs`. Parts in a row: `run.rs`.
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -41,8 +39,6 @@ struct Index {
     recent: Arc<Cells>,
     /// The first key of `recent`; empty if there are none.
     recent_from: Bytes,
-    /// A bit per cell of `old` whose blocks were checked; `None` if this process wrote them.
-    checked: Option<Arc<[AtomicU64]>>,
 }
 
 #[derive(Clone, Debug)]
@@ -213,11 +209,8 @@ impl Part {
             .filter(|h| h.kind == Kind::Index && h.bucket == self.bucket)
             .and_then(|header| Cells::decode(&block[HEADER_LEN..], header.count))
             .ok_or_else(|| wrong("index", "ascending cells of the bucket", "others".into()))?;
-        let words = cells.len().div_ceil(64);
-        let checked = (0..words).map(|_| AtomicU64::new(0)).collect();
         let index = Index {
             old: Arc::new(cells),
-            checked: Some(checked),
             ..Index::default()
         };
         Ok(self.index.get_or_init(|| index))
@@ -235,7 +228,7 @@ impl Part {
         let Some(spot) = index.spot(cell) else {
             return Ok(());
         };
-        let mut group = Group::new(self, index, cell, spot)?;
+        let mut group = Group::new(self, spot)?;
         while let Some(block) = group.next()? {
             into.push(block);
         }
@@ -258,7 +251,7 @@ impl Part {
                 len: 0,
                 ordinal: 0,
             });
-            let mut group = Group::new(self, index, base + middle, spot)?;
+            let mut group = Group::new(self, spot)?;
             let first = group.next()?;
             let is_before = match &first {
                 Some(block) => self.key_in(block, 0)? <= key,
@@ -295,7 +288,7 @@ impl Part {
         let Some(spot) = index.spot(cell) else {
             return Ok(None);
         };
-        let mut group = Group::new(self, index, cell, spot)?;
+        let mut group = Group::new(self, spot)?;
         while let Some(block) = group.next()? {
             let pairs = block.pairs().ok_or_else(|| self.malformed(&block))?;
             let guess = index.guess(key, cell, pairs.len(), &self.last);
@@ -331,7 +324,7 @@ impl Part {
         let Some(spot) = index.spot(cell) else {
             return Ok(None);
         };
-        let mut group = Group::new(self, index, cell, spot)?;
+        let mut group = Group::new(self, spot)?;
         while let Some(block) = group.next()? {
             let at = ordinal.saturating_sub(block.ordinal);
             if at < block.count {
@@ -388,31 +381,19 @@ struct Group<'a> {
     offset: u64,
     at: usize,
     ordinal: u32,
-    /// Whether the blocks are to be checked.
-    check: bool,
-    /// The bit that remembers that all of them were.
-    bit: Option<(&'a AtomicU64, u64)>,
 }
 
 impl<'a> Group<'a> {
-    fn new(part: &'a Part, index: &'a Index, cell: usize, spot: Spot) -> Result<Self> {
+    fn new(part: &'a Part, spot: Spot) -> Result<Self> {
         let bytes = part
             .file
             .read(spot.offset, usize::try_from(spot.len).unwrap_or(usize::MAX))?;
-        let word = index.checked.as_ref().and_then(|bits| bits.get(cell / 64));
-        let bit = word.map(|word| (word, 1 << (cell % 64)));
-        let was_checked = match bit {
-            Some((word, bit)) => word.load(Ordering::Relaxed) & bit != 0,
-            None => index.checked.is_none(),
-        };
         Ok(Self {
             part,
             bytes,
             offset: spot.offset,
             at: 0,
             ordinal: spot.ordinal,
-            check: !was_checked || !part.file.is_mapped(),
-            bit,
         })
     }
 
@@ -425,12 +406,7 @@ impl<'a> Group<'a> {
                 file: self.part.file.number,
                 offset,
             };
-            let header = if self.check {
-                Header::read(rest, place)
-            } else {
-                Header::plausible(rest)
-            };
-            let header = header.ok_or_else(|| {
+            let header = Header::read(rest, place).ok_or_else(|| {
                 let found = "invalid data";
                 self.part.file.corrupt(
                     offset,
@@ -446,14 +422,7 @@ impl<'a> Group<'a> {
             if header.kind != Kind::Pairs || header.bucket != self.part.bucket {
                 continue;
             }
-            let block = self.open(at, &header, place)?;
-            if let Some((word, bit)) = self.bit
-                && self.check
-                && self.at >= self.bytes.len()
-            {
-                word.fetch_or(bit, Ordering::Relaxed);
-            }
-            return Ok(Some(block));
+            return self.open(at, &header, place).map(Some);
         }
         Ok(None)
     }
@@ -465,14 +434,18 @@ impl<'a> Group<'a> {
             let (expected, found) = (self.bytes.len() - at, header.block_len());
             file.corrupt(place.offset, "block length", expected, found)
         })?;
-        if self.check {
+        let cached = header
+            .is_packed
+            .then(|| self.part.cache.cached(place))
+            .flatten();
+        if cached.is_none() {
             verify(block, place).map_err(|(found, expected)| {
                 let (expected, found) = (format!("{expected:#010x}"), format!("{found:#010x}"));
                 file.corrupt(place.offset, "block checksum", expected, found)
             })?;
         }
         let body = if header.is_packed {
-            let body = self.part.cache.get(place, &block[HEADER_LEN..]);
+            let body = cached.or_else(|| self.part.cache.get(place, &block[HEADER_LEN..]));
             Buf::Kept(body.ok_or_else(|| {
                 file.corrupt(
                     place.offset,

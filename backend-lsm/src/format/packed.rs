@@ -76,15 +76,21 @@ impl Cache {
 
     /// The body at this place, unpacked now or before.
     pub(crate) fn get(&self, place: Place, packed: &[u8]) -> Option<Bytes> {
-        let key = (place.file, place.offset);
-        if let Some(entry) = self.entries.lock().by_place.get_mut(&key) {
-            entry.asked_for = true;
-            return Some(entry.body.clone());
+        if let Some(body) = self.cached(place) {
+            return Some(body);
         }
         // Not under the lock: others go on meanwhile, and at worst unpack the same.
         let body = unpack(packed)?;
-        self.keep(key, &body);
+        self.keep((place.file, place.offset), &body);
         Some(body)
+    }
+
+    /// The unpacked body, if it is in the cache.
+    pub(crate) fn cached(&self, place: Place) -> Option<Bytes> {
+        let mut entries = self.entries.lock();
+        let entry = entries.by_place.get_mut(&(place.file, place.offset))?;
+        entry.asked_for = true;
+        Some(entry.body.clone())
     }
 
     fn keep(&self, key: (u64, u64), body: &Bytes) {

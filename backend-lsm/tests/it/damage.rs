@@ -153,3 +153,45 @@ fn after_a_clean_end_no_commit_is_taken_for_remains() {
         look(&copy, &now, &now, &format!("{log}, byte {at}"));
     }
 }
+
+#[test]
+fn a_bit_that_flips_after_the_first_read_is_not_served_and_the_scrub_finds_it() {
+    let (fs, now, _) = sample();
+    let db = LsmEngine::open(
+        fs.shared(),
+        DB,
+        LsmOptions {
+            cache_bytes: 0,
+            ..options()
+        },
+    )
+    .unwrap();
+    let scrub = || {
+        let mut position = Some(varve_backend::ScrubPosition::default());
+        while let Some(from) = position {
+            position = db.scrub(from, 512)?;
+        }
+        varve_backend::Result::Ok(())
+    };
+    assert_eq!(content(&*db.snapshot().unwrap()).unwrap(), now);
+    scrub().unwrap();
+    let mut detected = 0;
+    for name in fs.read_dir(DB.as_ref()).unwrap() {
+        let path = Path::new(DB).join(name);
+        for offset in (0..fs.read(&path).unwrap_or_default().len() as u64).step_by(17) {
+            fs.spoil(&path, offset).unwrap();
+            match content(&*db.snapshot().unwrap()) {
+                Ok(found) => assert_eq!(found, now, "{} at {offset}", path.display()),
+                Err(error) => {
+                    assert!(
+                        error.is_corruption() && scrub().unwrap_err().is_corruption(),
+                        "{error}"
+                    );
+                    detected += 1;
+                }
+            }
+            fs.repair();
+        }
+    }
+    assert!(detected > 50, "{detected}");
+}

@@ -13,6 +13,9 @@ use parking_lot::MutexGuard;
 use super::{BACKPRESSURE_FACTOR, CommitStats, Frozen, Layer, Published, Queue, Shared, Writer};
 use crate::{Batch, Error, ErrorKind, Result};
 
+/// Approximate memory that an operation uses in addition to its key and value.
+const BYTES_PER_OP: usize = 128;
+
 pub(super) fn spawn(shared: Arc<Shared>) -> Result<JoinHandle<()>> {
     std::thread::Builder::new()
         .name("backend-commit".into())
@@ -45,12 +48,13 @@ impl Shared {
                 self.wake.wait(&mut queue);
                 continue;
             }
-            if !queue.frozen.is_empty() {
+            if self.committable(&queue) > 0 {
                 // Its error is kept in the queue, where all who wait for it look.
                 drop(MutexGuard::unlocked(&mut queue, || self.commit_frozen()));
                 continue;
             }
-            let batch = queue.deadline;
+            // While a batch waits for the limit, freezing more of them would only slow down reads.
+            let batch = queue.deadline.filter(|_| queue.frozen.is_empty());
             let retired = self.retired.lock().due();
             let Some(next) = batch.into_iter().chain(retired).min() else {
                 self.wake.wait(&mut queue);
@@ -139,6 +143,9 @@ impl Shared {
             if queue.stop {
                 return Err(ErrorKind::Closed.into());
             }
+            if self.is_blocked_for_good(&queue) {
+                return Err(ErrorKind::AboveCommitLimit.into());
+            }
             self.done.wait(&mut queue);
         }
     }
@@ -152,14 +159,21 @@ impl Shared {
         let options = &self.options;
         let ops: usize = queue.frozen.iter().map(|f| f.ops).sum();
         let bytes: usize = queue.frozen.iter().map(|f| f.bytes).sum();
-        ops > options.batch_limit.saturating_mul(BACKPRESSURE_FACTOR)
-            || bytes > options.batch_bytes.saturating_mul(BACKPRESSURE_FACTOR)
+        let max_bytes = options.batch_bytes.saturating_mul(BACKPRESSURE_FACTOR);
+        if self.committable(queue) < queue.frozen.len() {
+            return bytes.saturating_add(ops.saturating_mul(BYTES_PER_OP)) > max_bytes;
+        }
+        ops > options.batch_limit.saturating_mul(BACKPRESSURE_FACTOR) || bytes > max_bytes
     }
 
     /// Waits until less than the backpressure limit is frozen.
     pub(super) fn wait_for_room(&self) {
         let mut queue = self.queue.lock();
-        while queue.failure.is_none() && !queue.stop && self.is_full(&queue) {
+        while queue.failure.is_none()
+            && !queue.stop
+            && self.is_full(&queue)
+            && !self.is_blocked_for_good(&queue)
+        {
             if self.options.manual {
                 // There is no thread to wait for; its error is kept in the queue.
                 drop(MutexGuard::unlocked(&mut queue, || self.commit_frozen()));
@@ -169,7 +183,7 @@ impl Shared {
         }
     }
 
-    /// Commits all frozen batches as one. Returns whether there were any.
+    /// Commits the frozen batches up to the limit as one. Returns whether there were any.
     pub(super) fn commit_frozen(&self) -> Result<bool> {
         let commit = self.commit.lock();
         let work: Vec<Frozen> = {
@@ -177,7 +191,7 @@ impl Shared {
             if let Some(error) = &queue.failure {
                 return Err(error.clone());
             }
-            queue.frozen.clone()
+            queue.frozen[..self.committable(&queue)].to_vec()
         };
         let Some(generation) = work.last().map(|newest| newest.generation) else {
             return Ok(false);

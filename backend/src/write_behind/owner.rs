@@ -3,7 +3,7 @@
 //! | error | met by | what it means |
 //! |---|---|---|
 //! | [`Corrupt`](ErrorKind::Corrupt), [`Content`](ErrorKind::Content), [`Io`](ErrorKind::Io), [`Engine`](ErrorKind::Engine) | any read, scan, export, reclaim or commit, on any thread | the store **has failed**: nothing is committed any more, [`Backend::failure`](super::Backend::failure) keeps the first error, [`on_failure`](super::BackendOptions::on_failure) is called once |
-//! | [`Invalid`](ErrorKind::Invalid), [`Unsupported`](ErrorKind::Unsupported), [`ReadOnly`](ErrorKind::ReadOnly), [`Locked`](ErrorKind::Locked) | who asked for it | the caller's own affair; the store goes on |
+//! | [`Invalid`](ErrorKind::Invalid), [`Unsupported`](ErrorKind::Unsupported), [`ReadOnly`](ErrorKind::ReadOnly), [`Locked`](ErrorKind::Locked), [`AboveCommitLimit`](ErrorKind::AboveCommitLimit) | who asked for it | the caller's own affair; the store goes on |
 //! | [`Poisoned`](ErrorKind::Poisoned), [`Closed`](ErrorKind::Closed), [`Superseded`](ErrorKind::Superseded) | who comes later | follows from what was told before |
 //!
 //! A page that cannot be read is no smaller matter than one that cannot be written: the next write may need

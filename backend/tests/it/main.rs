@@ -3,6 +3,7 @@
     clippy::unwrap_used,
     reason = "helpers of tests outside #[test] functions"
 )]
+mod commit_limit;
 #[cfg(feature = "conformance")]
 mod conformance;
 mod failing;

@@ -1,0 +1,114 @@
+//! Opening a file with checksums, and scrubbing it.
+use std::path::Path;
+
+use varve_backend::bbolt::{META_LEN, Meta, PageHeader};
+use varve_backend::{Bucket, Error, Result, ScrubPosition};
+use varve_vfs::{DynFs, File, read_uncached};
+
+use super::{BtreeEngine, sidecar};
+use crate::checksums::Table;
+use crate::checksums::file::ChecksumFile;
+use crate::options::BtreeOptions;
+use crate::page::{Pages, corrupt};
+
+/// The options of [`BtreeEngine::open_with_checksums`].
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct ChecksumOptions {
+    /// A bucket in which a key, once written, never gets another value. Lookups there need to verify only the leaf.
+    pub write_once: Option<Bucket>,
+}
+
+impl BtreeEngine {
+    /// Like [`open`](Self::open), and verifies each page that is read against a checksum in the file `<path>.sums`.
+    ///
+    /// The database stays in bbolt's format. If it was last written without checksums, by etcd for example, this reads the
+    /// whole file to compute them; a read-only engine continues without them.
+    pub fn open_with_checksums(
+        fs: DynFs,
+        path: impl AsRef<Path>,
+        options: BtreeOptions,
+        checksums: ChecksumOptions,
+    ) -> Result<Self> {
+        Self::open_as(fs, path.as_ref(), options, Some(checksums))
+    }
+
+    pub(super) fn scrub_from(&self, offset: u64, max_bytes: u64) -> Result<Option<ScrubPosition>> {
+        let first = (offset / self.page_size).max(2);
+        // The lock makes the freelist match the snapshot, which then keeps its pages from being reused.
+        let writer = self.writer.lock();
+        let snapshot = self.btree_snapshot();
+        let pages = &snapshot.state.pages;
+        let Some(table) = pages
+            .checksums
+            .as_ref()
+            .filter(|_| first < pages.high_water && !self.options.read_only)
+        else {
+            return Ok(None);
+        };
+        let end = first
+            .saturating_add((max_bytes / self.page_size).max(1))
+            .min(pages.high_water);
+        let pending: Vec<_> = writer
+            .free
+            .pending_runs()
+            .filter(|run| run.start < end && run.end() > first)
+            .collect();
+        let is_free = |page| {
+            writer.free.run_at(page).is_some()
+                || pending
+                    .iter()
+                    .any(|run| (run.start..run.end()).contains(&page))
+        };
+        let runs: Vec<u64> = (first..end)
+            .filter(|page| table.get(*page) != 0 && !is_free(*page))
+            .collect();
+        drop(writer);
+
+        if let (Some(&start), Some(&last)) = (runs.first(), runs.last()) {
+            let chunk = self.read_pages(start, last + 1 - start)?;
+            for &page in &runs {
+                let bytes = &chunk[usize::try_from(page - start).unwrap_or(0) * pages.page_size..];
+                let overflow =
+                    PageHeader::decode(bytes).map_or(0, |header| u64::from(header.overflow));
+                // A corrupt header must not cause a huge read.
+                let len = 1
+                    + (page + 1..=page + overflow)
+                        .take_while(|next| *next < pages.high_water && table.get(*next) == 0)
+                        .count();
+                match bytes.get(..len * pages.page_size) {
+                    Some(run) => pages.verify(page, run)?,
+                    None => pages.verify(page, &self.read_pages(page, len as u64)?)?,
+                }
+            }
+        }
+        Ok(Some(ScrubPosition::new(0, end * self.page_size)))
+    }
+
+    fn read_pages(&self, first: u64, count: u64) -> Result<Vec<u8>> {
+        let offset = first * self.page_size;
+        let mut bytes = vec![0; usize::try_from(count * self.page_size).unwrap_or(usize::MAX)];
+        read_uncached(&*self.file, &mut bytes, offset)
+            .map_err(|error| corrupt(&self.path, offset, "pages", "readable data", error))?;
+        Ok(bytes)
+    }
+}
+
+/// Gives `pages` their stored checksums, or computes new ones.
+pub(super) fn attach_checksums(
+    fs: &DynFs,
+    file: &dyn File,
+    meta: &Meta,
+    pages: &mut Pages,
+    read_only: bool,
+) -> Result<ChecksumFile> {
+    let mut token = [0; 8];
+    file.read_exact_at(&mut token, pages.offset(meta.slot()) + META_LEN as u64)
+        .map_err(|error| Error::io("read", &*pages.path, error))?;
+    let mut checksums = ChecksumFile::new(fs.clone(), sidecar::beside(&pages.path, ".sums"));
+    pages.checksums = match checksums.load(u64::from_le_bytes(token), meta.high_water, read_only) {
+        None if !read_only => Some(Table::compute(pages, meta.root)?),
+        loaded => loaded,
+    };
+    Ok(checksums)
+}

@@ -1,0 +1,167 @@
+//! The checksums in `db.sums`: no flipped bit is served, and no intact file is reported as corrupt.
+use varve_backend::{Engine, Result, ScrubPosition};
+use varve_backend_btree::{BtreeEngine, ChecksumOptions};
+use varve_vfs::{CrashRule, Fault, Fs as _, OpenOptions, SimFs};
+
+use crate::common::{KEY, Numbers, content, revision, revisions, small_pages};
+
+const DB: &str = "/db";
+const SUMS: &str = "/db.sums";
+
+fn open(fs: &SimFs) -> Result<BtreeEngine> {
+    let mut checksums = ChecksumOptions::default();
+    checksums.write_once = Some(KEY);
+    BtreeEngine::open_with_checksums(fs.shared(), DB, small_pages(), checksums)
+}
+
+/// A tree of three levels with free pages and a value that spans several pages.
+fn sample() -> SimFs {
+    let fs = SimFs::new();
+    let db = open(&fs).unwrap();
+    (0..5).for_each(|n| db.commit(&revisions(n * 40, n * 40 + 40, 60)).unwrap());
+    db.commit(&revisions(200, 201, 3000)).unwrap();
+    fs
+}
+
+fn scrub(db: &BtreeEngine) -> Result<()> {
+    let mut position = Some(ScrubPosition::default());
+    while let Some(from) = position {
+        position = db.scrub(from, 2048)?;
+    }
+    Ok(())
+}
+
+/// Flips a bit in each copy of a value.
+fn corrupt_a_value(fs: &SimFs) {
+    let needle = [&100u64.to_be_bytes()[..], &[0x5a; 4]].concat();
+    let file = fs.read(DB.as_ref()).unwrap();
+    for (at, _) in file
+        .windows(needle.len())
+        .enumerate()
+        .filter(|(_, window)| *window == needle)
+    {
+        fs.spoil(DB.as_ref(), at as u64 + 10).unwrap();
+    }
+}
+
+fn assert_protected(fs: &SimFs) {
+    corrupt_a_value(fs);
+    let value = open(fs).and_then(|db| db.snapshot()?.get(KEY, &revision(100)));
+    assert!(value.unwrap_err().is_corruption());
+    fs.repair();
+}
+
+#[test]
+fn a_flipped_bit_is_never_served_and_the_scrub_finds_all_that_readers_find() {
+    let fs = sample();
+    let db = open(&fs).unwrap();
+    let expected = content(&*db.snapshot().unwrap()).unwrap();
+    let (mut numbers, mut detected) = (Numbers(1), 0);
+    for _ in 0..1000 {
+        let offset = 1024 + numbers.below(db.sizes().total_bytes - 1024);
+        fs.spoil(DB.as_ref(), offset).unwrap();
+        let snapshot = db.snapshot().unwrap();
+        for (key, value) in expected[KEY.as_bytes()].iter().step_by(7) {
+            match snapshot.get(KEY, key) {
+                Ok(found) => assert_eq!(found.as_ref(), Some(value), "offset {offset}"),
+                Err(error) => assert!(error.is_corruption(), "{error}"),
+            }
+        }
+        match content(&*snapshot) {
+            Ok(found) => assert_eq!(found, expected, "offset {offset}"),
+            Err(error) => {
+                assert!(
+                    error.is_corruption() && scrub(&db).unwrap_err().is_corruption(),
+                    "{error}"
+                );
+                detected += 1;
+            }
+        }
+        fs.repair();
+    }
+    assert!(detected > 500, "{detected}");
+    scrub(&db).unwrap();
+}
+
+#[test]
+fn corruption_is_neither_exported_nor_rewritten_with_a_new_checksum() {
+    let fs = sample();
+    let db = open(&fs).unwrap();
+    corrupt_a_value(&fs);
+    let exported = db.export().and_then(|mut export| {
+        while export.read(&mut [0; 4096])? > 0 {}
+        Ok(())
+    });
+    assert!(exported.unwrap_err().is_corruption());
+    assert!(!db.check().is_sound());
+    assert!(
+        db.commit(&revisions(100, 101, 10))
+            .unwrap_err()
+            .is_corruption()
+    );
+}
+
+#[test]
+fn a_file_that_was_changed_without_checksums_gets_new_ones() {
+    let fs = sample();
+    let other_program = BtreeEngine::open(fs.shared(), DB, small_pages()).unwrap();
+    for n in 0..3 {
+        other_program
+            .commit(&revisions(n * 30, n * 30 + 30, 20))
+            .unwrap();
+    }
+    let expected = content(&*other_program.snapshot().unwrap()).unwrap();
+    drop(other_program);
+    let db = open(&fs).unwrap();
+    assert_eq!(content(&*db.snapshot().unwrap()).unwrap(), expected);
+    scrub(&db).unwrap();
+    db.commit(&revisions(300, 301, 10)).unwrap();
+    drop(db);
+    assert_protected(&fs);
+}
+
+#[test]
+fn a_damaged_or_stale_checksum_file_raises_no_alarm() {
+    let fs = sample();
+    let stale = fs.read(SUMS.as_ref()).unwrap();
+    open(&fs).unwrap().commit(&revisions(300, 340, 60)).unwrap();
+    let current = fs.read(SUMS.as_ref()).unwrap();
+    let flipped = (0..current.len()).step_by(13).map(|at| {
+        let mut bytes = current.clone();
+        bytes[at] ^= 1;
+        bytes
+    });
+    for bytes in flipped.chain([stale, Vec::new(), current[..current.len() - 1].to_vec()]) {
+        fs.open(SUMS.as_ref(), OpenOptions::create_truncate())
+            .unwrap()
+            .write_all_at(&bytes, 0)
+            .unwrap();
+        let db = open(&fs).unwrap();
+        assert!(db.check().is_sound());
+        scrub(&db).unwrap();
+    }
+}
+
+#[test]
+fn after_a_crash_at_any_operation_the_checksums_match_and_still_protect() {
+    let base = sample();
+    let work = |fs: &SimFs| -> Result<()> {
+        let db = open(fs)?;
+        (0..3).try_for_each(|n| db.commit(&revisions(300 + n * 10, 310 + n * 10, 200)))
+    };
+    let healthy = base.crash_image(CrashRule::KeepAll, 0);
+    work(&healthy).unwrap();
+    for op in 0..healthy.op_count() {
+        for rule in CrashRule::ALL {
+            let fs = base.crash_image(CrashRule::KeepAll, 0);
+            fs.fail_at(op, Fault::Crash);
+            drop(work(&fs));
+            let image = fs.crash_image(rule, op);
+            assert_protected(&image);
+            work(&image).unwrap();
+            let db = open(&image).unwrap();
+            assert!(db.check().is_sound(), "operation {op}, {rule:?}");
+            scrub(&db).unwrap();
+        }
+    }
+}

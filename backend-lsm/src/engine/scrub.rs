@@ -1,0 +1,106 @@
+//! Verifies the blocks on disk in the order of their files and offsets.
+use std::io;
+use std::ops::Range;
+
+use varve_backend::{Error, Result, ScrubPosition};
+use varve_vfs::{OpenOptions, read_uncached};
+
+use crate::content::run::Run;
+use crate::engine::LsmEngine;
+use crate::file::DataFile;
+use crate::format::block::{Header, Place, verify};
+
+impl LsmEngine {
+    pub(super) fn scrub_from(
+        &self,
+        from: ScrubPosition,
+        max_bytes: u64,
+    ) -> Result<Option<ScrubPosition>> {
+        let version = self.store.newest();
+        let parts = || {
+            version
+                .buckets
+                .iter()
+                .flat_map(|(_, content)| content.runs())
+                .flat_map(Run::slots)
+                .map(|slot| &slot.part)
+        };
+        let files = parts()
+            .map(|part| &part.file)
+            .filter(|file| file.number >= from.file);
+        let Some(file) = files.min_by_key(|file| file.number) else {
+            return Ok(None);
+        };
+        let start = if file.number == from.file {
+            from.offset
+        } else {
+            0
+        };
+
+        let mut ranges = Vec::new();
+        for part in parts().filter(|part| part.file.number == file.number) {
+            let cells = part.cells()?;
+            let spots = (0..cells.len())
+                .filter_map(|cell| cells.spot(cell))
+                .map(|spot| (spot.offset, spot.len));
+            let index = part.extent().map(|extent| (extent.offset, extent.len));
+            ranges.extend(
+                spots
+                    .chain(index)
+                    .filter(|(offset, _)| *offset >= start)
+                    .map(|(offset, len)| offset..offset + u64::from(len)),
+            );
+        }
+        ranges.sort_unstable_by_key(|range| range.start);
+        let limit = ranges
+            .first()
+            .map_or(0, |first| first.start.saturating_add(max_bytes.max(1)));
+        let (now, later) = ranges.split_at(ranges.partition_point(|range| range.start < limit));
+        self.verify_ranges(file, now)?;
+        Ok(Some(
+            later
+                .first()
+                .map_or(ScrubPosition::new(file.number + 1, 0), |next| {
+                    ScrubPosition::new(file.number, next.start)
+                }),
+        ))
+    }
+
+    /// Each of the sorted `ranges` is a sequence of whole blocks.
+    fn verify_ranges(&self, file: &DataFile, ranges: &[Range<u64>]) -> Result<()> {
+        let (Some(first), Some(end)) = (ranges.first(), ranges.iter().map(|range| range.end).max())
+        else {
+            return Ok(());
+        };
+        let handle = match self.store.fs.open(&file.path, OpenOptions::read_only()) {
+            // A compaction has just replaced the file.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            opened => opened.map_err(|error| Error::io("open", &file.path, error))?,
+        };
+        let relative = |offset: u64| usize::try_from(offset - first.start).unwrap_or(usize::MAX);
+        let mut bytes = vec![0; relative(end)];
+        read_uncached(&*handle, &mut bytes, first.start)
+            .map_err(|error| file.corrupt(first.start, "blocks", "readable data", error))?;
+        for range in ranges {
+            let mut offset = range.start;
+            while offset < range.end {
+                let (rest, place) = (
+                    &bytes[relative(offset)..],
+                    Place {
+                        file: file.number,
+                        offset,
+                    },
+                );
+                let is_intact = |header: &Header| {
+                    rest.get(..header.block_len())
+                        .is_some_and(|block| verify(block, place).is_ok())
+                };
+                let header = Header::read(rest, place).filter(is_intact);
+                offset += header
+                    .ok_or_else(|| file.corrupt(offset, "block checksum", "a match", "a mismatch"))?
+                    .span();
+            }
+        }
+        Ok(())
+    }
+}

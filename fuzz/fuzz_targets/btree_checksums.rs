@@ -1,0 +1,48 @@
+//! Any bytes as the checksum file of an intact database: it reads correctly or reports corruption, and never panics.
+#![no_main]
+use libfuzzer_sys::fuzz_target;
+use varve_backend::{Batch, Bucket, Engine, ScrubPosition};
+use varve_backend_btree::{BtreeEngine, BtreeOptions, ChecksumOptions};
+use varve_vfs::{OpenOptions, SimFs};
+
+const KEY: Bucket = Bucket::new("key");
+
+fuzz_target!(|data: &[u8]| {
+    let fs = SimFs::new().shared();
+    let open = || {
+        let options = BtreeOptions {
+            page_size: 512,
+            initial_map_bytes: 0,
+            ..BtreeOptions::default()
+        };
+        BtreeEngine::open_with_checksums(fs.clone(), "/db", options, ChecksumOptions::default())
+    };
+    let mut batch = Batch::new();
+    batch.put(KEY, "k".into(), vec![7; 700].into());
+    open()
+        .and_then(|engine| engine.commit(&batch))
+        .expect("a fresh disk");
+
+    // An input of odd length is the body of a record with a valid CRC, which the fuzzer could not guess.
+    let valid = fs
+        .read("/db.sums".as_ref())
+        .expect("a commit writes checksums");
+    let bytes = if data.len() % 2 == 1 {
+        let header = [data.len() as u32, crc32fast::hash(data)].map(u32::to_le_bytes);
+        [header.as_flattened(), data, &valid].concat()
+    } else {
+        data.to_vec()
+    };
+    let file = fs.open("/db.sums".as_ref(), OpenOptions::create_truncate());
+    file.and_then(|file| file.write_all_at(&bytes, 0))
+        .expect("a fresh disk");
+
+    let value = open().and_then(|engine| {
+        engine.scrub(ScrubPosition::default(), 1 << 20)?;
+        engine.snapshot()?.get(KEY, b"k")
+    });
+    match value {
+        Ok(value) => assert_eq!(value.as_deref(), Some(&[7; 700][..])),
+        Err(error) => assert!(error.is_corruption(), "{error}"),
+    }
+});
