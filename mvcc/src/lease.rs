@@ -30,11 +30,13 @@ use crate::error::{Error, Result};
 use crate::options::StoreOptions;
 
 mod deadlines;
+mod handover;
 mod term;
 #[cfg(test)]
 mod tests;
 
 use deadlines::Entry;
+pub use handover::LeaseHandover;
 use term::{Leases, Listed, Own, Term};
 
 /// Longest time to live, in seconds.
@@ -135,6 +137,8 @@ struct State {
     counts: LeaseCounts,
     /// Tells a lease from an earlier one of the same id.
     next_incarnation: u64,
+    /// Counts restores from snapshots, which start the incarnations again.
+    restores: u64,
 }
 
 #[derive(Debug)]
@@ -186,6 +190,7 @@ impl State {
             persist_checkpoints: options.lease_checkpoint_persist,
             counts: LeaseCounts::default(),
             next_incarnation: 0,
+            restores: 0,
         }
     }
 
@@ -513,6 +518,7 @@ impl Lessor {
         state.counts = old.counts;
         state.next_incarnation = state.next_incarnation.max(old.next_incarnation);
         state.terms = old.terms;
+        state.restores = old.restores + 1;
         if old.term.is_some() {
             state.promote(now, Duration::ZERO, self.checkpoint_ms);
         }

@@ -111,7 +111,9 @@ pub use db::{
 pub use engine_kind::EngineKind;
 pub use error::{Error, Result};
 pub use hash::{HashKv, hash_snapshot};
-pub use lease::{Lease, LeaseCheckpoint, LeaseCounts, LeaseInfo, Lessor, MAX_LEASE_TTL_SECONDS};
+pub use lease::{
+    Lease, LeaseCheckpoint, LeaseCounts, LeaseHandover, LeaseInfo, Lessor, MAX_LEASE_TTL_SECONDS,
+};
 #[doc(hidden)]
 pub use measure::{IndexAlone, IndexSnapshot};
 pub use options::{CompactionStep, Durability, Publish, StoreOptions, WatchLimits};

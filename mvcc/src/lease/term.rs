@@ -181,6 +181,15 @@ impl Term {
         }
     }
 
+    /// Moves an inherited lease's deadline forward to `expiry_ms`. A renewed or newly granted lease keeps its own.
+    pub(super) fn shorten(&mut self, id: i64, lease: &mut Held, expiry_ms: u64) {
+        if lease.is_inherited(self.number) && expiry_ms < self.expiry_ms(lease) {
+            self.make_own(id, lease);
+            let entry = lease.entry(id);
+            self.own(lease, entry, expiry_ms, true);
+        }
+    }
+
     /// Gives an inherited lease its own deadline, the same as before.
     pub(super) fn make_own(&mut self, id: i64, lease: &mut Held) {
         if !lease.is_inherited(self.number) {

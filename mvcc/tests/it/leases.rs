@@ -133,3 +133,34 @@ fn time_is_the_clock_s_that_was_given() {
     clock.advance_ms(1);
     assert_eq!(store.lessor().expired(1), [1]);
 }
+
+#[test]
+fn a_handover_shortens_only_leases_that_are_unchanged_since() {
+    let clock = Arc::new(ManualClock::default());
+    let store = open_on(
+        Arc::new(MemoryEngine::default()),
+        StoreOptions {
+            clock: Arc::clone(&clock) as _,
+            ..manual_options()
+        },
+    );
+    let lessor = store.lessor();
+    lessor.promote(std::time::Duration::ZERO);
+    for id in 1..=3 {
+        grant(&store, id, 100);
+    }
+    clock.advance_ms(60_000);
+    let handover = lessor.hand_over();
+    let mut txn = store.write();
+    txn.lease_revoke(2).unwrap();
+    txn.end();
+    grant(&store, 2, 100);
+
+    lessor.promote(std::time::Duration::ZERO);
+    lessor.renew(3).unwrap();
+    lessor.adopt(&lessor.remaining(&handover));
+    clock.advance_ms(39_000);
+    assert!(lessor.expired(10).is_empty());
+    clock.advance_ms(2000);
+    assert_eq!(lessor.expired(10), [1]);
+}
