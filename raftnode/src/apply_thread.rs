@@ -16,10 +16,11 @@ use varve_proto::raftpb::{
 };
 use varve_snap::Snapshotter;
 
+use crate::error::RequestError;
 use crate::event::{ApplyJob, Event};
 use crate::mailbox::{Mailbox, Outside};
 use crate::snapshotter::Job as SnapshotJob;
-use crate::state_machine::{Fatal, Reconfigure, StateMachine, Transport};
+use crate::state_machine::{Fatal, Reconfigure, StateExport, StateMachine, Transport};
 use crate::status::Published;
 
 /// Completions of fewer bytes than this do not wake the raft thread by themselves: it learns of them
@@ -133,7 +134,11 @@ impl ApplyWork {
                 not_sent: None,
             }),
             ApplyJob::Restore(snapshot) => self.restore(&snapshot),
-            ApplyJob::Export(message) => self.export(message),
+            ApplyJob::Export(message) => self.send_snapshot(message),
+            ApplyJob::ExportTo(done) => {
+                done(self.export(0)?.ok_or(RequestError::Replaying));
+                Ok(Outcome::default())
+            }
         }
     }
 
@@ -199,14 +204,19 @@ impl ApplyWork {
             term,
         };
         self.snapshot_index = index;
-        self.snapshot_jobs.push(SnapshotJob::Save {
+        let job = SnapshotJob::Save {
             snapshot: Snapshot {
                 data: Some(pending.data),
                 metadata,
             },
             make_durable: pending.make_durable,
             when_saved: pending.when_saved,
-        });
+        };
+        // A snapshot record must not get ahead of the entries in the WAL.
+        let jobs = Arc::clone(&self.snapshot_jobs);
+        self.published
+            .durable
+            .when(index, Box::new(move || jobs.push(job)));
         Ok(())
     }
 
@@ -240,35 +250,39 @@ impl ApplyWork {
 
     /// Sends the state to a member that lags. What the core chose as the snapshot is replaced by the state
     /// as it is now, whose index is the same or a later one: the only one of which there is a database.
-    fn export(&mut self, mut message: Message) -> Result<Outcome, Fatal> {
+    fn send_snapshot(&mut self, mut message: Message) -> Result<Outcome, Fatal> {
         let to = message.to;
-        let index = self.published.applied.get();
         let chosen = message.snapshot.as_ref().map_or(0, |s| s.metadata.index);
-        if index < chosen || index < self.state_machine.durable_index() {
-            // Replaying what an earlier run had applied: the database is ahead of the index, and the
-            // receiver would apply the entries between them twice.
-            tracing::info!(
-                index,
-                "skipped sending snapshot: WAL replay is still in progress"
-            );
+        let Some((snapshot, state)) = self.export(chosen)? else {
+            tracing::info!("skipped sending snapshot: WAL replay is still in progress");
             return Ok(Outcome {
                 not_sent: Some(to),
                 ..Outcome::default()
             });
-        }
-        let mut state = self.state_machine.export()?;
-        let metadata = SnapshotMetadata {
-            conf_state: self.conf_state.clone(),
-            index,
-            term: self.published.applied_term.load(Ordering::SeqCst),
         };
-        message.snapshot = Some(Snapshot {
-            data: Some(std::mem::take(&mut state.data)),
-            metadata,
-        });
-        tracing::info!(index, to = %format_args!("{to:x}"), bytes = state.len, "sending snapshot");
+        tracing::info!(index = snapshot.metadata.index, to = %format_args!("{to:x}"), bytes = state.len, "sending snapshot");
+        message.snapshot = Some(snapshot);
         self.transport.send_snapshot(message, state);
         Ok(Outcome::default())
+    }
+
+    /// The applied state, unless it is below `min_index` or the WAL is still being replayed. During the replay the
+    /// database is ahead of the applied index, so a receiver would apply some entries twice.
+    fn export(&mut self, min_index: u64) -> Result<Option<(Snapshot, StateExport)>, Fatal> {
+        let index = self.published.applied.get();
+        if index < min_index || index < self.state_machine.durable_index() {
+            return Ok(None);
+        }
+        let mut state = self.state_machine.export()?;
+        let snapshot = Snapshot {
+            data: Some(std::mem::take(&mut state.data)),
+            metadata: SnapshotMetadata {
+                conf_state: self.conf_state.clone(),
+                index,
+                term: self.published.applied_term.load(Ordering::SeqCst),
+            },
+        };
+        Ok(Some((snapshot, state)))
     }
 }
 

@@ -140,6 +140,33 @@ impl Bootstrapped {
         Ok(())
     }
 
+    /// Records a snapshot that was fetched from another member. Its database must already be durable. Entries after the
+    /// snapshot stay in the WAL; open the directory again to continue.
+    ///
+    /// # Errors
+    /// The snapshot or the WAL could not be written. A crash at any step leaves a directory that opens.
+    pub fn install_snapshot(mut self, snapshot: &Snapshot) -> Result<()> {
+        let SnapshotMetadata {
+            index,
+            term,
+            conf_state,
+        } = snapshot.metadata.clone();
+        self.snapshotter.save(snapshot)?;
+        self.appender.save_snapshot(&walpb::Snapshot {
+            index,
+            term,
+            conf_state: Some(conf_state),
+        })?;
+        // The record takes effect only with this commit index.
+        let mut state = self.hard_state;
+        state.commit = state.commit.max(index);
+        if term > state.term {
+            (state.term, state.vote) = (term, 0);
+        }
+        self.appender.save(Some(&state), &[], true)?;
+        Ok(self.appender.close()?)
+    }
+
     /// Starts the replay after `index`, as if there were a snapshot with `conf_state` and `data` at that index.
     /// The caller's durable state must include all entries up to it. Nothing is written to disk.
     ///

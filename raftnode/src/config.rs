@@ -42,7 +42,8 @@ pub struct NodeConfig {
     pub jitter_seed: u64,
     /// Unix time of this start in milliseconds: makes the names of read rounds unique across restarts.
     pub started_unix_ms: u64,
-    /// A leader whose log write takes longer than this many election timeouts hands over; 0: never.
+    /// A leader transfers leadership after its disk has been much slower than the quorum for this many election
+    /// timeouts; 0: never.
     pub stalled_sync_timeouts: u32,
     /// How long a leader may hold back the news that a lone entry has committed, for the next message to
     /// each follower to carry it; zero: it tells them at once.

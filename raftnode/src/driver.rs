@@ -12,14 +12,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use varve_proto::raftpb::{ConfState, Message, MessageType, Snapshot};
+use varve_proto::raftpb::{ConfState, Message, MessageType};
 use varve_raft::{
-    Error as RaftError, LOCAL_APPEND_THREAD, LOCAL_APPLY_THREAD, NONE, RawNode, SnapshotStatus,
-    StateRole,
+    Error as RaftError, LOCAL_APPEND_THREAD, LOCAL_APPLY_THREAD, NONE, RawNode, StateRole,
 };
 
+use crate::durable::Durable;
 use crate::error::RequestError;
-use crate::event::{ApplyJob, Done, Event};
+use crate::event::{ApplyJob, Event};
 use crate::log_store::LogStore;
 use crate::progress::ClusterProgress;
 use crate::request_id::RequestIds;
@@ -29,13 +29,18 @@ use crate::status::Published;
 mod acks;
 mod behind;
 mod configuration;
+mod disk;
+mod failover;
 mod first_election;
 mod gathering;
 mod held;
+mod leadership;
 mod merge;
 mod outgoing;
 mod proposals;
 mod reads;
+mod retries;
+mod snapshots;
 mod stall;
 mod transfer;
 mod waiting;
@@ -43,20 +48,20 @@ mod waiting;
 use acks::Acknowledgements;
 use behind::Behind;
 use configuration::change_simply;
+use disk::DiskResponse;
+use failover::Failover;
 use first_election::FirstElection;
 use gathering::Gathering;
 use held::HeldCommits;
 use merge::merge_appends;
 use outgoing::OutgoingSnapshots;
 use reads::ReadRounds;
+use retries::Retries;
 use stall::StallWatch;
 use transfer::Transfer;
 
-/// Applied entries that the only voter keeps in memory, in bytes: there is nobody to catch up.
-const SOLE_VOTER_LOG_BYTES: usize = 1 << 20;
-
 /// What a turn wants others to do.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Work {
     /// `MsgStorageAppend`s, in order.
     pub(crate) appends: Vec<Message>,
@@ -78,13 +83,15 @@ pub(crate) struct Limits {
     pub(crate) election_ticks: u64,
     /// After this time nobody waits for a request any more.
     pub(crate) request_timeout: Duration,
-    /// Election timeouts that an append may take.
+    /// Election timeouts for which a leader tolerates a slow disk.
     pub(crate) stalled_sync_timeouts: u32,
     pub(crate) read_retry_ticks: u64,
     pub(crate) snapshot_hold_ticks: u64,
     pub(crate) removal_ticks: u64,
     /// How long the news of a commit may wait for a message to go with.
     pub(crate) commit_delay: Duration,
+    pub(crate) tick: Duration,
+    pub(crate) pre_vote: bool,
 }
 
 /// What a driver is made of.
@@ -93,6 +100,7 @@ pub(crate) struct DriverParts {
     pub(crate) id: u64,
     pub(crate) log: LogStore,
     pub(crate) limits: Limits,
+    pub(crate) durable: Arc<Durable>,
     pub(crate) read_contexts: RequestIds,
     pub(crate) published: Arc<Published>,
     pub(crate) transport: Arc<dyn Transport>,
@@ -120,6 +128,14 @@ pub(crate) struct Driver {
     acks: Acknowledgements,
     behind: Behind,
     stall: StallWatch,
+    disk: DiskResponse,
+    durable: Arc<Durable>,
+    /// Index of the last entry handed out to be applied.
+    applying: u64,
+    /// Exports that wait until the entries being applied are durable.
+    exports: Vec<ApplyJob>,
+    failover: Option<Failover>,
+    retries: Retries,
     outgoing: OutgoingSnapshots,
     /// Index of a snapshot that was saved while the log had to be kept.
     unreleased: Option<u64>,
@@ -142,8 +158,9 @@ pub(crate) struct Driver {
 }
 
 impl Driver {
-    pub(crate) fn new(parts: DriverParts) -> Self {
+    pub(crate) fn new(mut parts: DriverParts) -> Self {
         let limits = parts.limits;
+        parts.raw.enable_extensions();
         Self {
             id: parts.id,
             raw: parts.raw,
@@ -165,7 +182,13 @@ impl Driver {
             waiting: Vec::new(),
             acks: Acknowledgements::default(),
             behind: Behind::default(),
-            stall: StallWatch::new(limits.stalled_sync_timeouts, limits.election_ticks),
+            stall: StallWatch::default(),
+            disk: DiskResponse::default(),
+            durable: parts.durable,
+            applying: 0,
+            exports: Vec::new(),
+            failover: None,
+            retries: Retries::default(),
             outgoing: OutgoingSnapshots::new(limits.snapshot_hold_ticks),
             unreleased: None,
             appends_in_flight: 0,
@@ -237,26 +260,9 @@ impl Driver {
         self.watch_disk();
         self.trim_log();
         self.forget_abandoned();
+        self.forget_completed_proposals();
         if self.unreleased.is_some() && !self.outgoing.hold(self.ticks) {
             work.release = self.unreleased.take().map(|index| self.release(index));
-        }
-    }
-
-    /// This process did not run for at least an election timeout: others may have elected a leader
-    /// meanwhile. What rests on leading without asking anybody waits until a quorum has confirmed it.
-    pub(crate) fn was_paused(&mut self) {
-        if self.is_sole_voter() {
-            return;
-        }
-        self.published.is_confirmed.store(false, Ordering::SeqCst);
-        let published = Arc::clone(&self.published);
-        let confirm: Done<u64> = Box::new(move |answer| {
-            if answer.is_ok() {
-                published.is_confirmed.store(true, Ordering::SeqCst);
-            }
-        });
-        if self.leads() {
-            self.start_round(vec![confirm]);
         }
     }
 
@@ -265,7 +271,7 @@ impl Driver {
         match event {
             Event::Appended { jobs, responses } => {
                 self.appends_in_flight -= jobs;
-                self.stall.answered(jobs);
+                self.stall.synced(self.now, jobs);
                 let behind = self.behind.durable(jobs);
                 self.release_responses(responses);
                 self.release_responses(behind);
@@ -299,6 +305,8 @@ impl Driver {
                 self.first_election.reached(id);
                 self.campaign_early();
             }
+            Event::Down { id } => self.peer_down(id),
+            Event::Export { done } => self.exports.push(ApplyJob::ExportTo(done)),
             Event::Unreachable { id } => self.raw.report_unreachable(id),
             Event::SnapshotSent { id, ok } => self.snapshot_sent(id, ok),
             Event::Progress { done } => done(Ok(ClusterProgress::of(&self.raw))),
@@ -326,38 +334,40 @@ impl Driver {
                     batch.push(data);
                 }
                 Event::ProposeInTerm { id, data, term } => {
-                    if self.leads_in(term) {
-                        ids.push(id);
-                        batch.push(data);
-                    } else {
+                    // Not part of the batch, whose proposals may be retried in a later term.
+                    self.propose(&std::mem::take(&mut ids), &std::mem::take(&mut batch));
+                    if !self.leads_in(term) || self.raw.propose(data).is_err() {
                         self.observer.proposal_dropped(id);
                     }
                 }
                 Event::ReadIndex { done, .. } => reads.push(done),
                 Event::ProposeConfChange { change, done } => {
-                    self.propose(std::mem::take(&mut ids), std::mem::take(&mut batch));
+                    self.propose(&std::mem::take(&mut ids), &std::mem::take(&mut batch));
                     done(self.propose_conf_change(&change));
                 }
                 inside => self.inside(inside, work),
             }
         }
-        self.propose(ids, batch);
+        self.propose(&ids, &batch);
+        self.track_quorum(&mut reads);
         self.start_round(reads);
     }
 
     /// Takes everything the core has ready. Messages to peers leave at once, while local writes run.
     pub(crate) fn ready(&mut self, work: &mut Work) {
-        while self.raw.has_ready() {
+        while self.has_ready(work) {
             let mut ready = self.raw.ready();
             if let Some(state) = &ready.hard_state {
                 self.published
                     .commit
                     .fetch_max(state.commit, Ordering::Relaxed);
+                self.stall.committed(self.now, state.commit);
             }
             if ready.soft_state.is_some() || ready.hard_state.is_some() {
                 self.publish();
             }
             for state in ready.read_states.drain(..) {
+                self.disk.read_needs(state.index);
                 self.reads.finish(&state.request_ctx, state.index);
             }
             let mut peers = Vec::new();
@@ -374,10 +384,16 @@ impl Driver {
                         self.gathering.handed(&message.entries);
                         work.appends.push(message);
                     }
-                    LOCAL_APPLY_THREAD => work.applies.push(ApplyJob::Entries(message)),
+                    LOCAL_APPLY_THREAD => {
+                        self.applying = message
+                            .entries
+                            .last()
+                            .map_or(self.applying, |last| last.index);
+                        work.applies.push(ApplyJob::Entries(message));
+                    }
                     to if message.r#type == MessageType::MsgSnap as i32 => {
                         self.outgoing.begin(to);
-                        work.applies.push(ApplyJob::Export(message));
+                        self.exports.push(ApplyJob::Export(message));
                     }
                     _ => peers.push(message),
                 }
@@ -390,13 +406,17 @@ impl Driver {
                 self.raw.read_index(context);
             }
         }
+        self.publish_transfer();
+        self.retry_lost_proposals();
     }
 
     /// Appends go to the WAL thread.
-    pub(crate) fn handed_to_wal(&mut self, appends: usize) {
-        self.appends_in_flight += appends;
-        self.stall.handed(self.ticks, appends);
-        self.behind.handed(appends);
+    pub(crate) fn handed_to_wal(&mut self, appends: &[Message]) {
+        self.appends_in_flight += appends.len();
+        self.stall.handed(self.now, appends);
+        self.stall
+            .committed(self.now, self.published.commit.load(Ordering::Relaxed));
+        self.behind.handed(appends.len());
     }
 
     /// What waits for the appends under way, and for nothing else.
@@ -494,58 +514,6 @@ impl Driver {
                 self.fatal.get_or_insert(error);
             }
         }
-    }
-
-    fn start_round(&mut self, reads: Vec<Done<u64>>) {
-        if reads.is_empty() {
-            return;
-        }
-        if let Some(context) = self.reads.begin(reads, self.ticks) {
-            self.raw.read_index(context);
-        }
-    }
-
-    fn snapshot_saved(&mut self, snapshot: Snapshot, work: &mut Work) {
-        let index = snapshot.metadata.index;
-        self.log.set_snapshot(snapshot);
-        if self.outgoing.hold(self.ticks) {
-            tracing::info!(
-                index,
-                "skipped Raft log compaction: a snapshot transfer is in progress"
-            );
-            self.unreleased = Some(index);
-        } else {
-            work.release = Some(self.release(index));
-        }
-        self.observer.snapshot_saved(index);
-    }
-
-    /// Gives up the log behind a saved snapshot, but for what lagging members may need; up to where.
-    fn release(&self, snapshot_index: u64) -> u64 {
-        let keep = self.limits.catch_up_entries;
-        self.log.release_to(snapshot_index.saturating_sub(keep))
-    }
-
-    fn snapshot_sent(&mut self, id: u64, ok: bool) {
-        if !self.outgoing.end(id, self.ticks) {
-            return;
-        }
-        let status = if ok {
-            SnapshotStatus::Finish
-        } else {
-            SnapshotStatus::Failure
-        };
-        self.raw.report_snapshot(id, status);
-    }
-
-    /// Keeps the applied part of the log in memory within its bounds.
-    fn trim_log(&self) {
-        let bytes = if self.is_sole_voter() {
-            SOLE_VOTER_LOG_BYTES
-        } else {
-            self.limits.log_bytes
-        };
-        self.log.trim(self.published.applied.get(), bytes);
     }
 
     fn publish(&mut self) {

@@ -118,7 +118,19 @@ pub enum RequestError {
     /// The change was refused by the consensus core (one is in progress already).
     #[error("proposal dropped")]
     Dropped,
+    /// The member is still replaying its WAL.
+    #[error("WAL replay is in progress")]
+    Replaying,
 }
 
 /// Result of starting a member.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// Whether an error passed to [`Observer::failed`](crate::Observer::failed) means that this member has lost entries that
+/// it acknowledged. Such a member must not restart under the same ID.
+pub fn is_log_loss(error: &(dyn std::error::Error + 'static)) -> bool {
+    matches!(
+        error.downcast_ref(),
+        Some(varve_raft::Error::CommitOutOfRange { .. })
+    )
+}

@@ -6,7 +6,7 @@ use varve_proto::raftpb::{ConfChange, ConfChangeV2, ConfState, Message, Snapshot
 
 use crate::error::RequestError;
 use crate::progress::ClusterProgress;
-use crate::state_machine::{Fatal, SnapshotWrite};
+use crate::state_machine::{Fatal, SnapshotWrite, StateExport};
 
 /// Called with the outcome of a request, on a thread of the member: it must return soon.
 pub type Done<T> = Box<dyn FnOnce(Result<T, RequestError>) + Send>;
@@ -38,6 +38,10 @@ pub(crate) enum Event {
     },
     /// The transport has reached this member.
     Reached { id: u64 },
+    /// This member's process is gone.
+    Down { id: u64 },
+    /// Requests the applied state.
+    Export { done: Done<(Snapshot, StateExport)> },
     /// The transport lost something to this member.
     Unreachable { id: u64 },
     /// The outcome of a snapshot that was sent to this member.
@@ -71,7 +75,6 @@ pub(crate) enum Event {
 }
 
 /// What the apply thread does, in order.
-#[derive(Debug)]
 pub(crate) enum ApplyJob {
     /// A `MsgStorageApply`.
     Entries(Message),
@@ -79,4 +82,6 @@ pub(crate) enum ApplyJob {
     Restore(Snapshot),
     /// A `MsgSnap` that lacks its content.
     Export(Message),
+    /// An export requested through [`Node::export`](crate::Node::export).
+    ExportTo(Done<(Snapshot, StateExport)>),
 }

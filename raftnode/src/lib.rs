@@ -126,6 +126,7 @@ mod clock;
 mod config;
 mod deprecated_tls;
 mod driver;
+mod durable;
 mod error;
 mod event;
 mod log_seat;
@@ -152,12 +153,12 @@ pub use bootstrap::{Bootstrapped, create, has_wal, open, open_with_durable_state
 pub use config::NodeConfig;
 #[expect(deprecated, reason = "re-exported for compatibility")]
 pub use deprecated_tls::{PeerTls, ServerTls, TlsError, TlsFiles};
-pub use error::{Error, RequestError, Result};
+pub use error::{Error, RequestError, Result, is_log_loss};
 pub use event::Done;
 pub use log_store::LogStore;
 pub use node::{Ender, Node};
 pub use peer::{
-    AppendDecoder, AppendEncoder, DeadlineIo, DecodeError, DirectIo, DirectSocket, Frame,
+    AppendDecoder, AppendEncoder, DeadlineIo, DecodeError, DirectIo, DirectSocket, Download, Frame,
     HistogramFigures, LatencyFigures, MemberFigures, MessageDecoder, Output, PeerBody, PeerClient,
     PeerConfig, PeerError, PeerFigures, PeerHost, PeerListener, PeerTimings, PeerUrl, Peers,
     ReceiveError, Scheme, encode_message,
@@ -166,12 +167,14 @@ pub use progress::{ClusterProgress, MemberProgress};
 pub use replica::{Replica, ReplicaConfig, ReplicaError, ReplicatedState};
 pub use request_id::RequestIds;
 pub use state_machine::{
-    Fatal, NoPeers, Observer, PendingSnapshot, Reconfigure, SnapshotWrite, StateExport,
-    StateMachine, Transport, WalWrite,
+    CommitLimit, DiskState, Fatal, Mitigation, NoPeers, Observer, PendingSnapshot, Reconfigure,
+    SnapshotWrite, StateExport, StateMachine, Transport, WalWrite,
 };
 pub use status::{Published, Status};
 pub use stepper::{Role, Stepper};
-pub use turns::{work_before_sleep, write_before_sleep};
+pub use turns::work_before_sleep;
+#[expect(deprecated, reason = "re-exported for compatibility")]
+pub use turns::write_before_sleep;
 
 // The examples of the README compile and run with the documentation tests.
 #[cfg(doctest)]

@@ -1,7 +1,6 @@
 //! Writes what the consensus core wants to be durable: several appends with one sync.
 //!
-//! Used by whoever holds the log's seat (`log_seat`: the WAL thread, or a thread that spares it a switch) and by
-//! the snapshot thread; a lock orders them.
+//! Used through `log_seat` and by the snapshot thread; a lock orders them.
 //!
 //! # Invariants
 //! 1. Entries are visible in [`LogStore`] only after they are durable.
@@ -232,10 +231,14 @@ impl LogWriter {
         Ok(stats)
     }
 
-    /// Writes the record of a snapshot whose file is durable; durable on return.
-    pub(crate) fn save_snapshot(&self, snapshot: &Snapshot) -> Result<(), varve_wal::Error> {
+    /// Writes the record of a snapshot whose file is durable; durable on return. For `durable`, see [`Self::flush`].
+    pub(crate) fn save_snapshot(
+        &self,
+        snapshot: &Snapshot,
+        durable: u64,
+    ) -> Result<(), varve_wal::Error> {
         let mut inner = self.inner.lock();
-        let end = inner.appender.last_index();
+        let end = inner.appender.last_index().min(durable);
         let put_off = self.put_off.lock().take(inner.written, end);
         let mut state = put_off.unwrap_or(inner.written);
         // Everything in a snapshot was committed.
@@ -251,9 +254,11 @@ impl LogWriter {
     }
 
     /// Writes what was put off and syncs: a clean stop.
-    pub(crate) fn flush(&self) -> Result<(), varve_wal::Error> {
+    ///
+    /// The commit index is capped at `durable`, because later entries on disk may be waiting to be overwritten.
+    pub(crate) fn flush(&self, durable: u64) -> Result<(), varve_wal::Error> {
         let mut inner = self.inner.lock();
-        let end = inner.appender.last_index();
+        let end = inner.appender.last_index().min(durable);
         let put_off = self.put_off.lock().take(inner.written, end);
         if let Some(state) = put_off {
             inner.appender.save(Some(&state), &[], false)?;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use varve_proto::raftpb::{ConfChange, Message, MessageType};
+use varve_proto::raftpb::{ConfChange, Message, MessageType, Snapshot};
 
 use crate::bootstrap::Bootstrapped;
 use crate::clock::Clock;
@@ -18,7 +18,7 @@ use crate::event::{Done, Event};
 use crate::mailbox::{Announce, Mailbox, Refused};
 use crate::progress::ClusterProgress;
 use crate::roles::Roles;
-use crate::state_machine::{Fatal, Observer, StateMachine, Transport};
+use crate::state_machine::{Fatal, Observer, StateExport, StateMachine, Transport};
 use crate::status::{Published, Status};
 use crate::turns::{self, Turns};
 
@@ -192,6 +192,24 @@ impl Node {
     pub fn report_reached(&self, id: u64) {
         // Advice only: there is an election timeout besides.
         let _full = self.offer_inside(Event::Reached { id });
+    }
+
+    /// Reports evidence that a member's process is gone, such as a closed stream followed by a refused connection. If it
+    /// was the leader, the survivors hold an election without waiting for the timeout. A false report is safe.
+    pub fn report_down(&self, id: u64) {
+        // If the queue is full, the election timeout still applies.
+        let _full = self.offer_inside(Event::Down { id });
+    }
+
+    /// Exports the applied state, as a leader does for a lagging follower. `done` runs on the apply thread.
+    ///
+    /// # Errors
+    /// [`RequestError::TooMany`], [`RequestError::Stopped`]; passed to `done`: [`RequestError::Replaying`].
+    pub fn export(
+        &self,
+        done: Done<(Snapshot, StateExport)>,
+    ) -> std::result::Result<(), RequestError> {
+        self.offer_inside(Event::Export { done })
     }
 
     /// The transport could not deliver something to this member.

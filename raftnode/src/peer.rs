@@ -52,7 +52,7 @@ mod url;
 mod version;
 
 pub use body::PeerBody;
-pub use client::PeerClient;
+pub use client::{Download, PeerClient};
 pub use codec::{
     AppendDecoder, AppendEncoder, DecodeError, Frame, MessageDecoder, Output, encode_message,
 };

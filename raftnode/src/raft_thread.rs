@@ -15,6 +15,7 @@ use varve_proto::raftpb::{Entry, EntryType, Message};
 use crate::apply_thread::ApplyWork;
 use crate::clock::Clock;
 use crate::driver::{Driver, Work};
+use crate::durable::Durable;
 use crate::event::{ApplyJob, Event};
 use crate::log_seat::LogSeat;
 use crate::log_writer::{AppendJob, LogWriter};
@@ -30,9 +31,6 @@ const INLINE_APPLY_BYTES: usize = 64 << 10;
 /// them beside the next turn.
 const INLINE_APPLY_ENTRIES: usize = 4;
 
-/// An append of more bytes than this is not written by who brought it.
-const INLINE_WRITE_BYTES: usize = 16 << 10;
-
 pub(crate) struct RaftThread {
     pub(crate) driver: Driver,
     pub(crate) clock: Arc<Clock>,
@@ -43,6 +41,7 @@ pub(crate) struct RaftThread {
     pub(crate) snapshot_jobs: Arc<Mailbox<SnapshotJob>>,
     pub(crate) writer: Arc<LogWriter>,
     pub(crate) log: Arc<LogSeat>,
+    pub(crate) durable: Arc<Durable>,
     pub(crate) apply: Arc<Mutex<ApplyWork>>,
     pub(crate) observer: Arc<dyn Observer>,
     pub(crate) tick: Duration,
@@ -56,10 +55,6 @@ pub(crate) struct RaftThread {
     pub(crate) was_closed: bool,
     /// Whether the thread that takes this turn may wait for the disk.
     pub(crate) may_block: bool,
-    /// Whether it holds the log's seat, and writes after this turn what is small and alone.
-    pub(crate) may_write: bool,
-    /// What it is to write.
-    pub(crate) lent: Option<AppendJob>,
 }
 
 /// Whether the raft thread goes on.
@@ -75,8 +70,11 @@ impl RaftThread {
         if self.driver.has_waited() {
             return Duration::ZERO;
         }
-        let held = self.driver.held_until();
-        held.map_or(self.next_tick, |at| at.min(self.next_tick))
+        let timers = [self.driver.held_until(), self.driver.next_campaign()];
+        timers
+            .into_iter()
+            .flatten()
+            .fold(self.next_tick, Duration::min)
     }
 
     /// The same for a sleeper.
@@ -84,11 +82,9 @@ impl RaftThread {
         self.clock.instant(self.wakes_at())
     }
 
-    /// One turn with what waits now. `may_block`: this thread may wait for the disk. `may_write`: it writes
-    /// afterwards what it [is lent](Self::lent).
-    pub(crate) fn take_turn(&mut self, may_block: bool, may_write: bool) -> Result<Turn, Fatal> {
+    /// One turn with what waits now. `may_block`: this thread may wait for the disk.
+    pub(crate) fn take_turn(&mut self, may_block: bool) -> Result<Turn, Fatal> {
         self.may_block = may_block;
-        self.may_write = may_write;
         let is_open = self.driver.takes_requests();
         self.events
             .take(&mut self.inside, &mut self.outside, is_open);
@@ -119,6 +115,7 @@ impl RaftThread {
     pub(crate) fn turn(&mut self) -> Result<Turn, Fatal> {
         let now = self.clock.now();
         self.driver.set_time(now);
+        self.driver.adapt_to_disk();
         if now >= self.next_tick {
             self.tick(now);
         }
@@ -132,6 +129,7 @@ impl RaftThread {
                 event => self.driver.inside(event, &mut self.work),
             }
         }
+        self.driver.campaign_if_due();
         let alone = self.outside.len() <= 1;
         self.driver.outside(self.outside.drain(..), &mut self.work);
         self.hand_out(alone)?;
@@ -181,6 +179,7 @@ impl RaftThread {
         drop(self.wal_jobs.close());
         drop(self.apply_jobs.close());
         drop(self.snapshot_jobs.close());
+        self.durable.finalize();
         self.published.is_leader.store(false, Ordering::SeqCst);
         if let Err(error) = &result {
             self.observer.failed(&**error);
@@ -188,7 +187,7 @@ impl RaftThread {
         // Last: it waits for a write under way, and the disk may hang.
         self.log.close();
         if result.is_ok()
-            && let Err(error) = self.writer.flush()
+            && let Err(error) = self.writer.flush(self.durable.get())
         {
             self.observer.failed(&error);
         }
@@ -225,18 +224,14 @@ impl RaftThread {
             // Without peers nothing else wants the raft thread while a batch is synced.
             let write_here = self.may_block && self.driver.is_sole_voter();
             if !write_here || self.driver.appends_in_flight > 0 {
-                let lends = self.may_lend();
-                self.driver.handed_to_wal(self.work.appends.len());
-                if lends {
-                    self.lent = self.work.appends.pop();
-                }
+                self.driver.handed_to_wal(&self.work.appends);
                 for job in self.work.appends.drain(..) {
                     self.wal_jobs.push(job);
                 }
                 return Ok(());
             }
             let jobs = std::mem::take(&mut self.work.appends);
-            if let Some(Event::Appended { responses, .. }) = self.log.take().write(jobs)? {
+            if let Some(Event::Appended { responses, .. }) = self.log.write(jobs)? {
                 self.driver.release_responses(responses);
             }
         }
@@ -245,31 +240,20 @@ impl RaftThread {
 
 impl RaftThread {
     /// The apply thread has nothing to do, and these entries need nobody but the state machine. Where there
-    /// are peers they must not take long.
+    /// are peers they must not take long. They must be durable: an export may hold the state machine's lock until the
+    /// durable index advances, which takes a turn.
     fn may_apply_inline(&self, apply: &Message) -> bool {
         let entries = &apply.entries;
         self.driver.applies_in_flight == 0
+            && entries
+                .last()
+                .is_some_and(|last| last.index <= self.durable.get())
             && entries
                 .iter()
                 .all(|e| e.r#type == EntryType::EntryNormal as i32)
             && entries.iter().map(payload_len).sum::<usize>() <= INLINE_APPLY_BYTES
             && (self.driver.is_sole_voter() && self.may_block
                 || entries.len() <= INLINE_APPLY_ENTRIES && self.apply.lock().is_quick(entries))
-    }
-
-    /// Whether the thread of this turn is to write what there is to write: one small append of a follower,
-    /// alone. A leader's workers serve clients, and its write runs beside those of its followers.
-    fn may_lend(&self) -> bool {
-        let [job] = &self.work.appends[..] else {
-            return false;
-        };
-        self.may_write
-            && self.driver.appends_in_flight == 0
-            && self.driver.has_leader()
-            && !self.driver.leads()
-            && job.snapshot.is_none()
-            && !job.entries.is_empty()
-            && job.entries.iter().map(payload_len).sum::<usize>() <= INLINE_WRITE_BYTES
     }
 
     /// Takes out the appends that need no write. What answers them leaves once everything before them is

@@ -13,6 +13,7 @@ use crate::bootstrap::Bootstrapped;
 use crate::clock::Clock;
 use crate::config::NodeConfig;
 use crate::driver::{Driver, DriverParts, Limits, Work};
+use crate::durable::Durable;
 use crate::error::{Error, Result};
 use crate::log_seat::{LogRole, LogSeat};
 use crate::log_writer::LogWriter;
@@ -66,6 +67,12 @@ impl Roles {
         let clock = Arc::new(clock);
         let published = Arc::new(Published::new(Arc::clone(&clock), config.tick));
         published.starts_at(boot.snapshot_index, boot.snapshot_term());
+        let durable_index = boot.commit_index().max(state_machine.durable_index());
+        let durable = Arc::new(Durable::new(
+            Arc::clone(&published),
+            state_machine.commit_limit(),
+            durable_index,
+        ));
         let log = boot.log.reading_back(boot.fs.clone(), boot.wal_dir.clone());
         let raw = RawNode::new(raft_config(id, boot.snapshot_index, config), log.clone())
             .map_err(|e| Error::Raft(e.to_string()))?;
@@ -87,6 +94,7 @@ impl Roles {
         ));
         let log_seat = Arc::new(LogSeat::new(LogRole {
             writer: Arc::clone(&writer),
+            durable: Arc::clone(&durable),
             apply_jobs: Arc::clone(&apply_jobs),
             observer: Arc::clone(&observer),
         }));
@@ -95,6 +103,7 @@ impl Roles {
             id,
             log,
             limits: limits(config),
+            durable: Arc::clone(&durable),
             read_contexts: RequestIds::new(id, config.started_unix_ms),
             published: Arc::clone(&published),
             transport: Arc::clone(&transport),
@@ -116,7 +125,8 @@ impl Roles {
             raft: RaftThread {
                 driver,
                 clock,
-                published,
+                published: Arc::clone(&published),
+                durable,
                 events: Arc::clone(&events),
                 wal_jobs: Arc::clone(&wal_jobs),
                 apply_jobs: Arc::clone(&apply_jobs),
@@ -133,8 +143,6 @@ impl Roles {
                 outside: Vec::new(),
                 was_closed: true,
                 may_block: true,
-                may_write: false,
-                lent: None,
             },
             wal: WalThread {
                 jobs: wal_jobs,
@@ -150,6 +158,7 @@ impl Roles {
                 jobs: snapshot_jobs,
                 snapshotter: boot.snapshotter,
                 writer,
+                published,
                 raft: events,
                 fs: boot.fs,
                 wal_dir: boot.wal_dir,
@@ -202,6 +211,8 @@ fn limits(config: &NodeConfig) -> Limits {
         snapshot_hold_ticks: ticks(SNAPSHOT_HOLD),
         removal_ticks: ticks(REMOVAL_DELAY),
         commit_delay: config.commit_delay,
+        tick,
+        pre_vote: config.pre_vote,
     }
 }
 

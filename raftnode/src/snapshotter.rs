@@ -16,6 +16,7 @@ use crate::event::Event;
 use crate::log_writer::LogWriter;
 use crate::mailbox::{Mailbox, Outside};
 use crate::state_machine::{Fatal, SnapshotWrite};
+use crate::status::Published;
 
 /// What the snapshot thread does, in order.
 pub(crate) enum Job {
@@ -33,6 +34,7 @@ pub(crate) struct SnapshotThread {
     pub(crate) jobs: Arc<Mailbox<Job>>,
     pub(crate) snapshotter: Snapshotter,
     pub(crate) writer: Arc<LogWriter>,
+    pub(crate) published: Arc<Published>,
     pub(crate) raft: Arc<Mailbox<Event>>,
     pub(crate) fs: DynFs,
     pub(crate) wal_dir: PathBuf,
@@ -89,7 +91,8 @@ impl SnapshotThread {
             encode,
             write: start.elapsed().saturating_sub(encode),
         };
-        self.writer.save_snapshot(&snapshot)?;
+        self.writer
+            .save_snapshot(&snapshot, self.published.durable.get())?;
         when_saved()?;
         self.snapshotter.release_snap_dbs(name.index)?;
         if self.max_snapshots > 0 {

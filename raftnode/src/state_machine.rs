@@ -39,6 +39,12 @@ pub trait StateMachine: Send + 'static {
     /// entry. If it is past the end of the WAL, the node fails to start.
     fn durable_index(&self) -> u64;
 
+    /// Opts in to applying committed entries before the local WAL has synced them, which hides a slow disk from clients.
+    /// Called once at startup. The state must then never persist an entry above the limit.
+    fn commit_limit(&self) -> Option<Box<dyn CommitLimit>> {
+        None
+    }
+
     /// Whether a raft snapshot is due now, however few entries there were since the last one. Asked after
     /// entries were applied.
     fn wants_snapshot(&self) -> bool {
@@ -61,6 +67,15 @@ pub trait StateMachine: Send + 'static {
     /// Also called at startup if [`durable_index`](Self::durable_index) is below the newest snapshot. For a
     /// snapshot taken locally, `database` does not exist. An error fails the start.
     fn restore(&mut self, snapshot: &Snapshot, database: &Path) -> Result<(), Fatal>;
+}
+
+/// Tells a [`StateMachine`] how far it may persist. Both methods must return without blocking.
+pub trait CommitLimit: Send + Sync {
+    /// The WAL has synced all entries up to `index`. The index never decreases.
+    fn advance(&self, index: u64);
+
+    /// The node has stopped, so the limit will not advance again. Calls that wait for it must fail.
+    fn finalize(&self);
 }
 
 /// The state at one index, on its way to another member.
@@ -156,6 +171,15 @@ pub trait Observer: Send + Sync + 'static {
     fn is_awaited(&self, _id: u64) -> bool {
         true
     }
+    /// Opts in to exactly-once retries of proposals that were lost with a leader. This requires that
+    /// [`is_awaited`](Self::is_awaited) becomes false once a proposal is applied or has timed out.
+    fn retries_proposals(&self) -> bool {
+        false
+    }
+    /// The state of the local disk has changed.
+    fn disk_changed(&self, _state: DiskState) {}
+    /// The node has acted on a fault.
+    fn mitigated(&self, _action: Mitigation) {}
     /// One batch went to the WAL.
     fn wal_written(&self, _write: WalWrite) {}
     /// The leader as known here changed (0 = none).
@@ -171,6 +195,31 @@ pub trait Observer: Send + Sync + 'static {
     fn removed(&self) {}
     /// The member cannot go on and stops.
     fn failed(&self, error: &(dyn std::error::Error + Send + Sync + 'static));
+}
+
+/// The state of the local WAL disk compared with the other members'.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum DiskState {
+    /// About as fast as the quorum.
+    #[default]
+    Healthy,
+    /// Much slower than the quorum. A state machine with a [`CommitLimit`] still serves requests.
+    Slow,
+    /// So slow that this member cannot keep up. Clients should use another member.
+    Stuck,
+}
+
+/// An automatic response to a fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Mitigation {
+    /// The leader began a leadership transfer because its disk is slow.
+    LeadershipTransfer,
+    /// The leader's process is gone, so this follower does not wait for the election timeout.
+    EarlyElection,
+    /// A proposal that was lost with its leader was proposed again.
+    ProposalRetry,
 }
 
 /// Times of putting one raft snapshot on disk.

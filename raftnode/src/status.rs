@@ -16,6 +16,7 @@ pub struct Published {
     clock: Arc<Clock>,
     tick: Duration,
     pub(crate) applied: AppliedIndex,
+    pub(crate) durable: AppliedIndex,
     /// Term of the last applied entry.
     pub(crate) applied_term: AtomicU64,
     pub(crate) term: AtomicU64,
@@ -27,6 +28,10 @@ pub struct Published {
     pub(crate) is_sole_voter: AtomicBool,
     /// A quorum has confirmed that this member leads since the process last stood still.
     pub(crate) is_confirmed: AtomicBool,
+    /// When the last confirmed ReadIndex round of this leader began, in nanoseconds since the start; 0 for none.
+    quorum_at: AtomicU64,
+    /// The last term that this member ended, or is ending, with a leadership transfer; 0 for none.
+    pub(crate) transfer_term: AtomicU64,
     /// When the last tick was, in nanoseconds since the start.
     last_tick: AtomicU64,
 }
@@ -54,6 +59,9 @@ impl Published {
             clock,
             tick,
             applied: AppliedIndex::default(),
+            durable: AppliedIndex::default(),
+            quorum_at: AtomicU64::default(),
+            transfer_term: AtomicU64::default(),
             applied_term: AtomicU64::default(),
             term: AtomicU64::default(),
             commit: AtomicU64::default(),
@@ -96,6 +104,38 @@ impl Published {
             && self.applied_term.load(Ordering::SeqCst) == self.term.load(Ordering::SeqCst)
             && self.is_confirmed.load(Ordering::SeqCst)
             && self.tick_age() <= self.tick * FRESH_TICKS
+    }
+
+    /// Like [`is_leader_fresh`](Self::is_leader_fresh), and a quorum has also confirmed this leader within the last
+    /// three ticks. An election can precede the election timeout, so only this bounds how long ago a successor may have
+    /// been elected. A successful ReadIndex round makes it true.
+    pub fn has_recent_quorum(&self) -> bool {
+        self.is_leader_fresh()
+            && (self.is_sole_voter.load(Ordering::SeqCst)
+                || self
+                    .quorum_age()
+                    .is_some_and(|age| age <= self.tick * FRESH_TICKS))
+    }
+
+    pub(crate) fn quorum_age(&self) -> Option<Duration> {
+        let at = self.quorum_at.load(Ordering::SeqCst);
+        (at > 0).then(|| self.clock.now().saturating_sub(Duration::from_nanos(at)))
+    }
+
+    pub(crate) fn quorum_confirmed(&self, round_began: Duration) {
+        let nanos = u64::try_from(round_began.as_nanos()).unwrap_or(u64::MAX);
+        self.quorum_at.fetch_max(nanos, Ordering::SeqCst);
+    }
+
+    /// Whether this member was transferring leadership when it last led in `term`.
+    pub fn transferred_leadership(&self, term: u64) -> bool {
+        term != 0 && self.transfer_term.load(Ordering::SeqCst) == term
+    }
+
+    /// The highest index that is both committed and synced to the local WAL. It is below the applied index while a state
+    /// machine with a [`CommitLimit`](crate::CommitLimit) is ahead of a slow disk.
+    pub fn durable(&self) -> &AppliedIndex {
+        &self.durable
     }
 
     /// The figures now.

@@ -104,6 +104,12 @@ impl Stepper {
         self.clock.advance(by);
     }
 
+    /// Whether entries have been applied that the WAL has not synced, so that the state cannot be persisted yet.
+    pub fn is_ahead_of_wal(&self) -> bool {
+        let published = self.node.published();
+        published.applied.get() > published.durable.get()
+    }
+
     /// Whether a role has something to do now.
     pub fn has_work(&self, role: Role) -> bool {
         let Some(roles) = &self.roles else {
@@ -121,14 +127,14 @@ impl Stepper {
             }
             Role::Wal => waiting(roles.wal.jobs.waiting()),
             Role::Apply => waiting(roles.apply.jobs.waiting()),
-            Role::Snapshot => waiting(roles.snapshot.jobs.waiting()),
+            Role::Snapshot => waiting(roles.snapshot.jobs.waiting()) && !self.is_ahead_of_wal(),
         }
     }
 
     /// Has one role do what waits for it: one turn, one batch. Of no effect where nothing waits.
     pub fn step(&mut self, role: Role) {
         match role {
-            Role::Raft => self.raft(|roles| roles.raft.take_turn(true, false)),
+            Role::Raft => self.raft(|roles| roles.raft.take_turn(true)),
             Role::Wal => self.other(|roles, _| {
                 let jobs = taken(&roles.wal.jobs);
                 if jobs.is_empty() {
@@ -146,6 +152,8 @@ impl Stepper {
                 };
                 roles.apply.work_off(&mut jobs, &mut direct, quiet_bytes)
             }),
+            // The snapshot thread would block until the state is durable.
+            Role::Snapshot if self.is_ahead_of_wal() => {}
             Role::Snapshot => self.other(|roles, _| {
                 let mut jobs = taken(&roles.snapshot.jobs);
                 roles.snapshot.work_off(&mut jobs)

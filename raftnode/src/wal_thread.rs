@@ -6,7 +6,7 @@ use crate::log_seat::LogSeat;
 use crate::log_writer::AppendJob;
 use crate::mailbox::{Mailbox, Outside};
 use crate::state_machine::Fatal;
-use crate::turns::{Turns, Waits};
+use crate::turns::Turns;
 
 pub(crate) struct WalThread {
     pub(crate) jobs: Arc<Mailbox<AppendJob>>,
@@ -23,11 +23,11 @@ impl WalThread {
             if jobs.is_empty() {
                 return;
             }
-            match self.log.take().write(std::mem::take(&mut jobs)) {
+            match self.log.write(std::mem::take(&mut jobs)) {
                 Ok(None) => return,
                 Ok(Some(written)) => {
                     self.raft.push_quietly(written);
-                    turns.help(Waits::Never);
+                    turns.help();
                 }
                 Err(error) => return self.raft.push(Event::Failed(error)),
             }
@@ -36,7 +36,7 @@ impl WalThread {
 
     /// Writes appends with one sync, and tells the raft role.
     pub(crate) fn work_off(&self, jobs: Vec<AppendJob>) -> Result<(), Fatal> {
-        if let Some(written) = self.log.take().write(jobs)? {
+        if let Some(written) = self.log.write(jobs)? {
             self.raft.push(written);
         }
         Ok(())

@@ -25,8 +25,14 @@ impl Behind {
 
     /// Responses that vouch for all that was given out until now.
     pub(super) fn wait(&mut self, responses: Vec<Message>) {
-        if !responses.is_empty() {
-            self.waiting.push_back((self.handed, responses));
+        match self.waiting.back_mut() {
+            // While the disk hangs, each heartbeat leads to another response. Only the newest is kept.
+            Some((handed, waiting)) if *handed == self.handed => {
+                waiting.retain(|old| !responses.iter().any(|new| supersedes(new, old)));
+                waiting.extend(responses);
+            }
+            _ if responses.is_empty() => {}
+            _ => self.waiting.push_back((self.handed, responses)),
         }
     }
 
@@ -38,6 +44,12 @@ impl Behind {
             .partition_point(|(for_, _)| *for_ <= self.durable);
         self.waiting.drain(..ready).flat_map(|(_, r)| r).collect()
     }
+}
+
+fn supersedes(new: &Message, old: &Message) -> bool {
+    (new.r#type, new.to, new.term, new.reject) == (old.r#type, old.to, old.term, old.reject)
+        && new.index >= old.index
+        && old.snapshot.is_none()
 }
 
 #[cfg(test)]

@@ -10,8 +10,9 @@
 //!    other members can commit it although this disk is slower.
 //! 2. Nothing waits for a disk that has stopped answering: after two ticks proposals go to the followers,
 //!    which need no leader's disk to commit.
-use bytes::Bytes;
 use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
 use varve_proto::raftpb::Entry;
 
 use super::Driver;
@@ -66,8 +67,8 @@ impl Driver {
             && self.gathering.bytes < GATHER_BYTES
             && self
                 .stall
-                .oldest()
-                .is_some_and(|tick| self.ticks <= tick + 1)
+                .age(self.now)
+                .is_some_and(|age| age < 2 * self.limits.tick)
     }
 
     /// What was gathered, once it need not wait any longer.

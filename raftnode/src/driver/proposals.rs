@@ -12,44 +12,37 @@ use crate::error::RequestError;
 const FORWARD_BYTES: usize = 1 << 20;
 
 impl Driver {
-    pub(super) fn propose(&mut self, ids: Vec<u64>, batch: Vec<Bytes>) {
+    pub(super) fn propose(&mut self, ids: &[u64], batch: &[Bytes]) {
         if batch.is_empty() {
             return;
         }
         if self.raw.basic_status().role != StateRole::Leader {
-            return self.forward(&ids, batch);
+            return self.forward(ids, batch);
         }
         // A batch is refused whole (the bound on uncommitted bytes); each entry then tries alone.
-        if batch.len() > 1 && self.raw.propose_batch(batch.clone()).is_ok() {
+        if batch.len() > 1 && self.submit(ids, batch) {
             return;
         }
-        for (id, data) in ids.into_iter().zip(batch) {
-            if self.raw.propose(data).is_err() {
-                self.observer.proposal_dropped(id);
-            }
+        for (id, data) in ids.chunks(1).zip(batch.chunks(1)) {
+            self.submit_or_drop(id, data);
         }
     }
 
-    /// Passes proposals on to the leader, in messages of bounded size. They are not sent again should the
-    /// leader not get them: nobody can tell that from an answer that was lost, and an entry that stands
-    /// in the log twice takes effect twice.
-    fn forward(&mut self, ids: &[u64], batch: Vec<Bytes>) {
-        let mut begin = 0;
-        let mut part: Vec<Bytes> = Vec::new();
-        let mut bytes = 0;
-        for (at, data) in batch.into_iter().enumerate() {
-            if bytes + data.len() > FORWARD_BYTES && !part.is_empty() {
-                self.forward_part(&ids[begin..at], std::mem::take(&mut part));
+    /// Forwards proposals to the leader in messages of bounded size. Only `retries` may send one again.
+    fn forward(&mut self, ids: &[u64], batch: &[Bytes]) {
+        let (mut begin, mut bytes) = (0, 0);
+        for (at, data) in batch.iter().enumerate() {
+            if bytes + data.len() > FORWARD_BYTES && at > begin {
+                self.submit_or_drop(&ids[begin..at], &batch[begin..at]);
                 (begin, bytes) = (at, 0);
             }
             bytes += data.len();
-            part.push(data);
         }
-        self.forward_part(&ids[begin..], part);
+        self.submit_or_drop(&ids[begin..], &batch[begin..]);
     }
 
-    fn forward_part(&mut self, ids: &[u64], part: Vec<Bytes>) {
-        if self.raw.propose_batch(part).is_err() {
+    fn submit_or_drop(&mut self, ids: &[u64], batch: &[Bytes]) {
+        if !self.submit(ids, batch) {
             for id in ids {
                 self.observer.proposal_dropped(*id);
             }

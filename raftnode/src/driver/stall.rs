@@ -1,74 +1,126 @@
-//! Notices that the disk does not answer.
+//! Compares the latency of local WAL writes with that of the quorum.
 //!
-//! Part of the [`Driver`](super::Driver), on the raft thread. A leader whose log writes hang goes on
-//! sending heartbeats, since another thread writes; nobody would ever replace it, and what it proposes
-//! would be committed by others and never answered here. So it hands over.
-//!
-//! Counted in ticks: a process that was stopped as a whole has no ticks, and is no sign of its disk.
+//! A write is slow only if the other members committed its entries much sooner. If all disks are slow, none is.
 use std::collections::VecDeque;
+use std::time::Duration;
 
-/// When the appends under way were handed to the WAL thread.
+use varve_proto::raftpb::{Entry, Message};
+
+/// Faster writes are never considered slow.
+const MIN_SLOW: Duration = Duration::from_millis(50);
+/// Queueing alone makes equal disks differ by a factor of two.
+const SLOW_FACTOR: u32 = 4;
+
+/// Appends that were handed to the WAL thread together.
 #[derive(Debug)]
+struct Write {
+    began: Duration,
+    appends: usize,
+    bytes: usize,
+    /// `None` without entries.
+    last_index: Option<u64>,
+    commit_latency: Option<Duration>,
+}
+
+impl Write {
+    fn is_slow(&self, now: Duration) -> bool {
+        let age = now.saturating_sub(self.began);
+        self.commit_latency
+            .is_some_and(|quorum| age > MIN_SLOW && age > quorum * SLOW_FACTOR)
+    }
+}
+
+/// The WAL writes in flight.
+#[derive(Debug, Default)]
 pub(super) struct StallWatch {
-    /// Tick and number of appends, oldest first.
-    handed: VecDeque<(u64, usize)>,
-    /// Ticks that an append may take; `None` for ever.
-    limit: Option<u64>,
-    /// No sooner than this is the next warning, and the next attempt to hand over.
-    next: u64,
-    every: u64,
+    /// Oldest first.
+    writes: VecDeque<Write>,
+    /// The number of leading `writes` that no longer wait for a commit.
+    committed: usize,
+    bytes: usize,
+    /// Ticks that found a slow write, since the last write that was not slow.
+    slow_ticks: u64,
 }
 
 impl StallWatch {
-    /// Watches for appends that take more than `timeouts` election timeouts (0: does not watch).
-    pub(super) fn new(timeouts: u32, election_ticks: u64) -> Self {
-        Self {
-            handed: VecDeque::new(),
-            limit: (timeouts > 0).then(|| u64::from(timeouts) * election_ticks),
-            next: 0,
-            every: election_ticks,
+    pub(super) fn handed(&mut self, now: Duration, appends: &[Message]) {
+        let entries = || appends.iter().flat_map(|append| &append.entries);
+        let messages: usize = appends
+            .iter()
+            .map(|append| 1 + append.responses.len())
+            .sum();
+        let bytes = messages * size_of::<Message>()
+            + entries()
+                .map(|entry| {
+                    2 * size_of::<Entry>() + entry.data.as_ref().map_or(0, bytes::Bytes::len)
+                })
+                .sum::<usize>();
+        self.bytes += bytes;
+        self.writes.push_back(Write {
+            began: now,
+            appends: appends.len(),
+            bytes,
+            last_index: entries().next_back().map(|entry| entry.index),
+            commit_latency: None,
+        });
+    }
+
+    pub(super) fn committed(&mut self, now: Duration, index: u64) {
+        while let Some(write) = self.writes.get_mut(self.committed)
+            && write.last_index.is_none_or(|last| last <= index)
+        {
+            write.commit_latency = write.last_index.map(|_| now.saturating_sub(write.began));
+            self.committed += 1;
         }
     }
 
-    /// Appends went to the WAL thread.
-    pub(super) fn handed(&mut self, tick: u64, appends: usize) {
-        match self.handed.back_mut() {
-            Some((at, count)) if *at == tick => *count += appends,
-            _ => self.handed.push_back((tick, appends)),
+    /// The oldest `appends` are durable.
+    pub(super) fn synced(&mut self, now: Duration, mut appends: usize) {
+        if self
+            .oldest_with_entries()
+            .is_some_and(|write| !write.is_slow(now))
+        {
+            self.slow_ticks = 0;
         }
-    }
-
-    /// The oldest appends are durable.
-    pub(super) fn answered(&mut self, mut appends: usize) {
-        while let Some((_, count)) = self.handed.front_mut() {
-            if *count > appends {
-                *count -= appends;
+        while let Some(write) = self.writes.front_mut() {
+            if write.appends > appends {
+                write.appends -= appends;
                 return;
             }
-            appends -= *count;
-            self.handed.pop_front();
+            appends -= write.appends;
+            self.bytes -= write.bytes;
+            self.committed = self.committed.saturating_sub(1);
+            self.writes.pop_front();
         }
     }
 
-    /// The tick in which the oldest append under way was handed over.
-    pub(super) fn oldest(&self) -> Option<u64> {
-        self.handed.front().map(|(tick, _)| *tick)
+    fn oldest_with_entries(&self) -> Option<&Write> {
+        self.writes.iter().find(|write| write.last_index.is_some())
     }
 
-    /// For how many ticks the disk has not answered, when that is too long and it is time to act.
-    pub(super) fn stalled(&mut self, tick: u64) -> Option<u64> {
-        let (since, _) = self.handed.front()?;
-        let waited = tick - since;
-        if waited <= self.limit? || tick < self.next {
-            return None;
-        }
-        self.next = tick + self.every;
-        Some(waited)
+    /// Returns whether a slow write is in flight. Counting ticks keeps a paused process from blaming its disk.
+    pub(super) fn tick(&mut self, now: Duration) -> bool {
+        let is_slow = self
+            .oldest_with_entries()
+            .is_some_and(|write| write.is_slow(now));
+        self.slow_ticks += u64::from(is_slow);
+        is_slow
     }
 
-    /// Nobody could be handed over to: the next tick is time to act, too.
-    pub(super) fn try_again(&mut self, tick: u64) {
-        self.next = tick + 1;
+    pub(super) fn slow_ticks(&self) -> u64 {
+        self.slow_ticks
+    }
+
+    /// The age of the oldest write in flight.
+    pub(super) fn age(&self, now: Duration) -> Option<Duration> {
+        self.writes
+            .front()
+            .map(|write| now.saturating_sub(write.began))
+    }
+
+    /// The approximate memory held by the writes in flight.
+    pub(super) fn unsynced_bytes(&self) -> usize {
+        self.bytes
     }
 }
 

@@ -1,6 +1,8 @@
-//! Handing leadership over: on request, before a stop, and away from a disk that does not answer.
+//! Leadership transfers on request and before a stop.
 //!
 //! Part of the [`Driver`], on the raft thread.
+use std::sync::atomic::Ordering;
+
 use varve_raft::{NONE, NodeId, ProgressState, RawNode, Storage};
 
 use super::Driver;
@@ -60,6 +62,19 @@ impl Driver {
         self.transfers.push(Transfer::new(to, deadline, done));
     }
 
+    /// Records whether this leader is transferring leadership. The last value stays when it steps down.
+    pub(super) fn publish_transfer(&self) {
+        if self.leads() {
+            let status = self.raw.basic_status();
+            let term = if status.lead_transferee == NONE {
+                0
+            } else {
+                status.term
+            };
+            self.published.transfer_term.store(term, Ordering::Release);
+        }
+    }
+
     fn is_voter(&self, id: u64) -> bool {
         let status = self.raw.status();
         NodeId::new(id)
@@ -77,38 +92,11 @@ impl Driver {
             }
         }
     }
-
-    /// A leader whose disk does not answer hands over.
-    pub(super) fn watch_disk(&mut self) {
-        let Some(ticks) = self.stall.stalled(self.ticks) else {
-            return;
-        };
-        let successor = if self.leads() {
-            let successor = best_successor(&self.raw);
-            if successor.is_none() {
-                // Whom it has heard from is forgotten once an election timeout, when it counts its quorum.
-                // Waiting for another timeout would meet the same moment, again and again.
-                return self.stall.try_again(self.ticks);
-            }
-            successor
-        } else {
-            None
-        };
-        tracing::warn!(
-            node = self.id,
-            ticks,
-            successor = %format_args!("{:x}", successor.unwrap_or(NONE)),
-            "a WAL write has been stalled for longer than the election timeout"
-        );
-        if let Some(successor) = successor {
-            self.raw.transfer_leader(successor);
-        }
-    }
 }
 
 /// The voter that can take over soonest: heard from lately, and with the longest log. `None` unless this
 /// member leads others that are alive.
-fn best_successor<S: Storage>(raw: &RawNode<S>) -> Option<u64> {
+pub(super) fn best_successor<S: Storage>(raw: &RawNode<S>) -> Option<u64> {
     let status = raw.status();
     status
         .progress

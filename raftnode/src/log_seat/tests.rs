@@ -1,57 +1,29 @@
-//! Who gets the seat, and until when.
+use std::time::Duration;
+
 use varve_vfs::SimFs;
 
 use super::*;
+use crate::clock::Clock;
 use crate::log_writer::tests::{entries, writer};
+use crate::status::Published;
 
-struct Deaf;
+struct NoObserver;
 
-impl Observer for Deaf {
+impl Observer for NoObserver {
     fn proposal_dropped(&self, _: u64) {}
-    fn wal_written(&self, _: WalWrite) {}
-    fn leader_changed(&self, _: u64, _: u64) {}
-    fn snapshot_saved(&self, _: u64) {}
     fn failed(&self, _: &(dyn std::error::Error + Send + Sync)) {}
 }
 
-fn seat() -> LogSeat {
-    LogSeat::new(LogRole {
+#[test]
+fn nothing_is_written_after_close() {
+    let published = Published::new(Arc::new(Clock::stepped()), Duration::from_millis(100));
+    let seat = LogSeat::new(LogRole {
         writer: Arc::new(writer(&SimFs::new().shared())),
+        durable: Arc::new(Durable::new(Arc::new(published), None, 0)),
         apply_jobs: Arc::new(Mailbox::new(0)),
-        observer: Arc::new(Deaf),
-    })
-}
-
-#[test]
-fn others_get_the_seat_after_quick_writes_in_a_row_and_while_it_is_free() {
-    let seat = seat();
-    assert!(
-        seat.take_if_quick().is_none(),
-        "nothing is known of the disk"
-    );
-    for index in 1.. {
-        if seat.quick.load(Ordering::Relaxed) >= QUICK_IN_A_ROW {
-            break;
-        }
-        // A slow one starts the row anew.
-        assert!(seat.take_if_quick().is_none());
-        assert!(
-            seat.take()
-                .write(vec![entries(index..=index)])
-                .unwrap()
-                .is_some()
-        );
-    }
-    let taken = seat.take_if_quick().unwrap();
-    assert!(seat.take_if_quick().is_none(), "another has it");
-    drop(taken);
-    seat.note(true, QUICK * 2);
-    assert!(seat.take_if_quick().is_none(), "a slow one");
-}
-
-#[test]
-fn nothing_is_written_after_the_end() {
-    let seat = seat();
+        observer: Arc::new(NoObserver),
+    });
+    assert!(seat.write(vec![entries(1..=1)]).unwrap().is_some());
     seat.close();
-    assert!(seat.take().write(vec![entries(1..=1)]).unwrap().is_none());
+    assert!(seat.write(vec![entries(2..=2)]).unwrap().is_none());
 }

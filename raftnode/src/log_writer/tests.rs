@@ -63,7 +63,7 @@ fn a_commit_index_that_was_put_off_goes_out_with_the_next_batch_or_the_end() {
     writer.write(&[entries(4..=4)]).unwrap();
     assert_eq!(replay(&fs).hard_state.unwrap().commit, 2);
     assert!(writer.defer(&commit(4)));
-    writer.flush().unwrap();
+    writer.flush(u64::MAX).unwrap();
     assert_eq!(replay(&fs).hard_state.unwrap().commit, 4);
 }
 
@@ -83,7 +83,7 @@ fn putting_a_commit_index_off_does_not_wait_for_the_write_under_way() {
     };
     writer.write(&[older]).unwrap();
     assert_eq!(replay(&fs).hard_state.unwrap().commit, 3);
-    writer.flush().unwrap();
+    writer.flush(u64::MAX).unwrap();
     assert_eq!(replay(&fs).hard_state.unwrap().commit, 7);
 }
 
@@ -102,7 +102,7 @@ fn a_commit_index_never_gets_ahead_of_the_log_it_is_written_to() {
     assert_eq!(replay(&fs).hard_state.unwrap().commit, 9);
     // A stop comes before the entries do.
     assert!(writer.defer(&commit(20)));
-    writer.flush().unwrap();
+    writer.flush(u64::MAX).unwrap();
     assert_eq!(replay(&fs).hard_state.unwrap().commit, 9);
 }
 
@@ -116,14 +116,14 @@ fn a_snapshot_still_counts_after_an_append_that_was_made_before_it() {
     let mut snapshot = Snapshot::default();
     snapshot.metadata.index = 7;
     snapshot.metadata.term = 1;
-    writer.save_snapshot(&snapshot).unwrap();
+    writer.save_snapshot(&snapshot, u64::MAX).unwrap();
     let older = Message {
         entries: entries(10..=10).entries,
         ..commit(3)
     };
     writer.write(&[older]).unwrap();
     assert!(writer.defer(&commit(5)));
-    writer.flush().unwrap();
+    writer.flush(u64::MAX).unwrap();
     let valid = Wal::valid_snapshot_entries(&fs, Path::new(DIR)).unwrap();
     assert_eq!(valid.last().unwrap().index, 7);
     assert_eq!(replay(&fs).hard_state.unwrap().commit, 7);

@@ -99,6 +99,39 @@ impl PeerClient {
         Err(last)
     }
 
+    /// Sends a request to `url` and returns the response without reading its body, for bodies of any size. The transfer
+    /// fails if it makes no progress for `timeout`.
+    ///
+    /// # Errors
+    /// The peer is unreachable, or [`PeerError::Status`] if it responds with an error.
+    pub async fn download(
+        &self,
+        url: &str,
+        request: Request<Bytes>,
+        timeout: Duration,
+    ) -> Result<Download, PeerError> {
+        let url = PeerUrl::parse(url)?;
+        let mut link = self.open_with(&url, timeout).await?;
+        let mut request = request.map(full);
+        address(&url, &mut request);
+        let response = link
+            .sender
+            .send_request(request)
+            .await
+            .map_err(|source| failed(&url, source))?;
+        if !response.status().is_success() {
+            let response = read_answer(&url, response).await?;
+            return Err(PeerError::Status {
+                url: url.to_string(),
+                status: response.status(),
+                body: String::from_utf8_lossy(response.body())
+                    .trim_end()
+                    .to_owned(),
+            });
+        }
+        Ok(Download { link, response })
+    }
+
     async fn request_one(
         &self,
         url: &PeerUrl,
@@ -144,6 +177,30 @@ impl PeerClient {
             driver,
             last_used: Instant::now(),
         })
+    }
+}
+
+/// A response whose body is read in chunks; see [`PeerClient::download`].
+#[derive(Debug)]
+pub struct Download {
+    link: Link,
+    response: Response<Incoming>,
+}
+
+impl Download {
+    /// The response headers.
+    pub fn headers(&self) -> &http::HeaderMap {
+        self.response.headers()
+    }
+
+    /// The next chunk, or `None` at the end of the body.
+    ///
+    /// # Errors
+    /// The connection failed or timed out.
+    pub async fn chunk(&mut self) -> Result<Option<Bytes>, PeerError> {
+        let frame = self.response.body_mut().frame().await.transpose();
+        let frame = frame.map_err(|source| failed(&self.link.url, source))?;
+        Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
     }
 }
 

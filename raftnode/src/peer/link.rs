@@ -58,6 +58,12 @@ impl Link {
         }
     }
 
+    pub(crate) fn report_down(&self) {
+        if let Some(host) = self.host.get() {
+            host.report_down(self.id);
+        }
+    }
+
     pub(crate) fn report_unreachable(&self) {
         if let Some(host) = self.host.get() {
             host.report_unreachable(self.id);

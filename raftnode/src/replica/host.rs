@@ -38,6 +38,10 @@ impl<S: ReplicatedState> PeerHost for Host<S> {
         self.node.report_reached(id);
     }
 
+    fn report_down(&self, id: u64) {
+        self.node.report_down(id);
+    }
+
     fn report_unreachable(&self, id: u64) {
         self.node.report_unreachable(id);
     }

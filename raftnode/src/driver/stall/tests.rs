@@ -1,44 +1,64 @@
-//! Ticks in, verdicts out.
 use super::*;
 
-#[test]
-fn an_append_that_takes_longer_than_the_limit_is_told_once_a_timeout() {
-    let mut watch = StallWatch::new(2, 10);
-    watch.handed(5, 3);
-    let told: Vec<u64> = (6..60).filter(|t| watch.stalled(*t).is_some()).collect();
-    assert_eq!(told, [26, 36, 46, 56]);
+fn ms(ms: u64) -> Duration {
+    Duration::from_millis(ms)
+}
+
+fn append(index: u64) -> [Message; 1] {
+    let entry = Entry {
+        index,
+        data: Some(vec![0; 1000].into()),
+        ..Entry::default()
+    };
+    [Message {
+        entries: vec![entry],
+        ..Message::default()
+    }]
 }
 
 #[test]
-fn what_could_not_be_done_is_tried_at_the_next_tick() {
-    let mut watch = StallWatch::new(2, 10);
-    watch.handed(5, 1);
-    assert_eq!(watch.stalled(26), Some(21));
-    watch.try_again(26);
-    assert_eq!(watch.stalled(27), Some(22));
-    assert_eq!(watch.stalled(28), None);
+fn a_write_is_slow_only_compared_with_the_quorum() {
+    for (commit_ms, now_ms, expected) in [
+        (Some(2), 400, true),
+        (Some(2), 40, false),
+        (Some(400), 800, false),
+        (Some(400), 1700, true),
+        (None, 60_000, false),
+    ] {
+        let mut watch = StallWatch::default();
+        watch.handed(ms(0), &append(7));
+        watch.committed(ms(1), 6);
+        if let Some(at) = commit_ms {
+            watch.committed(ms(at), 7);
+        }
+        assert_eq!(watch.tick(ms(now_ms)), expected, "{commit_ms:?} {now_ms}");
+    }
 }
 
 #[test]
-fn only_the_oldest_append_under_way_counts() {
-    let mut watch = StallWatch::new(1, 10);
-    watch.handed(1, 2);
-    watch.handed(8, 1);
-    watch.answered(1);
-    assert_eq!(
-        watch.stalled(12),
-        Some(11),
-        "one of the first is still there"
-    );
-    watch.answered(1);
-    assert_eq!(watch.stalled(18), None);
-    watch.answered(1);
-    assert_eq!(watch.stalled(1000), None, "nothing is under way");
+fn slow_ticks_add_up_until_a_write_is_fast() {
+    let mut watch = StallWatch::default();
+    for (index, began) in [(1, 0), (2, 1000)] {
+        watch.handed(ms(began), &append(index));
+        watch.committed(ms(began + 1), index);
+        watch.tick(ms(began + 100));
+        watch.synced(ms(began + 150), 1);
+    }
+    assert_eq!(watch.slow_ticks(), 2);
+    watch.handed(ms(2000), &append(3));
+    watch.synced(ms(2001), 1);
+    assert_eq!(watch.slow_ticks(), 0);
 }
 
 #[test]
-fn without_a_limit_nothing_is_too_long() {
-    let mut watch = StallWatch::new(0, 10);
-    watch.handed(1, 1);
-    assert_eq!(watch.stalled(1_000_000), None);
+fn age_and_memory_follow_the_writes_in_flight() {
+    let mut watch = StallWatch::default();
+    watch.handed(ms(10), &append(1));
+    watch.handed(ms(30), &append(2));
+    assert!(watch.unsynced_bytes() > 2000);
+    assert_eq!(watch.age(ms(50)), Some(ms(40)));
+    watch.synced(ms(50), 1);
+    assert_eq!(watch.age(ms(50)), Some(ms(20)));
+    watch.synced(ms(60), 1);
+    assert_eq!((watch.age(ms(60)), watch.unsynced_bytes()), (None, 0));
 }

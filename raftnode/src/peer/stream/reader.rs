@@ -25,6 +25,15 @@ use crate::peer::metrics::count;
 use crate::peer::url::PeerUrl;
 use crate::peer::version::Release;
 
+/// The pause between dials just after a stream was lost.
+const FAST_REDIAL: std::time::Duration = std::time::Duration::from_millis(5);
+
+/// Whether nothing listens at the address. Closing a Unix listener also removes its path.
+fn is_refused(error: &PeerError) -> bool {
+    use std::io::ErrorKind::{ConnectionRefused, NotFound};
+    matches!(error, PeerError::Dial { source, .. } if matches!(source.kind(), ConnectionRefused | NotFound))
+}
+
 /// Keeps one stream from a member open, for ever. Its task is aborted when the member goes.
 pub(crate) struct StreamReader {
     pub(crate) kind: StreamKind,
@@ -64,8 +73,11 @@ impl Decoder {
 impl StreamReader {
     /// Runs until it is aborted.
     pub(crate) async fn run(self) {
+        // Set from the loss of a stream until the peer is reached again or reported as down.
+        let mut lost_at: Option<Instant> = None;
         loop {
             let began = Instant::now();
+            let mut pause = self.link.timings.redial;
             match self.dial().await {
                 Ok(open) => {
                     self.link.activate();
@@ -76,15 +88,23 @@ impl StreamReader {
                         "established TCP streaming connection with remote peer"
                     );
                     self.read(open).await;
+                    // Both streams report, because a late message on the other one would cancel the failover.
+                    lost_at = Some(Instant::now());
                 }
                 // A matter of releases, not of health.
                 Err(PeerError::UnsupportedStream) => {}
                 Err(error) => {
                     let what = format_args!("dial {}", self.kind);
                     self.link.status.deactivate(what, &error);
+                    if is_refused(&error) && lost_at.take().is_some() {
+                        self.link.report_down();
+                    } else if lost_at.is_some_and(|at| at.elapsed() < pause) {
+                        // A dying process may close its listener slightly after its connections.
+                        pause = pause.min(FAST_REDIAL);
+                    }
                 }
             }
-            tokio::time::sleep_until(began + self.link.timings.redial).await;
+            tokio::time::sleep_until(began + pause).await;
         }
     }
 

@@ -1,5 +1,4 @@
 //! Members with all their threads: who waits for their disks, and what happens when one stops answering.
-use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -8,7 +7,7 @@ use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::mpsc::unbounded_channel;
-use varve_raftnode::write_before_sleep;
+use varve_raftnode::work_before_sleep;
 use varve_vfs::{DynFs, File, FileHooks, Fs, FsHooks, Hooked, OpenOptions, SimFs};
 
 use super::threads::{SOON, Switchboard, node, read, start, stop, wait};
@@ -18,8 +17,6 @@ use super::threads::{SOON, Switchboard, node, read, start, stop, wait};
 struct Switch {
     hangs: Mutex<bool>,
     changed: Condvar,
-    /// Names of the threads that synced a log file, and how often.
-    syncs: Mutex<BTreeMap<String, u64>>,
     /// Name of the thread that hangs.
     hanging: Mutex<Option<String>>,
 }
@@ -33,16 +30,11 @@ impl Switch {
     fn wait(&self) {
         let thread = std::thread::current();
         let name = thread.name().unwrap_or_default().to_owned();
-        *self.syncs.lock().entry(name.clone()).or_default() += 1;
         let mut hangs = self.hangs.lock();
         while *hangs {
             *self.hanging.lock() = Some(name.clone());
             self.changed.wait(&mut hangs);
         }
-    }
-
-    fn syncs_of(&self, thread: &str) -> u64 {
-        self.syncs.lock().get(thread).copied().unwrap_or(0)
     }
 }
 
@@ -79,13 +71,12 @@ fn three(board: &Arc<Switchboard>) -> Vec<Arc<Switch>> {
     switches
 }
 
-/// From now on a runtime for each member, with one thread that may wait for the disk, brings it what the
-/// others send.
+/// From now on a runtime for each member, with one thread, delivers its messages.
 fn carry(board: &Arc<Switchboard>) -> Vec<Runtime> {
     let runtime = |id: u64| {
         let mut builder = Builder::new_multi_thread();
         builder.worker_threads(1).thread_name("carrier");
-        let runtime = builder.on_thread_park(write_before_sleep).build().unwrap();
+        let runtime = builder.on_thread_park(work_before_sleep).build().unwrap();
         let (carrier, mut messages) = unbounded_channel();
         let member = node(board, id);
         runtime.spawn(async move {
@@ -109,43 +100,9 @@ fn put_alone(board: &Switchboard, leader: u64, times: u64) {
     }
 }
 
-/// And never at the leader, whose write runs beside those of its followers.
+/// Only the WAL thread waits for the disk, so the follower keeps ticking and receiving.
 #[test]
-fn a_thread_that_may_wait_writes_what_a_follower_gets_alone() {
-    let board = Arc::new(Switchboard::default());
-    let switches = three(&board);
-    let runtimes = carry(&board);
-    let leader = node(&board, 1).status().leader;
-    let lent = |id: u64| switches[usize::try_from(id - 1).unwrap()].syncs_of("carrier");
-    let before = lent(leader);
-    let began = std::time::Instant::now();
-    while (1..=3).any(|id| id != leader && lent(id) < 50) {
-        assert!(
-            began.elapsed() < SOON,
-            "{:?}",
-            switches
-                .iter()
-                .map(|s| s.syncs.lock().clone())
-                .collect::<Vec<_>>()
-        );
-        put_alone(&board, leader, 100);
-    }
-    if node(&board, leader).status().leader == leader {
-        assert_eq!(lent(leader), before);
-    }
-    // Everybody has everything.
-    let index = read(&board, 1);
-    for id in 1..=3 {
-        wait(&board, id, index);
-    }
-    stop(&board);
-    drop(runtimes);
-}
-
-/// The thread that brings a follower its messages hangs in its disk. The others go on, the follower ticks,
-/// and goes on once its disk does.
-#[test]
-fn a_follower_whose_disk_hangs_under_a_thread_that_may_wait_catches_up_later() {
+fn a_follower_whose_disk_hangs_catches_up_later() {
     let board = Arc::new(Switchboard::default());
     let switches = three(&board);
     let runtimes = carry(&board);
@@ -153,23 +110,14 @@ fn a_follower_whose_disk_hangs_under_a_thread_that_may_wait_catches_up_later() {
     let follower = leader % 3 + 1;
     let switch = &switches[usize::try_from(follower - 1).unwrap()];
     let began = std::time::Instant::now();
-    loop {
-        put_alone(&board, leader, 100);
-        switch.set(true);
-        put_alone(&board, leader, 10);
-        while switch.hanging.lock().is_none() {
-            assert!(began.elapsed() < SOON, "its log is not written");
-            std::thread::yield_now();
-        }
-        if switch.hanging.lock().as_deref() == Some("carrier") {
-            break;
-        }
-        // It was behind, and the WAL thread wrote.
-        assert!(began.elapsed() < SOON, "{:?}", switch.syncs.lock());
-        switch.set(false);
-        *switch.hanging.lock() = None;
-        wait(&board, follower, read(&board, leader));
+    put_alone(&board, leader, 100);
+    switch.set(true);
+    put_alone(&board, leader, 10);
+    while switch.hanging.lock().is_none() {
+        assert!(began.elapsed() < SOON, "its log is not written");
+        std::thread::yield_now();
     }
+    assert_ne!(switch.hanging.lock().as_deref(), Some("carrier"));
     let index = node(&board, leader).status().applied;
     // Its last tick is younger than the hang: another thread than the one that hangs has them.
     let hangs_since = std::time::Instant::now();

@@ -1,0 +1,53 @@
+//! Saved and sent snapshots, and the log compaction that follows them.
+use varve_proto::raftpb::Snapshot;
+use varve_raft::SnapshotStatus;
+
+use super::{Driver, Work};
+
+/// Applied entries that the only voter keeps in memory, in bytes: there is nobody to catch up.
+const SOLE_VOTER_LOG_BYTES: usize = 1 << 20;
+
+impl Driver {
+    pub(super) fn snapshot_saved(&mut self, snapshot: Snapshot, work: &mut Work) {
+        let index = snapshot.metadata.index;
+        self.log.set_snapshot(snapshot);
+        if self.outgoing.hold(self.ticks) {
+            tracing::info!(
+                index,
+                "skipped Raft log compaction: a snapshot transfer is in progress"
+            );
+            self.unreleased = Some(index);
+        } else {
+            work.release = Some(self.release(index));
+        }
+        self.observer.snapshot_saved(index);
+    }
+
+    /// Gives up the log behind a saved snapshot, but for what lagging members may need; up to where.
+    pub(super) fn release(&self, snapshot_index: u64) -> u64 {
+        let keep = self.limits.catch_up_entries;
+        self.log.release_to(snapshot_index.saturating_sub(keep))
+    }
+
+    pub(super) fn snapshot_sent(&mut self, id: u64, ok: bool) {
+        if !self.outgoing.end(id, self.ticks) {
+            return;
+        }
+        let status = if ok {
+            SnapshotStatus::Finish
+        } else {
+            SnapshotStatus::Failure
+        };
+        self.raw.report_snapshot(id, status);
+    }
+
+    /// Keeps the applied part of the log in memory within its bounds.
+    pub(super) fn trim_log(&self) {
+        let bytes = if self.is_sole_voter() {
+            SOLE_VOTER_LOG_BYTES
+        } else {
+            self.limits.log_bytes
+        };
+        self.log.trim(self.published.applied.get(), bytes);
+    }
+}
