@@ -90,6 +90,8 @@ spec:
             - --initial-advertise-peer-urls=http://$(POD_NAME).varve:2380
             - --initial-cluster=varve-0=http://varve-0.varve:2380,varve-1=http://varve-1.varve:2380,varve-2=http://varve-2.varve:2380
             - --initial-cluster-token=varve
+            # A pod that lost its volume or WAL returns as a new member.
+            - --auto-rejoin
             - --auto-compaction-retention=1h
           env:
             - name: POD_NAME

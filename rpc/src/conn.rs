@@ -34,6 +34,7 @@ pub struct Endpoint<S> {
     services: Arc<S>,
     http: Arc<dyn HttpHandler>,
     options: ConnOptions,
+    shed: Option<watch::Receiver<bool>>,
 }
 
 impl<S> fmt::Debug for Endpoint<S> {
@@ -51,6 +52,23 @@ impl<S: Services> Endpoint<S> {
             services,
             http,
             options,
+            shed: None,
+        })
+    }
+
+    /// An endpoint that sends its gRPC clients elsewhere while `shed` is true: open HTTP/2 connections get a GOAWAY and
+    /// are closed shortly after, and new ones are closed at once. HTTP/1 is served as usual.
+    pub fn with_shedding(
+        services: Arc<S>,
+        http: Arc<dyn HttpHandler>,
+        options: ConnOptions,
+        shed: watch::Receiver<bool>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            services,
+            http,
+            options,
+            shed: Some(shed),
         })
     }
 
@@ -101,6 +119,9 @@ impl<S: Services> Endpoint<S> {
         let Ok(Some((begun, is_http2))) = begun else {
             return;
         };
+        if is_http2 && self.shed.as_ref().is_some_and(|shed| *shed.borrow()) {
+            return;
+        }
         let account = self.options.budget.account();
         if is_http2 {
             let site = Site {
@@ -108,6 +129,7 @@ impl<S: Services> Endpoint<S> {
                 http: Arc::clone(&self.http),
                 peer,
                 account,
+                shed: self.shed.clone(),
             };
             http2::serve(begun.io, begun.before, site, &self.options, stop).await;
         } else {

@@ -29,7 +29,7 @@ use http::Method as HttpMethod;
 use http_body_util::BodyExt;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 use varve_wire::hpack::Block;
 use varve_wire::{Connection, Due, Event, Head, Keepalive, Options, StreamId};
 
@@ -40,14 +40,13 @@ use super::handler::HttpHandler;
 use super::memory::Account;
 use super::message::PREFIX_BYTES;
 use super::options::ConnOptions;
-use super::port::stopped;
 use super::request_body::{self, RequestBody};
 use super::service::{self, CallHeaders, Input, Services, UnaryResult};
 use super::socket::Socket;
 use super::{Kind, RequestStream};
 use crate::KeepaliveTimer;
 use partial_headers::PartialHeaders;
-use signals::{Signal, Signals, signals};
+use signals::{Signals, signals, stop_or_shed};
 use slot::{StreamSlot, Work};
 use wakes::Wakes;
 
@@ -88,6 +87,7 @@ pub(super) struct Site<S> {
     pub(super) http: Arc<dyn HttpHandler>,
     pub(super) peer: Peer,
     pub(super) account: Arc<Account>,
+    pub(super) shed: Option<watch::Receiver<bool>>,
 }
 
 /// Serves a connection of which `input` was read already, until its end, or until `stop` and then as long as it has
@@ -189,10 +189,7 @@ where
             min_ping_interval: options.min_ping_interval,
             ..Options::default()
         };
-        let stop = async move {
-            stopped(stop).await;
-            Signal::Stop
-        };
+        let stop = stop_or_shed(stop, site.shed.clone());
         let now = Instant::now();
         let keepalive = options.keepalive_interval.map(|interval| Keepalive {
             interval,
@@ -549,33 +546,6 @@ where
                 self.spare.push(call);
             }
             place.clear();
-        }
-    }
-
-    fn signal(&mut self) -> Option<End> {
-        loop {
-            let cx = &mut Context::from_waker(&self.own[SIGNAL].waker);
-            let Poll::Ready(signal) = self.signals.as_mut().poll(cx) else {
-                return None;
-            };
-            match signal {
-                Signal::Cut => return Some(End::Cut),
-                Signal::Stop => {
-                    self.was_idle = self.wire.streams() == 0;
-                    self.wire.stop();
-                    self.signals = signals(&self.site.account, async {
-                        sleep(FAREWELL).await;
-                        Signal::Late
-                    });
-                }
-                // The client is gone, or stands still.
-                Signal::Late if self.was_idle && self.wire.streams() == 0 => {
-                    return Some(End::Cut);
-                }
-                Signal::Late => {
-                    self.signals = signals(&self.site.account, std::future::pending());
-                }
-            }
         }
     }
 

@@ -128,6 +128,12 @@ pub struct Config {
     pub archive: Option<ArchiveConfig>,
     /// The age keys that encrypt the archive.
     pub archive_key_file: Option<PathBuf>,
+    /// Whether a corrupt database is rebuilt.
+    pub auto_repair: bool,
+    /// Whether a member that lost its WAL rejoins with a new ID.
+    pub auto_rejoin: bool,
+    /// Bytes per second that the scrub reads; 0 disables it.
+    pub scrub_rate: u64,
     /// Operations allowed in a transaction.
     pub max_txn_ops: usize,
     /// Largest proposal in bytes.

@@ -23,14 +23,18 @@
 //! # Duties of every member
 //! It publishes its name and URLs ([`publish`]), raises the NOSPACE alarm for itself ([`quota_alarm`]), and
 //! takes its own storage to the cluster version (`varve_state::apply::stored_versions`). It notes the time of revisions ([`times`]). With `--archive` it archives what it applies
-//! ([`archive`]).
+//! ([`archive`]). It verifies its database ([`scrub`]), reports a stuck disk ([`shedding`]), and requests its own promotion
+//! after a rejoin ([`promotion`]).
 pub(crate) mod archive;
 pub(crate) mod compactor;
 pub(crate) mod corruption;
 pub(crate) mod lease_expiry;
 pub(crate) mod lease_keeper;
+pub(crate) mod promotion;
 pub(crate) mod publish;
 pub(crate) mod quota_alarm;
+pub(crate) mod scrub;
+pub(crate) mod shedding;
 pub(crate) mod times;
 pub(crate) mod v2_expiry;
 pub(crate) mod versions;

@@ -42,7 +42,7 @@ pub use config::{
 pub use embed::{BoundServer, Server, ServerBuilder};
 pub use notify::notify;
 pub use observe::logging::init as init_logging;
-pub use run::run;
+pub use run::{repair_is_scheduled, run};
 pub use varve_archive::{Archive, ArchiveError, Chain, Frame, Moment};
 /// The client that [`Server::client`] returns.
 pub use varve_client as client;

@@ -3,9 +3,11 @@
 //! Runs on the tokio runtime. Changes go through the log only.
 pub(crate) mod core;
 pub(crate) mod events;
+pub(crate) mod handover;
 pub(crate) mod identity;
 pub(crate) mod reads;
 pub(crate) mod reconfigure;
 pub(crate) mod remote;
+pub(crate) mod replace;
 pub(crate) mod times;
 mod v2;

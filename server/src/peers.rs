@@ -4,3 +4,4 @@
 //! The raft messages themselves: `varve_raftnode`'s peer transport.
 pub(crate) mod client;
 pub(crate) mod links;
+pub(crate) mod routes;

@@ -36,6 +36,12 @@ pub fn run(config: Config) -> Result<(), StartError> {
     }
 }
 
+/// Whether [`run`] has failed because of damage that the next start will try to repair. The `varve` binary then restarts
+/// itself.
+pub fn repair_is_scheduled() -> bool {
+    signals::REPAIR_SCHEDULED.load(std::sync::atomic::Ordering::SeqCst)
+}
+
 fn member(mut config: Config) -> Result<(), StartError> {
     if config.enable_pprof {
         heap::watch();
@@ -44,5 +50,5 @@ fn member(mut config: Config) -> Result<(), StartError> {
         StartError::Other(format!("failed to install signal handlers: {error}"))
     })?;
     descriptors::raise_limit();
-    Bound::new(&mut config)?.run(config, Storage::default(), &signals)
+    Bound::new(&mut config)?.run(&config, &Storage::default(), &signals)
 }

@@ -12,7 +12,7 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use varve_client::InProcess;
-use varve_raftnode::{work_before_sleep, write_before_sleep};
+use varve_raftnode::work_before_sleep;
 use varve_rpc::{Budget, ConnOptions, Endpoint, HttpHandler, Peer, Port, RpcError, Stream};
 use varve_state::StartError;
 use varve_telemetry::spans::Tracer;
@@ -20,7 +20,8 @@ use varve_telemetry::spans::Tracer;
 use crate::api::{Api, CoreProbe};
 use crate::config::{CompatVersion, Config};
 use crate::duties::{
-    Duties, compactor, corruption, lease_expiry, publish, quota_alarm, times, v2_expiry, versions,
+    Duties, compactor, corruption, lease_expiry, promotion, publish, quota_alarm, scrub, shedding,
+    times, v2_expiry, versions,
 };
 use crate::listen::console::ConsoleHttp;
 use crate::listen::gateway::Gateway;
@@ -31,6 +32,7 @@ use crate::listen::ports::Ports;
 use crate::listen::v2::V2Api;
 use crate::member::core::Core;
 use crate::member::events::Ending;
+use crate::start::repair::Repair;
 use crate::start::{Running, Storage, start};
 use stop::{DRAIN, Tasks};
 
@@ -65,6 +67,9 @@ pub(crate) trait Supervisor {
 
     /// The member has begun to stop, for any reason.
     fn stopping(&self);
+
+    /// The member has stopped because of damage that the next start will try to repair.
+    fn repair_scheduled(&self) {}
 }
 
 /// A member's runtimes and bound listeners.
@@ -84,10 +89,9 @@ impl Bound {
         // no second thread that then finds nothing to do.
         let mut peers = Builder::new_multi_thread();
         peers.worker_threads(1).enable_all().thread_name("peers");
-        // Both work on what they bring the member, instead of waking another thread for it. Clients do not wait
-        // for the disk meanwhile.
+        // Both work on what they bring the member, instead of waking another thread for it.
         let clients = clients.on_thread_park(work_before_sleep).build();
-        let peers = peers.on_thread_park(write_before_sleep).build();
+        let peers = peers.on_thread_park(work_before_sleep).build();
         let (clients, peers) = (clients.map_err(failed)?, peers.map_err(failed)?);
         own_certificates::complete(config)?;
         let listeners = Ports::bind(config, clients.handle(), peers.handle())?;
@@ -103,7 +107,7 @@ impl Bound {
         self.peers.block_on(async {
             tokio::select! {
                 output = future => output,
-                never = answer_early(&self.listeners.peer) => match never {},
+                never = answer_early(&self.listeners.peer, false) => match never {},
             }
         })
     }
@@ -111,8 +115,8 @@ impl Bound {
     /// Runs the member until it fails, is removed from its cluster, or is stopped by the supervisor.
     pub(crate) fn run(
         self,
-        config: Config,
-        storage: Storage,
+        config: &Config,
+        storage: &Storage,
         supervisor: &impl Supervisor,
     ) -> Result<(), StartError> {
         let Self {
@@ -120,12 +124,25 @@ impl Bound {
             clients,
             peers,
         } = self;
-        let running = start(config, storage, peers.handle(), &|| {
-            Box::pin(answer_early(&listeners.peer))
+        let running = start(config, storage, peers.handle(), &|has_no_data| {
+            Box::pin(answer_early(&listeners.peer, has_no_data))
         })?;
+        let repair = Repair::new(config, storage);
         let outcome = supervisor.started(&running.core).and_then(|()| {
-            clients.block_on(serve(&running, listeners, peers.handle(), supervisor))
+            clients.block_on(serve(
+                &running,
+                listeners,
+                peers.handle(),
+                &repair,
+                supervisor,
+            ))
         });
+        if outcome
+            .as_ref()
+            .is_err_and(|error| repair.schedule(error, &running.core.other_members()))
+        {
+            supervisor.repair_scheduled();
+        }
         clients.shutdown_timeout(RUNTIME_END);
         peers.shutdown_timeout(RUNTIME_END);
         let stopped = running.stop();
@@ -137,6 +154,7 @@ async fn serve(
     running: &Running,
     listeners: Ports,
     peer_runtime: &Handle,
+    repair: &Repair<'_>,
     supervisor: &impl Supervisor,
 ) -> Result<(), StartError> {
     let core = Arc::clone(&running.core);
@@ -174,7 +192,11 @@ async fn serve(
             tasks.duties.start(versions::run(Arc::clone(&core)));
             tasks.duties.start(compactor::run(Arc::clone(&core)));
             tasks.duties.start(times::run(Arc::clone(&core)));
+            tasks.duties.start(promotion::run(Arc::clone(&core)));
+            tasks.duties.start(shedding::run(Arc::clone(&core)));
+            tasks.duties.start(scrub::run(Arc::clone(&core)));
             start_checks(&core, &mut tasks.duties);
+            repair.finish();
             let connector = accept(
                 &core,
                 (client, client_http, metrics),
@@ -323,7 +345,8 @@ fn accept(
     } else {
         Listener::GrpcOnly
     };
-    let endpoint = Endpoint::new(api, http(beside), options.clone());
+    let endpoint =
+        Endpoint::with_shedding(api, http(beside), options.clone(), core.shedding().clone());
     for port in clients {
         tasks.spawn(Arc::clone(&endpoint).serve(port, stop()));
     }
@@ -387,6 +410,7 @@ fn ended_with(
         }
         Some(Ending::Failed(text)) => Err(StartError::Other(text)),
         Some(Ending::Damaged(text)) => Err(StartError::Damaged(text)),
+        Some(Ending::LogLost(text)) => Err(StartError::LogLost(text)),
         None => Err(StartError::Other("the member stopped".to_owned())),
     }
 }

@@ -11,6 +11,7 @@ pub(crate) mod join;
 mod lost;
 mod reclaim;
 mod release;
+pub(crate) mod repair;
 pub(crate) mod replica;
 pub(crate) mod store_failure;
 mod unsynced;
@@ -38,14 +39,12 @@ use varve_tls::ClientTls;
 use varve_vfs::{DynFs, RealFs};
 
 use self::archiving::Archiving;
-use self::bootstrap::engine_options;
 use self::bootstrap::{Opened, Opening, wal_options};
-use self::discovery::first_start;
 use self::host::MemberHost;
 use self::reclaim::give_back_unused;
+use self::repair::{Network, Repair};
 use self::replica::{Replica, Stored, refuse_removed};
 use self::store_failure::StoreFailure;
-use self::unsynced::unsynced;
 use crate::config::Config;
 use crate::duties::archive::ArchiveTap;
 use crate::member::core::{Core, CoreParts};
@@ -57,11 +56,13 @@ use crate::peers::links::MemberLinks;
 
 /// Applied log entries kept in memory, in bytes. Followers that lag further are sent a snapshot.
 const LOG_MEMORY_BYTES: usize = 16 << 20;
-/// Election timeouts that one log write of a leader may take before it hands over.
+/// Election timeouts for which a leader tolerates a disk that is much slower than its peers'.
 const STALLED_SYNC_TIMEOUTS: u32 = 3;
 /// How long followers may learn later that a put which was alone has committed. A client that waits for one
 /// put before it sends the next takes less, and then it costs no message.
 const COMMIT_DELAY: Duration = Duration::from_millis(1);
+/// How long a stop waits for the WAL to catch up with the applied entries.
+const FINAL_SYNC: Duration = Duration::from_secs(2);
 /// Requests that may wait for the raft thread.
 const MAX_WAITING_REQUESTS: usize = 20_000;
 
@@ -109,12 +110,25 @@ impl Running {
         self.core.waiters().fail_all(RpcError::Stopped);
     }
 
+    /// Lets the database commit everything that was applied. Otherwise the next start fetches those entries again.
+    fn wait_for_wal(&self) {
+        let (published, (done, durable)) = (self.node.published(), std::sync::mpsc::channel());
+        if self.ending.borrow().is_none() {
+            published.durable().when(
+                self.node.status().commit,
+                Box::new(move || done.send(()).unwrap_or_default()),
+            );
+            let _gave_up = durable.recv_timeout(FINAL_SYNC);
+        }
+    }
+
     /// Stops the threads, makes everything applied durable and closes the files.
     pub(crate) fn stop(self) -> Result<(), StartError> {
         if let Some(archiver) = &self.archiver {
             archiver.confirm();
         }
         self.peers.stop();
+        self.wait_for_wal();
         self.node.stop();
         if let Some(archiver) = self.archiver {
             archiver.stop();
@@ -124,26 +138,14 @@ impl Running {
     }
 }
 
-/// Opens the data directory, replays the log and starts the member's threads. `meanwhile` runs while a member
-/// that starts for the first time asks others who it is.
+/// Opens the data directory, repairing it if necessary, replays the log and starts the member's threads. `meanwhile` runs
+/// while the member waits for its peers; its argument is whether the member has never had any data.
 pub(crate) fn start<'a>(
-    mut config: Config,
-    storage: Storage,
+    config: &Config,
+    storage: &Storage,
     runtime: &tokio::runtime::Handle,
-    meanwhile: &dyn Fn() -> Meanwhile<'a>,
+    meanwhile: &dyn Fn(bool) -> Meanwhile<'a>,
 ) -> Result<Running, StartError> {
-    let mut fs = storage.fs;
-    if config.unsafe_no_fsync {
-        fs = unsynced(fs);
-    }
-    let dir = DataDir::new(&config.data_dir, config.wal_dir.as_deref());
-    let archiving = Archiving::prepare(&config)?;
-    let mut options = engine_options(&config);
-    options.custom = storage.custom_engine;
-    lost::restore_if_empty(&config, &fs, &dir, &options)?;
-    lost::reject_unfinished_restore(&fs, &dir)?;
-    dir.prepare(&fs)?;
-
     let mut timings = PeerTimings::new(config.election_timeout);
     timings.read = config.raft_read_timeout;
     timings.write = config.raft_write_timeout;
@@ -153,8 +155,42 @@ pub(crate) fn start<'a>(
     };
     let client = varve_raftnode::PeerClient::new(tls.clone(), timings)
         .from_address(config.member_local_address);
-    let client = PeerClient::new(client);
-    let database = Database::find(&fs, &dir.snap, config.engine, options)?;
+    let network = Network {
+        client: PeerClient::new(client),
+        runtime,
+        meanwhile,
+    };
+    let repair = Repair::new(config, storage);
+    repair.resume(&network)?;
+    loop {
+        match start_once(config.clone(), &repair, &network, (tls.clone(), timings)) {
+            Ok(running) => return Ok(running),
+            Err(error) => repair.run(error, &network)?,
+        }
+    }
+}
+
+fn start_once(
+    mut config: Config,
+    repair: &Repair<'_>,
+    network: &Network<'_, '_>,
+    (tls, timings): (Option<ClientTls>, PeerTimings),
+) -> Result<Running, StartError> {
+    let (fs, dir, options) = (
+        repair.fs.clone(),
+        repair.dir.clone(),
+        repair.options.clone(),
+    );
+    let (client, runtime) = (network.client.clone(), network.runtime);
+    let archiving = Archiving::prepare(&config)?;
+    // A member that may rejoin consults the archive only after it has asked its cluster.
+    if !repair.may_rejoin() {
+        lost::restore_if_empty(&config, &fs, &dir, &options)?;
+    }
+    lost::reject_unfinished_restore(&fs, &dir)?;
+    dir.prepare(&fs)?;
+
+    let database = repair.database()?;
     config.engine = Some(database.kind);
     let opened = bootstrap::open(&Opening {
         fs: &fs,
@@ -162,18 +198,12 @@ pub(crate) fn start<'a>(
         config: &config,
         database: &database,
         wal: wal_options(&config),
-        first: &|| {
-            runtime.block_on(async {
-                tokio::select! {
-                    first = first_start(&config, &client) => first,
-                    never = meanwhile() => match never {},
-                }
-            })
-        },
+        first: &|| repair.first_start(network),
     })?;
     let joined = joined_version(&config, &opened, &client, runtime);
     release::settle(&mut config, &opened, joined.as_deref())?;
     let metrics = Arc::new(Metrics::new(&config));
+    repair.report(&metrics);
     let store_failure = StoreFailure::default();
     let backend = backend_options(&config, &metrics, &store_failure);
     let stored = Stored::open(
@@ -309,6 +339,7 @@ impl Parts {
         let (leader, leader_watch) = watch::channel((0, 0));
         let (ending, ending_watch) = watch::channel(None);
         let elected = LeaderElected::default();
+        let (shedding, shedding_watch) = watch::channel(false);
         let observer = Arc::new(MemberObserver {
             metrics: Arc::clone(&metrics),
             waiters: Arc::clone(&waiters),
@@ -316,6 +347,7 @@ impl Parts {
             elected: elected.clone(),
             ending: ending.clone(),
             last: Mutex::new(0),
+            shedding,
         });
         let node = Node::start(
             boot,
@@ -366,6 +398,7 @@ impl Parts {
             links,
             client,
             shutdown: shutdown_watch,
+            shedding: shedding_watch,
         }));
         Ok(Running {
             core,
@@ -397,6 +430,7 @@ fn wait_replayed(node: &Node, index: u64, ending: &EndingWatch) -> Result<(), St
         match ending.borrow().clone() {
             Some(Ending::Failed(error)) => return Err(StartError::Other(error)),
             Some(Ending::Damaged(error)) => return Err(StartError::Damaged(error)),
+            Some(Ending::LogLost(error)) => return Err(StartError::LogLost(error)),
             // What follows says so.
             Some(Ending::Removed) => return Ok(()),
             None => {}
@@ -421,15 +455,22 @@ pub(crate) fn backend_options(
     }
 }
 
+/// One and a half election timeouts, rounded up to whole seconds.
+fn lease_min_ttl_seconds(config: &Config) -> i64 {
+    i64::try_from(
+        (config.election_timeout.as_millis() * 3)
+            .div_ceil(2)
+            .div_ceil(1000),
+    )
+    .unwrap_or(i64::MAX)
+}
+
 pub(crate) fn store_options(config: &Config, metrics: &Arc<Metrics>) -> StoreOptions {
     let metrics = Arc::clone(metrics);
-    let election_ms = config.election_timeout.as_millis();
-    // ceil(1.5 * election timeout) in whole seconds.
-    let min_ttl = i64::try_from((election_ms * 3).div_ceil(2).div_ceil(1000)).unwrap_or(i64::MAX);
     StoreOptions {
         compaction_batch_limit: config.compaction_batch_limit,
         compaction_pause: config.compaction_sleep_interval,
-        lease_min_ttl_seconds: min_ttl,
+        lease_min_ttl_seconds: lease_min_ttl_seconds(config),
         // Nothing here reads the store while it writes to it (see `Publish`).
         publish: Publish::WhenRead,
         on_compaction: Some(Arc::new(move |step| {

@@ -31,12 +31,14 @@ use varve_vfs::DynFs;
 use crate::config::CompatVersion;
 use crate::duties::lease_expiry::Duty;
 use crate::duties::v2_expiry;
+use crate::member::handover::Handover;
 
 mod archive;
 mod auth;
 mod call;
 mod open;
 mod publish;
+mod recovery;
 mod versions;
 
 pub use auth::{AuthRequest, ROOT};
@@ -85,6 +87,7 @@ pub struct Member {
     clock: Arc<ManualClock>,
     told: Arc<Mutex<Told>>,
     duty: Duty,
+    handover: Handover,
     /// A look at the leases that waits for something.
     looking: Option<call::Look>,
     /// A look at the members' versions that does.
@@ -164,6 +167,10 @@ impl Member {
     /// What the store met.
     pub fn background(&self) -> varve_mvcc::Result<()> {
         self.shared.store.step_watchers();
+        // A compaction ends with a commit, which would block here.
+        if self.stepper.is_ahead_of_wal() {
+            return Ok(());
+        }
         self.shared.store.step_compaction().map(drop)
     }
 
@@ -176,7 +183,11 @@ impl Member {
             let kept = self.duty.observe(
                 (status.leader, status.term),
                 self.shared.id,
-                self.shared.store.lessor(),
+                (
+                    self.shared.store.lessor(),
+                    &self.handover,
+                    &self.shared.node,
+                ),
                 self.extend,
             );
             self.looking = kept.map(|term| call::look(&self.shared, term, self.checkpoints));
@@ -317,6 +328,10 @@ impl Observer for Ear {
 
     fn is_awaited(&self, id: u64) -> bool {
         self.waiters.is_awaited(id)
+    }
+
+    fn retries_proposals(&self) -> bool {
+        true
     }
 
     fn wal_written(&self, _: WalWrite) {}

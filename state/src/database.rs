@@ -6,10 +6,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use varve_backend::{Engine, copy};
-use varve_backend_btree::{BtreeEngine, BtreeOptions};
+use varve_backend_btree::{BtreeEngine, BtreeOptions, ChecksumOptions};
 use varve_backend_lsm::LsmOptions;
-use varve_mvcc::schema;
+use varve_mvcc::{Store, schema};
 use varve_vfs::{DynFs, parent_dir};
 
 use crate::engine_kind::EngineKind;
@@ -32,6 +33,15 @@ const MIN_MAP_BYTES: u64 = 10 << 30;
 const FILE: &str = "db";
 /// The stores of the other engine.
 const STORES: &str = "lsm";
+
+/// The files that belong to `db`.
+const SIDECARS: [&str; 5] = [
+    "db.freelist",
+    "db.hint",
+    "db.hint.new",
+    "db.sums",
+    "db.sums.new",
+];
 
 /// The B+tree file that a conversion is writing.
 const NEW_FILE: &str = "db.tmp-converted";
@@ -158,6 +168,15 @@ impl Database {
         }
     }
 
+    /// The paths of everything that belongs to it, whether or not they exist. The database itself comes last.
+    pub fn files(&self) -> Vec<PathBuf> {
+        let sidecars = SIDECARS.iter().filter(|_| self.kind == EngineKind::Btree);
+        sidecars
+            .map(|name| self.dir.join(name))
+            .chain([self.path()])
+            .collect()
+    }
+
     /// Opens it, waiting for a moment if another process holds it.
     pub fn open(&self) -> Result<Arc<dyn Engine>, StartError> {
         match self.kind {
@@ -213,12 +232,25 @@ impl Database {
             read_only: true,
             ..self.options.btree.clone()
         };
-        Ok(BtreeEngine::open(self.fs.clone(), path, options)?)
+        Ok(BtreeEngine::open_with_checksums(
+            self.fs.clone(),
+            path,
+            options,
+            ChecksumOptions::default(),
+        )?)
     }
 
     fn open_file(&self, path: &Path) -> Result<BtreeEngine, StartError> {
         let options = self.options.btree.clone();
-        Ok(BtreeEngine::open(self.fs.clone(), path, options)?)
+        let mut checksums = ChecksumOptions::default();
+        // Its keys are revisions, whose rows never change.
+        checksums.write_once = Some(schema::KEY);
+        Ok(BtreeEngine::open_with_checksums(
+            self.fs.clone(),
+            path,
+            options,
+            checksums,
+        )?)
     }
 
     fn stores(&self) -> Generations {
@@ -288,6 +320,18 @@ pub fn consistent_index(engine: &dyn Engine) -> Result<u64, StartError> {
         ))
     })?;
     Ok(u64::from_be_bytes(bytes))
+}
+
+/// A new database starts at auth revision 1, written before any entry is applied, as etcd's does.
+pub fn init_auth_revision(store: &Store) -> Result<(), StartError> {
+    const AUTH_REVISION: &[u8] = b"authRevision";
+    let mut guard = store.backend().begin();
+    if guard.get(schema::AUTH, AUTH_REVISION)?.is_none() {
+        let one = Bytes::copy_from_slice(&1u64.to_be_bytes());
+        guard.put(schema::AUTH, Bytes::from_static(AUTH_REVISION), one);
+    }
+    guard.end();
+    Ok(())
 }
 
 fn exists(fs: &DynFs, path: &Path) -> Result<bool, StartError> {

@@ -64,6 +64,17 @@ pub enum StartError {
         /// How.
         what: String,
     },
+    /// The database is missing, or older than the oldest entry in the WAL.
+    #[error("{}: {what}", path.display())]
+    DatabaseBehind {
+        /// The database.
+        path: PathBuf,
+        /// The indexes that do not fit.
+        what: String,
+    },
+    /// The member has lost Raft entries that it acknowledged.
+    #[error("{0}")]
+    LogLost(String),
     /// The directory holds something this version does not serve yet.
     #[error("{0}, which this version of varve does not support yet")]
     Unsupported(String),
@@ -86,21 +97,58 @@ pub enum StartError {
     Other(String),
 }
 
-/// For a member whose database is damaged: it ends so at every start.
-const REPLACE_DATABASE: &str = "this member's database is corrupt, and a restart will not repair it. Keep the data directory for analysis. If \
- the other members are healthy, they have all the data: remove this member (etcdctl member remove), add it again \
- (etcdctl member add) and start it with an empty data directory and --initial-cluster-state=existing. Restore a \
- single-member cluster from a backup (etcdutl snapshot restore)";
+const REPLACE_DATABASE: &str = "this member's database is corrupt, and a restart will not repair it unless a Varve peer or \
+ the archive becomes available. Keep the data directory for analysis. If the other members are healthy, they have all the \
+ data: remove this member (etcdctl member remove), add it again (etcdctl member add) and start it with an empty data \
+ directory and --initial-cluster-state=existing. Restore a single-member cluster from a backup (etcdutl snapshot restore), \
+ or recover the readable keys with: varveutl salvage";
+
+const REPLACE_LOG: &str = "this member's WAL is corrupt or incomplete, so it must not vote under its current ID. Keep the data \
+ directory. If the other members are healthy, they have all the data: restart this member with --auto-rejoin, or remove it \
+ (etcdctl member remove), add it again (etcdctl member add) and start it with an empty data directory and \
+ --initial-cluster-state=existing. If there are no other members, the database has all but the last moments of data. With \
+ the lsm engine, first run: varve convert --to btree DATA_DIR. Then run: varveutl snapshot restore DATA_DIR/member/snap/db \
+ --skip-hash-check --bump-revision 1000000000 --mark-compacted --data-dir NEW_DIR";
 
 impl StartError {
     /// What an operator can do about it, where starting again will not help.
     pub fn advice(&self) -> Option<&'static str> {
-        let damaged = match self {
-            Self::Damaged(_) => true,
+        if self.is_database_damage() {
+            Some(REPLACE_DATABASE)
+        } else {
+            self.is_log_damage().then_some(REPLACE_LOG)
+        }
+    }
+
+    /// Whether the database is corrupt or missing.
+    pub fn is_database_damage(&self) -> bool {
+        match self {
+            Self::Damaged(_) | Self::DatabaseBehind { .. } => true,
             Self::Backend(error) => error.is_corruption(),
             Self::Store(error) => error.is_corruption(),
             _ => false,
-        };
-        damaged.then_some(REPLACE_DATABASE)
+        }
+    }
+
+    /// Whether the WAL is corrupt or has lost acknowledged entries.
+    pub fn is_log_damage(&self) -> bool {
+        use varve_raftnode::Error as Raft;
+        use varve_wal::Error as Wal;
+        match self {
+            Self::LogLost(_) | Self::Raft(Raft::CommitPastEnd { .. } | Raft::Metadata { .. }) => {
+                true
+            }
+            Self::Raft(Raft::Wal(error)) => {
+                error.is_corruption()
+                    || matches!(
+                        error,
+                        Wal::NoSegment { .. }
+                            | Wal::SnapshotNotFound { .. }
+                            | Wal::SnapshotMismatch { .. }
+                            | Wal::UnexpectedEof { .. }
+                    )
+            }
+            _ => false,
+        }
     }
 }

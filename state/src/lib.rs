@@ -31,6 +31,8 @@ pub use error::StartError;
 pub use initial_cluster::InitialCluster;
 pub use new_cluster::{Changes, Identity, MemberPlace, create};
 pub use recovery::outcome::{Reached, Recovered, ReplayError};
+#[doc(hidden)]
+pub use recovery::rebuild::Rebuild;
 pub use recovery::{RestoreOptions, Rewind, restore_archive, rewind, trial_restore};
 pub use seeded::Seeded;
 #[cfg(feature = "seeded-bugs")]

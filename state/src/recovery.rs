@@ -11,6 +11,7 @@ use super::new_cluster::{Changes, Identity, InitialState, MemberPlace, create_wi
 use crate::data_dir::unusable;
 
 pub(crate) mod outcome;
+pub(crate) mod rebuild;
 pub(crate) mod replay;
 
 /// The parameters of [`rewind`].

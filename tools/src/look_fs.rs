@@ -48,7 +48,7 @@ impl LookFs {
         })
     }
 
-    /// A file system in which every path leads to `file`, whose readings `progress` counts: who opens it there reads the same file as the
+    /// A file system in which every path but that of the checksums leads to `file`, whose readings `progress` counts: who opens it there reads the same file as the
     /// caller, also when the name has meanwhile been given to another.
     pub(crate) fn of_file(file: Arc<dyn File>, progress: Progress) -> DynFs {
         Arc::new(Self {
@@ -84,8 +84,10 @@ fn refused<T>() -> io::Result<T> {
 impl Fs for LookFs {
     fn open(&self, path: &Path, _how: OpenOptions) -> io::Result<Box<dyn File>> {
         let inner = match &self.opened {
-            Some(file) => Arc::clone(file),
-            None => self.inner.open(path, OpenOptions::read_only())?.into(),
+            Some(file) if path.extension().is_none_or(|extension| extension != "sums") => {
+                Arc::clone(file)
+            }
+            _ => self.inner.open(path, OpenOptions::read_only())?.into(),
         };
         let progress = self.progress.clone();
         Ok(Box::new(LookFile { inner, progress }))

@@ -2,13 +2,25 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
 
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use super::{End, FAREWELL, Http2, SIGNAL};
 use crate::memory::Account;
+use crate::port::stopped;
+
+/// How long open calls may continue on a connection that is shed. Watches never end by themselves.
+const SHED_GRACE: Duration = Duration::from_secs(2);
 
 /// What comes from outside.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Signal {
     Stop,
+    /// The client should move to another server.
+    Shed,
     /// Some time has passed since the stop.
     Late,
     Cut,
@@ -28,4 +40,51 @@ pub(super) fn signals(
             signal = other => signal,
         }
     })
+}
+
+pub(super) async fn stop_or_shed(
+    stop: watch::Receiver<bool>,
+    shed: Option<watch::Receiver<bool>>,
+) -> Signal {
+    let shed = async { shed?.wait_for(|shed| *shed).await.ok().map(drop) };
+    tokio::select! {
+        () = stopped(stop) => Signal::Stop,
+        Some(()) = shed => Signal::Shed,
+    }
+}
+
+impl<S, C, F> Http2<S, C, F> {
+    pub(super) fn signal(&mut self) -> Option<End> {
+        loop {
+            let cx = &mut Context::from_waker(&self.own[SIGNAL].waker);
+            let Poll::Ready(signal) = self.signals.as_mut().poll(cx) else {
+                return None;
+            };
+            match signal {
+                Signal::Cut => return Some(End::Cut),
+                Signal::Stop => {
+                    self.was_idle = self.wire.streams() == 0;
+                    self.wire.stop();
+                    self.signals = signals(&self.site.account, async {
+                        sleep(FAREWELL).await;
+                        Signal::Late
+                    });
+                }
+                Signal::Shed => {
+                    self.wire.stop();
+                    self.signals = signals(&self.site.account, async {
+                        sleep(SHED_GRACE).await;
+                        Signal::Cut
+                    });
+                }
+                // The client is gone, or stands still.
+                Signal::Late if self.was_idle && self.wire.streams() == 0 => {
+                    return Some(End::Cut);
+                }
+                Signal::Late => {
+                    self.signals = signals(&self.site.account, std::future::pending());
+                }
+            }
+        }
+    }
 }

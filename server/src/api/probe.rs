@@ -117,6 +117,9 @@ impl Probe for CoreProbe {
     async fn read(&self, linearizable: bool) -> Result<(), String> {
         let text = |status: Status| status.message().to_owned();
         if linearizable {
+            if *self.core.shedding().borrow() {
+                return Err("the disk cannot keep up with the cluster".to_owned());
+            }
             self.core.linearizable_read().await.map_err(text)?;
         }
         // The page that failed is hardly the one that is read here.

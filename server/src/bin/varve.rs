@@ -6,7 +6,8 @@
 
 use std::ffi::OsString;
 use std::io::{self, Write as _};
-use std::process::ExitCode;
+use std::os::unix::process::CommandExt as _;
+use std::process::{Command, ExitCode};
 
 use varve_server::{Config, ConfigError, Environment, FATAL, Parsed, Run, Warning};
 
@@ -136,6 +137,11 @@ fn start(run: Run) -> ExitCode {
     let outcome = varve_server::run(config);
     let code = match &outcome {
         Ok(()) => ExitCode::SUCCESS,
+        Err(e) if varve_server::repair_is_scheduled() => {
+            tracing::error!(error = %e, "restarting to repair the data directory");
+            drop(guard);
+            return restart();
+        }
         Err(e) => {
             let advice = e.advice();
             tracing::error!(target: FATAL, error = %e, advice, "server exited with an error");
@@ -144,6 +150,24 @@ fn start(run: Run) -> ExitCode {
     };
     drop(guard);
     code
+}
+
+/// Replaces this process with a new one that has the same PID and arguments. Returns only if that fails.
+fn restart() -> ExitCode {
+    let mut args = std::env::args_os();
+    let error = match std::env::current_exe() {
+        Ok(program) => Command::new(program)
+            .arg0(args.next().unwrap_or_default())
+            .args(args)
+            .exec(),
+        Err(error) => error,
+    };
+    say(varve_server::fatal_line(
+        "failed to restart; start the member again to repair it",
+        &error.to_string(),
+    )
+    .trim_end());
+    ExitCode::FAILURE
 }
 
 fn warn(warning: &Warning) {

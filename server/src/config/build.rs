@@ -136,6 +136,9 @@ pub(crate) fn build(
         .discovery
         .drop_stale_v2(static_cluster, &flags.inherited, warnings);
     let discovery = discovery::read(flags.discovery, static_cluster)?;
+    if discovery.is_some() && flags.auto_rejoin == Some(true) {
+        return Err(ConfigError::Invalid("--auto-rejoin finds the cluster through --initial-cluster and cannot be used with discovery".to_owned()));
+    }
     if let (Some(Discovery::Srv { domain, .. }), Some(peer)) = (&discovery, &mut tls.peer)
         && peer.trusted_ca.is_none()
     {
@@ -251,6 +254,9 @@ pub(crate) fn build(
             flags.archive_key_file.is_some(),
         )?,
         archive_key_file: flags.archive_key_file.as_ref().map(PathBuf::from),
+        auto_repair: flags.auto_repair.unwrap_or(true),
+        auto_rejoin: flags.auto_rejoin.unwrap_or(false),
+        scrub_rate: flags.scrub_rate.unwrap_or(4 << 20),
         max_txn_ops: flags.max_txn_ops.unwrap_or(128),
         max_request_bytes,
         max_in_flight_bytes: in_flight(flags.max_in_flight_bytes)?,

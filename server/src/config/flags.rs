@@ -152,6 +152,17 @@ pub(crate) struct Flags {
     /// archive contains all keys, values and auth tokens in plain text
     #[arg(long, value_name = "FILE", help_heading = "Member")]
     pub archive_key_file: Option<String>,
+    /// Rebuild a corrupt database from a Varve peer, the WAL or the archive (default true)
+    #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Member")]
+    pub auto_repair: Option<bool>,
+    /// After losing the WAL or the data directory, replace this member with a learner that has a new ID, and promote it.
+    /// A new cluster then starts only once all its members are up (default false)
+    #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Member")]
+    pub auto_rejoin: Option<bool>,
+    /// Bytes per second at which the database is read back and verified in the background. 0 disables this and the hash
+    /// comparison with peers (default 4194304)
+    #[arg(long, value_parser = parse_uint::<u64>, value_name = "BYTES", help_heading = "Member")]
+    pub scrub_rate: Option<u64>,
     /// Maximum number of operations in a transaction (default 128)
     #[arg(long, value_parser = parse_uint::<usize>, value_name = "N", help_heading = "Member")]
     pub max_txn_ops: Option<usize>,

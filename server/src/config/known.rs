@@ -133,10 +133,13 @@ pub(crate) const OWN: &[&str] = &[
     "archive-key-file",
     "archive-lag",
     "archive-max-bytes",
+    "auto-rejoin",
+    "auto-repair",
     "backend",
     "compat-version",
     "console",
     "max-in-flight-bytes",
+    "scrub-rate",
 ];
 
 /// Whether etcd removed this setting by 3.7, and therefore ignores it in the environment and in a file.

@@ -9,7 +9,7 @@ use varve_archive::{Checkpoint, Clock, Recorder, Source};
 use varve_mvcc::Store;
 use varve_proto::raftpb::{Entry, Snapshot};
 use varve_raftnode::{
-    Fatal, Node, PendingSnapshot, Published, Reconfigure, StateExport, StateMachine,
+    CommitLimit, Fatal, Node, PendingSnapshot, Published, Reconfigure, StateExport, StateMachine,
 };
 use varve_state::apply::Image;
 use varve_state::apply::request::{RequestKind, encode_request};
@@ -135,6 +135,10 @@ impl StateMachine for Recorded {
 
     fn durable_index(&self) -> u64 {
         self.inner.durable_index()
+    }
+
+    fn commit_limit(&self) -> Option<Box<dyn CommitLimit>> {
+        self.inner.commit_limit()
     }
 
     fn wants_snapshot(&self) -> bool {

@@ -10,14 +10,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
+use futures_util::future::Fuse;
 use tokio::task::JoinSet;
 use varve_mvcc::Lessor;
 use varve_proto::etcdserverpb::{LeaseCheckpoint, LeaseCheckpointRequest, LeaseRevokeRequest};
 use varve_proto::prost::Message as _;
+use varve_raftnode::Node;
 use varve_rpc::Code;
 use varve_state::apply::request::RequestKind;
 
 use crate::member::core::Core;
+use crate::member::handover::Handover;
+use crate::observe::metrics::Action;
+use crate::peers::routes::{self, LeasesRequest};
 
 /// How often expired leases are looked for.
 pub(crate) const INTERVAL: Duration = Duration::from_millis(500);
@@ -34,6 +40,8 @@ const CHECKPOINTS: usize = 1000;
 pub(crate) struct Duty {
     /// The term in which this member leads.
     led: Option<u64>,
+    /// The last leader other than this member, and its term.
+    other: (u64, u64),
 }
 
 impl Duty {
@@ -43,20 +51,32 @@ impl Duty {
         &mut self,
         leader: (u64, u64),
         own: u64,
-        lessor: &Lessor,
+        (lessor, handover, node): (&Lessor, &Handover, &Node),
         extend: Duration,
     ) -> Option<u64> {
         let (id, term) = leader;
         let leads = (id == own).then_some(term);
         if leads != self.led {
             // Also when it leads again: another member kept the leases in between.
-            match leads {
-                Some(_) => lessor.promote(extend),
-                None => lessor.demote(),
+            match (leads, self.led) {
+                (Some(_), _) => lessor.promote(extend),
+                // After an election, clients may have been unable to renew, so their leases get their full time again.
+                (None, Some(ended)) if node.published().transferred_leadership(ended) => {
+                    handover.record(ended, lessor);
+                }
+                (None, _) => lessor.demote(),
             }
             self.led = leads;
         }
+        if id != 0 && id != own {
+            self.other = leader;
+        }
         leads
+    }
+
+    /// The leader of the term immediately before the one that this member leads in, and that term.
+    pub(crate) fn predecessor(&self) -> Option<(u64, u64)> {
+        Some(self.other).filter(|(_, term)| Some(term + 1) == self.led)
     }
 }
 
@@ -111,6 +131,39 @@ async fn revoke(core: Arc<Core>, id: i64, term: u64) {
     }
 }
 
+/// Fetches the remaining times from the previous leader, which has them only after a leadership transfer.
+async fn fetch_remaining(core: &Core, (id, term): (u64, u64)) -> Option<Vec<(i64, Duration)>> {
+    core.linearizable_read().await.ok()?;
+    let member = core.cluster().read().member(id).cloned()?;
+    let body = LeasesRequest {
+        term,
+        index: core.raft_status().applied_index,
+    };
+    let request = routes::request(routes::LEASES, core.header().cluster_id, &body);
+    let leases: Vec<(i64, u64)> = core
+        .peer_client()
+        .call_member(&member, request, core.config().request_timeout())
+        .await
+        .ok()??;
+    Some(
+        leases
+            .into_iter()
+            .map(|(id, ms)| (id, Duration::from_millis(ms)))
+            .collect(),
+    )
+}
+
+fn adopt(core: &Core, remaining: &[(i64, Duration)]) {
+    if !remaining.is_empty() {
+        core.store().lessor().adopt(remaining);
+        core.metrics().faults().count(Action::LeaseHandover);
+        tracing::info!(
+            leases = remaining.len(),
+            "adopted the remaining lease times from the previous leader"
+        );
+    }
+}
+
 /// The duty.
 pub(crate) async fn run(core: Arc<Core>) {
     let mut revoking = JoinSet::new();
@@ -118,16 +171,34 @@ pub(crate) async fn run(core: Arc<Core>) {
     let mut duty = Duty::default();
     let mut ticks = tokio::time::interval(INTERVAL);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut fetching = std::pin::pin!(Fuse::terminated());
     loop {
         tokio::select! {
+            remaining = &mut fetching => adopt(&core, &Option::<Vec<_>>::unwrap_or_default(remaining)),
             changed = leader.changed() => if changed.is_err() { return },
             _ = ticks.tick() => {}
         }
         let now = *leader.borrow_and_update();
         let extend = core.config().election_timeout;
-        let kept = duty.observe(now, core.member_id(), core.store().lessor(), extend);
+        let before = duty.led;
+        let kept = duty.observe(
+            now,
+            core.member_id(),
+            (core.store().lessor(), core.handover(), core.node()),
+            extend,
+        );
+        if kept != before {
+            // Times that were requested for an earlier promotion must not be adopted.
+            let predecessor = duty
+                .predecessor()
+                .filter(|_| core.store().lessor().counts().leases > 0);
+            fetching.set(predecessor.map_or_else(Fuse::terminated, |predecessor| {
+                fetch_remaining(&core, predecessor).fuse()
+            }));
+        }
         let Some(term) = kept else { continue };
-        if !core.ensure_leadership().await {
+        // Revocations are bound to the term, so they need no recent quorum.
+        if !core.node().is_leader_fresh() && !core.ensure_leadership().await {
             continue;
         }
         if core.config().lease_checkpoints.enabled {

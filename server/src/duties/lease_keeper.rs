@@ -1,7 +1,7 @@
 //! Leases are kept by the leader: renewals and remaining times are asked of it.
 //!
 //! Called by the gRPC services and the peer listener. Only the leader's lessor counts time; a follower
-//! forwards over the leader's peer URL. A leader that was not heard of for three heartbeats first makes
+//! forwards over the leader's peer URL. A leader that no quorum has confirmed for three heartbeats first makes
 //! sure that it still leads, since its lessor may be renewing what another one already revoked.
 //! Source: etcd `server/etcdserver/v3_server.go` and `server/lease/leasehttp/http.go`.
 use std::time::Duration;
@@ -83,9 +83,9 @@ impl Core {
             .ok_or_else(|| Status::unknown("the leader returned an empty lease response"))
     }
 
-    /// Whether this member surely leads: its raft thread ran lately, or a read round says so.
+    /// Whether a quorum has recently confirmed that this member leads. Runs a ReadIndex round if necessary.
     pub(crate) async fn ensure_leadership(&self) -> bool {
-        if self.node().is_leader_fresh() {
+        if self.node().published().has_recent_quorum() {
             return true;
         }
         match self.linearizable_read().await {

@@ -138,7 +138,7 @@ impl Embedded {
             tracing::warn!("{warning}");
         }
         own_certificates::complete(&mut run.config)?;
-        listeners.run(run.config, settings.storage(), self)
+        listeners.run(&run.config, &settings.storage(), self)
     }
 }
 

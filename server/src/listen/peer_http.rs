@@ -4,6 +4,7 @@
 //! `server/etcdserver/api/etcdhttp/peer.go`; Go ends every textual error with a line end.
 mod handlers;
 mod listener;
+mod varve;
 
 use std::future::{Future, ready};
 use std::pin::Pin;
@@ -17,6 +18,7 @@ use varve_raftnode::{DirectSocket, Peers};
 pub(crate) use listener::{PeerListener, answer_early};
 
 use crate::member::core::Core;
+use crate::peers::routes;
 use varve_rpc::{
     BodyError, HttpBody, HttpHandler, Peer, Reply, RequestCtx, RequestStream, ResponseSink,
     Services, Status, read_whole,
@@ -51,7 +53,10 @@ fn not_here(ctx: &RequestCtx) -> Status {
 
 /// What the peer URL answers before there is a member.
 #[derive(Clone, Copy, Debug)]
-struct NothingYet;
+struct NothingYet {
+    /// Whether the member has never had any data, and could found a cluster.
+    has_no_data: bool,
+}
 
 impl HttpHandler for NothingYet {
     fn handle(
@@ -59,7 +64,12 @@ impl HttpHandler for NothingYet {
         _: Request<HttpBody>,
         _: Peer,
     ) -> Pin<Box<dyn Future<Output = Response<HttpBody>> + Send + '_>> {
-        let answer = text(StatusCode::SERVICE_UNAVAILABLE, "the member is starting");
+        let mut answer = text(StatusCode::SERVICE_UNAVAILABLE, "the member is starting");
+        if self.has_no_data {
+            answer
+                .headers_mut()
+                .insert(routes::NO_DATA, HeaderValue::from_static("true"));
+        }
         Box::pin(ready(answer))
     }
 }
@@ -106,6 +116,10 @@ impl PeerHttp {
             "/members/hashkv" => self.hash_kv(request).await,
             "/leases" | "/leases/internal" => self.lease(request).await,
             "/downgrade/enabled" => self.downgrade_enabled(request.method()).await,
+            _ if path.starts_with(routes::PREFIX) => self
+                .varve(&path, request)
+                .await
+                .unwrap_or_else(|rejection| rejection),
             _ => match path.strip_prefix("/members/promote/") {
                 Some(id) => self.promote(&request.into_parts().0, id).await,
                 None => text(StatusCode::NOT_FOUND, "404 page not found"),

@@ -26,6 +26,7 @@ use varve_state::auth::{AuthStore, Identity, TokenProvider};
 
 use crate::config::{Config, Gate};
 use crate::member::events::{LeaderElected, LeaderWatch};
+use crate::member::handover::Handover;
 use crate::member::reads;
 use crate::member::times::Times;
 use crate::observe::metrics::Metrics;
@@ -76,6 +77,7 @@ pub(crate) struct CoreParts {
     pub(crate) links: MemberLinks,
     pub(crate) client: PeerClient,
     pub(crate) shutdown: watch::Receiver<bool>,
+    pub(crate) shedding: watch::Receiver<bool>,
 }
 
 /// The member.
@@ -90,6 +92,7 @@ pub(crate) struct Core {
     /// Reasons for which the health service says that this member does not serve.
     pauses: watch::Sender<u32>,
     times: Times,
+    handover: Handover,
     /// Passwords that may be hashed at once. Hashing is slow by design; requests keep the other cores.
     hashing: Semaphore,
 }
@@ -117,6 +120,7 @@ impl Core {
             raising_no_space: AtomicBool::new(false),
             pauses: watch::Sender::new(0),
             times: Times::default(),
+            handover: Handover::default(),
             hashing: Semaphore::new(hashing_threads()),
             parts,
         }
@@ -145,6 +149,15 @@ impl Core {
     /// Which revision there was when.
     pub(crate) fn times(&self) -> &Times {
         &self.times
+    }
+
+    pub(crate) fn handover(&self) -> &Handover {
+        &self.handover
+    }
+
+    /// True while the disk is too slow for this member to serve clients.
+    pub(crate) fn shedding(&self) -> &watch::Receiver<bool> {
+        &self.parts.shedding
     }
 
     /// The store of the v2 API.

@@ -6,11 +6,11 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use varve_proto::rpc::RpcError;
 use varve_raftnode::membership::Cluster;
-use varve_raftnode::{Observer, SnapshotWrite, WalWrite};
+use varve_raftnode::{DiskState, Mitigation, Observer, SnapshotWrite, WalWrite};
 use varve_state::apply::ApplyObserver;
 use varve_state::apply::waiters::Waiters;
 
-use crate::observe::metrics::Metrics;
+use crate::observe::metrics::{Action, Metrics};
 use crate::peers::links::MemberLinks;
 
 /// How long a member that was removed goes on.
@@ -53,6 +53,8 @@ pub(crate) enum Ending {
     Failed(String),
     /// It cannot go on, and not with this database either.
     Damaged(String),
+    /// It has lost entries that it acknowledged.
+    LogLost(String),
     /// The cluster goes on without it, for good: a clean end.
     Removed,
 }
@@ -79,6 +81,7 @@ pub(crate) struct MemberObserver {
     pub(crate) elected: LeaderElected,
     pub(crate) ending: watch::Sender<Option<Ending>>,
     pub(crate) last: Mutex<u64>,
+    pub(crate) shedding: watch::Sender<bool>,
 }
 
 impl Observer for MemberObserver {
@@ -90,6 +93,38 @@ impl Observer for MemberObserver {
 
     fn is_awaited(&self, id: u64) -> bool {
         self.waiters.is_awaited(id)
+    }
+
+    fn retries_proposals(&self) -> bool {
+        true
+    }
+
+    fn disk_changed(&self, state: DiskState) {
+        self.metrics.faults().set_disk_state(state);
+        let is_stuck = state == DiskState::Stuck;
+        self.shedding
+            .send_if_modified(|shedding| std::mem::replace(shedding, is_stuck) != is_stuck);
+        match state {
+            DiskState::Stuck => {
+                self.metrics.faults().count(Action::ClientShedding);
+                tracing::error!(
+                    "the disk cannot keep up; failing /readyz and closing gRPC connections"
+                );
+            }
+            DiskState::Slow => tracing::warn!(
+                "the disk is much slower than the peers'; serving unsynced entries from memory"
+            ),
+            _ => tracing::info!("the disk has recovered"),
+        }
+    }
+
+    fn mitigated(&self, action: Mitigation) {
+        self.metrics.faults().count(match action {
+            Mitigation::LeadershipTransfer => Action::LeadershipTransfer,
+            Mitigation::EarlyElection => Action::EarlyElection,
+            Mitigation::ProposalRetry => Action::ProposalRetry,
+            _ => return,
+        });
     }
 
     fn wal_written(&self, write: WalWrite) {
@@ -146,6 +181,8 @@ impl Observer for MemberObserver {
         let why = error.to_string();
         self.ending.send_replace(Some(if is_damage(error) {
             Ending::Damaged(why)
+        } else if varve_raftnode::is_log_loss(error) {
+            Ending::LogLost(why)
         } else {
             Ending::Failed(why)
         }));

@@ -2,21 +2,24 @@
 //!
 //! Futures without timers, so that whoever polls them decides about time.
 use tokio::sync::oneshot;
-use varve_raftnode::Node;
+use varve_raftnode::{Node, RequestError};
 use varve_rpc::{RpcError, Status};
 use varve_state::apply::request::request_error;
 
 /// An index that covers everything committed before this call, as the leader names it.
 pub(crate) async fn read_index(node: &Node) -> Result<u64, Status> {
-    let (done, answer) = oneshot::channel();
-    node.read_index(Box::new(move |index| {
-        // The reader may have given up.
-        let _gone = done.send(index);
-    }))
-    .map_err(request_error)?;
-    match answer.await {
-        Ok(index) => index.map_err(|e| request_error(e).into()),
-        Err(_) => Err(RpcError::Stopped.into()),
+    loop {
+        let (done, answer) = oneshot::channel();
+        node.read_index(Box::new(move |index| {
+            // The reader may have given up.
+            let _gone = done.send(index);
+        }))
+        .map_err(request_error)?;
+        match answer.await.map_err(|_| RpcError::Stopped)? {
+            // A read has no effect, so it can be repeated with the next leader.
+            Err(RequestError::LeaderChanged) => {}
+            result => return Ok(result.map_err(request_error)?),
+        }
     }
 }
 

@@ -124,7 +124,7 @@ impl Core {
         }
     }
 
-    async fn promote_here(&self, id: u64) -> Result<Vec<Member>, Status> {
+    pub(crate) async fn promote_here(&self, id: u64) -> Result<Vec<Member>, Status> {
         self.wait_applied_to_commit().await?;
         let progress = self.progress().await?;
         if progress.leader != self.member_id() || progress.members.is_empty() {
@@ -303,7 +303,7 @@ impl Core {
     }
 
     /// Proposes a conf change that `may` be made, and waits until it is applied.
-    async fn configure(
+    pub(super) async fn configure(
         &self,
         kind: ConfChangeType,
         node_id: u64,

@@ -10,6 +10,7 @@
 //! 2. Recording never blocks, and takes no lock on the path of a request that is in time.
 
 mod archive;
+mod faults;
 mod network;
 mod sample;
 mod series;
@@ -26,6 +27,8 @@ use varve_telemetry::{GrpcMetrics, ProcessMetrics, Registrar, saturating};
 
 use crate::config::{CompatVersion, Config, MetricsLevel};
 use archive::Archive;
+pub(crate) use faults::Action;
+use faults::Faults;
 pub(crate) use sample::{AlarmSample, Sample, StoreSample};
 use series::{Disk, Server, Store};
 use since_37::Since37;
@@ -44,6 +47,7 @@ pub(crate) struct Metrics {
     since_37: Option<Since37>,
     archive: Option<Archive>,
     slow: SlowRequests,
+    faults: Faults,
 }
 
 impl Metrics {
@@ -58,6 +62,7 @@ impl Metrics {
             process: ProcessMetrics::new(&registrar),
             since_37: (config.compat >= CompatVersion::V37).then(|| Since37::new(&registrar)),
             archive: config.archive.as_ref().map(|_| Archive::new(&registrar)),
+            faults: Faults::new(&registrar),
             registry: registrar.into_registry(),
             slow: SlowRequests::default(),
         };
@@ -76,6 +81,10 @@ impl Metrics {
     /// Per-method series of the gRPC server.
     pub(crate) fn grpc(&self) -> &GrpcMetrics {
         &self.grpc
+    }
+
+    pub(crate) fn faults(&self) -> &Faults {
+        &self.faults
     }
 
     /// The last requests that were slow.

@@ -50,6 +50,10 @@ impl PeerClient {
         Self { inner }
     }
 
+    pub(crate) fn transport(&self) -> &varve_raftnode::PeerClient {
+        &self.inner
+    }
+
     /// GET of `path` at `url`.
     pub(crate) async fn get(
         &self,

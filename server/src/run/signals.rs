@@ -3,6 +3,7 @@
 //! They are waited for on a thread of their own, which answers whatever else hangs: a disk, the runtimes, the
 //! start. Ending at once is safe at any time, as a crash is.
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::runtime::Builder;
@@ -15,6 +16,8 @@ use crate::serve::{Connector, Supervisor};
 
 /// How long a stop may take; a disk that has stopped answering would hold it up for ever.
 const LIMIT: Duration = Duration::from_secs(10);
+
+pub(super) static REPAIR_SCHEDULED: AtomicBool = AtomicBool::new(false);
 
 /// What a signal does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,6 +80,11 @@ impl Supervisor for Signals {
             // The thread is gone, and with it whoever could ask.
             None => std::future::pending().await,
         }
+    }
+
+    /// A process that was asked to stop does not restart.
+    fn repair_scheduled(&self) {
+        REPAIR_SCHEDULED.store(self.asked.borrow().is_none(), Ordering::SeqCst);
     }
 
     /// The stop has begun, for whatever reason: it has only so much time.

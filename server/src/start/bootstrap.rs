@@ -6,22 +6,22 @@
 use std::sync::Arc;
 
 use varve_backend::Engine;
+use varve_backend_btree::FreelistType;
 use varve_mvcc::{Store, schema};
 use varve_proto::raftpb::{ConfState, Snapshot};
 use varve_raftnode::Bootstrapped;
 use varve_raftnode::membership::Member;
+use varve_state::StartError;
+use varve_state::apply::stored_cluster;
+use varve_state::data_dir::DataDir;
+use varve_state::database::Database;
+use varve_state::database::EngineOptions;
 use varve_v2store::Store as V2Store;
 use varve_vfs::DynFs;
 use varve_wal::WalOptions;
 
 use crate::config::{Config, FreelistKind};
 use crate::start::join::FirstStart;
-use varve_backend_btree::FreelistType;
-use varve_state::StartError;
-use varve_state::apply::stored_cluster;
-use varve_state::data_dir::DataDir;
-use varve_state::database::Database;
-use varve_state::database::EngineOptions;
 pub(crate) use varve_state::database::consistent_index;
 
 /// An opened data directory.
@@ -236,7 +236,10 @@ fn finish_first_start(
         return Ok(boot);
     }
     let described = (opening.first)()?;
-    if described.id == boot.node_id && described.cluster_id == boot.cluster_id {
+    if described.id == boot.node_id
+        && described.cluster_id == boot.cluster_id
+        && !described.initial.is_empty()
+    {
         boot.write_initial_members(&described.initial)?;
     }
     Ok(boot)
@@ -253,15 +256,13 @@ pub(crate) fn continue_behind(
     let sole =
         cluster.members().all(|m| m.id == boot.node_id) && cluster.member(boot.node_id).is_some();
     if !sole {
-        return Err(StartError::Mismatch {
-            path: database.path(),
-            what: format!(
-                "the database is at raft index {index}, but the WAL in {} ends at {}: this member lost entries \
+        return Err(StartError::LogLost(format!(
+            "{}: the database is at raft index {index}, but the WAL in {} ends at {}: this member lost entries \
                  that it acknowledged to its cluster; remove it and add it again",
-                dir.wal.display(),
-                boot.last_index()
-            ),
-        });
+            database.path().display(),
+            dir.wal.display(),
+            boot.last_index()
+        )));
     }
     tracing::warn!(
         database_index = index,
@@ -301,13 +302,11 @@ fn refuse_orphan(engine: &dyn Engine, opening: &Opening<'_>) -> Result<(), Start
     if index == 0 {
         return Ok(());
     }
-    Err(StartError::Mismatch {
-        path: opening.database.path(),
-        what: format!(
-            "the database is at raft index {index}, but there is no WAL in {}",
-            opening.dir.wal.display()
-        ),
-    })
+    Err(StartError::LogLost(format!(
+        "{}: the database is at raft index {index}, but there is no WAL in {}",
+        opening.database.path().display(),
+        opening.dir.wal.display()
+    )))
 }
 
 /// Puts a database received from a leader in place, when a crash came between its arrival and that.
@@ -326,7 +325,7 @@ fn recover_received_db(
         source,
     };
     if !opening.fs.exists(&received).map_err(unusable)? {
-        return Err(StartError::Mismatch {
+        return Err(StartError::DatabaseBehind {
             path: opening.database.path(),
             what: format!(
                 "the database is at raft index {index}, but the newest snapshot is at {} and {} does not exist",

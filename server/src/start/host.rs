@@ -67,6 +67,10 @@ impl PeerHost for MemberHost {
         self.node.report_reached(id);
     }
 
+    fn report_down(&self, id: u64) {
+        self.node.report_down(id);
+    }
+
     fn report_unreachable(&self, id: u64) {
         self.node.report_unreachable(id);
     }

@@ -4,10 +4,9 @@
 //! that has no threads.
 use std::sync::Arc;
 
-use bytes::Bytes;
 use parking_lot::RwLock;
 use varve_backend::{Backend, BackendOptions};
-use varve_mvcc::{Store, StoreOptions, schema};
+use varve_mvcc::{Store, StoreOptions};
 use varve_raftnode::membership::{Cluster, Member};
 use varve_raftnode::{Bootstrapped, Fatal};
 use varve_state::Seeded;
@@ -68,7 +67,7 @@ impl Stored {
         } = opened;
         let mut durable_index = consistent_index(&*engine)?;
         let store = Store::open(Backend::open(engine, backend)?, options)?;
-        init_auth_revision(&store)?;
+        varve_state::database::init_auth_revision(&store)?;
         if durable_index < boot.snapshot_index {
             // This start installed a received database. Older etcd leaders do not advance the consistent
             // index for every entry, but the database does contain everything up to its snapshot.
@@ -204,18 +203,6 @@ pub(crate) fn refuse_removed(cluster: &Cluster) -> Result<(), StartError> {
             cluster.local_id
         )));
     }
-    Ok(())
-}
-
-/// A new database starts at auth revision 1, written before any entry is applied, as etcd's does.
-fn init_auth_revision(store: &Store) -> Result<(), StartError> {
-    const AUTH_REVISION: &[u8] = b"authRevision";
-    let mut guard = store.backend().begin();
-    if guard.get(schema::AUTH, AUTH_REVISION)?.is_none() {
-        let one = Bytes::copy_from_slice(&1u64.to_be_bytes());
-        guard.put(schema::AUTH, Bytes::from_static(AUTH_REVISION), one);
-    }
-    guard.end();
     Ok(())
 }
 

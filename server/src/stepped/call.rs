@@ -96,7 +96,7 @@ pub(super) fn look(shared: &Arc<Shared>, term: u64, checkpoints: bool) -> Look {
     let shared = Arc::clone(shared);
     Box::pin(async move {
         let careless = shared.seeded.revokes_in_any_term();
-        if !careless && !shared.ensure_leadership().await {
+        if !careless && !shared.node.is_leader_fresh() && !shared.ensure_leadership().await {
             return;
         }
         let lessor = shared.store.lessor();
@@ -320,7 +320,7 @@ impl Shared {
     }
 
     async fn ensure_leadership(&self) -> bool {
-        if self.node.is_leader_fresh() {
+        if self.node.published().has_recent_quorum() {
             return true;
         }
         self.linearizable_read().await.is_ok() && self.node.status().is_leader
@@ -387,7 +387,12 @@ impl Shared {
     }
 
     /// Proposes a conf change and waits until it is applied.
-    async fn configure(&self, kind: ConfChangeType, node_id: u64, context: String) -> Reply {
+    pub(super) async fn configure(
+        &self,
+        kind: ConfChangeType,
+        node_id: u64,
+        context: String,
+    ) -> Reply {
         let id = self.request_ids.next_id();
         let change = ConfChange {
             id,

@@ -25,6 +25,7 @@ use super::{Ear, Member, Shared, Told, V2Store};
 use crate::config::{CompatVersion, Config, EngineKind};
 use crate::config::{Environment, Parsed};
 use crate::duties::lease_expiry::Duty;
+use crate::member::handover::Handover;
 use crate::observe::metrics::Metrics;
 use crate::peers::links::MemberLinks;
 use crate::start::bootstrap::engine_options;
@@ -91,7 +92,7 @@ pub struct Settings {
     pub seeded: Seeded,
 }
 
-fn config(settings: &Settings) -> Result<Config, StartError> {
+pub(super) fn config(settings: &Settings) -> Result<Config, StartError> {
     let Numbers {
         tick_ms,
         election_ticks,
@@ -132,33 +133,13 @@ pub(super) fn open(
     let metrics = &defaults()?.1;
     let dir = DataDir::new(Path::new(DATA_DIR), None);
     dir.prepare(fs)?;
-    let options = engine_options(&config);
-    let options = EngineOptions {
-        btree: BtreeOptions {
-            page_size: numbers.page_size,
-            ..options.btree
-        },
-        lsm: LsmOptions {
-            segment_bytes: numbers.lsm_segment_bytes,
-            memory_bytes: numbers.lsm_memory_bytes,
-            background: false,
-            seeded: settings.seeded.engine(),
-            ..options.lsm
-        },
-        custom: None,
-    };
-    let database = Database::find(fs, &dir.snap, Some(numbers.engine), options)?;
+    let database = database(fs, &dir, settings, &config)?;
     let opened = bootstrap::open(&Opening {
         fs,
         dir: &dir,
         config: &config,
         database: &database,
-        wal: WalOptions {
-            segment_size_bytes: numbers.segment_bytes,
-            prefill: false,
-            inline_pipeline: true,
-            ..wal_options(&config)
-        },
+        wal: small_wal_options(settings, &config),
         first: &|| {
             Ok(FirstStart {
                 id: settings.id,
@@ -235,6 +216,7 @@ pub(super) fn open(
         clock,
         told,
         duty: Duty::default(),
+        handover: Handover::default(),
         looking: None,
         comparing: None,
         extend: config.election_timeout,
@@ -242,6 +224,40 @@ pub(super) fn open(
         publishing: Publishing::new(config),
         first_conf_state,
     })
+}
+
+pub(super) fn database(
+    fs: &DynFs,
+    dir: &DataDir,
+    settings: &Settings,
+    config: &Config,
+) -> Result<Database, StartError> {
+    let numbers = settings.numbers;
+    let options = engine_options(config);
+    let options = EngineOptions {
+        btree: BtreeOptions {
+            page_size: numbers.page_size,
+            ..options.btree
+        },
+        lsm: LsmOptions {
+            segment_bytes: numbers.lsm_segment_bytes,
+            memory_bytes: numbers.lsm_memory_bytes,
+            background: false,
+            seeded: settings.seeded.engine(),
+            ..options.lsm
+        },
+        custom: None,
+    };
+    Database::find(fs, &dir.snap, Some(numbers.engine), options)
+}
+
+pub(super) fn small_wal_options(settings: &Settings, config: &Config) -> WalOptions {
+    WalOptions {
+        segment_size_bytes: settings.numbers.segment_bytes,
+        prefill: false,
+        inline_pipeline: true,
+        ..wal_options(config)
+    }
 }
 
 /// The time of a member that started at `started_unix_ms`, when its clock stood at 0.

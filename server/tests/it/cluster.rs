@@ -23,6 +23,8 @@ mod promotion_auth;
 #[path = "../../../raftnode/tests/it/peer/proxy.rs"]
 mod proxy;
 mod refusals;
+mod rejoin;
+mod repair;
 mod replicated;
 mod secure;
 mod slow_disk;

@@ -30,6 +30,15 @@ fn value(n: i64) -> String {
     format!("the value of key {n:04} {}", "-".repeat(100))
 }
 
+/// `cluster::repair` covers what follows by default.
+fn without_repair(dir: &Path) -> Member {
+    let mut member = Member::new(dir).in_etcds_file();
+    member
+        .flags
+        .extend(is_varve().then(|| "--auto-repair=false".to_owned()));
+    member
+}
+
 /// A member with keys on many pages, all of them on disk.
 async fn filled(member: &Member) -> (Server, Client) {
     let server = member.start();
@@ -143,7 +152,7 @@ impl Way {
 fn whatever_meets_a_damaged_page_the_member_ends_and_names_it() {
     for way in WAYS {
         let dir = scratch();
-        let member = Member::new(dir.path()).in_etcds_file();
+        let member = without_repair(dir.path());
         let (at, outcome, ended) = block_on(async {
             let (server, mut client) = filled(&member).await;
             let at = damage(&member.data_dir, way.key());
@@ -184,7 +193,7 @@ fn whatever_meets_a_damaged_page_the_member_ends_and_names_it() {
 fn while_it_ends_a_member_says_that_it_is_not_healthy() {
     require_varve();
     let dir = scratch();
-    let member = Member::new(dir.path()).in_etcds_file();
+    let member = without_repair(dir.path());
     let (answers, ended) = block_on(async {
         let (server, client) = filled(&member).await;
         drop(client);

@@ -3,10 +3,11 @@ use std::cell::Cell;
 use std::path::Path;
 use std::sync::Arc;
 
+use varve_backend::{Backend, ErrorKind};
 use varve_mvcc::{Store, WriteTxn};
 use varve_proto::raftpb::{Entry, EntryType, Snapshot};
 use varve_raftnode::membership::Cluster;
-use varve_raftnode::{Fatal, PendingSnapshot, Reconfigure, StateExport, StateMachine};
+use varve_raftnode::{CommitLimit, Fatal, PendingSnapshot, Reconfigure, StateExport, StateMachine};
 
 use super::alarm::Alarms;
 use super::compat;
@@ -175,6 +176,10 @@ impl StateMachine for Applier {
         self.parts.durable_index
     }
 
+    fn commit_limit(&self) -> Option<Box<dyn CommitLimit>> {
+        Some(Box::new(BackendLimit(self.parts.store.backend().clone())))
+    }
+
     fn wants_snapshot(&self) -> bool {
         self.snapshot_wanted
     }
@@ -190,7 +195,11 @@ impl StateMachine for Applier {
             make_durable: if self.parts.seeded.releases_early() {
                 Box::new(|| Ok(()))
             } else {
-                Box::new(move || backend.force_commit().map_err(Into::into))
+                Box::new(move || match backend.force_commit() {
+                    // A newer database, which is already durable, has arrived from the leader.
+                    Err(error) if matches!(error.kind(), ErrorKind::Superseded) => Ok(()),
+                    result => Ok(result?),
+                })
             },
             when_saved: Box::new(move || stored_versions::lower(&store, &cluster, compat)),
         })
@@ -205,5 +214,18 @@ impl StateMachine for Applier {
         let outcome = self.restore_state(snapshot, database);
         self.parts.observer.restoring(false);
         outcome
+    }
+}
+
+/// The backend's tags are Raft indexes.
+struct BackendLimit(Backend);
+
+impl CommitLimit for BackendLimit {
+    fn advance(&self, index: u64) {
+        self.0.set_commit_limit(index);
+    }
+
+    fn finalize(&self) {
+        self.0.finalize_commit_limit();
     }
 }

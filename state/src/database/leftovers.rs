@@ -120,7 +120,7 @@ impl Database {
 
     /// Removes the caches that belong to the `db` file.
     pub(super) fn remove_sidecars(&self) -> Result<bool, StartError> {
-        self.remove_names(&["db.freelist", "db.hint", "db.hint.new"])
+        self.remove_names(&super::SIDECARS)
     }
 
     /// Durably removes entries of the database directory and returns whether any existed.

@@ -19,7 +19,7 @@ use crate::apply::v2_store::has_user_data;
 use crate::apply::{Alarms, Applier, ApplierParts, stored_cluster};
 use crate::auth::AuthStore;
 use crate::compat_version::CompatVersion;
-use crate::database::{Database, EngineOptions, consistent_index};
+use crate::database::{Database, EngineOptions, consistent_index, init_auth_revision};
 use crate::error::StartError;
 use crate::seeded::Seeded;
 
@@ -48,7 +48,7 @@ struct ExtraState<'a> {
 }
 
 /// The Raft configuration does not matter, because the restored cluster gets a new one.
-struct NoRaft;
+pub(super) struct NoRaft;
 
 impl Reconfigure for NoRaft {
     fn apply_conf_change(&mut self, _: u64, _: ConfChangeV2) -> Result<ConfState, Fatal> {
@@ -65,7 +65,7 @@ pub(super) fn replay(
     progress: &mut dyn FnMut(u64),
 ) -> Result<Replayed, ReplayError> {
     let mut base = chain.fetch_base(fs, &dir.join("db"), progress)?;
-    let mut applier = open(fs, dir, &base)?;
+    let mut applier = open(fs, dir, Some(&base), LEASE_MIN_TTL_SECONDS)?;
     if !check_hashes {
         base.checkpoints.clear();
     }
@@ -100,7 +100,7 @@ pub(super) fn replay(
     })
 }
 
-fn apply_chain(
+pub(super) fn apply_chain(
     applier: &mut Applier,
     chain: &mut Chain,
     base: &mut Base,
@@ -200,7 +200,13 @@ fn compare_hashes(
 }
 
 /// Opens the state machine of the archived member, with its original membership: conf changes advance the v2 index.
-fn open(fs: &DynFs, dir: &Path, base: &Base) -> Result<Applier, StartError> {
+/// Without a base, the state is empty.
+pub(super) fn open(
+    fs: &DynFs,
+    dir: &Path,
+    base: Option<&Base>,
+    lease_min_ttl_seconds: i64,
+) -> Result<Applier, StartError> {
     let invalid = |error: &dyn std::fmt::Display| {
         StartError::Other(format!("invalid base snapshot: {error}"))
     };
@@ -208,18 +214,20 @@ fn open(fs: &DynFs, dir: &Path, base: &Base) -> Result<Applier, StartError> {
     let engine = database.open()?;
     let durable_index = consistent_index(&*engine)?;
     let options = StoreOptions {
-        lease_min_ttl_seconds: LEASE_MIN_TTL_SECONDS,
+        lease_min_ttl_seconds,
         publish: Publish::WhenRead,
         ..StoreOptions::default()
     };
     let store = Store::open(Backend::open(engine, BackendOptions::default())?, options)?;
-    if (durable_index, store.revision()) != (base.position.index, base.position.revision) {
+    init_auth_revision(&store)?;
+    if base.is_some_and(|base| {
+        (durable_index, store.revision()) != (base.position.index, base.position.revision)
+    }) {
         return Err(invalid(&"its index or revision does not match its name"));
     }
     let mut v2 = V2Store::new();
     let extra: Option<ExtraState<'_>> = base
-        .extra
-        .as_deref()
+        .and_then(|base| base.extra.as_deref())
         .map(serde_json::from_str)
         .transpose()
         .map_err(|error| invalid(&error))?;

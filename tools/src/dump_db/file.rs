@@ -201,7 +201,12 @@ impl DbFile {
             ..BtreeOptions::default()
         };
         let fs = LookFs::of_file(Arc::clone(&file), Progress::new(self.watched, file.len()?));
-        let engine = match BtreeEngine::open(fs, &self.path, options) {
+        let engine = match BtreeEngine::open_with_checksums(
+            fs,
+            &self.path,
+            options,
+            varve_backend_btree::ChecksumOptions::default(),
+        ) {
             Ok(engine) => engine,
             Err(e) => return Ok((Err(e.into()), newest(&*file, None) != before)),
         };

@@ -37,5 +37,10 @@ pub(super) fn open(fs: &DynFs, data_dir: &Path, timeout: Duration) -> Result<Box
         lock_wait,
         ..BtreeOptions::default()
     };
-    Ok(Box::new(BtreeEngine::open(fs.clone(), path, options)?))
+    Ok(Box::new(BtreeEngine::open_with_checksums(
+        fs.clone(),
+        path,
+        options,
+        varve_backend_btree::ChecksumOptions::default(),
+    )?))
 }

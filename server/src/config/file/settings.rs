@@ -106,6 +106,8 @@ const NAMED_AS_FLAGS: &[(Kind, &[&str])] = &[
     (
         Bool,
         &[
+            "auto-rejoin",
+            "auto-repair",
             "debug",
             "enable-distributed-tracing",
             "enable-grpc-gateway",
@@ -150,6 +152,7 @@ const NAMED_AS_FLAGS: &[(Kind, &[&str])] = &[
             "proxy-read-timeout",
             "proxy-refresh-interval",
             "proxy-write-timeout",
+            "scrub-rate",
             "self-signed-cert-validity",
             "snapshot-catchup-entries",
             "snapshot-count",

@@ -26,15 +26,24 @@ pub(crate) struct PeerListener {
 
 /// Tells members that ask that there is nothing to tell yet, for as long as it is polled. Those that start
 /// together ask each other who they are, and would all wait.
-pub(crate) async fn answer_early(listeners: &[PeerListener]) -> Infallible {
-    join_all(listeners.iter().map(PeerListener::answer_early)).await;
+pub(crate) async fn answer_early(listeners: &[PeerListener], has_no_data: bool) -> Infallible {
+    join_all(
+        listeners
+            .iter()
+            .map(|listener| listener.answer_early(has_no_data)),
+    )
+    .await;
     pending().await
 }
 
 impl PeerListener {
-    async fn answer_early(&self) {
+    async fn answer_early(&self, has_no_data: bool) {
         let options = ConnOptions::default();
-        let endpoint = Endpoint::new(Arc::new(NoServices), Arc::new(NothingYet), options);
+        let endpoint = Endpoint::new(
+            Arc::new(NoServices),
+            Arc::new(NothingYet { has_no_data }),
+            options,
+        );
         let (_open, stop) = watch::channel(false);
         let stopping = stop.clone();
         let serve = move |stream, peer| -> Serving {

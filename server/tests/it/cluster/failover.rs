@@ -81,3 +81,59 @@ fn a_leader_that_stood_still_for_three_seconds_tells_nobody_of_its_past() {
     group.equal_hashes();
     group.assert_no_damage();
 }
+
+#[test]
+fn survivors_of_a_killed_leader_do_not_wait_for_the_election_timeout() {
+    let mut group = super::repair::cluster(3, &[]);
+    let leader = group.leader();
+    group.seats[leader].kill();
+    let next = group.leader();
+    assert!(group.seats[next].actions("early_election") > 0);
+}
+
+#[test]
+fn a_write_forwarded_to_a_frozen_leader_completes_exactly_once() {
+    let group = super::repair::cluster(3, &["--election-timeout=2000"]);
+    let leader = group.leader();
+    let follower = (leader + 1) % 3;
+    group.seats[leader].signal(Signal::STOP);
+    group.ctl(&[follower], &["put", "once", "x"]);
+    group.seats[leader].signal(Signal::CONT);
+    group.equal_hashes();
+    let key = group.ctl(&[leader], &["get", "once", "-w", "json"]);
+    assert_eq!(super::group::field(&key, "version"), Some(1), "{key}");
+}
+
+#[test]
+fn repeated_leadership_transfers_do_not_keep_a_lease_alive() {
+    let group = super::repair::cluster(3, &[]);
+    let granted = group.ctl(&[0], &["lease", "grant", "3"]);
+    group.ctl(
+        &[0],
+        &[
+            "put",
+            "leased",
+            "x",
+            "--lease",
+            granted.split(' ').nth(1).unwrap(),
+        ],
+    );
+    super::group::wait_for("the lease to expire", || {
+        let leader = group.leader();
+        group.try_ctl(
+            &[leader],
+            &["move-leader", &group.id(leader, (leader + 1) % 3)],
+        );
+        std::thread::sleep(Duration::from_millis(300));
+        group
+            .ctl_at_last(&[leader], &["get", "leased"])
+            .is_empty()
+            .then_some(())
+    });
+    assert!(
+        group
+            .seats
+            .iter()
+            .any(|seat| seat.actions("lease_handover") > 0)
+    );
+}

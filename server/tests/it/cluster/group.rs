@@ -110,6 +110,16 @@ impl Seat {
         crate::harness::get(self.address, "/metrics")
     }
 
+    /// How often its process has taken an automatic action.
+    pub(crate) fn actions(&self, action: &str) -> u64 {
+        let prefix = format!("varve_automatic_actions_total{{action=\"{action}\"}} ");
+        let metrics = self.metrics().unwrap_or_default();
+        metrics
+            .lines()
+            .find_map(|line| line.strip_prefix(&prefix)?.parse().ok())
+            .unwrap_or(0)
+    }
+
     /// The id of its process, which runs.
     pub(crate) fn process(&self) -> u32 {
         self.child.as_ref().unwrap().id()

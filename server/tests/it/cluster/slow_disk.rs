@@ -110,12 +110,38 @@ fn a_follower_whose_disk_stands_still_is_not_noticed() {
     let stalled = (leader + 1) % 3;
     throttle.hold(group.seats[stalled].process());
     throttle.stand_still();
-    let working = [urls[leader].clone(), urls[(leader + 2) % 3].clone()];
     for _ in 0..if long() { 60 } else { 5 } {
-        traffic.wait_progress(&working);
+        traffic.wait_progress(&urls);
         std::thread::sleep(Duration::from_secs(1));
     }
     assert!(group.leads(leader), "leadership moved");
     throttle.lift();
     finish(&group, traffic);
+}
+
+#[test]
+#[ignore = "needs root, to throttle a block device with cgroups"]
+fn past_the_memory_bound_a_member_sheds_its_clients_until_its_disk_recovers() {
+    let (mut group, throttle) = three_on_a_disk("stuck").unwrap();
+    let leader = group.leader();
+    let stuck = (leader + 1) % 3;
+    let is_ready = |group: &Group| {
+        crate::harness::get(group.seats[stuck].address, "/readyz")
+            .is_some_and(|body| body.starts_with("ok"))
+    };
+    throttle.hold(group.seats[stuck].process());
+    throttle.stand_still();
+    group.ctl(&[stuck], &["put", "k", "v"]);
+    assert!(is_ready(&group));
+    super::load::fill(&group.seats[leader].client_url(), "large", 800, 100_000);
+    wait_for("shedding", || {
+        (group.seats[stuck].actions("client_shedding") > 0).then_some(())
+    });
+    assert!(!is_ready(&group));
+    for _ in 0..5 {
+        group.ctl(&[stuck, leader], &["put", "k", "v"]);
+    }
+    throttle.lift();
+    group.wait_healthy(stuck);
+    group.equal_hashes();
 }

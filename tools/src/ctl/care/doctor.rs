@@ -1,6 +1,7 @@
 //! `doctor`: what is wrong with a cluster, and what to do about it.
 mod certificates;
 mod clocks;
+mod integrity;
 mod report;
 mod space;
 
@@ -47,6 +48,7 @@ impl Doctor {
         report.findings.extend(found);
         clocks::judge(&seen, &mut report);
         certificates::judge(&seen, &mut report);
+        integrity::judge(&client, &seen, &mut report).await;
         if self.keys > 0 {
             space::judge(&client, self.keys, &mut report).await;
         }

@@ -1,0 +1,60 @@
+//! A learner that replaced a lost member requests its own promotion.
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::member::core::Core;
+use crate::member::replace::is_replacement;
+use crate::observe::metrics::Action;
+use crate::peers::routes::{self, MemberRequest};
+
+const RETRY: Duration = Duration::from_millis(200);
+/// Failures are logged once per this many attempts.
+const LOG_EVERY: u32 = 50;
+
+pub(crate) async fn run(core: Arc<Core>) {
+    if !core.config().auto_rejoin
+        || !is_replacement(core.member_id())
+        || !core.raft_status().is_learner
+    {
+        return;
+    }
+    let mut attempts = 0_u32;
+    while core.raft_status().is_learner {
+        attempts += 1;
+        if let Err(error) = request(&core).await
+            && attempts.is_multiple_of(LOG_EVERY)
+        {
+            tracing::warn!(error, "failed to promote this learner; retrying");
+        }
+        tokio::time::sleep(RETRY).await;
+    }
+    core.metrics().faults().count(Action::Rejoin);
+    tracing::warn!(local_member_id = %format_args!("{:x}", core.member_id()), "rejoined the cluster as a voter");
+}
+
+async fn request(core: &Core) -> Result<(), String> {
+    let id = core.member_id();
+    let leader = core
+        .wait_leader()
+        .await
+        .map_err(|error| error.to_string())?;
+    let request = routes::request(
+        routes::PROMOTE,
+        core.header().cluster_id,
+        &MemberRequest { id },
+    );
+    match core
+        .peer_client()
+        .call_member(&leader, request, core.config().request_timeout())
+        .await
+    {
+        Ok(Some(())) => Ok(()),
+        // The leader is an etcd member.
+        Ok(None) => core
+            .promote_member(id, None)
+            .await
+            .map(drop)
+            .map_err(|error| error.to_string()),
+        Err(error) => Err(error.to_string()),
+    }
+}

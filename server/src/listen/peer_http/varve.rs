@@ -1,0 +1,171 @@
+//! The handlers of the routes in `peers::routes`.
+use std::io::{self, Read as _};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{Method, Request, Response, StatusCode};
+use http_body::Frame;
+use http_body_util::{BodyExt as _, StreamBody};
+use serde::de::DeserializeOwned;
+use tokio::sync::{mpsc, oneshot};
+use varve_proto::prost::Message as _;
+use varve_raftnode::StateExport;
+use varve_raftnode::membership::to_json;
+use varve_rpc::HttpBody;
+
+use super::{PeerHttp, json, read_body, text, wrong_method};
+use crate::duties::corruption::{HashAnswer, HashRequest, hash};
+use crate::member::replace::is_replacement;
+use crate::peers::routes::{self, LeasesRequest, MemberRequest, RejoinRequest};
+
+const CHUNK_BYTES: u64 = 256 << 10;
+const CHUNKS_AHEAD: usize = 4;
+/// How long a request waits for this member to catch up with the sender.
+const CATCH_UP: Duration = Duration::from_secs(1);
+const POLL: Duration = Duration::from_millis(10);
+
+/// The error is a response too.
+type Handled = Result<Response<HttpBody>, Response<HttpBody>>;
+
+fn unavailable(error: impl std::fmt::Display) -> Response<HttpBody> {
+    text(StatusCode::SERVICE_UNAVAILABLE, &error.to_string())
+}
+
+async fn parse<T: DeserializeOwned>(request: Request<HttpBody>) -> Result<T, Response<HttpBody>> {
+    let body = read_body(request.into_body()).await?;
+    serde_json::from_slice(&body).map_err(|error| {
+        text(
+            StatusCode::BAD_REQUEST,
+            &format!("invalid request: {error}"),
+        )
+    })
+}
+
+/// Polls `check` until it returns a value or `CATCH_UP` has passed.
+async fn soon<T>(mut check: impl FnMut() -> Option<T>) -> Option<T> {
+    let deadline = tokio::time::Instant::now() + CATCH_UP;
+    loop {
+        match check() {
+            None if tokio::time::Instant::now() < deadline => tokio::time::sleep(POLL).await,
+            result => return result,
+        }
+    }
+}
+
+impl PeerHttp {
+    pub(super) async fn varve(&self, path: &str, request: Request<HttpBody>) -> Handled {
+        if request.method() != Method::POST {
+            return Err(wrong_method("POST"));
+        }
+        let cluster_id = format!("{:x}", self.core.header().cluster_id);
+        if request
+            .headers()
+            .get(routes::CLUSTER_ID)
+            .is_none_or(|id| *id != cluster_id)
+        {
+            return Err(text(StatusCode::PRECONDITION_FAILED, "cluster ID mismatch"));
+        }
+        let body = match path {
+            routes::HASH => {
+                let HashRequest { revision } = parse(request).await?;
+                soon(|| (self.core.store().revision() >= revision).then_some(())).await;
+                to_json(&HashAnswer::from(
+                    hash(&self.core, revision).await.map_err(unavailable)?,
+                ))
+            }
+            routes::LEASES => to_json(&self.remaining_leases(parse(request).await?).await),
+            routes::PROMOTE => {
+                let MemberRequest { id } = parse(request).await?;
+                if !is_replacement(id) {
+                    return Err(text(
+                        StatusCode::FORBIDDEN,
+                        "the learner was not added by --auto-rejoin",
+                    ));
+                }
+                self.core.promote_here(id).await.map_err(unavailable)?;
+                to_json(&())
+            }
+            routes::REJOIN => to_json(
+                &self
+                    .core
+                    .rejoin(&parse::<RejoinRequest>(request).await?)
+                    .await,
+            ),
+            routes::SNAPSHOT => return self.snapshot(parse(request).await?).await,
+            _ => return Err(text(StatusCode::NOT_FOUND, "404 page not found")),
+        };
+        Ok(json(StatusCode::OK, body))
+    }
+
+    async fn remaining_leases(
+        &self,
+        LeasesRequest { term, index }: LeasesRequest,
+    ) -> Vec<(i64, u128)> {
+        let core = &self.core;
+        if !core.node().published().transferred_leadership(term) {
+            return Vec::new();
+        }
+        let leases = soon(|| {
+            core.has_applied(index)
+                .then(|| core.handover().take(term, core.store().lessor()))?
+        })
+        .await;
+        leases
+            .into_iter()
+            .flatten()
+            .map(|(id, left)| (id, left.as_millis()))
+            .collect()
+    }
+
+    async fn snapshot(&self, MemberRequest { id }: MemberRequest) -> Handled {
+        if self.core.cluster().read().member(id).is_none() {
+            return Err(text(
+                StatusCode::FORBIDDEN,
+                &format!("{id:x} is not a member of this cluster"),
+            ));
+        }
+        let (done, exported) = oneshot::channel();
+        let done = Box::new(move |export| drop(done.send(export)));
+        self.core.node().export(done).map_err(unavailable)?;
+        let (snapshot, state) = exported.await.map_err(unavailable)?.map_err(unavailable)?;
+        tracing::info!(member_id = %format_args!("{id:x}"), index = snapshot.metadata.index, bytes = state.len, "sending the database to a member that is repairing its own");
+
+        let (snapshot, database_bytes) = (Bytes::from(snapshot.encode_to_vec()), state.len);
+        let snapshot_bytes = snapshot.len();
+        let (sender, mut chunks) = mpsc::channel(CHUNKS_AHEAD);
+        drop(tokio::task::spawn_blocking(move || {
+            send_chunks(snapshot, state, &sender);
+        }));
+        let frames = futures_util::stream::poll_fn(move |cx| chunks.poll_recv(cx));
+        let mut response =
+            Response::new(StreamBody::new(frames).map_err(Into::into).boxed_unsync());
+        response
+            .headers_mut()
+            .insert(routes::SNAPSHOT_BYTES, snapshot_bytes.into());
+        response
+            .headers_mut()
+            .insert(routes::DATABASE_BYTES, database_bytes.into());
+        Ok(response)
+    }
+}
+
+fn send_chunks(
+    first: Bytes,
+    mut state: StateExport,
+    sender: &mpsc::Sender<io::Result<Frame<Bytes>>>,
+) {
+    let mut next = Ok(first);
+    loop {
+        let is_last = next.as_ref().map_or(true, Bytes::is_empty);
+        if sender.blocking_send(next.map(Frame::data)).is_err() || is_last {
+            return;
+        }
+        let mut chunk = Vec::with_capacity(usize::try_from(CHUNK_BYTES).unwrap_or(0));
+        next = state
+            .reader
+            .by_ref()
+            .take(CHUNK_BYTES)
+            .read_to_end(&mut chunk)
+            .map(|_| chunk.into());
+    }
+}

@@ -1,0 +1,204 @@
+//! Replaces a member that lost its WAL with a learner that has a new ID (`docs/adr/0019-fault-tolerance.md`).
+//!
+//! The learner is added under a placeholder URL, the old member is removed, and the learner gets the URLs. Each step
+//! follows from the membership alone, so any member can continue after a crash, and the cluster always lists the
+//! replacement until it is complete. A member that is not listed was therefore removed on purpose.
+use std::time::Duration;
+
+use varve_proto::raftpb::ConfChangeType;
+use varve_raftnode::membership::{Cluster, Member, member_id, to_json};
+
+use crate::member::core::Core;
+use crate::observe::metrics::Action;
+use crate::peers::routes::{RejoinRequest, RejoinResponse};
+
+/// How long to wait for a quorum before responding from local state.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
+/// The low bits of a replacement's ID are a checksum of the others.
+const TAG_BITS: u32 = 24;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Step {
+    NotListed,
+    /// The listed member has never run. It is either a new member or the finished replacement.
+    Unstarted(u64),
+    AddLearner {
+        old: u64,
+        placeholder: String,
+    },
+    Remove(u64),
+    SetUrls(u64),
+}
+
+impl Step {
+    /// The conf change that carries out this step.
+    pub(crate) fn change(
+        &self,
+        request: &RejoinRequest,
+        new_id: impl FnOnce(u64) -> u64,
+    ) -> Option<(ConfChangeType, u64, String)> {
+        match self {
+            Self::NotListed | Self::Unstarted(_) => None,
+            Self::AddLearner { old, placeholder } => {
+                let learner = Member {
+                    id: new_id(*old),
+                    peer_urls: vec![placeholder.clone()],
+                    is_learner: true,
+                    ..Member::default()
+                };
+                Some((
+                    ConfChangeType::ConfChangeAddLearnerNode,
+                    learner.id,
+                    to_json(&learner),
+                ))
+            }
+            Self::Remove(id) => Some((ConfChangeType::ConfChangeRemoveNode, *id, String::new())),
+            Self::SetUrls(id) => {
+                let member = Member {
+                    id: *id,
+                    peer_urls: request.peer_urls.clone(),
+                    is_learner: true,
+                    ..Member::default()
+                };
+                Some((ConfChangeType::ConfChangeUpdateNode, *id, to_json(&member)))
+            }
+        }
+    }
+}
+
+pub(crate) fn next_step(cluster: &Cluster, request: &RejoinRequest) -> Step {
+    // A Unix socket that does not exist, so that members dial nothing on the network.
+    let placeholder = format!(
+        "unix://rejoin-{:x}:0",
+        member_id(&request.peer_urls, "", None)
+    );
+    let staged = cluster
+        .members()
+        .find(|member| member.peer_urls.contains(&placeholder));
+    let listed = cluster.members().find(|member| {
+        member
+            .peer_urls
+            .iter()
+            .any(|url| request.peer_urls.contains(url))
+    });
+    let may_have_acknowledged = |member: &Member| {
+        !member.client_urls.is_empty()
+            || request.lost_id == Some(member.id)
+            || request.had_log && !is_replacement(member.id)
+    };
+    match (listed, staged) {
+        (None, None) => Step::NotListed,
+        (None, Some(staged)) => Step::SetUrls(staged.id),
+        (Some(old), None) if may_have_acknowledged(old) => Step::AddLearner {
+            old: old.id,
+            placeholder,
+        },
+        (Some(old), Some(_)) if may_have_acknowledged(old) => Step::Remove(old.id),
+        // An operator has added the member again in the meantime.
+        (Some(_), Some(staged)) => Step::Remove(staged.id),
+        (Some(new), None) => Step::Unstarted(new.id),
+    }
+}
+
+fn tagged(seed: u64) -> u64 {
+    let high = seed >> TAG_BITS;
+    high << TAG_BITS | member_id(&[], "rejoin", Some(high.into())) >> (u64::BITS - TAG_BITS)
+}
+
+/// Whether `id` was created by a replacement, and so may be promoted without an operator.
+pub(crate) fn is_replacement(id: u64) -> bool {
+    tagged(id) == id
+}
+
+/// Deterministic, so that repeated requests propose the same learner.
+fn replacement_id(cluster: &Cluster, old: u64) -> u64 {
+    let mut id = old;
+    while id == old || cluster.is_removed(id) {
+        id = tagged(member_id(&[], "replacement", Some(id.into())));
+    }
+    id
+}
+
+impl Core {
+    pub(crate) async fn rejoin(&self, request: &RejoinRequest) -> RejoinResponse {
+        let has_quorum = matches!(
+            tokio::time::timeout(QUORUM_TIMEOUT, self.linearizable_read()).await,
+            Ok(Ok(()))
+        );
+        loop {
+            let cluster = self.cluster().read().clone();
+            let step = next_step(&cluster, request);
+            match step {
+                Step::Unstarted(id) if !is_replacement(id) => {
+                    return RejoinResponse::Unstarted { has_quorum };
+                }
+                _ if !has_quorum => {
+                    return RejoinResponse::Wait("the cluster has no quorum".to_owned());
+                }
+                Step::Unstarted(id) => {
+                    return RejoinResponse::Joined {
+                        id,
+                        members: cluster.members().cloned().collect(),
+                    };
+                }
+                Step::AddLearner { old, .. } | Step::Remove(old) => {
+                    if let Err(reason) = self.may_replace(&cluster, old, &step) {
+                        return RejoinResponse::Wait(reason);
+                    }
+                }
+                Step::NotListed | Step::SetUrls(_) => {}
+            }
+            let Some((kind, id, context)) =
+                step.change(request, |old| replacement_id(&cluster, old))
+            else {
+                return RejoinResponse::NotListed;
+            };
+            tracing::warn!(peer_urls = request.peer_urls.join(","), change = kind.as_str_name(), member_id = %format_args!("{id:x}"), "replacing a member that lost its WAL");
+            // A lost learner may hold the only learner slot, so it is removed first. If this member fails before it has added
+            // the replacement, an operator has to do that.
+            if let Step::AddLearner { old, .. } = step
+                && cluster.member(old).is_some_and(|member| member.is_learner)
+                && let Err(error) = self
+                    .configure(
+                        ConfChangeType::ConfChangeRemoveNode,
+                        old,
+                        String::new(),
+                        || Ok(()),
+                    )
+                    .await
+            {
+                return RejoinResponse::Wait(error.message().to_owned());
+            }
+            if let Err(error) = self.configure(kind, id, context, || Ok(())).await {
+                return RejoinResponse::Wait(error.message().to_owned());
+            }
+            if matches!(step, Step::SetUrls(_)) {
+                self.metrics().faults().count(Action::MemberReplacement);
+            }
+        }
+    }
+
+    fn may_replace(&self, cluster: &Cluster, old: u64, step: &Step) -> Result<(), String> {
+        if self.links().is_connected(old) {
+            return Err(format!("member {old:x} is still running at these URLs"));
+        }
+        let other_repair = cluster
+            .members()
+            .find(|member| member.is_learner && member.id != old && is_replacement(member.id));
+        if let (Step::AddLearner { .. }, Some(other)) = (step, other_repair) {
+            return Err(format!("member {:x} is being repaired", other.id));
+        }
+        let remaining = || cluster.voters().filter(|voter| voter.id != old);
+        if remaining()
+            .filter(|voter| self.links().is_connected(voter.id))
+            .count()
+            <= remaining().count() / 2
+        {
+            return Err("too few of the other voters are connected".to_owned());
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests;

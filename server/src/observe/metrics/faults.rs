@@ -1,0 +1,80 @@
+//! Metrics of fault detection and of the automatic responses to faults.
+use prometheus::{IntCounter, IntCounterVec, IntGauge};
+use serde::{Deserialize, Serialize};
+use varve_raftnode::DiskState;
+use varve_telemetry::Registrar;
+
+/// Something that the member does about a fault without an operator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Action {
+    LeadershipTransfer,
+    ClientShedding,
+    EarlyElection,
+    ProposalRetry,
+    LeaseHandover,
+    RepairFromPeer,
+    RepairFromWal,
+    RepairFromArchive,
+    MemberReplacement,
+    Rejoin,
+}
+
+/// The labels, in the order of [`Action`].
+const LABELS: [&str; 10] = [
+    "leadership_transfer",
+    "client_shedding",
+    "early_election",
+    "proposal_retry",
+    "lease_handover",
+    "repair_from_peer",
+    "repair_from_wal",
+    "repair_from_archive",
+    "member_replacement",
+    "rejoin",
+];
+
+impl Action {
+    pub(crate) fn label(self) -> &'static str {
+        LABELS[self as usize]
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Faults {
+    actions: IntCounterVec,
+    disk_state: IntGauge,
+    pub(crate) scrub_passes: IntCounter,
+    pub(crate) hash_mismatch: IntGauge,
+}
+
+impl Faults {
+    pub(super) fn new(r: &Registrar) -> Self {
+        let actions = r.counters(
+            "varve_automatic_actions_total",
+            "Automatic responses to faults.",
+            &["action"],
+        );
+        for label in LABELS {
+            actions.with_label_values(&[label]);
+        }
+        Self {
+            actions,
+            disk_state: r.gauge("varve_disk_state", "The WAL disk compared with the peers': 0 healthy, 1 slow, 2 stuck and shedding clients."),
+            scrub_passes: r.counter("varve_scrub_passes_total", "Completed passes of the background scrub."),
+            hash_mismatch: r.gauge("varve_hash_mismatch", "Whether the last background comparison found a peer with a different hash."),
+        }
+    }
+
+    pub(crate) fn count(&self, action: Action) {
+        self.actions.with_label_values(&[action.label()]).inc();
+    }
+
+    pub(crate) fn set_disk_state(&self, state: DiskState) {
+        self.disk_state.set(match state {
+            DiskState::Stuck => 2,
+            DiskState::Slow => 1,
+            _ => 0,
+        });
+    }
+}

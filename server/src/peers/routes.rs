@@ -1,0 +1,129 @@
+//! The peer routes that only Varve has. etcd responds to them with 404.
+//!
+//! All are POSTs of JSON. Like Raft traffic, they are protected by peer TLS and must carry the cluster ID.
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{Method, Request, StatusCode};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use varve_raftnode::membership::Member;
+
+use super::client::{PeerClient, PeerError};
+
+pub(crate) const PREFIX: &str = "/varve/";
+pub(crate) const HASH: &str = "/varve/hash";
+pub(crate) const LEASES: &str = "/varve/leases";
+pub(crate) const PROMOTE: &str = "/varve/promote";
+pub(crate) const REJOIN: &str = "/varve/rejoin";
+pub(crate) const SNAPSHOT: &str = "/varve/snapshot";
+
+pub(crate) const CLUSTER_ID: &str = "x-etcd-cluster-id";
+/// Set on the 503 of a starting member that has never had any data.
+pub(crate) const NO_DATA: &str = "x-varve-no-data";
+/// The response to [`SNAPSHOT`] is a Raft snapshot message followed by the database, with these lengths.
+pub(crate) const SNAPSHOT_BYTES: &str = "x-varve-snapshot-bytes";
+pub(crate) const DATABASE_BYTES: &str = "x-varve-database-bytes";
+
+/// The body of [`PROMOTE`] and [`SNAPSHOT`].
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct MemberRequest {
+    pub(crate) id: u64,
+}
+
+/// The body of [`LEASES`]. The response lists lease IDs with their remaining milliseconds.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct LeasesRequest {
+    /// The term in which the recipient was the leader.
+    pub(crate) term: u64,
+    /// The recipient applies up to this index first.
+    pub(crate) index: u64,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct RejoinRequest {
+    pub(crate) peer_urls: Vec<String>,
+    /// Whether the member is known to have had a WAL.
+    pub(crate) had_log: bool,
+    /// The ID in that WAL, if it was readable.
+    pub(crate) lost_id: Option<u64>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum RejoinResponse {
+    /// The member can start as this learner.
+    Joined { id: u64, members: Vec<Member> },
+    /// The member has never started, so there is nothing to replace. Without a quorum, this may be stale.
+    Unstarted { has_quorum: bool },
+    /// No member has these URLs.
+    NotListed,
+    /// Not possible yet, for this reason.
+    Wait(String),
+}
+
+pub(crate) fn request(
+    path: &'static str,
+    cluster_id: u64,
+    body: &impl Serialize,
+) -> Request<Bytes> {
+    let mut request = Request::new(Bytes::from(varve_raftnode::membership::to_json(body)));
+    *request.method_mut() = Method::POST;
+    *request.uri_mut() = http::Uri::from_static(path);
+    request.headers_mut().extend(
+        format!("{cluster_id:x}")
+            .parse()
+            .ok()
+            .map(|id| (http::HeaderName::from_static(CLUSTER_ID), id)),
+    );
+    request
+}
+
+impl PeerClient {
+    /// Calls a route. Returns `None` if the peer does not have it.
+    pub(crate) async fn call<T: DeserializeOwned>(
+        &self,
+        url: &str,
+        request: Request<Bytes>,
+        timeout: Duration,
+    ) -> Result<Option<T>, PeerError> {
+        let (parts, body) = request.into_parts();
+        let response = self
+            .ask(
+                parts.method,
+                url,
+                parts.uri.path(),
+                (parts.headers, body),
+                timeout,
+            )
+            .await?;
+        let unexpected = |what| PeerError::Unexpected {
+            url: url.to_owned(),
+            what,
+        };
+        match response.status {
+            StatusCode::OK => serde_json::from_slice(&response.body)
+                .map(Some)
+                .map_err(|error| unexpected(error.to_string())),
+            StatusCode::NOT_FOUND => Ok(None),
+            status => Err(unexpected(format!("{status}: {}", response.text()))),
+        }
+    }
+
+    /// Like [`call`](Self::call), trying each URL of `member` until one responds.
+    pub(crate) async fn call_member<T: DeserializeOwned>(
+        &self,
+        member: &Member,
+        request: Request<Bytes>,
+        timeout: Duration,
+    ) -> Result<Option<T>, PeerError> {
+        let mut result = Err(varve_raftnode::PeerError::NoUrls.into());
+        for url in &member.peer_urls {
+            result = self.call(url, request.clone(), timeout).await;
+            if result.is_ok() {
+                break;
+            }
+        }
+        result
+    }
+}

@@ -1,0 +1,124 @@
+//! `--auto-rejoin`: a member that lost WAL entries returns under a new ID.
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+
+use super::group::{Group, wait_for};
+use super::repair::{assert_serves_the_value, cluster, flip};
+
+const ALL: [usize; 3] = [0, 1, 2];
+
+fn wipe(group: &mut Group, seat: usize) {
+    group.seats[seat].kill();
+    std::fs::remove_dir_all(&group.seats[seat].data_dir).unwrap();
+}
+
+fn assert_rejoins(group: &mut Group, seat: usize, old_id: &str) {
+    wait_for("the promotion", || {
+        (group.seats[seat].actions("rejoin") == 1).then_some(())
+    });
+    group.wait_healthy(seat);
+    let list = group.ctl(&[seat], &["member", "list"]);
+    assert_eq!(
+        list.lines().filter(|line| line.ends_with("false")).count(),
+        3,
+        "{list}"
+    );
+    assert!(
+        list.lines().count() == 3 && !list.contains(old_id),
+        "{list}"
+    );
+    assert_serves_the_value(group, seat);
+    group.equal_hashes();
+}
+
+#[test]
+fn a_wiped_member_rejoins_twice_with_the_flags_of_its_first_start() {
+    let mut group = cluster(3, &["--auto-rejoin"]);
+    for _ in 0..2 {
+        let id = group.id(0, 2);
+        wipe(&mut group, 2);
+        group.start(2, &ALL, "new");
+        assert_rejoins(&mut group, 2, &id);
+    }
+}
+
+#[test]
+fn a_corrupt_wal_needs_the_flag_and_is_kept() {
+    let mut group = cluster(3, &[]);
+    let id = group.id(0, 2);
+    group.seats[2].stop();
+    assert!(flip(&group.seats[2].data_dir.join("member/wal")) > 0);
+    group.start(2, &ALL, "new");
+    assert!(!group.seats[2].wait_end().success());
+    assert!(
+        group.seats[2]
+            .output()
+            .contains("restart this member with --auto-rejoin")
+    );
+
+    group.seats[2].flags = vec!["--auto-rejoin".into()];
+    group.start(2, &[2], "existing");
+    assert_rejoins(&mut group, 2, &id);
+    assert!(
+        group.seats[2]
+            .data_dir
+            .join("member/corrupt/1/wal")
+            .exists()
+    );
+}
+
+#[test]
+fn a_member_that_was_removed_stays_out() {
+    let mut group = cluster(3, &["--auto-rejoin"]);
+    let id = group.id(0, 2);
+    wipe(&mut group, 2);
+    group.ctl_at_last(&[0], &["member", "remove", &id]);
+    group.start(2, &ALL, "new");
+    assert!(!group.seats[2].wait_end().success());
+    assert!(
+        group.seats[2]
+            .output()
+            .contains("no member has the peer URLs")
+    );
+    assert_eq!(group.ctl(&[0], &["member", "list"]).lines().count(), 2);
+}
+
+#[test]
+fn two_wiped_members_do_not_found_a_cluster() {
+    let mut group = cluster(3, &["--auto-rejoin"]);
+    group.seats[0].kill();
+    for seat in [1, 2] {
+        wipe(&mut group, seat);
+    }
+    for seat in [1, 2] {
+        group.start(seat, &ALL, "new");
+    }
+    let logged =
+        |group: &Group, seat: usize, text| group.seats[seat].output().contains(text).then_some(());
+    for seat in [1, 2] {
+        wait_for("the wait for peers", || {
+            logged(&group, seat, "is waiting for its peers")
+        });
+    }
+    group.start(0, &ALL, "new");
+    wait_for("the refusal", || {
+        logged(&group, 1, "the cluster has no quorum")
+    });
+    assert!(
+        [1, 2]
+            .iter()
+            .all(|seat| !group.seats[*seat].data_dir.join("member/wal").exists())
+    );
+}
+
+#[test]
+fn peer_routes_require_the_cluster_id() {
+    let group = cluster(1, &[]);
+    for route in ["hash", "leases", "promote", "rejoin", "snapshot"] {
+        let mut stream = TcpStream::connect((group.seats[0].address, 2380)).unwrap();
+        write!(stream, "POST /varve/{route} HTTP/1.1\r\nHost: peer\r\nX-Etcd-Cluster-ID: 1\r\nConnection: close\r\n\r\n").unwrap();
+        let mut response = String::new();
+        stream.read_to_string(&mut response).unwrap();
+        assert!(response.starts_with("HTTP/1.1 412"), "{route}: {response}");
+    }
+}

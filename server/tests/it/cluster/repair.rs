@@ -1,0 +1,188 @@
+//! A member with a corrupt database rebuilds it and keeps its ID.
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+use std::process::Command;
+
+use super::group::{Group, wait_for};
+use crate::harness::{binary, require_varve};
+
+pub(super) const VALUE: &str = "balance=1000";
+
+/// A running cluster whose key `account` has `VALUE`.
+pub(super) fn cluster(members: usize, flags: &[&str]) -> Group {
+    require_varve();
+    let mut group = Group::new(vec![binary(); members]).unwrap();
+    group.flags = flags.iter().map(ToString::to_string).collect();
+    group.start_all();
+    for (key, value) in [("before", "x"), ("account", VALUE), ("after", "x")] {
+        group.ctl(&[0], &["put", key, value]);
+    }
+    group.equal_hashes();
+    group
+}
+
+/// Flips a bit in each copy of `VALUE` under `path`, and returns how many there were.
+pub(super) fn flip(path: &Path) -> usize {
+    if let Ok(entries) = path.read_dir() {
+        return entries.map(|entry| flip(&entry.unwrap().path())).sum();
+    }
+    let mut head = Vec::new();
+    let file = std::fs::File::options()
+        .read(true)
+        .write(true)
+        .open(path)
+        .unwrap();
+    std::io::Read::read_to_end(&mut std::io::Read::take(&file, 1 << 20), &mut head).unwrap();
+    let copies = head
+        .windows(VALUE.len())
+        .enumerate()
+        .filter(|(_, window)| *window == VALUE.as_bytes());
+    copies
+        .map(|(at, _)| file.write_all_at(b"1", at as u64 + 9).unwrap())
+        .count()
+}
+
+/// Reads the member's own copy until it responds, which must be with the right value.
+pub(super) fn assert_serves_the_value(group: &Group, seat: usize) {
+    let value = group.ctl_at_last(
+        &[seat],
+        &["get", "account", "--consistency=s", "--print-value-only"],
+    );
+    assert_eq!(value.trim_end(), VALUE);
+}
+
+fn stop_and_corrupt(group: &mut Group, seat: usize) {
+    group.seats[seat].stop();
+    assert!(flip(&group.seats[seat].data_dir.join("member/snap")) > 0);
+}
+
+fn utl(args: &[&str], data_dir: &Path) -> bool {
+    let mut command = Command::new(varve_testkit::program("varveutl"));
+    command
+        .args(args)
+        .arg("--data-dir")
+        .arg(data_dir)
+        .output()
+        .unwrap()
+        .status
+        .success()
+}
+
+#[test]
+fn a_flipped_bit_is_repaired_from_a_peer() {
+    for engine in ["--backend=btree", "--backend=lsm"] {
+        let mut group = cluster(3, &[engine]);
+        let id = group.id(0, 2);
+        stop_and_corrupt(&mut group, 2);
+        assert!(!utl(&["verify"], &group.seats[2].data_dir), "{engine}");
+        group.ctl_at_last(&[0], &["put", "meanwhile", "x"]);
+        group.restart(2);
+        assert_serves_the_value(&group, 2);
+        assert_eq!(group.seats[2].actions("repair_from_peer"), 1, "{engine}");
+        assert_eq!(group.id(0, 2), id);
+        assert!(group.seats[2].data_dir.join("member/corrupt/1").exists());
+        group.equal_hashes();
+    }
+}
+
+#[test]
+fn the_scrub_finds_corruption_that_no_client_reads() {
+    let mut group = cluster(3, &["--backend=btree"]);
+    wait_for("the value to reach the disk", || {
+        (flip(&group.seats[2].data_dir.join("member/snap")) > 0).then_some(())
+    });
+    wait_for("the repair", || {
+        (group.seats[2].actions("repair_from_peer") == 1).then_some(())
+    });
+    assert!(
+        !group.seats[2].has_ended(),
+        "it restarts in the same process"
+    );
+    assert_serves_the_value(&group, 2);
+}
+
+/// Without its checksum file, the member takes the wrong value for the right one.
+#[test]
+fn a_member_whose_hash_differs_from_a_quorums_is_named_and_repaired() {
+    let mut group = cluster(3, &["--backend=btree"]);
+    stop_and_corrupt(&mut group, 2);
+    std::fs::remove_file(group.seats[2].data_dir.join("member/snap/db.sums")).unwrap();
+    group.seats[2].flags = vec!["--scrub-rate=0".into()];
+    group.restart(2);
+    let report = String::from_utf8(group.try_ctl(&[0], &["doctor"]).stdout).unwrap();
+    assert!(
+        report.contains("Member m2 has data that differs"),
+        "{report}"
+    );
+
+    group.seats[2].stop();
+    group.seats[2].flags.clear();
+    group.restart(2);
+    wait_for("the repair", || {
+        (group.seats[2].actions("repair_from_peer") == 1).then_some(())
+    });
+    assert_serves_the_value(&group, 2);
+    assert!((0..2).all(|seat| !group.seats[seat].output().contains("starting a repair")));
+}
+
+#[test]
+fn a_single_member_rebuilds_from_its_wal() {
+    for engine in ["--backend=btree", "--backend=lsm"] {
+        let mut group = cluster(1, &[engine, "--snapshot-count=2"]);
+        let hash = group.equal_hashes();
+        stop_and_corrupt(&mut group, 0);
+        group.restart(0);
+        assert_serves_the_value(&group, 0);
+        assert_eq!(group.seats[0].actions("repair_from_wal"), 1, "{engine}");
+        assert_eq!(group.equal_hashes(), hash);
+    }
+}
+
+/// The WAL of a restored cluster does not contain the restored keys.
+#[test]
+fn a_restored_member_rebuilds_only_from_its_archive() {
+    let mut group = cluster(1, &["--backend=btree"]);
+    let (backup, archive) = (
+        group.dir.path().join("backup"),
+        group.dir.path().join("archive"),
+    );
+    group.ctl(&[0], &["snapshot", "save", backup.to_str().unwrap()]);
+    group.seats[0].stop();
+    std::fs::remove_dir_all(&group.seats[0].data_dir).unwrap();
+    let (initial, url) = (group.initial_cluster(&[0]), group.seats[0].peer_url());
+    let restore = [
+        "snapshot",
+        "restore",
+        backup.to_str().unwrap(),
+        "--name=m0",
+        "--initial-cluster",
+        &initial,
+        "--initial-advertise-peer-urls",
+        &url,
+    ];
+    assert!(utl(&restore, &group.seats[0].data_dir));
+    let archiving = vec![
+        format!("--archive=file://{}", archive.display()),
+        "--archive-lag=100ms".into(),
+    ];
+    group.seats[0].flags.clone_from(&archiving);
+    group.restart(0);
+    group.ctl(&[0], &["put", "later", "x"]);
+    let hash = group.equal_hashes();
+    stop_and_corrupt(&mut group, 0);
+
+    group.seats[0].flags.clear();
+    group.start(0, &[0], "existing");
+    assert!(!group.seats[0].wait_end().success());
+    assert!(
+        group.seats[0]
+            .output()
+            .contains("no source for the database")
+    );
+
+    group.seats[0].flags = archiving;
+    group.restart(0);
+    assert_serves_the_value(&group, 0);
+    assert_eq!(group.seats[0].actions("repair_from_archive"), 1);
+    assert_eq!(group.equal_hashes(), hash);
+}

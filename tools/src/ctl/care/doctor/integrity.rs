@@ -1,0 +1,115 @@
+//! Whether the members have the same data.
+use std::collections::BTreeMap;
+
+use futures_util::future::join_all;
+use varve_client::Client;
+use varve_client::proto::etcdserverpb::HashKvRequest;
+use varve_diagnosis::Finding;
+
+use super::report::Report;
+use crate::ctl::care::survey::Seen;
+use crate::ctl::failure::words;
+
+pub(super) async fn judge(client: &Client, seen: &[Seen], report: &mut Report) {
+    let revision_of = |member: &Seen| Some(member.status.as_ref().ok()?.header.as_ref()?.revision);
+    let voters: Vec<&Seen> = seen
+        .iter()
+        .filter(|member| !member.member.is_learner && revision_of(member).is_some())
+        .collect();
+    let Some(revision) = voters.iter().filter_map(|member| revision_of(member)).min() else {
+        return;
+    };
+    let responses = join_all(voters.iter().map(|member| async move {
+        let endpoint = member.member.client_urls.first().map_or("", String::as_str);
+        let member = client.at(endpoint).map_err(|error| words(&error))?;
+        member
+            .hash_kv(HashKvRequest { revision })
+            .await
+            .map_err(|error| words(&error))
+    }))
+    .await;
+
+    // Hashes are comparable only at the same compact revision.
+    let mut groups: BTreeMap<i64, BTreeMap<u32, Vec<String>>> = BTreeMap::new();
+    for (member, response) in voters.iter().zip(responses) {
+        match response {
+            Ok(response) => groups
+                .entry(response.compact_revision)
+                .or_default()
+                .entry(response.hash)
+                .or_default()
+                .push(member.name()),
+            Err(error) if error.contains("server stopped") => report.add(
+                Finding::bad(
+                    format!(
+                        "Member {} failed to read its data, which may be corrupt",
+                        member.name()
+                    ),
+                    error,
+                )
+                .step("Check the member's log. A Varve member repairs its database by itself."),
+            ),
+            Err(error) => report.add(Finding::note(
+                format!("Member {}: data not compared", member.name()),
+                error,
+            )),
+        }
+    }
+    for by_hash in groups.into_values() {
+        report
+            .findings
+            .extend(compare(by_hash.into_values().collect(), revision));
+    }
+}
+
+/// `groups` has the names of the members with each hash.
+fn compare(mut groups: Vec<Vec<String>>, revision: i64) -> Option<Finding> {
+    groups.sort_by_key(|names| std::cmp::Reverse(names.len()));
+    let total: usize = groups.iter().map(Vec::len).sum();
+    let what = match &groups[..] {
+        [] => return None,
+        [all] => {
+            return (total > 1).then(|| {
+                Finding::good(format!(
+                    "{} members have the same data at revision {revision}",
+                    all.len()
+                ))
+            });
+        }
+        [majority, others @ ..] if majority.len() > total / 2 => format!(
+            "Member {} has data that differs from the majority's",
+            others.concat().join(", ")
+        ),
+        all => format!(
+            "Members {} have different data, and there is no majority",
+            all.concat().join(", ")
+        ),
+    };
+    Some(
+        Finding::bad(what, format!("The hashes at revision {revision} do not match."))
+            .step("varvectl endpoint hashkv --cluster")
+            .step("A Varve member that a quorum disagrees with repairs itself after its next scrub. Otherwise, remove the member and add it again."),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_the_minority_and_never_guesses() {
+        let what = |groups: &[&[&str]]| {
+            let groups = groups
+                .iter()
+                .map(|names| names.iter().map(ToString::to_string).collect());
+            compare(groups.collect(), 7).map(|finding| (finding.is_bad(), finding.what))
+        };
+        assert_eq!(what(&[&["a"]]), None);
+        assert!(!what(&[&["a", "b"]]).unwrap().0);
+        assert_eq!(
+            what(&[&["c"], &["a", "b"]]).unwrap().1,
+            "Member c has data that differs from the majority's"
+        );
+        assert!(what(&[&["a"], &["b"]]).unwrap().1.contains("no majority"));
+    }
+}
