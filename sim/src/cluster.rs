@@ -14,6 +14,7 @@
 
 pub(crate) mod carry;
 mod clients;
+mod fault_bugs;
 mod ledger;
 mod permissions;
 mod plan;
@@ -31,9 +32,10 @@ pub use varve_server::stepped::Seeded;
 #[cfg(feature = "seeded-bugs")]
 pub use varve_server::stepped::{EngineBug, SeededBug};
 
+pub use fault_bugs::FaultBug;
 pub use plan::{Action, Change, Keys, Op, Plan, Timed, V2Write, Who};
 pub use report::{Failure, Outcome, Stats};
-pub use run::{explain, run_seed};
+pub use run::{explain, run_seed, run_seed_with};
 pub use settings::Settings;
 
 /// Slots for members; those beyond the first configuration may join.

@@ -87,6 +87,9 @@ struct ClusterArgs {
     #[cfg(feature = "seeded-bugs")]
     #[arg(long)]
     bug: Option<usize>,
+    /// Seeded bug in the handling of faults.
+    #[arg(long, value_enum)]
+    fault_bug: Option<cluster::FaultBug>,
 }
 
 #[cfg(feature = "seeded-bugs")]
@@ -177,7 +180,7 @@ fn main() -> ExitCode {
         Level::Cluster(args) => {
             let (seeded, sweep) = (args.seeded(), &args.sweep);
             sweep.run(
-                |seed| Ok(cluster::run_seed(seed, seeded)?.stats),
+                |seed| Ok(cluster::run_seed_with(seed, seeded, args.fault_bug)?.stats),
                 cluster::Stats::add,
                 |seed| {
                     let failure = cluster::explain(seed, seeded, sweep.tries, sweep.lines)?;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use varve_mvcc::{RangeOptions, Store};
 use varve_proto::raftpb::{Entry, Snapshot};
-use varve_raftnode::{Fatal, PendingSnapshot, Reconfigure, StateExport, StateMachine};
+use varve_raftnode::{CommitLimit, Fatal, PendingSnapshot, Reconfigure, StateExport, StateMachine};
 use varve_server::stepped::V2Store;
 
 #[derive(Clone, Copy, Debug)]
@@ -78,6 +78,10 @@ impl StateMachine for Observed {
 
     fn durable_index(&self) -> u64 {
         self.inner.durable_index()
+    }
+
+    fn commit_limit(&self) -> Option<Box<dyn CommitLimit>> {
+        self.inner.commit_limit()
     }
 
     fn snapshot(&mut self) -> Result<PendingSnapshot, Fatal> {

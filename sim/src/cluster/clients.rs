@@ -46,6 +46,8 @@ pub(super) enum Asked {
     Account(u64),
     /// A write through the v2 API.
     V2(V2Write),
+    /// The replacement of a member that lost its data.
+    Rejoin,
     /// Something else an operator wants.
     Other,
 }

@@ -37,6 +37,8 @@ pub(super) struct Ledger {
     pub(super) history: history::Ledger,
     /// What is stored after the last index.
     now: BTreeMap<Bytes, Stored>,
+    /// The index of each applied request. Requests contain a unique ID.
+    requests: BTreeMap<Bytes, u64>,
     versions: Versions,
     /// Who may do what.
     pub(super) permissions: Permissions,
@@ -118,6 +120,15 @@ impl Ledger {
                 "member {id} applied index {index}, but the highest applied index is {last}"
             );
             return Err(Violation::new(Property::StateMachineSafety, what));
+        }
+        if let Some(request) = entry.data.clone().filter(|data| !data.is_empty())
+            && let Some(first) = self
+                .requests
+                .insert(request, index)
+                .filter(|first| *first != index)
+        {
+            let what = format!("the request at index {first} was applied again at index {index}");
+            return Err(Violation::new(Property::Atomicity, what));
         }
         self.versions.applied(entry)?;
         let revision = store.revision();

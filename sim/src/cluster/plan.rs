@@ -1,6 +1,7 @@
 //! What happens to a cluster, and when: drawn from a seed, printed, and made shorter when it fails.
 
 mod draw;
+mod faults;
 mod users;
 mod v2;
 
@@ -8,6 +9,7 @@ use std::fmt;
 
 use varve_vfs::{CrashRule, Fault};
 
+use super::fault_bugs::FaultBug;
 use super::settings::Settings;
 pub(super) use users::PASSWORDS;
 pub use users::{Change, Keys};
@@ -116,6 +118,10 @@ pub enum Action {
     },
     /// A page of a member's database goes bad; which one, is drawn from those there are.
     SpoilPage { at: Who, page: u64 },
+    /// A voter loses its whole data directory and rejoins under a new ID.
+    Wipe { at: Who },
+    /// A member is wrongly told that the leader's process is gone.
+    FalseAlarm { at: Who },
     /// The members of this bit set, lowest bit for slot 1, are cut off from the others.
     Partition { side: u64 },
     /// One member hears nobody, or nobody hears it, or both.
@@ -184,6 +190,8 @@ impl fmt::Display for Action {
                 "{at} hits {fault:?} at disk operation {ops}, restarts after {down}"
             ),
             Action::SpoilPage { at, page } => write!(f, "{at}: page {page} is corrupted"),
+            Action::Wipe { at } => write!(f, "{at} loses its data directory"),
+            Action::FalseAlarm { at } => write!(f, "{at} is told that the leader is down"),
             Action::Partition { side } => write!(f, "partition {side:08b}"),
             Action::Isolate { at, deaf, mute } => {
                 write!(f, "{at} is isolated (deaf: {deaf}, mute: {mute})")
@@ -239,6 +247,8 @@ pub struct Plan {
     pub actions: Vec<Timed>,
     /// When faults end and the cluster has to agree.
     pub end: u64,
+    /// A seeded bug that the checkers must find. Drawn plans have none.
+    pub bug: Option<FaultBug>,
 }
 
 impl fmt::Display for Plan {

@@ -67,6 +67,14 @@ stats! {
     bad_pages: "pages corrupted",
     /// Members that met one and ended.
     met_bad_pages: "members stopped by corruption",
+    /// Databases that were replaced with a peer's.
+    repairs: "database repairs",
+    /// Members that lost their data and became voters again.
+    rejoins: "rejoins",
+    /// Leaders that adopted their predecessor's lease times.
+    lease_handovers: "lease handovers",
+    /// Crashes of members that had applied unsynced entries.
+    crashes_ahead_of_wal: "crashes ahead of the WAL",
     /// Snapshots sent.
     snapshots_sent: "snapshots sent",
     /// Snapshots that arrived whole.

@@ -2,6 +2,7 @@
 
 use varve_server::stepped::Seeded;
 
+use super::fault_bugs::FaultBug;
 use super::plan::{Action, Plan, Timed};
 use super::report::{Failure, Outcome, Stats};
 use super::world::World;
@@ -52,6 +53,24 @@ impl Schedule for Plan {
 /// The violation that it led to; [`explain`] tells more.
 pub fn run_seed(seed: u64, seeded: Seeded) -> Result<Outcome, Violation> {
     schedule::judge(&Plan::draw(seed), seeded)
+}
+
+/// Like [`run_seed`], with a bug in the handling of faults.
+///
+/// # Errors
+/// The violation that it led to.
+pub fn run_seed_with(
+    seed: u64,
+    seeded: Seeded,
+    bug: Option<FaultBug>,
+) -> Result<Outcome, Violation> {
+    schedule::judge(
+        &Plan {
+            bug,
+            ..Plan::draw(seed)
+        },
+        seeded,
+    )
 }
 
 /// Shrinks the plan of a failing seed, trying so many shorter ones, and keeps so many lines of its trace.

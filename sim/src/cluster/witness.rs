@@ -4,9 +4,10 @@ use std::path::Path;
 
 use varve_mvcc::Store;
 use varve_proto::raftpb::{Entry, Snapshot};
-use varve_raftnode::{Fatal, PendingSnapshot, Reconfigure, StateExport, StateMachine};
+use varve_raftnode::{CommitLimit, Fatal, PendingSnapshot, Reconfigure, StateExport, StateMachine};
 use varve_server::stepped::V2Store;
 
+use super::fault_bugs::{FaultBug, NoLimit};
 use super::ledger::SharedLedger;
 
 /// A state machine that is watched.
@@ -18,6 +19,7 @@ pub(super) struct Witness {
     /// Whether the keys of the v2 API were compared since they were read from a snapshot.
     pub(super) v2_is_known: bool,
     pub(super) ledger: SharedLedger,
+    pub(super) bug: Option<FaultBug>,
 }
 
 impl StateMachine for Witness {
@@ -45,6 +47,13 @@ impl StateMachine for Witness {
 
     fn durable_index(&self) -> u64 {
         self.inner.durable_index()
+    }
+
+    fn commit_limit(&self) -> Option<Box<dyn CommitLimit>> {
+        if self.bug == Some(FaultBug::DatabaseAheadOfWal) {
+            return Some(Box::new(NoLimit));
+        }
+        self.inner.commit_limit()
     }
 
     fn wants_snapshot(&self) -> bool {

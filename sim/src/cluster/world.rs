@@ -6,9 +6,13 @@
 //!    held is gone when it ends, what was on its way from it included.
 
 mod act;
+mod corruption;
+mod failover;
 mod heal;
 mod network;
+mod rejoin;
 mod releases;
+mod repair;
 mod requests;
 mod start;
 mod users;
@@ -50,6 +54,10 @@ enum Event {
     Leases(u64, u64),
     Deliver(Box<Packet>),
     Start(u64),
+    /// The first member notices that the process of the second is gone.
+    Down(u64, u64),
+    /// The next step of the rejoin.
+    Rejoin,
     Act(usize),
     /// A client's patience is at its end.
     GiveUp(u64),
@@ -86,6 +94,10 @@ pub(super) struct World<'a> {
     handing_over: u64,
     /// Learners that were added and removed again after the end of faults.
     visits: u64,
+    /// The lost member, until its replacement is a voter.
+    lost: Option<u64>,
+    /// Repairs in progress, by member.
+    repairs: BTreeMap<u64, repair::Repair>,
 }
 
 impl<'a> World<'a> {
@@ -107,6 +119,8 @@ impl<'a> World<'a> {
             late_acknowledged: false,
             handing_over: 0,
             visits: 0,
+            lost: None,
+            repairs: BTreeMap::new(),
         }
     }
 
@@ -199,12 +213,15 @@ impl<'a> World<'a> {
                 {
                     running.member.keep_leases();
                     running.member.publish();
+                    self.adopt_leases(id);
                     self.queue.after(LEASE_INTERVAL, Event::Leases(id, start));
                     self.settle(id)?;
                 }
             }
             Event::Deliver(packet) => self.deliver(*packet)?,
             Event::Start(id) => self.start(id)?,
+            Event::Down(id, peer) => self.report_down(id, peer)?,
+            Event::Rejoin => self.rejoin()?,
             Event::Act(number) => self.act(number)?,
             Event::GiveUp(number) => self.give_up(number)?,
             Event::Watch(number) => self.look_at_watch(number)?,
@@ -410,6 +427,8 @@ const LEASE_INTERVAL: u64 = 500;
 const DELAYS: u64 = 1 << 32;
 const IMAGES: u64 = 2 << 32;
 const PHASES: u64 = 3 << 32;
+const FAILOVERS: u64 = 4 << 32;
+const REPAIRS: u64 = 5 << 32;
 
 impl Event {
     /// The member that has to be awake for it.
@@ -419,9 +438,11 @@ impl Event {
             | Event::Work(id, _, _)
             | Event::Commit(id, _)
             | Event::Background(id, _)
+            | Event::Down(id, _)
             | Event::Leases(id, _) => Some(*id),
             Event::Deliver(packet) => Some(packet.message.to),
             Event::Start(_)
+            | Event::Rejoin
             | Event::Act(_)
             | Event::GiveUp(_)
             | Event::Watch(_)

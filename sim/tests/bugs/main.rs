@@ -4,4 +4,5 @@
 
 mod archive;
 mod cluster;
+mod faults;
 mod raft;

@@ -56,6 +56,10 @@ fn no_schedule_of_whole_members_violates_anything() {
         (stats.disk_failures, SCHEDULES / 2),
         (stats.bad_pages, SCHEDULES / 4),
         (stats.met_bad_pages, SCHEDULES / 20),
+        (stats.repairs, SCHEDULES / 40),
+        (stats.rejoins, SCHEDULES / 20),
+        (stats.lease_handovers, SCHEDULES / 50),
+        (stats.crashes_ahead_of_wal, SCHEDULES / 20),
         (stats.snapshots_received, SCHEDULES / 2),
     ];
     for (seen, least) in enough {

@@ -83,6 +83,7 @@ fn crash_at(settings: &Settings, ops: u64, rule: CrashRule) -> Plan {
         actions.push(Timed { time, action });
     }
     Plan {
+        bug: None,
         seed: ops,
         settings: settings.clone(),
         actions,

@@ -2,7 +2,7 @@
 
 use varve_vfs::{CrashRule, Fault};
 
-use super::{Action, Op, Plan, Timed, Who, users, v2};
+use super::{Action, Op, Plan, Timed, Who, faults, users, v2};
 use crate::cluster::settings::Settings;
 use crate::cluster::{SLOTS, TICK};
 use crate::rng::Rng;
@@ -69,12 +69,14 @@ impl Plan {
         draw_releases(seed, &settings, end, &mut actions);
         users::draw(seed, &settings, KEYS, end, &mut actions);
         v2::draw(seed, &settings, end, &mut actions);
+        faults::draw(seed, &settings, end, &mut actions);
         actions.sort_by_key(|timed| timed.time);
         Self {
             seed,
             settings,
             actions,
             end,
+            bug: None,
         }
     }
 }
@@ -120,7 +122,7 @@ fn slot(rng: &mut Rng, settings: &Settings) -> u64 {
     }
 }
 
-fn who(rng: &mut Rng, settings: &Settings, leader: u64) -> Who {
+pub(super) fn who(rng: &mut Rng, settings: &Settings, leader: u64) -> Who {
     let id = slot(rng, settings);
     if rng.chance(leader) {
         Who::Leader(id)

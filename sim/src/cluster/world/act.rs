@@ -1,10 +1,8 @@
 //! The plan's actions.
 
-use std::path::Path;
-
 use bytes::Bytes;
 use varve_server::stepped::Request;
-use varve_vfs::{CrashRule, Fault, Fs as _};
+use varve_vfs::{CrashRule, Fault};
 
 use super::{Event, WATCH_INTERVAL, World, at, start};
 use crate::check::Checked;
@@ -17,26 +15,6 @@ use crate::history::Span;
 
 /// A cluster keeps at least so many voters: with two, each is needed by the other even to leave.
 const LEAST_VOTERS: usize = 3;
-
-/// Where a member has its database.
-const DATABASE: &str = "/data/member/snap/db";
-
-/// Offsets of the pages of a bbolt file that look like a branch or a leaf.
-fn tree_pages(file: &[u8]) -> Vec<u64> {
-    let number = |at: usize| {
-        let bytes = file.get(at..at + 8).and_then(|b| b.try_into().ok());
-        bytes.map_or(0, u64::from_le_bytes)
-    };
-    // In the first meta: magic and version, page size, flags.
-    let Ok(size @ 512..) = usize::try_from(number(24) & 0xffff_ffff) else {
-        return Vec::new();
-    };
-    let offsets = (2..file.len() / size).map(|id| (id, id * size));
-    let is_tree = |(id, at): &(usize, usize)| {
-        number(*at) == *id as u64 && matches!(number(at + 8) & 0xffff, 1 | 2)
-    };
-    offsets.filter(is_tree).map(|(_, at)| at as u64).collect()
-}
 
 impl World<'_> {
     pub(super) fn act(&mut self, number: usize) -> Checked {
@@ -133,6 +111,14 @@ impl World<'_> {
                 self.spoil_page(self.resolve(at), page);
                 Ok(())
             }
+            Action::Wipe { at } => {
+                self.wipe(self.resolve(at));
+                Ok(())
+            }
+            Action::FalseAlarm { at } => match self.leader() {
+                Some(leader) => self.report_down(self.resolve(at), leader),
+                None => Ok(()),
+            },
             Action::Partition { side } => {
                 self.net.partition(side);
                 Ok(())
@@ -198,7 +184,9 @@ impl World<'_> {
 
     /// The next empty slot's member is to learn.
     fn join(&mut self, leader: u64) -> Checked {
-        let empty = |slot: &&crate::cluster::slot::Slot| slot.standing == Standing::Empty;
+        let empty = |slot: &&crate::cluster::slot::Slot| {
+            slot.standing == Standing::Empty && !self.is_reserved(slot.id)
+        };
         let Some(id) = self.slots.iter().find(empty).map(|slot| slot.id) else {
             return Ok(());
         };
@@ -240,33 +228,10 @@ impl World<'_> {
         }
     }
 
-    /// One of the tree's pages in a member's database reads as another type from now on. Old pages, which
-    /// nobody reads, are among them.
-    fn spoil_page(&mut self, id: u64, page: u64) {
-        let slot = &mut self.slots[at(id)];
-        let database = Path::new(DATABASE);
-        let Some(file) = slot
-            .fs
-            .read(database)
-            .ok()
-            .filter(|_| slot.running.is_some())
-        else {
-            return;
-        };
-        let heads = tree_pages(&file);
-        if let Some(head) = page.checked_rem(heads.len() as u64)
-            && let Ok(head) = usize::try_from(head)
-            && slot.fs.spoil(database, heads[head] + 8).is_ok()
-        {
-            slot.spoiled = true;
-            self.stats.bad_pages += 1;
-        }
-    }
-
     /// The disk of a member will fail.
-    fn arm(&mut self, id: u64, ops: u64, fault: Fault, rule: CrashRule, down: u64) {
+    pub(super) fn arm(&mut self, id: u64, ops: u64, fault: Fault, rule: CrashRule, down: u64) {
         let slot = &mut self.slots[at(id)];
-        if slot.running.is_some() && slot.armed.is_none() {
+        if (slot.running.is_some() || self.repairs.contains_key(&id)) && slot.armed.is_none() {
             let op = slot.fs.op_count() + ops - 1;
             slot.armed = Some(Armed { op, rule, down });
             slot.fs.fail_at(op, fault);

@@ -72,12 +72,14 @@ impl World<'_> {
             for id in 1..=SLOTS {
                 match self.slots[at(id)].standing {
                     // It was added, and nobody was told.
-                    Standing::Empty if members.contains(&id) => self.arrive(id, leader)?,
+                    Standing::Empty if members.contains(&id) && !self.is_reserved(id) => {
+                        self.arrive(id, leader)?;
+                    }
                     Standing::Taken if !members.contains(&id) && round > 50 => self.switch_off(id),
                     _ => {}
                 }
             }
-            if self.late_acknowledged && self.clients.pending.is_empty() {
+            if self.late_acknowledged && self.clients.pending.is_empty() && self.lost.is_none() {
                 self.receive_visits(leader, &members)?;
             }
             if self.has_agreed(leader, &members) {

@@ -15,6 +15,9 @@ impl World<'_> {
         if to == 0 || to > super::SLOTS {
             return;
         }
+        if let Some(bug) = self.plan.bug {
+            bug.alter(&mut packet.message);
+        }
         let fate = self.net.send(from, to);
         if let Some(delay) = fate.second {
             if packet.may_repeat() {

@@ -2,8 +2,9 @@
 
 use varve_proto::etcdserverpb::{TxnResponse, response_op};
 use varve_server::rpc::{RpcError, Status};
-use varve_server::stepped::{Reply, Request, Response, poll};
+use varve_server::stepped::{self, Member, Reply, Request, Response, poll};
 
+use super::rejoin::REPLACEMENT;
 use super::{Event, WATCH_INTERVAL, World, at};
 use crate::check::{Checked, Property, Violation};
 use crate::cluster::clients::{Asked, Pending, pairs};
@@ -29,6 +30,15 @@ impl World<'_> {
 
     /// A member that runs gets a request.
     fn ask(&mut self, id: u64, asked: Asked, request: Request) {
+        self.begin_call(id, asked, |member, user| member.call_as(user, request));
+    }
+
+    pub(super) fn begin_call(
+        &mut self,
+        id: u64,
+        asked: Asked,
+        begin: impl FnOnce(&Member, &str) -> stepped::Call,
+    ) {
         let number = self.clients.number();
         let (user, since) = (self.user_of(&asked, number), self.known_to(id, &asked));
         let Some(running) = &self.slots[at(id)].running else {
@@ -41,7 +51,7 @@ impl World<'_> {
             reign: self.reign(),
             user,
             since,
-            call: running.member.call_as(user, request),
+            call: begin(&running.member, user),
         };
         self.clients.pending.insert(number, pending);
         let patience = self.plan.settings.patience;
@@ -190,6 +200,7 @@ impl World<'_> {
                 self.clients.seen_v2.insert(key, index);
                 Ok(())
             }
+            (Asked::Rejoin, Ok(_)) => self.arrive(REPLACEMENT, id),
             (Asked::Join(slot), reply) => {
                 let known = |error: &Status| {
                     [RpcError::MemberExist, RpcError::PeerUrlExist]

@@ -34,10 +34,14 @@ pub(super) fn peer(id: u64) -> Peer {
 impl World<'_> {
     /// A member begins with what its disk has, if it does not run.
     pub(super) fn start(&mut self, id: u64) -> Checked {
-        let slot = &mut self.slots[at(id)];
+        let slot = &self.slots[at(id)];
         if slot.standing != Standing::Taken || slot.running.is_some() {
             return Ok(());
         }
+        if !self.repair(id)? {
+            return Ok(());
+        }
+        let slot = &mut self.slots[at(id)];
         slot.start += 1;
         let fs = slot.fs.clone();
         let opened = self.open(id);
@@ -61,12 +65,12 @@ impl World<'_> {
         Ok(())
     }
 
-    fn open(&mut self, id: u64) -> Result<Running, String> {
+    pub(super) fn settings_of(&self, id: u64) -> Settings {
         let members = self.plan.settings.members;
         let initial: Vec<Peer> = (1..=members).map(peer).collect();
         let now = self.queue.now();
         let slot = &self.slots[at(id)];
-        let settings = Settings {
+        Settings {
             id,
             cluster_id: cluster_id(1..=members),
             initial: if id <= members { initial } else { Vec::new() },
@@ -78,7 +82,11 @@ impl World<'_> {
             // Starts are told apart by it, and so are elections' timeouts.
             started_unix_ms: EPOCH_MS + now + draw(self.plan.seed, PHASES + id, slot.start) % 1000,
             seeded: self.seeded,
-        };
+        }
+    }
+
+    fn open(&self, id: u64) -> Result<Running, String> {
+        let (now, slot, settings) = (self.queue.now(), &self.slots[at(id)], self.settings_of(id));
         let outbox = Outbox::default();
         let port = Port {
             start: slot.start,
@@ -97,6 +105,7 @@ impl World<'_> {
                     v2: Arc::clone(v2),
                     v2_is_known: false,
                     ledger,
+                    bug: self.plan.bug,
                 })
             },
         )
@@ -159,6 +168,8 @@ impl World<'_> {
         self.lose_clients(id);
         self.transfers
             .retain(|(_, from, of), _| (*from, *of) != (id, start));
+        self.drop_exports_of(id);
+        self.announce_down(id);
         // Last: it holds the locks of the files.
         let slot = &mut self.slots[at(id)];
         slot.running = None;
@@ -211,7 +222,10 @@ impl World<'_> {
 
     /// The machine loses power.
     pub(super) fn crash(&mut self, id: u64, rule: CrashRule, down: u64) {
-        if self.slots[at(id)].running.is_some() {
+        if let Some(running) = &self.slots[at(id)].running {
+            let published = running.member.node().published();
+            self.stats.crashes_ahead_of_wal +=
+                u64::from(published.status().applied > published.durable().get());
             self.stop(id);
             self.lose_power(id, rule, down);
         }
@@ -231,7 +245,7 @@ impl World<'_> {
     }
 
     /// The disk failed while nobody ran yet.
-    fn crash_again(&mut self, id: u64) {
+    pub(super) fn crash_again(&mut self, id: u64) {
         let armed = self.slots[at(id)].armed;
         let (rule, down) = armed.map_or((CrashRule::LoseUnsynced, TICK), |a| (a.rule, a.down));
         self.stats.disk_failures += 1;
@@ -270,6 +284,7 @@ impl World<'_> {
             Some(_) if spoiled => {
                 self.stop(id);
                 self.stats.met_bad_pages += 1;
+                self.repairs.entry(id).or_default();
                 self.queue.after(TICK, Event::Start(id));
                 Ok(())
             }

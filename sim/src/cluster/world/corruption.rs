@@ -1,0 +1,71 @@
+//! Flips bits in the database of a running member.
+use std::path::{Path, PathBuf};
+
+use varve_vfs::{Fs as _, SimFs};
+
+use super::{World, at};
+
+const BTREE: &str = "/data/member/snap/db";
+const LSM: &str = "/data/member/snap/lsm";
+
+fn pick<T: Clone>(items: &[T], draw: u64) -> Option<T> {
+    items
+        .get(usize::try_from(draw.checked_rem(items.len() as u64)?).ok()?)
+        .cloned()
+}
+
+/// A byte of a branch or leaf page, which may be free.
+fn byte_of_btree(fs: &SimFs, draw: u64) -> Option<(PathBuf, u64)> {
+    let file = fs.read(Path::new(BTREE)).ok()?;
+    let number = |at: usize| {
+        file.get(at..)?
+            .first_chunk()
+            .copied()
+            .map(u64::from_le_bytes)
+    };
+    // The first meta page has the page size.
+    let size = usize::try_from(number(24)? & 0xffff_ffff)
+        .ok()
+        .filter(|size| *size >= 512)?;
+    let is_node = |id: &usize| {
+        number(id * size) == Some(*id as u64)
+            && number(id * size + 8).is_some_and(|flags| matches!(flags & 0xffff, 1 | 2))
+    };
+    let nodes: Vec<usize> = (2..file.len() / size).filter(is_node).collect();
+    Some((
+        BTREE.into(),
+        (pick(&nodes, draw)? * size) as u64 + (draw >> 16) % size as u64,
+    ))
+}
+
+fn byte_of_lsm(fs: &SimFs, draw: u64) -> Option<(PathBuf, u64)> {
+    let children = |dir: &Path| {
+        fs.read_dir(dir)
+            .unwrap_or_default()
+            .into_iter()
+            .map(|name| dir.join(name))
+            .collect::<Vec<_>>()
+    };
+    let mut files: Vec<PathBuf> = children(Path::new(LSM))
+        .iter()
+        .flat_map(|store| children(store))
+        .collect();
+    files.sort();
+    let path = pick(&files, draw)?;
+    let used = fs.read(&path).ok()?.iter().rposition(|byte| *byte != 0)? + 1;
+    Some((path, (draw >> 12) % used as u64))
+}
+
+impl World<'_> {
+    pub(super) fn spoil_page(&mut self, id: u64, draw: u64) {
+        let slot = &mut self.slots[at(id)];
+        if slot.running.is_some()
+            && let Some((path, offset)) =
+                byte_of_btree(&slot.fs, draw).or_else(|| byte_of_lsm(&slot.fs, draw))
+            && slot.fs.spoil(&path, offset).is_ok()
+        {
+            slot.spoiled = true;
+            self.stats.bad_pages += 1;
+        }
+    }
+}
