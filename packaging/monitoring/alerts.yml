@@ -51,6 +51,27 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has verified no recovery point for {{ $value | humanizeDuration }}"
           action: "Check that the archive destination is readable and writable, then run varveutl archive verify."
+      - alert: VarveDiskSlowerThanPeers
+        expr: varve_disk_state > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is much slower than its peers'"
+          action: "Check or replace the disk. The other members must stay up for writes to remain fast."
+      - alert: VarveMemberRepaired
+        # A repair restarts the member, so the counter begins at 1.
+        expr: varve_automatic_actions_total{action=~"repair_.*|rejoin"} > 0 and on (instance) time() - process_start_time_seconds < 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has recovered from corrupt or lost data"
+          action: "Check the disk. The damaged files are in member/corrupt in the data directory."
+      - alert: VarveHashMismatch
+        expr: varve_hash_mismatch > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "A peer of {{ $labels.instance }} has different data"
+          action: "Run varvectl doctor, and replace the member that it names."
       - alert: VarveClientsWait
         expr: varve_client_waiting_calls > 0
         for: 5m
