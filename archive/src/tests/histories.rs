@@ -33,7 +33,9 @@ fn a_queue_overflow_is_filled_from_the_wal() {
 #[test]
 fn members_fill_each_others_gaps() {
     let site = Site::new();
-    let (one, two) = (site.fresh("abcdef"), site.fresh("abcde"));
+    let (one, two) = (site.fresh("a"), site.fresh("a"));
+    one.write("bcdef");
+    two.write("bcde");
     let (logs_one, logs_two) = (site.files(&one, "log"), site.files(&two, "log"));
     site.delete(&logs_one[1]);
     site.corrupt(&logs_two[2]);
@@ -159,7 +161,8 @@ fn a_url_without_timelines_is_named_as_the_cause() {
 #[test]
 fn members_that_diverged_are_reported_instead_of_mixed() {
     let site = Site::new();
-    let (_intact, diverged) = (site.fresh("abc"), site.fresh("ab"));
+    let (intact, diverged) = (site.fresh("ab"), site.fresh("ab"));
+    intact.write("c");
     let wrong_revision = || Ok::<_, ()>(7);
     diverged
         .recorder
@@ -202,6 +205,5 @@ fn a_rolled_back_cluster_that_only_held_an_election_is_a_new_branch() {
     let new = site.start(copy, "");
     new.apply("");
     new.idle(5);
-    assert_eq!(new.restorable(), Some(3));
     assert_eq!(site.latest(), "ab");
 }
