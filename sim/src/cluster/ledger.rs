@@ -9,7 +9,7 @@ use varve_backend::{Direction, KeyRange};
 use varve_mvcc::{RangeOptions, RowKey, Store, schema};
 use varve_proto::mvccpb::KeyValue;
 use varve_proto::prost::Message as _;
-use varve_proto::raftpb::Entry;
+use varve_proto::raftpb::{Entry, EntryType};
 
 use super::permissions::Permissions;
 use super::v2::Trees;
@@ -121,7 +121,9 @@ impl Ledger {
             );
             return Err(Violation::new(Property::StateMachineSafety, what));
         }
-        if let Some(request) = entry.data.clone().filter(|data| !data.is_empty())
+        // Conf changes may be proposed twice, because the second one is rejected.
+        if entry.r#type() == EntryType::EntryNormal
+            && let Some(request) = entry.data.clone().filter(|data| !data.is_empty())
             && let Some(first) = self
                 .requests
                 .insert(request, index)
