@@ -101,7 +101,7 @@ const REPLACE_DATABASE: &str = "this member's database is corrupt, and a restart
  the archive becomes available. Keep the data directory for analysis. If the other members are healthy, they have all the \
  data: remove this member (etcdctl member remove), add it again (etcdctl member add) and start it with an empty data \
  directory and --initial-cluster-state=existing. Restore a single-member cluster from a backup (etcdutl snapshot restore), \
- or recover the readable keys with: varveutl salvage";
+ or recover the readable keys with varveutl salvage. To start with the corrupt database anyway, set --auto-repair=false";
 
 const REPLACE_LOG: &str = "this member's WAL is corrupt or incomplete, so it must not vote under its current ID. Keep the data \
  directory. If the other members are healthy, they have all the data: restart this member with --auto-rejoin, or remove it \

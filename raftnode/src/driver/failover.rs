@@ -24,7 +24,12 @@ pub(super) struct Failover {
 impl Driver {
     pub(super) fn peer_down(&mut self, id: u64) {
         let status = self.raw.basic_status();
-        if !self.limits.pre_vote || status.lead != id || id == self.id {
+        // A leader without the extensions renews leases on the assumption that no successor is elected early.
+        if !self.limits.pre_vote
+            || status.lead != id
+            || id == self.id
+            || !self.raw.leader_has_extensions()
+        {
             return;
         }
         tracing::warn!(

@@ -37,6 +37,10 @@ impl Core {
             // One that is unknown may be granted by an entry that is not applied yet.
             if !self.config().is_on(Gate::FastLeaseKeepAlive) || !lessor.lookup(id) {
                 self.wait_applied_to_commit().await?;
+                // The confirmation may have expired during the wait.
+                if !self.ensure_leadership().await {
+                    return Err(Status::unknown(NOT_PRIMARY));
+                }
             }
             match lessor.renew(id) {
                 Err(StoreError::NotPrimary) => {}

@@ -182,6 +182,11 @@ impl Core {
         if self.links().is_connected(old) {
             return Err(format!("member {old:x} is still running at these URLs"));
         }
+        if !is_replacement(old) && cluster.member(old).is_some_and(|member| member.is_learner) {
+            return Err(format!(
+                "member {old:x} is a learner, and its replacement would become a voter; remove it and add it again"
+            ));
+        }
         let other_repair = cluster
             .members()
             .find(|member| member.is_learner && member.id != old && is_replacement(member.id));

@@ -99,7 +99,10 @@ impl<'a> Repair<'a> {
 
     /// Records a failure of the running member. Returns whether the next start will try to repair it.
     pub(crate) fn schedule(&self, error: &StartError, peers: &[Member]) -> bool {
-        let Some(damage) = Damage::of(error).filter(|damage| self.is_enabled(*damage)) else {
+        // A WAL that has lost entries opens normally, so the loss is recorded even if it cannot be repaired.
+        let Some(damage) =
+            Damage::of(error).filter(|damage| *damage == Damage::Log || self.is_enabled(*damage))
+        else {
             return false;
         };
         let peer_urls = peers
@@ -115,15 +118,20 @@ impl<'a> Repair<'a> {
         self.save(&journal)
             .inspect_err(|error| tracing::error!(%error, "failed to schedule a repair"))
             .is_ok()
+            && self.is_enabled(damage)
     }
 
     /// Carries out a repair that was scheduled or interrupted.
     pub(crate) fn resume(&self, network: &Network<'_, '_>) -> Result<(), StartError> {
         let Journal { pending, cause, .. } = self.journal();
-        match pending.filter(|damage| self.is_enabled(*damage)) {
-            Some(Damage::Database) => self.run(StartError::Damaged(cause), network),
-            Some(Damage::Log) => self.run(StartError::LogLost(cause), network),
-            None => Ok(()),
+        match pending {
+            Some(Damage::Database) if self.config.auto_repair => {
+                self.run(StartError::Damaged(cause), network)
+            }
+            Some(Damage::Log) if !self.config.force_new_cluster => {
+                self.run(StartError::LogLost(cause), network)
+            }
+            _ => Ok(()),
         }
     }
 
@@ -172,24 +180,17 @@ impl<'a> Repair<'a> {
             return Err(error.into());
         }
         let scan = LogScan::read(&self.fs, &self.dir);
-        let was_pending = journal.pending.replace(damage).is_some();
+        journal.pending = Some(damage);
         journal.cause = cause.to_string();
         journal.uses_lsm = database.kind == EngineKind::Lsm;
         journal.peer_urls.extend(scan.peer_urls.iter().cloned());
-        let result = match damage {
-            Damage::Database => self.rebuild_database(&database, &scan, &mut journal, network),
-            Damage::Log => self.abandon_log(&scan, &mut journal, network),
-        };
-        // Without a source, the old database is better than none: it still serves what it can read.
-        let keeps_database = damage == Damage::Database
-            && was_pending
-            && self.fs.exists(&database.path()).unwrap_or(false);
-        if result.is_ok() || keeps_database {
-            journal.pending = None;
-            journal.attempts += u32::from(result.is_ok());
-            self.save(&journal)?;
+        match damage {
+            Damage::Database => self.rebuild_database(&database, &scan, &mut journal, network)?,
+            Damage::Log => self.abandon_log(&scan, &mut journal, network)?,
         }
-        result
+        journal.pending = None;
+        journal.attempts += 1;
+        self.save(&journal)
     }
 
     fn has_intact_log(&self) -> bool {

@@ -148,7 +148,7 @@ fn a_port_in_use_is_named_and_nothing_is_left_of_the_attempt() {
 #[test]
 fn a_database_that_is_none_is_refused() {
     let dir = scratch();
-    let member = Member::new(dir.path()).in_etcds_file();
+    let member = crate::damage::without_repair(dir.path());
     member.start().stop();
     let db = member.data_dir.join("member/snap/db");
     std::fs::write(&db, "not a database, but somebody's text\n".repeat(2000)).unwrap();

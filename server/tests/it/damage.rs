@@ -31,7 +31,7 @@ fn value(n: i64) -> String {
 }
 
 /// `cluster::repair` covers what follows by default.
-fn without_repair(dir: &Path) -> Member {
+pub(crate) fn without_repair(dir: &Path) -> Member {
     let mut member = Member::new(dir).in_etcds_file();
     member
         .flags

@@ -4,12 +4,13 @@ use std::path::Path;
 use anyhow::{Context as _, Result, bail};
 use sha2::{Digest as _, Sha256};
 use varve_backend::{Engine as _, Export};
-use varve_backend_btree::{BtreeEngine, BtreeOptions};
+use varve_backend_btree::{BtreeEngine, BtreeOptions, ChecksumOptions};
 use varve_vfs::{DynFs, File, OpenOptions};
 
 use crate::console::Progress;
 use crate::dump_db::DbFile;
 use crate::dump_wal::hex;
+use crate::look_fs::LookFs;
 
 /// A saved snapshot ends in a digest; the database before it has a length that is a multiple of this.
 const SECTOR_BYTES: u64 = 512;
@@ -99,7 +100,22 @@ fn check(fs: &DynFs, from: &Path, copied: &Path) -> Result<()> {
         ..BtreeOptions::default()
     };
     let damaged = || format!("{} is corrupt", from.display());
-    let engine = BtreeEngine::open(fs.clone(), copied, options).with_context(damaged)?;
+    // A member's own database has checksums next to it, which the copy lacks.
+    let has_checksums = fs
+        .exists(&from.with_added_extension("sums"))
+        .unwrap_or(false);
+    let path = if has_checksums { from } else { copied };
+    let engine = BtreeEngine::open_with_checksums(
+        if has_checksums {
+            LookFs::shared()
+        } else {
+            fs.clone()
+        },
+        path,
+        options,
+        ChecksumOptions::default(),
+    )
+    .with_context(damaged)?;
     match engine.check().errors.into_iter().next() {
         Some(error) => Err(error).with_context(damaged),
         None => Ok(()),

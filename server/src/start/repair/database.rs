@@ -62,7 +62,7 @@ impl Repair<'_> {
         let mut local_failure = None;
         let (image, action) = loop {
             let (peer_failure, may_retry) =
-                match network.block_on(false, self.fetch(&boot, journal, &network.client)) {
+                match network.block_on(false, self.fetch(&boot, scan, journal, &network.client)) {
                     Ok(image) => break (image, Action::RepairFromPeer),
                     Err(failure) => failure,
                 };
@@ -121,12 +121,13 @@ impl Repair<'_> {
     async fn fetch(
         &self,
         boot: &Bootstrapped,
+        scan: &LogScan,
         journal: &Journal,
         client: &PeerClient,
     ) -> Result<Image, (String, bool)> {
         let (mut failures, mut may_retry) = (Vec::new(), false);
         for url in self.peer_urls(journal) {
-            match self.download(&url, boot, client).await {
+            match self.download(&url, boot, scan, client).await {
                 Ok(image) => return Ok(image),
                 Err(error) => match error.downcast_ref() {
                     Some(PeerError::Status {
@@ -154,6 +155,7 @@ impl Repair<'_> {
         &self,
         url: &str,
         boot: &Bootstrapped,
+        scan: &LogScan,
         client: &PeerClient,
     ) -> Result<Image, Failure> {
         // A frozen peer would otherwise hold up the repair for the whole download timeout.
@@ -193,6 +195,16 @@ impl Repair<'_> {
         let snapshot = Snapshot::decode(head.split_to(snapshot_bytes))?;
         if snapshot.metadata.index < boot.snapshot_index.max(1) {
             return Err(format!("{url} is behind this member's WAL").into());
+        }
+        // After --force-new-cluster, former members have the same cluster ID but another history.
+        let members = &snapshot.metadata.conf_state;
+        if let Some(id) = members
+            .voters
+            .iter()
+            .chain(&members.learners)
+            .find(|id| scan.was_removed(**id, boot.commit_index()))
+        {
+            return Err(format!("{url} still lists the removed member {id:x}").into());
         }
         let mut file = Snapshotter::new(self.fs.clone(), &self.dir.snap)
             .receive_db(snapshot.metadata.index)?;

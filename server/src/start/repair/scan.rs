@@ -3,7 +3,7 @@ use std::collections::BTreeSet;
 
 use varve_proto::etcdserverpb::Metadata;
 use varve_proto::prost::Message as _;
-use varve_proto::raftpb::{ConfChange, Entry, EntryType};
+use varve_proto::raftpb::{ConfChange, ConfChangeType, Entry, EntryType};
 use varve_proto::walpb;
 use varve_raftnode::membership::{Cluster, Member};
 use varve_snap::{SnapName, Snapshotter};
@@ -20,6 +20,8 @@ pub(super) struct LogScan {
     pub(super) is_restored: bool,
     /// The peer URLs of current and former members.
     pub(super) peer_urls: BTreeSet<String>,
+    /// The membership in the newest readable snapshot.
+    cluster: Option<Cluster>,
 }
 
 impl LogScan {
@@ -47,7 +49,22 @@ impl LogScan {
                 .flat_map(Cluster::members)
                 .flat_map(|member| member.peer_urls.clone()),
         );
+        scan.cluster = newest;
         scan
+    }
+
+    pub(super) fn was_removed(&self, id: u64, commit: u64) -> bool {
+        let mut changes = self
+            .entries
+            .iter()
+            .filter(|entry| entry.index <= commit)
+            .filter_map(conf_change);
+        self.cluster
+            .as_ref()
+            .is_some_and(|cluster| cluster.is_removed(id))
+            || changes.any(|change| {
+                change.node_id == id && change.r#type() == ConfChangeType::ConfChangeRemoveNode
+            })
     }
 
     fn add(&mut self, record: Record) -> Option<()> {
@@ -92,10 +109,14 @@ impl LogScan {
     }
 }
 
-fn added_member(entry: &Entry) -> Option<Member> {
+fn conf_change(entry: &Entry) -> Option<ConfChange> {
     let data = entry
         .data
         .clone()
-        .filter(|_| entry.r#type == EntryType::EntryConfChange as i32)?;
-    serde_json::from_slice(&ConfChange::decode(data).ok()?.context?).ok()
+        .filter(|_| entry.r#type() == EntryType::EntryConfChange)?;
+    ConfChange::decode(data).ok()
+}
+
+fn added_member(entry: &Entry) -> Option<Member> {
+    serde_json::from_slice(&conf_change(entry)?.context?).ok()
 }

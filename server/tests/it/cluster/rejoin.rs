@@ -122,3 +122,39 @@ fn peer_routes_require_the_cluster_id() {
         assert!(response.starts_with("HTTP/1.1 412"), "{route}: {response}");
     }
 }
+
+#[test]
+fn a_member_that_has_noticed_lost_entries_does_not_start_under_its_id_again() {
+    let mut group = cluster(3, &[]);
+    let seat = (group.leader() + 1) % 3;
+    let (id, copy) = (group.id(seat, seat), group.dir.path().join("copy"));
+    group.seats[seat].stop();
+    let mut cp = std::process::Command::new("cp");
+    assert!(
+        cp.arg("-r")
+            .arg(&group.seats[seat].data_dir)
+            .arg(&copy)
+            .status()
+            .unwrap()
+            .success()
+    );
+    group.restart(seat);
+    group.ctl(&[seat], &["put", "acknowledged", "x"]);
+    group.seats[seat].stop();
+    std::fs::remove_dir_all(&group.seats[seat].data_dir).unwrap();
+    std::fs::rename(copy, &group.seats[seat].data_dir).unwrap();
+    for _ in 0..2 {
+        std::fs::write(group.seats[seat].log(), "").unwrap();
+        group.start(seat, &ALL, "new");
+        assert!(!group.seats[seat].wait_end().success());
+    }
+    let output = group.seats[seat].output();
+    assert!(
+        output.contains("must not vote") && !output.contains("became follower"),
+        "{output}"
+    );
+
+    group.seats[seat].flags = vec!["--auto-rejoin".into()];
+    group.start(seat, &ALL, "new");
+    assert_rejoins(&mut group, seat, &id);
+}

@@ -161,12 +161,21 @@ fn a_restored_member_rebuilds_only_from_its_archive() {
         &url,
     ];
     assert!(utl(&restore, &group.seats[0].data_dir));
+    std::fs::create_dir(&archive).unwrap();
     let archiving = vec![
         format!("--archive=file://{}", archive.display()),
         "--archive-lag=100ms".into(),
     ];
     group.seats[0].flags.clone_from(&archiving);
     group.restart(0);
+    wait_for("a recovery point", || {
+        let metrics = group.seats[0].metrics()?;
+        metrics
+            .lines()
+            .find_map(|line| line.strip_prefix("varve_archive_restorable_revision "))
+            .filter(|revision| *revision != "0")
+            .map(drop)
+    });
     group.ctl(&[0], &["put", "later", "x"]);
     let hash = group.equal_hashes();
     stop_and_corrupt(&mut group, 0);
@@ -185,4 +194,43 @@ fn a_restored_member_rebuilds_only_from_its_archive() {
     assert_serves_the_value(&group, 0);
     assert_eq!(group.seats[0].actions("repair_from_archive"), 1);
     assert_eq!(group.equal_hashes(), hash);
+}
+
+#[test]
+fn a_member_from_before_a_forced_new_cluster_is_not_a_source() {
+    let mut group = cluster(3, &["--backend=btree"]);
+    group.seats[0].stop();
+    for _ in 0..10 {
+        group.ctl_at_last(&[1], &["put", "history", "old"]);
+    }
+    group.seats[0].flags = vec!["--force-new-cluster".into()];
+    group.restart(0);
+    group.ctl(&[0], &["put", "history", "new"]);
+    stop_and_corrupt(&mut group, 0);
+    group.seats[0].flags.clear();
+    group.restart(0);
+    assert_serves_the_value(&group, 0);
+    assert_eq!(group.seats[0].actions("repair_from_wal"), 1);
+    assert_eq!(
+        group.ctl(&[0], &["get", "history", "--print-value-only"]),
+        "new\n"
+    );
+}
+
+#[test]
+fn a_restore_from_a_members_database_verifies_its_checksums() {
+    let mut group = cluster(1, &["--backend=btree"]);
+    group.seats[0].stop();
+    let database = group.seats[0].data_dir.join("member/snap/db");
+    let restore = [
+        "snapshot",
+        "restore",
+        database.to_str().unwrap(),
+        "--skip-hash-check",
+        "--bump-revision=1000000000",
+        "--mark-compacted",
+    ];
+    assert!(utl(&restore, &group.dir.path().join("intact")));
+    assert!(flip(&database) > 0);
+    assert!(!utl(&restore, &group.dir.path().join("corrupt")));
 }
