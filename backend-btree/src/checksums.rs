@@ -5,11 +5,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
-use varve_backend::Result;
-
 use crate::freelist::Run;
-use crate::page::Pages;
-use crate::walk::{PageSet, claim, each_run};
 
 pub(crate) mod file;
 
@@ -35,18 +31,6 @@ impl std::fmt::Debug for Table {
 impl Table {
     pub(crate) fn new(pages: u64) -> Self {
         Self((0..pages).map(|_| AtomicU32::new(0)).collect())
-    }
-
-    /// Computes the checksums of a tree that has none.
-    pub(crate) fn compute(pages: &Pages, root: u64) -> Result<Self> {
-        let table = Self::new(pages.high_water);
-        let mut seen = PageSet::new(pages.high_water);
-        each_run(pages, root, &mut |run| {
-            claim(pages, &mut seen, run)?;
-            table.set((run, checksum(pages.node(run.start)?.page())));
-            Ok(())
-        })?;
-        Ok(table)
     }
 
     /// This table, or a larger copy if it has no room for `pages`.

@@ -6,10 +6,11 @@ use varve_backend::{Bucket, Error, Result, ScrubPosition};
 use varve_vfs::{DynFs, File, read_uncached};
 
 use super::{BtreeEngine, sidecar};
-use crate::checksums::Table;
 use crate::checksums::file::ChecksumFile;
+use crate::checksums::{Table, checksum};
 use crate::options::BtreeOptions;
 use crate::page::{Pages, corrupt};
+use crate::walk::{PageSet, claim, each_run};
 
 /// The options of [`BtreeEngine::open_with_checksums`].
 #[derive(Clone, Copy, Debug, Default)]
@@ -107,8 +108,20 @@ pub(super) fn attach_checksums(
         .map_err(|error| Error::io("read", &*pages.path, error))?;
     let mut checksums = ChecksumFile::new(fs.clone(), sidecar::beside(&pages.path, ".sums"));
     pages.checksums = match checksums.load(u64::from_le_bytes(token), meta.high_water, read_only) {
-        None if !read_only => Some(Table::compute(pages, meta.root)?),
+        None if !read_only => Some(compute_checksums(pages, meta.root)?),
         loaded => loaded,
     };
     Ok(checksums)
+}
+
+/// Computes the checksums of a tree that has none.
+fn compute_checksums(pages: &Pages, root: u64) -> Result<Table> {
+    let table = Table::new(pages.high_water);
+    let mut seen = PageSet::new(pages.high_water);
+    each_run(pages, root, &mut |run| {
+        claim(pages, &mut seen, run)?;
+        table.set((run, checksum(pages.node(run.start)?.page())));
+        Ok(())
+    })?;
+    Ok(table)
 }

@@ -122,7 +122,7 @@ fn slot(rng: &mut Rng, settings: &Settings) -> u64 {
     }
 }
 
-pub(super) fn who(rng: &mut Rng, settings: &Settings, leader: u64) -> Who {
+fn who(rng: &mut Rng, settings: &Settings, leader: u64) -> Who {
     let id = slot(rng, settings);
     if rng.chance(leader) {
         Who::Leader(id)

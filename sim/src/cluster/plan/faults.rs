@@ -1,7 +1,6 @@
 //! Combinations of faults that independent draws would rarely produce.
 use varve_vfs::CrashRule;
 
-use super::draw::who;
 use super::{Action, Plan, Timed, Who};
 use crate::cluster::TICK;
 use crate::cluster::settings::Settings;
@@ -54,7 +53,10 @@ pub(super) fn draw(seed: u64, settings: &Settings, end: u64, actions: &mut Vec<T
         );
     }
     for _ in 0..rng.pick(&[0, 0, 1, 3]) {
-        let (time, at) = (rng.between(10 * TICK, end), who(rng, settings, 0));
+        let (time, at) = (
+            rng.between(10 * TICK, end),
+            Who::Slot(rng.between(1, settings.members)),
+        );
         match rng.below(4) {
             0 => push(time, Action::FalseAlarm { at }),
             1 => push(
