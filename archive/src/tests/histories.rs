@@ -203,7 +203,12 @@ fn a_rolled_back_cluster_that_only_held_an_election_is_a_new_branch() {
     old.apply("");
     old.write("cd");
     let new = site.start(copy, "");
+    // The WAL replay identifies the position, so the member needs no new request.
+    new.recorder
+        .apply(&[entry(1, "a"), entry(2, "b")], false, || Ok::<_, ()>(2))
+        .unwrap();
     new.apply("");
     new.idle(5);
+    assert_eq!(new.restorable(), Some(3));
     assert_eq!(site.latest(), "ab");
 }
