@@ -60,7 +60,7 @@ groups:
           action: "Check or replace the disk. The other members must stay up for writes to remain fast."
       - alert: VarveMemberRepaired
         # A repair restarts the member, so the counter begins at 1.
-        expr: varve_automatic_actions_total{action=~"repair_.*|rejoin"} > 0 and on (instance) time() - process_start_time_seconds < 3600
+        expr: varve_automatic_actions_total{action=~"repair_.*|rejoin"} > 0 unless varve_automatic_actions_total offset 1h > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has recovered from corrupt or lost data"

@@ -4,7 +4,7 @@ use varve_raft::SnapshotStatus;
 
 use super::{Driver, Work};
 
-/// Applied entries that the only voter keeps in memory, in bytes: there is nobody to catch up.
+/// Bytes of applied entries that a single voter keeps in memory. It has no followers that could need them.
 const SOLE_VOTER_LOG_BYTES: usize = 1 << 20;
 
 impl Driver {
@@ -23,7 +23,7 @@ impl Driver {
         self.observer.snapshot_saved(index);
     }
 
-    /// Gives up the log behind a saved snapshot, but for what lagging members may need; up to where.
+    /// Compacts the log up to a saved snapshot, except for the catch-up entries. Returns the compacted index.
     pub(super) fn release(&self, snapshot_index: u64) -> u64 {
         let keep = self.limits.catch_up_entries;
         self.log.release_to(snapshot_index.saturating_sub(keep))

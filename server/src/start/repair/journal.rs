@@ -52,7 +52,7 @@ impl Repair<'_> {
         self.dir.root.join("member").join(FILE)
     }
 
-    /// A journal that cannot be read counts as empty: the damage that it recorded is then detected again.
+    /// An unreadable journal counts as empty, so the member runs until it detects the damage again.
     pub(super) fn journal(&self) -> Journal {
         let bytes = self.fs.read(&self.journal_path()).unwrap_or_default();
         serde_json::from_slice(&bytes).unwrap_or_default()
