@@ -279,7 +279,8 @@ fn a_broken_page_of_the_database_is_refused_with_file_and_offset() {
     // The two meta pages; all pages but these; the root page of the newest meta page.
     for broken in ["meta", "data"] {
         let dir = scratch();
-        let member = golden_member("basic-3.5.1", dir.path()).unwrap();
+        let mut member = golden_member("basic-3.5.1", dir.path()).unwrap();
+        member.flags.push("--auto-repair=false".to_owned());
         let db = member.data_dir.join("member/snap/db");
         let mut bytes = std::fs::read(&db).unwrap();
         let pages = match broken {
