@@ -127,6 +127,14 @@ impl LogStore {
             first.index,
             next - 1
         );
+        // A trimmed entry cannot be replaced: it would still be read back from the WAL under its old term.
+        for entry in entries.iter().take_while(|entry| entry.index <= log.base) {
+            assert!(
+                entry.index <= log.floor || log.terms.get(entry.index) == Some(entry.term),
+                "entry {} was trimmed before it was committed",
+                entry.index
+            );
+        }
         if first.index < next {
             while log.last() >= first.index {
                 let Some(old) = log.entries.pop_back() else {

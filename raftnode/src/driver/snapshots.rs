@@ -48,6 +48,8 @@ impl Driver {
         } else {
             self.limits.log_bytes
         };
-        self.log.trim(self.published.applied.get(), bytes);
+        // Past the durable index, the store can still hold entries that the applied ones are about to replace.
+        let limit = self.published.applied.get().min(self.durable.get());
+        self.log.trim(limit, bytes);
     }
 }

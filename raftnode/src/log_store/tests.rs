@@ -1,6 +1,7 @@
 //! The log against what was put in.
-use super::*;
 use bytes::Bytes;
+
+use super::*;
 
 fn entry(index: u64, term: u64, len: usize) -> Entry {
     Entry {
@@ -24,6 +25,15 @@ fn appending_replaces_a_conflicting_tail() {
     assert_eq!(log.term(2).unwrap(), 2);
     assert_eq!(log.bytes(), 2 * entry_size(&entry(1, 1, 10)));
     assert!(matches!(log.term(3), Err(StorageError::Unavailable)));
+}
+
+#[test]
+#[should_panic(expected = "entry 2 was trimmed before it was committed")]
+fn a_trimmed_entry_is_never_replaced_silently() {
+    let fs = varve_vfs::SimFs::new().shared();
+    let log = store(&[(1, 1), (2, 1)]).reading_back(fs, "/wal".into());
+    log.trim(2, 0);
+    log.append(&[entry(2, 2, 10)]);
 }
 
 /// A snapshot without data.

@@ -151,7 +151,8 @@ fn seeds_of_whole_members_differ() {
 #[test]
 fn schedules_that_were_violated_once_are_not_again() {
     let seeds = [
-        101_492, 102_779, 104_091, 107_299, 1_139_622, 1_151_838, 1_185_332, 1_187_290,
+        101_492, 102_779, 104_091, 107_299, 1_139_622, 1_151_838, 1_185_332, 1_187_290, 19_483,
+        19_805,
     ];
     for seed in seeds {
         if let Err(violation) = run_seed(seed, Seeded::default()) {
