@@ -30,7 +30,7 @@ enum Level {
     /// Simulate complete servers and their clients.
     Cluster(ClusterArgs),
     /// Simulate archiving and point-in-time recovery.
-    Archive(Sweep),
+    Archive(ArchiveArgs),
 }
 
 /// Raft log storage.
@@ -77,6 +77,38 @@ struct RaftArgs {
     #[cfg(feature = "seeded-bugs")]
     #[arg(long, value_enum)]
     bug: Option<varve_sim::Bug>,
+}
+
+#[derive(Debug, clap::Args)]
+struct ArchiveArgs {
+    #[command(flatten)]
+    sweep: Sweep,
+    /// Seeded bug to enable, numbered from 1.
+    #[cfg(feature = "seeded-bugs")]
+    #[arg(long, value_parser = clap::value_parser!(u8).range(1..=3))]
+    bug: Option<u8>,
+}
+
+impl ArchiveArgs {
+    #[cfg_attr(
+        not(feature = "seeded-bugs"),
+        expect(clippy::unused_self, reason = "there is no bug to enable")
+    )]
+    fn with_bug<T>(&self, work: impl FnOnce() -> T) -> T {
+        #[cfg(feature = "seeded-bugs")]
+        if let Some(number) = self.bug {
+            use archive::SeededBug::{
+                ClusterIdIgnoresPoint, IndexIdentifiesEntry, UnconfirmedHeartbeat,
+            };
+            let all = [
+                ClusterIdIgnoresPoint,
+                UnconfirmedHeartbeat,
+                IndexIdentifiesEntry,
+            ];
+            return all[usize::from(number) - 1].enabled_during(work);
+        }
+        work()
+    }
 }
 
 #[derive(Debug, clap::Args)]
@@ -141,6 +173,9 @@ impl ClusterArgs {
     }
 }
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn parse_seeds(text: &str) -> Result<Range<u64>, String> {
     let number = |text: &str| {
         text.replace('_', "")
@@ -174,9 +209,11 @@ fn main() -> ExitCode {
                 },
             )
         }
-        Level::Archive(sweep) => {
-            sweep.run(archive::run_seed, archive::Stats::add, archive::explain)
-        }
+        Level::Archive(args) => args.sweep.run(
+            |seed| args.with_bug(|| archive::run_seed(seed)),
+            archive::Stats::add,
+            |seed| args.with_bug(|| archive::explain(seed)),
+        ),
         Level::Cluster(args) => {
             let (seeded, sweep) = (args.seeded(), &args.sweep);
             sweep.run(

@@ -60,6 +60,15 @@ impl World<'_> {
                 self.trace
                     .line(now, format_args!("{id} detected its removal"));
             }
+            // As in the first start, but a repair has installed the newer cluster version.
+            Err(error)
+                if error.contains(TOO_OLD)
+                    && id > self.plan.settings.members
+                    && slot.start == 2 =>
+            {
+                slot.release = Some(CompatVersion::V36);
+                self.queue.after(TICK, Event::Start(id));
+            }
             Err(error) => return Err(failure(id, format_args!("failed to start: {error}"))),
         }
         Ok(())
