@@ -4,7 +4,8 @@
 //!
 //! # Invariants
 //! 1. Parsing is a function of its arguments and of the configuration file they name: no process state, no clock.
-//!    The one exception: an invalid `--initial-cluster` is accepted if the member already has a WAL.
+//!    The exceptions: an invalid `--initial-cluster` is accepted if the member already has a WAL, the directory of
+//!    `--audit-log` must exist, and the default of `--max-in-flight-bytes` follows the cgroup's memory limit.
 //! 2. Nothing accepted is ignored. A flag of etcd without an implementation is refused by name,
 //!    unless its value asks for what this version does anyway.
 //! 3. A parsed `Config` can be used as it is: defaults filled in, values checked together.
@@ -13,6 +14,7 @@ mod archive;
 mod argv;
 mod auth;
 mod build;
+mod cgroup;
 mod choices;
 mod discovery;
 mod environment;
@@ -23,6 +25,7 @@ mod flags;
 mod gates;
 mod http_proxy;
 mod known;
+mod limits;
 mod tls;
 mod traces;
 mod url_list;
@@ -140,6 +143,20 @@ pub struct Config {
     pub max_request_bytes: usize,
     /// Memory for requests being read and answers not taken, over all connections of clients.
     pub max_in_flight_bytes: usize,
+    /// Whether expensive requests are queued fairly between clients.
+    pub fair_admission: bool,
+    /// Requests per second by user name. `*` applies to each user that is not listed.
+    pub user_rate_limits: Vec<(String, u32)>,
+    /// Maximum live bytes by key prefix.
+    pub prefix_quotas: Vec<(String, u64)>,
+    /// The audit log file; `None` disables auditing.
+    pub audit_log: Option<PathBuf>,
+    /// Size at which the audit log is rotated.
+    pub audit_log_max_bytes: u64,
+    /// Number of rotated audit log files to keep.
+    pub audit_log_max_files: usize,
+    /// Minimum age of the history that is compacted when the database is nearly full; `None` disables this.
+    pub nospace_auto_compact: Option<Duration>,
     /// Concurrent streams per connection.
     pub max_concurrent_streams: u32,
     /// Least time between two pings of a client.

@@ -11,12 +11,14 @@ use varve_telemetry::logging::{LogLevel, LogOutput, LogRotation};
 use varve_vfs::RealFs;
 
 use super::auth;
+use super::cgroup;
 use super::choices::{AutoCompaction, FreelistKind, MetricsLevel};
 use super::discovery::{self, Discovery};
 use super::error::ConfigError;
 use super::features;
 use super::flags::Flags;
 use super::http_proxy::{self, ProxyMode};
+use super::limits;
 use super::tls;
 use super::traces;
 use super::url_list::UrlList;
@@ -33,10 +35,6 @@ const MIN_RAFT_TIMEOUT: Duration = Duration::from_secs(5);
 const DOWNGRADE_CHECK: Duration = Duration::from_secs(5);
 const MAX_ELECTION_MS: u64 = 50_000;
 const DEFAULT_QUOTA_BYTES: i64 = 2 * 1024 * 1024 * 1024;
-/// Memory for requests being read and answers not taken, where the flag is absent.
-const IN_FLIGHT_BYTES: usize = 512 << 20;
-/// Less would make calls wait that hold next to nothing.
-const MIN_IN_FLIGHT_BYTES: usize = 1 << 20;
 const WARN_REQUEST_BYTES: usize = 10 * 1024 * 1024;
 
 /// Applies defaults and checks. `default_host` is the address of the host's default route.
@@ -47,6 +45,7 @@ pub(crate) fn build(
 ) -> Result<Config, ConfigError> {
     let features = features::read(&flags, warnings)?;
     let tracing = traces::read(&flags)?;
+    let limits = limits::read(&flags.limits)?;
     let mut tls = tls::read(&flags, warnings)?;
     let auth = auth::read(&flags, warnings)?;
     let (enable_v2, v2_follows_release) = v2_api(&flags, warnings)?;
@@ -259,7 +258,17 @@ pub(crate) fn build(
         scrub_rate: flags.scrub_rate.unwrap_or(4 << 20),
         max_txn_ops: flags.max_txn_ops.unwrap_or(128),
         max_request_bytes,
-        max_in_flight_bytes: in_flight(flags.max_in_flight_bytes)?,
+        max_in_flight_bytes: limits::in_flight_bytes(
+            flags.max_in_flight_bytes,
+            cgroup::memory_limit,
+        )?,
+        fair_admission: limits.fair_admission,
+        user_rate_limits: limits.user_rate_limits,
+        prefix_quotas: limits.prefix_quotas,
+        audit_log: limits.audit_log,
+        audit_log_max_bytes: limits.audit_log_max_bytes,
+        audit_log_max_files: limits.audit_log_max_files,
+        nospace_auto_compact: limits.nospace_auto_compact,
         max_concurrent_streams: flags.max_concurrent_streams.unwrap_or(u32::MAX),
         grpc_keepalive_min_time: flags
             .grpc_keepalive_min_time
@@ -430,15 +439,6 @@ fn check_timers(heartbeat_ms: u64, election_ms: u64) -> Result<(), ConfigError> 
         )));
     }
     Ok(())
-}
-
-fn in_flight(given: Option<usize>) -> Result<usize, ConfigError> {
-    match given {
-        Some(bytes) if bytes < MIN_IN_FLIGHT_BYTES => Err(invalid(format!(
-            "--max-in-flight-bytes must be at least {MIN_IN_FLIGHT_BYTES} (set to {bytes})"
-        ))),
-        given => Ok(given.unwrap_or(IN_FLIGHT_BYTES)),
-    }
 }
 
 fn check_logger(logger: Option<&str>, warnings: &mut Vec<Warning>) -> Result<(), ConfigError> {

@@ -15,6 +15,7 @@ use super::discovery::DiscoveryFlags;
 use super::error::ConfigError;
 use super::gates::check_gates;
 use super::http_proxy::HttpProxyFlags;
+use super::limits::LimitFlags;
 use super::url_list::UrlList;
 
 /// Raw values of the command line and the environment.
@@ -170,7 +171,7 @@ pub(crate) struct Flags {
     #[arg(long, value_parser = parse_uint::<usize>, value_name = "BYTES", help_heading = "Member")]
     pub max_request_bytes: Option<usize>,
     /// Memory limit for in-flight requests and unsent responses across all client connections. Above it, requests wait
-    /// (default 536870912)
+    /// (default: a quarter of the cgroup's memory limit, at most 536870912)
     #[arg(long, value_parser = parse_uint::<usize>, value_name = "BYTES", help_heading = "Member")]
     pub max_in_flight_bytes: Option<usize>,
     /// Maximum number of concurrent streams per client connection (default 4294967295)
@@ -460,6 +461,9 @@ pub(crate) struct Flags {
     #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Unsafe")]
     pub unsafe_no_fsync: Option<bool>,
 
+    /// Limits on clients, and the audit log.
+    #[command(flatten)]
+    pub limits: LimitFlags,
     /// How members of a new cluster find each other.
     #[command(flatten)]
     pub discovery: DiscoveryFlags,

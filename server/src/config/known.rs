@@ -133,13 +133,20 @@ pub(crate) const OWN: &[&str] = &[
     "archive-key-file",
     "archive-lag",
     "archive-max-bytes",
+    "audit-log",
+    "audit-log-max-bytes",
+    "audit-log-max-files",
     "auto-rejoin",
     "auto-repair",
     "backend",
     "compat-version",
     "console",
+    "fair-admission",
     "max-in-flight-bytes",
+    "nospace-auto-compact",
+    "prefix-quota",
     "scrub-rate",
+    "user-rate-limit",
 ];
 
 /// Whether etcd removed this setting by 3.7, and therefore ignores it in the environment and in a file.

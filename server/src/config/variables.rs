@@ -64,7 +64,7 @@ pub(super) fn read(
             _ if set.contains(known.name.as_str()) => {
                 Some(format!("--{} is already set", known.name))
             }
-            Ok(_) => collision(flag, value, set.contains("archive")),
+            Ok(_) => collision(flag, value, &set),
             Err(error) if is_own || known::is_removed(flag) => Some(argv::reason(&error)),
             Err(error) => {
                 let reason = argv::reason(&error);
@@ -91,7 +91,7 @@ pub(super) fn read(
 }
 
 /// Explains why a variable cannot be meant for the Varve flag of the same name.
-fn collision(flag: &str, value: &str, has_archive: bool) -> Option<String> {
+fn collision(flag: &str, value: &str, set: &BTreeSet<&str>) -> Option<String> {
     match flag {
         "backend" => super::choices::parse_engine(value)
             .err()
@@ -108,8 +108,14 @@ fn collision(flag: &str, value: &str, has_archive: bool) -> Option<String> {
                     .to_owned(),
             )
         }
-        _ if flag.starts_with("archive-") && !has_archive => {
+        _ if flag.starts_with("archive-") && !set.contains("archive") => {
             Some("--archive is not set".to_owned())
+        }
+        "audit-log" if varve_syntax::parse_bool(value).is_ok() => {
+            Some("it is not a file name, so the audit log is disabled".to_owned())
+        }
+        _ if flag.starts_with("audit-log-") && !set.contains("audit-log") => {
+            Some("--audit-log is not set".to_owned())
         }
         _ => None,
     }

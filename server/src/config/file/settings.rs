@@ -42,6 +42,8 @@ enum Kind {
     Nanoseconds,
     /// A duration of one of Varve's own settings: text such as `7d`, or nanoseconds.
     Duration,
+    /// Text such as `100MiB`, or a number of bytes.
+    Size,
     /// Keys of its own.
     Block,
 }
@@ -56,6 +58,7 @@ const NAMED_AS_FLAGS: &[(Kind, &[&str])] = &[
             "advertise-client-urls",
             "archive",
             "archive-key-file",
+            "audit-log",
             "auth-token",
             "auto-compaction-mode",
             "auto-compaction-retention",
@@ -102,7 +105,16 @@ const NAMED_AS_FLAGS: &[(Kind, &[&str])] = &[
             "wal-dir",
         ],
     ),
-    (Texts, &["cipher-suites", "log-output", "log-outputs"]),
+    (
+        Texts,
+        &[
+            "cipher-suites",
+            "log-output",
+            "log-outputs",
+            "prefix-quota",
+            "user-rate-limit",
+        ],
+    ),
     (
         Bool,
         &[
@@ -123,6 +135,7 @@ const NAMED_AS_FLAGS: &[(Kind, &[&str])] = &[
             "experimental-peer-skip-client-san-verification",
             "experimental-stop-grpc-service-on-defrag",
             "experimental-txn-mode-write-with-shared-buffer",
+            "fair-admission",
             "force-new-cluster",
             "initial-election-tick-advance",
             "memory-mlock",
@@ -135,6 +148,7 @@ const NAMED_AS_FLAGS: &[(Kind, &[&str])] = &[
         Count,
         &[
             "archive-max-bytes",
+            "audit-log-max-files",
             "auth-token-ttl",
             "bcrypt-cost",
             "bootstrap-defrag-threshold-megabytes",
@@ -170,7 +184,11 @@ const NAMED_AS_FLAGS: &[(Kind, &[&str])] = &[
             "quota-backend-bytes",
         ],
     ),
-    (Kind::Duration, &["archive-keep", "archive-lag"]),
+    (
+        Kind::Duration,
+        &["archive-keep", "archive-lag", "nospace-auto-compact"],
+    ),
+    (Kind::Size, &["audit-log-max-bytes"]),
     (
         Nanoseconds,
         &[
@@ -389,6 +407,7 @@ impl Settings {
                 }
                 // Older releases accept a single name here.
                 (Texts, Value::Text(name)) if flag.contains("-allowed-") => name,
+                (Texts, Value::Text(list)) if known::OWN.contains(&flag) => list,
                 (_, value) => match kind.read(&value) {
                     Ok(value) => value,
                     Err(what) if known::is_removed(flag) => {
@@ -430,6 +449,7 @@ impl Kind {
             Number => "an integer",
             Nanoseconds => "an integer number of nanoseconds",
             Self::Duration => "a duration such as 5s",
+            Self::Size => "a size such as 100MiB",
             Block => "a mapping",
         }
     }
@@ -441,9 +461,11 @@ impl Kind {
             _ => i64::try_from(number).is_ok(),
         };
         match (self, value) {
-            (Text | Self::Duration, Value::Text(text)) => Ok(text.clone()),
+            (Text | Self::Duration | Self::Size, Value::Text(text)) => Ok(text.clone()),
             (Bool, Value::Bool(value)) => Ok(value.to_string()),
-            (Count | Number, Value::Integer(number)) if fits(*number) => Ok(number.to_string()),
+            (Count | Number | Self::Size, Value::Integer(number)) if fits(*number) => {
+                Ok(number.to_string())
+            }
             (Nanoseconds | Self::Duration, Value::Integer(number)) if fits(*number) => {
                 Ok(format!("{number}ns"))
             }

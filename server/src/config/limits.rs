@@ -1,0 +1,223 @@
+//! Flags for admission control, per-user and per-prefix limits, the audit log and NOSPACE recovery.
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use varve_syntax::{parse_bool, parse_days, parse_digits, parse_uint};
+
+use super::error::ConfigError;
+
+const DEFAULT_AUDIT_LOG_BYTES: u64 = 100 << 20;
+const DEFAULT_AUDIT_LOG_FILES: usize = 5;
+/// The default of `--max-in-flight-bytes` without a memory limit, and its upper bound with one.
+const DEFAULT_IN_FLIGHT_BYTES: usize = 512 << 20;
+/// A smaller limit would delay even small requests.
+const MIN_IN_FLIGHT_BYTES: usize = 1 << 20;
+/// Client traffic may use one part in this many of the cgroup's memory. The index and the Raft log need the rest.
+const IN_FLIGHT_SHARE: u64 = 4;
+
+const SIZE_UNITS: [(&str, u64); 10] = [
+    ("", 1),
+    ("B", 1),
+    ("KiB", 1 << 10),
+    ("MiB", 1 << 20),
+    ("GiB", 1 << 30),
+    ("TiB", 1 << 40),
+    ("KB", 1_000),
+    ("MB", 1_000_000),
+    ("GB", 1_000_000_000),
+    ("TB", 1_000_000_000_000),
+];
+
+/// The flags, as clap reads them.
+#[derive(clap::Args, Clone, Debug, Default)]
+#[command(next_help_heading = "Limits and auditing")]
+pub(crate) struct LimitFlags {
+    /// Queue expensive requests fairly, by user and then by connection, so that one client cannot starve the others
+    /// (default true)
+    #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub fair_admission: Option<bool>,
+    /// Maximum requests per second that this member accepts from a user, such as ci=100,*=1000. The name * applies to
+    /// each user that is not listed. Can be repeated (default: unlimited)
+    #[arg(long, value_name = "USER=PER_SECOND,...", value_parser = parse_rates)]
+    pub user_rate_limit: Vec<Pairs<u32>>,
+    /// Maximum size of the live keys and values under a key prefix, such as /logs/=100MiB. This member rejects writes
+    /// that would exceed it. Can be repeated (default: unlimited)
+    #[arg(long, value_name = "PREFIX=SIZE,...", value_parser = parse_quotas)]
+    pub prefix_quota: Vec<Pairs<u64>>,
+    /// Write an audit log to this file, as JSON lines without values or secrets. Its directory must exist (default:
+    /// disabled)
+    #[arg(long, value_name = "PATH")]
+    pub audit_log: Option<String>,
+    /// Size at which the audit log is rotated, in bytes or with a unit (default 100MiB)
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    pub audit_log_max_bytes: Option<u64>,
+    /// Number of rotated audit log files to keep (default 5)
+    #[arg(long, value_name = "N", value_parser = parse_file_count)]
+    pub audit_log_max_files: Option<usize>,
+    /// When the database is nearly full, compact history older than this age, such as 10m or 1d, reclaim the space and
+    /// clear this member's NOSPACE alarm (default: disabled)
+    #[arg(long, value_name = "MIN_AGE", value_parser = parse_min_age)]
+    pub nospace_auto_compact: Option<Duration>,
+}
+
+/// The `NAME=LIMIT` items of one flag.
+#[derive(Clone, Debug)]
+pub(crate) struct Pairs<T>(Vec<(String, T)>);
+
+/// The validated values. See the fields of `Config`.
+pub(super) struct Limits {
+    pub fair_admission: bool,
+    pub user_rate_limits: Vec<(String, u32)>,
+    pub prefix_quotas: Vec<(String, u64)>,
+    pub audit_log: Option<PathBuf>,
+    pub audit_log_max_bytes: u64,
+    pub audit_log_max_files: usize,
+    pub nospace_auto_compact: Option<Duration>,
+}
+
+pub(super) fn read(flags: &LimitFlags) -> Result<Limits, ConfigError> {
+    let audit_log = flags.audit_log.as_deref().filter(|path| !path.is_empty());
+    match audit_log {
+        Some(path) => check_audit_path(path)?,
+        None if flags.audit_log_max_bytes.is_some() || flags.audit_log_max_files.is_some() => {
+            return Err(ConfigError::Invalid(
+                "--audit-log-max-bytes and --audit-log-max-files require --audit-log".to_owned(),
+            ));
+        }
+        None => {}
+    }
+    Ok(Limits {
+        fair_admission: flags.fair_admission.unwrap_or(true),
+        user_rate_limits: merge("--user-rate-limit", &flags.user_rate_limit)?,
+        prefix_quotas: merge("--prefix-quota", &flags.prefix_quota)?,
+        audit_log: audit_log.map(PathBuf::from),
+        audit_log_max_bytes: flags.audit_log_max_bytes.unwrap_or(DEFAULT_AUDIT_LOG_BYTES),
+        audit_log_max_files: flags.audit_log_max_files.unwrap_or(DEFAULT_AUDIT_LOG_FILES),
+        nospace_auto_compact: flags.nospace_auto_compact,
+    })
+}
+
+/// Returns `--max-in-flight-bytes`. Its default follows the memory limit of the process.
+pub(super) fn in_flight_bytes(
+    given: Option<usize>,
+    memory_limit: impl FnOnce() -> Option<u64>,
+) -> Result<usize, ConfigError> {
+    match given {
+        Some(bytes) if bytes < MIN_IN_FLIGHT_BYTES => Err(ConfigError::Invalid(format!(
+            "--max-in-flight-bytes must be at least {MIN_IN_FLIGHT_BYTES} (set to {bytes})"
+        ))),
+        Some(bytes) => Ok(bytes),
+        None => Ok(memory_limit()
+            .and_then(|limit| usize::try_from(limit / IN_FLIGHT_SHARE).ok())
+            .unwrap_or(usize::MAX)
+            .clamp(MIN_IN_FLIGHT_BYTES, DEFAULT_IN_FLIGHT_BYTES)),
+    }
+}
+
+fn check_audit_path(text: &str) -> Result<(), ConfigError> {
+    let invalid = |why| ConfigError::Invalid(format!("invalid --audit-log {text:?}: {why}"));
+    let path = Path::new(text);
+    if text.ends_with('/') || path.is_dir() {
+        return Err(invalid("expected a file, found a directory".to_owned()));
+    }
+    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
+    let dir = dir.unwrap_or(Path::new("."));
+    let shown = dir.display();
+    match std::fs::metadata(dir) {
+        Ok(metadata) if metadata.is_dir() => Ok(()),
+        Ok(_) => Err(invalid(format!("{shown} is not a directory"))),
+        Err(error) => Err(invalid(format!(
+            "failed to access the directory {shown}: {error}"
+        ))),
+    }
+}
+
+/// Joins the items of a repeated flag.
+fn merge<T: Clone>(flag: &str, lists: &[Pairs<T>]) -> Result<Vec<(String, T)>, ConfigError> {
+    let all: Vec<_> = lists.iter().flat_map(|list| &list.0).cloned().collect();
+    let mut seen = BTreeSet::new();
+    for (name, _) in &all {
+        if !seen.insert(name.as_str()) {
+            return Err(ConfigError::Invalid(format!(
+                "{flag} lists {name:?} more than once"
+            )));
+        }
+    }
+    Ok(all)
+}
+
+fn parse_pairs<T>(
+    text: &str,
+    form: &str,
+    parse_limit: fn(&str) -> Result<T, String>,
+) -> Result<Pairs<T>, String> {
+    if text.is_empty() {
+        return Ok(Pairs(Vec::new()));
+    }
+    let parse = |item: &str| {
+        // A name may contain '=', and a limit cannot.
+        let (name, limit) = item
+            .rsplit_once('=')
+            .map(|(name, limit)| (name.trim(), limit.trim()))
+            .filter(|(name, _)| !name.is_empty())
+            .ok_or_else(|| format!("expected {form}, found {item:?}"))?;
+        let limit = parse_limit(limit).map_err(|why| format!("{name:?}: {why}"))?;
+        Ok((name.to_owned(), limit))
+    };
+    let items: Result<_, String> = text.split(',').map(parse).collect();
+    items.map(Pairs)
+}
+
+fn parse_rates(text: &str) -> Result<Pairs<u32>, String> {
+    parse_pairs(text, "USER=PER_SECOND", |rate| {
+        parse_digits(rate, 10)
+            .filter(|rate| *rate > 0)
+            .ok_or_else(|| {
+                format!(
+                    "expected 1 to {} requests per second, found {rate:?}",
+                    u32::MAX
+                )
+            })
+    })
+}
+
+fn parse_quotas(text: &str) -> Result<Pairs<u64>, String> {
+    parse_pairs(text, "PREFIX=SIZE", parse_size)
+}
+
+/// Parses a positive size such as `4096`, `100MiB` or `2GB`.
+fn parse_size(text: &str) -> Result<u64, String> {
+    let unit = text.trim_start_matches(|c: char| c.is_ascii_digit());
+    let number = parse_digits::<u64>(&text[..text.len() - unit.len()], 10);
+    let factor = SIZE_UNITS
+        .iter()
+        .find(|(name, _)| name.eq_ignore_ascii_case(unit));
+    match (number, factor) {
+        (Some(0), Some(_)) => Err("the size must be greater than 0".to_owned()),
+        (Some(number), Some((_, factor))) => number
+            .checked_mul(*factor)
+            .ok_or_else(|| format!("the size {text} is too large")),
+        _ => Err(format!(
+            "expected a whole number of bytes, or a size such as 512KiB, 100MiB or 2GB, found {text:?}"
+        )),
+    }
+}
+
+fn parse_file_count(text: &str) -> Result<usize, String> {
+    match parse_uint(text)? {
+        0 => Err("at least 1 rotated file must be kept".to_owned()),
+        count => Ok(count),
+    }
+}
+
+fn parse_min_age(text: &str) -> Result<Duration, String> {
+    Some(parse_days(text)?)
+        .filter(|age| !age.is_zero())
+        .ok_or_else(|| {
+            "the minimum age must be greater than 0; omit the flag to disable it".to_owned()
+        })
+}
+
+#[cfg(test)]
+mod tests;
