@@ -47,7 +47,9 @@ if (live.length) {
 
 // --- figures over time ---------------------------------------------------------------------------
 
-const KEPT = 150;
+// Milliseconds of history in a chart, and the longest interval between samples that is not a gap.
+const WINDOW = 300000;
+const GAP = 15000;
 const short = (n) => n >= 1e6 ? (n / 1e6).toFixed(1) + " M" : n >= 1e4 ? (n / 1e3).toFixed(0) + " k"
   : n >= 100 || n === 0 ? n.toFixed(0) : n.toFixed(1);
 const bytes = (n) => {
@@ -58,39 +60,35 @@ const bytes = (n) => {
 };
 const seconds = (s) => s >= 1 ? `${s.toFixed(1)} s` : s >= 0.001 ? `${(s * 1e3).toFixed(1)} ms` : `${(s * 1e6).toFixed(0)} us`;
 
-// Lines over the last samples, which take all the room once there are some. Gaps stay gaps.
-function draw(svg, lines) {
-  const room = Math.max(20, ...lines.map((points) => points.length));
+// Draws lines that have one value for each interval between `times`. A null value is a gap.
+function draw(svg, times, lines) {
+  const span = Math.max(40000, times.at(-1) - times[0]);
+  const x = (time) => (300 * (1 - (times.at(-1) - time) / span)).toFixed(1);
   const most = Math.max(...lines.flat().filter((y) => y !== null), 0) || 1;
-  const path = (points, name) => {
-    let d = "";
-    let wasGap = true;
-    points.forEach((y, at) => {
-      if (y === null) { wasGap = true; return; }
-      const x = 300 * (at + room - points.length) / (room - 1);
-      d += `${wasGap ? "M" : "L"}${x.toFixed(1)} ${(79 - 76 * y / most).toFixed(1)}`;
-      wasGap = false;
-    });
+  const path = (d, name) => {
     const element = document.createElementNS(SVG, "path");
     element.setAttribute("d", d);
     element.setAttribute("class", name);
     return element;
   };
-  svg.replaceChildren(path(Array(room).fill(0), "base"), ...lines.map((points, at) => path(points, `s${at + 1}`)).reverse());
+  const trace = (points) => points.map((y, at) => {
+    if (y === null) return "";
+    const height = (79 - 76 * y / most).toFixed(1);
+    // Start at the beginning of the interval, so that a single value is visible.
+    const start = (points[at - 1] ?? null) === null ? `M${x(times[at])} ${height}` : "";
+    return `${start}L${x(times[at + 1])} ${height}`;
+  }).join("");
+  svg.replaceChildren(path("M0 79H300", "base"), ...lines.map((points, at) => path(trace(points), `s${at + 1}`)).reverse());
 }
 
 function figures(root) {
-  const place = `varve-pulse-${location.host}`;
   let samples = [];
-  // Pages of the same tab share what was seen, for as long as it is recent.
-  try { samples = JSON.parse(sessionStorage.getItem(place)) ?? []; } catch { /* There is none. */ }
-  if (samples.length && Date.now() - samples.at(-1).at > 60000) samples = [];
 
   const rate = (name) => samples.slice(1).map((now, at) => {
     const before = samples[at];
     const passed = (now.at - before.at) / 1000;
-    // The server began anew, or nobody looked for a while.
-    return now[name] < before[name] || passed > 10 ? null : (now[name] - before[name]) / passed;
+    // The server restarted, or samples are missing.
+    return now[name] < before[name] || passed > GAP / 1000 ? null : (now[name] - before[name]) / passed;
   });
   const mean = (name) => samples.slice(1).map((now, at) => {
     const [a, b] = [samples[at][name], now[name]];
@@ -104,16 +102,15 @@ function figures(root) {
     one(".figure b", figure).textContent = text;
     one(".figure span", figure).textContent = unit;
     all(".key b", figure).forEach((element, at) => { element.textContent = now[at]; });
-    draw(one("svg", figure), lines);
+    draw(one("svg", figure), samples.map((sample) => sample.at), lines);
   };
 
   whileSeen(async () => {
-    const answer = await fetch(root.dataset.pulse);
+    const answer = await fetch(`${root.dataset.pulse}?after=${samples.at(-1)?.at ?? 0}`);
     if (!answer.ok) return;
-    const now = await answer.json();
-    samples.push({ at: Date.now(), ...now });
-    samples = samples.slice(-KEPT - 1);
-    sessionStorage.setItem(place, JSON.stringify(samples));
+    const fresh = await answer.json();
+    const now = fresh.at(-1);
+    samples = [...samples.filter((sample) => sample.at < fresh[0].at), ...fresh].filter((sample) => sample.at >= now.at - WINDOW);
     const calls = ["reads", "writes", "others"].map(rate);
     show("calls", short(calls.reduce((sum, line) => sum + last(line), 0)), "per second", calls, calls.map((line) => short(last(line))));
     const times = ["read_times", "write_times", "sync_times"].map(mean);
@@ -149,10 +146,10 @@ function changes(list) {
   };
   const row = (change) => {
     const item = document.createElement("li");
-    const name = part("name mono", change.key, change.is_deletion ? "span" : "a");
+    const name = part("name mono", change.key, "a");
+    name.href = `key?key=${change.link}`;
     if (!change.is_deletion) {
       item.append(part("note n", change.revision), part("what", "put"), name, part("note", change.size));
-      name.href = `key?key=${change.link}`;
       item.append(part("preview mono", change.preview));
     } else {
       item.className = "gone";

@@ -3,6 +3,7 @@ pub(crate) mod history;
 pub(crate) mod leases;
 pub(crate) mod members;
 pub(crate) mod pulse;
+pub(crate) mod recorder;
 pub(crate) mod rights;
 pub(crate) mod source;
 pub(crate) mod space;

@@ -11,7 +11,8 @@ use varve_client::Client;
 
 use crate::cluster::source::Source;
 use crate::pages::{
-    Shown, broken, key, keys, leases, overview, requests, sign_in, space, watch as watching, write,
+    Shown, broken, key, keys, leases, load, overview, requests, sign_in, space, undo,
+    watch as watching, watchers, write,
 };
 use crate::site::Site;
 use crate::web::answer::{Body, see, whole};
@@ -42,7 +43,7 @@ pub struct Options {
     pub stop: watch::Receiver<bool>,
 }
 
-/// The pages of one cluster. Nothing runs while nobody asks.
+/// The pages of one cluster. Its only background work is [`Console::record`].
 pub struct Console {
     site: Site,
 }
@@ -71,11 +72,28 @@ impl Console {
                 sealer: Sealer::new()?,
                 client: options.client,
                 source: options.source,
+                recorder: Arc::default(),
                 may_write: options.may_write,
                 hosts: options.hosts,
                 stop: options.stop,
             },
         })
+    }
+
+    /// Samples [`Source::metrics`] every five seconds until [`Options::stop`] becomes true or its sender is dropped.
+    ///
+    /// The overview's charts start with the last five minutes of samples. Recording does not use [`Options::client`].
+    /// [`serve`](crate::serve) runs this future itself. If you call [`Console::answer`] directly, spawn it once.
+    pub fn record(&self) -> impl Future<Output = ()> + Send + 'static + use<> {
+        let recorder = Arc::clone(&self.site.recorder);
+        let source = Arc::clone(&self.site.source);
+        let mut stop = self.site.stop.clone();
+        async move {
+            tokio::select! {
+                () = recorder.run(&*source) => {}
+                _ = stop.wait_for(|stop| *stop) => {}
+            }
+        }
     }
 
     /// Whether this path is one of a console.
@@ -149,7 +167,7 @@ impl Console {
         visit.admit().await?;
         match name {
             "" => overview::show(site, visit).await,
-            "pulse" => overview::pulse(site).await,
+            "pulse" => overview::pulse(site, visit).await,
             "keys" => keys::show(site, visit).await,
             "find" => keys::find(visit).await,
             "key" => key::show(site, visit).await,
@@ -157,8 +175,11 @@ impl Console {
             "space" => space::show(site, visit).await,
             "watch" => Ok(watching::show(site, visit)),
             "events" => watching::events(site, visit).await,
+            "watchers" => watchers::show(site, visit).await,
+            "load" => load::show(site, visit).await,
             "leases" => leases::show(site, visit).await,
             "requests" => requests::show(site, visit).await,
+            "undo" => undo::preview(site, visit).await,
             "edit" | "delete" | "revoke" | "disarm" if !site.may_write => Err(read_only()),
             "edit" => write::edit(site, visit).await,
             "delete" => write::ask_delete(site, visit).await,
@@ -189,6 +210,7 @@ impl Console {
             "review" => write::review(site, visit).await,
             "write" => write::write(visit).await,
             "delete" => write::delete(visit).await,
+            "undo" => undo::apply(site, visit).await,
             "revoke" => write::revoke(visit).await,
             "disarm" => write::disarm(visit).await,
             _ => Err(Failure::Missing(

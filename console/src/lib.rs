@@ -1,8 +1,9 @@
-//! A web console for etcd and Varve clusters: member health, a key browser with history, live changes, leases and
-//! space usage.
+//! A web console for etcd and Varve clusters: member health, a key browser with history, live changes, leases, space
+//! usage, load, slow requests, watchers and undo.
 //!
 //! [`Console`] handles HTTP requests, and [`serve`] runs it on a listener. It reads cluster data through the v3 API with
-//! the signed-in user's permissions, and does no background work.
+//! the signed-in user's permissions. A [`Source`] provides the metrics and reports of one member. The only background
+//! work is [`Console::record`], which samples the metrics for the overview's charts.
 //!
 //! [`serve`] has no access control, so any client that can connect uses the console's credentials. If those include a
 //! client certificate, use [`serve_with_token`].
@@ -51,6 +52,7 @@
 //! 2. Templates escape keys and values, and invisible characters are shown as escape sequences (`text::bytes`).
 //! 3. Forms require a per-session CSRF token (`web::seal`) and a same-origin request.
 //! 4. Unknown host names are rejected to prevent DNS rebinding (`web::hosts`).
+//! 5. Reports are requested with the signed-in user's token, so the server enforces RBAC (`pages::report`).
 #![forbid(unsafe_code)]
 
 mod cluster;

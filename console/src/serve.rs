@@ -10,12 +10,13 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::TcpListener;
+use tokio::task::JoinSet;
 
 use crate::console::Console;
 use crate::web::answer::{Body, see, whole};
 use crate::web::token::AccessToken;
 
-/// Serves a console until `listener` fails. Any other path leads to it.
+/// Serves a console until `listener` fails. Any other path leads to it. Also runs [`Console::record`].
 ///
 /// Any client that can connect gets the rights of the console's cluster client. Use
 /// [`serve_with_token`] if that client has a certificate or other credentials.
@@ -37,6 +38,9 @@ async fn accept(
     listener: TcpListener,
     token: Option<AccessToken>,
 ) -> io::Result<Infallible> {
+    // Dropping the set stops the recorder.
+    let mut recorder = JoinSet::new();
+    recorder.spawn(console.record());
     let console = Arc::new(console);
     loop {
         let (stream, _) = listener.accept().await?;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use tokio::sync::watch;
 use varve_client::Client;
 
+use crate::cluster::recorder::Recorder;
 use crate::cluster::source::Source;
 use crate::web::frame::{Frame, Place};
 use crate::web::seal::Sealer;
@@ -13,6 +14,7 @@ use crate::web::visit::Visit;
 pub(crate) struct Site {
     pub(crate) client: Client,
     pub(crate) source: Arc<dyn Source>,
+    pub(crate) recorder: Arc<Recorder>,
     pub(crate) sealer: Sealer,
     /// Whether there are forms that change something.
     pub(crate) may_write: bool,

@@ -4,4 +4,5 @@ pub(crate) mod changes;
 pub(crate) mod diff;
 pub(crate) mod kubernetes;
 pub(crate) mod protobuf;
+pub(crate) mod units;
 pub(crate) mod value;

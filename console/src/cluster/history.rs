@@ -1,8 +1,17 @@
 //! The revisions of a key, from the newest back.
+use std::time::Duration;
+
 use bytes::Bytes;
-use varve_client::proto::etcdserverpb::RangeRequest;
+use varve_client::proto::etcdserverpb::watch_create_request::FilterType;
+use varve_client::proto::etcdserverpb::{RangeRequest, WatchCreateRequest};
 use varve_client::proto::mvccpb::KeyValue;
 use varve_client::{Client, Code, Error};
+
+/// The interval between progress requests.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
+/// Consecutive progress notifications that end a search. Early etcd 3.5 releases send one before they have replayed
+/// history, which they do every 100 ms.
+const PROGRESS_NOTIFICATIONS: usize = 3;
 
 /// What stood under a key at some time.
 #[derive(Clone, Debug, Default)]
@@ -65,4 +74,61 @@ pub(crate) async fn back(
         }
     };
     Ok(History { states, before })
+}
+
+/// The key's last deletion up to `revision` (0 for no limit), unless it was compacted.
+///
+/// This waits for progress notifications, so the caller must apply a timeout.
+pub(crate) async fn last_deletion(
+    client: &Client,
+    key: &Bytes,
+    revision: i64,
+) -> Result<Option<i64>, Error> {
+    let mut start = 1;
+    loop {
+        match replay_deletions(client, key, start, revision).await {
+            // Resume at the compacted revision itself. The next one may not exist yet, and a server sends no progress
+            // notification to a watcher that starts in the future.
+            Err(Error::Compacted { revision: oldest }) if oldest > start => start = oldest,
+            result => return result,
+        }
+    }
+}
+
+async fn replay_deletions(
+    client: &Client,
+    key: &Bytes,
+    start: i64,
+    end: i64,
+) -> Result<Option<i64>, Error> {
+    let request = WatchCreateRequest {
+        key: key.clone(),
+        start_revision: start,
+        filters: vec![FilterType::Noput.into()],
+        ..WatchCreateRequest::default()
+    };
+    let mut watcher = client.watch(request).await?;
+    let end = if end > 0 { end } else { watcher.revision() };
+    let (mut last, mut notifications) = (None, 0);
+    watcher.request_progress();
+    while notifications < PROGRESS_NOTIFICATIONS {
+        let Ok(response) = tokio::time::timeout(PROGRESS_INTERVAL, watcher.next()).await else {
+            watcher.request_progress();
+            continue;
+        };
+        let closed = || Error::WatchCanceled("the watch closed unexpectedly".to_owned());
+        let events = response.ok_or_else(closed)??.events;
+        notifications = if events.is_empty() {
+            notifications + 1
+        } else {
+            0
+        };
+        for deleted in events.into_iter().filter_map(|event| event.kv) {
+            if deleted.mod_revision > end {
+                return Ok(last);
+            }
+            last = Some(deleted.mod_revision);
+        }
+    }
+    Ok(last)
 }

@@ -1,5 +1,4 @@
-//! A few figures of one moment. The page that shows them over time asks again and again and keeps the past itself, so that
-//! nothing is measured while nobody looks.
+//! The metrics that the overview and the requests page show.
 use serde::Serialize;
 use varve_diagnosis::Metrics;
 
@@ -24,13 +23,11 @@ pub(crate) struct Pulse {
     cpu: f64,
 }
 
-/// A histogram.
+/// The totals of a histogram.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Times {
     seconds: f64,
     count: f64,
-    /// Upper bounds in seconds, and how many were no slower. The last, which has no bound, is `count`.
-    buckets: Vec<(f64, f64)>,
 }
 
 const HANDLED: &str = "grpc_server_handled_total";
@@ -44,7 +41,14 @@ const CALLS: [(&str, &str); 2] = [
 ];
 
 impl Pulse {
-    pub(crate) fn of(metrics: &Metrics) -> Self {
+    /// Reads a scrape in the Prometheus text format.
+    pub(crate) fn parse(text: &str) -> Self {
+        // Most lines are comments, histogram buckets or unused status codes, and no chart needs them.
+        let needed = text.lines().filter(|line| {
+            let name = line.split_once('{').map_or(*line, |(name, _)| name);
+            !name.starts_with('#') && !name.ends_with("_bucket") && !line.ends_with(" 0")
+        });
+        let metrics = &Metrics::parse(&needed.collect::<Vec<_>>().join("\n"));
         let sum = |name: &str| metrics.sum(name).unwrap_or(0.0);
         let calls = |methods: &[&str]| -> f64 {
             let of = |method: &&str| metrics.sum_of(HANDLED, &label("grpc_method", method));
@@ -94,26 +98,9 @@ fn times(metrics: &Metrics, name: &str, labels: &[String]) -> Option<Times> {
             .filter_map(|label| metrics.sum_of(&name, label));
         sums.reduce(|a, b| a + b)
     };
-    let mut buckets: Vec<(f64, f64)> = Vec::new();
-    for label in labels {
-        for (bound, count) in metrics.buckets(name, label) {
-            match buckets
-                .iter_mut()
-                .find(|(known, _)| known.total_cmp(&bound).is_eq())
-            {
-                Some((_, sum)) => *sum += count,
-                None => buckets.push((bound, count)),
-            }
-        }
-    }
-    if buckets.is_empty() {
-        return None;
-    }
-    buckets.retain(|(bound, _)| bound.is_finite());
     Some(Times {
-        seconds: sum("sum")?,
-        count: sum("count")?,
-        buckets,
+        count: sum("count").filter(|count| *count > 0.0)?,
+        seconds: sum("sum").unwrap_or(0.0),
     })
 }
 

@@ -12,6 +12,20 @@ pub trait Source: Send + Sync + 'static {
 
     /// The last slow requests, the newest first. `None` from a server that keeps no record of them.
     fn slow_requests(&self) -> Option<Vec<SlowRequest>>;
+
+    /// Fetches one of the member's [reports](varve_diagnosis::reports).
+    ///
+    /// `path` includes the query, such as `/varve/space?prefix=%2Fa`. `token` is the signed-in user's auth token, which
+    /// the server must check. Returns the JSON body, or an HTTP status and a reason. The default returns status 404, for
+    /// a server without reports.
+    fn report<'a>(
+        &'a self,
+        path: &'a str,
+        token: Option<&'a str>,
+    ) -> Told<'a, Result<String, (u16, String)>> {
+        let _ = token;
+        Box::pin(async move { Err((404, format!("{path} is not available"))) })
+    }
 }
 
 /// A request that took longer than it should.

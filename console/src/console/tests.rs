@@ -127,7 +127,7 @@ async fn only_a_form_of_this_session_and_origin_counts() {
         );
     }
     assert_eq!(sign_out("", &own).await, StatusCode::FORBIDDEN);
-    for form in ["write", "delete", "revoke", "disarm", "review"] {
+    for form in ["write", "delete", "revoke", "disarm", "review", "undo"] {
         let path = format!("/console/{form}");
         let answer = ask(&console, "localhost:1", &path, Some("key64=YQ=="), &own).await;
         assert_eq!(answer.status(), StatusCode::FORBIDDEN, "{form}");
@@ -138,7 +138,7 @@ async fn only_a_form_of_this_session_and_origin_counts() {
 async fn a_console_that_only_shows_things_changes_none() {
     let console = console(false);
     let form = format!("seal={}&key64=YQ==&seen=0", seal(&console).await);
-    for path in ["write", "delete", "revoke", "disarm", "review"] {
+    for path in ["write", "delete", "revoke", "disarm", "review", "undo"] {
         let path = format!("/console/{path}");
         let answer = ask(&console, "localhost", &path, Some(&form), &[]).await;
         assert_eq!(answer.status(), StatusCode::FORBIDDEN, "{path}");

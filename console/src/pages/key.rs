@@ -1,25 +1,23 @@
 //! One key: its value in the form that tells most, and how it came to be.
 use askama::Template;
+use bytes::Bytes;
 use http::header::{CONTENT_DISPOSITION, HeaderValue};
 use http::{StatusCode, header};
 use varve_client::proto::mvccpb::KeyValue;
 use varve_diagnosis::units::{number, size};
 
 use super::Shown;
+use super::history::{Timeline, show_deleted};
 use super::keys::{Crumb, Separator, crumbs};
-use crate::cluster::history::{self, Before};
+use crate::cluster::history;
 use crate::site::Site;
 use crate::text::bytes::{Markup, key, parameter, plain};
-use crate::text::diff::{self, Line};
 use crate::text::kubernetes::{self, Object};
 use crate::text::value::{self, Form};
 use crate::web::answer::{page, whole};
 use crate::web::failure::Failure;
 use crate::web::frame::{Frame, Place};
 use crate::web::visit::Visit;
-
-/// States of a key that one page shows.
-const STATES: usize = 10;
 
 #[derive(Template)]
 #[template(path = "key.html")]
@@ -41,9 +39,7 @@ struct KeyPage {
     is_empty: bool,
     is_editable: bool,
     is_cut: bool,
-    changes: Vec<Change>,
-    before: Before,
-    oldest: i64,
+    timeline: Timeline,
 }
 
 /// What is known of a pair beside key and value.
@@ -55,67 +51,23 @@ struct Facts {
     lease: Option<String>,
 }
 
-/// One write to the key.
-struct Change {
-    revision: String,
-    number: i64,
-    size: String,
-    is_first: bool,
-    lines: Vec<Line>,
-}
-
-/// The newest state, or that of the revision that is asked for.
-async fn asked(visit: &Visit) -> Result<(KeyValue, Option<i64>), Failure> {
+/// The requested key, and the requested revision unless it is the latest.
+fn requested(visit: &Visit) -> Result<(Bytes, Option<i64>), Failure> {
     let name = visit.query.bytes("key");
     if name.is_empty() {
         return Err(Failure::Wrong("No key specified.".to_owned()));
     }
-    let revision = visit
-        .query
-        .number("revision")
-        .filter(|revision| *revision > 0);
-    let found = history::at(&visit.client, &name, revision.unwrap_or(0)).await?;
-    let missing = || {
-        let when = if revision.is_some() {
-            " at that revision"
-        } else {
-            ""
-        };
-        Failure::Missing(format!(
-            "Key {} not found{when}. `varvectl history` shows revisions that have not been compacted.",
-            plain(&name)
-        ))
-    };
-    Ok((found.ok_or_else(missing)?, revision))
+    let revision = visit.query.number("revision");
+    Ok((name, revision.filter(|revision| *revision > 0)))
 }
 
 /// Shows the page.
 pub(crate) async fn show(site: &Site, visit: &Visit) -> Shown {
-    let (pair, revision) = asked(visit).await?;
-    let history = history::back(&visit.client, &pair.key, pair.clone(), STATES + 1).await?;
-    // The oldest is only there to be compared with, if more are before it.
-    let shown = match history.before {
-        Before::More => history.states.len() - 1,
-        _ => history.states.len(),
+    let (name, revision) = requested(visit)?;
+    let Some(pair) = history::at(&visit.client, &name, revision.unwrap_or(0)).await? else {
+        return Box::pin(show_deleted(site, visit, &name, revision.unwrap_or(0))).await;
     };
-    let changes = history
-        .states
-        .iter()
-        .take(shown)
-        .enumerate()
-        .map(|(at, pair)| {
-            let older = history.states.get(at + 1);
-            Change {
-                revision: number(pair.mod_revision),
-                number: pair.mod_revision,
-                size: size(pair.value.len() as u64),
-                is_first: pair.mod_revision == pair.create_revision,
-                lines: older
-                    .map(|older| diff::diff(&older.value, &pair.value))
-                    .unwrap_or_default(),
-            }
-        });
-    let changes: Vec<Change> = changes.collect();
+    let timeline = Timeline::load(site, visit, None, Some(pair.clone())).await?;
     let forms = value::forms(&pair.value);
     let asked = visit.query.text("as");
     let form = forms.iter().copied().find(|form| form.word() == asked);
@@ -149,9 +101,7 @@ pub(crate) async fn show(site: &Site, visit: &Visit) -> Shown {
         is_empty: pair.value.is_empty(),
         is_editable: value::is_editable(&pair.value),
         is_cut: shown.is_cut,
-        oldest: changes.last().map_or(0, |change| change.number - 1),
-        changes,
-        before: history.before,
+        timeline,
     };
     Ok(page(StatusCode::OK, &key_page))
 }
@@ -177,7 +127,9 @@ fn parent(key: &[u8]) -> &[u8] {
 
 /// The value as a file, whatever it holds: no browser may take it for a page.
 pub(crate) async fn download(visit: &Visit) -> Shown {
-    let (pair, _) = asked(visit).await?;
+    let (name, revision) = requested(visit)?;
+    let pair = history::at(&visit.client, &name, revision.unwrap_or(0)).await?;
+    let pair = pair.ok_or_else(|| Failure::Missing(format!("Key {} not found.", plain(&name))))?;
     let mut answer = whole(StatusCode::OK, "application/octet-stream", pair.value);
     let name: String = parent_less(&pair.key).chars().take(100).collect();
     let name = format!("attachment; filename=\"{name}\"");

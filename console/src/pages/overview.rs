@@ -8,7 +8,7 @@ use varve_diagnosis::{Examined, Finding, Weight, diagnose};
 
 use super::Shown;
 use crate::cluster::members::{self, Seen};
-use crate::cluster::pulse::Pulse;
+use crate::cluster::recorder::Sample;
 use crate::site::Site;
 use crate::web::answer::{Body, page, whole};
 use crate::web::failure::Failure;
@@ -115,10 +115,14 @@ fn row(member: &Seen, newest: u64) -> Row {
     }
 }
 
-/// The figures of now, for the page's script.
-pub(crate) async fn pulse(site: &Site) -> Result<Response<Body>, Failure> {
-    let metrics = site.source.metrics().await.map_err(Failure::Unavailable)?;
-    let pulse = serde_json::to_string(&Pulse::of(&Metrics::parse(&metrics)));
-    let pulse = pulse.map_err(|error| Failure::Unavailable(error.to_string()))?;
-    Ok(whole(StatusCode::OK, "application/json", pulse))
+/// The chart samples after the Unix time `after`, in milliseconds. The last one is current.
+pub(crate) async fn pulse(site: &Site, visit: &Visit) -> Result<Response<Body>, Failure> {
+    let current = Sample::take(&*site.source).await;
+    let after = visit.query.text("after").parse().unwrap_or(0);
+    let series = site
+        .recorder
+        .series(after, current.map_err(Failure::Unavailable)?);
+    let json = serde_json::to_string(&series);
+    let json = json.map_err(|error| Failure::Unavailable(error.to_string()))?;
+    Ok(whole(StatusCode::OK, "application/json", json))
 }

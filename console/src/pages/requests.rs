@@ -5,12 +5,16 @@ use askama::Template;
 use http::StatusCode;
 use varve_client::proto::etcdserverpb::AuthUserListRequest;
 use varve_diagnosis::Metrics;
+use varve_diagnosis::reports::{SlowEntry, SlowLog};
 use varve_diagnosis::units::{number, size, time};
 
 use super::Shown;
+use super::report::{Absent, Caller, fetch};
 use crate::cluster::pulse::{MethodTimes, by_method};
 use crate::cluster::source::SlowRequest;
 use crate::site::Site;
+use crate::text::bytes::{Markup, key};
+use crate::text::units::{count, micros, timestamp};
 use crate::web::answer::page;
 use crate::web::failure::Failure;
 use crate::web::frame::{Frame, Place};
@@ -23,10 +27,28 @@ struct Requests {
     rows: Vec<Row>,
     /// Whether the server measures how long each method takes.
     is_timed: bool,
-    /// `None`: this server keeps no record.
-    slow: Option<Vec<Slow>>,
-    /// Whether this user may see who asked.
-    may_see: bool,
+    slow: SlowList,
+}
+
+/// The slow requests, in as much detail as the server and the user's role allow.
+enum SlowList {
+    /// The threshold and the entries of `/varve/slow`.
+    Detailed(String, Vec<(Caller, Detail)>),
+    /// From `Source::slow_requests`.
+    Basic(Vec<Slow>),
+    /// The reason why there is no list.
+    Unavailable(String),
+}
+
+struct Detail {
+    time: String,
+    method: Markup,
+    request: Markup,
+    error: Option<Markup>,
+    sizes: String,
+    keys: String,
+    /// The total duration and its four phases, with their labels.
+    durations: [(&'static str, String); 5],
 }
 
 struct Row {
@@ -50,21 +72,68 @@ struct Slow {
 pub(crate) async fn show(site: &Site, visit: &Visit) -> Shown {
     let metrics = site.source.metrics().await.map_err(Failure::Unavailable)?;
     let methods = by_method(&Metrics::parse(&metrics));
-    // Who asked for what concerns those alone who may see all users.
-    let may_see = match &visit.session {
-        Some(_) => visit.client.user_list(AuthUserListRequest {}).await.is_ok(),
-        None => true,
-    };
-    let now = SystemTime::now();
-    let slow = site.source.slow_requests().filter(|_| may_see);
+    let slow = slow_list(site, visit).await?;
     let requests = Requests {
         frame: site.frame(visit, Place::Requests, "Requests"),
         is_timed: methods.iter().any(|method| method.mean.is_some()),
         rows: methods.iter().map(row).collect(),
-        slow: slow.map(|slow| slow.into_iter().map(|one| told(one, now)).collect()),
-        may_see,
+        slow,
     };
     Ok(page(StatusCode::OK, &requests))
+}
+
+async fn slow_list(site: &Site, visit: &Visit) -> Result<SlowList, Failure> {
+    let denied =
+        || SlowList::Unavailable("Viewing slow requests requires the root role.".to_owned());
+    match fetch::<SlowLog>(site, visit, "/varve/slow").await? {
+        Ok(log) => {
+            let entries = log.requests.iter().map(detail).collect();
+            return Ok(SlowList::Detailed(micros(log.threshold_micros), entries));
+        }
+        Err(Absent::Denied) => return Ok(denied()),
+        Err(Absent::Failed(text)) => return Ok(SlowList::Unavailable(text)),
+        Err(Absent::Unsupported) => {}
+    }
+    let Some(slow) = site.source.slow_requests() else {
+        let text = "Slow requests are not available here. See the server log.";
+        return Ok(SlowList::Unavailable(text.to_owned()));
+    };
+    // The source does not check permissions. Listing users requires the root role too.
+    if visit
+        .client
+        .user_list(AuthUserListRequest {})
+        .await
+        .is_err()
+    {
+        return Ok(denied());
+    }
+    let now = SystemTime::now();
+    Ok(SlowList::Basic(
+        slow.into_iter().map(|one| told(one, now)).collect(),
+    ))
+}
+
+fn detail(entry: &SlowEntry) -> (Caller, Detail) {
+    let detail = Detail {
+        time: timestamp(entry.time_ms),
+        method: key(entry.method.as_bytes()),
+        request: key(entry.request.as_bytes()),
+        error: entry.error.as_ref().map(|error| key(error.as_bytes())),
+        sizes: format!(
+            "{} / {}",
+            size(entry.request_bytes),
+            size(entry.response_bytes)
+        ),
+        keys: count(entry.response_count),
+        durations: [
+            ("Total", micros(entry.total_micros)),
+            ("Queue", micros(entry.queue_micros)),
+            ("Raft", micros(entry.raft_micros)),
+            ("Fsync", micros(entry.fsync_micros)),
+            ("Apply", micros(entry.apply_micros)),
+        ],
+    };
+    (Caller::new(&entry.user, &entry.address), detail)
 }
 
 fn row(method: &MethodTimes) -> Row {

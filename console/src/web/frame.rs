@@ -7,20 +7,26 @@ pub(crate) enum Place {
     Keys,
     Space,
     Watch,
+    Watchers,
     Leases,
+    Load,
     Requests,
+    Undo,
     /// A page that the menu does not lead to.
     Elsewhere,
 }
 
 impl Place {
-    const MENU: [(Self, &'static str, &'static str); 6] = [
+    const MENU: [(Self, &'static str, &'static str); 9] = [
         (Self::Overview, "./", "Overview"),
         (Self::Keys, "keys", "Keys"),
         (Self::Space, "space", "Space"),
         (Self::Watch, "watch", "Watch"),
+        (Self::Watchers, "watchers", "Watchers"),
         (Self::Leases, "leases", "Leases"),
+        (Self::Load, "load", "Load"),
         (Self::Requests, "requests", "Requests"),
+        (Self::Undo, "undo", "Undo"),
     ];
 }
 

@@ -5,7 +5,9 @@ use varve_client::proto::etcdserverpb::{
     AuthEnableRequest, AuthRoleAddRequest, AuthRoleGrantPermissionRequest, AuthUserAddRequest,
     AuthUserGrantRoleRequest, LeaseGrantRequest, PutRequest, TxnRequest,
 };
-use varve_client::{Client, Operation as _, prefix_end, put};
+use varve_client::{Client, Operation as _, Watcher, delete, prefix_end, put, watch_prefix};
+
+use crate::server::Server;
 
 /// Pairs of one transaction.
 const TOGETHER: usize = 100;
@@ -112,4 +114,86 @@ pub(crate) async fn ask_for_users(client: &Client) {
         .auth_enable(AuthEnableRequest::default())
         .await
         .unwrap();
+}
+
+/// A user name that contains markup.
+pub(crate) const CULPRIT: &str = "<img src=x onerror=hacked=1>mallory";
+/// A directory whose name contains markup. The user alice may not read it.
+pub(crate) const SECRETS: &str = "secrets/<img src=y onerror=hacked=1>/";
+/// Each view of the incident, with the text that root must find in it.
+pub(crate) const INCIDENT_VIEWS: [(&str, &str, &[&str]); 7] = [
+    // First, because later requests displace the incident from the slow log.
+    (
+        "slow",
+        "requests",
+        &[
+            CULPRIT,
+            "secrets/<img src=y",
+            "Queue",
+            "Raft",
+            "Fsync",
+            "Apply",
+            "this member only",
+        ],
+    ),
+    ("load", "load", &[CULPRIT, SECRETS, "this member only"]),
+    (
+        "watchers",
+        "watchers",
+        &[CULPRIT, SECRETS, "this member only"],
+    ),
+    (
+        "space",
+        "space?prefix=secrets/",
+        &[SECRETS, "History", "Growth", "this member only"],
+    ),
+    (
+        "history",
+        "key?key=secrets/%3Cimg%20src=y%20onerror=hacked=1%3E/kept",
+        &[CULPRIT, "Put by", " UTC"],
+    ),
+    (
+        "deleted",
+        "key?key=app/gone",
+        &[
+            CULPRIT,
+            "DeleteRange by",
+            " UTC",
+            "was deleted",
+            "last words",
+        ],
+    ),
+    (
+        "undo",
+        "undo?prefix=secrets/&revision=1&delete_new=on",
+        &[SECRETS, "Apply this preview"],
+    ),
+];
+
+/// Has [`CULPRIT`] write and watch [`SECRETS`] and delete `app/gone`. Requires [`ask_for_users`].
+pub(crate) async fn stage_incident(server: &Server) -> Watcher {
+    let root = server.client_as("root");
+    let request = AuthUserAddRequest {
+        name: CULPRIT.to_owned(),
+        password: "pw".to_owned(),
+        ..AuthUserAddRequest::default()
+    };
+    root.user_add(request).await.unwrap();
+    let request = AuthUserGrantRoleRequest {
+        user: CULPRIT.to_owned(),
+        role: "root".to_owned(),
+    };
+    root.user_grant_role(request).await.unwrap();
+    root.put("app/gone", "last words").await.unwrap();
+    let culprit = server.client_as(CULPRIT);
+    culprit.delete_range(delete("app/gone")).await.unwrap();
+    culprit
+        .put(format!("{SECRETS}large"), vec![b'x'; 100_000])
+        .await
+        .unwrap();
+    culprit
+        .put(format!("{SECRETS}kept"), "<img src=z onerror=hacked=1>")
+        .await
+        .unwrap();
+    culprit.watch(watch_prefix(SECRETS)).await.unwrap()
 }

@@ -1,7 +1,8 @@
 //! The console as a person meets it: a real server and a real browser.
 //!
-//! `browser` drives Chromium, `server` starts `varve`, `pages` goes through the pages. Tests that need the browser are
-//! ignored by default. Pictures of all pages are left in `target/console/`.
+//! `browser` drives Chromium, `server` starts `varve`, `pages` goes through the pages. `reports` and `undo` use plain
+//! HTTP through `visitor`. Tests that need the browser are ignored by default.
+//! Pictures of all pages are left in `target/console/`.
 #![expect(
     clippy::unwrap_used,
     clippy::print_stderr,
@@ -11,4 +12,7 @@
 mod browser;
 mod data;
 mod pages;
+mod reports;
 mod server;
+mod undo;
+mod visitor;

@@ -7,11 +7,12 @@ use fantoccini::Locator;
 use fantoccini::key::Key;
 
 use crate::browser::Browser;
-use crate::data::{ask_for_users, fill};
+use crate::data::{INCIDENT_VIEWS, ask_for_users, fill, stage_incident};
 use crate::server::Server;
+use crate::visitor::Visitor;
 
 /// Name and link of every page that only shows something.
-const PAGES: [(&str, &str); 16] = [
+const PAGES: [(&str, &str); 18] = [
     ("overview", ""),
     ("keys", "keys"),
     ("keys-in-a-folder", "keys?prefix=data/001/"),
@@ -29,13 +30,18 @@ const PAGES: [(&str, &str); 16] = [
     ("watch", "watch?prefix=app/"),
     ("leases", "leases"),
     ("requests", "requests"),
+    ("space-estimated", "space?prefix=app/&by=."),
+    (
+        "undo-hostile",
+        "undo?prefix=hostile/&revision=1&delete_new=on",
+    ),
     ("edit", "edit?key=app/motd"),
     ("delete", "delete?key=app/motd"),
 ];
 /// Keys in the stores of the tests.
 const KEYS: usize = 2_000;
 /// Everything together, files included, may have so many bytes.
-const ALL_BYTES: f64 = 200e3;
+const ALL_BYTES: f64 = 250e3;
 
 /// Opens a page and looks whether it is as it should be; its bytes.
 async fn visit(
@@ -107,6 +113,9 @@ async fn every_page_is_whole_quiet_and_harmless() {
         .until("document.querySelector('[data-now=keys]').textContent.length > 3")
         .await;
     browser
+        .until("document.querySelector('[data-chart=sizes] .s1').getBBox().width > 0")
+        .await;
+    browser
         .page
         .goto(&server.page("watch?prefix=app/"))
         .await
@@ -166,7 +175,7 @@ async fn sign_in(browser: &Browser, name: &str, password: &str) {
 #[tokio::test]
 #[ignore = "needs Chromium and ChromeDriver"]
 async fn users_sign_in_and_see_what_they_may_see() {
-    let server = Server::start().await;
+    let server = Server::start_audited().await;
     let browser = Browser::start().await.unwrap();
     fill(&server.client(), KEYS).await;
     ask_for_users(&server.client()).await;
@@ -268,6 +277,71 @@ async fn users_sign_in_and_see_what_they_may_see() {
     for page in PAGES {
         visit(&server, &browser, page, "root", 1280, true).await;
         visit(&server, &browser, page, "root", 375, false).await;
+    }
+    Box::pin(investigate_an_incident(&server, &browser)).await;
+}
+
+/// Checks that root sees markup in user names and keys as text, undoes a deletion, and that alice sees neither.
+async fn investigate_an_incident(server: &Server, browser: &Browser) {
+    let _watcher = stage_incident(server).await;
+    let text = async || {
+        browser
+            .ask("document.body.textContent")
+            .await
+            .as_str()
+            .unwrap()
+            .to_owned()
+    };
+    // The audit log is written asynchronously, so wait for it without the browser.
+    let mut root = Visitor::signed_in(&server.address, "root").await;
+    for (name, link, expected) in INCIDENT_VIEWS {
+        root.until(link, |page| expected.iter().all(|part| page.has(part)))
+            .await;
+        visit(server, browser, (name, link), "incident", 1280, false).await;
+        visit(server, browser, (name, link), "incident", 375, true).await;
+        let shown = text().await;
+        assert!(
+            expected.iter().all(|part| shown.contains(part)),
+            "{name}: {shown}"
+        );
+    }
+
+    let click = async |selector: &str| {
+        let element = browser
+            .page
+            .wait()
+            .for_element(Locator::Css(selector))
+            .await;
+        element.unwrap().click().await.unwrap();
+    };
+    browser
+        .page
+        .goto(&server.page("key?key=app/gone"))
+        .await
+        .unwrap();
+    click(".head a[href^=undo]").await;
+    click("#outcome button").await;
+    browser
+        .until("document.querySelector('#outcome h2')?.textContent === 'Undo complete'")
+        .await;
+    let restored = server.client_as("root").get("app/gone").await.unwrap();
+    assert_eq!(restored.kvs[0].value, "last words");
+
+    click("form[action=sign-out] button").await;
+    browser
+        .until("document.querySelector('[name=password]') !== null")
+        .await;
+    sign_in(browser, "alice", "pw").await;
+    browser
+        .until("document.querySelector('.who .user')?.textContent === 'alice'")
+        .await;
+    for (name, link, _) in INCIDENT_VIEWS {
+        browser.page.goto(&server.page(link)).await.unwrap();
+        let shown = text().await;
+        assert!(
+            !shown.contains("mallory") && !shown.contains("onerror"),
+            "{name}: {shown}"
+        );
     }
 }
 

@@ -16,7 +16,7 @@ etcd_mvcc_db_total_size_in_bytes 4096
 
 #[test]
 fn calls_are_told_by_what_they_do() {
-    let pulse = Pulse::of(&Metrics::parse(TEXT));
+    let pulse = Pulse::parse(TEXT);
     let calls = [
         pulse.reads,
         pulse.writes,
@@ -26,10 +26,7 @@ fn calls_are_told_by_what_they_do() {
     ];
     assert_eq!(format!("{calls:?}"), "[8.0, 4.0, 2.0, 1.0, 4096.0]");
     let times = pulse.write_times.unwrap_or_default();
-    assert_eq!(
-        (times.count, times.buckets),
-        (4.0, vec![(0.001, 2.0), (0.002, 4.0)])
-    );
+    assert_eq!((times.count, times.seconds), (4.0, 0.004));
     assert!(pulse.read_times.is_none() && pulse.sync_times.is_none());
 }
 

@@ -1,6 +1,7 @@
 //! `console`: the cluster in a browser.
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use clap::Args;
 use tokio::net::TcpListener;
@@ -13,31 +14,50 @@ use crate::ctl::http::Http;
 use crate::ctl::line::global::connect;
 use crate::ctl::output::say;
 
+/// The status of a report request that got no response.
+const BAD_GATEWAY: u16 = http::StatusCode::BAD_GATEWAY.as_u16();
+
+/// The minimum timeout for a report. `/varve/space` scans the database.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// Serves the web console for an etcd or Varve cluster.
 #[derive(Debug, Args)]
 pub(crate) struct Console {
     /// Address to listen on (plain HTTP).
     #[arg(long, default_value = "127.0.0.1:8379", value_name = "ADDRESS")]
     listen: SocketAddr,
-    /// Allow editing keys, revoking leases and disarming alarms.
+    /// Allow editing and restoring keys, revoking leases and disarming alarms.
     #[arg(long)]
     write: bool,
 }
 
-/// The metrics of the first endpoint.
-struct Metrics {
-    http: Http,
+/// Fetches metrics and reports from the first endpoint.
+struct FirstEndpoint {
+    metrics: Http,
+    reports: Http,
     endpoint: String,
 }
 
-impl Source for Metrics {
+impl Source for FirstEndpoint {
     fn metrics(&self) -> Told<'_, Result<String, String>> {
-        let reply = self.http.get(&self.endpoint, "/metrics");
+        let reply = self.metrics.get(&self.endpoint, "/metrics");
         Box::pin(async { Ok(reply.await?.body) })
     }
 
     fn slow_requests(&self) -> Option<Vec<SlowRequest>> {
         None
+    }
+
+    fn report<'a>(
+        &'a self,
+        path: &'a str,
+        token: Option<&'a str>,
+    ) -> Told<'a, Result<String, (u16, String)>> {
+        Box::pin(async move {
+            // Without a token, the member identifies the user by the client certificate.
+            let body = self.reports.get_as(&self.endpoint, path, token).await;
+            body.map_err(|(status, reason)| (status.unwrap_or(BAD_GATEWAY), reason))
+        })
     }
 }
 
@@ -51,8 +71,10 @@ impl Console {
         let (_keep, stop) = tokio::sync::watch::channel(false);
         let console = varve_console::Console::new(Options {
             client: connect(&config)?.with_timeout(context.global.command_timeout),
-            source: Arc::new(Metrics {
-                http: Http::new(&context.global)?,
+            source: Arc::new(FirstEndpoint {
+                metrics: Http::new(&context.global)?,
+                reports: Http::new(&context.global)?
+                    .with_timeout(context.global.command_timeout.max(REPORT_TIMEOUT)),
                 endpoint: config.endpoints.first().cloned().unwrap_or_default(),
             }),
             may_write: self.write,
