@@ -33,8 +33,8 @@
 //! # Layout
 //! `client` is the entry point, `services` has one function per RPC, `requests` has request builders, and `rpc` is the
 //! transport. `watch` and `lease` each run one task (`hub`) that shares a stream among all callers. `scope` implements key
-//! namespaces and monotonic reads. `concurrency` (locks, elections and software transactions), `mirror`, `cache` and
-//! `naming` are built on these.
+//! namespaces and monotonic reads. `concurrency` (locks, elections and software transactions), `mirror`, `cache`,
+//! `naming` and [`undo`] are built on these.
 //!
 //! `docs/adr/0010-a-client-of-our-own.md` compares this crate with `etcd-client`.
 #![forbid(unsafe_code)]
@@ -51,6 +51,7 @@ mod requests;
 mod rpc;
 mod scope;
 mod services;
+pub mod undo;
 mod watch;
 
 pub use cache::{Cache, Change, Snapshot, Subscription};

@@ -1,0 +1,178 @@
+//! Reads one state of the selected keys in key order, a page at a time.
+use std::collections::VecDeque;
+use std::{fmt, io};
+
+use bytes::Bytes;
+use varve_proto::etcdserverpb::RangeRequest;
+use varve_proto::mvccpb::KeyValue;
+
+use super::error::Error;
+use crate::client::Client;
+use crate::requests::range::{get, range_prefix};
+
+/// A range request can limit only the number of keys, so the limit adapts to approach this size.
+const PAGE_BYTES: usize = 4 << 20;
+const FIRST_PAGE_KEYS: usize = 16;
+const MAX_PAGE_KEYS: usize = 512;
+const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
+
+/// The keys to restore.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Selection {
+    /// One key.
+    Key(Bytes),
+    /// All keys with this prefix. An empty prefix selects every key.
+    Prefix(Bytes),
+}
+
+impl Selection {
+    /// Whether `key` is selected.
+    pub fn contains(&self, key: &[u8]) -> bool {
+        match self {
+            Self::Key(selected) => key == &selected[..],
+            Self::Prefix(prefix) => key.starts_with(prefix),
+        }
+    }
+
+    /// A request for the selected keys.
+    pub fn range(&self) -> RangeRequest {
+        match self {
+            Self::Key(key) => get(key.clone()),
+            Self::Prefix(prefix) => range_prefix(prefix.clone()),
+        }
+    }
+}
+
+type Pairs = Box<dyn Iterator<Item = io::Result<KeyValue>> + Send + Sync>;
+
+/// An earlier state of the keys.
+#[derive(Debug)]
+pub struct Source(Origin);
+
+enum Origin {
+    History(i64),
+    Pairs(Pairs),
+}
+
+impl fmt::Debug for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::History(revision) => write!(f, "History({revision})"),
+            Self::Pairs(_) => f.write_str("Pairs"),
+        }
+    }
+}
+
+impl Source {
+    /// The state at a revision in the server's history.
+    pub fn revision(revision: i64) -> Self {
+        Self(Origin::History(revision))
+    }
+
+    /// Key-value pairs in strictly ascending key order, for example from a backup. Unselected keys are ignored, and a
+    /// selected key that is absent counts as one that did not exist. The iterator runs on the calling task.
+    pub fn pairs(
+        pairs: impl Iterator<Item = io::Result<KeyValue>> + Send + Sync + 'static,
+    ) -> Self {
+        Self(Origin::Pairs(Box::new(pairs)))
+    }
+
+    pub(super) fn history_revision(&self) -> Option<i64> {
+        match self.0 {
+            Origin::History(revision) => Some(revision),
+            Origin::Pairs(_) => None,
+        }
+    }
+}
+
+/// A position in a [`Source`].
+#[derive(Debug)]
+pub(super) struct Cursor {
+    client: Client,
+    keys: Selection,
+    origin: Origin,
+    page: VecDeque<KeyValue>,
+    page_keys: usize,
+    last_key: Option<Bytes>,
+    is_exhausted: bool,
+}
+
+impl Cursor {
+    pub(super) fn new(client: &Client, keys: &Selection, source: Source) -> Self {
+        Self {
+            client: client.clone(),
+            keys: keys.clone(),
+            origin: source.0,
+            page: VecDeque::new(),
+            page_keys: FIRST_PAGE_KEYS,
+            last_key: None,
+            is_exhausted: false,
+        }
+    }
+
+    /// The next key, without consuming it.
+    pub(super) async fn peek(&mut self) -> Result<Option<Bytes>, Error> {
+        while self.page.is_empty() && !self.is_exhausted {
+            match &mut self.origin {
+                Origin::History(revision) => {
+                    let revision = *revision;
+                    self.read_page(revision).await?;
+                }
+                Origin::Pairs(pairs) => {
+                    let pair = pairs.next().transpose();
+                    self.accept(pair.map_err(|error| Error::Source(error.to_string()))?)?;
+                }
+            }
+        }
+        Ok(self.page.front().map(|pair| pair.key.clone()))
+    }
+
+    /// Consumes the pair that [`Self::peek`] found, if it has this key.
+    pub(super) fn take(&mut self, key: &Bytes) -> Option<KeyValue> {
+        if self.page.front()?.key == *key {
+            self.page.pop_front()
+        } else {
+            None
+        }
+    }
+
+    fn accept(&mut self, pair: Option<KeyValue>) -> Result<(), Error> {
+        let Some(pair) = pair else {
+            self.is_exhausted = true;
+            return Ok(());
+        };
+        if self.last_key.as_ref().is_some_and(|last| *last >= pair.key) {
+            let key = pair.key.escape_ascii();
+            return Err(Error::Source(format!("key \"{key}\" is out of order")));
+        }
+        self.last_key = Some(pair.key.clone());
+        if self.keys.contains(&pair.key) {
+            self.page.push_back(pair);
+        }
+        Ok(())
+    }
+
+    async fn read_page(&mut self, revision: i64) -> Result<(), Error> {
+        let mut request = self.keys.range();
+        request.revision = revision;
+        request.limit = i64::try_from(self.page_keys).unwrap_or(i64::MAX);
+        if let Some(last) = &self.last_key {
+            request.key = [last, &b"\0"[..]].concat().into();
+        }
+        let response = self.client.range(request).await.map_err(|error| {
+            if error.status().is_some_and(|s| s.message == COMPACTED) {
+                Error::Compacted { revision }
+            } else {
+                error.into()
+            }
+        })?;
+        let sizes = response.kvs.iter().map(|p| p.key.len() + p.value.len());
+        let fitting = PAGE_BYTES / sizes.max().unwrap_or(1).max(1);
+        self.page_keys = fitting.clamp(1, MAX_PAGE_KEYS.min(self.page_keys * 4));
+        self.last_key = response.kvs.last().map(|pair| pair.key.clone());
+        self.is_exhausted = !response.more || response.kvs.is_empty();
+        self.page = response.kvs.into();
+        Ok(())
+    }
+}
