@@ -1,28 +1,33 @@
-//! `history`: every revision of a key that is still kept, and what changed.
+//! `history`: the uncompacted revisions of a key, with their changes, times and authors.
+mod authors;
+mod events;
+
 use std::ffi::OsString;
 use std::fmt::Write as _;
 use std::io::IsTerminal as _;
 use std::os::unix::ffi::OsStringExt as _;
 use std::time::Duration;
 
+use bytes::Bytes;
 use clap::Args;
-use varve_client::proto::etcdserverpb::{RangeRequest, WatchCreateRequest, WatchResponse};
+use serde_json::{Value, json};
+use varve_client::proto::etcdserverpb::WatchResponse;
+use varve_client::proto::json::{method, write_struct};
 use varve_client::proto::mvccpb::event::EventType;
 use varve_client::proto::mvccpb::{Event, KeyValue};
-use varve_client::{Client, Error};
+use varve_client::proto::prost::Message as _;
 use varve_console::{Side, changed_lines};
+use varve_diagnosis::reports::Change;
 
+use self::events::revision_of;
 use crate::console::terminal_shows_colours;
-use crate::ctl::context::{Context, checked};
-use crate::ctl::failure::Failure;
-use crate::ctl::output::{Answer, Format, say};
+use crate::ctl::context::Context;
+use crate::ctl::failure::{Exit, Failure};
+use crate::ctl::output::{Answer, Format, say, say_json, tell};
 use crate::go_text::{Signed, go_quoted, printable};
 
-/// Between two questions to the server whether there is more.
-const PAUSE: Duration = Duration::from_millis(120);
-/// Answers in a row, without an event between them, by which a server is believed that there is no more. Early releases of
-/// etcd 3.5 say so before they have looked into the history, which they do every 100 ms.
-const QUIET_ANSWERS: usize = 3;
+/// How long a server may scan its history without finding an event, unless `--command-timeout` is set.
+const STALL_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Shows the uncompacted revisions of a key.
 #[derive(Debug, Args)]
@@ -37,47 +42,87 @@ impl History {
         let Ok([key]) = <[OsString; 1]>::try_from(self.args) else {
             return Err(Failure::arguments("history command needs exactly one key"));
         };
-        let key = key.into_vec();
+        let key = Bytes::from(key.into_vec());
         let client = context.client()?;
-        let now = checked(&client, client.get(key.clone()).await)?;
-        let current = now.kvs.first().map_or(0, |pair| pair.mod_revision);
-        let header = now.header.unwrap_or_default();
-        let (base, events) = events(&client, &key, current, header.revision).await?;
-        if context.form.format != Format::Simple {
-            let first = base.into_iter().map(|pair| Event {
-                kv: Some(pair),
-                ..Event::default()
-            });
-            return context.print(&Answer::Watch(WatchResponse {
-                header: Some(header),
-                events: first.chain(events).collect(),
-                ..WatchResponse::default()
-            }));
+        let stall_timeout = context.long_timeout().unwrap_or(STALL_TIMEOUT);
+        let found = Box::pin(events::read(&client, &key, stall_timeout)).await?;
+        let has_base = found.base.is_some();
+        let base = found.base.map(|pair| Event {
+            kv: Some(pair),
+            ..Event::default()
+        });
+        let response = WatchResponse {
+            header: Some(found.header),
+            events: base.into_iter().chain(found.events).collect(),
+            ..WatchResponse::default()
+        };
+        let format = context.form.format;
+        if !matches!(format, Format::Simple | Format::Json) {
+            return context.print(&Answer::Watch(response));
+        }
+        let revisions: Vec<_> = response.events.iter().map(revision_of).collect();
+        let known = Box::pin(authors::find(context, &client, &revisions)).await?;
+        if format == Format::Json {
+            return say_json(&to_json(&response, &known.values().collect::<Vec<_>>())?);
+        }
+        if revisions.is_empty() {
+            return match found.compacted {
+                Some(revision) => tell(format_args!(
+                    "No revisions found. History before revision {revision} is compacted."
+                )),
+                None => tell("No revisions found."),
+            };
         }
         let colours = std::io::stdout().is_terminal() && terminal_shows_colours();
         let mut before = None;
-        if let Some(pair) = base {
-            say(format_args!(
-                "{} (older revisions are compacted)",
-                heading(&pair)
-            ))?;
-            say(changes(None, &pair, colours).trim_end())?;
-            before = Some(pair);
-        }
-        for event in events {
+        for (index, event) in response.events.into_iter().enumerate() {
             let is_deletion = event.r#type() == EventType::Delete;
             let pair = event.kv.unwrap_or_default();
+            let revision = pair.mod_revision;
+            let origin = known
+                .get(&revision)
+                .map(authors::describe)
+                .unwrap_or_default();
+            let is_oldest = index == 0 && (has_base || is_deletion) && found.compacted.is_some();
+            let note = if is_oldest {
+                " (older revisions are compacted)"
+            } else {
+                ""
+            };
             if is_deletion {
-                say(format_args!("revision {}: deleted", pair.mod_revision))?;
+                say(format_args!("revision {revision}: deleted{origin}{note}"))?;
                 before = None;
             } else {
-                say(heading(&pair))?;
+                say(format_args!("{}{origin}{note}", heading(&pair)))?;
                 say(changes(before.as_ref(), &pair, colours).trim_end())?;
                 before = Some(pair);
             }
         }
         Ok(())
     }
+}
+
+/// The fields of `watch -w json`, followed by `Changes`.
+fn to_json(response: &WatchResponse, known: &[&Change]) -> Result<Value, Failure> {
+    let failed = |error: &dyn std::fmt::Display| {
+        Failure::new(
+            Exit::Error,
+            format!("failed to encode the history: {error}"),
+        )
+    };
+    let watch = method("etcdserverpb.Watch", "Watch").ok_or_else(|| failed(&"no schema"))?;
+    let mut text = String::new();
+    write_struct(watch.response, &response.encode_to_vec(), &mut text).map_err(|e| failed(&e))?;
+    let mut message: Value = serde_json::from_str(&text).map_err(|e| failed(&e))?;
+    let events = message.get_mut("events").map_or(json!([]), Value::take);
+    Ok(json!({
+        "Header": message["header"],
+        "Events": events,
+        "CompactRevision": 0,
+        "Canceled": false,
+        "Created": false,
+        "Changes": known,
+    }))
 }
 
 fn heading(pair: &KeyValue) -> String {
@@ -87,77 +132,6 @@ fn heading(pair: &KeyValue) -> String {
         lease => format!(", lease {:016x}", Signed(lease)),
     };
     format!("revision {revision}: version {version}{lease}")
-}
-
-/// The key's events up to `last`, oldest first, and the pair that stood before them if history begins later. `current`: when
-/// the pair of today was written, 0 if there is none.
-async fn events(
-    client: &Client,
-    key: &[u8],
-    current: i64,
-    last: i64,
-) -> Result<(Option<KeyValue>, Vec<Event>), Failure> {
-    let (base, mut events) = match follow(client, key, 1, current).await {
-        Err(Error::Compacted { revision }) => {
-            let request = RangeRequest {
-                key: key.to_vec().into(),
-                revision,
-                ..RangeRequest::default()
-            };
-            let base = checked(client, client.range(request).await)?.kvs.pop();
-            let is_newest = base
-                .as_ref()
-                .is_some_and(|pair| pair.mod_revision == current);
-            let events = if is_newest {
-                Vec::new()
-            } else {
-                follow(client, key, revision + 1, current).await?
-            };
-            (base, events)
-        }
-        all => (None, all?),
-    };
-    events.retain(|event| written(event) <= last);
-    Ok((base, events))
-}
-
-fn written(event: &Event) -> i64 {
-    event.kv.as_ref().map_or(0, |pair| pair.mod_revision)
-}
-
-/// The events from `start` on, up to `current` or until the server has no more.
-async fn follow(
-    client: &Client,
-    key: &[u8],
-    start: i64,
-    current: i64,
-) -> Result<Vec<Event>, Error> {
-    let request = WatchCreateRequest {
-        key: key.to_vec().into(),
-        start_revision: start,
-        ..WatchCreateRequest::default()
-    };
-    let mut watcher = client.watch(request).await?;
-    let mut found: Vec<Event> = Vec::new();
-    let mut quiet = 0;
-    while quiet < QUIET_ANSWERS && (current == 0 || found.last().map_or(0, written) < current) {
-        let Ok(answer) = tokio::time::timeout(PAUSE, watcher.next()).await else {
-            watcher.request_progress();
-            continue;
-        };
-        let Some(answer) = answer.transpose()? else {
-            break;
-        };
-        if answer.events.is_empty() {
-            quiet += 1;
-            tokio::time::sleep(PAUSE).await;
-            watcher.request_progress();
-        } else {
-            quiet = 0;
-        }
-        found.extend(answer.events);
-    }
-    Ok(found)
 }
 
 /// The lines of a value that are new, gone, or near those; of a value that is no text, the value.
