@@ -9,5 +9,6 @@ pub(crate) mod lease;
 pub(crate) mod mirror;
 pub(crate) mod put;
 pub(crate) mod txn;
+pub(crate) mod undo;
 pub(crate) mod watch;
 pub(crate) mod words;

@@ -1,0 +1,96 @@
+//! The flags of `undo`.
+use std::ffi::{OsStr, OsString};
+use std::num::NonZeroUsize;
+use std::path::PathBuf;
+
+use clap::{Args, value_parser};
+
+use crate::ctl::failure::Failure;
+use crate::flags::time::PointInTime;
+
+#[derive(Debug, Args)]
+pub(super) struct UndoArgs {
+    /// Key to restore, or the prefix with --prefix.
+    #[arg(value_name = "KEY", required = true, num_args = 1, action = clap::ArgAction::Set)]
+    args: Vec<OsString>,
+    /// Restore all keys that start with KEY.
+    #[arg(long)]
+    pub(super) prefix: bool,
+    /// Revision to restore: the last one before the mistake.
+    #[arg(long, value_name = "N", value_parser = value_parser!(i64).range(1..))]
+    pub(super) rev: Option<i64>,
+    /// Point in time to restore, instead of --rev: 2026-12-24T18:00:00Z, or -10m for ten minutes
+    /// ago. Requires a Varve server or --archive.
+    #[arg(long, value_name = "TIME", conflicts_with = "rev")]
+    pub(super) at_time: Option<String>,
+    /// Last revision of the mistake. Reverts deletes, updates and new keys up to this revision,
+    /// and keeps later changes.
+    #[arg(long, value_name = "N", value_parser = value_parser!(i64).range(1..))]
+    pub(super) until_rev: Option<i64>,
+    /// Write the changes. Without this flag, undo only previews them.
+    #[arg(long)]
+    pub(super) apply: bool,
+    /// Plan against this revision, as printed by a preview. Keys that have changed since are
+    /// conflicts, even with --overwrite or --delete-new.
+    #[arg(long, value_name = "N", value_parser = value_parser!(i64).range(1..))]
+    pub(super) as_of_rev: Option<i64>,
+    /// Restore the old value of keys that have a newer write.
+    #[arg(long)]
+    pub(super) overwrite: bool,
+    /// Delete keys that did not exist at the restored revision.
+    #[arg(long)]
+    pub(super) delete_new: bool,
+    /// Restore keys whose lease has expired or was revoked. They get no lease and never expire.
+    #[arg(long)]
+    pub(super) detach_expired_leases: bool,
+    /// Maximum number of keys per transaction. Lowered automatically to fit the server's limit.
+    #[arg(long, value_name = "N", default_value = "128")]
+    pub(super) max_txn_ops: NonZeroUsize,
+    /// Read the old state from this archive instead of the server's history. Accepts the URL and
+    /// environment variables of `varve --archive`.
+    #[arg(long, value_name = "URL")]
+    pub(super) archive: Option<String>,
+    /// File with the age secret keys of an encrypted archive.
+    #[arg(long, value_name = "FILE", requires = "archive")]
+    pub(super) archive_key_file: Option<PathBuf>,
+    /// Use the archive history that contains this timeline (see `varveutl archive list`). Required
+    /// if several histories fit.
+    #[arg(long, value_name = "NAME", requires = "archive")]
+    pub(super) timeline: Option<String>,
+    /// Directory with enough free space for a temporary copy of the archived database (default
+    /// $TMPDIR).
+    #[arg(long, value_name = "DIR", requires = "archive")]
+    pub(super) temp_dir: Option<PathBuf>,
+    /// Accept an archive with a different or unknown cluster ID. Its leases count as expired.
+    #[arg(long, requires = "archive")]
+    pub(super) allow_other_cluster: bool,
+}
+
+impl UndoArgs {
+    pub(super) fn key(&self) -> &OsStr {
+        self.args.first().map_or(OsStr::new(""), |key| key)
+    }
+
+    pub(super) fn time(&self) -> Result<Option<PointInTime>, Failure> {
+        let parse = |text: &str| {
+            PointInTime::parse(text)
+                .map_err(|error| Failure::arguments(format!("--at-time {text}: {error}")))
+        };
+        self.at_time.as_deref().map(parse).transpose()
+    }
+
+    pub(super) fn validate(&self) -> Result<(), Failure> {
+        let problem = if self.args.len() != 1 {
+            "undo command needs exactly one key"
+        } else if self.key().is_empty() && !self.prefix {
+            "the key is empty; add --prefix to select all keys"
+        } else if self.time()?.is_none() && self.rev.is_none() {
+            "undo command needs --rev or --at-time; `varvectl history KEY` lists a key's revisions"
+        } else if self.until_rev.is_some() && self.until_rev <= self.rev {
+            "--until-rev must be greater than --rev, which is the last revision before the mistake"
+        } else {
+            return Ok(());
+        };
+        Err(Failure::arguments(problem))
+    }
+}
