@@ -8,5 +8,8 @@ pub mod reports;
 mod rules;
 pub mod units;
 
-pub use metrics::Metrics;
-pub use rules::{Examined, Finding, Weight, diagnose, name_of};
+pub use metrics::{Bucket, Metrics};
+pub use rules::{
+    Examined, Finding, Weight, diagnose, diagnose_with_space, lacks_quorum, name_of,
+    unassessed_disks,
+};

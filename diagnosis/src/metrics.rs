@@ -1,5 +1,36 @@
 //! Metrics in Prometheus' text form.
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+/// The histogram bucket that contains a quantile. A histogram does not record the exact value.
+///
+/// Displays as a range of milliseconds, such as `8-16 ms` or `>8192 ms`.
+#[derive(Clone, Copy, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct Bucket {
+    /// The exclusive lower bound, in seconds.
+    pub lower: f64,
+    /// The inclusive upper bound, in seconds. Infinite for the last bucket.
+    pub upper: f64,
+    /// The number of observations in all buckets.
+    pub samples: f64,
+}
+
+impl fmt::Display for Bucket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (lower, upper) = (millis(self.lower), millis(self.upper));
+        if upper.is_finite() {
+            write!(f, "{lower}-{upper} ms")
+        } else {
+            write!(f, ">{lower} ms")
+        }
+    }
+}
+
+/// Seconds as milliseconds, rounded to a microsecond.
+pub(crate) fn millis(seconds: f64) -> f64 {
+    (seconds * 1e6).round() / 1e3
+}
 
 /// The samples of a scrape, by name: labels as they stand between the braces, and the value.
 #[derive(Clone, Debug, Default)]
@@ -94,6 +125,11 @@ impl Metrics {
     /// The least bound of a histogram below which the share `quantile` of its observations lies. Observations of `before`
     /// do not count. `None` if nothing was observed.
     pub fn quantile(&self, name: &str, quantile: f64, before: &Self) -> Option<f64> {
+        Some(self.quantile_bucket(name, quantile, before)?.upper)
+    }
+
+    /// Like [`Self::quantile`], but returns both bounds and the number of observations.
+    pub fn quantile_bucket(&self, name: &str, quantile: f64, before: &Self) -> Option<Bucket> {
         let earlier = before.buckets(name, "");
         let counts: Vec<(f64, f64)> = self
             .buckets(name, "")
@@ -107,8 +143,12 @@ impl Metrics {
             .collect();
         let (_, all) = counts.last().filter(|(_, all)| *all > 0.0)?;
         let wanted = all * quantile;
-        let found = counts.iter().find(|(_, count)| *count >= wanted);
-        found.map(|(bound, _)| *bound)
+        let index = counts.iter().position(|(_, count)| *count >= wanted)?;
+        Some(Bucket {
+            lower: index.checked_sub(1).map_or(0.0, |below| counts[below].0),
+            upper: counts[index].0,
+            samples: *all,
+        })
     }
 }
 

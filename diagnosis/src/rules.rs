@@ -6,6 +6,8 @@ mod storage;
 use varve_proto::etcdserverpb::{AlarmMember, Member, StatusResponse};
 
 use super::metrics::Metrics;
+use super::reports::Space;
+use super::units::size_per_second;
 
 /// A member, and what it says of itself.
 #[derive(Clone, Copy, Debug)]
@@ -115,11 +117,72 @@ impl Finding {
 /// assert_eq!((worst.weight, &worst.what[..]), (Weight::Bad, "The cluster has no leader"));
 /// ```
 pub fn diagnose(members: &[Examined<'_>], alarms: Option<&[AlarmMember]>) -> Vec<Finding> {
-    let mut found = alarms.map_or_else(Vec::new, |alarms| alarms::diagnose(members, alarms));
-    found.extend(members::diagnose(members));
-    found.extend(storage::diagnose(members));
+    diagnose_with_space(members, alarms, None)
+}
+
+/// Like [`diagnose`], but quota findings name the fastest-growing prefix in `space`.
+pub fn diagnose_with_space(
+    members: &[Examined<'_>],
+    alarms: Option<&[AlarmMember]>,
+    space: Option<&Space>,
+) -> Vec<Finding> {
+    let cluster = Cluster {
+        has_quorum: !lacks_quorum(members),
+        growth: space.and_then(growth).unwrap_or_default(),
+    };
+    // The sort is stable, so quorum loss stays ahead of the other bad findings.
+    let mut found = members::availability(members);
+    if let Some(alarms) = alarms {
+        found.extend(alarms::diagnose(members, alarms, &cluster));
+    }
+    found.extend(members::diagnose(members, &cluster));
+    found.extend(storage::diagnose(members, &cluster));
     found.sort_by_key(|finding| finding.weight);
     found
+}
+
+/// Whether too many voting members are unreachable, or no reachable member has a leader.
+pub fn lacks_quorum(members: &[Examined<'_>]) -> bool {
+    members::lacks_quorum(members)
+}
+
+/// A note that names the members with too few WAL fsyncs for [`diagnose`] to assess their disks.
+pub fn unassessed_disks(members: &[Examined<'_>]) -> Option<Finding> {
+    storage::unassessed_disks(members)
+}
+
+/// Cluster-wide facts that change a rule's advice.
+struct Cluster {
+    has_quorum: bool,
+    /// A sentence about the fastest-growing prefix, with a leading space. Empty if none is known.
+    growth: String,
+}
+
+impl Cluster {
+    /// Adds steps that need quorum, or else the advice to restore it.
+    fn advise(&self, mut finding: Finding, steps: &[&str]) -> Finding {
+        if !self.has_quorum {
+            return finding.step("Restore quorum first.");
+        }
+        finding.steps.extend(steps.iter().map(ToString::to_string));
+        finding
+    }
+}
+
+fn growth(space: &Space) -> Option<String> {
+    let growing = space
+        .prefixes
+        .iter()
+        .filter(|it| it.growth_bytes_per_second >= 1.0);
+    let fastest = growing.max_by(|a, b| {
+        a.growth_bytes_per_second
+            .total_cmp(&b.growth_bytes_per_second)
+    })?;
+    let rate = size_per_second(fastest.growth_bytes_per_second);
+    Some(format!(
+        " The fastest-growing prefix is \"{}\" ({rate}).",
+        fastest.prefix
+    ))
 }
 
 #[cfg(test)]

@@ -26,6 +26,14 @@ pub fn signed_size(bytes: i64) -> String {
     size(u64::try_from(bytes).unwrap_or(0))
 }
 
+/// A rate in bytes per second, which may be negative.
+pub fn size_per_second(bytes: f64) -> String {
+    #[expect(clippy::cast_possible_truncation, reason = "the cast saturates")]
+    let bytes = bytes.round() as i64;
+    let sign = if bytes < 0 { "-" } else { "" };
+    format!("{sign}{}/s", size(bytes.unsigned_abs()))
+}
+
 /// A number with its thousands apart.
 pub fn number(n: i64) -> String {
     let digits = n.unsigned_abs().to_string();

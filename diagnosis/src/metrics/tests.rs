@@ -30,3 +30,15 @@ fn a_quantile_is_the_bound_of_its_bucket() {
     assert_eq!(quantile(0.99), Some(f64::INFINITY));
     assert_eq!(metrics.quantile("fsync_seconds", 0.5, &metrics), None);
 }
+
+#[test]
+fn a_bucket_is_displayed_as_its_bounds() {
+    let (metrics, nothing) = (Metrics::parse(TEXT), Metrics::default());
+    let text = |q| {
+        metrics
+            .quantile_bucket("fsync_seconds", q, &nothing)
+            .unwrap()
+            .to_string()
+    };
+    assert_eq!([0.5, 0.9, 0.99].map(text), ["0-1 ms", "1-2 ms", ">2 ms"]);
+}

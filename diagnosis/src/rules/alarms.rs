@@ -1,20 +1,25 @@
 //! Alarms, which stand until somebody clears them.
 use varve_proto::etcdserverpb::{AlarmMember, AlarmType};
 
-use super::{Examined, Finding};
+use super::{Cluster, Examined, Finding};
 
-pub(super) fn diagnose(members: &[Examined<'_>], alarms: &[AlarmMember]) -> Vec<Finding> {
+pub(super) fn diagnose(
+    members: &[Examined<'_>],
+    alarms: &[AlarmMember],
+    cluster: &Cluster,
+) -> Vec<Finding> {
     if alarms.is_empty() {
         return vec![Finding::good("No active alarms")];
     }
     let raised = alarms.iter().map(|alarm| Finding {
-        alarm: Some(*alarm),
-        ..raised(*alarm, members)
+        // Disarming an alarm needs quorum.
+        alarm: cluster.has_quorum.then_some(*alarm),
+        ..raised(*alarm, members, cluster)
     });
     raised.collect()
 }
 
-fn raised(alarm: AlarmMember, members: &[Examined<'_>]) -> Finding {
+fn raised(alarm: AlarmMember, members: &[Examined<'_>], cluster: &Cluster) -> Finding {
     let member = members.iter().find(|it| it.member.id == alarm.member_id);
     let name = member.map_or_else(|| format!("{:x}", alarm.member_id), Examined::name);
     match alarm.alarm() {
@@ -24,25 +29,36 @@ fn raised(alarm: AlarmMember, members: &[Examined<'_>]) -> Finding {
                 Some(header) => header.revision.to_string(),
                 None => "REVISION".to_owned(),
             };
-            Finding::bad(
+            let finding = Finding::bad(
                 format!("Member {name} exceeded its storage quota (NOSPACE)"),
-                "The cluster rejects writes until the alarm is disarmed.",
-            )
-            .step("Delete unneeded keys or increase --quota-backend-bytes. The console's Space page and `varvectl doctor` show usage by prefix.")
-            .step(format!("varvectl compaction {revision}"))
-            .step("varvectl defrag --cluster")
-            .step("varvectl alarm disarm")
+                format!(
+                    "The cluster rejects writes until the alarm is disarmed.{}",
+                    cluster.growth
+                ),
+            );
+            cluster.advise(finding, &[
+                "Delete unneeded keys or increase --quota-backend-bytes. The console's Space page and `varvectl doctor` show usage by prefix.",
+                &format!("varvectl compaction {revision}"),
+                "varvectl defrag --cluster",
+                "varvectl alarm disarm",
+            ])
         }
-        AlarmType::Corrupt => Finding::bad(
-            format!("Member {name} has inconsistent data (CORRUPT)"),
-            "Stop sending client requests to this member.",
-        )
-        .step("varvectl endpoint hashkv --cluster")
-        .step("Remove the member whose hash differs, delete its data directory, and add it again."),
-        AlarmType::None => Finding::bad(
-            format!("Member {name} has an unknown alarm"),
-            "The alarm type was introduced in a newer release.",
-        )
-        .step("varvectl alarm list"),
+        AlarmType::Corrupt => {
+            let finding = Finding::bad(
+                format!("Member {name} has inconsistent data (CORRUPT)"),
+                "Stop sending client requests to this member.",
+            );
+            cluster.advise(finding, &[
+                "varvectl endpoint hashkv --cluster",
+                "Remove the member whose hash differs, delete its data directory, and add it again.",
+            ])
+        }
+        AlarmType::None => {
+            let finding = Finding::bad(
+                format!("Member {name} has an unknown alarm"),
+                "The alarm type was introduced in a newer release.",
+            );
+            cluster.advise(finding, &["varvectl alarm list"])
+        }
     }
 }

@@ -1,17 +1,44 @@
 //! Who answers, who leads, and who keeps up.
 use std::collections::BTreeMap;
 
-use super::{Examined, Finding};
+use super::{Cluster, Examined, Finding};
 use crate::units::number;
 
 /// Entries that a healthy member may be behind.
 const LAG: u64 = 5_000;
 
-pub(super) fn diagnose(members: &[Examined<'_>]) -> Vec<Finding> {
-    let mut found = Vec::new();
-    found.extend(members.iter().filter_map(absent));
-    found.extend(majority(members));
+/// Findings about quorum and leadership.
+pub(super) fn availability(members: &[Examined<'_>]) -> Vec<Finding> {
+    let mut found = majority(members);
     found.extend(leader(members));
+    found
+}
+
+pub(super) fn lacks_quorum(members: &[Examined<'_>]) -> bool {
+    let (_, silent, spare) = count_voters(members);
+    silent > spare || leaders(members) == [0]
+}
+
+/// The number of voting members, how many are unreachable, and how many failures the cluster tolerates.
+fn count_voters(members: &[Examined<'_>]) -> (usize, usize, usize) {
+    let voters = || members.iter().filter(|member| !member.member.is_learner);
+    let count = voters().count();
+    let silent = voters().filter(|it| it.status.is_err() && !is_untrusted(it));
+    (count, silent.count(), count.saturating_sub(count / 2 + 1))
+}
+
+/// The distinct leader IDs that the members report. 0 means no leader.
+fn leaders(members: &[Examined<'_>]) -> Vec<u64> {
+    let statuses = members.iter().filter_map(|member| member.status.ok());
+    let mut leaders: Vec<u64> = statuses.map(|status| status.leader).collect();
+    leaders.sort_unstable();
+    leaders.dedup();
+    leaders
+}
+
+pub(super) fn diagnose(members: &[Examined<'_>], cluster: &Cluster) -> Vec<Finding> {
+    let mut found = Vec::new();
+    found.extend(members.iter().filter_map(|member| absent(member, cluster)));
     found.extend(versions(members));
     found.extend(lag(members));
     found
@@ -31,7 +58,7 @@ fn plain(why: &str) -> &str {
     reason.map_or(why, |(_, reason)| reason.trim_end_matches('"'))
 }
 
-fn absent(member: &Examined<'_>) -> Option<Finding> {
+fn absent(member: &Examined<'_>, cluster: &Cluster) -> Option<Finding> {
     let (name, id, urls) = (member.name(), member.member.id, &member.member.client_urls);
     let why = member.status.err()?;
     if is_untrusted(member) {
@@ -43,35 +70,43 @@ fn absent(member: &Examined<'_>) -> Option<Finding> {
             "Specify the members' CA bundle with --trusted-ca-file (built-in console) or --cacert (varvectl).",
         ));
     }
-    let found = if urls.is_empty() {
+    let (found, removal) = if urls.is_empty() {
         let why = if member.member.is_learner {
             "It is a learner, so quorum is not affected."
         } else {
             "It counts as a failed voting member until it starts."
         };
-        Finding::bad(
+        let found = Finding::bad(
             format!("Member {name} was added but has never started"),
             why,
+        );
+        (
+            found.step("Start it with --initial-cluster-state existing."),
+            "If it is not needed, remove it:",
         )
-        .step("Start it with --initial-cluster-state existing, or remove it:")
     } else {
-        Finding::bad(
+        let found = Finding::bad(
             format!("Member {name} is unreachable"),
             format!("{}.", plain(why)),
+        );
+        (
+            found.step("Check that the process is running, and read its log."),
+            "If its data is lost, remove the member and add it again:",
         )
-        .step("Check that the process is running, and read its log.")
-        .step("If its data is lost, remove the member and add it again:")
     };
-    Some(found.step(format!("varvectl member remove {id:x}")))
+    if !cluster.has_quorum {
+        return Some(found);
+    }
+    Some(
+        found
+            .step(removal)
+            .step(format!("varvectl member remove {id:x}")),
+    )
 }
 
 /// How many more may be lost.
 fn majority(members: &[Examined<'_>]) -> Vec<Finding> {
-    let voters = || members.iter().filter(|member| !member.member.is_learner);
-    let count = voters().count();
-    let silent = voters().filter(|it| it.status.is_err() && !is_untrusted(it));
-    let silent = silent.count();
-    let spare = count.saturating_sub(count / 2 + 1);
+    let (count, silent, spare) = count_voters(members);
     let mut found = Vec::new();
     match (silent, spare) {
         _ if count == 0 => {}
@@ -86,8 +121,11 @@ fn majority(members: &[Examined<'_>]) -> Vec<Finding> {
                 format!("Quorum lost: {silent} of {count} voting members unreachable"),
                 "The cluster cannot accept writes.",
             )
-            .step("Restart the failed members. If quorum is permanently lost, restore a snapshot."),
+            .step("Restart the failed members with their data directories.")
+            .step("If they are permanently lost, restart one surviving member with --force-new-cluster, or restore a snapshot."),
         ),
+        // Without a leader, the cluster is not available.
+        _ if lacks_quorum(members) => {}
         (silent, spare) if silent == spare => found.push(Finding::note(
             "The cluster is available, but one more failure will lose quorum",
             "",
@@ -97,7 +135,7 @@ fn majority(members: &[Examined<'_>]) -> Vec<Finding> {
             spare - silent
         ))),
     }
-    if count > 0 && count.is_multiple_of(2) {
+    if count > 0 && count.is_multiple_of(2) && !lacks_quorum(members) {
         let what = format!(
             "A cluster of {count} voting members tolerates no more failures than a cluster of {}",
             count - 1
@@ -108,11 +146,7 @@ fn majority(members: &[Examined<'_>]) -> Vec<Finding> {
 }
 
 fn leader(members: &[Examined<'_>]) -> Option<Finding> {
-    let answers = members.iter().filter_map(|member| member.status.ok());
-    let mut leaders: Vec<u64> = answers.map(|status| status.leader).collect();
-    leaders.sort_unstable();
-    leaders.dedup();
-    Some(match *leaders {
+    Some(match *leaders(members) {
         [] => return None,
         [0] => Finding::bad(
             "The cluster has no leader",

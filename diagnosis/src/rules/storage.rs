@@ -1,11 +1,15 @@
 //! Room and disks.
-use super::{Examined, Finding};
-use crate::metrics::Metrics;
+use super::{Cluster, Examined, Finding};
+use crate::metrics::{Metrics, millis};
 use crate::units::signed_size;
 
 /// 99 of 100 writes to a disk that is good enough take less. The bounds are those that etcd's documentation gives.
 const SLOW_FSYNC_SECONDS: f64 = 0.010;
 const SLOW_COMMIT_SECONDS: f64 = 0.025;
+/// With fewer samples, the p99 is just the slowest one.
+const MIN_DISK_SAMPLES: f64 = 100.0;
+const FSYNC: &str = "etcd_disk_wal_fsync_duration_seconds";
+const COMMIT: &str = "etcd_disk_backend_commit_duration_seconds";
 /// More than an archive takes by `--archive-lag` and a busy moment.
 const ARCHIVE_SECONDS: f64 = 60.0;
 /// Part of the quota from which on it is time to act, in percent.
@@ -15,8 +19,12 @@ const UNUSED_BYTES: i64 = 256 << 20;
 /// A metric that no etcd has.
 const ONLY_VARVE: &str = "varve_client_in_flight_bytes";
 
-pub(super) fn diagnose(members: &[Examined<'_>]) -> Vec<Finding> {
-    let mut found: Vec<Finding> = members.iter().flat_map(sizes).collect();
+pub(super) fn diagnose(members: &[Examined<'_>], cluster: &Cluster) -> Vec<Finding> {
+    let mut found: Vec<Finding> = members
+        .iter()
+        .filter_map(|it| reserve(it, cluster))
+        .collect();
+    found.extend(members.iter().flat_map(|it| sizes(it, cluster)));
     let largest = members
         .iter()
         .filter_map(|it| Some(it.status.ok()?.db_size));
@@ -29,7 +37,29 @@ pub(super) fn diagnose(members: &[Examined<'_>]) -> Vec<Finding> {
     found
 }
 
-fn sizes(member: &Examined<'_>) -> Vec<Finding> {
+/// Near its quota, a Varve member rejects writes without raising an alarm.
+fn reserve(member: &Examined<'_>, cluster: &Cluster) -> Option<Finding> {
+    if member.metrics?.sum("varve_quota_reserve_active")? < 1.0 {
+        return None;
+    }
+    let finding = Finding::bad(
+        format!(
+            "Member {} rejects writes because its database is near the quota",
+            member.name()
+        ),
+        format!(
+            "It reserves the remaining space for Kubernetes' compactor, and raises no NOSPACE alarm. Writes resume once a compaction frees space.{}",
+            cluster.growth
+        ),
+    );
+    let steps = [
+        "Compact the history or delete unneeded keys, or start the member with a larger --quota-backend-bytes. To see usage by prefix:",
+        "varvectl space",
+    ];
+    Some(cluster.advise(finding, &steps))
+}
+
+fn sizes(member: &Examined<'_>, cluster: &Cluster) -> Vec<Finding> {
     let Ok(status) = member.status else {
         return Vec::new();
     };
@@ -44,10 +74,13 @@ fn sizes(member: &Examined<'_>) -> Vec<Finding> {
     if quota > 0 && size / FULL > quota / 100 {
         let (size, quota) = (signed_size(size), signed_size(quota));
         let what = format!("Member {name}: database uses {size} of its {quota} quota");
-        let full = Finding::bad(what, "Writes are rejected once the quota is exceeded.");
-        found.push(full.step(
-            "Compact and defragment it, or start the member with a larger --quota-backend-bytes.",
-        ));
+        let why = format!(
+            "Writes are rejected once the quota is exceeded.{}",
+            cluster.growth
+        );
+        let step =
+            "Compact and defragment it, or start the member with a larger --quota-backend-bytes.";
+        found.push(cluster.advise(Finding::bad(what, why), &[step]));
     }
     // A Varve gives it back by itself. Without metrics nobody knows what the member is.
     let is_etcd = member
@@ -64,37 +97,46 @@ fn sizes(member: &Examined<'_>) -> Vec<Finding> {
     found
 }
 
+pub(super) fn unassessed_disks(members: &[Examined<'_>]) -> Option<Finding> {
+    let has_few_samples = |member: &&Examined<'_>| {
+        member.metrics.is_some_and(|metrics| {
+            let bucket = metrics.quantile_bucket(FSYNC, 0.99, &Metrics::default());
+            bucket.is_none_or(|bucket| bucket.samples < MIN_DISK_SAMPLES)
+        })
+    };
+    let names: Vec<_> = members
+        .iter()
+        .filter(has_few_samples)
+        .map(Examined::name)
+        .collect();
+    (!names.is_empty()).then(|| {
+        Finding::note(
+            format!("Disk latency was not assessed on: {}", names.join(", ")),
+            format!("A p99 needs at least {MIN_DISK_SAMPLES} WAL fsyncs since the member started."),
+        )
+    })
+}
+
 fn disks(members: &[Examined<'_>]) -> Vec<Finding> {
     let nothing = Metrics::default();
     let (mut found, mut slowest) = (Vec::new(), 0.0_f64);
     for member in members {
         for (what, metric, limit) in [
-            (
-                "WAL fsync",
-                "etcd_disk_wal_fsync_duration_seconds",
-                SLOW_FSYNC_SECONDS,
-            ),
-            (
-                "backend commit",
-                "etcd_disk_backend_commit_duration_seconds",
-                SLOW_COMMIT_SECONDS,
-            ),
+            ("WAL fsync", FSYNC, SLOW_FSYNC_SECONDS),
+            ("backend commit", COMMIT, SLOW_COMMIT_SECONDS),
         ] {
             let metrics = member.metrics;
-            let seconds = metrics.and_then(|it| it.quantile(metric, 0.99, &nothing));
-            let Some(seconds) = seconds else { continue };
-            slowest = slowest.max(seconds);
-            if seconds > limit {
-                // A histogram only shows which bucket contains the percentile.
-                let buckets = metrics.into_iter().flat_map(|it| it.buckets(metric, ""));
-                let lower = buckets
-                    .map(|(bound, _)| bound)
-                    .filter(|bound| *bound < seconds)
-                    .fold(0.0, f64::max);
-                let range = if seconds.is_finite() {
-                    format!("between {:.0} and {:.0}", lower * 1e3, seconds * 1e3)
+            let bucket = metrics.and_then(|it| it.quantile_bucket(metric, 0.99, &nothing));
+            let Some(bucket) = bucket.filter(|it| it.samples >= MIN_DISK_SAMPLES) else {
+                continue;
+            };
+            let (lower, upper) = (bucket.lower, bucket.upper);
+            slowest = slowest.max(upper);
+            if upper > limit {
+                let range = if upper.is_finite() {
+                    format!("between {} and {}", millis(lower), millis(upper))
                 } else {
-                    format!("above {:.0}", lower * 1e3)
+                    format!("above {}", millis(lower))
                 };
                 let summary = format!(
                     "Member {}: {what} p99 is {range} ms (recommended: under {:.0} ms)",
@@ -112,9 +154,9 @@ fn disks(members: &[Examined<'_>]) -> Vec<Finding> {
         }
     }
     if slowest > 0.0 && slowest <= SLOW_FSYNC_SECONDS {
-        let millis = slowest * 1e3;
         found.push(Finding::good(format!(
-            "Disk latency: p99 is at most {millis:.0} ms"
+            "Disk latency: p99 is at most {} ms",
+            millis(slowest)
         )));
     }
     found

@@ -1,6 +1,7 @@
 use varve_proto::etcdserverpb::AlarmType;
 
 use super::*;
+use crate::reports::PrefixSpace;
 
 const REFUSED: &str = "connection refused";
 
@@ -32,14 +33,18 @@ fn three() -> Vec<Answer> {
     (1..=3).map(answer).collect()
 }
 
-/// What is not as it should be.
-fn found(answers: &[Answer], alarms: &[AlarmMember]) -> Vec<Finding> {
+fn examine(answers: &[Answer]) -> Vec<Examined<'_>> {
     let examined = answers.iter().map(|answer| Examined {
         member: &answer.member,
         status: answer.status.as_ref().map_err(|why| *why),
         metrics: answer.metrics.as_ref(),
     });
-    let mut found = diagnose(&examined.collect::<Vec<_>>(), Some(alarms));
+    examined.collect()
+}
+
+/// What is not as it should be.
+fn found(answers: &[Answer], alarms: &[AlarmMember]) -> Vec<Finding> {
+    let mut found = diagnose(&examine(answers), Some(alarms));
     found.retain(|finding| finding.weight != Weight::Good);
     found
 }
@@ -91,9 +96,9 @@ fn each_trouble_is_found() {
             a[2].status = Err(REFUSED);
         },
         &[
+            "Quorum lost: 2 of 3 voting members unreachable",
             "Member m2 is unreachable",
             "Member m3 is unreachable",
-            "Quorum lost: 2 of 3 voting members unreachable",
         ],
     );
     check(
@@ -124,7 +129,7 @@ fn each_trouble_is_found() {
         |a| {
             scrape(
                 a,
-                "etcd_disk_wal_fsync_duration_seconds_bucket{le=\"0.5\"} 9",
+                "etcd_disk_wal_fsync_duration_seconds_bucket{le=\"0.5\"} 100",
             );
         },
         &["Member m1: WAL fsync p99 is between 0 and 500 ms (recommended: under 10 ms)"],
@@ -167,31 +172,105 @@ fn the_reason_is_told_in_plain_words() {
     assert_eq!(found[0].why, "http://a:1: connection refused.");
 }
 
+fn alarm(kind: AlarmType) -> AlarmMember {
+    AlarmMember {
+        member_id: 1,
+        alarm: kind.into(),
+    }
+}
+
 #[test]
-fn what_stops_the_cluster_comes_first() {
+fn an_alarm_comes_before_notes_and_can_be_disarmed() {
     let mut answers = three();
     answers[1].status.as_mut().unwrap().version = "3.5.1".to_owned();
-    for answer in &mut answers {
-        answer.status.as_mut().unwrap().leader = 0;
-    }
-    let alarm = AlarmMember {
-        member_id: 1,
-        alarm: AlarmType::Nospace.into(),
-    };
+    let alarm = alarm(AlarmType::Nospace);
     let found = found(&answers, &[alarm]);
     let expected = [
         "Member m1 exceeded its storage quota (NOSPACE)",
-        "The cluster has no leader",
         "Members run different versions: 3.5.1 (m2), 3.6.17 (m1, m3)",
     ];
     assert_eq!(texts(&found), expected);
     assert_eq!(found[0].alarm, Some(alarm));
-    assert!(
-        found[0]
-            .steps
-            .iter()
-            .any(|step| step == "varvectl alarm disarm")
-    );
+    assert_eq!(found[0].steps.last().unwrap(), "varvectl alarm disarm");
+}
+
+#[test]
+fn quorum_loss_comes_first_and_no_step_needs_quorum() {
+    for (failed, first) in [
+        (2, "Quorum lost: 2 of 3 voting members unreachable"),
+        (1, "The cluster has no leader"),
+    ] {
+        let mut answers = three();
+        for answer in &mut answers {
+            let status = answer.status.as_mut().unwrap();
+            (status.leader, status.db_size_quota) = (0, 1 << 20);
+        }
+        answers[0].metrics = Some(Metrics::parse("varve_quota_reserve_active 1"));
+        answers[2].member.client_urls.clear();
+        for answer in &mut answers[3 - failed..] {
+            answer.status = Err(REFUSED);
+        }
+        let alarms = [AlarmType::Nospace, AlarmType::Corrupt, AlarmType::None].map(alarm);
+        let found = found(&answers, &alarms);
+        assert_eq!(found[0].what, first);
+        for finding in &found {
+            assert_eq!(finding.alarm, None);
+            let text = format!("{} {}", finding.what, finding.steps.join(" ")).to_lowercase();
+            for word in ["varvectl", "remove", "compact", "delete", "is available"] {
+                assert!(!text.contains(word), "{text}");
+            }
+        }
+    }
+}
+
+#[test]
+fn quota_findings_name_the_fastest_growing_prefix() {
+    let prefix = |prefix: &str, growth_bytes_per_second| PrefixSpace {
+        prefix: prefix.to_owned(),
+        growth_bytes_per_second,
+        ..PrefixSpace::default()
+    };
+    let space = Space {
+        prefixes: vec![
+            prefix("big/", 5.0),
+            prefix("hot/", 2048.0),
+            prefix("idle/", 0.0),
+        ],
+        ..Space::default()
+    };
+    let mut answers = three();
+    answers[0].status.as_mut().unwrap().db_size_quota = 1 << 20;
+    answers[0].metrics = Some(Metrics::parse("varve_quota_reserve_active 1"));
+    answers[1].metrics = Some(Metrics::parse("varve_quota_reserve_active 0"));
+    let alarms = [alarm(AlarmType::Nospace)];
+    let mut found = diagnose_with_space(&examine(&answers), Some(&alarms), Some(&space));
+    found.retain(Finding::is_bad);
+    let expected = [
+        "Member m1 exceeded its storage quota (NOSPACE)",
+        "Member m1 rejects writes because its database is near the quota",
+        "Member m1: database uses 1.0 MiB of its 1.0 MiB quota",
+    ];
+    assert_eq!(texts(&found), expected);
+    for finding in found {
+        let growth = ". The fastest-growing prefix is \"hot/\" (2.0 KiB/s).";
+        assert!(finding.why.ends_with(growth), "{}", finding.why);
+    }
+}
+
+#[test]
+fn a_disk_is_not_assessed_from_a_few_samples() {
+    for bound in ["0.001", "0.5"] {
+        for (samples, is_assessed) in [(2, false), (99, false), (100, true)] {
+            let text =
+                format!("etcd_disk_wal_fsync_duration_seconds_bucket{{le=\"{bound}\"}} {samples}");
+            let mut answers = three();
+            answers[0].metrics = Some(Metrics::parse(&text));
+            let members = examine(&answers[..1]);
+            let found = diagnose(&members, None);
+            assert_eq!(found.iter().any(|it| it.what.contains("p99")), is_assessed);
+            assert_eq!(unassessed_disks(&members).is_none(), is_assessed);
+        }
+    }
 }
 
 #[test]
@@ -202,7 +281,7 @@ fn disk_latency_is_reported_as_a_bucket_range() {
         ("8.192", "+Inf", "above 8192 ms", Weight::Bad),
     ] {
         let name = "etcd_disk_wal_fsync_duration_seconds_bucket";
-        let text = format!("{name}{{le=\"{lower}\"}} 1\n{name}{{le=\"{upper}\"}} 9");
+        let text = format!("{name}{{le=\"{lower}\"}} 1\n{name}{{le=\"{upper}\"}} 100");
         let mut members = three();
         members[0].metrics = Some(Metrics::parse(&text));
         let finding = &found(&members, &[])[0];

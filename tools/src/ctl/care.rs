@@ -1,5 +1,10 @@
 //! Commands that look at a cluster as a whole.
 pub(crate) mod console;
 pub(crate) mod doctor;
+mod gather;
+pub(crate) mod load;
+pub(crate) mod slow;
+pub(crate) mod space;
 mod survey;
 pub(crate) mod top;
+pub(crate) mod watchers;

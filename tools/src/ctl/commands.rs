@@ -8,7 +8,11 @@ use super::access::role::Role;
 use super::access::user::User;
 use super::care::console::Console;
 use super::care::doctor::Doctor;
+use super::care::load::Load;
+use super::care::slow::Slow;
+use super::care::space::Space;
 use super::care::top::Top;
+use super::care::watchers::Watchers;
 use super::cluster::alarm::Alarm;
 use super::cluster::check::Check;
 use super::cluster::defrag::Defrag;
@@ -27,6 +31,7 @@ use super::keys::lease::Lease;
 use super::keys::mirror::MakeMirror;
 use super::keys::put::Put;
 use super::keys::txn::Txn;
+use super::keys::undo::Undo;
 use super::keys::watch::Watch;
 use super::line::global::{Global, Release};
 use super::line::help;
@@ -68,6 +73,8 @@ pub(crate) enum Command {
     Watch(Watch),
     /// Show the uncompacted revisions of a key as diffs.
     History(History),
+    /// Restore a key or prefix to an earlier revision or time.
+    Undo(Undo),
     /// Compact the key history up to a revision.
     Compaction(Compaction),
     /// Grant, inspect, renew and revoke leases.
@@ -80,9 +87,30 @@ pub(crate) enum Command {
     Doctor(Doctor),
     /// Show live request rates, latency and lag for each member.
     ///
-    /// Refreshes until Ctrl-C on a terminal, and prints once otherwise. The p99 columns show the
-    /// upper bound of a histogram bucket.
+    /// Refreshes until Ctrl-C on a terminal. Prints once otherwise, or with -w json. The p99
+    /// columns show the bounds of a histogram bucket.
     Top(Top),
+    /// Show the users, connections and prefixes that cause the most load.
+    ///
+    /// Cost is a weighted sum of requests, bytes and keys visited. Each member reports only the
+    /// requests that it received. Requires Varve, and the root role if authentication is enabled.
+    Load(Load),
+    /// Show live bytes, history bytes and growth rate by prefix.
+    ///
+    /// Each queried member scans its database, so the default timeout is one minute. Requires
+    /// Varve, and the root role if authentication is enabled.
+    Space(Space),
+    /// Show recent slow requests and where they spent their time.
+    ///
+    /// Each member reports the requests that took longer than its
+    /// --warning-unary-request-duration. Requires Varve, and the root role if authentication is
+    /// enabled.
+    Slow(Slow),
+    /// Show watchers with their client, key range and lag.
+    ///
+    /// Each member reports its 100 most lagging watchers. Requires Varve, and the root role if
+    /// authentication is enabled.
+    Watchers(Watchers),
     /// Serve the web console for a cluster.
     ///
     /// Prints a URL that contains a random access token. Anyone with that URL can access the
@@ -158,9 +186,14 @@ impl Command {
             Self::Downgrade(downgrade) => downgrade.run(context).await,
             Self::Check(check) => check.run(context).await,
             Self::History(history) => history.run(context).await,
+            Self::Undo(undo) => undo.run(context).await,
             Self::MakeMirror(mirror) => mirror.run(context).await,
             Self::Doctor(doctor) => doctor.run(context).await,
             Self::Top(top) => top.run(context).await,
+            Self::Load(load) => load.run(context).await,
+            Self::Space(space) => space.run(context).await,
+            Self::Slow(slow) => slow.run(context).await,
+            Self::Watchers(watchers) => watchers.run(context).await,
             Self::Console(console) => console.run(context).await,
             Self::Auth(auth) => auth.run(context).await,
             Self::User(user) => user.run(context).await,

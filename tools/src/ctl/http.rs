@@ -1,41 +1,65 @@
-//! One HTTP request to a member: its metrics, and what the connection shows of it.
+//! HTTP requests to a member: its metrics and its `/varve/` reports.
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use http::{Request, StatusCode, header};
-use http_body_util::{BodyExt as _, Empty};
+use http::{HeaderValue, Request, StatusCode, header};
+use http_body_util::{BodyExt as _, Empty, LengthLimitError, Limited};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
+use prost::Message as _;
+use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
-use varve_client::Endpoint;
+use tokio::net::{TcpStream, UnixStream};
+use tokio::sync::OnceCell;
+use varve_client::proto::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
 use varve_client::tls::{ClientTls, TlsFiles};
+use varve_client::{Code, Endpoint, Method};
 
-use super::failure::Failure;
-use super::line::global::Global;
+use super::failure::{Failure, words};
+use super::line::global::{Global, connect};
+use super::output::text;
 
-/// Sends requests as the global flags say.
+const MAX_RESPONSE_BYTES: usize = 64 << 20;
+/// The length to which the body of an error response is truncated.
+const MAX_REASON_CHARS: usize = 500;
+
+/// Sends requests according to the global flags.
 #[derive(Debug)]
 pub(crate) struct Http {
+    global: Global,
     /// Whether endpoints without a scheme are reached over TLS.
     prefers_tls: bool,
     tls: ClientTls,
     timeout: Duration,
+    /// The outcome of logging in as `--user`, shared by all endpoints.
+    login: OnceCell<Login>,
 }
 
-/// What came back.
+#[derive(Debug)]
+enum Login {
+    Token(String),
+    /// Authentication is disabled.
+    NotNeeded,
+    /// The cluster did not respond, for example because it has no quorum.
+    Unavailable(String),
+    Rejected(String),
+}
+
+/// A successful response.
 #[derive(Debug)]
 pub(crate) struct Reply {
-    /// The member's clock, as it is written in the head.
+    /// The member's clock, from the `Date` header.
     pub(crate) date: Option<String>,
-    /// This machine's clock when the answer was there.
+    /// The local time when the response arrived.
     pub(crate) received: SystemTime,
     pub(crate) body: String,
-    /// Certificates that the server showed, its own first, DER. Empty without TLS.
+    /// The server's certificate chain in DER, leaf first. Empty without TLS.
     pub(crate) certificates: Vec<Vec<u8>>,
 }
 
-/// Why there is no reply.
+/// The HTTP status, if the server responded, and the reason for the failure.
+pub(crate) type HttpError = (Option<u16>, String);
+
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
 impl Http {
@@ -43,67 +67,238 @@ impl Http {
         let files = global.tls()?;
         let tls = files.clone().unwrap_or_else(TlsFiles::default).client();
         Ok(Self {
+            global: global.clone(),
             prefers_tls: files.is_some(),
             tls: tls.map_err(Failure::arguments)?,
             timeout: global.command_timeout,
+            login: OnceCell::new(),
         })
     }
 
-    /// Gets `path` from an endpoint.
-    ///
-    /// # Errors
-    /// Why it could not be got, for people: in the server's words, if it gives a reason.
+    /// Replaces `--command-timeout` for HTTP requests.
+    pub(crate) fn with_timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
+    }
+
+    /// Gets `path` from an endpoint without a token.
     pub(crate) async fn get(&self, endpoint: &str, path: &str) -> Result<Reply, String> {
-        let address = endpoint.parse::<Endpoint>().map_err(|e| e.to_string())?;
-        let address = address.address();
-        let is_secure = match endpoint.split_once("://") {
-            Some((scheme, _)) => scheme.eq_ignore_ascii_case("https"),
-            None => self.prefers_tls,
-        };
-        let asking = async {
-            let stream = TcpStream::connect(&address).await?;
-            if !is_secure {
-                return ask(stream, &address, path).await;
+        let reply = self.send(endpoint, path, None).await;
+        reply.map_err(|(status, reason)| describe(status, reason))
+    }
+
+    /// Gets the body of `path` with the caller's token. Never uses `--user`.
+    pub(crate) async fn get_as(
+        &self,
+        endpoint: &str,
+        path: &str,
+        token: Option<&str>,
+    ) -> Result<String, HttpError> {
+        Ok(self.send(endpoint, path, token).await?.body)
+    }
+
+    /// Gets a JSON report with the credentials of the global flags.
+    pub(crate) async fn report<T: DeserializeOwned>(
+        &self,
+        endpoint: &str,
+        path: &str,
+    ) -> Result<T, String> {
+        let report = self.report_or_status(endpoint, path).await;
+        report.map_err(|(_, reason)| reason)
+    }
+
+    /// Like [`Self::report`], but an error includes the HTTP status.
+    pub(crate) async fn report_or_status<T: DeserializeOwned>(
+        &self,
+        endpoint: &str,
+        path: &str,
+    ) -> Result<T, HttpError> {
+        // Boxed to keep the callers' futures small.
+        let body = Box::pin(self.get_authenticated(endpoint, path)).await;
+        let body = body.map_err(|(status, reason)| {
+            let reason = match status {
+                Some(401) => format!("authentication is required (HTTP 401: {reason}); specify valid credentials with --user"),
+                Some(403) => format!("permission denied (HTTP 403: {reason}); use a user with the root role"),
+                Some(404) => format!("{reason}; the member runs etcd or an older Varve release"),
+                _ => describe(status, reason),
+            };
+            (status, reason)
+        })?;
+        let invalid = |error| text::line(&format!("failed to parse the response: {error}"));
+        serde_json::from_str(&body).map_err(|error| (None, invalid(error)))
+    }
+
+    async fn get_authenticated(&self, endpoint: &str, path: &str) -> Result<String, HttpError> {
+        let global = &self.global;
+        if !global.auth_jwt_token.is_empty() {
+            return self
+                .get_as(endpoint, path, Some(&global.auth_jwt_token))
+                .await;
+        }
+        if global.user.is_empty() {
+            return self.get_as(endpoint, path, None).await;
+        }
+        // Logging in needs quorum even if authentication is disabled, so wait until the server requires it.
+        // With a client certificate, it would respond to the certificate's user instead of to --user.
+        if global.cert.is_none() && !self.login.initialized() {
+            match self.get_as(endpoint, path, None).await {
+                Err((Some(401 | 403), _)) => {}
+                outcome => return outcome,
             }
-            let host = address.rsplit_once(':').map_or(&*address, |(host, _)| host);
-            let host = host.trim_start_matches('[').trim_end_matches(']');
-            let stream = self.tls.connect(host, stream).await?;
-            let shown = stream.get_ref().1.peer_certificates().unwrap_or_default();
-            let certificates = shown.iter().map(|der| der.to_vec()).collect();
-            let reply = ask(stream, &address, path).await?;
-            Ok(Reply {
-                certificates,
-                ..reply
-            })
+        }
+        match self.login.get_or_init(|| log_in(global)).await {
+            Login::Token(token) => self.get_as(endpoint, path, Some(token)).await,
+            Login::NotNeeded => self.get_as(endpoint, path, None).await,
+            Login::Rejected(reason) => Err((None, format!("failed to log in: {reason}"))),
+            Login::Unavailable(reason) => match self.get_as(endpoint, path, None).await {
+                Err((Some(401 | 403), _)) => Err((
+                    None,
+                    format!(
+                        "failed to log in: {reason}; logging in with a password requires quorum"
+                    ),
+                )),
+                outcome => outcome,
+            },
+        }
+    }
+
+    async fn send(
+        &self,
+        endpoint: &str,
+        path: &str,
+        token: Option<&str>,
+    ) -> Result<Reply, HttpError> {
+        let exchange = Box::pin(self.exchange(endpoint, path, token));
+        let outcome = tokio::time::timeout(self.timeout, exchange).await;
+        let outcome = outcome.unwrap_or_else(|_| Err("request timed out".into()));
+        let (status, reply) = outcome.map_err(|error| (None, error.to_string()))?;
+        let reason = match status {
+            StatusCode::OK => return Ok(reply),
+            StatusCode::NOT_FOUND => "not supported by this server (HTTP 404)".to_owned(),
+            _ => {
+                let body = reply.body.trim_end().chars().take(MAX_REASON_CHARS);
+                text::line(&body.collect::<String>())
+            }
         };
-        let reply = tokio::time::timeout(self.timeout, asking).await;
-        let reply = reply.unwrap_or_else(|_| Err("request timed out".into()));
-        reply.map_err(|error: Error| error.to_string())
+        Err((Some(status.as_u16()), reason))
+    }
+
+    async fn exchange(
+        &self,
+        endpoint: &str,
+        path: &str,
+        token: Option<&str>,
+    ) -> Result<(StatusCode, Reply), Error> {
+        let address = endpoint.parse::<Endpoint>()?.address();
+        let scheme = endpoint.split_once(':').map_or("", |(scheme, _)| scheme);
+        let scheme = scheme.to_ascii_lowercase();
+        let is_unix = matches!(&*scheme, "unix" | "unixs");
+        let is_secure = match &*scheme {
+            "https" | "unixs" => true,
+            "http" if endpoint.contains("://") => false,
+            _ => self.prefers_tls,
+        };
+        let authority = if is_unix { "localhost" } else { &address };
+        let mut request = Request::get(path).header(header::HOST, authority);
+        if let Some(token) = token {
+            let token = HeaderValue::from_str(token);
+            let mut token = token.map_err(|_| "the auth token contains invalid characters")?;
+            token.set_sensitive(true);
+            request = request.header(header::AUTHORIZATION, token);
+        }
+        let request = request.body(Empty::new())?;
+        let host = authority
+            .rsplit_once(':')
+            .map_or(authority, |(host, _)| host);
+        let host = is_secure.then(|| host.trim_start_matches('[').trim_end_matches(']'));
+        if is_unix {
+            let stream = UnixStream::connect(&address).await?;
+            self.exchange_on(stream, host, request).await
+        } else {
+            let stream = TcpStream::connect(&address).await?;
+            self.exchange_on(stream, host, request).await
+        }
+    }
+
+    async fn exchange_on<S>(
+        &self,
+        stream: S,
+        tls_host: Option<&str>,
+        request: Request<Empty<Bytes>>,
+    ) -> Result<(StatusCode, Reply), Error>
+    where
+        S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    {
+        let Some(host) = tls_host else {
+            return round_trip(stream, request, Vec::new()).await;
+        };
+        let stream = self.tls.connect(host, stream).await?;
+        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+        let certificates = chain.iter().map(|der| der.to_vec()).collect();
+        round_trip(stream, request, certificates).await
     }
 }
 
-async fn ask<S>(stream: S, host: &str, path: &str) -> Result<Reply, Error>
+fn describe(status: Option<u16>, reason: String) -> String {
+    match status.and_then(|status| StatusCode::from_u16(status).ok()) {
+        None | Some(StatusCode::NOT_FOUND) => reason,
+        Some(status) => format!("{status}: {reason}"),
+    }
+}
+
+/// Requests a token for `--user` from any of the endpoints.
+async fn log_in(global: &Global) -> Login {
+    let prepared = global.config().and_then(|mut config| {
+        let user = config.user.take().unwrap_or_default();
+        Ok((connect(&config)?.with_timeout(global.command_timeout), user))
+    });
+    let (client, (name, password)) = match prepared {
+        Ok(prepared) => prepared,
+        Err(failure) => return Login::Rejected(failure.message.unwrap_or_default()),
+    };
+    let request = AuthenticateRequest { name, password }.encode_to_vec();
+    let method = Method::repeatable("/etcdserverpb.Auth/Authenticate");
+    match client.call(method, &request).await {
+        Ok(response) => match AuthenticateResponse::decode(response) {
+            Ok(response) => Login::Token(response.token),
+            Err(error) => Login::Rejected(error.to_string()),
+        },
+        Err(error) => match (error.code(), words(&error)) {
+            (_, reason) if reason == "etcdserver: authentication is not enabled" => {
+                Login::NotNeeded
+            }
+            (Some(Code::DeadlineExceeded | Code::Unavailable), reason) => {
+                Login::Unavailable(reason)
+            }
+            (_, reason) => Login::Rejected(reason),
+        },
+    }
+}
+
+async fn round_trip<S>(
+    stream: S,
+    request: Request<Empty<Bytes>>,
+    certificates: Vec<Vec<u8>>,
+) -> Result<(StatusCode, Reply), Error>
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
-    let (mut requests, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    // It ends with `requests`, and tells them what went wrong.
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+    // The task exits when `sender` is dropped, and reports its errors through it.
     drop(tokio::spawn(connection));
-    let request = Request::get(path).header(header::HOST, host);
-    let answer = requests.send_request(request.body(Empty::<Bytes>::new())?);
-    let (head, body) = answer.await?.into_parts();
-    let body = body.collect().await?.to_bytes();
-    let body = String::from_utf8_lossy(&body).into_owned();
-    match head.status {
-        StatusCode::OK => {}
-        StatusCode::NOT_FOUND => return Err("not supported by this server (HTTP 404)".into()),
-        status => return Err(format!("{status}: {}", body.trim_end()).into()),
-    }
+    let (head, body) = sender.send_request(request).await?.into_parts();
+    let body = match Limited::new(body, MAX_RESPONSE_BYTES).collect().await {
+        Ok(body) => body.to_bytes(),
+        Err(error) if error.is::<LengthLimitError>() => {
+            return Err(format!("the response exceeds {} MiB", MAX_RESPONSE_BYTES >> 20).into());
+        }
+        Err(error) => return Err(error),
+    };
     let date = head.headers.get(header::DATE);
-    Ok(Reply {
+    let reply = Reply {
         date: date.and_then(|date| Some(date.to_str().ok()?.to_owned())),
         received: SystemTime::now(),
-        body,
-        certificates: Vec::new(),
-    })
+        body: String::from_utf8_lossy(&body).into_owned(),
+        certificates,
+    };
+    Ok((head.status, reply))
 }

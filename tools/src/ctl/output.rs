@@ -2,15 +2,18 @@
 //!
 //! A command makes an [`Answer`] and hands it to [`Form::print`]; it never writes an answer itself.
 mod answer;
+mod columns;
 mod fields;
 mod figures;
 mod json;
 mod simple;
 mod table;
+pub(crate) mod text;
 
 use std::io::Write as _;
 
 pub(crate) use answer::{Answer, Health};
+pub(crate) use columns::Columns;
 pub(crate) use figures::duration_text;
 
 use super::failure::{Exit, Failure};
@@ -24,6 +27,18 @@ pub(crate) enum Format {
     Json,
     Protobuf,
     Table,
+}
+
+impl Format {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Simple => "simple",
+            Self::Fields => "fields",
+            Self::Json => "json",
+            Self::Protobuf => "protobuf",
+            Self::Table => "table",
+        }
+    }
 }
 
 /// How answers are printed.
@@ -60,6 +75,17 @@ impl Form {
             value_only: false,
             release: global.compat_version,
         })
+    }
+
+    /// Rejects any format that `command` cannot print.
+    pub(crate) fn require(self, command: &str, supported: &[Format]) -> Result<(), Failure> {
+        if supported.contains(&self.format) {
+            return Ok(());
+        }
+        let names: Vec<_> = supported.iter().map(|format| format.name()).collect();
+        let (name, names) = (self.format.name(), names.join(", "));
+        let text = format!("{command} does not support -w {name}; use one of: {names}");
+        Err(Failure::new(Exit::Feature, text))
     }
 
     /// Prints an answer, whole and at once.
@@ -104,12 +130,7 @@ impl Form {
         if is_shown {
             return Ok(page);
         }
-        let name = match self.format {
-            Format::Fields => "fields",
-            Format::Protobuf => "protobuf",
-            _ => "table",
-        };
-        let text = format!("{name} not supported as output format");
+        let text = format!("{} not supported as output format", self.format.name());
         Err(Failure::new(Exit::Feature, text))
     }
 }
@@ -119,6 +140,11 @@ pub(crate) fn say(text: impl std::fmt::Display) -> Result<(), Failure> {
     let mut out = std::io::stdout().lock();
     writeln!(out, "{text}")?;
     Ok(out.flush()?)
+}
+
+/// Prints a value as one line of JSON.
+pub(crate) fn say_json(value: &impl serde::Serialize) -> Result<(), Failure> {
+    say(text::json(value).map_err(|error| Failure::new(Exit::Error, error))?)
 }
 
 /// Tells on standard error what is no answer.

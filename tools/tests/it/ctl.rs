@@ -34,15 +34,15 @@ impl Ctl {
 #[test]
 #[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn a_cluster_is_used_looked_at_and_saved() {
-    check_commands(&Etcd::start(&varve_testkit::etcd35("etcd"), 3));
+    check_commands(&Etcd::start(&varve_testkit::etcd35("etcd"), 3), false);
 }
 
 #[test]
 fn varvectl_uses_inspects_and_saves_a_varve_cluster() {
-    check_commands(&Etcd::varve());
+    check_commands(&Etcd::varve(), true);
 }
 
-fn check_commands(etcd: &Etcd) {
+fn check_commands(etcd: &Etcd, is_varve: bool) {
     let ctl = Ctl {
         endpoint: etcd.endpoint(),
     };
@@ -84,6 +84,10 @@ fn check_commands(etcd: &Etcd) {
     ] {
         assert!(report.contains(expected), "{report}");
     }
+    // Only Varve reports history. For etcd, doctor falls back to an estimate.
+    let is_estimate = report.contains("estimated without history");
+    assert_eq!(is_estimate, !is_varve, "{report}");
+    assert_eq!(ctl.run(&["space"]).status.success(), is_varve);
     assert!(ctl.good(&["top", "--interval", "10ms"]).contains("leader"));
 
     let path = etcd.data_dir().with_file_name("saved.db");

@@ -6,52 +6,120 @@ mod report;
 mod space;
 
 use clap::Args;
-use varve_client::proto::etcdserverpb::AlarmRequest;
-use varve_diagnosis::{Examined, Finding, diagnose};
+use futures_util::future::join_all;
+use varve_client::Client;
+use varve_client::proto::etcdserverpb::{AlarmMember, AlarmRequest};
+use varve_diagnosis::{
+    Examined, Finding, Metrics, diagnose_with_space, lacks_quorum, unassessed_disks,
+};
 
 use super::survey;
 use crate::ctl::context::Context;
-use crate::ctl::failure::Failure;
+use crate::ctl::failure::{Failure, words};
 use crate::ctl::http::Http;
+use crate::ctl::output::Format;
 use report::Report;
 
 /// Checks cluster health and suggests fixes.
 #[derive(Debug, Args)]
 pub(crate) struct Doctor {
-    /// Maximum number of keys to scan for space usage (0 skips the scan).
+    /// Maximum number of keys to scan for space usage on etcd. A Varve member scans all of its
+    /// keys. 0 skips the check.
     #[arg(long, default_value_t = 1_000_000)]
     keys: usize,
 }
 
 impl Doctor {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
+        context
+            .form
+            .require("doctor", &[Format::Simple, Format::Json])?;
         let client = context.client()?;
         let http = Http::new(&context.global)?;
-        let members = survey::members(&client).await?;
+        let members = match survey::members(&client).await {
+            Ok(members) => members,
+            Err(failure) => return report_without_members(context, &http, failure).await,
+        };
         let seen = survey::look(context, &client, &http, &members).await;
-        let mut report = Report::default();
-        let alarms = client.alarm(AlarmRequest::default()).await;
-        if alarms.is_err() {
-            let found = Finding::bad(
-                "Failed to list alarms",
-                "The cluster may have lost quorum, or this user may lack permission.",
-            );
-            report.add(found.step("If authentication is enabled, use --user root."));
-        }
-        let alarms = alarms.ok().map(|answer| answer.alarms);
         let examined = seen.iter().map(|seen| Examined {
             member: &seen.member,
             status: seen.status.as_ref().map_err(String::as_str),
             metrics: seen.reply.is_ok().then_some(&seen.metrics),
         });
-        let found = diagnose(&examined.collect::<Vec<_>>(), alarms.as_deref());
-        report.findings.extend(found);
+        let examined: Vec<_> = examined.collect();
+        let has_quorum = !lacks_quorum(&examined);
+        let alarms = alarms(&client, &examined).await;
+        let (space, space_findings) = match self.keys {
+            0 => (None, Vec::new()),
+            keys => space::check(context, &client, &http, &seen, keys).await,
+        };
+        let mut report = Report {
+            findings: diagnose_with_space(&examined, alarms.as_deref().ok(), space.as_ref()),
+        };
+        match alarms {
+            Ok(_) => {}
+            Err(why) if has_quorum => report.add(
+                Finding::bad("Failed to list alarms", format!("{why}."))
+                    .step("If authentication is enabled, use --user root."),
+            ),
+            Err(_) => report.add(Finding::note(
+                "Alarms were not checked",
+                "Listing them requires quorum.",
+            )),
+        }
+        report.findings.extend(unassessed_disks(&examined));
         clocks::judge(&seen, &mut report);
         certificates::judge(&seen, &mut report);
-        integrity::judge(&client, &seen, &mut report).await;
-        if self.keys > 0 {
-            space::judge(&client, self.keys, &mut report).await;
-        }
-        report.print()
+        integrity::judge(&client, &seen, has_quorum, &mut report).await;
+        report.findings.extend(space_findings);
+        report.print(context.form.format)
     }
+}
+
+async fn alarms(client: &Client, members: &[Examined<'_>]) -> Result<Vec<AlarmMember>, String> {
+    let statuses = || members.iter().filter_map(|member| member.status.ok());
+    // The request would only time out.
+    if statuses().next().is_some() && statuses().all(|status| status.leader == 0) {
+        return Err("the cluster has no leader".to_owned());
+    }
+    let response = client.alarm(AlarmRequest::default()).await;
+    Ok(response.map_err(|error| words(&error))?.alarms)
+}
+
+/// Logging in needs quorum, so with `--user` only the metrics can show that it is lost.
+async fn report_without_members(
+    context: &Context,
+    http: &Http,
+    failure: Failure,
+) -> Result<(), Failure> {
+    let endpoints = context.global.endpoints.iter();
+    let replies = join_all(endpoints.map(|endpoint| http.get(endpoint, "/metrics"))).await;
+    let has_leader = |body: &str| Metrics::parse(body).sum("etcd_server_has_leader");
+    let gauges: Vec<f64> = replies
+        .iter()
+        .flatten()
+        .filter_map(|reply| has_leader(&reply.body))
+        .collect();
+    if gauges.is_empty() || gauges.iter().any(|gauge| *gauge > 0.0) {
+        return Err(failure);
+    }
+    let mut report = Report::default();
+    report.add(
+        Finding::bad(
+            "The cluster has no leader",
+            "Writes, linearizable reads and password logins fail.",
+        )
+        .step("Make sure a quorum of members is running and can connect through their peer URLs."),
+    );
+    report.add(
+        Finding::note(
+            "The other checks were skipped",
+            format!(
+                "Failed to list members: {}.",
+                failure.message.unwrap_or_default()
+            ),
+        )
+        .step("If authentication is disabled or you have a client certificate, omit --user."),
+    );
+    report.print(context.form.format)
 }

@@ -3,13 +3,17 @@ use std::io::{IsTerminal as _, Write as _};
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use serde::{Serialize, Serializer};
+use serde_json::json;
 use varve_client::Client;
-use varve_diagnosis::Metrics;
+use varve_diagnosis::{Bucket, Metrics};
 
 use super::survey::{self, Seen};
 use crate::ctl::context::Context;
 use crate::ctl::failure::Failure;
 use crate::ctl::http::Http;
+use crate::ctl::output::text::line;
+use crate::ctl::output::{Format, say_json};
 use crate::flags::values;
 use crate::table::{Table, human_bytes};
 
@@ -42,9 +46,13 @@ impl Drop for Screen {
 
 impl Top {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
+        context
+            .form
+            .require("top", &[Format::Simple, Format::Table, Format::Json])?;
+        let is_json = context.form.format == Format::Json;
         let client = context.client()?;
         let http = Http::new(&context.global)?;
-        let screen = std::io::stdout().is_terminal().then(Screen::open);
+        let screen = (!is_json && std::io::stdout().is_terminal()).then(Screen::open);
         let screen = screen.transpose()?;
         let mut before = look(context, &client, &http).await?;
         loop {
@@ -53,7 +61,12 @@ impl Top {
                 () = tokio::time::sleep(self.interval) => {}
             }
             let now = look(context, &client, &http).await?;
-            let text = view(&before, &now);
+            let seconds = now.at.duration_since(before.at).as_secs_f64();
+            let rows = rows(&before, &now, seconds);
+            if is_json {
+                return say_json(&json!({"interval_seconds": seconds, "members": rows}));
+            }
+            let text = table(&rows);
             let mut out = std::io::stdout();
             if screen.is_some() {
                 // From the upper left corner, clearing what stood there.
@@ -82,7 +95,43 @@ async fn look(context: &Context, client: &Client, http: &Http) -> Result<Look, F
     })
 }
 
-fn view(before: &Look, now: &Look) -> Table {
+/// One member's activity during the interval. Unknown values are `None`.
+#[derive(Serialize)]
+struct Row {
+    member: String,
+    role: &'static str,
+    puts_per_second: Option<f64>,
+    gets_per_second: Option<f64>,
+    txns_per_second: Option<f64>,
+    others_per_second: Option<f64>,
+    rtt_seconds: Option<f64>,
+    fsync_p99: Option<P99>,
+    commit_p99: Option<P99>,
+    lag_entries: Option<u64>,
+    database_bytes: Option<u64>,
+    memory_bytes: Option<u64>,
+    cpu_cores: Option<f64>,
+    error: Option<String>,
+}
+
+#[derive(Clone, Copy)]
+struct P99(Bucket);
+
+impl Serialize for P99 {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Bucket {
+            lower,
+            upper,
+            samples,
+            ..
+        } = self.0;
+        // An infinite upper bound becomes null.
+        json!({"lower_seconds": lower, "upper_seconds": upper, "samples": samples})
+            .serialize(serializer)
+    }
+}
+
+fn table(rows: &[Row]) -> Table {
     let titles = [
         "member",
         "role",
@@ -99,36 +148,56 @@ fn view(before: &Look, now: &Look) -> Table {
         "cpu",
     ];
     let mut table = Table::new(titles);
-    let seconds = now.at.duration_since(before.at).as_secs_f64();
+    let shown = |value: Option<String>| value.unwrap_or_else(|| "-".to_owned());
+    let rate = |rate: Option<f64>| shown(rate.map(|rate| format!("{rate:.0}")));
+    let p99 = |p99: Option<P99>| shown(p99.map(|p99| p99.0.to_string()));
+    for row in rows {
+        table.row([
+            line(&row.member),
+            row.role.to_owned(),
+            rate(row.puts_per_second),
+            rate(row.gets_per_second),
+            rate(row.txns_per_second),
+            rate(row.others_per_second),
+            shown(row.rtt_seconds.map(|rtt| format!("{:.1} ms", rtt * 1e3))),
+            p99(row.fsync_p99),
+            p99(row.commit_p99),
+            shown(row.lag_entries.map(|lag| lag.to_string())),
+            shown(row.database_bytes.map(human_bytes)),
+            shown(row.memory_bytes.map(human_bytes)),
+            shown(row.cpu_cores.map(|cpu| format!("{:.0}%", cpu * 100.0))),
+        ]);
+    }
+    table
+}
+
+fn rows(before: &Look, now: &Look, seconds: f64) -> Vec<Row> {
     let statuses = now
         .seen
         .iter()
         .filter_map(|member| member.status.as_ref().ok());
     let newest = statuses.map(|status| status.raft_index).max().unwrap_or(0);
     let nothing = Metrics::default();
-    for member in &now.seen {
+    let rows = now.seen.iter().map(|member| {
         let earlier = before.seen.iter().find(|m| m.member.id == member.member.id);
         let earlier = earlier.map_or(&nothing, |member| &member.metrics);
-        table.row(row(member, earlier, seconds, newest));
-    }
-    table
+        row(member, earlier, seconds, newest)
+    });
+    rows.collect()
 }
 
-/// What is not known, is `-`.
-fn row(member: &Seen, before: &Metrics, seconds: f64, newest: u64) -> Vec<String> {
+fn row(member: &Seen, before: &Metrics, seconds: f64, newest: u64) -> Row {
     const HANDLED: &str = "grpc_server_handled_total";
     let metrics = &member.metrics;
-    let shown = |value: Option<String>| value.unwrap_or_else(|| "-".to_owned());
     let per_second = |name: &str, label: &str| {
         let now = metrics.sum_of(name, label)?;
         Some((now - before.sum_of(name, label)?).max(0.0) / seconds)
     };
     let calls = |method: &str| per_second(HANDLED, &format!("grpc_method=\"{method}\""));
     let known = ["Put", "Range", "Txn"].map(calls);
-    let others = per_second(HANDLED, "").map(|all| all - known.iter().flatten().sum::<f64>());
-    let rate = |rate: Option<f64>| shown(rate.map(|rate| format!("{rate:.0}")));
-    let millis = |seconds: f64| format!("{:.1} ms", seconds * 1e3);
-    let quantile = |name: &str| shown(metrics.quantile(name, 0.99, before).map(millis));
+    let others =
+        per_second(HANDLED, "").map(|all| (all - known.iter().flatten().sum::<f64>()).max(0.0));
+    let p99 = |name: &str| metrics.quantile_bucket(name, 0.99, before).map(P99);
     let status = member.status.as_ref().ok();
     let role = match status {
         None => "down",
@@ -136,25 +205,25 @@ fn row(member: &Seen, before: &Metrics, seconds: f64, newest: u64) -> Vec<String
         Some(status) if status.is_learner => "learner",
         Some(_) => "follower",
     };
-    let size = |bytes: i64| human_bytes(u64::try_from(bytes).unwrap_or(0));
+    let size = |bytes: i64| u64::try_from(bytes).unwrap_or(0);
     #[expect(clippy::cast_possible_truncation, reason = "a size, as a float")]
     let memory = metrics
         .sum("process_resident_memory_bytes")
         .map(|b| b as i64);
-    let cpu = per_second("process_cpu_seconds_total", "");
-    vec![
-        member.name(),
-        role.to_owned(),
-        rate(known[0]),
-        rate(known[1]),
-        rate(known[2]),
-        rate(others),
-        shown(member.answers_in.map(|took| millis(took.as_secs_f64()))),
-        quantile("etcd_disk_wal_fsync_duration_seconds"),
-        quantile("etcd_disk_backend_commit_duration_seconds"),
-        shown(status.map(|s| newest.saturating_sub(s.raft_applied_index).to_string())),
-        shown(status.map(|status| size(status.db_size))),
-        shown(memory.map(size)),
-        shown(cpu.map(|cpu| format!("{:.0}%", cpu * 100.0))),
-    ]
+    Row {
+        member: member.name(),
+        role,
+        puts_per_second: known[0],
+        gets_per_second: known[1],
+        txns_per_second: known[2],
+        others_per_second: others,
+        rtt_seconds: member.answers_in.map(|took| took.as_secs_f64()),
+        fsync_p99: p99("etcd_disk_wal_fsync_duration_seconds"),
+        commit_p99: p99("etcd_disk_backend_commit_duration_seconds"),
+        lag_entries: status.map(|status| newest.saturating_sub(status.raft_applied_index)),
+        database_bytes: status.map(|status| size(status.db_size)),
+        memory_bytes: memory.map(size),
+        cpu_cores: per_second("process_cpu_seconds_total", ""),
+        error: member.status.as_ref().err().cloned(),
+    }
 }

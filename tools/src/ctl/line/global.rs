@@ -1,6 +1,7 @@
 //! The flags that every command has, and what they make of the client.
 use std::io::Write as _;
 use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
@@ -114,6 +115,9 @@ pub(crate) struct Global {
     /// etcdctl version whose output format to use.
     #[arg(long, value_name = "VERSION", global = true, value_enum, default_value_t = Release::V36)]
     pub(crate) compat_version: Release,
+    /// The user name and password, cached so that a command prompts only once.
+    #[arg(skip)]
+    login: Arc<OnceLock<Option<(String, String)>>>,
 }
 
 /// Releases of etcdctl that print differently.
@@ -155,11 +159,7 @@ impl Global {
         };
         Ok(Config {
             tls: self.tls()?,
-            user: if self.auth_jwt_token.is_empty() {
-                credentials(&self.user, &self.password, "Password: ")?
-            } else {
-                None
-            },
+            user: self.login()?,
             dial_timeout: self.dial_timeout,
             wait_for_ready: true,
             keepalive_time: Some(self.keepalive_time),
@@ -168,6 +168,17 @@ impl Global {
             max_receive_bytes: or(self.max_recv_bytes, i32::MAX as usize),
             ..Config::new(endpoints)
         })
+    }
+
+    fn login(&self) -> Result<Option<(String, String)>, Failure> {
+        if !self.auth_jwt_token.is_empty() {
+            return Ok(None);
+        }
+        if let Some(login) = self.login.get() {
+            return Ok(login.clone());
+        }
+        let login = credentials(&self.user, &self.password, "Password: ")?;
+        Ok(self.login.get_or_init(|| login).clone())
     }
 
     /// Removes whitespace around endpoints, and empty items such as a trailing comma leaves.

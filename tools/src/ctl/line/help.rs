@@ -6,7 +6,7 @@ use clap::{Args as _, Command};
 use super::global::Global;
 
 /// The commands, by what they are for.
-pub(crate) const GROUPS: [(&str, &[&str]); 5] = [
+pub(crate) const GROUPS: [(&str, &[&str]); 6] = [
     (
         "Keys",
         &[
@@ -16,16 +16,20 @@ pub(crate) const GROUPS: [(&str, &[&str]); 5] = [
             "txn",
             "watch",
             "history",
+            "undo",
             "lease",
             "compaction",
         ],
     ),
     (
+        "Diagnosis",
+        &[
+            "doctor", "top", "load", "space", "slow", "watchers", "console",
+        ],
+    ),
+    (
         "Cluster",
         &[
-            "doctor",
-            "top",
-            "console",
             "endpoint",
             "member",
             "alarm",

@@ -10,7 +10,7 @@ use super::report::Report;
 use crate::ctl::care::survey::Seen;
 use crate::ctl::failure::words;
 
-pub(super) async fn judge(client: &Client, seen: &[Seen], report: &mut Report) {
+pub(super) async fn judge(client: &Client, seen: &[Seen], has_quorum: bool, report: &mut Report) {
     let revision_of = |member: &Seen| Some(member.status.as_ref().ok()?.header.as_ref()?.revision);
     let voters: Vec<&Seen> = seen
         .iter()
@@ -56,14 +56,16 @@ pub(super) async fn judge(client: &Client, seen: &[Seen], report: &mut Report) {
         }
     }
     for by_hash in groups.into_values() {
-        report
-            .findings
-            .extend(compare(by_hash.into_values().collect(), revision));
+        report.findings.extend(compare(
+            by_hash.into_values().collect(),
+            revision,
+            has_quorum,
+        ));
     }
 }
 
 /// `groups` has the names of the members with each hash.
-fn compare(mut groups: Vec<Vec<String>>, revision: i64) -> Option<Finding> {
+fn compare(mut groups: Vec<Vec<String>>, revision: i64, has_quorum: bool) -> Option<Finding> {
     groups.sort_by_key(|names| std::cmp::Reverse(names.len()));
     let total: usize = groups.iter().map(Vec::len).sum();
     let what = match &groups[..] {
@@ -85,8 +87,15 @@ fn compare(mut groups: Vec<Vec<String>>, revision: i64) -> Option<Finding> {
             all.concat().join(", ")
         ),
     };
+    let finding = Finding::bad(
+        what,
+        format!("The hashes at revision {revision} do not match."),
+    );
+    if !has_quorum {
+        return Some(finding.step("Restore quorum first."));
+    }
     Some(
-        Finding::bad(what, format!("The hashes at revision {revision} do not match."))
+        finding
             .step("varvectl endpoint hashkv --cluster")
             .step("A Varve member that a quorum disagrees with repairs itself after its next scrub. Otherwise, remove the member and add it again."),
     )
@@ -102,7 +111,7 @@ mod tests {
             let groups = groups
                 .iter()
                 .map(|names| names.iter().map(ToString::to_string).collect());
-            compare(groups.collect(), 7).map(|finding| (finding.is_bad(), finding.what))
+            compare(groups.collect(), 7, true).map(|finding| (finding.is_bad(), finding.what))
         };
         assert_eq!(what(&[&["a"]]), None);
         assert!(!what(&[&["a", "b"]]).unwrap().0);
@@ -111,5 +120,10 @@ mod tests {
             "Member c has data that differs from the majority's"
         );
         assert!(what(&[&["a"], &["b"]]).unwrap().1.contains("no majority"));
+        let groups = vec![vec!["a".to_owned()], vec!["b".to_owned()]];
+        assert_eq!(
+            compare(groups, 7, false).unwrap().steps,
+            ["Restore quorum first."]
+        );
     }
 }

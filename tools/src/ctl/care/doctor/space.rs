@@ -1,17 +1,20 @@
-//! What takes the space: keys and values by the first parts of their names.
+//! Space usage by prefix.
 //!
-//! All keys are read without their values, and of each group some values, from which the rest is estimated: a look at a
-//! database of gigabytes costs megabytes.
+//! A Varve member reports it exactly, including history. For etcd, this module reads all keys without their values and
+//! estimates each group's live size from a sample of values.
 use std::collections::HashMap;
 
 use varve_client::proto::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
 use varve_client::proto::etcdserverpb::{request_op::Request, response_op::Response};
 use varve_client::{Client, Error, range_prefix};
 use varve_diagnosis::Finding;
+use varve_diagnosis::reports::{Space, key_bytes};
+use varve_diagnosis::units::{size, size_per_second};
 
-use super::report::Report;
+use crate::ctl::care::survey::Seen;
+use crate::ctl::context::Context;
+use crate::ctl::http::Http;
 use crate::go_text::go_quoted;
-use crate::table::human_bytes;
 
 /// Keys that are read at once.
 const PAGE: i64 = 10_000;
@@ -39,35 +42,108 @@ impl Group {
     }
 }
 
-pub(super) async fn judge(client: &Client, limit: usize, report: &mut Report) {
+/// Returns the findings, and the server's report if a member provides one. `limit` applies to the estimate.
+pub(super) async fn check(
+    context: &Context,
+    client: &Client,
+    http: &Http,
+    seen: &[Seen],
+    limit: usize,
+) -> (Option<Space>, Vec<Finding>) {
+    let mut findings = Vec::new();
+    for endpoint in endpoints(context, seen) {
+        match http
+            .report_or_status::<Space>(endpoint, "/varve/space")
+            .await
+        {
+            Ok(space) => {
+                let findings = describe_report(&space);
+                return (Some(space), findings);
+            }
+            // etcd. Another member may run Varve.
+            Err((Some(404), _)) => {}
+            Err((_, why)) => {
+                let note = Finding::note(
+                    format!("Failed to get the space report from {endpoint}"),
+                    format!("History and growth were not checked: {why}."),
+                );
+                findings.push(note.step("varvectl space"));
+                break;
+            }
+        }
+    }
     match groups(client, limit).await {
-        Ok((groups, is_whole)) => show(groups, is_whole, report),
+        Ok((groups, is_whole)) => findings.extend(describe_estimate(groups, is_whole)),
         Err(error) => {
-            let found = Finding::note(
+            let note = Finding::note(
                 format!("Failed to read keys: {error}"),
                 "The space usage check was skipped.",
             );
-            report.add(found.step("If authentication is enabled, use --user root."));
+            findings.push(note.step("If authentication is enabled, use --user root."));
         }
     }
+    (None, findings)
 }
 
-fn show(groups: HashMap<Vec<u8>, Group>, is_whole: bool, report: &mut Report) {
+/// The reachable members, most up to date first, or else the endpoints of the flags.
+fn endpoints<'a>(context: &'a Context, seen: &'a [Seen]) -> Vec<&'a String> {
+    let reachable = seen.iter().filter_map(|it| {
+        Some((
+            it.status.as_ref().ok()?.raft_applied_index,
+            it.member.client_urls.first()?,
+        ))
+    });
+    let mut reachable: Vec<_> = reachable.collect();
+    if reachable.is_empty() {
+        return context.global.endpoints.iter().collect();
+    }
+    reachable.sort_by_key(|(applied, _)| std::cmp::Reverse(*applied));
+    reachable.into_iter().map(|(_, url)| url).collect()
+}
+
+fn describe_report(space: &Space) -> Vec<Finding> {
+    let scan = if space.approximate {
+        "lower bounds"
+    } else {
+        "full scan"
+    };
+    let heading = format!(
+        "Largest key prefixes ({scan}, key count {}):",
+        space.total.keys
+    );
+    let rows = space.prefixes.iter().take(SHOWN).map(|entry| {
+        format!(
+            "  {}: {} live, {} history, key count {}, growth {}",
+            go_quoted(&key_bytes(&entry.prefix)),
+            size(entry.live_bytes),
+            size(entry.history_bytes),
+            entry.keys,
+            size_per_second(entry.growth_bytes_per_second),
+        )
+    });
+    std::iter::once(heading)
+        .chain(rows)
+        .map(Finding::good)
+        .collect()
+}
+
+fn describe_estimate(groups: HashMap<Vec<u8>, Group>, is_whole: bool) -> Vec<Finding> {
     let mut groups: Vec<_> = groups.into_iter().collect();
     groups.sort_by_key(|(name, group)| (std::cmp::Reverse(group.bytes()), name.clone()));
     let total: usize = groups.iter().map(|(_, group)| group.keys).sum();
     let of = if is_whole { "full" } else { "partial" };
-    report.good(format!(
-        "Largest key prefixes ({of} scan, key count {total}):"
-    ));
-    for (name, group) in groups.iter().take(SHOWN) {
-        let (keys, bytes) = (group.keys, human_bytes(group.bytes() as u64));
+    let heading =
+        format!("Largest key prefixes (estimated without history, {of} scan, key count {total}):");
+    let rows = groups.iter().take(SHOWN).map(|(name, group)| {
+        let (keys, bytes) = (group.keys, size(group.bytes() as u64));
         let each = group.writes / i64::try_from(keys.max(1)).unwrap_or(1);
         let name = go_quoted(name);
-        report.good(format!(
-            "  {name}: {bytes}, key count {keys}, average version {each}"
-        ));
-    }
+        format!("  {name}: {bytes}, key count {keys}, average version {each}")
+    });
+    std::iter::once(heading)
+        .chain(rows)
+        .map(Finding::good)
+        .collect()
 }
 
 /// Groups of the first `limit` keys, and whether those are all.

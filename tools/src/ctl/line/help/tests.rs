@@ -20,6 +20,6 @@ fn every_command_stands_in_the_overview() {
 #[test]
 fn the_overview_fits_on_a_screen() {
     let text = overview(&Cli::command());
-    assert!(text.lines().count() <= 45, "{}", text.lines().count());
+    assert!(text.lines().count() <= 52, "{}", text.lines().count());
     assert!(text.lines().all(|line| line.len() <= 96));
 }
