@@ -18,7 +18,7 @@ use crate::ctl::output::say;
 const BAD_GATEWAY: u16 = http::StatusCode::BAD_GATEWAY.as_u16();
 
 /// The minimum timeout for a report. `/varve/space` scans the database.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(60);
+const REPORT_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Serves the web console for an etcd or Varve cluster.
 #[derive(Debug, Args)]
