@@ -67,6 +67,7 @@ fn try_step(core: &Core) -> Result<Stepped> {
                 worked: Duration::ZERO,
             });
         };
+        core.report(CompactionStep::Started { revision: job.at });
         *running = Some(Run {
             job,
             started_ms: core.options.clock.now_ms(),
@@ -96,25 +97,36 @@ fn try_step(core: &Core) -> Result<Stepped> {
     }
     core.backend.force_commit()?;
     let run = running.take().expect("a step of it was just done");
-    if let Phase::Rows(RowsPhase {
-        hashing: Some((_, hasher)),
-        ..
-    }) = run.phase
-    {
+    let (deleted, hash) = match run.phase {
+        Phase::Rows(rows) => (
+            rows.deleted,
+            rows.hashing.map(|(_, hasher)| hasher.finish()),
+        ),
+        Phase::Index { .. } => (0, None),
+    };
+    if let Some(hash) = hash {
         core.hashes.store(HashKv {
-            hash: hasher.finish(),
+            hash,
             compact_revision: run.job.previous,
             hash_revision: run.job.at,
             current_revision: run.job.at,
         });
     }
     drop(running);
+    let took_ms = core.options.clock.now_ms().saturating_sub(run.started_ms);
+    core.report(CompactionStep::Committed {
+        revision: run.job.at,
+        took: Duration::from_millis(took_ms),
+        deleted,
+        hash,
+        sizes: core.backend.sizes(),
+    });
     Counters::add(&core.counters.compactions, 1);
     let done = core.compactor.queue.lock().finish(run.job.at);
     done.call();
     core.report(CompactionStep::Finished {
         revision: run.job.at,
-        took_ms: core.options.clock.now_ms().saturating_sub(run.started_ms),
+        took_ms,
     });
     let more = !core.compactor.queue.lock().jobs.is_empty();
     core.hints.compacted();

@@ -158,4 +158,22 @@ pub enum CompactionStep {
         /// Time since it began, in milliseconds of the store's clock.
         took_ms: u64,
     },
+    /// Work on an accepted compaction has begun.
+    Started {
+        /// The compaction's revision.
+        revision: i64,
+    },
+    /// The results of a compaction. It is reported before waiters are notified, and before [`Finished`](Self::Finished).
+    Committed {
+        /// The compaction's revision.
+        revision: i64,
+        /// Time since it began.
+        took: Duration,
+        /// Rows that it deleted.
+        deleted: usize,
+        /// Its hash, unless hashing is disabled or the compaction was resumed after a restart.
+        hash: Option<u32>,
+        /// The database's sizes after the commit.
+        sizes: varve_backend::Sizes,
+    },
 }

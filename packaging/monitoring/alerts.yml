@@ -21,7 +21,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The database on {{ $labels.instance }} exceeds 80% of its quota"
-          action: "Delete unused keys and compact, or increase --quota-backend-bytes on every member."
+          action: "Run varvectl space to find the growing prefix. Delete unused keys and compact, or increase --quota-backend-bytes on every member."
       - alert: VarveLeaderChanges
         expr: increase(etcd_server_leader_changes_seen_total[1h]) > 3
         labels: {severity: warning}
@@ -59,8 +59,12 @@ groups:
           summary: "The disk of {{ $labels.instance }} is much slower than its peers'"
           action: "Check or replace the disk. The other members must stay up for writes to remain fast."
       - alert: VarveMemberRepaired
-        # A repair restarts the member, so the counter begins at 1.
-        expr: varve_automatic_actions_total{action=~"repair_.*|rejoin"} > 0 unless varve_automatic_actions_total offset 1h > 0
+        # A repair restarts the member, so the counter is 1 after the first repair and again after the second. The restart
+        # keeps the process start time, and shows only as a reset of other counters.
+        expr: >-
+          (varve_automatic_actions_total{action=~"repair_.*|rejoin"} > 0 unless varve_automatic_actions_total offset 1h > 0)
+          or (varve_automatic_actions_total{action=~"repair_.*|rejoin"} > 0 and ignoring(action)
+          (resets(etcd_disk_wal_write_bytes_total[1h]) > 0 or resets(varve_scrub_passes_total[1h]) > 0))
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has recovered from corrupt or lost data"
@@ -85,3 +89,23 @@ groups:
         annotations:
           summary: "Member {{ $labels.instance }} disconnected clients that were not reading their responses"
           action: "The member's log identifies the clients."
+      - alert: VarveQuotaReserveActive
+        expr: varve_quota_reserve_active > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The database on {{ $labels.instance }} is full, and only deletes and Kubernetes' compactor can write"
+          action: "Run varvectl space to find the growing prefix. Compact, delete keys or increase --quota-backend-bytes."
+      - alert: VarveRequestsRejected
+        expr: rate(varve_admission_rejected_total[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Member {{ $labels.instance }} keeps rejecting requests (reason: {{ $labels.reason }})"
+          action: "Run varvectl load to find the client. Slow it down, or raise its --user-rate-limit or --prefix-quota."
+      - alert: VarveAuditRecordsDropped
+        expr: increase(varve_audit_dropped_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The audit log of {{ $labels.instance }} is incomplete"
+          action: "Check the free space and the speed of the disk that holds --audit-log."

@@ -30,6 +30,7 @@ mod acks;
 mod behind;
 mod configuration;
 mod disk;
+mod election_log;
 mod failover;
 mod first_election;
 mod gathering;
@@ -49,6 +50,7 @@ use acks::Acknowledgements;
 use behind::Behind;
 use configuration::change_simply;
 use disk::DiskResponse;
+use election_log::ElectionLog;
 use failover::Failover;
 use first_election::FirstElection;
 use gathering::Gathering;
@@ -147,6 +149,7 @@ pub(crate) struct Driver {
     /// The only voter does not wait for an election timeout.
     campaigns_at_once: bool,
     first_election: FirstElection,
+    election_log: ElectionLog,
     /// The configuration after the last conf change that was applied; the core's may be that of a snapshot
     /// which the apply thread has still to come to.
     log_configuration: ConfState,
@@ -196,6 +199,7 @@ impl Driver {
             leader: NONE,
             campaigns_at_once: true,
             first_election: FirstElection::default(),
+            election_log: ElectionLog::default(),
             log_configuration: ConfState::default(),
             is_member: false,
             ends_at: None,
@@ -366,6 +370,9 @@ impl Driver {
             if ready.soft_state.is_some() || ready.hard_state.is_some() {
                 self.publish();
             }
+            if self.leader == NONE {
+                self.election_log.observe_messages(self.id, &ready.messages);
+            }
             for state in ready.read_states.drain(..) {
                 self.disk.read_needs(state.index);
                 self.reads.finish(&state.request_ctx, state.index);
@@ -518,6 +525,7 @@ impl Driver {
 
     fn publish(&mut self) {
         let status = self.raw.basic_status();
+        self.election_log.observe(&status);
         let published = &self.published;
         published.term.store(status.term, Ordering::SeqCst);
         let leads = status.role == StateRole::Leader;

@@ -5,12 +5,16 @@
 //! oldest of them goes.
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 /// Most handshakes at once.
 const MAX_WAITING: usize = 1024;
+/// A port logs at most this many failed handshakes per [`LOG_WINDOW`].
+const LOGS_PER_WINDOW: u32 = 20;
+const LOG_WINDOW: Duration = Duration::from_secs(10);
 
 /// Those under way. Silent ones come first, then by age.
 #[derive(Debug, Default)]
@@ -74,6 +78,34 @@ impl Drop for Handshake<'_> {
         for has_spoken in [false, true] {
             waiting.by_age.remove(&(has_spoken, self.number));
         }
+    }
+}
+
+/// Limits the rate of log lines about failed handshakes, which any host that can reach the port can cause.
+#[derive(Debug, Default)]
+pub(super) struct RejectionLog(Mutex<LogWindow>);
+
+#[derive(Debug, Default)]
+struct LogWindow {
+    began: Option<Instant>,
+    logged: u32,
+    suppressed: u64,
+}
+
+impl RejectionLog {
+    /// Returns `None` if this failure must not be logged, or else the number of failures suppressed since the last line.
+    pub(super) fn admit(&self, now: Instant) -> Option<u64> {
+        let mut window = self.0.lock();
+        if window.began.is_none_or(|began| now - began >= LOG_WINDOW) {
+            window.began = Some(now);
+            window.logged = 0;
+        }
+        if window.logged == LOGS_PER_WINDOW {
+            window.suppressed += 1;
+            return None;
+        }
+        window.logged += 1;
+        Some(std::mem::take(&mut window.suppressed))
     }
 }
 

@@ -16,7 +16,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::Interest;
@@ -26,7 +26,7 @@ use tokio::task::JoinSet;
 use varve_tls::{ServerTls, TlsError};
 
 use super::context::Peer;
-use super::handshakes::Handshakes;
+use super::handshakes::{Handshakes, RejectionLog};
 use super::socket::Stream;
 
 /// Pause after `accept` failed for lack of resources.
@@ -85,6 +85,7 @@ struct Gate {
     /// Whether connections without TLS are served beside those with it.
     plain: bool,
     handshakes: Arc<Handshakes>,
+    rejections: Arc<RejectionLog>,
 }
 
 /// A connection that is served, until its end.
@@ -113,6 +114,7 @@ impl Port {
             tls: None,
             plain: true,
             handshakes: Arc::default(),
+            rejections: Arc::default(),
         };
         Self {
             socket,
@@ -321,8 +323,9 @@ impl Gate {
         // Whoever only looks whether the port is open says nothing.
         if error.is_silence() {
             tracing::debug!(remote_addr = remote, %error, "rejected connection on {endpoint} endpoint");
-        } else {
-            tracing::warn!(remote_addr = remote, %error, "rejected connection on {endpoint} endpoint");
+        } else if let Some(suppressed) = self.rejections.admit(Instant::now()) {
+            let suppressed = (suppressed > 0).then_some(suppressed);
+            tracing::warn!(remote_addr = remote, %error, suppressed, "rejected connection on {endpoint} endpoint");
         }
     }
 }

@@ -26,6 +26,7 @@ mod gates;
 mod http_proxy;
 mod known;
 mod limits;
+pub(crate) mod log_text;
 mod tls;
 mod traces;
 mod url_list;

@@ -8,6 +8,7 @@ pub(crate) mod discovery;
 pub(crate) mod dry_run;
 mod host;
 pub(crate) mod join;
+mod log;
 mod lost;
 mod reclaim;
 mod release;
@@ -202,6 +203,7 @@ fn start_once(
     })?;
     let joined = joined_version(&config, &opened, &client, runtime);
     release::settle(&mut config, &opened, joined.as_deref())?;
+    log::configuration(&config, !opened.boot.is_new);
     let metrics = Arc::new(Metrics::new(&config));
     repair.report(&metrics);
     let store_failure = StoreFailure::default();
@@ -474,6 +476,7 @@ pub(crate) fn store_options(config: &Config, metrics: &Arc<Metrics>) -> StoreOpt
         // Nothing here reads the store while it writes to it (see `Publish`).
         publish: Publish::WhenRead,
         on_compaction: Some(Arc::new(move |step| {
+            log::compaction(step);
             metrics.observe_compaction(step, unix_ms() / 1000);
         })),
         ..StoreOptions::default()

@@ -29,3 +29,12 @@ fn of_too_many_the_longest_silent_one_goes() {
     drop(waiting);
     assert_eq!(all.0.lock().by_age.len(), 3);
 }
+
+#[test]
+fn suppressed_rejections_are_counted_in_the_next_line() {
+    let (log, start) = (RejectionLog::default(), Instant::now());
+    let logged: Vec<u64> = (0..50).filter_map(|_| log.admit(start)).collect();
+    assert_eq!(logged, [0; 20]);
+    assert_eq!(log.admit(start + LOG_WINDOW), Some(30));
+    assert_eq!(log.admit(start + LOG_WINDOW), Some(0));
+}

@@ -3,14 +3,14 @@
 //! Source: etcd `server/etcdserver/api/v3compactor/{periodic,revision}.go`. Only the leader proposes.
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use varve_proto::etcdserverpb::CompactionRequest;
 use varve_proto::prost::Message as _;
 use varve_rpc::Code;
 use varve_state::apply::request::RequestKind;
 
-use crate::config::AutoCompaction;
+use crate::config::{AutoCompaction, log_text};
 use crate::member::core::Core;
 
 /// How often the revision mode looks.
@@ -85,6 +85,12 @@ pub(crate) async fn run(core: Arc<Core>) {
     let Some(interval) = plan.interval() else {
         return;
     };
+    // Each mode logs its retention under its own field name.
+    let (mode, compact_period, revision_compaction_retention) = match plan.mode {
+        AutoCompaction::Periodic(period) => ("periodic", Some(log_text::duration(period)), None),
+        AutoCompaction::Revision(keep) => ("revision", None, Some(keep)),
+        AutoCompaction::Off => return,
+    };
     let mut ticks = tokio::time::interval(interval);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
@@ -100,14 +106,33 @@ pub(crate) async fn run(core: Arc<Core>) {
             physical: false,
         }
         .encode_to_vec();
+        tracing::info!(
+            revision,
+            compact_period,
+            revision_compaction_retention,
+            "starting auto {mode} compaction"
+        );
+        let began = Instant::now();
         match core.process(RequestKind::Compaction, request.into()).await {
-            Ok(_) => {
-                tracing::info!(revision, "completed auto compaction");
+            // `OutOfRange` means that a client has already compacted further.
+            Err(error) if error.code() != Code::OutOfRange => tracing::warn!(
+                revision,
+                compact_period,
+                revision_compaction_retention,
+                retry_interval = log_text::duration(interval),
+                %error,
+                "failed auto {mode} compaction"
+            ),
+            _ => {
+                tracing::info!(
+                    revision,
+                    compact_period,
+                    revision_compaction_retention,
+                    took = log_text::duration(began.elapsed()),
+                    "completed auto {mode} compaction"
+                );
                 plan.compacted(revision);
             }
-            // Somebody compacted further already.
-            Err(error) if error.code() == Code::OutOfRange => plan.compacted(revision),
-            Err(error) => tracing::warn!(revision, %error, "auto compaction failed"),
         }
     }
 }

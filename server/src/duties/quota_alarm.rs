@@ -14,7 +14,7 @@ pub(crate) async fn run(core: Arc<Core>) {
     loop {
         let held = core.waiters().exceeded().await;
         if !core.is_out_of_space() {
-            tracing::warn!("an applied request exceeded the backend quota; raising the alarm");
+            core.log_quota_exceeded();
             if let Err(status) = core.raise_no_space().await {
                 // The next entry beyond the quota tries again.
                 tracing::warn!(error = %status, "failed to raise the NOSPACE alarm");

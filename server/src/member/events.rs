@@ -138,7 +138,6 @@ impl Observer for MemberObserver {
             self.metrics.leader_changed();
             *self.elected.0.lock() = Some(Instant::now());
         }
-        tracing::info!(leader = %format_args!("{leader:x}"), term, "leader changed");
         self.leader.send_replace((leader, term));
     }
 

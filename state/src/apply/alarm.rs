@@ -67,12 +67,14 @@ impl Alarms {
         };
         let key = || Bytes::from(member.encode_to_vec());
         let entry = (member.alarm, member.member_id);
+        let (alarm, from) = (kind.as_str_name(), request.member_id);
         match request.action() {
             AlarmAction::Get => self.list(kind),
             AlarmAction::Activate if kind == AlarmType::None => Vec::new(),
             AlarmAction::Activate => {
                 if self.active.write().insert(entry) {
                     txn.put_raw(schema::ALARM, key(), Bytes::new());
+                    tracing::warn!(alarm, from = %format_args!("{from:x}"), "alarm raised");
                 }
                 vec![member]
             }
@@ -81,6 +83,7 @@ impl Alarms {
                     return Vec::new();
                 }
                 txn.delete_raw(schema::ALARM, key());
+                tracing::warn!(alarm, from = %format_args!("{from:x}"), "alarm disarmed");
                 vec![member]
             }
         }

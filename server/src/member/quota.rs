@@ -1,0 +1,214 @@
+//! Checks writes against the backend quota before they are proposed.
+//!
+//! The NOSPACE alarm makes every member reject puts. That locks out Kubernetes' compactor, which must update
+//! `compact_rev_key` before it compacts. If the store has that key, this member therefore rejects other writes slightly
+//! below the quota and does not raise the alarm. Without the key, the behavior is etcd's.
+//!
+//! The database size only includes committed batches, so a burst of writes could jump over the reserve. Near the quota,
+//! writes are counted as they are admitted, and wait for a backend commit when too many bytes are outstanding.
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use varve_proto::etcdserverpb::AlarmRequest;
+use varve_proto::prost::Message as _;
+use varve_rpc::{RpcError, Status};
+use varve_state::apply::quota::{counted_bytes, txn_cost};
+use varve_state::apply::request::RequestKind;
+use varve_state::apply::{FlatTxn, Op};
+
+use super::core::Core;
+use crate::config::log_text;
+
+/// The key through which Kubernetes' API servers coordinate compaction.
+const COMPACTOR_KEY: &[u8] = b"compact_rev_key";
+/// Its value is a revision in decimal.
+const MAX_COMPACTOR_VALUE_BYTES: usize = 20;
+/// Further from the reserve than this, uncommitted writes cannot reach it and are not counted.
+const FAR_BYTES: u64 = 1 << 30;
+/// Uncommitted writes may amount to one part in this many of the free space. The rest allows for page overhead and for
+/// writes through other members.
+const UNCOMMITTED_SHARE: u64 = 8;
+/// How long writes wait for a commit. A slow disk must not stop a member that can serve from memory.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The state of the quota checks.
+#[derive(Debug, Default)]
+pub(crate) struct Quota {
+    /// Whether a request is proposing the alarm.
+    raising: AtomicBool,
+    /// Cost of the admitted writes that the database size may not include yet.
+    uncommitted_bytes: AtomicU64,
+    /// Held by the write that waits for a commit. Other writes queue here.
+    committing: tokio::sync::Mutex<()>,
+    /// Cost of the last write that was rejected to protect the reserve.
+    rejected_bytes: AtomicU64,
+}
+
+impl Quota {
+    /// Counts a write, unless the uncommitted bytes would then exceed their share of `free_bytes`.
+    fn try_count(&self, cost: u64, free_bytes: u64) -> bool {
+        let add = |bytes: u64| {
+            Some(bytes.saturating_add(cost)).filter(|sum| *sum <= free_bytes / UNCOMMITTED_SHARE)
+        };
+        self.uncommitted_bytes
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add)
+            .is_ok()
+    }
+}
+
+/// The last part of the quota, which only Kubernetes' compactor and deletes may use: 5%, within limits.
+pub(crate) fn reserve_bytes(quota: u64) -> u64 {
+    (quota / 20).clamp(256 << 10, 512 << 20).min(quota / 4)
+}
+
+impl Core {
+    /// The database size that counts against the quota, as of the last backend commit.
+    pub(crate) fn quota_used_bytes(&self) -> u64 {
+        let engine = self.config().engine.unwrap_or_default();
+        counted_bytes(engine, self.store().backend().sizes())
+    }
+
+    /// Rejects a write of `cost` bytes that would use the reserve, or that would exceed the quota. The latter raises
+    /// the NOSPACE alarm.
+    pub(crate) async fn check_quota(&self, cost: u64) -> Result<(), Status> {
+        let Some(quota) = self.config().quota_bytes().filter(|_| cost > 0) else {
+            return Ok(());
+        };
+        let used = self.quota_used_bytes();
+        let left = (quota - reserve_bytes(quota)).saturating_sub(used.saturating_add(cost));
+        if left > FAR_BYTES || left > 0 && self.quota().try_count(cost, quota - used) {
+            return Ok(());
+        }
+        // Boxed, so that the future of every write stays small.
+        Box::pin(self.check_near_quota(quota, cost)).await
+    }
+
+    /// Like [`check_quota`](Self::check_quota), but lets Kubernetes' compactor use the reserve.
+    pub(crate) async fn check_txn_quota(&self, txn: &FlatTxn) -> Result<(), Status> {
+        let cost = txn_cost(txn);
+        match self.config().quota_bytes() {
+            Some(quota) if cost > 0 && only_puts_compactor_key(txn) => {
+                Box::pin(self.check_hard_limit(quota, cost)).await
+            }
+            _ => self.check_quota(cost).await,
+        }
+    }
+
+    /// Whether writes are being rejected to protect the reserve.
+    pub(crate) fn is_reserve_active(&self) -> bool {
+        let Some(quota) = self.config().quota_bytes() else {
+            return false;
+        };
+        let (reserve, rejected) = (reserve_bytes(quota), &self.quota().rejected_bytes);
+        // A single oversized write does not mean that the database is full.
+        let cost = rejected.load(Ordering::Relaxed).min(reserve);
+        let is_active = self.quota_used_bytes().saturating_add(cost) >= quota - reserve
+            && self.has_compactor_key();
+        if !is_active {
+            rejected.store(0, Ordering::Relaxed);
+        }
+        is_active
+    }
+
+    /// Logs etcd's message for a write that exceeds the quota.
+    pub(crate) fn log_quota_exceeded(&self) {
+        let quota = self.config().quota_bytes().unwrap_or(0);
+        tracing::warn!(
+            quota_size_bytes = quota,
+            quota_size = log_text::size(quota),
+            error = "etcdserver: no space",
+            "message exceeded backend quota; raising alarm"
+        );
+    }
+
+    fn has_compactor_key(&self) -> bool {
+        // A failed read stops the member through the backend's failure handler.
+        matches!(self.store().read().get(COMPACTOR_KEY), Ok(Some(_)))
+    }
+
+    async fn check_near_quota(&self, quota: u64, cost: u64) -> Result<(), Status> {
+        let state = self.quota();
+        if !self.has_compactor_key() {
+            state.uncommitted_bytes.store(0, Ordering::Relaxed);
+            return self.check_hard_limit(quota, cost).await;
+        }
+        let _queued = state.committing.lock().await;
+        if !state.try_count(cost, self.free_above_reserve(quota, cost)?) {
+            self.commit_admitted_writes().await;
+            self.free_above_reserve(quota, cost)?;
+            state.uncommitted_bytes.fetch_add(cost, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    /// Returns the unused part of the quota, or rejects a write that would use the reserve.
+    fn free_above_reserve(&self, quota: u64, cost: u64) -> Result<u64, Status> {
+        let used = self.quota_used_bytes();
+        if used.saturating_add(cost) < quota - reserve_bytes(quota) {
+            return Ok(quota - used);
+        }
+        self.quota().rejected_bytes.store(cost, Ordering::Relaxed);
+        Err(RpcError::NoSpace.into())
+    }
+
+    /// Waits until the database size includes the writes that were proposed so far.
+    async fn commit_admitted_writes(&self) {
+        let uncommitted = &self.quota().uncommitted_bytes;
+        let counted = uncommitted.load(Ordering::Relaxed);
+        if counted == 0 {
+            return;
+        }
+        let commit = async {
+            // Listing the alarms changes nothing, and is applied after this member's earlier proposals.
+            let barrier = AlarmRequest::default().encode_to_vec().into();
+            self.process(RequestKind::Alarm, barrier).await?;
+            self.commit_backend().await
+        };
+        // If the cluster or the disk has failed, the write itself reports it.
+        drop(tokio::time::timeout(COMMIT_TIMEOUT, commit).await);
+        let _always_ok = uncommitted.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |bytes| {
+            Some(bytes.saturating_sub(counted))
+        });
+    }
+
+    /// Commits everything that is applied, so that the database size includes it.
+    pub(crate) async fn commit_backend(&self) -> Result<(), Status> {
+        let store = self.store().clone();
+        let committed = tokio::task::spawn_blocking(move || store.backend().force_commit()).await;
+        Ok(committed.map_err(|_| RpcError::Stopped)??)
+    }
+
+    /// etcd's check.
+    async fn check_hard_limit(&self, quota: u64, cost: u64) -> Result<(), Status> {
+        if self.quota_used_bytes().saturating_add(cost) < quota {
+            return Ok(());
+        }
+        // One request raises the alarm. Requests that are rejected meanwhile do not wait for it.
+        let raising = &self.quota().raising;
+        if !raising.swap(true, Ordering::SeqCst) {
+            let _reset = ResetOnDrop(raising);
+            if !self.is_out_of_space() {
+                self.log_quota_exceeded();
+            }
+            self.raise_no_space().await?;
+        }
+        Err(RpcError::NoSpace.into())
+    }
+}
+
+/// Whether every put in `txn` is an update of the compactor's key.
+fn only_puts_compactor_key(txn: &FlatTxn) -> bool {
+    txn.all_operations().all(|op| match op {
+        Op::Put(put) => put.key == COMPACTOR_KEY && put.value.len() <= MAX_COMPACTOR_VALUE_BYTES,
+        _ => true,
+    })
+}
+
+/// Clears a flag even if the request is canceled.
+struct ResetOnDrop<'a>(&'a AtomicBool);
+
+impl Drop for ResetOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.store(false, Ordering::SeqCst);
+    }
+}

@@ -1,0 +1,139 @@
+//! The shipped alert rules fire on staged incidents. Prometheus scrapes hours of timestamped samples at once.
+
+use std::fmt::Write as _;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpListener;
+use std::path::Path;
+use std::process::Command;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::Value;
+
+use super::cluster::group::wait_for;
+use super::commands::Process;
+use super::harness::{CLIENT_PORT, own_address, scratch};
+use super::metrics::get;
+
+const MINUTES: u64 = 240;
+
+/// A series, and its value by minute.
+type Series = (&'static str, fn(u64) -> u64);
+
+/// The member is repaired in minutes 10 and 100, and restarts without a repair in minute 180.
+const SERIES: [Series; 6] = [
+    (
+        "varve_automatic_actions_total{action=\"repair_from_peer\"}",
+        |minute| u64::from((10..180).contains(&minute)),
+    ),
+    ("varve_scrub_passes_total", uptime),
+    ("etcd_disk_wal_write_bytes_total", |minute| {
+        4096 * uptime(minute)
+    }),
+    ("varve_quota_reserve_active", |minute| {
+        u64::from((20..30).contains(&minute))
+    }),
+    (
+        "varve_admission_rejected_total{reason=\"user_rate\"}",
+        |minute| minute.clamp(20, 50) - 20,
+    ),
+    ("varve_audit_dropped_total", |minute| {
+        u64::from(minute >= 20)
+    }),
+];
+
+/// An alert, the minutes in which it fires, and minutes in which it must not.
+const EXPECTED: [(&str, &[u64], &[u64]); 4] = [
+    (
+        "VarveMemberRepaired",
+        &[11, 60, 101, 150],
+        &[5, 90, 170, 190],
+    ),
+    ("VarveQuotaReserveActive", &[22], &[19, 20, 31]),
+    ("VarveRequestsRejected", &[35], &[19, 25, 60]),
+    ("VarveAuditRecordsDropped", &[21], &[19, 40]),
+];
+
+fn uptime(minute: u64) -> u64 {
+    let last_start = [180, 100, 10].into_iter().find(|start| *start <= minute);
+    minute - last_start.unwrap_or(0)
+}
+
+/// Serves the samples to one scrape.
+fn serve_once(listener: TcpListener, start: u64) {
+    let mut body = String::new();
+    for minute in 0..MINUTES {
+        let time_ms = (start + 60 * minute) * 1000;
+        for (series, value) in SERIES {
+            writeln!(body, "{series} {} {time_ms}", value(minute)).unwrap();
+        }
+    }
+    let (mut stream, _) = listener.accept().unwrap();
+    let request = BufReader::new(&stream).lines().map(Result::unwrap);
+    request.take_while(|line| !line.is_empty()).for_each(drop);
+    let length = body.len();
+    let head = "HTTP/1.1 200 OK\r\nContent-Type: text/plain; version=0.0.4";
+    write!(stream, "{head}\r\nContent-Length: {length}\r\n\r\n{body}").unwrap();
+}
+
+#[test]
+#[ignore = "needs Prometheus (VARVE_PROMETHEUS)"]
+fn alerts_fire_during_their_incidents_only() {
+    let program = varve_testkit::required_path("VARVE_PROMETHEUS");
+    let (dir, address) = (scratch(), own_address());
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
+    let start = now.as_secs() - 60 * MINUTES;
+    let listener = TcpListener::bind((address, 0)).unwrap();
+    let target = listener.local_addr().unwrap();
+    std::thread::spawn(move || serve_once(listener, start));
+
+    let rules = Path::new(env!("CARGO_MANIFEST_DIR")).join("../packaging/monitoring/alerts.yml");
+    let config = dir.path().join("prometheus.yml");
+    let text = format!(
+        "global: {{scrape_interval: 2s}}\n\
+         rule_files: ['{}']\n\
+         scrape_configs: [{{job_name: varve, static_configs: [{{targets: ['{target}']}}]}}]\n",
+        rules.canonicalize().unwrap().display()
+    );
+    std::fs::write(&config, text).unwrap();
+    let mut command = Command::new(program);
+    command
+        .arg(format!("--config.file={}", config.display()))
+        .arg(format!(
+            "--storage.tsdb.path={}/series",
+            dir.path().display()
+        ))
+        .arg(format!("--web.listen-address={address}:{CLIENT_PORT}"));
+    let mut prometheus = Process::run(dir.path(), &mut command);
+    prometheus.wait_for("Server is ready to receive web requests");
+
+    let data =
+        |path: &str| serde_json::from_str::<Value>(&get(address, path)).unwrap()["data"].take();
+    let holds = |query: &str, minute: u64| {
+        let query = utf8_percent_encode(query, NON_ALPHANUMERIC);
+        let time = start + 60 * minute + 1;
+        let found = data(&format!("/api/v1/query?time={time}&query={query}"));
+        !found["result"].as_array().unwrap().is_empty()
+    };
+    wait_for("the scrape", || {
+        holds("varve_audit_dropped_total", MINUTES - 1).then_some(())
+    });
+    let loaded = data("/api/v1/rules");
+    let groups = loaded["groups"].as_array().unwrap();
+    let rules = groups
+        .iter()
+        .flat_map(|group| group["rules"].as_array().unwrap());
+    for (name, firing, quiet) in EXPECTED {
+        let rule = rules.clone().find(|rule| rule["name"] == name).unwrap();
+        let query = rule["query"].as_str().unwrap();
+        // An alert fires once its expression has held for the duration in `for`.
+        let pending = rule["duration"].as_u64().unwrap() / 60;
+        let fires = |minute: u64| (minute - pending..=minute).all(|minute| holds(query, minute));
+        for &minute in firing {
+            assert!(fires(minute), "{name} is silent in minute {minute}");
+        }
+        for &minute in quiet {
+            assert!(!fires(minute), "{name} fires in minute {minute}");
+        }
+    }
+}
