@@ -66,7 +66,7 @@ pub(crate) struct LimitFlags {
 pub(crate) struct Pairs<T>(Vec<(String, T)>);
 
 /// The validated values. See the fields of `Config`.
-pub(super) struct Limits {
+pub(super) struct Validated {
     pub fair_admission: bool,
     pub user_rate_limits: Vec<(String, u32)>,
     pub prefix_quotas: Vec<(String, u64)>,
@@ -76,7 +76,7 @@ pub(super) struct Limits {
     pub nospace_auto_compact: Option<Duration>,
 }
 
-pub(super) fn read(flags: &LimitFlags) -> Result<Limits, ConfigError> {
+pub(super) fn read(flags: &LimitFlags) -> Result<Validated, ConfigError> {
     let audit_log = flags.audit_log.as_deref().filter(|path| !path.is_empty());
     match audit_log {
         Some(path) => check_audit_path(path)?,
@@ -87,7 +87,7 @@ pub(super) fn read(flags: &LimitFlags) -> Result<Limits, ConfigError> {
         }
         None => {}
     }
-    Ok(Limits {
+    Ok(Validated {
         fair_admission: flags.fair_admission.unwrap_or(true),
         user_rate_limits: merge("--user-rate-limit", &flags.user_rate_limit)?,
         prefix_quotas: merge("--prefix-quota", &flags.prefix_quota)?,
