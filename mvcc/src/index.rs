@@ -303,6 +303,12 @@ impl IndexView {
         self.tree.live(bounds, usize::MAX).count
     }
 
+    /// The number and total weight of the live keys in `bounds`. Weights can be newer than the view.
+    pub(crate) fn size(&self, bounds: Bounds<'_>) -> (usize, u64) {
+        let live = self.tree.live(bounds, usize::MAX);
+        (live.count, live.weight)
+    }
+
     /// What the first `limit` keys visible in `bounds` weigh at main revision `now`, that of the view: costs the depth of
     /// the tree, too. `None` if the writer has gone on since and changed what keys weigh.
     pub(crate) fn weight(&self, bounds: Bounds<'_>, limit: usize, now: i64) -> Option<u64> {

@@ -99,6 +99,7 @@ mod signal;
 mod stats;
 mod status;
 mod store;
+mod usage;
 mod watch;
 mod write;
 
@@ -123,7 +124,10 @@ pub use read::ReadView;
 pub use revision::{Revision, RowKey};
 pub use stats::Stats;
 pub use store::{Store, StoreExport};
-pub use watch::{ALL_WATCHERS, WatchError, WatchItem, WatchOptions, WatchStream};
+pub use usage::{RangeSize, StoredVersion};
+pub use watch::{
+    ALL_WATCHERS, WatchError, WatchItem, WatchMonitor, WatchOptions, WatchStream, WatcherProgress,
+};
 pub use write::WriteTxn;
 
 // The examples of the README compile and run with the documentation tests.

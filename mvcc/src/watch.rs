@@ -27,12 +27,14 @@ pub(crate) mod hub;
 mod intervals;
 mod item;
 mod matcher;
+mod monitor;
 mod recent;
 mod stream;
 
 use crate::core::Core;
 use hub::StreamId;
 pub use item::{ALL_WATCHERS, WatchError, WatchItem, WatchOptions};
+pub use monitor::{WatchMonitor, WatcherProgress};
 use stream::StreamQueue;
 
 /// One client's watchers. Dropping it ends them.
@@ -124,6 +126,15 @@ impl WatchStream {
             self.core.signal.notify();
         }
         items
+    }
+
+    /// Returns a handle that reports how far this stream's watchers are behind.
+    pub fn monitor(&self) -> WatchMonitor {
+        WatchMonitor {
+            core: Arc::downgrade(&self.core),
+            id: self.id,
+            queue: Arc::clone(&self.queue),
+        }
     }
 
     /// Whether the watcher gets events as they happen; `None` when there is none of this id.

@@ -79,6 +79,8 @@ fn choose(hub: &Hub, limits: &WatchLimits) -> (Vec<Served>, Option<Transactions>
     let state = &mut *hub.state.lock();
     let mut served: Vec<Served> = Vec::new();
     let mut window = None;
+    // The served stream goes to the back, so that a stream with many watchers gets no more steps than any other.
+    let mut same_stream = Vec::new();
     for _ in 0..state.unsynced.len() {
         let Some(id) = state.unsynced.pop_front() else {
             break;
@@ -98,10 +100,16 @@ fn choose(hub: &Hub, limits: &WatchLimits) -> (Vec<Served>, Option<Transactions>
                 watcher,
                 events,
             });
+        } else if served
+            .first()
+            .is_some_and(|first| Arc::ptr_eq(&first.watcher.spec.queue, &watcher.spec.queue))
+        {
+            same_stream.push(id);
         } else {
             state.unsynced.push_back(id);
         }
     }
+    state.unsynced.extend(same_stream);
     let recent = window.and_then(|(first, last)| state.recent.between(first, last));
     (served, recent)
 }

@@ -273,6 +273,24 @@ impl Hub {
         Some(state.watchers[watcher].synced)
     }
 
+    /// A stream's watchers, each with the next revision to read if it is catching up.
+    pub(super) fn watchers_of(&self, stream: StreamId) -> Vec<(Arc<Spec>, Option<i64>)> {
+        let state = self.state.lock();
+        let ids = state
+            .streams
+            .get(&stream)
+            .into_iter()
+            .flat_map(|stream| stream.watchers.values());
+        ids.filter_map(|id| state.watchers.get(id))
+            .map(|watcher| {
+                (
+                    Arc::clone(&watcher.spec),
+                    (!watcher.synced).then_some(watcher.next),
+                )
+            })
+            .collect()
+    }
+
     pub(super) fn request_progress(&self, stream: StreamId, only: Option<i64>) -> bool {
         let state = self.state.lock();
         let Some(stream) = state.streams.get(&stream) else {

@@ -1,6 +1,6 @@
 //! The queue between the store and one consumer, bounded in bytes.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::Arc;
 
@@ -8,6 +8,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::item::WatchItem;
+use crate::pair::Event;
 
 /// Bytes an item costs besides its events.
 const ITEM_BYTES: usize = 64;
@@ -78,6 +79,30 @@ impl StreamQueue {
     /// Bytes that wait.
     pub(super) fn bytes(&self) -> usize {
         self.state.lock().bytes
+    }
+
+    /// The revision of each watcher's oldest queued event.
+    pub(super) fn oldest_revisions(&self) -> BTreeMap<i64, i64> {
+        let mut oldest = BTreeMap::new();
+        for queued in &self.state.lock().items {
+            match &queued.item {
+                Item::One { id, revision, .. } => {
+                    oldest.entry(*id).or_insert(*revision);
+                }
+                Item::Whole(WatchItem::Events {
+                    id,
+                    revision,
+                    events,
+                }) => {
+                    oldest.entry(*id).or_insert_with(|| {
+                        let first = events.first().and_then(|event| Event::decode(event).ok());
+                        first.map_or(*revision, |event| event.revision())
+                    });
+                }
+                Item::Whole(_) => {}
+            }
+        }
+        oldest
     }
 
     /// Tells the consumer that the queue is not empty any more. Not to be called under a lock.
