@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures what clients notice when one of three members fails, for etcd and Varve. Needs Go.
+"""Measures what clients notice when one of three members fails or another client is noisy, for etcd and Varve. Needs Go.
 
 etcd's Go client sends 1,000 puts and linearizable reads over 10 s to all three members, with a 5 s timeout.
 A request is bad if it fails or takes over 100 ms.
@@ -23,6 +23,7 @@ from members import CLIENT_PORT, Member, cluster, has_three_voters, make_leader,
 
 ROOT = Path(__file__).resolve().parents[2]
 CLIENT = ROOT / "target/steady-go"
+NOISY_CLIENT = ROOT / "target/noisy-go"
 FAULT_AFTER_SECONDS = 3
 HANG_SECONDS = 3600
 
@@ -97,6 +98,42 @@ def wiped_directory(store: Store) -> str:
         return f"a voter after {took:.1f} s" if has_three_voters(members) else "needs an operator"
 
 
+def terms(members: list[Member]) -> set[str]:
+    statuses = (member.call("maintenance/status", {}, timeout=30) for member in members)
+    return {status["raftTerm"] for status in statuses if status}
+
+
+def noisy_client(kind: str, store: Store) -> str:
+    with cluster([*store.command, f"--quota-backend-bytes={16 << 30}"], store.work) as members:
+        endpoints = [f"{member.host}:{CLIENT_PORT}" for member in members]
+        before = terms(members)
+        pipe = subprocess.PIPE
+        with (
+            subprocess.Popen([NOISY_CLIENT, kind, *endpoints], stdin=pipe, stdout=pipe) as noisy,
+            contextlib.ExitStack() as stack,
+        ):
+            assert noisy.stdin and noisy.stdout
+            # The noisy client fills the store, and floods it once the modest one is ready.
+            noisy.stdout.readline()
+            modest = stack.enter_context(subprocess.Popen([CLIENT, *endpoints], stdout=pipe))
+            assert modest.stdout
+            modest.stdout.readline()
+            noisy.stdin.write(b"\n")
+            noisy.stdin.flush()
+            result = json.load(modest.stdout)
+            noisy.stdin.close()
+            flood = json.load(noisy.stdout)
+        survivors = sum(member.is_running() for member in members)
+        notes = {
+            "lease lost": result["lease_lost"],
+            "new election": bool(terms(members) - before),
+            f"{len(members) - survivors} members died": survivors < len(members),
+        }
+    modest_cell = f"p50 {result['p50_ms']:.0f} ms, p99 {result['p99_ms']:.0f} ms, {len(result['failed_at'])} failed"
+    noisy_cell = f"noisy: {flood['per_second']:.0f}/s, {flood['alone_ms']:.0f} ms alone"
+    return ", ".join([modest_cell, *(note for note, applies in notes.items() if applies)]) + f" ({noisy_cell})"
+
+
 FAULTS: dict[str, Callable[[Store], str]] = {
     "Leader killed": partial(signaled_leader, signal.SIGKILL),
     "Leader frozen": partial(signaled_leader, signal.SIGSTOP),
@@ -107,6 +144,12 @@ FAULTS: dict[str, Callable[[Store], str]] = {
     "Follower's fsync hangs": partial(slow_disk, 1, HANG_SECONDS),
     "One bit flipped in a stored value": flipped_bit,
     "Data directory wiped": wiped_directory,
+    "Noisy: puts of 100 KB": partial(noisy_client, "put"),
+    "Noisy: writes that compare 100,000 keys": partial(noisy_client, "compare"),
+    "Noisy: transactions of 100 puts": partial(noisy_client, "batch"),
+    "Noisy: lists of 5,000 keys": partial(noisy_client, "list"),
+    "Noisy: sorts of 100,000 keys by value": partial(noisy_client, "sort"),
+    "Noisy: watches from revision 1": partial(noisy_client, "watch"),
 }
 
 
@@ -118,9 +161,10 @@ def main() -> None:
     parser.add_argument("--only", default="", help="run only the faults whose name contains this")
     parser.add_argument("--rejoin-mib", type=int, default=16, help="the size of the data that is wiped")
     args = parser.parse_args()
-    subprocess.run(["go", "build", "-C", ROOT / "benches/clients", "-o", CLIENT, "./steady"], check=True)
+    for binary, package in ((CLIENT, "./steady"), (NOISY_CLIENT, "./noisy")):
+        subprocess.run(["go", "build", "-C", ROOT / "benches/clients", "-o", binary, package], check=True)
     commands = ({"etcd": [args.etcd]} if args.etcd else {}) | {"Varve": [args.varve, "--auto-rejoin"]}
-    print("| Fault in one member |", " | ".join(commands), "|")
+    print("| Fault |", " | ".join(commands), "|")
     print("|---" * (1 + len(commands)) + "|")
     for name, run in FAULTS.items():
         if args.only in name:

@@ -1,4 +1,5 @@
 // Sends 1,000 puts and linearizable reads over 10 s to the given endpoints, and prints the result as JSON.
+// It also keeps a lease alive.
 package main
 
 import (
@@ -7,6 +8,7 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -21,6 +23,8 @@ const (
 	interval = 10 * time.Millisecond
 	timeout  = 5 * time.Second
 	slow     = 100 * time.Millisecond
+
+	leaseSeconds = 3
 )
 
 type peerKey struct{}
@@ -47,10 +51,25 @@ func main() {
 			log.Fatal(err)
 		}
 	}
+	lease, err := client.Grant(context.Background(), leaseSeconds)
+	if err != nil {
+		log.Fatal(err)
+	}
+	renewals, err := client.KeepAlive(context.Background(), lease.ID)
+	if err != nil {
+		log.Fatal(err)
+	}
+	leaseLost := make(chan struct{})
+	go func() {
+		for range renewals {
+		}
+		close(leaseLost)
+	}()
 	fmt.Println("ready")
 
 	var lock sync.Mutex
 	var all sync.WaitGroup
+	var latencies []time.Duration
 	bad, failedAt, start := 0, []string{}, time.Now()
 	for n := range requests {
 		due := start.Add(time.Duration(n) * interval)
@@ -67,6 +86,7 @@ func main() {
 			}
 			lock.Lock()
 			defer lock.Unlock()
+			latencies = append(latencies, time.Since(due))
 			if err != nil {
 				failedAt = append(failedAt, fmt.Sprint(target.Addr))
 			}
@@ -76,7 +96,20 @@ func main() {
 		})
 	}
 	all.Wait()
-	if err := json.NewEncoder(os.Stdout).Encode(map[string]any{"bad": bad, "failed_at": failedAt}); err != nil {
+	slices.Sort(latencies)
+	result := map[string]any{
+		"bad":        bad,
+		"failed_at":  failedAt,
+		"p50_ms":     latencies[requests/2].Seconds() * 1000,
+		"p99_ms":     latencies[requests*99/100].Seconds() * 1000,
+		"lease_lost": false,
+	}
+	select {
+	case <-leaseLost:
+		result["lease_lost"] = true
+	default:
+	}
+	if err := json.NewEncoder(os.Stdout).Encode(result); err != nil {
 		log.Fatal(err)
 	}
 }
