@@ -18,9 +18,10 @@
 //!
 //! # Not here
 //! What a stream costs by itself (`ConnOptions::max_concurrent_streams`), and requests that were read: raft bounds those.
+use std::any::Any;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::thread::available_parallelism;
 use std::time::Duration;
 
@@ -117,6 +118,7 @@ impl Budget {
             reporting: Mutex::new(()),
             released: AtomicU64::new(0),
             cut: Notify::new(),
+            state: OnceLock::new(),
         });
         open.accounts.insert(id, Arc::downgrade(&account));
         account
@@ -231,6 +233,7 @@ pub struct Account {
     /// Bytes that were given back since the connection began.
     released: AtomicU64,
     cut: Notify,
+    state: OnceLock<Box<dyn Any + Send + Sync>>,
 }
 
 /// The right to make a long answer.
@@ -259,6 +262,15 @@ impl AsRef<[u8]> for Held {
 }
 
 impl Account {
+    /// Returns the service's state for this connection.
+    ///
+    /// # Panics
+    /// If an earlier call requested a different type.
+    pub fn state<T: Any + Default + Send + Sync>(&self) -> &T {
+        let state = self.state.get_or_init(|| Box::new(T::default()));
+        state.downcast_ref().expect("a service uses one state type")
+    }
+
     /// Waits until this connection may hold more. Costs nothing while it holds little.
     pub async fn room(&self) {
         if !self.has_room() {

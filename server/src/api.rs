@@ -7,8 +7,9 @@
 //! # Invariants
 //! 1. Whatever a call ends with, it is counted once in the gRPC metrics (`Call`), also when its client
 //!    went away and the future was dropped.
-//! 2. Checks come in etcd's order: client version, learner, leader; then quota, validation, proposal.
+//! 2. Checks come in etcd's order: client version, learner, leader; then quota, validation, admission, proposal.
 
+mod admit;
 mod auth;
 mod blocking;
 mod call;
@@ -28,24 +29,29 @@ mod pairs;
 mod permit;
 mod probe;
 mod range_stream;
+mod slow;
 pub(crate) mod validate;
 mod watch;
 
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use bytes::Bytes;
 use tokio::sync::Semaphore;
-use varve_console::SlowRequest;
+use varve_proto::etcdserverpb::AlarmRequest;
+use varve_proto::etcdserverpb::alarm_request::AlarmAction;
 use varve_rpc::{
-    Kind, Method, Reply, RequestCtx, RequestStream, ResponseSink, RpcError, Services, Status,
-    decode,
+    EncodedMessage, Kind, Method, Reply, RequestCtx, RequestStream, ResponseSink, RpcError,
+    Services, Status, decode,
 };
 use varve_state::apply::request::RequestKind;
+use varve_state::auth::Identity;
 use varve_telemetry::spans::Tracer;
 
+use crate::admission::cost::Demand;
 use crate::member::core::Core;
 use crate::member::identity::MetadataCache;
+use crate::member::work::Work;
+use crate::observe::audit::{Subject, is_audited};
 use call::Call;
 use concurrency::Queues;
 use outbound::Outbound;
@@ -119,34 +125,70 @@ impl Api {
         Ok(())
     }
 
-    async fn dispatch(&self, ctx: &RequestCtx, message: Bytes) -> Result<Reply, Status> {
+    async fn dispatch(
+        &self,
+        work: &mut Work,
+        ctx: &RequestCtx,
+        message: Bytes,
+    ) -> Result<Reply, Status> {
         let method = ctx.method;
         let core = &self.core;
         permit::check(core, ctx, &message).await?;
         let answer = match method {
-            Method::Range => return kv::range(core, ctx, decode(message)?).await,
-            Method::Put => kv::put(core, ctx, message).await,
-            Method::DeleteRange => kv::delete_range(core, ctx, message).await,
-            Method::Txn => kv::txn(core, ctx, message).await,
+            Method::Range => return kv::range(core, work, ctx, decode(message)?).await,
+            Method::Put => kv::put(core, work, ctx, message).await,
+            Method::DeleteRange => kv::delete_range(core, work, ctx, message).await,
+            Method::Txn => kv::txn(core, work, ctx, message).await,
+            Method::LeaseGrant => lease::grant(core, work, ctx, decode(message)?).await,
+            Method::LeaseRevoke => lease::revoke(core, work, ctx, message).await,
+            // Boxed, so that the futures of the frequent calls stay small.
+            _ => Box::pin(self.dispatch_other(work, ctx, message)).await,
+        };
+        answer.map(Reply::from)
+    }
+
+    async fn dispatch_other(
+        &self,
+        work: &mut Work,
+        ctx: &RequestCtx,
+        message: Bytes,
+    ) -> Result<EncodedMessage, Status> {
+        let (method, core) = (ctx.method, &self.core);
+        let permit = admit::other_call(work, ctx).await?;
+        if work.audit.is_some() {
+            // A call that is cancelled must still be recorded with its user.
+            let who = match method {
+                Method::Authenticate => Identity::default(),
+                _ => core.identify(ctx).await.unwrap_or_default(),
+            };
+            work.client = Some(core.client(ctx, &who.user));
+        }
+        let answer = match method {
             Method::Compact => kv::compact(core, message).await,
-            Method::LeaseGrant => lease::grant(core, ctx, decode(message)?).await,
-            Method::LeaseRevoke => lease::revoke(core, ctx, message).await,
-            Method::LeaseTimeToLive => lease::time_to_live(core, ctx, decode(message)?).await,
+            Method::LeaseTimeToLive => {
+                // It may wait for the leader.
+                drop(permit);
+                lease::time_to_live(core, ctx, decode(message)?).await
+            }
             Method::LeaseLeases => lease::leases(core, ctx).await,
             Method::MemberList => cluster::member_list(core, decode(message)?).await,
             Method::MemberAdd => cluster::member_add(core, decode(message)?).await,
             Method::MemberRemove => cluster::member_remove(core, decode(message)?).await,
             Method::MemberUpdate => cluster::member_update(core, decode(message)?).await,
             Method::MemberPromote => cluster::member_promote(core, decode(message)?, ctx).await,
-            Method::Alarm => maintenance::alarm(core, message).await,
+            Method::Alarm => {
+                let request: AlarmRequest = decode(message.clone())?;
+                work.audit.take_if(|_| request.action() == AlarmAction::Get);
+                maintenance::alarm(core, message).await
+            }
             Method::Status => maintenance::status(core),
             Method::Defragment => maintenance::defragment(core).await,
             Method::Hash => {
-                let _turn = ctx.account.turn().await;
+                let _turn = whole_store(work, ctx).await?;
                 maintenance::hash(core).await
             }
             Method::HashKv => {
-                let _turn = ctx.account.turn().await;
+                let _turn = whole_store(work, ctx).await?;
                 maintenance::hash_kv(core, decode(message)?).await
             }
             Method::MoveLeader => maintenance::move_leader(core, decode(message)?).await,
@@ -164,46 +206,51 @@ impl Api {
             | Method::Proclaim
             | Method::Leader
             | Method::Resign => {
-                // In a box: the other calls need no room for it.
-                Box::pin(concurrency::call(core, &self.queues, ctx, message)).await
+                concurrency::call(core, &self.queues, work, ctx, message, permit).await
             }
             _ => match auth_request(method) {
                 Some(kind) => auth::call(core, ctx, kind, message).await,
                 None => Err(misrouted(method)),
             },
         };
-        answer.map(Reply::from)
+        if let (Method::LeaseTimeToLive | Method::LeaseLeases, Ok(response)) = (method, &answer) {
+            admit::was_read(work, response.len());
+        }
+        answer
     }
+}
+
+/// Admits a call that reads every key.
+async fn whole_store(work: &mut Work, ctx: &RequestCtx) -> Result<admit::LargeResponse, Status> {
+    let size = work.core.store().read().range_size(b"\0", b"\0");
+    work.client = Some(work.core.known_client(ctx));
+    work.demand = Demand::read(size.keys, size.bytes);
+    admit::large_response(work, &ctx.account, work.demand.cost()).await
 }
 
 impl Services for Api {
     async fn unary(&self, ctx: RequestCtx, message: Bytes) -> Result<Reply, Status> {
         let mut call = self.begin(&ctx);
         call.received(&message);
-        let request_bytes = message.len();
+        if self.core.audit().is_some() && is_audited(ctx.method) {
+            call.work.audit = Some(Subject::Call(ctx.method, message.clone()));
+        }
         let outcome = match self.admit(&ctx) {
-            Ok(()) => self.dispatch(&ctx, message).await,
+            Ok(()) => self.dispatch(&mut call.work, &ctx, message.clone()).await,
             Err(status) => Err(status),
         };
+        call.work
+            .client
+            .get_or_insert_with(|| self.core.known_client(&ctx));
         let took = call.end(&outcome);
         let threshold = self.core.config().warning_unary_request_duration;
         if took > threshold && !waits_for_others(ctx.method) {
-            let response_bytes = outcome.as_ref().map_or(0, Reply::len_bytes);
-            self.core.metrics().slow_requests().add(SlowRequest {
-                at: SystemTime::now(),
-                method: ctx.method.name(),
+            slow::report(
+                &call.work,
+                ctx.method,
+                &message,
+                outcome.as_ref().err(),
                 took,
-                request_bytes,
-                response_bytes,
-                client: ctx.peer.address.map(|address| address.to_string()),
-            });
-            tracing::warn!(
-                method = ctx.method.name(),
-                remote = ctx.peer.address.map(tracing::field::display),
-                time_spent = ?took,
-                request_size = request_bytes,
-                response_size = response_bytes,
-                "request stats"
             );
         }
         outcome
@@ -220,6 +267,9 @@ impl Services for Api {
             Ok(()) => self.stream(&ctx, &mut call, requests, responses).await,
             Err(status) => Err(status),
         };
+        call.work
+            .client
+            .get_or_insert_with(|| self.core.known_client(&ctx));
         call.end_stream(&outcome);
         outcome
     }
@@ -243,12 +293,19 @@ impl Api {
                     let message = requests.single().await?;
                     out.received(message.len());
                     call.record_request(&message);
-                    range_stream::serve(&self.core, ctx, decode(message)?, out).await
+                    call.work.request_bytes = message.len();
+                    range_stream::serve(&self.core, &mut call.work, ctx, decode(message)?, out)
+                        .await
                 }
                 Method::Snapshot => {
                     let message = requests.single().await?;
                     out.received(message.len());
+                    call.work.audit = self
+                        .core
+                        .audit()
+                        .map(|_| Subject::Call(method, Bytes::new()));
                     permit::check(&self.core, ctx, &message).await?;
+                    call.work.client = Some(self.core.known_client(ctx));
                     let _one_of_few = self.snapshots.acquire().await;
                     maintenance::snapshot(&self.core, out).await
                 }

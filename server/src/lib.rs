@@ -13,6 +13,7 @@ mod serve;
 pub mod stepped;
 mod v2_proxy;
 
+mod admission;
 mod api;
 mod listen;
 mod start;

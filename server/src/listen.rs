@@ -8,4 +8,5 @@ pub(crate) mod own_certificates;
 pub(crate) mod peer_http;
 pub(crate) mod ports;
 mod redirect;
+pub(crate) mod reports;
 pub(crate) mod v2;

@@ -20,8 +20,8 @@ use varve_telemetry::spans::Tracer;
 use crate::api::{Api, CoreProbe};
 use crate::config::{CompatVersion, Config};
 use crate::duties::{
-    Duties, compactor, corruption, lease_expiry, promotion, publish, quota_alarm, scrub, shedding,
-    times, v2_expiry, versions,
+    Duties, compactor, corruption, lease_expiry, nospace, promotion, publish, quota_alarm, scrub,
+    shedding, times, v2_expiry, versions,
 };
 use crate::listen::console::ConsoleHttp;
 use crate::listen::gateway::Gateway;
@@ -29,6 +29,7 @@ use crate::listen::http::{HttpListener, Listener, Operations};
 use crate::listen::own_certificates;
 use crate::listen::peer_http::{NoServices, PeerHttp, PeerListener, answer_early};
 use crate::listen::ports::Ports;
+use crate::listen::reports::Reports;
 use crate::listen::v2::V2Api;
 use crate::member::core::Core;
 use crate::member::events::Ending;
@@ -128,15 +129,18 @@ impl Bound {
             Box::pin(answer_early(&listeners.peer, has_no_data))
         })?;
         let repair = Repair::new(config, storage);
-        let outcome = supervisor.started(&running.core).and_then(|()| {
-            clients.block_on(serve(
-                &running,
-                listeners,
-                peers.handle(),
-                &repair,
-                supervisor,
-            ))
-        });
+        let opened = running.core.open_audit_log();
+        let outcome = opened
+            .and_then(|()| supervisor.started(&running.core))
+            .and_then(|()| {
+                clients.block_on(serve(
+                    &running,
+                    listeners,
+                    peers.handle(),
+                    &repair,
+                    supervisor,
+                ))
+            });
         if outcome
             .as_ref()
             .is_err_and(|error| repair.schedule(error, &running.core.other_members()))
@@ -145,6 +149,9 @@ impl Bound {
         }
         clients.shutdown_timeout(RUNTIME_END);
         peers.shutdown_timeout(RUNTIME_END);
+        if let Some(audit) = running.core.audit() {
+            audit.close();
+        }
         let stopped = running.stop();
         outcome.and(stopped)
     }
@@ -192,6 +199,7 @@ async fn serve(
             tasks.duties.start(versions::run(Arc::clone(&core)));
             tasks.duties.start(compactor::run(Arc::clone(&core)));
             tasks.duties.start(times::run(Arc::clone(&core)));
+            tasks.duties.start(nospace::run(Arc::clone(&core)));
             tasks.duties.start(promotion::run(Arc::clone(&core)));
             tasks.duties.start(shedding::run(Arc::clone(&core)));
             tasks.duties.start(scrub::run(Arc::clone(&core)));
@@ -330,13 +338,23 @@ fn accept(
     };
     let connect = Arc::clone(&connector);
     let within = InProcess::new(move || connect());
-    let (pages, metrics_of_core) = (Arc::clone(&operations), Arc::clone(core.metrics()));
-    let console = ConsoleHttp::new(config, within, pages, metrics_of_core, stop());
+    let reports = Arc::new(Reports::new(Arc::clone(core)));
+    let console = ConsoleHttp::new(
+        config,
+        within,
+        Arc::clone(&operations),
+        Arc::clone(&reports),
+        stop(),
+    );
+    if let Some(console) = &console {
+        tasks.spawn(console.record());
+    }
     let console = console.map(|console| -> Arc<dyn HttpHandler> { Arc::new(console) });
     let http = |listener| {
         let listener = HttpListener::new(Arc::clone(&operations), listener);
         let listener = listener.with_gateway(gateway.clone());
         let listener = listener.with_console(console.clone());
+        let listener = listener.with_reports(Arc::clone(&reports) as _);
         Arc::new(listener.with_v2(v2.clone()))
     };
 

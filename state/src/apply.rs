@@ -10,6 +10,7 @@
 //! 2. A waiter is answered after the change is visible to readers.
 pub mod access;
 mod alarm;
+mod batches;
 pub mod compat;
 mod convert;
 mod dispatch;

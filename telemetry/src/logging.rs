@@ -27,7 +27,7 @@ use tracing_subscriber::layer::{Context, SubscriberExt as _};
 
 use journal::Journal;
 pub use options::{LogFormat, LogLevel, LogOutput};
-use rotation::RotatingFile;
+pub use rotation::RotatingFile;
 pub use rotation_config::LogRotation;
 pub use writer::LogGuard;
 use writer::Queue;

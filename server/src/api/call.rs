@@ -8,12 +8,13 @@ use varve_rpc::{Code, Method, Reply, Status};
 use varve_telemetry::spans::OpenSpan;
 
 use crate::member::core::Core;
+use crate::member::work::Work;
 
 /// A call that is being served. Dropped before its end, it counts as cancelled: the client went away
 /// or its deadline passed.
 #[derive(Debug)]
 pub(super) struct Call {
-    core: Arc<Core>,
+    pub(super) work: Work,
     method: Method,
     began: Instant,
     ended: bool,
@@ -25,7 +26,7 @@ impl Call {
     pub(super) fn begin(core: &Arc<Core>, method: Method, began: Instant) -> Self {
         core.metrics().grpc().method(method).started();
         Self {
-            core: Arc::clone(core),
+            work: Work::new(core, began),
             method,
             began,
             ended: false,
@@ -41,9 +42,10 @@ impl Call {
 
     /// The only request of a unary call.
     pub(super) fn received(&mut self, message: &Bytes) {
-        let grpc = self.core.metrics().grpc();
+        let grpc = self.work.core.metrics().grpc();
         grpc.method(self.method).received();
         grpc.received_bytes(message.len());
+        self.work.request_bytes = message.len();
         self.record_request(message);
     }
 
@@ -57,9 +59,10 @@ impl Call {
     /// A unary call is answered. Returns how long it took.
     pub(super) fn end(&mut self, outcome: &Result<Reply, Status>) -> Duration {
         if let Ok(message) = outcome {
-            let grpc = self.core.metrics().grpc();
+            let grpc = self.work.core.metrics().grpc();
             grpc.method(self.method).sent();
             grpc.sent_bytes(message.len_bytes());
+            self.work.response_bytes = message.len_bytes();
         }
         self.finish(outcome.as_ref().err())
     }
@@ -70,6 +73,7 @@ impl Call {
     }
 
     fn finish(&mut self, error: Option<&Status>) -> Duration {
+        self.work.finish(error);
         self.finish_as(
             error.map_or(Code::Ok, Status::code),
             error.map_or("", Status::message),
@@ -82,7 +86,8 @@ impl Call {
             span.end(code, message);
         }
         self.ended = true;
-        self.core
+        self.work
+            .core
             .metrics()
             .grpc()
             .method(self.method)

@@ -21,7 +21,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use varve_rpc::{EncodedMessage, Method, RequestCtx, RpcError, Status, decode};
 
+use crate::admission::gate::Permit;
 use crate::member::core::Core;
+use crate::member::work::Work;
 pub(super) use election::observe;
 pub(super) use queue::Queues;
 
@@ -29,13 +31,15 @@ pub(super) use queue::Queues;
 pub(super) async fn call(
     core: &Arc<Core>,
     queues: &Queues,
+    work: &mut Work,
     ctx: &RequestCtx,
     message: Bytes,
+    permit: Option<Permit>,
 ) -> Result<EncodedMessage, Status> {
     let answer = match ctx.method {
-        Method::Lock => lock::lock(core, queues, ctx, decode(message)?).await,
-        Method::Unlock => lock::unlock(core, ctx, decode(message)?).await,
-        Method::Campaign => election::campaign(core, queues, ctx, decode(message)?).await,
+        Method::Lock => lock::lock(core, queues, ctx, decode(message)?, permit).await,
+        Method::Unlock => lock::unlock(core, work, ctx, decode(message)?).await,
+        Method::Campaign => election::campaign(core, queues, ctx, decode(message)?, permit).await,
         Method::Proclaim => election::proclaim(core, ctx, decode(message)?).await,
         Method::Leader => election::leader(core, ctx, decode(message)?).await,
         Method::Resign => election::resign(core, ctx, decode(message)?).await,

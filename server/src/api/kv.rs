@@ -18,33 +18,53 @@ use varve_state::apply::{
 use varve_state::auth::Identity;
 
 use super::blocking::blocking;
-use super::{encode, header, listing, validate};
+use super::{admit, encode, header, listing, validate};
+use crate::admission::cost::Demand;
+use crate::admission::prefix_quota;
 use crate::member::core::Core;
+use crate::member::work::Work;
 
 pub(super) async fn range(
     core: &Arc<Core>,
+    work: &mut Work,
     ctx: &RequestCtx,
     request: RangeRequest,
 ) -> Result<Reply, Status> {
     validate::range(&request)?;
     let began = Instant::now();
-    let outcome = read(core, ctx, request).await;
+    let outcome = read(core, work, ctx, request).await;
     core.metrics()
         .observe_request("Range", outcome.is_ok(), began.elapsed());
     outcome
 }
 
-async fn read(core: &Arc<Core>, ctx: &RequestCtx, request: RangeRequest) -> Result<Reply, Status> {
-    let who = may_read(core, ctx, &request).await?;
+async fn read(
+    core: &Arc<Core>,
+    work: &mut Work,
+    ctx: &RequestCtx,
+    request: RangeRequest,
+) -> Result<Reply, Status> {
+    work.key = request.key.clone();
+    if !request.serializable {
+        check_voter(core)?;
+        work.linearizable_read().await?;
+    }
+    let who = admit::enter(work, ctx).await?;
+    core.auth()
+        .check_read(&who, &request.key, &request.range_end)?;
     let began = Instant::now();
     let outcome = if request.range_end.is_empty() {
         ctx.account.room().await;
+        let _permit = admit::unknown_read(work).await?;
         let found = core.store().read().range(&range_options(&request));
-        found
-            .map(|found| encode::range(&core.header(), found).into())
-            .map_err(Status::from)
+        found.map_err(Status::from).map(|found| {
+            work.response_count = found.count;
+            let response = encode::range(&core.header(), found);
+            admit::was_read(work, response.len());
+            response.into()
+        })
     } else {
-        listing::read(core, ctx, &who, request).await
+        listing::read(core, work, ctx, &who, request).await
     };
     was_read(core, &who, began, outcome)
 }
@@ -56,29 +76,25 @@ pub(super) async fn find(
     request: RangeRequest,
 ) -> Result<RangeResult, Status> {
     validate::range(&request)?;
-    let who = may_read(core, ctx, &request).await?;
+    if !request.serializable {
+        check_voter(core)?;
+        core.linearizable_read().await?;
+    }
+    let who = core.identify(ctx).await?;
+    core.auth()
+        .check_read(&who, &request.key, &request.range_end)?;
     let began = Instant::now();
     let store = core.store().clone();
     let found = blocking(move || Ok(store.read().range(&range_options(&request))?)).await;
     was_read(core, &who, began, found)
 }
 
-/// What must hold before a valid range is read, and for whom it is read.
-async fn may_read(
-    core: &Core,
-    ctx: &RequestCtx,
-    request: &RangeRequest,
-) -> Result<Identity, Status> {
-    if !request.serializable {
-        if core.raft_status().is_learner {
-            return Err(RpcError::NotSupportedForLearner.into());
-        }
-        core.linearizable_read().await?;
+/// A learner serves only serializable reads.
+fn check_voter(core: &Core) -> Result<(), RpcError> {
+    if core.raft_status().is_learner {
+        return Err(RpcError::NotSupportedForLearner);
     }
-    let who = core.identify(ctx).await?;
-    core.auth()
-        .check_read(&who, &request.key, &request.range_end)?;
-    Ok(who)
+    Ok(())
 }
 
 /// Counts a range that was read. What was permitted before must still be.
@@ -96,6 +112,7 @@ fn was_read<T>(
 
 pub(super) async fn put(
     core: &Arc<Core>,
+    work: &mut Work,
     ctx: &RequestCtx,
     message: Bytes,
 ) -> Result<EncodedMessage, Status> {
@@ -103,8 +120,21 @@ pub(super) async fn put(
         wire::put_request(&message).map_or_else(|| decode(message.clone()), Ok)?;
     core.check_quota(quota::put_cost(&request)).await?;
     validate::put(&request)?;
-    let who = core.identify(ctx).await?;
-    match core.process_for(&who, RequestKind::Put, message).await? {
+    work.key = request.key.clone();
+    let who = admit::enter(work, ctx).await?;
+    work.admit_write(Demand::write(message.len())).await?;
+    if work.has_queued() {
+        core.check_quota(quota::put_cost(&request)).await?;
+    }
+    if let Err(exceeded) = work.reserve(&std::iter::once(&request)) {
+        // A user who may not write there learns nothing about the prefix.
+        core.access(&who).put(&request)?;
+        return Err(exceeded);
+    }
+    match work
+        .apply(core.propose_for(&who, RequestKind::Put, &message)?)
+        .await?
+    {
         Applied::Put { revision, prev_kv } => Ok(encode::put(&core.header(), revision, prev_kv)),
         other => Err(unexpected(&other)),
     }
@@ -112,51 +142,72 @@ pub(super) async fn put(
 
 pub(super) async fn delete_range(
     core: &Arc<Core>,
+    work: &mut Work,
     ctx: &RequestCtx,
     message: Bytes,
 ) -> Result<EncodedMessage, Status> {
     let request: DeleteRangeRequest = decode(message.clone())?;
     validate::delete_range(&request)?;
-    let who = core.identify(ctx).await?;
-    let returns_many = listing::returns_many(core, [Op::DeleteRange(request)].iter());
-    let _turn = listing::turn_if(returns_many, &ctx.account).await;
-    match core
-        .process_for(&who, RequestKind::DeleteRange, message)
+    work.key = request.key.clone();
+    let who = admit::enter(work, ctx).await?;
+    let demand = Demand::delete(core.store(), &request, message.len());
+    let _turn = listing::turn_if_many(work, ctx, demand, [Op::DeleteRange(request)].iter()).await?;
+    work.admit_write(demand).await?;
+    match work
+        .apply(core.propose_for(&who, RequestKind::DeleteRange, &message)?)
         .await?
     {
         Applied::DeleteRange {
             revision,
             deleted,
             prev_kvs,
-        } => Ok(encode::delete_range(
-            &core.header(),
-            revision,
-            deleted,
-            prev_kvs,
-        )),
+        } => {
+            work.response_count = deleted;
+            Ok(encode::delete_range(
+                &core.header(),
+                revision,
+                deleted,
+                prev_kvs,
+            ))
+        }
         other => Err(unexpected(&other)),
     }
 }
 
 pub(super) async fn txn(
     core: &Arc<Core>,
+    work: &mut Work,
     ctx: &RequestCtx,
     message: Bytes,
 ) -> Result<EncodedMessage, Status> {
     let request = FlatTxn::decode(&message).map_err(|error| undecodable(&error))?;
-    core.check_quota(quota::txn_cost(&request)).await?;
+    let only_reads = only_reads(&request);
+    work.audit.take_if(|_| only_reads);
+    core.check_txn_quota(&request).await?;
     validate::txn(&request, core.config().max_txn_ops)?;
-    let returns_many = listing::returns_many(core, request.all_operations());
-    let _turn = listing::turn_if(returns_many, &ctx.account).await;
-    let applied = if only_reads(&request) {
+    work.key = first_key(&request).cloned().unwrap_or_default();
+    let applied = if only_reads {
         let began = Instant::now();
-        let outcome = read_txn(core, ctx, request).await;
+        let outcome = read_txn(core, work, ctx, request).await;
         let metrics = core.metrics();
         metrics.observe_request("ReadonlyTxn", outcome.is_ok(), began.elapsed());
         outcome?
     } else {
-        let who = core.identify(ctx).await?;
-        match core.process_for(&who, RequestKind::Txn, message).await? {
+        let who = admit::enter(work, ctx).await?;
+        let demand = Demand::txn(core.store(), &request, message.len());
+        let _turn = listing::turn_if_many(work, ctx, demand, request.all_operations()).await?;
+        work.admit_write(demand).await?;
+        if work.has_queued() {
+            core.check_txn_quota(&request).await?;
+        }
+        if let Err(exceeded) = work.reserve(&prefix_quota::puts(&request)) {
+            core.access(&who).txn(&request)?;
+            return Err(exceeded);
+        }
+        match work
+            .apply(core.propose_for(&who, RequestKind::Txn, &message)?)
+            .await?
+        {
             Applied::Txn(applied) => applied,
             other => return Err(unexpected(&other)),
         }
@@ -168,16 +219,21 @@ pub(super) async fn txn(
 /// transaction so.
 async fn read_txn(
     core: &Arc<Core>,
+    work: &mut Work,
     ctx: &RequestCtx,
     request: FlatTxn,
 ) -> Result<TxnApplied, Status> {
     if !ranges(&request).all(|range| range.serializable) {
-        core.linearizable_read().await?;
+        work.linearizable_read().await?;
     }
-    let who = core.identify(ctx).await?;
+    let who = admit::enter(work, ctx).await?;
     core.access(&who).txn(&request)?;
+    let demand = Demand::txn(core.store(), &request, 0);
+    let _turn = listing::turn_if_many(work, ctx, demand, request.all_operations()).await?;
+    let permit = work.admit_read(demand).await?;
     let reader = Arc::clone(core);
     let applied = blocking(move || {
+        let _permit = permit;
         let view = reader.store().read();
         let evaluated = eval_read_only(&request, &view);
         if let Err(ApplyError::Broken(error)) = &evaluated {
@@ -189,6 +245,19 @@ async fn read_txn(
     .await;
     core.still_permitted(&who)?;
     applied
+}
+
+/// The key whose prefix is charged for a transaction.
+fn first_key(request: &FlatTxn) -> Option<&Bytes> {
+    let compared = request.levels().first()?.compare.first();
+    compared.map(|compare| &compare.key).or_else(|| {
+        request.all_operations().find_map(|op| match op {
+            Op::Range(range) => Some(&range.key),
+            Op::Put(put) => Some(&put.key),
+            Op::DeleteRange(delete) => Some(&delete.key),
+            Op::Txn(_) | Op::Nothing => None,
+        })
+    })
 }
 
 fn ranges(request: &FlatTxn) -> impl Iterator<Item = &RangeRequest> {

@@ -17,18 +17,22 @@ use varve_state::apply::quota;
 use varve_state::apply::request::RequestKind;
 use varve_state::auth::{Access, Identity};
 
-use super::header;
 use super::kv::unexpected;
 use super::outbound::Outbound;
+use super::{admit, header};
+use crate::admission::cost::Demand;
 use crate::member::core::Core;
+use crate::member::work::Work;
 
 pub(super) async fn grant(
     core: &Arc<Core>,
+    work: &mut Work,
     ctx: &RequestCtx,
     request: LeaseGrantRequest,
 ) -> Result<EncodedMessage, Status> {
     core.check_quota(quota::LEASE_COST).await?;
-    let who = core.identify(ctx).await?;
+    let who = admit::enter(work, ctx).await?;
+    work.admit_write(Demand::write(work.request_bytes)).await?;
     let granted = grant_to(core, &who, request).await?;
     Ok(EncodedMessage::encode(&granted))
 }
@@ -63,12 +67,15 @@ pub(super) async fn grant_to(
 
 pub(super) async fn revoke(
     core: &Arc<Core>,
+    work: &mut Work,
     ctx: &RequestCtx,
     message: Bytes,
 ) -> Result<EncodedMessage, Status> {
     let who = core.identify(ctx).await?;
-    match core
-        .process_for(&who, RequestKind::LeaseRevoke, message)
+    // Revocations are exempt from admission.
+    work.client = Some(core.client(ctx, &who.user));
+    match work
+        .apply(core.propose_for(&who, RequestKind::LeaseRevoke, &message)?)
         .await?
     {
         Applied::LeaseRevoke { revision } => Ok(EncodedMessage::encode(&LeaseRevokeResponse {

@@ -9,16 +9,16 @@ use std::sync::{Arc, Weak};
 
 use varve_mvcc::RangeOptions;
 use varve_proto::etcdserverpb::RangeRequest;
-use varve_rpc::{
-    Account, EncodedMessage, MAX_SEND_BYTES, Reply, RequestCtx, ResponsePermit, Status, too_long,
-};
+use varve_rpc::{EncodedMessage, MAX_SEND_BYTES, Reply, RequestCtx, Status, too_long};
 use varve_state::apply::{Op, range_options};
 use varve_state::auth::Identity;
 
 use super::blocking::blocking;
 use super::encode::RangeAnswer;
-use super::long_range;
+use super::{admit, long_range};
+use crate::admission::cost::{Demand, stops_at_limit};
 use crate::member::core::Core;
+use crate::member::work::Work;
 
 /// Pairs a range may be asked for before it is read on a thread where blocking is allowed.
 const INLINE_LIMIT: i64 = 1000;
@@ -36,6 +36,7 @@ const MANY_PAIRS: i64 = 1000;
 /// Reads a range of keys.
 pub(super) async fn read(
     core: &Arc<Core>,
+    work: &mut Work,
     ctx: &RequestCtx,
     who: &Identity,
     request: RangeRequest,
@@ -43,27 +44,43 @@ pub(super) async fn read(
     let account = &ctx.account;
     let options = range_options(&request);
     account.room().await;
+    let demand = Demand::range(&core.store().read(), &request);
+    let permit = work.admit_read(demand).await?;
     let limit = account.allowance(SHORT_BYTES);
     let short = if reads_little(&request) {
         // Nothing waits before the answer is counted.
+        let _permit = permit;
         read_up_to(core, &options, limit, || true)?
     } else if ctx.takes_parts && is_surely_long(core, &options, limit) {
+        drop(permit);
         None
     } else {
         let charge = account.charge(limit);
         let (core, options) = (Arc::clone(core), options.clone());
-        let short = blocking(move || read_up_to(&core, &options, limit, || true)).await?;
+        let short = blocking(move || {
+            let _permit = permit;
+            read_up_to(&core, &options, limit, || true)
+        });
+        let short = short.await?;
         drop(charge);
         short
     };
-    if let Some(answer) = short {
+    if let Some((answer, count)) = short {
+        work.response_count = count;
         return Ok(answer.into());
     }
     if ctx.takes_parts {
-        let parts = long_range::answer(core, account, who.clone(), options).await?;
+        let parts = Box::pin(long_range::answer(
+            core,
+            work,
+            account,
+            who.clone(),
+            options,
+        ))
+        .await?;
         return Ok(Reply::Parts(parts));
     }
-    let turn = account.turn().await;
+    let turn = admit::large_response(work, account, demand.cost()).await?;
     let waiting = Arc::new(());
     let outcome = {
         let (core, waits) = (Arc::clone(core), Arc::downgrade(&waiting));
@@ -72,7 +89,8 @@ pub(super) async fn read(
     };
     drop((waiting, turn));
     // Somebody who is told still wants it.
-    let answer = outcome?.ok_or_else(|| too_long(MAX_SEND_BYTES + 1))?;
+    let (answer, count) = outcome?.ok_or_else(|| too_long(MAX_SEND_BYTES + 1))?;
+    work.response_count = count;
     Ok(answer.into())
 }
 
@@ -94,13 +112,13 @@ fn is_surely_long(core: &Core, options: &RangeOptions, limit_bytes: usize) -> bo
             .is_ok_and(|located| located.count > VERY_MANY_PAIRS)
 }
 
-/// The answer; `None` when it gets longer than `limit_bytes` or nobody wants it any more.
+/// The response and its count; `None` when it gets longer than `limit_bytes` or nobody wants it any more.
 fn read_up_to(
     core: &Core,
     options: &RangeOptions,
     limit_bytes: usize,
     is_wanted: impl Fn() -> bool,
-) -> Result<Option<EncodedMessage>, Status> {
+) -> Result<Option<(EncodedMessage, i64)>, Status> {
     let view = core.store().read();
     let located = view.locate(options)?;
     let mut answer = RangeAnswer::begin(&core.header(), located.revision);
@@ -110,35 +128,36 @@ fn read_up_to(
         }
         view.load_each(rows, options.keys_only, &mut |kv| answer.push(kv))?;
     }
-    Ok(Some(answer.finish(located.more, located.count)))
+    Ok(Some((
+        answer.finish(located.more, located.count),
+        located.count,
+    )))
 }
 
 /// Whether a range is over so soon that another thread would only cost.
 fn reads_little(request: &RangeRequest) -> bool {
-    let single = request.range_end.is_empty();
-    // Sorting and filters look at every pair whatever the limit says.
-    let plain = request.sort_order == 0
-        && request.sort_target == 0
-        && request.min_mod_revision == 0
-        && request.max_mod_revision == 0
-        && request.min_create_revision == 0
-        && request.max_create_revision == 0;
-    let now = request.revision <= 0;
-    single || (plain && now && (1..=INLINE_LIMIT).contains(&request.limit))
+    request.range_end.is_empty()
+        || (stops_at_limit(request) && (1..=INLINE_LIMIT).contains(&request.limit))
 }
 
-/// Waits for a turn if `returns_many`.
-pub(super) async fn turn_if(returns_many: bool, account: &Account) -> Option<ResponsePermit> {
-    if returns_many {
-        Some(account.turn().await)
-    } else {
-        None
+/// Waits for the right to build a large response if the operations may return one.
+pub(super) async fn turn_if_many<'a>(
+    work: &mut Work,
+    ctx: &RequestCtx,
+    demand: Demand,
+    operations: impl Iterator<Item = &'a Op>,
+) -> Result<Option<admit::LargeResponse>, Status> {
+    if !returns_many(&work.core, operations) {
+        return Ok(None);
     }
+    Box::pin(admit::large_response(work, &ctx.account, demand.cost()))
+        .await
+        .map(Some)
 }
 
 /// Whether operations that are run where nobody can wait may return more than [`MANY_PAIRS`]. For single keys nothing is
 /// counted.
-pub(super) fn returns_many<'a>(core: &Core, operations: impl Iterator<Item = &'a Op>) -> bool {
+fn returns_many<'a>(core: &Core, operations: impl Iterator<Item = &'a Op>) -> bool {
     let mut ranges = operations.filter_map(returned).peekable();
     if ranges.peek().is_none() {
         return false;

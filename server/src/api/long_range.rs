@@ -16,10 +16,11 @@ use varve_rpc::{
 use varve_state::auth::Identity;
 
 use super::blocking::blocking;
-use super::encode;
 use super::header::put_header;
 use super::pairs::{Extent, Pairs, is_found_at_once};
+use super::{admit, encode};
 use crate::member::core::{Core, Header};
+use crate::member::work::Work;
 
 /// Bytes in a part, unless a single pair is longer.
 const PART_BYTES: usize = 256 << 10;
@@ -35,6 +36,7 @@ struct Measured {
 /// The answer to a range, for `who` as long as he may read.
 pub(super) async fn answer(
     core: &Arc<Core>,
+    work: &mut Work,
     account: &Arc<Account>,
     who: Identity,
     options: RangeOptions,
@@ -42,7 +44,7 @@ pub(super) async fn answer(
     let measured = match known(core, &options)? {
         Some(measured) => measured,
         None => {
-            let turn = account.turn().await;
+            let turn = admit::large_response(work, account, work.demand.cost()).await?;
             let waiting = Arc::new(());
             let measured = {
                 let (core, caller) = (Arc::clone(core), Arc::downgrade(&waiting));
@@ -53,9 +55,10 @@ pub(super) async fn answer(
         }
     };
     let len_bytes = measured.len_bytes as usize;
-    let (core, turns) = (Arc::clone(core), Arc::clone(account));
+    work.response_count = measured.extent.count;
+    let (rest, turns) = (work.continuation(), Arc::clone(account));
     Ok(Parts::new(len_bytes, account, |sink| {
-        send(core, turns, who, measured, sink)
+        send(rest, turns, who, measured, sink)
     }))
 }
 
@@ -114,7 +117,7 @@ impl Measured {
 }
 
 async fn send(
-    core: Arc<Core>,
+    mut work: Work,
     account: Arc<Account>,
     who: Identity,
     measured: Measured,
@@ -132,7 +135,7 @@ async fn send(
     loop {
         let is_last;
         // Part by part: nobody waits for a long list to end, and short requests find an idle core.
-        let turn = account.turn().await;
+        let turn = admit::large_response(&mut work, &account, PART_BYTES as u64).await?;
         (pairs, part, is_last) = blocking(move || {
             let next = pairs.load()?;
             let is_last = next.is_empty();
@@ -142,7 +145,7 @@ async fn send(
         .await?;
         drop(turn);
         // What the caller may read may have changed meanwhile.
-        core.still_permitted(&who)?;
+        work.core.still_permitted(&who)?;
         if is_last {
             break;
         }

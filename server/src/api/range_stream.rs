@@ -13,8 +13,10 @@ use varve_state::apply::range_options;
 use super::blocking::blocking;
 use super::outbound::Outbound;
 use super::pairs::Pairs;
-use super::{encode, validate};
+use super::{admit, encode, validate};
+use crate::admission::cost::Demand;
 use crate::member::core::Core;
+use crate::member::work::Work;
 
 /// Bytes of pairs in one message, unless a single pair is longer. Clients that set no limit of their own take
 /// messages of up to 4 MiB.
@@ -23,6 +25,7 @@ const PIECE_BYTES: usize = 1 << 20;
 /// Serves one stream. The last message carries the header, `more` and the count.
 pub(super) async fn serve(
     core: &Arc<Core>,
+    work: &mut Work,
     ctx: &RequestCtx,
     request: RangeRequest,
     out: Outbound,
@@ -31,20 +34,32 @@ pub(super) async fn serve(
     if !request.serializable {
         core.linearizable_read().await?;
     }
-    let who = core.identify(ctx).await?;
+    work.key = request.key.clone();
+    let who = admit::enter(work, ctx).await?;
     core.access(&who).range(&request.key, &request.range_end)?;
     ctx.account.room().await;
     let began = Instant::now();
     // A target without an order sorts the whole answer here, as in Range.
     let options = range_options(&request);
+    let demand = Demand::range(&core.store().read(), &request);
+    let permit = work.admit_read(demand).await?;
     let view = core.store().read();
-    let found = blocking(move || Pairs::find(view, &options, PIECE_BYTES));
+    let found = blocking(move || {
+        let _permit = permit;
+        Pairs::find(view, &options, PIECE_BYTES)
+    });
+    let mut rest = work.continuation();
     let (mut pairs, extent) = found.await?;
     let mut piece = Vec::new();
     let mut bytes = 0;
     loop {
         let loaded;
-        (pairs, loaded) = blocking(move || pairs.load().map(|loaded| (pairs, loaded))).await?;
+        let permit = rest.admit_read(Demand::read(0, PIECE_BYTES as u64)).await?;
+        (pairs, loaded) = blocking(move || {
+            let _permit = permit;
+            pairs.load().map(|loaded| (pairs, loaded))
+        })
+        .await?;
         if loaded.is_empty() {
             break;
         }
@@ -57,6 +72,7 @@ pub(super) async fn serve(
                 bytes = 0;
             }
             bytes += pair.len();
+            work.response_bytes += pair.len();
             piece.push(pair);
         }
     }

@@ -19,15 +19,21 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use tokio::sync::Notify;
-use varve_mvcc::{WatchItem, WatchOptions, WatchStream};
+use varve_diagnosis::reports::Usage;
+use varve_mvcc::{Event, WatchItem, WatchOptions, WatchStream};
 use varve_proto::etcdserverpb::{
     WatchCreateRequest, WatchRequest, watch_create_request::FilterType, watch_request::RequestUnion,
 };
 use varve_rpc::{RequestCtx, RequestStream, RpcError, SinkClosed, Status, decode};
 
+use super::admit;
 use super::outbound::Outbound;
+use crate::admission::cost::Demand;
 use crate::member::core::Core;
+use crate::member::work::Work;
+use crate::observe::load::Client;
 use crate::observe::metrics::WatchSent;
+use crate::observe::watches::Registration;
 use encode::Answer;
 
 /// Bytes of events taken from the store's queue before requests are looked at again.
@@ -36,12 +42,17 @@ const DRAIN_BYTES: usize = 1 << 20;
 /// Added to `--max-request-bytes` for what gRPC itself may take; responses are fragmented above it.
 const OVERHEAD_BYTES: usize = 512 * 1024;
 
+/// Enough of a key for its prefix.
+const CHARGED_KEY_BYTES: usize = 256;
+
 /// The id that stands for no watcher or for all of them.
 const NO_WATCHER: i64 = -1;
 
 /// What the stream keeps of a watcher; the rest is in the store.
 #[derive(Debug)]
 struct Watcher {
+    /// The start of its range, whose prefix is charged for its events.
+    key: Bytes,
     fragment: bool,
     /// For watchers that asked to hear of progress: whether they were idle since the last tick.
     idle: Option<bool>,
@@ -64,6 +75,7 @@ pub(super) async fn serve(
             .store()
             .watch_stream(Arc::new(move || wake.notify_one())),
         watchers: HashMap::new(),
+        caller: None,
         fragment_bytes: core
             .config()
             .max_request_bytes
@@ -103,6 +115,8 @@ struct Session<'a> {
     stream: WatchStream,
     watchers: HashMap<i64, Watcher>,
     fragment_bytes: usize,
+    /// Set once the stream has a watcher.
+    caller: Option<(Arc<Client>, Registration<'a>)>,
 }
 
 impl Session<'_> {
@@ -158,6 +172,9 @@ impl Session<'_> {
                 self.watchers.insert(
                     id,
                     Watcher {
+                        key: Bytes::copy_from_slice(
+                            &create.key[..create.key.len().min(CHARGED_KEY_BYTES)],
+                        ),
                         fragment: create.fragment,
                         idle,
                     },
@@ -181,11 +198,27 @@ impl Session<'_> {
         self.send(&answer, Vec::new()).await
     }
 
-    /// Once authentication is on, a watch needs the permission to read its range.
-    async fn may_watch(&self, options: &WatchOptions) -> Result<(), Status> {
-        let who = self.core.identify(self.ctx).await?;
-        let access = self.core.access(&who);
-        access.range(&options.key, &options.end).map_err(Into::into)
+    /// Checks the caller's permission and rate limit, and charges it for the catch-up that the watch needs.
+    async fn may_watch(&mut self, options: &WatchOptions) -> Result<(), Status> {
+        let core = self.core;
+        let mut work = Work::new(core, Instant::now());
+        (work.key, work.request_bytes) =
+            (options.key.clone(), options.key.len() + options.end.len());
+        let who = admit::enter(&mut work, self.ctx).await?;
+        core.access(&who).range(&options.key, &options.end)?;
+        if options.start_revision > 0 {
+            let view = core.store().read();
+            let missed = view.revision() - options.start_revision.max(view.compact_revision());
+            // The catch-up itself runs in the background, where streams take turns.
+            work.demand = Demand::read(missed.max(0).unsigned_abs(), 0);
+        }
+        if let (None, Some(client)) = (&self.caller, &work.client) {
+            let registration = core
+                .watches()
+                .register(Arc::clone(client), self.stream.monitor());
+            self.caller = Some((Arc::clone(client), registration));
+        }
+        Ok(())
     }
 
     async fn cancel(&mut self, id: i64) -> Result<(), Status> {
@@ -222,6 +255,7 @@ impl Session<'_> {
     async fn drain(&mut self) -> Result<bool, Status> {
         let items = self.stream.drain(DRAIN_BYTES);
         let more = !items.is_empty();
+        let now = Instant::now();
         for item in items {
             match item {
                 WatchItem::Events {
@@ -234,6 +268,10 @@ impl Session<'_> {
                     };
                     if let Some(idle) = &mut watcher.idle {
                         *idle = false;
+                    }
+                    if let Some((client, registration)) = &self.caller {
+                        client.charge(now, &watcher.key, usage(&events));
+                        registration.set_sending(Some((id, first_revision(&events, revision))));
                     }
                     let fragment = watcher.fragment;
                     let answer = Answer {
@@ -275,6 +313,9 @@ impl Session<'_> {
                 }
             }
         }
+        if let Some((_, registration)) = self.caller.as_ref().filter(|_| more) {
+            registration.set_sending(None);
+        }
         Ok(more)
     }
 
@@ -312,5 +353,21 @@ impl Session<'_> {
             .await?;
         self.core.metrics().observe_watch(sent, began.elapsed());
         Ok(())
+    }
+}
+
+fn usage(events: &[Bytes]) -> Usage {
+    let mut usage = Usage::default();
+    usage.keys = events.len() as u64;
+    usage.response_bytes = events.iter().map(|event| event.len() as u64).sum();
+    usage.cost = Demand::read(usage.keys, usage.response_bytes).cost();
+    usage
+}
+
+/// A catch-up step puts several revisions, up to `last`, in one response.
+fn first_revision(events: &[Bytes], last: i64) -> i64 {
+    match events {
+        [first, _, ..] => Event::decode(first).map_or(last, |event| event.revision()),
+        _ => last,
     }
 }

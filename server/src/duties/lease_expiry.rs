@@ -7,7 +7,7 @@
 //!
 //! Source of the figures: etcd `server/lease/lessor.go` and `server/etcdserver/server.go`.
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
@@ -22,6 +22,8 @@ use varve_state::apply::request::RequestKind;
 
 use crate::member::core::Core;
 use crate::member::handover::Handover;
+use crate::member::work::Work;
+use crate::observe::audit::Subject;
 use crate::observe::metrics::Action;
 use crate::peers::routes::{self, LeasesRequest};
 
@@ -116,9 +118,14 @@ async fn checkpoint(core: &Core, term: u64) {
 /// Revokes a lease that ran out.
 async fn revoke(core: Arc<Core>, id: i64, term: u64) {
     let request = LeaseRevokeRequest { id }.encode_to_vec();
-    let revoked = core
-        .process_in_term(RequestKind::LeaseRevoke, request.into(), term)
-        .await;
+    let mut work = Work::new(&core, Instant::now());
+    let revoked = match core.propose_own_in_term(RequestKind::LeaseRevoke, &request.into(), term) {
+        Ok(proposal) => {
+            work.audit = core.audit().map(|_| Subject::LeaseExpiry(id));
+            work.apply(proposal).await
+        }
+        Err(status) => Err(status),
+    };
     match revoked {
         Ok(_) => core.metrics().lease_expired(),
         // A client revoked it first.

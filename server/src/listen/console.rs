@@ -14,13 +14,13 @@ use varve_rpc::{HttpBody, HttpHandler, Peer};
 use varve_tls::TlsFiles;
 
 use super::http::{Operations, Probe, missing};
+use super::reports::Reports;
 use crate::config::{Access, Config, ConsoleMode, Url};
-use crate::observe::metrics::Metrics;
 
 /// What the console learns beside the services.
 struct Here<P> {
     operations: Arc<Operations<P>>,
-    metrics: Arc<Metrics>,
+    reports: Arc<Reports>,
 }
 
 impl<P: Probe> Source for Here<P> {
@@ -31,7 +31,19 @@ impl<P: Probe> Source for Here<P> {
     }
 
     fn slow_requests(&self) -> Option<Vec<SlowRequest>> {
-        Some(self.metrics.slow_requests().list())
+        // `report` has them, with access control.
+        None
+    }
+
+    fn report<'a>(
+        &'a self,
+        path: &'a str,
+        token: Option<&'a str>,
+    ) -> Told<'a, Result<String, (u16, String)>> {
+        Box::pin(async move {
+            let report = self.reports.get(path, token, None).await;
+            report.map_err(|(status, reason)| (status.as_u16(), reason))
+        })
     }
 }
 
@@ -93,7 +105,7 @@ impl ConsoleHttp {
         config: &Config,
         server: InProcess,
         operations: Arc<Operations<P>>,
-        metrics: Arc<Metrics>,
+        reports: Arc<Reports>,
         stop: watch::Receiver<bool>,
     ) -> Option<Self> {
         let reach = Reach::of(config)?;
@@ -115,13 +127,18 @@ impl ConsoleHttp {
             client: client.ok()?,
             source: Arc::new(Here {
                 operations,
-                metrics,
+                reports,
             }),
             may_write: config.console == ConsoleMode::Write,
             hosts,
             stop,
         })?;
         Some(Self { console, reach })
+    }
+
+    /// Samples the history of the console's charts until the member stops.
+    pub(crate) fn record(&self) -> impl Future<Output = ()> + Send + 'static + use<> {
+        self.console.record()
     }
 }
 

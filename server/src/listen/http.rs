@@ -30,8 +30,8 @@ use varve_raftnode::ClusterProgress;
 use varve_rpc::{HttpBody, HttpHandler, Peer, ShortWay, discard, should_drain};
 use varve_syntax::split_host_port;
 
-use super::gateway;
 use super::v2::{self, V2Api};
+use super::{gateway, reports};
 use crate::config::{CompatVersion, Config};
 use crate::observe::metrics::{Metrics, Sample};
 use access::AccessControl;
@@ -302,6 +302,7 @@ pub(crate) struct HttpListener<P> {
     v2: Option<Arc<V2Api>>,
     /// The console, unless it is switched off.
     console: Option<Arc<dyn HttpHandler>>,
+    reports: Option<Arc<dyn HttpHandler>>,
 }
 
 impl<P: Probe> HttpListener<P> {
@@ -313,6 +314,7 @@ impl<P: Probe> HttpListener<P> {
             gateway: None,
             v2: None,
             console: None,
+            reports: None,
         }
     }
 
@@ -337,6 +339,13 @@ impl<P: Probe> HttpListener<P> {
         self
     }
 
+    /// Adds the diagnosis reports, if this listener serves HTTP to clients.
+    #[must_use]
+    pub(crate) fn with_reports(mut self, reports: Arc<dyn HttpHandler>) -> Self {
+        self.reports = Some(reports).filter(|_| self.listener == Listener::Client);
+        self
+    }
+
     /// Who answers at this path, if it is none of the operational endpoints.
     fn handler(&self, path: &str) -> Option<&dyn HttpHandler> {
         if gateway::serves(path) {
@@ -358,13 +367,16 @@ impl<P: Probe> HttpListener<P> {
         }
         let request = Request::from_parts(parts, ());
         let operations = &self.operations;
-        if let Some(console) = &self.console
-            && Console::serves(request.uri().path())
-        {
+        let private = match request.uri().path() {
+            path if Console::serves(path) => self.console.as_ref(),
+            path if reports::serves(path) => self.reports.as_ref(),
+            _ => None,
+        };
+        if let Some(handler) = private {
             // Without the marks that let pages of other origins read the answer.
             return match operations.early(&request, self.listener, &peer) {
                 Some(response) => response.map(whole),
-                None => console.handle(request.map(|()| body), peer).await,
+                None => handler.handle(request.map(|()| body), peer).await,
             };
         }
         let Some(handler) = self.handler(request.uri().path()) else {

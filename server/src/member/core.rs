@@ -2,11 +2,9 @@
 //!
 //! Shared by every connection (`Arc<Core>`); nothing here blocks a runtime thread.
 use std::pin::pin;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use tokio::sync::{Semaphore, watch};
 use varve_backend::Export;
 use varve_mvcc::Store;
@@ -14,28 +12,29 @@ use varve_proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType, alarm_requ
 use varve_proto::prost::Message as _;
 use varve_raftnode::membership::Member;
 use varve_raftnode::{Node, RequestIds};
-use varve_rpc::{Code, RpcError, Status};
+use varve_rpc::{RpcError, Status};
+use varve_state::StartError;
 use varve_state::apply::downgrade::Downgrade;
-use varve_state::apply::quota::counted_bytes;
-use varve_state::apply::request::{RequestKind, encode_request_of, request_error};
+use varve_state::apply::request::RequestKind;
 use varve_state::apply::stored_versions;
 use varve_state::apply::v2_store::V2View;
 use varve_state::apply::waiters::Waiters;
-use varve_state::apply::{Alarms, Applied, ClusterView};
+use varve_state::apply::{Alarms, ClusterView};
 use varve_state::auth::{AuthStore, Identity, TokenProvider};
 
-use crate::config::{Config, Gate};
+use crate::admission::Admission;
+use crate::config::Config;
 use crate::member::events::{LeaderElected, LeaderWatch};
 use crate::member::handover::Handover;
+use crate::member::quota_state::Quota;
 use crate::member::reads;
 use crate::member::times::Times;
+use crate::observe::audit::AuditLog;
+use crate::observe::load::Ledger;
 use crate::observe::metrics::Metrics;
+use crate::observe::watches::Watches;
 use crate::peers::client::PeerClient;
 use crate::peers::links::MemberLinks;
-
-/// Committed entries that may wait to be applied before new requests are refused
-/// (etcd `server/etcdserver/v3_server.go`, maxGapBetweenApplyAndCommitIndex).
-const MAX_APPLY_BACKLOG: u64 = 5000;
 
 /// A read round that takes longer is counted as slow.
 const SLOW_READ_INDEX: Duration = Duration::from_secs(1);
@@ -86,9 +85,11 @@ pub(crate) struct Core {
     cluster_id: u64,
     member_id: u64,
     request_timeout: Duration,
-    max_request_bytes: usize,
-    quota_bytes: Option<u64>,
-    raising_no_space: AtomicBool,
+    quota: Quota,
+    admission: Admission,
+    ledger: Arc<Ledger>,
+    watches: Watches,
+    audit: OnceLock<Arc<AuditLog>>,
     /// Reasons for which the health service says that this member does not serve.
     pauses: watch::Sender<u32>,
     times: Times,
@@ -115,9 +116,11 @@ impl Core {
             cluster_id,
             member_id,
             request_timeout: Duration::from_secs(5) + 2 * parts.config.election_timeout,
-            max_request_bytes: parts.config.max_request_bytes,
-            quota_bytes: parts.config.quota_bytes(),
-            raising_no_space: AtomicBool::new(false),
+            quota: Quota::default(),
+            admission: Admission::new(&parts.config),
+            ledger: Ledger::new(Instant::now()),
+            watches: Watches::default(),
+            audit: OnceLock::new(),
             pauses: watch::Sender::new(0),
             times: Times::default(),
             handover: Handover::default(),
@@ -144,6 +147,53 @@ impl Core {
 
     pub(crate) fn waiters(&self) -> &Arc<Waiters> {
         &self.parts.waiters
+    }
+
+    pub(crate) fn quota(&self) -> &Quota {
+        &self.quota
+    }
+
+    pub(crate) fn admission(&self) -> &Admission {
+        &self.admission
+    }
+
+    pub(crate) fn ledger(&self) -> &Arc<Ledger> {
+        &self.ledger
+    }
+
+    pub(crate) fn watches(&self) -> &Watches {
+        &self.watches
+    }
+
+    pub(crate) fn audit(&self) -> Option<&Arc<AuditLog>> {
+        self.audit.get()
+    }
+
+    /// Opens the audit log, if one is configured.
+    pub(crate) fn open_audit_log(&self) -> Result<(), StartError> {
+        let config = self.config();
+        if let Some(path) = &config.audit_log {
+            let metrics = self.metrics().audit().clone();
+            let log = AuditLog::open(
+                path,
+                config.audit_log_max_bytes,
+                config.audit_log_max_files,
+                metrics,
+            )
+            .map_err(|error| {
+                StartError::Other(format!(
+                    "failed to open --audit-log {}: {error}",
+                    path.display()
+                ))
+            })?;
+            self.audit.get_or_init(|| log);
+        }
+        Ok(())
+    }
+
+    /// How long a request may wait for Raft.
+    pub(crate) fn request_timeout(&self) -> Duration {
+        self.request_timeout
     }
 
     /// Which revision there was when.
@@ -295,195 +345,14 @@ impl Core {
         &self.hashing
     }
 
-    /// Proposes a request of this member's own, and waits until it is applied.
-    pub(crate) async fn process(
-        &self,
-        kind: RequestKind,
-        request: Bytes,
-    ) -> Result<Applied, Status> {
-        self.process_for(&Identity::default(), kind, request).await
-    }
-
-    /// Proposes a client's request, unchanged, and waits until it is applied.
-    ///
-    /// # Errors
-    /// What applying it gave; overload, size and quota refusals; a time-out, after which the request
-    /// may still be applied.
-    pub(crate) async fn process_for(
-        &self,
-        who: &Identity,
-        kind: RequestKind,
-        request: Bytes,
-    ) -> Result<Applied, Status> {
-        let is_urgent =
-            kind == RequestKind::LeaseRevoke && self.config().is_on(Gate::PriorityRequest);
-        let limit = if is_urgent {
-            2 * MAX_APPLY_BACKLOG
-        } else {
-            MAX_APPLY_BACKLOG
-        };
-        self.check_backlog(limit)?;
-        let id = self.parts.request_ids.next_id();
-        let data = encode_request_of(who, kind, id, &request);
-        self.check_size(&data)?;
-        let began = Instant::now();
-        let outcome = self.propose_and_wait(id, data).await;
-        // A refusal by the state is an outcome like any other.
-        let is_known = !matches!(&outcome, Err(status) if status.code() == Code::Unavailable);
-        let metrics = &self.parts.metrics;
-        metrics.observe_request(kind.name(), is_known, began.elapsed());
-        outcome
-    }
-
-    /// Proposes a client's request that is encoded as an entry with this id, and waits until it is applied.
-    ///
-    /// # Errors
-    /// As [`process_for`](Self::process_for).
-    pub(crate) async fn process_encoded(&self, id: u64, entry: Bytes) -> Result<Applied, Status> {
-        self.check_backlog(MAX_APPLY_BACKLOG)?;
-        self.check_size(&entry)?;
-        self.propose_and_wait(id, entry).await
-    }
-
-    /// Refuses requests while more than `limit` committed entries wait to be applied.
-    fn check_backlog(&self, limit: u64) -> Result<(), RpcError> {
-        let status = self.parts.node.status();
-        if status.commit.saturating_sub(status.applied) > limit {
-            return Err(RpcError::TooManyRequests);
-        }
-        Ok(())
-    }
-
-    fn check_size(&self, entry: &Bytes) -> Result<(), RpcError> {
-        if entry.len() > self.max_request_bytes {
-            return Err(RpcError::RequestTooLarge);
-        }
-        Ok(())
-    }
-
-    /// Proposes what only the leader of this term may decide: nothing happens unless this member still is.
-    pub(crate) async fn process_in_term(
-        &self,
-        kind: RequestKind,
-        request: Bytes,
-        term: u64,
-    ) -> Result<Applied, Status> {
-        let id = self.parts.request_ids.next_id();
-        let data = encode_request_of(&self.itself(), kind, id, &request);
-        self.propose_in_term(id, data, term).await
-    }
-
     /// Who this member is when it changes something unasked.
     pub(crate) fn itself(&self) -> Identity {
         self.parts.auth.own_identity()
     }
 
-    /// The same for an encoded entry.
-    pub(crate) async fn propose_in_term(
-        &self,
-        id: u64,
-        data: Bytes,
-        term: u64,
-    ) -> Result<Applied, Status> {
-        self.wait_for(id, |core| {
-            core.parts
-                .node
-                .propose_in_term(id, data, term)
-                .map_err(|e| request_error(e).into())
-        })
-        .await
-    }
-
-    /// Proposes an encoded entry under this id and waits for its outcome.
-    pub(crate) async fn propose_and_wait(&self, id: u64, data: Bytes) -> Result<Applied, Status> {
-        self.wait_for(id, |core| {
-            core.parts
-                .node
-                .propose(id, data)
-                .map_err(|e| request_error(e).into())
-        })
-        .await
-    }
-
-    /// Registers for the outcome of the entry `id`, has it proposed, and waits.
-    pub(crate) async fn wait_for(
-        &self,
-        id: u64,
-        propose: impl FnOnce(&Self) -> Result<(), Status>,
-    ) -> Result<Applied, Status> {
-        let began = Instant::now();
-        let outcome = self.parts.waiters.register(id);
-        let waiting = Waiting {
-            waiters: &self.parts.waiters,
-            id,
-        };
-        self.parts.metrics.proposal_started();
-        let result = match propose(self) {
-            Err(error) => Err(error),
-            Ok(()) => match tokio::time::timeout(self.request_timeout, outcome).await {
-                Ok(Ok(outcome)) => outcome,
-                Ok(Err(_)) => Err(RpcError::Stopped.into()),
-                Err(_) => {
-                    self.parts.metrics.proposal_failed();
-                    Err(self.why_no_answer(began).into())
-                }
-            },
-        };
-        self.parts.metrics.proposal_ended();
-        drop(waiting);
-        result
-    }
-
-    /// What kept a proposal from being applied in time, as far as this member can tell
-    /// (etcd `server/etcdserver/server.go`, parseProposeCtxErr).
-    fn why_no_answer(&self, began: Instant) -> RpcError {
-        if let Some(elected) = self.parts.elected.at() {
-            let lost = elected.checked_sub(2 * self.parts.config.election_timeout);
-            if lost.is_none_or(|lost| began > lost) && began < elected {
-                return RpcError::TimeoutDueToLeaderFail;
-            }
-        }
-        let links = &self.parts.links;
-        let connected = match self.parts.node.status().leader {
-            0 => true,
-            leader if leader == self.member_id => {
-                let members: Vec<u64> = self.parts.cluster.read().members().map(|m| m.id).collect();
-                links.count_connected_since(members.iter().copied(), began) > members.len() / 2
-            }
-            leader => links.connected_since(leader, began),
-        };
-        if connected {
-            RpcError::Timeout
-        } else {
-            RpcError::TimeoutDueToConnectionLost
-        }
-    }
-
     /// A new request id.
     pub(crate) fn next_request_id(&self) -> u64 {
         self.parts.request_ids.next_id()
-    }
-
-    /// Refuses what would not fit the quota, and has the NOSPACE alarm raised for everybody.
-    pub(crate) async fn check_quota(&self, cost: u64) -> Result<(), Status> {
-        let Some(quota) = self.quota_bytes else {
-            return Ok(());
-        };
-        if cost == 0 {
-            return Ok(());
-        }
-        let engine = self.parts.config.engine.unwrap_or_default();
-        let size = counted_bytes(engine, self.parts.store.backend().sizes());
-        if size.saturating_add(cost) < quota {
-            return Ok(());
-        }
-        // One request raises the alarm; the others that are refused meanwhile need not.
-        if !self.raising_no_space.swap(true, Ordering::SeqCst) {
-            // However this ends, a client that goes away included, the next request may raise it.
-            let _raising = Raising(&self.raising_no_space);
-            self.raise_no_space().await?;
-        }
-        Err(RpcError::NoSpace.into())
     }
 
     /// Has this member's NOSPACE alarm raised for everybody.
@@ -546,25 +415,4 @@ impl Core {
 /// At most half of the cores.
 fn hashing_threads() -> usize {
     std::thread::available_parallelism().map_or(1, |cores| (cores.get() / 2).max(1))
-}
-
-/// One request is raising the NOSPACE alarm.
-struct Raising<'a>(&'a AtomicBool);
-
-impl Drop for Raising<'_> {
-    fn drop(&mut self) {
-        self.0.store(false, Ordering::SeqCst);
-    }
-}
-
-/// Takes a request off the table however its future ends.
-struct Waiting<'a> {
-    waiters: &'a Waiters,
-    id: u64,
-}
-
-impl Drop for Waiting<'_> {
-    fn drop(&mut self) {
-        self.waiters.forget(self.id);
-    }
 }

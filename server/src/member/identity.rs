@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::OnceLock;
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use prometheus::IntCounter;
 use varve_proto::etcdserverpb::InternalAuthenticateRequest;
 use varve_proto::prost::Message as _;
@@ -16,6 +17,7 @@ use varve_state::auth::simple_token;
 use varve_state::auth::{AuthOutcome, Identity, TokenProvider, password};
 
 use crate::member::core::Core;
+use crate::observe::load::Client;
 
 /// Values that are computed once for all calls with the same metadata.
 #[derive(Debug, Default)]
@@ -25,7 +27,55 @@ pub(crate) struct MetadataCache {
     pub(crate) counter: OnceLock<IntCounter>,
 }
 
+/// The users that a connection has carried most recently. Only a proxy's connection has more than one.
+#[derive(Debug, Default)]
+struct ConnectionClients(Mutex<Vec<Arc<Client>>>);
+
+const MAX_CLIENTS_PER_CONNECTION: usize = 64;
+
 impl Core {
+    /// The client to charge for a call. Without a user, a certificate's name identifies it.
+    pub(crate) fn client(&self, ctx: &RequestCtx, user: &[u8]) -> Arc<Client> {
+        let user = match &ctx.peer.common_name {
+            Some(name) if user.is_empty() => name.as_bytes(),
+            _ => user,
+        };
+        let mut clients = ctx.account.state::<ConnectionClients>().0.lock();
+        if let Some(client) = clients.iter().rev().find(|client| client.user() == user) {
+            return Arc::clone(client);
+        }
+        if clients.len() == MAX_CLIENTS_PER_CONNECTION {
+            clients.remove(0);
+        }
+        let client = self.ledger().client(user, ctx.peer.address);
+        clients.push(Arc::clone(&client));
+        client
+    }
+
+    /// Like [`client`](Self::client), with the user that [`identify`](Self::identify) has found, if it has run.
+    pub(crate) fn known_client(&self, ctx: &RequestCtx) -> Arc<Client> {
+        let owner = ctx.headers.cache::<MetadataCache>().token_owner.get();
+        let identity = owner.and_then(|owner| self.identity_of(owner, ctx.arrived));
+        self.client(ctx, &identity.unwrap_or_default().user)
+    }
+
+    /// Identifies an HTTP caller by its token, or else by its certificate's name.
+    pub(crate) async fn identify_http(
+        &self,
+        token: Option<&str>,
+        certified: Option<&Arc<str>>,
+    ) -> Result<Identity, RpcError> {
+        match (token, certified) {
+            (Some(token), _) => self
+                .token_holder(token.strip_prefix("Bearer ").unwrap_or(token))
+                .await
+                .and_then(|holder| self.identity_of(&holder, Instant::now()))
+                .ok_or(RpcError::InvalidAuthToken),
+            (None, Some(name)) => Ok(self.auth().certified(name)),
+            (None, None) => Ok(Identity::default()),
+        }
+    }
+
     /// Who a request comes from. Nobody, while authentication is off.
     ///
     /// # Errors
@@ -110,14 +160,7 @@ impl Core {
         if !self.auth().is_enabled() {
             return Ok(());
         }
-        let who = match token {
-            Some(token) => self
-                .token_holder(token.strip_prefix("Bearer ").unwrap_or(token))
-                .await
-                .and_then(|holder| self.identity_of(&holder, Instant::now()))
-                .ok_or(RpcError::InvalidAuthToken)?,
-            None => Identity::default(),
-        };
+        let who = self.identify_http(token, None).await?;
         Ok(self.auth().rules().check_admin(&who)?)
     }
 

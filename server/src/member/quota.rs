@@ -6,7 +6,7 @@
 //!
 //! The database size only includes committed batches, so a burst of writes could jump over the reserve. Near the quota,
 //! writes are counted as they are admitted, and wait for a backend commit when too many bytes are outstanding.
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use varve_proto::etcdserverpb::AlarmRequest;
@@ -25,36 +25,8 @@ const COMPACTOR_KEY: &[u8] = b"compact_rev_key";
 const MAX_COMPACTOR_VALUE_BYTES: usize = 20;
 /// Further from the reserve than this, uncommitted writes cannot reach it and are not counted.
 const FAR_BYTES: u64 = 1 << 30;
-/// Uncommitted writes may amount to one part in this many of the free space. The rest allows for page overhead and for
-/// writes through other members.
-const UNCOMMITTED_SHARE: u64 = 8;
 /// How long writes wait for a commit. A slow disk must not stop a member that can serve from memory.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// The state of the quota checks.
-#[derive(Debug, Default)]
-pub(crate) struct Quota {
-    /// Whether a request is proposing the alarm.
-    raising: AtomicBool,
-    /// Cost of the admitted writes that the database size may not include yet.
-    uncommitted_bytes: AtomicU64,
-    /// Held by the write that waits for a commit. Other writes queue here.
-    committing: tokio::sync::Mutex<()>,
-    /// Cost of the last write that was rejected to protect the reserve.
-    rejected_bytes: AtomicU64,
-}
-
-impl Quota {
-    /// Counts a write, unless the uncommitted bytes would then exceed their share of `free_bytes`.
-    fn try_count(&self, cost: u64, free_bytes: u64) -> bool {
-        let add = |bytes: u64| {
-            Some(bytes.saturating_add(cost)).filter(|sum| *sum <= free_bytes / UNCOMMITTED_SHARE)
-        };
-        self.uncommitted_bytes
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add)
-            .is_ok()
-    }
-}
 
 /// The last part of the quota, which only Kubernetes' compactor and deletes may use: 5%, within limits.
 pub(crate) fn reserve_bytes(quota: u64) -> u64 {

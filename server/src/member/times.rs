@@ -75,6 +75,27 @@ impl Times {
         Some(samples.clone())
     }
 
+    /// The earliest time from `time_ms` on whose revision is known, and that revision.
+    pub(crate) fn baseline(&self, time_ms: u64) -> Option<(u64, i64)> {
+        let samples = self.0.lock();
+        let next = samples.partition_point(|sample| sample.time_ms <= time_ms);
+        match samples.get(next) {
+            Some(first) if next == 0 || first.is_start => Some((first.time_ms, first.revision)),
+            _ => Some((time_ms, samples.get(next.checked_sub(1)?)?.revision)),
+        }
+    }
+
+    /// The times between which an existing revision was applied, unless that was while this member was down.
+    pub(crate) fn written(&self, revision: i64, now_ms: u64) -> Option<(u64, u64)> {
+        let samples = self.0.lock();
+        let at = samples.partition_point(|sample| sample.revision < revision);
+        let earliest = samples.get(at.checked_sub(1)?)?.time_ms;
+        match samples.get(at) {
+            Some(sample) => (!sample.is_start).then_some((earliest, sample.time_ms)),
+            None => Some((earliest, now_ms)),
+        }
+    }
+
     /// The newest sample that is not younger than a time; `now_ms` is the time of the call.
     pub(crate) fn at(&self, time_ms: u64, now_ms: u64) -> Result<Sample, Unknown> {
         let samples = self.0.lock();
@@ -123,6 +144,14 @@ mod tests {
         let (from_ms, to_ms) = (3000, 6000);
         assert_eq!(revision(5999), Err(Unknown::Away { from_ms, to_ms }));
         assert_eq!(revision(6000), Ok(12));
+        assert_eq!(
+            [5, 6, 10, 13].map(|revision| times.written(revision, 9000)),
+            [None, Some((1000, 3000)), None, Some((6000, 9000))]
+        );
+        assert_eq!(
+            [0, 2000, 4000].map(|time| times.baseline(time)),
+            [(1000, 5), (2000, 5), (6000, 12)].map(Some)
+        );
     }
 
     #[test]

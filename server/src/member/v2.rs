@@ -2,11 +2,14 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use bytes::Bytes;
 use varve_rpc::Status;
 use varve_state::apply::Applied;
 use varve_v2store::{Code, Error, Event, Request};
 
 use super::core::Core;
+use super::work::Work;
+use crate::admission::cost::{Demand, READ_SLOT};
 
 impl Core {
     /// Carries out a request of the v2 API: reads on this member's store, all others through the log.
@@ -16,20 +19,36 @@ impl Core {
     ///
     /// # Errors
     /// The store's, and [`Code::RaftInternal`] when the request was not applied, or not in time.
-    pub(crate) async fn v2_request(&self, mut request: Request) -> Result<Arc<Event>, Error> {
+    pub(crate) async fn v2_request(
+        &self,
+        work: &mut Work,
+        mut request: Request,
+    ) -> Result<Arc<Event>, Error> {
         let is_quorum_read = request.method == "QGET";
         if is_quorum_read {
-            let read = self.linearizable_read().await;
+            let read = work.linearizable_read().await;
             read.map_err(|status| refused(&status))?;
         }
         if is_quorum_read || matches!(request.method.as_bytes(), b"GET" | b"HEAD") {
+            // The size of a v2 directory is not known in advance.
+            let demand = Demand::read(1, if request.recursive { READ_SLOT } else { 0 });
+            let _permit = work
+                .admit_read(demand)
+                .await
+                .map_err(|status| refused(&status))?;
             let now = SystemTime::now().into();
             let event = self.v2().read().get(&request.path, request.recursive, now);
             return event.map(Arc::new);
         }
         request.id = self.next_request_id();
-        let entry = request.encode().into();
-        match self.process_encoded(request.id, entry).await {
+        let entry = Bytes::from(request.encode());
+        let applied = async {
+            work.admit_write(Demand::write(entry.len())).await?;
+            work.apply(self.propose_encoded(request.id, entry)?).await
+        };
+        let applied = applied.await;
+        work.finish(applied.as_ref().err());
+        match applied {
             Ok(Applied::V2(outcome)) => {
                 outcome?.ok_or_else(|| internal("the v2 request produced no event"))
             }

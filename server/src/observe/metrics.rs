@@ -11,12 +11,14 @@
 
 mod archive;
 mod faults;
+mod limits;
 mod network;
 mod sample;
 mod series;
 mod since_37;
 mod slow;
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use prometheus::{Encoder as _, IntCounter, Registry, TextEncoder};
@@ -29,6 +31,8 @@ use crate::config::{CompatVersion, Config, MetricsLevel};
 use archive::Archive;
 pub(crate) use faults::Action;
 use faults::Faults;
+use limits::{AdmissionMetrics, QuotaMetrics};
+pub(crate) use limits::{AuditMetrics, Limit};
 pub(crate) use sample::{AlarmSample, Sample, StoreSample};
 use series::{Disk, Server, Store};
 use since_37::Since37;
@@ -48,6 +52,10 @@ pub(crate) struct Metrics {
     archive: Option<Archive>,
     slow: SlowRequests,
     faults: Faults,
+    admission: AdmissionMetrics,
+    quota: QuotaMetrics,
+    audit: AuditMetrics,
+    wal_sync_micros: AtomicU64,
 }
 
 impl Metrics {
@@ -63,6 +71,10 @@ impl Metrics {
             since_37: (config.compat >= CompatVersion::V37).then(|| Since37::new(&registrar)),
             archive: config.archive.as_ref().map(|_| Archive::new(&registrar)),
             faults: Faults::new(&registrar),
+            admission: AdmissionMetrics::new(&registrar),
+            quota: QuotaMetrics::new(&registrar),
+            audit: AuditMetrics::new(&registrar),
+            wal_sync_micros: AtomicU64::new(0),
             registry: registrar.into_registry(),
             slow: SlowRequests::default(),
         };
@@ -85,6 +97,23 @@ impl Metrics {
 
     pub(crate) fn faults(&self) -> &Faults {
         &self.faults
+    }
+
+    pub(crate) fn admission(&self) -> &AdmissionMetrics {
+        &self.admission
+    }
+
+    pub(crate) fn quota(&self) -> &QuotaMetrics {
+        &self.quota
+    }
+
+    pub(crate) fn audit(&self) -> &AuditMetrics {
+        &self.audit
+    }
+
+    /// The total time of the WAL syncs that have completed.
+    pub(crate) fn wal_sync_micros(&self) -> u64 {
+        self.wal_sync_micros.load(Ordering::Relaxed)
     }
 
     /// The last requests that were slow.
@@ -202,6 +231,8 @@ impl Metrics {
         self.disk.wal_write.observe(written.as_secs_f64());
         if write.synced {
             self.disk.wal_fsync.observe(write.sync.as_secs_f64());
+            self.wal_sync_micros
+                .fetch_add(micros(write.sync), Ordering::Relaxed);
         }
     }
 
@@ -321,6 +352,10 @@ impl Metrics {
             .with_label_values(&[kind, name, status])
             .inc();
     }
+}
+
+pub(crate) fn micros(time: Duration) -> u64 {
+    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
 
 #[expect(

@@ -1,6 +1,7 @@
 //! Authentication: who may call what, held against a genuine etcd; logging in; directories with users.
 
 mod advisories;
+mod audit;
 mod directories;
 mod locks;
 mod matrix;

@@ -9,6 +9,7 @@
 )]
 
 mod across_tools;
+mod alerts;
 mod archive;
 mod auth;
 mod bad_input;
@@ -31,12 +32,15 @@ mod grpc_libraries;
 mod harness;
 mod hash_exchange;
 mod hostile;
+mod isolation;
 mod limits;
 mod listen;
 mod log_exchange;
+mod log_messages;
 mod metrics;
 mod nesting;
 mod net_http;
+mod nospace;
 mod opens;
 mod overload;
 mod preflight;

@@ -15,6 +15,7 @@ use super::outcome::Applied;
 use super::quota;
 use super::state::Applier;
 use super::txn::{self, FlatTxn, Op};
+use super::waiters::ApplyTrace;
 use crate::auth::Identity;
 
 impl Applier {
@@ -53,6 +54,7 @@ impl Applier {
         let start = Instant::now();
         let op = name(&request);
         let mut write = self.parts.store.write();
+        let before = write.revision();
         let mut exceeded = false;
         let outcome = match self.execute(&mut write, entry, &access::identity(header), request)? {
             Ok(applied) => Ok(applied),
@@ -63,14 +65,20 @@ impl Applier {
             }
             Err(ApplyError::Broken(error)) => return Err(error),
         };
+        let revision = Some(after(&write)).filter(|revision| *revision != before);
         self.end_write(write, entry);
-        self.parts
-            .observer
-            .applied(op, outcome.is_ok(), start.elapsed());
+        let took = start.elapsed();
+        self.parts.observer.applied(op, outcome.is_ok(), took);
+        let trace = Some(ApplyTrace {
+            queued: self.batches.ran(start, took),
+            began: start,
+            took,
+            revision,
+        });
         if exceeded {
-            self.parts.waiters.complete_after_alarm(id, outcome);
+            self.parts.waiters.complete_after_alarm(id, outcome, trace);
         } else {
-            self.parts.waiters.complete(id, outcome);
+            self.parts.waiters.complete_traced(id, outcome, trace);
         }
         Ok(())
     }

@@ -10,6 +10,7 @@ use varve_raftnode::membership::Cluster;
 use varve_raftnode::{CommitLimit, Fatal, PendingSnapshot, Reconfigure, StateExport, StateMachine};
 
 use super::alarm::Alarms;
+use super::batches::Batches;
 use super::compat;
 use super::observer::ApplyObserver;
 use super::request::is_put;
@@ -64,6 +65,7 @@ pub struct Applier {
     pub(super) snapshot_wanted: bool,
     /// Index and term that a seeded bug has still to write.
     pub(super) index_apart: Cell<Option<(u64, u64)>>,
+    pub(super) batches: Batches,
 }
 
 impl Applier {
@@ -86,6 +88,7 @@ impl Applier {
             applied,
             snapshot_wanted,
             index_apart: Cell::default(),
+            batches: Batches::default(),
         };
         applier.set_checkpoint_persistence();
         Ok(applier)
@@ -154,6 +157,7 @@ impl StateMachine for Applier {
         if let Some(error) = self.parts.store.backend().failure() {
             return Err(error.into());
         }
+        self.batches.begin();
         for entry in entries {
             self.catch_up_index();
             self.entry(entry, raft)?;

@@ -4,6 +4,7 @@
 //! handler waits for (replay, other members' requests) find nobody, which costs one look-up.
 use std::collections::HashMap;
 use std::collections::hash_map::RandomState;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot, watch};
@@ -15,7 +16,43 @@ use super::outcome::Applied;
 const SHARDS: usize = 16;
 
 type Outcome = Result<Applied, Status>;
-type Shard = Mutex<HashMap<u64, oneshot::Sender<Outcome>, RandomState>>;
+type Shard = Mutex<HashMap<u64, Waiter, RandomState>>;
+
+/// When an entry was applied, and whether it wrote a revision.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct ApplyTrace {
+    /// The earliest time at which the entry can have started to wait behind other entries.
+    pub queued: Instant,
+    /// When it started to run.
+    pub began: Instant,
+    /// How long it ran.
+    pub took: Duration,
+    /// The revision that it created.
+    pub revision: Option<i64>,
+}
+
+#[derive(Debug)]
+enum Waiter {
+    Plain(oneshot::Sender<Outcome>),
+    Traced(oneshot::Sender<(Outcome, Option<ApplyTrace>)>),
+}
+
+impl Waiter {
+    fn send(self, outcome: Outcome, trace: Option<ApplyTrace>) {
+        match self {
+            Self::Plain(sender) => drop(sender.send(outcome)),
+            Self::Traced(sender) => drop(sender.send((outcome, trace))),
+        }
+    }
+
+    fn is_closed(&self) -> bool {
+        match self {
+            Self::Plain(sender) => sender.is_closed(),
+            Self::Traced(sender) => sender.is_closed(),
+        }
+    }
+}
 
 /// The table.
 #[derive(Debug, Default)]
@@ -29,14 +66,15 @@ pub struct Waiters {
 /// An outcome that is told once the quota's alarm is raised.
 #[derive(Debug)]
 pub struct Held {
-    sender: oneshot::Sender<Outcome>,
+    sender: Waiter,
     outcome: Outcome,
+    trace: Option<ApplyTrace>,
 }
 
 impl Held {
     /// Tells it.
     pub fn tell(self) {
-        let _gone = self.sender.send(self.outcome);
+        self.sender.send(self.outcome, self.trace);
     }
 }
 
@@ -54,24 +92,44 @@ impl Waiters {
     /// Starts to wait for `id`.
     pub fn register(&self, id: u64) -> oneshot::Receiver<Outcome> {
         let (sender, receiver) = oneshot::channel();
-        self.shard(id).lock().insert(id, sender);
+        self.shard(id).lock().insert(id, Waiter::Plain(sender));
+        receiver
+    }
+
+    /// Like [`register`](Self::register). The outcome of an applied v3 request comes with its trace.
+    pub fn register_traced(&self, id: u64) -> oneshot::Receiver<(Outcome, Option<ApplyTrace>)> {
+        let (sender, receiver) = oneshot::channel();
+        self.shard(id).lock().insert(id, Waiter::Traced(sender));
         receiver
     }
 
     /// Hands over the outcome; one that nobody waits for any more is dropped.
     pub fn complete(&self, id: u64, outcome: Outcome) {
+        self.complete_traced(id, outcome, None);
+    }
+
+    pub(crate) fn complete_traced(&self, id: u64, outcome: Outcome, trace: Option<ApplyTrace>) {
         let sender = self.shard(id).lock().remove(&id);
         if let Some(sender) = sender {
-            let _gone = sender.send(outcome);
+            sender.send(outcome, trace);
         }
     }
 
     /// The entry `id` went beyond this member's quota: whoever waits for it is told after the alarm is
     /// raised, so that the refusal holds for everybody from then on.
-    pub(crate) fn complete_after_alarm(&self, id: u64, outcome: Outcome) {
+    pub(crate) fn complete_after_alarm(
+        &self,
+        id: u64,
+        outcome: Outcome,
+        trace: Option<ApplyTrace>,
+    ) {
         let sender = self.shard(id).lock().remove(&id);
         if let Some(sender) = sender {
-            self.held.lock().push(Held { sender, outcome });
+            self.held.lock().push(Held {
+                sender,
+                outcome,
+                trace,
+            });
         }
         self.is_exceeded.notify_one();
     }
@@ -108,11 +166,11 @@ impl Waiters {
     pub fn fail_all(&self, error: RpcError) {
         for shard in &self.shards {
             for (_, sender) in shard.lock().drain() {
-                let _gone = sender.send(Err(error.into()));
+                sender.send(Err(error.into()), None);
             }
         }
         for held in self.held.lock().drain(..) {
-            let _gone = held.sender.send(Err(error.into()));
+            held.sender.send(Err(error.into()), None);
         }
     }
 }

@@ -26,7 +26,7 @@ const NEW_FILE_MODE: u32 = 0o600;
 
 /// The newest file of a log.
 #[derive(Debug)]
-pub(super) struct RotatingFile {
+pub struct RotatingFile {
     path: PathBuf,
     rotation: LogRotation,
     file: File,
@@ -36,8 +36,21 @@ pub(super) struct RotatingFile {
 }
 
 impl RotatingFile {
-    /// Goes on with the file at `path`, or makes it.
-    pub(super) fn open(path: &Path, rotation: LogRotation) -> io::Result<Self> {
+    /// Lists the files that were rotated out of `path`, newest first.
+    ///
+    /// # Errors
+    /// The directory could not be read.
+    pub fn rotated(path: &Path) -> io::Result<Vec<PathBuf>> {
+        let mut files = archive::old_files(path)?;
+        files.sort_by(|a, b| b.cmp(a));
+        Ok(files.into_iter().map(|(_, path)| path).collect())
+    }
+
+    /// Opens the file at `path` for appending, and creates it if necessary.
+    ///
+    /// # Errors
+    /// The file or its directory could not be opened or created.
+    pub fn open(path: &Path, rotation: LogRotation) -> io::Result<Self> {
         if let Some(dir) = path.parent().filter(|dir| !dir.as_os_str().is_empty()) {
             std::fs::create_dir_all(dir)?;
         }

@@ -8,8 +8,9 @@ use crate::go_text::go_quoted;
 
 /// Commands that etcd's tools lack. They reject stray operands, and they never make an
 /// abbreviation of an etcd command ambiguous.
-const EXTENSIONS: [&str; 7] = [
-    "console", "doctor", "history", "restore", "salvage", "top", "verify",
+const EXTENSIONS: [&str; 12] = [
+    "console", "doctor", "history", "load", "restore", "salvage", "slow", "space", "top", "undo",
+    "verify", "watchers",
 ];
 /// Maximum edit distance of a suggestion.
 const MAX_DISTANCE: usize = 2;

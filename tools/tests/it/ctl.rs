@@ -59,11 +59,11 @@ fn check_commands(etcd: &Etcd, is_varve: bool) {
     ctl.good(&["put", "conf/x", "a\nc"]);
     ctl.good(&["del", "conf/x"]);
     let expected = "revision 2: version 1\n+ a\n+ b\nrevision 3: version 2\n  a\n- b\n+ c\nrevision 4: deleted\n";
-    assert_eq!(ctl.good(&["history", "conf/x"]), expected);
+    assert_eq!(without_times(&ctl.good(&["history", "conf/x"])), expected);
     ctl.good(&["compaction", "3"]);
     let expected =
         "revision 3: version 2 (older revisions are compacted)\n+ a\n+ c\nrevision 4: deleted\n";
-    assert_eq!(ctl.good(&["history", "conf/x"]), expected);
+    assert_eq!(without_times(&ctl.good(&["history", "conf/x"])), expected);
 
     // Only one at a time has a lock, and the exit code is that of the command.
     let key = ctl.good(&["lock", "l", "sh", "-c", "printf %s $ETCD_LOCK_KEY"]);
@@ -118,4 +118,18 @@ fn a_value_comes_back_as_it_was_at_a_time() {
     let refused = ctl.run(&["get", "color", "--at-time=2001-01-01T00:00:00Z"]);
     let text = String::from_utf8_lossy(&refused.stderr).into_owned();
     assert!(text.contains("failed to find the revision"), "{text}");
+}
+
+/// Removes ` at about TIME` from the headings of `history`.
+fn without_times(history: &str) -> String {
+    let lines = history
+        .lines()
+        .map(|line| match line.split_once(" at about ") {
+            Some((heading, rest)) => format!(
+                "{heading}{}\n",
+                rest.find(" (").map_or("", |at| &rest[at..])
+            ),
+            None => format!("{line}\n"),
+        });
+    lines.collect()
 }

@@ -5,9 +5,25 @@ use super::Breach;
 const ROOT: &str = "server/src/";
 
 /// The rooms of `server/src`, from the top floor down. Each may use those after it.
-const ROOMS: [&str; 17] = [
-    "commands", "run", "v2_proxy", "launch", "embed", "serve", "stepped", "api", "listen", "start",
-    "duties", "member", "peers", "observe", "rpc", "config", "notify",
+const ROOMS: [&str; 18] = [
+    "commands",
+    "run",
+    "v2_proxy",
+    "launch",
+    "embed",
+    "serve",
+    "stepped",
+    "api",
+    "listen",
+    "start",
+    "duties",
+    "member",
+    "admission",
+    "peers",
+    "observe",
+    "rpc",
+    "config",
+    "notify",
 ];
 
 pub(super) fn check(file: &str, text: &str) -> Vec<Breach> {

@@ -11,6 +11,7 @@ use varve_state::apply::request::RequestKind;
 use varve_state::apply::{Applied, FlatTxn, TxnApplied};
 use varve_state::auth::Identity;
 
+use crate::admission::prefix_quota;
 use crate::api::kv::unexpected;
 use crate::api::validate;
 use crate::member::core::Core;
@@ -51,6 +52,10 @@ pub(super) async fn if_unchanged(
     let request = FlatTxn::decode(&message).map_err(|error| undecodable(&error))?;
     core.check_quota(quota::txn_cost(&request)).await?;
     validate::txn(&request, core.config().max_txn_ops)?;
+    let _reserved = core
+        .admission()
+        .prefixes
+        .reserve(core.store(), &prefix_quota::puts(&request))?;
     match core.process_for(who, RequestKind::Txn, message).await? {
         Applied::Txn(applied) => Ok(applied),
         other => Err(unexpected(&other)),

@@ -19,6 +19,7 @@ use super::commit::{Place, if_unchanged};
 use super::contender::{Contender, prefix, session};
 use super::events::Events;
 use super::queue::Queues;
+use crate::admission::gate::Permit;
 use crate::api::outbound::Outbound;
 use crate::api::{header, kv};
 use crate::member::core::Core;
@@ -29,6 +30,7 @@ pub(super) async fn campaign(
     queues: &Queues,
     ctx: &RequestCtx,
     request: CampaignRequest,
+    permit: Option<Permit>,
 ) -> Result<EncodedMessage, Status> {
     let CampaignRequest { name, lease, value } = request;
     let who = core.identify(ctx).await?;
@@ -41,6 +43,7 @@ pub(super) async fn campaign(
         }
         told?;
     }
+    drop(permit);
     if contender.win(queues, &who).await?.is_none() {
         return Err(not_leader());
     }

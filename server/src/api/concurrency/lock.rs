@@ -12,9 +12,11 @@ use varve_state::apply::request::RequestKind;
 
 use super::contender::{Contender, session};
 use super::queue::Queues;
+use crate::admission::gate::Permit;
 use crate::api::kv::unexpected;
 use crate::api::{header, validate};
 use crate::member::core::Core;
+use crate::member::work::Work;
 
 /// Waits until the caller owns the name.
 pub(super) async fn lock(
@@ -22,10 +24,12 @@ pub(super) async fn lock(
     queues: &Queues,
     ctx: &RequestCtx,
     request: LockRequest,
+    permit: Option<Permit>,
 ) -> Result<EncodedMessage, Status> {
     let who = core.identify(ctx).await?;
     let lease = session(core, &who, request.lease).await?;
     let mut contender = Contender::enter(core, &who, &request.name, lease, Bytes::new()).await?;
+    drop(permit);
     let Some(revision) = contender.win(queues, &who).await? else {
         return Err(Status::unknown("mutex: session is expired"));
     };
@@ -38,6 +42,7 @@ pub(super) async fn lock(
 /// Deletes the key that [`lock`] named. One that does not exist is no error.
 pub(super) async fn unlock(
     core: &Core,
+    work: &mut Work,
     ctx: &RequestCtx,
     request: UnlockRequest,
 ) -> Result<EncodedMessage, Status> {
@@ -48,7 +53,7 @@ pub(super) async fn unlock(
     validate::delete_range(&delete)?;
     let who = core.identify(ctx).await?;
     let message = delete.encode_to_vec().into();
-    let applied = core.process_for(&who, RequestKind::DeleteRange, message);
+    let applied = work.apply(core.propose_for(&who, RequestKind::DeleteRange, &message)?);
     match applied.await? {
         Applied::DeleteRange { revision, .. } => Ok(EncodedMessage::encode(&UnlockResponse {
             header: Some(header::message(&core.header(), revision)),

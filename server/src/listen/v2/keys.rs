@@ -1,11 +1,14 @@
 //! `/v2/keys`: reads, writes and waits.
-use std::time::SystemTime;
+use std::time::{Instant, SystemTime};
 
-use http::{HeaderName, StatusCode};
+use bytes::Bytes;
+use http::{HeaderName, Method, StatusCode};
 use varve_v2store::{KEYS, KeysRequest, WatchOptions};
 
 use super::answer::{Answer, ETCD_INDEX};
 use super::{Asked, CLUSTER_ID, V2Api, body, watch};
+use crate::member::work::Work;
+use crate::observe::audit::Subject;
 
 const RAFT_INDEX: HeaderName = HeaderName::from_static("x-raft-index");
 const RAFT_TERM: HeaderName = HeaderName::from_static("x-raft-term");
@@ -34,13 +37,44 @@ async fn carry_out(api: &V2Api, asked: &Asked) -> Result<Answer, Answer> {
         b"" => b"/",
         key => key,
     };
-    api.users.check_key(asked, key, request.recursive).await?;
+    let user = api.users.check_key(asked, key, request.recursive).await?;
+    let user = asked
+        .peer
+        .common_name
+        .as_deref()
+        .filter(|_| user.is_empty())
+        .unwrap_or(&user);
+    let mut work = Work::new(&api.core, Instant::now());
+    (work.key, work.request_bytes) = (Bytes::copy_from_slice(key), asked.body.len() + path.len());
+    let audited = match *method {
+        Method::PUT => Some("v2 PUT"),
+        Method::POST => Some("v2 POST"),
+        Method::DELETE => Some("v2 DELETE"),
+        _ => None,
+    };
+    work.audit = api
+        .core
+        .audit()
+        .and(audited)
+        .map(|method| Subject::V2(method, work.key.clone()));
+    let client = api
+        .core
+        .ledger()
+        .transient_client(user.as_bytes(), asked.peer.address);
+    if let Err(status) = work.enter(client).await {
+        work.finish(Some(&status));
+        return Err(Answer::message(
+            StatusCode::TOO_MANY_REQUESTS,
+            status.message(),
+        ));
+    }
     if request.wait && request.method == "GET" {
         return wait(api, &keys);
     }
-    let result = api.core.v2_request(request.clone()).await;
+    let result = api.core.v2_request(&mut work, request.clone()).await;
     let event = result.as_deref().map_err(Answer::error)?;
     let answer = keys.answer(Ok(event));
+    work.response_bytes = answer.body.len();
     let status = StatusCode::from_u16(answer.status).unwrap_or(StatusCode::OK);
     let answer = Answer::raw_json(status, answer.body).with(ETCD_INDEX, answer.etcd_index);
     Ok(with_raft(api, answer))

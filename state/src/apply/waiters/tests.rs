@@ -30,9 +30,9 @@ async fn an_outcome_beyond_the_quota_is_told_after_the_alarm() {
     let waiters = Waiters::default();
     let mut one = waiters.register(1);
     let refused = || Err(RpcError::NoSpace.into());
-    waiters.complete_after_alarm(1, refused());
+    waiters.complete_after_alarm(1, refused(), None);
     // An entry that nobody here waits for has the alarm raised too.
-    waiters.complete_after_alarm(2, refused());
+    waiters.complete_after_alarm(2, refused(), None);
     assert!(one.try_recv().is_err());
     let held = waiters.exceeded().await;
     assert_eq!(held.len(), 1);
@@ -45,7 +45,7 @@ async fn an_outcome_beyond_the_quota_is_told_after_the_alarm() {
 
     // A stop answers these as well.
     let mut three = waiters.register(3);
-    waiters.complete_after_alarm(3, refused());
+    waiters.complete_after_alarm(3, refused(), None);
     waiters.fail_all(RpcError::Stopped);
     assert_eq!(
         three.try_recv().unwrap().unwrap_err(),

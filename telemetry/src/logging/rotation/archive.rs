@@ -99,7 +99,7 @@ pub(super) fn tidy(path: &Path, rotation: LogRotation, now: SystemTime) -> io::R
     Ok(())
 }
 
-fn old_files(path: &Path) -> io::Result<Vec<Old>> {
+pub(super) fn old_files(path: &Path) -> io::Result<Vec<Old>> {
     let (prefix, extension) = name_parts(path);
     let dir = match path.parent() {
         Some(dir) if !dir.as_os_str().is_empty() => dir,

@@ -18,20 +18,20 @@ impl Users {
         asked: &Asked,
         key: &[u8],
         recursive: bool,
-    ) -> Result<(), Answer> {
+    ) -> Result<String, Answer> {
         if !self.are_enabled() {
-            return Ok(());
+            return Ok(String::new());
         }
         let writes = ![Method::GET, Method::HEAD].contains(asked.method());
-        let (roles, recursive) = match self.identify(asked).await {
-            Ok(Some(user)) => (user.roles.unwrap_or_default(), recursive),
+        let (name, roles, recursive) = match self.identify(asked).await {
+            Ok(Some(user)) => (user.user, user.roles.unwrap_or_default(), recursive),
             // etcd asks no more of a guest.
-            Ok(None) => (vec![GUEST.to_owned()], false),
-            Err(Stranger) => (Vec::new(), recursive),
+            Ok(None) => (String::new(), vec![GUEST.to_owned()], false),
+            Err(Stranger) => (String::new(), Vec::new(), recursive),
         };
         let mut roles = roles.iter().filter_map(|role| self.role(role).ok());
         if roles.any(|role| role.permits(key, recursive, writes)) {
-            return Ok(());
+            return Ok(name);
         }
         Err(Answer::error(&Error::new(Code::Unauthorized, REFUSAL, 0)))
     }

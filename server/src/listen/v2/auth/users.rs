@@ -4,7 +4,9 @@
 //! API, so members of etcd know the same users. Source: etcd 3.4 `etcdserver/api/v2auth`.
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
 
+use bytes::Bytes;
 use http::StatusCode;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -17,6 +19,8 @@ use super::merge;
 use super::records::{GUEST, ROOT, Role, User};
 use super::verified::Verified;
 use crate::member::core::Core;
+use crate::member::work::Work;
+use crate::observe::audit::Subject;
 
 const DIR: &str = "/2";
 /// What etcd hashes passwords of v2 users with, whatever `--bcrypt-cost` says.
@@ -270,7 +274,12 @@ impl Users {
             prev_exist,
             ..Request::default()
         };
-        self.core.v2_request(request).await
+        let mut work = Work::new(&self.core, Instant::now());
+        work.audit = self
+            .core
+            .audit()
+            .map(|_| Subject::V2("v2 auth", Bytes::copy_from_slice(path.as_bytes())));
+        self.core.v2_request(&mut work, request).await
     }
 }
 

@@ -1,0 +1,107 @@
+//! `--prefix-quota`: a limit on the live bytes under a prefix.
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::SeqCst;
+
+use bytes::Bytes;
+use varve_mvcc::{RangeOptions, Store};
+use varve_proto::etcdserverpb::PutRequest;
+use varve_rpc::{Code, Status};
+use varve_state::apply::{FlatTxn, Op};
+
+/// About what a stored key adds to its name and value: revisions, version and field tags.
+const KEY_OVERHEAD: usize = 16;
+
+#[derive(Debug)]
+pub(crate) struct PrefixQuotas(Vec<Arc<Quota>>);
+
+#[derive(Debug)]
+struct Quota {
+    prefix: String,
+    start: Bytes,
+    end: Bytes,
+    limit: u64,
+    /// Bytes that this member has admitted but not yet applied.
+    in_flight: AtomicU64,
+}
+
+/// Counts a write against a quota until it has been applied.
+#[derive(Debug)]
+pub(crate) struct Reservation {
+    quota: Arc<Quota>,
+    bytes: u64,
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.quota.in_flight.fetch_sub(self.bytes, SeqCst);
+    }
+}
+
+impl PrefixQuotas {
+    pub(crate) fn new(limits: &[(String, u64)]) -> Self {
+        let quotas = limits.iter().map(|(prefix, limit)| {
+            let range = RangeOptions::prefix(prefix.clone());
+            Arc::new(Quota {
+                prefix: prefix.clone(),
+                start: range.key,
+                end: range.end,
+                limit: *limit,
+                in_flight: AtomicU64::new(0),
+            })
+        });
+        Self(quotas.collect())
+    }
+
+    /// Reserves what the puts add under each prefix. A put that does not grow its key is always allowed.
+    pub(crate) fn reserve<'a>(
+        &self,
+        store: &Store,
+        puts: &(impl Iterator<Item = &'a PutRequest> + Clone),
+    ) -> Result<Vec<Reservation>, Status> {
+        let mut reservations = Vec::new();
+        for quota in &self.0 {
+            let mut bytes = 0;
+            for put in puts
+                .clone()
+                .filter(|put| put.key.starts_with(quota.prefix.as_bytes()))
+            {
+                bytes += match store.read().get(&put.key)? {
+                    Some(old) => put.value.len().saturating_sub(old.value.len()),
+                    None => put.key.len() + put.value.len() + KEY_OVERHEAD,
+                } as u64;
+            }
+            if bytes == 0 {
+                continue;
+            }
+            // Reserve before reading the store, so that a write that is applied in between is not missed.
+            let in_flight = quota.in_flight.fetch_add(bytes, SeqCst) + bytes;
+            reservations.push(Reservation {
+                quota: Arc::clone(quota),
+                bytes,
+            });
+            if store.read().range_size(&quota.start, &quota.end).bytes + in_flight > quota.limit {
+                let Quota { prefix, limit, .. } = &**quota;
+                return Err(Status::new(
+                    Code::ResourceExhausted,
+                    format!(
+                        "varve: prefix {prefix:?} would exceed its quota of {limit} bytes (--prefix-quota)"
+                    ),
+                ));
+            }
+        }
+        Ok(reservations)
+    }
+}
+
+/// The puts in all branches of a transaction.
+pub(crate) fn puts(txn: &FlatTxn) -> impl Iterator<Item = &PutRequest> + Clone {
+    let operations = txn
+        .levels()
+        .iter()
+        .flat_map(|level| level.success.iter().chain(&level.failure));
+    operations.filter_map(|op| match op {
+        Op::Put(put) => Some(put),
+        _ => None,
+    })
+}

@@ -1,0 +1,241 @@
+//! Proposes entries and waits until they are applied.
+use std::time::Instant;
+
+use bytes::Bytes;
+use tokio::sync::oneshot;
+use varve_rpc::{Code, RpcError, Status};
+use varve_state::apply::Applied;
+use varve_state::apply::request::{RequestKind, encode_request_of, request_error};
+use varve_state::apply::waiters::ApplyTrace;
+use varve_state::auth::Identity;
+
+use super::core::Core;
+use crate::config::Gate;
+
+/// Committed entries that may wait to be applied before new requests are refused
+/// (etcd `server/etcdserver/v3_server.go`, maxGapBetweenApplyAndCommitIndex).
+const MAX_APPLY_BACKLOG: u64 = 5000;
+
+/// An entry that was proposed. Its owner must pass it to [`Core::forget`].
+#[derive(Debug)]
+pub(crate) struct Proposal {
+    id: u64,
+    /// The label of its latency metric, if it has one.
+    kind: Option<RequestKind>,
+    pub(crate) began: Instant,
+    outcome: oneshot::Receiver<(Result<Applied, Status>, Option<ApplyTrace>)>,
+}
+
+impl Core {
+    /// Proposes a request and waits until it is applied.
+    ///
+    /// # Errors
+    /// The request's own error; a rejection for overload or size; or a timeout, after which it may still be applied.
+    pub(crate) async fn process_for(
+        &self,
+        who: &Identity,
+        kind: RequestKind,
+        request: Bytes,
+    ) -> Result<Applied, Status> {
+        self.wait(self.propose_for(who, kind, &request)?).await
+    }
+
+    /// Proposes a client's request unchanged.
+    pub(crate) fn propose_for(
+        &self,
+        who: &Identity,
+        kind: RequestKind,
+        request: &Bytes,
+    ) -> Result<Proposal, Status> {
+        let is_urgent =
+            kind == RequestKind::LeaseRevoke && self.config().is_on(Gate::PriorityRequest);
+        self.check_backlog(if is_urgent {
+            2 * MAX_APPLY_BACKLOG
+        } else {
+            MAX_APPLY_BACKLOG
+        })?;
+        let id = self.next_request_id();
+        let entry = encode_request_of(who, kind, id, request);
+        self.check_size(&entry)?;
+        let mut proposal = self.propose(id, entry)?;
+        proposal.kind = Some(kind);
+        Ok(proposal)
+    }
+
+    /// Proposes a client's request that is already encoded as an entry with this ID.
+    pub(crate) fn propose_encoded(&self, id: u64, entry: Bytes) -> Result<Proposal, Status> {
+        self.check_backlog(MAX_APPLY_BACKLOG)?;
+        self.check_size(&entry)?;
+        self.propose(id, entry)
+    }
+
+    fn check_size(&self, entry: &Bytes) -> Result<(), RpcError> {
+        if entry.len() > self.config().max_request_bytes {
+            return Err(RpcError::RequestTooLarge);
+        }
+        Ok(())
+    }
+
+    /// Like [`process_in_term`](Self::process_in_term), for an encoded entry.
+    pub(crate) async fn propose_in_term(
+        &self,
+        id: u64,
+        data: Bytes,
+        term: u64,
+    ) -> Result<Applied, Status> {
+        self.wait_for(id, |core| {
+            Ok(core
+                .node()
+                .propose_in_term(id, data, term)
+                .map_err(request_error)?)
+        })
+        .await
+    }
+
+    /// Proposes an encoded entry under this ID and waits for its outcome.
+    pub(crate) async fn propose_and_wait(&self, id: u64, data: Bytes) -> Result<Applied, Status> {
+        self.wait(self.propose(id, data)?).await
+    }
+
+    /// Registers for the outcome of the entry `id`, calls `propose`, and waits.
+    pub(crate) async fn wait_for(
+        &self,
+        id: u64,
+        propose: impl FnOnce(&Self) -> Result<(), Status>,
+    ) -> Result<Applied, Status> {
+        self.wait(self.register(id, propose)?).await
+    }
+
+    fn propose(&self, id: u64, entry: Bytes) -> Result<Proposal, Status> {
+        self.register(id, |core| {
+            Ok(core.node().propose(id, entry).map_err(request_error)?)
+        })
+    }
+
+    fn register(
+        &self,
+        id: u64,
+        propose: impl FnOnce(&Self) -> Result<(), Status>,
+    ) -> Result<Proposal, Status> {
+        let proposal = Proposal {
+            id,
+            kind: None,
+            began: Instant::now(),
+            outcome: self.waiters().register_traced(id),
+        };
+        self.metrics().proposal_started();
+        propose(self).inspect_err(|_| self.forget(&proposal))?;
+        Ok(proposal)
+    }
+
+    async fn wait(&self, proposal: Proposal) -> Result<Applied, Status> {
+        struct Guard<'a>(&'a Core, Proposal);
+        impl Drop for Guard<'_> {
+            fn drop(&mut self) {
+                self.0.forget(&self.1);
+            }
+        }
+        let mut guard = Guard(self, proposal);
+        self.outcome(&mut guard.1).await.0
+    }
+
+    /// Waits for a proposal. If the wait is cancelled, it can be resumed.
+    pub(crate) async fn outcome(
+        &self,
+        proposal: &mut Proposal,
+    ) -> (Result<Applied, Status>, Option<ApplyTrace>) {
+        let deadline = (proposal.began + self.request_timeout()).into();
+        let outcome = match tokio::time::timeout_at(deadline, &mut proposal.outcome).await {
+            Ok(Ok(outcome)) => outcome,
+            Ok(Err(_)) => (Err(RpcError::Stopped.into()), None),
+            Err(_) => {
+                self.metrics().proposal_failed();
+                (Err(self.why_no_answer(proposal.began).into()), None)
+            }
+        };
+        if let Some(kind) = proposal.kind {
+            // A rejection by the state machine is an outcome like any other.
+            let is_known = !matches!(&outcome.0, Err(status) if status.code() == Code::Unavailable);
+            self.metrics()
+                .observe_request(kind.name(), is_known, proposal.began.elapsed());
+        }
+        outcome
+    }
+
+    /// Stops tracking a proposal, whether or not it has an outcome.
+    pub(crate) fn forget(&self, proposal: &Proposal) {
+        self.waiters().forget(proposal.id);
+        self.metrics().proposal_ended();
+    }
+
+    /// Proposes a request of this member's own, and waits until it is applied.
+    pub(crate) async fn process(
+        &self,
+        kind: RequestKind,
+        request: Bytes,
+    ) -> Result<Applied, Status> {
+        self.process_for(&Identity::default(), kind, request).await
+    }
+
+    /// Refuses requests while more than `limit` committed entries wait to be applied.
+    fn check_backlog(&self, limit: u64) -> Result<(), RpcError> {
+        let status = self.node().status();
+        if status.commit.saturating_sub(status.applied) > limit {
+            return Err(RpcError::TooManyRequests);
+        }
+        Ok(())
+    }
+
+    /// Proposes what only the leader of this term may decide: nothing happens unless this member still is.
+    pub(crate) async fn process_in_term(
+        &self,
+        kind: RequestKind,
+        request: Bytes,
+        term: u64,
+    ) -> Result<Applied, Status> {
+        self.wait(self.propose_own_in_term(kind, &request, term)?)
+            .await
+    }
+
+    /// The first half of [`process_in_term`](Self::process_in_term).
+    pub(crate) fn propose_own_in_term(
+        &self,
+        kind: RequestKind,
+        request: &Bytes,
+        term: u64,
+    ) -> Result<Proposal, Status> {
+        let id = self.next_request_id();
+        let data = encode_request_of(&self.itself(), kind, id, request);
+        self.register(id, |core| {
+            Ok(core
+                .node()
+                .propose_in_term(id, data, term)
+                .map_err(request_error)?)
+        })
+    }
+
+    /// What kept a proposal from being applied in time, as far as this member can tell
+    /// (etcd `server/etcdserver/server.go`, parseProposeCtxErr).
+    fn why_no_answer(&self, began: Instant) -> RpcError {
+        if let Some(elected) = self.leader_elected() {
+            let lost = elected.checked_sub(2 * self.config().election_timeout);
+            if lost.is_none_or(|lost| began > lost) && began < elected {
+                return RpcError::TimeoutDueToLeaderFail;
+            }
+        }
+        let links = self.links();
+        let connected = match self.node().status().leader {
+            0 => true,
+            leader if leader == self.member_id() => {
+                let members: Vec<u64> = self.cluster().read().members().map(|m| m.id).collect();
+                links.count_connected_since(members.iter().copied(), began) > members.len() / 2
+            }
+            leader => links.connected_since(leader, began),
+        };
+        if connected {
+            RpcError::Timeout
+        } else {
+            RpcError::TimeoutDueToConnectionLost
+        }
+    }
+}
