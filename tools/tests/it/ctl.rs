@@ -34,15 +34,15 @@ impl Ctl {
 #[test]
 #[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn a_cluster_is_used_looked_at_and_saved() {
-    check_commands(&Etcd::start(&varve_testkit::etcd35("etcd"), 3));
+    check_commands(&Etcd::start(&varve_testkit::etcd35("etcd"), 3), false);
 }
 
 #[test]
 fn varvectl_uses_inspects_and_saves_a_varve_cluster() {
-    check_commands(&Etcd::varve());
+    check_commands(&Etcd::varve(), true);
 }
 
-fn check_commands(etcd: &Etcd) {
+fn check_commands(etcd: &Etcd, is_varve: bool) {
     let ctl = Ctl {
         endpoint: etcd.endpoint(),
     };
@@ -59,11 +59,11 @@ fn check_commands(etcd: &Etcd) {
     ctl.good(&["put", "conf/x", "a\nc"]);
     ctl.good(&["del", "conf/x"]);
     let expected = "revision 2: version 1\n+ a\n+ b\nrevision 3: version 2\n  a\n- b\n+ c\nrevision 4: deleted\n";
-    assert_eq!(ctl.good(&["history", "conf/x"]), expected);
+    assert_eq!(without_times(&ctl.good(&["history", "conf/x"])), expected);
     ctl.good(&["compaction", "3"]);
     let expected =
         "revision 3: version 2 (older revisions are compacted)\n+ a\n+ c\nrevision 4: deleted\n";
-    assert_eq!(ctl.good(&["history", "conf/x"]), expected);
+    assert_eq!(without_times(&ctl.good(&["history", "conf/x"])), expected);
 
     // Only one at a time has a lock, and the exit code is that of the command.
     let key = ctl.good(&["lock", "l", "sh", "-c", "printf %s $ETCD_LOCK_KEY"]);
@@ -84,6 +84,10 @@ fn check_commands(etcd: &Etcd) {
     ] {
         assert!(report.contains(expected), "{report}");
     }
+    // Only Varve reports history. For etcd, doctor falls back to an estimate.
+    let is_estimate = report.contains("estimated without history");
+    assert_eq!(is_estimate, !is_varve, "{report}");
+    assert_eq!(ctl.run(&["space"]).status.success(), is_varve);
     assert!(ctl.good(&["top", "--interval", "10ms"]).contains("leader"));
 
     let path = etcd.data_dir().with_file_name("saved.db");
@@ -114,4 +118,18 @@ fn a_value_comes_back_as_it_was_at_a_time() {
     let refused = ctl.run(&["get", "color", "--at-time=2001-01-01T00:00:00Z"]);
     let text = String::from_utf8_lossy(&refused.stderr).into_owned();
     assert!(text.contains("failed to find the revision"), "{text}");
+}
+
+/// Removes ` at about TIME` from the headings of `history`.
+fn without_times(history: &str) -> String {
+    let lines = history
+        .lines()
+        .map(|line| match line.split_once(" at about ") {
+            Some((heading, rest)) => format!(
+                "{heading}{}\n",
+                rest.find(" (").map_or("", |at| &rest[at..])
+            ),
+            None => format!("{line}\n"),
+        });
+    lines.collect()
 }
