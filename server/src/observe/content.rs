@@ -143,7 +143,7 @@ impl Text {
             Op::Range(range) => self.group("request_range", |text| text.range(range)),
             Op::Put(put) => self.group("request_put", |text| text.put(put)),
             Op::DeleteRange(delete) => {
-                self.group("request_delete_range", |text| text.delete(delete))
+                self.group("request_delete_range", |text| text.delete(delete));
             }
             Op::Txn(number) => self.group("request_txn", |text| text.field("nested_txn", number)),
             Op::Nothing => {}

@@ -174,7 +174,7 @@ fn key_field(out: &mut Vec<u8>, name: &str, key: &[u8]) {
                 .iter()
                 .all(|byte| byte.is_ascii_graphic() && *byte != b'\\') =>
         {
-            field(out, name, text)
+            field(out, name, text);
         }
         _ => field(out, name, &key_text(key)),
     }
@@ -312,7 +312,7 @@ fn executed<'a>(txn: &'a FlatTxn, outcome: &Outcome) -> Vec<&'a Op> {
     while let Some(current) = stack.last_mut() {
         match current.next() {
             Some(Op::Txn(level)) => {
-                stack.extend(nested.next().map(|succeeded| branch(*level, *succeeded)))
+                stack.extend(nested.next().map(|succeeded| branch(*level, *succeeded)));
             }
             Some(op) => operations.push(op),
             None => drop(stack.pop()),

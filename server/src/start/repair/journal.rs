@@ -54,8 +54,17 @@ impl Repair<'_> {
 
     /// An unreadable journal counts as empty, so the member runs until it detects the damage again.
     pub(super) fn journal(&self) -> Journal {
-        let bytes = self.fs.read(&self.journal_path()).unwrap_or_default();
-        serde_json::from_slice(&bytes).unwrap_or_default()
+        let path = self.journal_path();
+        let journal = self
+            .fs
+            .read(&path)
+            .and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
+        journal.unwrap_or_else(|error| {
+            if error.kind() != NotFound {
+                tracing::warn!(%error, path = %path.display(), "ignoring an unreadable repair journal");
+            }
+            Journal::default()
+        })
     }
 
     pub(super) fn save(&self, journal: &Journal) -> Result<(), StartError> {
