@@ -189,3 +189,17 @@ fn a_rolling_replacement_of_etcd_3_6_and_back_loses_nothing() {
         .and_then(|etcd| replace_and_back(etcd, "3.6"))
         .unwrap();
 }
+
+#[test]
+#[ignore = "needs etcd 3.6 (VARVE_ETCD36)"]
+fn survivors_of_an_etcd_leader_wait_for_the_election_timeout() {
+    let mut group = Group::new(vec![etcd_36().unwrap(), varve("3.6"), varve("3.6")]).unwrap();
+    group.start_all();
+    if group.leader() != 0 {
+        group.ctl_at_last(&[0, 1, 2], &["move-leader", &group.id(0, 0)]);
+    }
+    group.ctl_at_last(&[1], &["put", "k", "v"]);
+    group.seats[0].kill();
+    let next = group.leader();
+    assert_eq!(group.seats[next].actions("early_election"), 0);
+}

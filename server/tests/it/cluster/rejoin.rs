@@ -158,3 +158,62 @@ fn a_member_that_has_noticed_lost_entries_does_not_start_under_its_id_again() {
     group.start(seat, &ALL, "new");
     assert_rejoins(&mut group, seat, &id);
 }
+
+/// Kills the member each time its log shows the next step of its repair, and starts it again.
+fn kill_at_each_step(group: &mut Group, seat: usize, steps: &[&str]) {
+    for step in steps {
+        group.start(seat, &ALL, "new");
+        let give_up = std::time::Instant::now() + std::time::Duration::from_secs(5);
+        // An earlier attempt may have finished the step just before it was killed.
+        while !group.seats[seat].output().contains(step) && std::time::Instant::now() < give_up {
+            std::thread::yield_now();
+        }
+        group.seats[seat].kill();
+    }
+    group.start(seat, &ALL, "new");
+    wait_for("three voters", || {
+        let list = group.try_ctl(&[seat], &["member", "list"]).stdout;
+        let voters = String::from_utf8_lossy(&list).matches(", false").count();
+        (voters == 3).then_some(())
+    });
+    group.wait_healthy(seat);
+    assert_serves_the_value(group, seat);
+    group.equal_hashes();
+}
+
+#[test]
+fn a_repair_or_rejoin_that_is_killed_halfway_resumes() {
+    let mut group = cluster(3, &["--auto-rejoin"]);
+    let id = group.id(0, 2);
+    let steps = ["starting a repair", "moved the damaged files aside"];
+    for (damaged, keeps_id) in [("member/snap", true), ("member/wal", false)] {
+        group.seats[2].stop();
+        assert!(flip(&group.seats[2].data_dir.join(damaged)) > 0);
+        std::fs::remove_file(group.seats[2].log()).unwrap();
+        kill_at_each_step(&mut group, 2, &steps);
+        assert_eq!(group.id(0, 2) == id, keeps_id, "{damaged}");
+        assert_eq!(group.ctl(&[0], &["member", "list"]).lines().count(), 3);
+    }
+}
+
+#[test]
+fn a_learner_that_an_operator_added_stays_a_learner() {
+    let mut group = cluster(1, &["--auto-rejoin"]);
+    let seat = group.add_seat(crate::harness::binary());
+    let url = group.seats[seat].peer_url();
+    group.ctl_at_last(
+        &[0],
+        &["member", "add", "m1", "--learner", "--peer-urls", &url],
+    );
+    group.start(seat, &[0, seat], "existing");
+    assert_serves_the_value(&group, seat);
+    // A learner that replaces a lost member requests its promotion five times a second.
+    std::thread::sleep(std::time::Duration::from_secs(1));
+    assert_eq!(
+        group
+            .ctl(&[0], &["member", "list"])
+            .matches(", true")
+            .count(),
+        1
+    );
+}
