@@ -38,6 +38,7 @@ impl Clock for TestClock {
 struct Toy {
     entries: Mutex<Vec<String>>,
     is_partitioned: AtomicBool,
+    has_slow_wal: AtomicBool,
 }
 
 impl Source for Arc<Toy> {
@@ -48,6 +49,10 @@ impl Source for Arc<Toy> {
     }
 
     fn propose_noop(&self) {}
+
+    fn is_durable(&self, _: u64) -> bool {
+        !self.has_slow_wal.load(Relaxed)
+    }
 
     fn database(&self) -> io::Result<(u64, Box<dyn Read>)> {
         let text = self.entries.lock().concat();

@@ -31,6 +31,22 @@ fn a_queue_overflow_is_filled_from_the_wal() {
 }
 
 #[test]
+fn a_gap_is_not_read_from_a_wal_that_is_behind() {
+    let site = Site::new();
+    let member = site.fresh("a");
+    member.toy.has_slow_wal.store(true, Relaxed);
+    for _ in 0..20 {
+        member.apply(&"x".repeat(4 << 20));
+        site.clock.now.fetch_add(1, Relaxed);
+    }
+    member.idle(1);
+    assert!(member.restorable() < Some(21));
+    member.toy.has_slow_wal.store(false, Relaxed);
+    member.idle(1);
+    assert_eq!(site.latest().len(), 1 + (80 << 20));
+}
+
+#[test]
 fn members_fill_each_others_gaps() {
     let site = Site::new();
     let (one, two) = (site.fresh("a"), site.fresh("a"));

@@ -33,6 +33,11 @@ pub trait Source: fmt::Debug + Send + Sync {
 
     /// Hashes the store at `revision`, unless that has been compacted.
     fn checkpoint(&self, revision: i64) -> Option<Checkpoint>;
+
+    /// Whether the WAL has the applied entry at `index`. A member with a slow disk applies entries before that.
+    fn is_durable(&self, _index: u64) -> bool {
+        true
+    }
 }
 
 /// The identity and local files of an archiving member.

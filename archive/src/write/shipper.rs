@@ -49,11 +49,14 @@ impl Shipper {
                 self.create_timeline(context, started, discovery)?
             }
         };
-        self.upload_held(context)?;
+        self.upload_held(context, is_last)?;
+        if !self.held.is_empty() {
+            return Ok(());
+        }
         let confirmed;
         (self.held, confirmed) = context.recorder.drain();
-        self.upload_held(context)?;
-        let Some(confirmed) = confirmed else {
+        self.upload_held(context, is_last)?;
+        let Some(confirmed) = confirmed.filter(|_| self.held.is_empty()) else {
             return Ok(());
         };
         // Rounds are half the lag apart, so an idle member writes in every second round.
@@ -122,13 +125,17 @@ impl Shipper {
         Ok(())
     }
 
-    fn upload_held(&mut self, context: &Context) -> Result<()> {
+    /// Leaves batches in `held` if the gap before them has to be read from a WAL that is still behind.
+    fn upload_held(&mut self, context: &Context, is_last: bool) -> Result<()> {
         while let Some(first) = self.held.front() {
             let (entry, time, previous) =
                 (first.batch.entries[0].clone(), first.time, first.previous);
             if let Some(archived) = self.archived
                 && (archived + 1 < entry.index || previous == UNKNOWN)
             {
+                if !is_last && !context.source.is_durable(entry.index) {
+                    return Ok(());
+                }
                 let recovered =
                     self.backfill(context, archived.min(entry.index - 1), &entry, time)?;
                 if previous == UNKNOWN {

@@ -104,6 +104,10 @@ impl Source for MemberSource {
         )
     }
 
+    fn is_durable(&self, index: u64) -> bool {
+        self.node.published().durable().get() >= index
+    }
+
     fn checkpoint(&self, revision: i64) -> Option<Checkpoint> {
         let hash = self.tap.store.hash_kv(revision).ok()?;
         (revision > self.tap.store.compact_revision())
