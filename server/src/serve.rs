@@ -42,6 +42,8 @@ use stop::{DRAIN, Tasks};
 const RUNTIME_END: Duration = Duration::from_millis(100);
 /// How long the first attempt to tell the cluster of this member may take, before there is another.
 const PUBLISH_PATIENCE: Duration = Duration::from_millis(500);
+/// How long a member that stops while it joins waits to learn why.
+const CAUSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Between two attempts that were refused.
 const PUBLISH_PAUSE: Duration = Duration::from_millis(100);
 /// Streams that a connection may have open where `--max-concurrent-streams` sets no limit: each costs a kilobyte or two,
@@ -187,7 +189,12 @@ async fn serve(
                 .await
                 .map_err(StartError::Other)?;
         }
-        join(&core).await
+        let joined = join(&core).await;
+        if joined.is_err() {
+            // The member is stopping. The cause decides whether it is repaired, so let the branch below report it.
+            tokio::time::sleep(CAUSE_TIMEOUT).await;
+        }
+        joined
     };
     let joined = tokio::select! {
         joined = checked => joined.map(|()| None),
