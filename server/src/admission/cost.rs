@@ -16,6 +16,10 @@ const WRITTEN_BYTE: u64 = 12;
 const WRITTEN_KEY: u64 = 1_500;
 const READ_BYTE: u64 = 1;
 const READ_KEY: u64 = 300;
+/// A transaction that names no more keys than Kubernetes' does is not charged for the size of their values.
+const UNMEASURED_KEYS: u64 = 3;
+/// The least that a range at a past revision is charged for, because it also visits keys that were deleted since.
+const PAST_RANGE_KEYS: u64 = 1000;
 
 /// The work that a request causes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -75,6 +79,20 @@ impl Demand {
                 size(&compare.key, &compare.range_end).keys
             };
         }
+        let compares = txn.levels().iter().flat_map(|level| &level.compare);
+        if demand.read_keys + txn.all_operations().count() as u64 > UNMEASURED_KEYS {
+            let gets = txn.all_operations().filter_map(|op| match op {
+                Op::Range(range) if range.range_end.is_empty() => Some(&range.key),
+                _ => None,
+            });
+            let keys = compares
+                .filter(|compare| compare.range_end.is_empty())
+                .map(|compare| &compare.key);
+            demand.read_bytes += keys
+                .chain(gets)
+                .map(|key| size(key, &[]).bytes)
+                .sum::<u64>();
+        }
         for op in txn.all_operations() {
             match op {
                 Op::Range(range) => demand.add_range(&size, range),
@@ -102,6 +120,9 @@ impl Demand {
         } else {
             size.keys
         };
+        if range.revision > 0 {
+            self.read_keys += PAST_RANGE_KEYS.saturating_sub(size.keys);
+        }
         if !range.keys_only {
             self.read_bytes += size.bytes / size.keys.max(1) * returned;
         }
@@ -196,11 +217,26 @@ mod tests {
         };
         let demand = Demand::range(&store.read(), &page);
         assert_eq!((demand.keys(), demand.read_bytes / 1000), (10, 10));
+        let past = RangeRequest {
+            revision: 2,
+            ..page.clone()
+        };
+        assert_eq!(Demand::range(&store.read(), &past).keys(), PAST_RANGE_KEYS);
+        let get = RequestOp {
+            request: Some(Request::RequestRange(RangeRequest {
+                key: "a1".into(),
+                ..RangeRequest::default()
+            })),
+        };
+        let gets = TxnRequest {
+            success: vec![get; 20],
+            ..TxnRequest::default()
+        };
+        assert_eq!(
+            Demand::txn(&store, &FlatTxn::from(&gets), 0).read_bytes / 1000,
+            20
+        );
         for whole in [
-            RangeRequest {
-                revision: 2,
-                ..page.clone()
-            },
             RangeRequest {
                 sort_order: 1,
                 ..page.clone()

@@ -1,15 +1,44 @@
 //! Admission for gRPC calls: who is charged, and which calls wait at which gate.
 use std::sync::atomic::Ordering;
 
+use varve_proto::etcdserverpb::RangeRequest;
 use varve_rpc::{Method, RequestCtx, ResponsePermit, Status};
+use varve_state::apply::{FlatTxn, Op};
 use varve_state::auth::Identity;
 
 use crate::admission::cost::{Demand, READ_SLOT};
 use crate::admission::gate::Permit;
+use crate::member::quota::COMPACTOR_KEY;
 use crate::member::work::Work;
 
 /// A client whose last response of unknown size was smaller than this reads without a permit.
 const SMALL_READ_BYTES: u64 = 64 << 10;
+
+/// A call that is exempt from admission is small. A larger one has been padded, and waits like a write.
+pub(super) const MAX_EXEMPT_BYTES: usize = 4096;
+
+/// Whether a read is the health check of `etcdctl endpoint health` or of Kubernetes.
+pub(super) fn is_health_check(range: &RangeRequest) -> bool {
+    range.range_end.is_empty() && matches!(&range.key[..], b"health" | b"/registry/health")
+}
+
+/// Whether a transaction is the one that Kubernetes' compactor sends before it compacts.
+pub(super) fn is_compactor(txn: &FlatTxn, bytes: usize) -> bool {
+    let is_own = |key: &[u8], end: &[u8]| key == COMPACTOR_KEY && end.is_empty();
+    let [level] = txn.levels() else { return false };
+    matches!(
+        (&level.compare[..], &level.success[..], &level.failure[..]),
+        ([compare], [Op::Put(put)], [Op::Range(get)])
+            if is_own(&compare.key, &compare.range_end) && is_own(&put.key, &[]) && is_own(&get.key, &get.range_end)
+    ) && bytes <= MAX_EXEMPT_BYTES
+}
+
+/// Identifies the caller of a request that is exempt from admission and limits.
+pub(super) async fn exempt(work: &mut Work, ctx: &RequestCtx) -> Result<Identity, Status> {
+    let who = work.core.identify(ctx).await?;
+    work.client = Some(work.core.client(ctx, &who.user));
+    Ok(who)
+}
 
 /// Identifies the caller and applies its rate limit.
 pub(super) async fn enter(work: &mut Work, ctx: &RequestCtx) -> Result<Identity, Status> {
@@ -25,19 +54,18 @@ pub(super) async fn other_call(
 ) -> Result<Option<Permit>, Status> {
     use Method as M;
     let writes = match ctx.method {
-        M::Lock
-        | M::Campaign
-        | M::Proclaim
-        | M::UserGet
-        | M::UserList
-        | M::RoleGet
-        | M::RoleList
-        | M::AuthStatus => true,
         M::LeaseTimeToLive | M::LeaseLeases | M::Leader => false,
-        _ => return Ok(None),
+        M::Lock | M::Campaign | M::Proclaim => true,
+        M::Authenticate if work.request_bytes <= MAX_EXEMPT_BYTES => return Ok(None),
+        // Their permissions are checked only when they are applied.
+        method if method.service().ends_with("Auth") => true,
+        _ if work.request_bytes <= MAX_EXEMPT_BYTES => return Ok(None),
+        _ => true,
     };
-    // The handler reports an invalid token.
-    let who = work.core.identify(ctx).await.unwrap_or_default();
+    // The handler reports an invalid token, and must not hold a permit while it waits to be sure.
+    let Ok(who) = work.core.identify(ctx).await else {
+        return Ok(None);
+    };
     work.enter(work.core.client(ctx, &who.user)).await?;
     if writes {
         work.admit_write(Demand::write(work.request_bytes)).await?;

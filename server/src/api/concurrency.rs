@@ -40,7 +40,17 @@ pub(super) async fn call(
         Method::Lock => lock::lock(core, queues, ctx, decode(message)?, permit).await,
         Method::Unlock => lock::unlock(core, work, ctx, decode(message)?).await,
         Method::Campaign => election::campaign(core, queues, ctx, decode(message)?, permit).await,
-        Method::Proclaim => election::proclaim(core, ctx, decode(message)?).await,
+        Method::Proclaim => {
+            let (core, ctx, request) = (Arc::clone(core), ctx.clone(), decode(message)?);
+            // The permit must last until the value is applied, even if the caller leaves.
+            let proclaimed = tokio::spawn(async move {
+                let _permit = permit;
+                election::proclaim(&core, &ctx, request).await
+            });
+            proclaimed
+                .await
+                .unwrap_or_else(|_| Err(RpcError::Stopped.into()))
+        }
         Method::Leader => election::leader(core, ctx, decode(message)?).await,
         Method::Resign => election::resign(core, ctx, decode(message)?).await,
         other => Err(Status::internal(format!(

@@ -49,13 +49,22 @@ async fn read(
         check_voter(core)?;
         work.linearizable_read().await?;
     }
-    let who = admit::enter(work, ctx).await?;
+    let is_exempt = admit::is_health_check(&request);
+    let who = if is_exempt {
+        admit::exempt(work, ctx).await?
+    } else {
+        admit::enter(work, ctx).await?
+    };
     core.auth()
         .check_read(&who, &request.key, &request.range_end)?;
     let began = Instant::now();
     let outcome = if request.range_end.is_empty() {
         ctx.account.room().await;
-        let _permit = admit::unknown_read(work).await?;
+        let _permit = if is_exempt {
+            None
+        } else {
+            admit::unknown_read(work).await?
+        };
         let found = core.store().read().range(&range_options(&request));
         found.map_err(Status::from).map(|found| {
             work.response_count = found.count;
@@ -64,7 +73,8 @@ async fn read(
             response.into()
         })
     } else {
-        listing::read(core, work, ctx, &who, request).await
+        // Boxed, so that the future of every other call stays small.
+        Box::pin(listing::read(core, work, ctx, &who, request)).await
     };
     was_read(core, &who, began, outcome)
 }
@@ -192,6 +202,9 @@ pub(super) async fn txn(
         let metrics = core.metrics();
         metrics.observe_request("ReadonlyTxn", outcome.is_ok(), began.elapsed());
         outcome?
+    } else if admit::is_compactor(&request, message.len()) {
+        let who = admit::exempt(work, ctx).await?;
+        apply_txn(core, work, &who, &message).await?
     } else {
         let who = admit::enter(work, ctx).await?;
         let demand = Demand::txn(core.store(), &request, message.len());
@@ -204,15 +217,24 @@ pub(super) async fn txn(
             core.access(&who).txn(&request)?;
             return Err(exceeded);
         }
-        match work
-            .apply(core.propose_for(&who, RequestKind::Txn, &message)?)
-            .await?
-        {
-            Applied::Txn(applied) => applied,
-            other => return Err(unexpected(&other)),
-        }
+        apply_txn(core, work, &who, &message).await?
     };
     Ok(encode::txn(&core.header(), applied))
+}
+
+async fn apply_txn(
+    core: &Core,
+    work: &mut Work,
+    who: &Identity,
+    message: &Bytes,
+) -> Result<TxnApplied, Status> {
+    match work
+        .apply(core.propose_for(who, RequestKind::Txn, message)?)
+        .await?
+    {
+        Applied::Txn(applied) => Ok(applied),
+        other => Err(unexpected(&other)),
+    }
 }
 
 /// A transaction of ranges is answered here. One range that must be linearizable makes the whole

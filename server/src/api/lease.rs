@@ -71,9 +71,10 @@ pub(super) async fn revoke(
     ctx: &RequestCtx,
     message: Bytes,
 ) -> Result<EncodedMessage, Status> {
-    let who = core.identify(ctx).await?;
-    // Revocations are exempt from admission.
-    work.client = Some(core.client(ctx, &who.user));
+    let who = admit::exempt(work, ctx).await?;
+    if message.len() > admit::MAX_EXEMPT_BYTES {
+        work.admit_write(Demand::write(message.len())).await?;
+    }
     match work
         .apply(core.propose_for(&who, RequestKind::LeaseRevoke, &message)?)
         .await?

@@ -20,7 +20,7 @@ use super::core::Core;
 use crate::config::log_text;
 
 /// The key through which Kubernetes' API servers coordinate compaction.
-const COMPACTOR_KEY: &[u8] = b"compact_rev_key";
+pub(crate) const COMPACTOR_KEY: &[u8] = b"compact_rev_key";
 /// Its value is a revision in decimal.
 const MAX_COMPACTOR_VALUE_BYTES: usize = 20;
 /// Further from the reserve than this, uncommitted writes cannot reach it and are not counted.

@@ -240,7 +240,10 @@ impl Work {
                     });
                     Outcome::Txn(txn.succeeded, nested.collect())
                 }
-                Ok(Applied::V2(Err(error))) => Outcome::Failed(Status::unknown(error.to_string())),
+                // The cause of a v2 error can quote values.
+                Ok(Applied::V2(Err(error))) => {
+                    Outcome::Failed(Status::unknown(error.code.message()))
+                }
                 Ok(_) => Outcome::Ok,
                 Err(status) => failure(status),
             });

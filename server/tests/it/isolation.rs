@@ -174,6 +174,11 @@ fn a_rate_limit_names_itself_and_spares_revocations_and_health_checks() {
             .filter_map(|result| Some(result.as_ref().err()?.code()))
             .collect();
         assert_eq!(codes, [Code::NotFound; 19]);
+        let checks = (0..50).map(|_| {
+            let mut kv = client.kv.clone();
+            async move { kv.range(get("/registry/health")).await }
+        });
+        assert!(join_all(checks).await.iter().all(Result::is_ok));
         assert!(
             server
                 .get("/health")

@@ -14,6 +14,7 @@ use varve_state::auth::{Access, Identity};
 
 use super::commit::{Place, if_unchanged};
 use super::queue::{Queues, Turn};
+use crate::admission::gate::Permit;
 use crate::api::lease;
 use crate::member::core::Core;
 
@@ -63,6 +64,7 @@ impl Contender {
         name: &[u8],
         lease: i64,
         value: Bytes,
+        permit: Option<Permit>,
     ) -> Result<Self, Status> {
         let prefix = prefix(name);
         core.access(who).range(&prefix, &prefix_end(&prefix))?;
@@ -71,6 +73,7 @@ impl Contender {
         // On a task of its own: a caller that goes away meanwhile must not leave a key that nobody knows of.
         tokio::spawn(async move {
             let contender = Self::write_key(core, &who, prefix, lease, value).await;
+            drop(permit);
             let _gone = done.send(contender);
         });
         entered

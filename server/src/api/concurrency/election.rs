@@ -35,7 +35,7 @@ pub(super) async fn campaign(
     let CampaignRequest { name, lease, value } = request;
     let who = core.identify(ctx).await?;
     let lease = session(core, &who, lease).await?;
-    let mut contender = Contender::enter(core, &who, &name, lease, value.clone()).await?;
+    let mut contender = Contender::enter(core, &who, &name, lease, value.clone(), permit).await?;
     if contender.found().is_some_and(|found| *found != value) {
         let told = put_value(core, &who, contender.place(), lease, value).await;
         if told.is_err() {
@@ -43,7 +43,6 @@ pub(super) async fn campaign(
         }
         told?;
     }
-    drop(permit);
     if contender.win(queues, &who).await?.is_none() {
         return Err(not_leader());
     }

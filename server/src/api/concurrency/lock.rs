@@ -28,8 +28,8 @@ pub(super) async fn lock(
 ) -> Result<EncodedMessage, Status> {
     let who = core.identify(ctx).await?;
     let lease = session(core, &who, request.lease).await?;
-    let mut contender = Contender::enter(core, &who, &request.name, lease, Bytes::new()).await?;
-    drop(permit);
+    let mut contender =
+        Contender::enter(core, &who, &request.name, lease, Bytes::new(), permit).await?;
     let Some(revision) = contender.win(queues, &who).await? else {
         return Err(Status::unknown("mutex: session is expired"));
     };

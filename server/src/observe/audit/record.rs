@@ -13,6 +13,11 @@ use varve_state::apply::{FlatTxn, Op};
 
 use crate::observe::load::Client;
 
+/// Longer keys are cut, and a failed transaction lists only so many, so that a rejected client cannot quickly rotate
+/// the earlier records away.
+const MAX_KEY_BYTES: usize = 1024;
+const MAX_FAILED_OPERATIONS: usize = 8;
+
 /// Whether calls of this method are recorded. A transaction is recorded only if it can write.
 pub(crate) fn is_audited(method: Method) -> bool {
     use Method as M;
@@ -168,6 +173,9 @@ fn field(out: &mut Vec<u8>, name: &str, value: &(impl serde::Serialize + ?Sized)
 }
 
 fn key_field(out: &mut Vec<u8>, name: &str, key: &[u8]) {
+    if key.len() > MAX_KEY_BYTES {
+        return field(out, name, &(key_text(&key[..MAX_KEY_BYTES]) + "..."));
+    }
     match std::str::from_utf8(key) {
         Ok(text)
             if key
@@ -297,7 +305,15 @@ fn arguments(out: &mut Vec<u8>, method: Method, message: &Bytes, outcome: &Outco
 /// The operations that ran, or all of them if that is not known.
 fn executed<'a>(txn: &'a FlatTxn, outcome: &Outcome) -> Vec<&'a Op> {
     let Outcome::Txn(succeeded, nested) = outcome else {
-        return txn.all_operations().collect();
+        let failed = matches!(outcome, Outcome::Failed(_));
+        return txn
+            .all_operations()
+            .take(if failed {
+                MAX_FAILED_OPERATIONS
+            } else {
+                usize::MAX
+            })
+            .collect();
     };
     let branch = |level: usize, succeeded: bool| {
         let level = &txn.levels()[level];

@@ -70,7 +70,7 @@ impl QuotaMetrics {
             ),
             alarms_cleared: r.counter(
                 "varve_nospace_alarms_cleared_total",
-                "NOSPACE alarms cleared by --nospace-auto-compact.",
+                "Alarms cleared by --nospace-auto-compact.",
             ),
         }
     }
