@@ -21,9 +21,10 @@ fn members_restored_to_different_points_diverge() {
     );
 }
 
+/// Its stale claim makes the real history look like another branch, so an unambiguous archive cannot be restored.
 #[test]
 fn a_partitioned_member_claims_a_stale_state() {
-    assert_detected(SeededBug::UnconfirmedHeartbeat, Property::ExactRestore);
+    assert_detected(SeededBug::UnconfirmedHeartbeat, Property::Recovery);
 }
 
 #[test]
