@@ -62,7 +62,7 @@ fn a_log_released_before_the_database_is_durable_is_found() {
 fn a_lease_revoked_by_an_old_leader_is_found() {
     check(
         SeededBug::RevokedByOldLeader,
-        2700..8000,
+        3440..8000,
         &[Property::Leases],
     );
 }
@@ -110,7 +110,7 @@ const BROKEN_ENGINE: [Property; 2] = [Property::NoFailure, Property::Atomicity];
 #[test]
 fn a_file_of_the_lsm_engine_removed_too_early_is_found() {
     let bug = SeededBug::Engine(EngineBug::RemovedEarly);
-    check(bug, 3800..8000, &BROKEN_ENGINE);
+    check(bug, 3870..8000, &BROKEN_ENGINE);
 }
 
 #[test]
@@ -122,5 +122,5 @@ fn pairs_of_the_lsm_engine_marked_dead_too_early_are_found() {
 #[test]
 fn pairs_that_the_lsm_engine_revives_are_found() {
     let bug = SeededBug::Engine(EngineBug::RevivedByRewrite);
-    check(bug, 900..4000, &BROKEN_ENGINE);
+    check(bug, 920..4000, &BROKEN_ENGINE);
 }
