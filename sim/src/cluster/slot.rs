@@ -71,6 +71,10 @@ pub(super) struct Slot {
     pub(super) standing: Standing,
     /// What the server stands in for, once it was exchanged.
     pub(super) release: Option<CompatVersion>,
+    /// The release that it ran before it was exchanged, if its view of the cluster was out of date then.
+    pub(super) exchanged_while_behind: Option<CompatVersion>,
+    /// The clock at each earlier start. Request IDs are derived from it, so it must not repeat.
+    pub(super) started_ms: Vec<u64>,
     /// How often somebody started here.
     pub(super) start: u64,
     pub(super) running: Option<Box<Running>>,
@@ -99,6 +103,8 @@ impl Slot {
             fs: SimFs::new(),
             standing: Standing::Empty,
             release: None,
+            started_ms: Vec::new(),
+            exchanged_while_behind: None,
             start: 0,
             running: None,
             received: 0,

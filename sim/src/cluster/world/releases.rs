@@ -82,6 +82,10 @@ impl World<'_> {
         let Some(other) = other else {
             return Ok(());
         };
+        let applied = running.member.node().status().applied;
+        let mut others = self.slots.iter().filter_map(|slot| slot.running.as_ref());
+        let is_behind = others.any(|other| other.member.node().status().applied > applied);
+        self.slots[at(id)].exchanged_while_behind = is_behind.then_some(release);
         self.slots[at(id)].release = Some(other);
         self.stats.exchanges += 1;
         let now = self.queue.now();

@@ -44,8 +44,9 @@ impl World<'_> {
         let slot = &mut self.slots[at(id)];
         slot.start += 1;
         let fs = slot.fs.clone();
-        let opened = self.open(id);
+        let (started_ms, opened) = (self.settings_of(id).started_unix_ms, self.open(id));
         let slot = &mut self.slots[at(id)];
+        slot.started_ms.push(started_ms);
         match opened {
             // The disk failed while the member started.
             _ if fs.is_crashed() => self.crash_again(id),
@@ -79,6 +80,12 @@ impl World<'_> {
         let initial: Vec<Peer> = (1..=members).map(peer).collect();
         let now = self.queue.now();
         let slot = &self.slots[at(id)];
+        // Starts are told apart by it, and so are elections' timeouts.
+        let mut started_unix_ms =
+            EPOCH_MS + now + draw(self.plan.seed, PHASES + id, slot.start) % 1000;
+        while slot.started_ms.contains(&started_unix_ms) {
+            started_unix_ms += 1;
+        }
         Settings {
             id,
             cluster_id: cluster_id(1..=members),
@@ -88,8 +95,7 @@ impl World<'_> {
                 engine: self.plan.settings.engine_of(id),
                 ..self.plan.settings.numbers
             },
-            // Starts are told apart by it, and so are elections' timeouts.
-            started_unix_ms: EPOCH_MS + now + draw(self.plan.seed, PHASES + id, slot.start) % 1000,
+            started_unix_ms,
             seeded: self.seeded,
         }
     }
@@ -297,11 +303,13 @@ impl World<'_> {
                 self.queue.after(TICK, Event::Start(id));
                 Ok(())
             }
-            // The cluster was raised while the server was on its way into it: its operator takes a newer one.
+            // The cluster was raised while the server was on its way into it, or the operator acted on a downgrade that
+            // had already ended. The operator then starts a newer server.
             Some(why)
                 if why.contains(TOO_OLD)
-                    && id > self.plan.settings.members
-                    && self.slots[at(id)].start == 1 =>
+                    && (id > self.plan.settings.members && self.slots[at(id)].start == 1
+                        || self.slots[at(id)].exchanged_while_behind
+                            == Some(CompatVersion::V36)) =>
             {
                 self.stop(id);
                 self.slots[at(id)].release = Some(CompatVersion::V36);
