@@ -112,7 +112,7 @@ fn is_surely_long(core: &Core, options: &RangeOptions, limit_bytes: usize) -> bo
             .is_ok_and(|located| located.count > VERY_MANY_PAIRS)
 }
 
-/// The response and its count; `None` when it gets longer than `limit_bytes` or nobody wants it any more.
+/// The response and its count; `None` if it exceeds `limit_bytes` or the caller has cancelled.
 fn read_up_to(
     core: &Core,
     options: &RangeOptions,
