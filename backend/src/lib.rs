@@ -71,6 +71,7 @@ mod limits;
 mod memory;
 mod ordered;
 mod range;
+mod run;
 #[cfg(feature = "rpc-status")]
 mod status;
 mod write_behind;
@@ -86,6 +87,7 @@ pub use image::ImageExport;
 pub use limits::{MAX_KEY_LEN, MAX_VALUE_LEN};
 pub use memory::MemoryEngine;
 pub use range::{Direction, KeyRange};
+pub use run::Run;
 pub use write_behind::{
     Backend, BackendOptions, CommitCounts, CommitStats, Guard, OnCommit, OnFailure, View, ViewScan,
 };
