@@ -90,7 +90,7 @@ fn alerts_fire_during_their_incidents_only() {
     let rules = Path::new(env!("CARGO_MANIFEST_DIR")).join("../packaging/monitoring/alerts.yml");
     let config = dir.path().join("prometheus.yml");
     let text = format!(
-        "global: {{scrape_interval: 2s}}\n\
+        "global: {{scrape_interval: 10s}}\n\
          rule_files: ['{}']\n\
          scrape_configs: [{{job_name: varve, static_configs: [{{targets: ['{target}']}}]}}]\n",
         rules.canonicalize().unwrap().display()

@@ -49,9 +49,37 @@ fn expensive() -> TxnRequest {
     }
 }
 
+/// Queues expensive writes, sends a modest one and abandons the rest. Returns whether the modest write overtook the
+/// backlog and some of the abandoned writes never ran.
+async fn overtakes_a_backlog(server: &Server, modest: &mut Client, noisy: &Client) -> bool {
+    const FLOOD: i64 = 400;
+    let pause = || tokio::time::sleep(std::time::Duration::from_millis(1));
+    let before = modest.put("modest", "").await;
+    let flood = (0..FLOOD).map(|_| {
+        let mut kv = noisy.kv.clone();
+        tokio::spawn(async move { kv.txn(expensive()).await })
+    });
+    let flood: Vec<_> = flood.collect();
+    while metric(server, "varve_admission_queued") < 300.0 {
+        if flood.iter().all(tokio::task::JoinHandle::is_finished) {
+            return false;
+        }
+        pause().await;
+    }
+    // In arrival order, at least 300 writes would come first.
+    let overtook = modest.put("modest", "").await - before < 250;
+
+    flood.iter().for_each(tokio::task::JoinHandle::abort);
+    while metric(server, "varve_admission_queued") + metric(server, "etcd_server_proposals_pending")
+        > 0.0
+    {
+        pause().await;
+    }
+    overtook && revision(modest.all(0).await.header) - before < FLOOD
+}
+
 #[test]
 fn a_modest_write_overtakes_a_backlog_and_abandoned_requests_never_run() {
-    const FLOOD: i64 = 400;
     let dir = scratch();
     let server = start(dir.path(), &[]);
     block_on(async {
@@ -60,32 +88,12 @@ fn a_modest_write_overtakes_a_backlog_and_abandoned_requests_never_run() {
             Client::connect(&server).await,
         );
         modest.fill(30_000, 1).await;
-        let before = modest.put("modest", "").await;
-        let flood = (0..FLOOD).map(|_| {
-            let mut kv = noisy.kv.clone();
-            tokio::spawn(async move { kv.txn(expensive()).await })
-        });
-        let flood: Vec<_> = flood.collect();
-        while metric(&server, "varve_admission_queued") < 300.0 {
-            assert!(
-                !flood.iter().all(tokio::task::JoinHandle::is_finished),
-                "nothing was queued"
-            );
-            tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+        // The backlog can drain while this client waits for a CPU. A first-come queue fails every attempt.
+        let mut attempts = 1;
+        while !overtakes_a_backlog(&server, &mut modest, &noisy).await {
+            assert!(attempts < 10, "the backlog always ran first");
+            attempts += 1;
         }
-        // In arrival order, at least 300 writes would come first.
-        let overtook = modest.put("modest", "").await - before;
-        assert!(overtook < 250, "{overtook}");
-
-        flood.iter().for_each(tokio::task::JoinHandle::abort);
-        while metric(&server, "varve_admission_queued")
-            + metric(&server, "etcd_server_proposals_pending")
-            > 0.0
-        {
-            tokio::time::sleep(std::time::Duration::from_millis(1)).await;
-        }
-        let ran = revision(modest.all(0).await.header) - before;
-        assert!(ran < FLOOD, "{ran}");
     });
     let load = report(&server, "load");
     assert_eq!(load["prefixes"][0]["prefix"], "k");

@@ -142,10 +142,6 @@ fn the_configuration_compactions_and_alarms_are_logged() {
 fn a_member_without_quorum_logs_the_lost_leader_and_every_campaign() {
     require_varve();
     let mut group = Group::new(vec![varve("3.7"), varve("3.7")]).unwrap();
-    group.flags = vec![
-        "--heartbeat-interval=20".to_owned(),
-        "--election-timeout=200".to_owned(),
-    ];
     group.start_all();
     let leader = group.leader();
     let follower = 1 - leader;

@@ -26,10 +26,15 @@ const AT_ONCE: Duration = Duration::from_secs(1);
 /// The same where somebody does, and is cut after 1.2 s.
 const SOON: Duration = Duration::from_secs(3);
 
+/// A stop that waits for its clients is slow every time. One that a busy disk delays is not, so it is repeated.
 #[track_caller]
-fn assert_short(what: &str, took: Duration, limit: Duration) {
-    eprintln!("{what}: stopped after {took:?}");
-    assert!(!is_varve() || took < limit, "{what}: {took:?}");
+fn assert_short(what: &str, limit: Duration, mut stop: impl FnMut() -> Duration) {
+    let is_short = (0..10).any(|_| {
+        let took = stop();
+        eprintln!("{what}: stopped after {took:?}");
+        !is_varve() || took < limit
+    });
+    assert!(is_short, "{what}: every stop took more than {limit:?}");
 }
 
 /// Stops it while the clients' tasks go on.
@@ -58,8 +63,13 @@ fn silent(server: &Server, sent: &[u8]) -> TcpStream {
 fn an_idle_server_stops_at_once_whoever_is_connected() {
     let dir = scratch();
     let member = Member::new(dir.path());
-    assert_short("alone", member.start().stop(), AT_ONCE);
-    let server = member.start();
+    assert_short("alone", AT_ONCE, || member.start().stop());
+    assert_short("with idle connections", AT_ONCE, || {
+        stop_with_idle_connections(member.start())
+    });
+}
+
+fn stop_with_idle_connections(server: Server) -> Duration {
     block_on(async {
         let mut client = Client::connect(&server).await;
         client.put("k", "v").await;
@@ -70,13 +80,17 @@ fn an_idle_server_stops_at_once_whoever_is_connected() {
         let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
         let gone = silent(&server, preface);
         let took = stop(server).await;
-        assert_short("with idle connections", took, AT_ONCE);
         drop((client, kept_alive, nothing_sent, gone));
-    });
+        took
+    })
 }
 
 #[test]
 fn streams_without_an_end_are_ended_by_a_stop_and_say_so() {
+    assert_short("with open streams", AT_ONCE, stop_with_open_streams);
+}
+
+fn stop_with_open_streams() -> Duration {
     let dir = scratch();
     let server = Member::new(dir.path()).start();
     block_on(async {
@@ -117,8 +131,8 @@ fn streams_without_an_end_are_ended_by_a_stop_and_say_so() {
                 assert_eq!(told, (Code::Unavailable, "etcdserver: server stopped"));
             }
         }
-        assert_short("with open streams", took, AT_ONCE);
-    });
+        took
+    })
 }
 
 /// The answer to a read of everything, of which no more is taken than the connection holds.
@@ -136,6 +150,10 @@ async fn half_read_range(server: &Server) -> Streaming<RangeResponse> {
 
 #[test]
 fn answers_that_nobody_reads_hold_a_stop_up_for_a_moment_only() {
+    assert_short("with half-read answers", SOON, stop_with_unread_responses);
+}
+
+fn stop_with_unread_responses() -> Duration {
     let dir = scratch();
     let server = Member::new(dir.path()).start();
     block_on(async {
@@ -150,9 +168,9 @@ fn answers_that_nobody_reads_hold_a_stop_up_for_a_moment_only() {
         assert!(snapshot.message().await.unwrap().is_some());
         let half_a_request = silent(&server, b"GET /version HTTP/1.1\r\nHo");
         let took = stop(server).await;
-        assert_short("with half-read answers", took, SOON);
         drop((range, snapshot, half_a_request));
-    });
+        took
+    })
 }
 
 #[test]

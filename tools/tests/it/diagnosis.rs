@@ -266,9 +266,8 @@ fn history_counts_toward_space_and_the_quota_warning_names_the_growing_prefix() 
 
     // Fill the database until the member rejects a write.
     eventually("a full database", || {
-        ctl.run_with_input(&["put", "hot/state"], &vec![b'x'; 200_000])
-            .code
-            != Some(0)
+        let run = ctl.run_with_input(&["put", "hot/state"], &vec![b'x'; 200_000]);
+        run.err.contains("database space exceeded")
     });
     eventually("the quota warning", || {
         let report = ctl.json(&["doctor"]);

@@ -6,6 +6,7 @@ use varve_proto::etcdserverpb::{LeaseGrantRequest, PutRequest};
 use super::users::{log_in, user};
 use super::{Api, populate};
 use crate::client::{block_on, delete, get, op_range, put, txn};
+use crate::cluster::group::wait_for;
 use crate::harness::{Member, require_varve, scratch};
 
 #[test]
@@ -33,7 +34,7 @@ fn writes_are_recorded_with_their_user_and_without_secrets() {
         ada.kv.delete_range(delete("a1")).await.unwrap();
         let lease = ada
             .lease
-            .lease_grant(LeaseGrantRequest { ttl: 2, id: 0 })
+            .lease_grant(LeaseGrantRequest { ttl: 5, id: 0 })
             .await
             .unwrap()
             .into_inner()
@@ -45,9 +46,11 @@ fn writes_are_recorded_with_their_user_and_without_secrets() {
             })
             .await
             .unwrap();
-        while ada.kv.range(get("a2")).await.unwrap().into_inner().count > 0 {
-            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-        }
+        // The key disappears before its expiry is recorded.
+        wait_for("the lease's expiry", || {
+            let text = std::fs::read_to_string(&path).unwrap();
+            text.contains("LeaseExpiry").then_some(())
+        });
         log_in(&server, "ada", "wrong password").await.unwrap_err();
         log_in(&server, "root", "pw").await.unwrap()
     });

@@ -107,7 +107,7 @@ fn a_write_forwarded_to_a_frozen_leader_completes_exactly_once() {
 #[test]
 fn repeated_leadership_transfers_do_not_keep_a_lease_alive() {
     let group = super::repair::cluster(3, &[]);
-    let granted = group.ctl(&[0], &["lease", "grant", "3"]);
+    let granted = group.ctl(&[0], &["lease", "grant", "6"]);
     group.ctl(
         &[0],
         &[

@@ -139,7 +139,11 @@ fn a_member_that_has_noticed_lost_entries_does_not_start_under_its_id_again() {
             .success()
     );
     group.restart(seat);
-    group.ctl(&[seat], &["put", "acknowledged", "x"]);
+    // Without the other follower, the write needs this member's acknowledgement.
+    let other = (seat + 1) % 3;
+    group.seats[other].stop();
+    group.ctl_at_last(&[seat], &["put", "acknowledged", "x"]);
+    group.restart(other);
     group.seats[seat].stop();
     std::fs::remove_dir_all(&group.seats[seat].data_dir).unwrap();
     std::fs::rename(copy, &group.seats[seat].data_dir).unwrap();

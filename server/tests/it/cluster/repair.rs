@@ -27,11 +27,11 @@ pub(super) fn flip(path: &Path) -> usize {
         return entries.map(|entry| flip(&entry.unwrap().path())).sum();
     }
     let mut head = Vec::new();
-    let file = std::fs::File::options()
-        .read(true)
-        .write(true)
-        .open(path)
-        .unwrap();
+    let file = match std::fs::File::options().read(true).write(true).open(path) {
+        // A running member renames its temporary files.
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return 0,
+        file => file.unwrap(),
+    };
     std::io::Read::read_to_end(&mut std::io::Read::take(&file, 1 << 20), &mut head).unwrap();
     let copies = head
         .windows(VALUE.len())
