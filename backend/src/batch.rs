@@ -3,22 +3,21 @@
 //! Built by the committer thread of [`Backend`](crate::Backend) or by hand (tools, tests); read by
 //! engines. Operations are kept sorted by bucket and key, and the last one on a key wins, so an engine
 //! can apply a batch in one pass.
+//!
+//! # Invariants
+//! No individual operation lies in the key range of a packed run. A run that would break this is unpacked.
+use std::sync::{Arc, OnceLock};
+
 use bytes::Bytes;
 
 use crate::Bucket;
+use crate::op::Op;
 use crate::ordered::OrderedMap;
+use crate::puts::Puts;
+use crate::run::{Packed, Runs};
 
 #[cfg(test)]
 mod tests;
-
-/// What happens to one key.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Op {
-    /// The key has this value afterwards.
-    Put(Bytes),
-    /// The key is absent afterwards.
-    Delete,
-}
 
 /// The operations of one commit.
 ///
@@ -50,15 +49,76 @@ struct BucketOps {
     bucket: Bucket,
     removes: bool,
     creates: bool,
-    /// A key was to be deleted, now or before another operation on it.
+    /// `ops` has or had a delete.
     deletes: bool,
     ops: OrderedMap<Op>,
+    runs: Runs<()>,
+    /// `ops` and `runs` merged, once an engine has asked for owned keys and values.
+    unpacked: OnceLock<Vec<(Bytes, Op)>>,
 }
 
-fn cost(op: &Op) -> usize {
-    match op {
-        Op::Put(value) => value.len(),
-        Op::Delete => 0,
+fn cost(value: Option<&[u8]>) -> usize {
+    value.map_or(0, <[u8]>::len)
+}
+
+impl BucketOps {
+    fn len(&self) -> usize {
+        self.ops.len() + self.runs.iter().map(|run| run.len()).sum::<usize>()
+    }
+
+    /// The individual operations and the rows of the runs, in key order.
+    fn merged<'a, T>(
+        &'a self,
+        individual: impl Fn(&'a Bytes, &'a Op) -> T,
+        packed: impl Fn(&'a Packed, usize) -> T,
+    ) -> impl Iterator<Item = T> {
+        let mut ops = self.ops.iter().peekable();
+        let mut runs = self.runs.iter().peekable();
+        let mut row = 0;
+        std::iter::from_fn(move || {
+            let Some(&run) = runs.peek() else {
+                return ops.next().map(|(key, op)| individual(key, op));
+            };
+            if row == 0
+                && let Some((key, op)) = ops.next_if(|(key, _)| key[..] < *run.first())
+            {
+                return Some(individual(key, op));
+            }
+            let item = packed(run, row);
+            row += 1;
+            if row == run.len() {
+                runs.next();
+                row = 0;
+            }
+            Some(item)
+        })
+    }
+
+    fn rows(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
+        self.merged(|key, op| (&key[..], op.value()), Packed::row)
+    }
+
+    fn unpacked(&self) -> &[(Bytes, Op)] {
+        self.unpacked.get_or_init(|| {
+            let mut all = Vec::with_capacity(self.len());
+            all.extend(self.merged(|key, op| (key.clone(), op.clone()), Packed::unpack));
+            all
+        })
+    }
+
+    /// Records an operation, and returns the cost of the one it replaces.
+    fn set(&mut self, key: Bytes, op: Op) -> Option<usize> {
+        match op {
+            Op::Put(_) => self.creates = true,
+            Op::Delete => self.deletes = true,
+        }
+        let mut replaced = None;
+        let replace = |old: &mut Op, op| {
+            replaced = Some(cost(old.value()));
+            *old = op;
+        };
+        self.ops.upsert(key, op, replace, |op| op);
+        replaced
     }
 }
 
@@ -73,7 +133,9 @@ impl Batch {
         if !self.buckets.get(self.last).is_some_and(is_last) {
             self.last = self.place(bucket);
         }
-        &mut self.buckets[self.last]
+        let slot = &mut self.buckets[self.last];
+        slot.unpacked.take();
+        slot
     }
 
     /// Where a bucket stands, or is put.
@@ -87,6 +149,8 @@ impl Batch {
                     creates: false,
                     deletes: false,
                     ops: OrderedMap::default(),
+                    runs: Runs::default(),
+                    unpacked: OnceLock::new(),
                 };
                 self.buckets.insert(i, fresh);
                 i
@@ -113,8 +177,9 @@ impl Batch {
         let slot = self.slot(bucket);
         slot.removes = true;
         slot.creates = false;
-        let freed: usize = slot.ops.iter().map(|(k, op)| k.len() + cost(op)).sum();
+        let freed: usize = slot.rows().map(|(k, value)| k.len() + cost(value)).sum();
         slot.ops.clear();
+        slot.runs = Runs::default();
         self.bytes -= freed;
     }
 
@@ -129,24 +194,32 @@ impl Batch {
     }
 
     fn push(&mut self, bucket: Bucket, key: Bytes, op: Op) {
-        let (key_len, added) = (key.len(), cost(&op));
-        self.unfit |= !fits_key(&key) || added > crate::MAX_VALUE_LEN;
-        let mut replaced = 0;
+        let (key_len, added) = (key.len(), cost(op.value()));
+        self.unfit |= !fits((&key, op.value()));
         let slot = self.slot(bucket);
-        match op {
-            Op::Put(_) => slot.creates = true,
-            Op::Delete => slot.deletes = true,
+        if let Some(run) = slot.runs.take_around(&key) {
+            for (key, op) in (0..run.len()).map(|row| run.unpack(row)) {
+                slot.set(key, op);
+            }
         }
-        let new = slot.ops.upsert(
-            key,
-            op,
-            |old, op| {
-                replaced = cost(old);
-                *old = op;
-            },
-            |op| op,
-        );
-        self.bytes = self.bytes + added - replaced + if new { key_len } else { 0 };
+        self.bytes = match slot.set(key, op) {
+            Some(replaced) => self.bytes + added - replaced,
+            None => self.bytes + added + key_len,
+        };
+    }
+
+    /// Adds the rows of a run, without copying them unless other operations lie in its key range.
+    pub(crate) fn push_run(&mut self, bucket: Bucket, run: &Arc<Packed>) {
+        let slot = self.slot(bucket);
+        if !slot.ops.has_between(run.first(), run.last()) && slot.runs.try_insert(run, ()) {
+            slot.creates |= !run.deletes;
+            self.bytes += run.bytes();
+            self.unfit |= !(0..run.len()).all(|row| fits(run.row(row)));
+            return;
+        }
+        for (key, op) in (0..run.len()).map(|row| run.unpack(row)) {
+            self.push(bucket, key, op);
+        }
     }
 
     /// The buckets this batch touches, in order of their names.
@@ -165,14 +238,41 @@ impl Batch {
     }
 
     /// The operations on one bucket in key order, one per key.
+    ///
+    /// If the batch has packed [`Run`](crate::Run)s, the first call allocates 64 bytes per operation. An engine that
+    /// copies keys and values should use [`rows`](Self::rows).
     pub fn ops(&self, bucket: Bucket) -> impl Iterator<Item = (&Bytes, &Op)> {
-        self.find(bucket).into_iter().flat_map(|b| b.ops.iter())
+        let found = self.find(bucket);
+        let plain = found.filter(|b| b.runs.is_empty());
+        let unpacked = found.filter(|b| !b.runs.is_empty());
+        let unpacked = unpacked.into_iter().flat_map(BucketOps::unpacked);
+        let plain = plain.into_iter().flat_map(|b| b.ops.iter());
+        plain.chain(unpacked.map(|(key, op)| (key, op)))
     }
 
-    /// The same as one slice, if the keys came in ascending order and none was to be deleted.
+    /// The same operations as borrowed keys and values, without allocating. A delete has no value.
+    pub fn rows(&self, bucket: Bucket) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
+        self.find(bucket).into_iter().flat_map(BucketOps::rows)
+    }
+
+    /// [`ops`](Self::ops) as one slice, if the keys came in ascending order and none was to be deleted.
     pub fn ascending_puts(&self, bucket: Bucket) -> Option<&[(Bytes, Op)]> {
-        let ops = self.find(bucket).filter(|b| !b.deletes);
-        ops.and_then(|b| b.ops.as_run())
+        let b = self.find(bucket).filter(|b| !b.deletes)?;
+        let ops = b.ops.as_run()?;
+        if b.runs.is_empty() {
+            return Some(ops);
+        }
+        b.runs.iter().all(|run| !run.deletes).then(|| b.unpacked())
+    }
+
+    /// A suffix of [`rows`](Self::rows) that consists of puts, for engines with a fast path for appends.
+    ///
+    /// If the operations outside of packed runs are puts that arrived in ascending order, this is everything after the
+    /// last deleted key. Otherwise it is empty.
+    pub fn trailing_puts(&self, bucket: Bucket) -> Puts<'_> {
+        let found = self.find(bucket).filter(|b| !b.deletes);
+        let puts = found.and_then(|b| Some(Puts::new(b.ops.as_run()?, &b.runs)));
+        puts.unwrap_or_default()
     }
 
     /// Makes room for so many operations on a bucket, of keys that come in ascending order. No more than a
@@ -183,19 +283,19 @@ impl Batch {
 
     /// Number of keys of one bucket with an operation.
     pub fn ops_len(&self, bucket: Bucket) -> usize {
-        self.find(bucket).map_or(0, |b| b.ops.len())
+        self.find(bucket).map_or(0, BucketOps::len)
     }
 
     /// Number of keys with an operation, over all buckets.
     pub fn len(&self) -> usize {
-        self.buckets.iter().map(|b| b.ops.len()).sum()
+        self.buckets.iter().map(BucketOps::len).sum()
     }
 
     /// Whether committing this batch changes nothing.
     pub fn is_empty(&self) -> bool {
         self.buckets
             .iter()
-            .all(|b| !b.creates && !b.removes && b.ops.is_empty())
+            .all(|b| !b.creates && !b.removes && b.ops.is_empty() && b.runs.is_empty())
     }
 
     /// Bytes of all keys and values.
@@ -213,12 +313,12 @@ impl Batch {
             if !self.unfit {
                 continue;
             }
-            for (key, op) in b.ops.iter() {
+            for (key, value) in b.rows() {
                 check_key("key", key)?;
-                if cost(op) > crate::MAX_VALUE_LEN {
+                if cost(value) > crate::MAX_VALUE_LEN {
                     return Err(crate::Error::invalid(format!(
                         "value of {} bytes in bucket {} exceeds the limit of {} bytes",
-                        cost(op),
+                        cost(value),
                         b.bucket,
                         crate::MAX_VALUE_LEN
                     )));
@@ -227,6 +327,10 @@ impl Batch {
         }
         Ok(())
     }
+}
+
+fn fits((key, value): (&[u8], Option<&[u8]>)) -> bool {
+    fits_key(key) && cost(value) <= crate::MAX_VALUE_LEN
 }
 
 fn fits_key(key: &[u8]) -> bool {

@@ -69,14 +69,16 @@ mod error;
 mod image;
 mod limits;
 mod memory;
+mod op;
 mod ordered;
+mod puts;
 mod range;
 mod run;
 #[cfg(feature = "rpc-status")]
 mod status;
 mod write_behind;
 
-pub use batch::{Batch, Op};
+pub use batch::Batch;
 pub use bucket::Bucket;
 pub use copy::copy;
 pub use engine::{
@@ -86,6 +88,8 @@ pub use error::{Error, ErrorKind, Result};
 pub use image::ImageExport;
 pub use limits::{MAX_KEY_LEN, MAX_VALUE_LEN};
 pub use memory::MemoryEngine;
+pub use op::Op;
+pub use puts::Puts;
 pub use range::{Direction, KeyRange};
 pub use run::Run;
 pub use write_behind::{

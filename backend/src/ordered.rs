@@ -7,8 +7,10 @@
 //! # Invariants
 //! 1. `run` is strictly ascending and `prefixes[i]` is the prefix of `run[i]`.
 //! 2. A key stands in the run or in the side tree, never in both.
+//! 3. Every key of the side tree is smaller than the last key of the run.
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::iter::Peekable;
 use std::ops::Bound;
 
@@ -122,10 +124,10 @@ impl<V> OrderedMap<V> {
         }
     }
 
-    /// Whether the key sorts behind everything beside the run.
-    fn is_beyond_side(&self, key: &[u8]) -> bool {
-        let last = self.side.last_key_value();
-        last.is_none_or(|(last, _)| last[..] < *key)
+    /// Whether there is a key from `first` to `last`, inclusive.
+    pub(crate) fn has_between(&self, first: &[u8], last: &[u8]) -> bool {
+        let mut between = self.range(Bound::Included(first), Bound::Included(last));
+        between.next().is_some()
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Option<&V> {
@@ -151,24 +153,23 @@ impl<V> OrderedMap<V> {
         fresh: impl FnOnce(I) -> V,
     ) -> bool {
         let head = prefix(&key);
-        let beyond_run = self.is_beyond_run(&key, head);
-        if !beyond_run || !self.is_beyond_side(&key) {
-            if let Ok(i) = self.find(&key) {
-                change(&mut self.run[i].1, input);
-                return false;
-            }
-            if let Some(value) = self.side.get_mut(&key[..]) {
-                change(value, input);
-                return false;
-            }
-        }
-        if beyond_run {
+        if self.is_beyond_run(&key, head) {
             self.prefixes.push(head);
             self.run.push((key, fresh(input)));
-        } else {
-            self.side.insert(key, fresh(input));
+            return true;
         }
-        true
+        let old = match self.find(&key) {
+            Ok(i) => &mut self.run[i].1,
+            Err(_) => match self.side.entry(key) {
+                Entry::Occupied(entry) => entry.into_mut(),
+                Entry::Vacant(entry) => {
+                    entry.insert(fresh(input));
+                    return true;
+                }
+            },
+        };
+        change(old, input);
+        false
     }
 
     /// The pairs between two bounds, ascending.

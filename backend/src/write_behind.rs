@@ -20,6 +20,9 @@
 //! batch limit (operations or bytes); then [`Backend::begin`] waits for the committer. Memory is thus
 //! bounded by about five batches, and four more that were committed and that views read (`retired`).
 //!
+//! The packed rows of one batch ([`Run`](crate::Run)) count as at most one batch limit of operations, so a single
+//! large transaction blocks later writers only if it exceeds the byte limit.
+//!
 //! Batches above the commit limit (`limit`) are bounded by bytes only.
 //!
 //! # Failure model
@@ -204,6 +207,8 @@ struct Published {
 /// The writer's own state, behind the lock a guard holds.
 struct Writer {
     ops: usize,
+    /// How many of the operations are rows of packed runs.
+    packed: usize,
     bytes: usize,
     tag: u64,
     /// Highest tag that is part of a frozen batch.
@@ -219,6 +224,7 @@ struct Writer {
 struct Frozen {
     layer: Arc<Layer>,
     ops: usize,
+    packed: usize,
     bytes: usize,
     tag: u64,
     generation: u64,
@@ -274,6 +280,7 @@ impl Backend {
             commit: Mutex::new(()),
             writer: Mutex::new(Writer {
                 ops: 0,
+                packed: 0,
                 bytes: 0,
                 tag: 0,
                 frozen_tag: 0,
@@ -342,6 +349,12 @@ impl Backend {
         self.shared().has_room()
     }
 
+    /// Whether the committer is at least two full batches behind. Background writers should pause while it is, to leave
+    /// the rest of the backpressure limit to clients. False if no commit can be expected to change that.
+    pub fn is_congested(&self) -> bool {
+        self.shared().is_congested()
+    }
+
     /// Everything whose guard ended before this call, unaffected by what follows.
     pub fn view(&self) -> View {
         let (published, seq) = &*self.shared().published.read();
@@ -407,6 +420,7 @@ impl Backend {
         }
         *writer = Writer {
             ops: 0,
+            packed: 0,
             bytes: 0,
             tag: 0,
             frozen_tag: 0,

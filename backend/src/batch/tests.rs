@@ -1,7 +1,10 @@
-use bytes::Bytes;
+use std::sync::Arc;
 
-use super::{Batch, Op};
-use crate::Bucket;
+use bytes::Bytes;
+use proptest::prelude::*;
+
+use super::Batch;
+use crate::{Bucket, Op, Run};
 
 const A: Bucket = Bucket::new("a");
 const B: Bucket = Bucket::new("b");
@@ -97,4 +100,80 @@ fn keys_no_engine_can_store_are_refused() {
     let mut fits = Batch::new();
     fits.put(A, Bytes::from(vec![0; crate::MAX_KEY_LEN]), b("v"));
     assert!(fits.validate().is_ok());
+}
+
+fn push_run(batch: &mut Batch, keys: impl IntoIterator<Item = u8>, deletes: bool) {
+    let mut run = Run::default();
+    for key in keys {
+        run.push(&[key], &[key, key]);
+    }
+    for packed in run.pack(deletes) {
+        batch.push_run(A, &Arc::new(packed));
+    }
+}
+
+fn push(batch: &mut Batch, key: u8, deletes: bool) {
+    if deletes {
+        batch.delete(A, vec![key].into());
+    } else {
+        batch.put(A, vec![key].into(), vec![key, key].into());
+    }
+}
+
+proptest! {
+    #[test]
+    fn runs_equal_individual_operations(
+        steps in prop::collection::vec((0..100u8, 0..6u8, prop::bool::weighted(0.2)), 0..12),
+    ) {
+        let (mut batch, mut plain) = (Batch::new(), Batch::new());
+        for (first, len, deletes) in steps {
+            let keys = (first..=first + len).step_by(2);
+            keys.clone().for_each(|key| push(&mut plain, key, deletes));
+            if len == 0 {
+                push(&mut batch, first, deletes);
+            } else {
+                push_run(&mut batch, keys, deletes);
+            }
+            prop_assert!(batch.ops(A).eq(plain.ops(A)));
+            let rows: Vec<_> = plain.ops(A).map(|(key, op)| (&key[..], op.value())).collect();
+            prop_assert_eq!(&batch.rows(A).collect::<Vec<_>>(), &rows);
+            let totals = |of: &Batch| (of.len(), of.bytes(), of.creates(A), of.is_empty());
+            prop_assert_eq!(totals(&batch), totals(&plain));
+            let puts = batch.trailing_puts(A);
+            let puts: Vec<_> = puts.iter().map(|(key, value)| (key, Some(value))).collect();
+            prop_assert!(rows.ends_with(&puts));
+            if let Some(all) = batch.ascending_puts(A) {
+                prop_assert!(all.iter().map(|(key, op)| (key, op)).eq(plain.ops(A)));
+                prop_assert_eq!(all.len(), puts.len());
+            }
+        }
+    }
+}
+
+#[test]
+fn appends_are_found_after_deletes_without_unpacking() {
+    let mut batch = Batch::new();
+    push(&mut batch, 10, false);
+    push_run(&mut batch, 11..14, false);
+    push_run(&mut batch, 1..4, true);
+    push(&mut batch, 14, false);
+    assert!(batch.ascending_puts(A).is_none());
+    let keys = |after: u8| -> Vec<u8> {
+        let puts = batch.trailing_puts(A).after(&[after]);
+        puts.iter().map(|(key, _)| key[0]).collect()
+    };
+    assert_eq!(keys(0), [10, 11, 12, 13, 14]);
+    assert_eq!(keys(11), [12, 13, 14]);
+    assert!(keys(14).is_empty());
+    assert_eq!(batch.rows(A).count(), 8);
+    assert!(batch.buckets[0].unpacked.get().is_none());
+}
+
+#[test]
+fn an_invalid_key_in_a_run_is_rejected() {
+    let mut run = Run::default();
+    run.push(b"", b"v");
+    let mut batch = Batch::new();
+    batch.push_run(A, &Arc::new(run.pack(false).next().unwrap()));
+    assert!(batch.validate().is_err());
 }

@@ -11,10 +11,14 @@ use std::time::Instant;
 use parking_lot::MutexGuard;
 
 use super::{BACKPRESSURE_FACTOR, CommitStats, Frozen, Layer, Published, Queue, Shared, Writer};
+use crate::run::BYTES_PER_PACKED_ROW;
 use crate::{Batch, Error, ErrorKind, Result};
 
 /// Approximate memory that an operation uses in addition to its key and value.
 const BYTES_PER_OP: usize = 128;
+
+/// Full batches that are frozen when the backend counts as congested.
+const CONGESTION_FACTOR: usize = 2;
 
 pub(super) fn spawn(shared: Arc<Shared>) -> Result<JoinHandle<()>> {
     std::thread::Builder::new()
@@ -104,12 +108,14 @@ impl Shared {
         queue.frozen.push(Frozen {
             layer,
             ops: writer.ops,
+            packed: writer.packed,
             bytes: writer.bytes,
             tag: writer.tag,
             generation: writer.generation,
         });
         writer.frozen_tag = writer.tag;
         writer.ops = 0;
+        writer.packed = 0;
         writer.bytes = 0;
     }
 
@@ -155,10 +161,39 @@ impl Shared {
         !self.is_full(&self.queue.lock())
     }
 
+    pub(super) fn is_congested(&self) -> bool {
+        let queue = self.queue.lock();
+        if self.options.manual
+            || queue.failure.is_some()
+            || queue.stop
+            || self.is_blocked_for_good(&queue)
+        {
+            return false;
+        }
+        let (ops, bytes) = self.backlog(&queue);
+        ops / CONGESTION_FACTOR >= self.options.batch_limit.max(1)
+            || bytes / CONGESTION_FACTOR >= self.options.batch_bytes.max(1)
+    }
+
+    /// The frozen operations and bytes that count towards backpressure.
+    fn backlog(&self, queue: &Queue) -> (usize, usize) {
+        // Without a committer thread, there is no commit to overlap with.
+        let max_packed = if self.options.manual {
+            usize::MAX
+        } else {
+            self.options.batch_limit
+        };
+        queue.frozen.iter().fold((0, 0), |(ops, bytes), f| {
+            (
+                ops + (f.ops - f.packed) + f.packed.min(max_packed),
+                bytes + f.bytes + f.packed * BYTES_PER_PACKED_ROW,
+            )
+        })
+    }
+
     fn is_full(&self, queue: &Queue) -> bool {
         let options = &self.options;
-        let ops: usize = queue.frozen.iter().map(|f| f.ops).sum();
-        let bytes: usize = queue.frozen.iter().map(|f| f.bytes).sum();
+        let (ops, bytes) = self.backlog(queue);
         let max_bytes = options.batch_bytes.saturating_mul(BACKPRESSURE_FACTOR);
         if self.committable(queue) < queue.frozen.len() {
             return bytes.saturating_add(ops.saturating_mul(BYTES_PER_OP)) > max_bytes;

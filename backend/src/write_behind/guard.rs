@@ -73,10 +73,26 @@ impl<'a> Guard<'a> {
         self.published.layers[0].write(bucket, key, Op::Put(value), self.seq);
     }
 
-    /// Equivalent to one [`put`](Self::put) for each row of the run, but cheaper.
+    /// Equivalent to one [`put`](Self::put) for each row of the run, but the rows are not copied or indexed. That needs
+    /// a key range in which the open batch has no other operation.
     pub fn put_run(&mut self, bucket: Bucket, run: Run) {
-        for (key, value) in run.into_rows() {
-            self.put(bucket, key, value);
+        self.write_run(bucket, run, false);
+    }
+
+    /// Like [`put_run`](Self::put_run), but [deletes](Self::delete) the keys of the run. Its values are ignored.
+    pub fn delete_run(&mut self, bucket: Bucket, run: Run) {
+        self.write_run(bucket, run, true);
+    }
+
+    fn write_run(&mut self, bucket: Bucket, run: Run, deletes: bool) {
+        for run in run.pack(deletes) {
+            let rows = run.len();
+            self.dirty = true;
+            self.writer.ops += rows;
+            self.writer.bytes += run.bytes();
+            if self.published.layers[0].write_run(bucket, Arc::new(run), self.seq) {
+                self.writer.packed += rows;
+            }
         }
     }
 

@@ -8,13 +8,16 @@
 //! 2. A frozen layer is never written again.
 //! 3. `floor` is at most the prefix of every key in the layer, and falls before the operation that lowers
 //!    it is published: a reader whose view includes an operation sees a floor that is not above its key.
+//! 4. If a key is both in a packed run and among the individual operations, the individual ones are newer.
 use std::ops::Bound;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::RwLock;
 
 use crate::ordered::{OrderedMap, prefix};
+use crate::run::{Packed, Runs};
 use crate::{Batch, Bucket, Direction, KeyRange, Op};
 
 #[cfg(test)]
@@ -59,6 +62,25 @@ struct BucketLayer {
     /// Sequence number from which on the bucket exists because of this layer.
     created: Option<u64>,
     keys: OrderedMap<Versions>,
+    /// Tagged with their sequence numbers.
+    runs: Runs<u64>,
+}
+
+impl BucketLayer {
+    fn get(&self, key: &[u8], seq: u64) -> Option<Op> {
+        if let Some(op) = self.keys.get(key).and_then(|versions| versions.at(seq)) {
+            return Some(op.clone());
+        }
+        let (run, written, row) = self.runs.get(key)?;
+        (*written <= seq).then(|| run.op(row))
+    }
+}
+
+/// The two parts of a layer, which a scan reads separately.
+#[derive(Clone, Copy)]
+pub(super) enum Source {
+    Keys,
+    Runs,
 }
 
 /// What happened to one key, oldest first. Nearly every key is written once per batch.
@@ -117,6 +139,7 @@ impl Versions {
 
 /// Where a scan of a layer goes on.
 pub(super) struct Resume<'a> {
+    pub(super) source: Source,
     pub(super) range: &'a KeyRange,
     pub(super) direction: Direction,
     /// The last key the scan has seen.
@@ -134,6 +157,7 @@ fn slot(buckets: &mut Vec<BucketLayer>, bucket: Bucket) -> &mut BucketLayer {
                 bucket,
                 created: None,
                 keys: OrderedMap::default(),
+                runs: Runs::default(),
             });
             buckets.len() - 1
         }
@@ -162,6 +186,25 @@ impl Layer {
             |old, op| old.push(seq, op),
             |op| Versions::One(seq, op),
         )
+    }
+
+    /// Records the rows of a run. Returns whether they stay packed, which needs a key range that is still unused.
+    pub(super) fn write_run(&self, bucket: Bucket, run: Arc<Packed>, seq: u64) -> bool {
+        self.floor.lower_to(run.first());
+        let mut buckets = self.buckets.write();
+        let slot = slot(&mut buckets, bucket);
+        if !run.deletes {
+            slot.created.get_or_insert(seq);
+        }
+        if !slot.keys.has_between(run.first(), run.last()) && slot.runs.try_insert(&run, seq) {
+            return true;
+        }
+        // Readers get the lock between rows.
+        drop(buckets);
+        for (key, op) in (0..run.len()).map(|row| run.unpack(row)) {
+            self.write(bucket, key, op, seq);
+        }
+        false
     }
 
     /// Like [`write`](Self::write), without keeping what older views would have seen.
@@ -196,13 +239,7 @@ impl Layer {
             return None;
         }
         let buckets = self.buckets.read();
-        buckets
-            .iter()
-            .find(|b| b.bucket == bucket)?
-            .keys
-            .get(key)?
-            .at(seq)
-            .cloned()
+        buckets.iter().find(|b| b.bucket == bucket)?.get(key, seq)
     }
 
     /// Answers those of `wanted` that have no answer yet and that this layer says something of. Takes the
@@ -221,24 +258,26 @@ impl Layer {
         let Some(slot) = buckets.iter().find(|b| b.bucket == bucket) else {
             return;
         };
-        if slot.keys.is_empty() {
-            return;
-        }
         for (key, answer) in wanted.iter().zip(answers) {
-            if answer.is_none()
-                && let Some(versions) = slot.keys.get(key.as_ref())
-            {
-                *answer = versions.at(seq).cloned();
+            if answer.is_none() {
+                *answer = slot.get(key.as_ref(), seq);
             }
         }
     }
 
-    /// Whether the layer has any operation on the bucket.
-    pub(super) fn touches(&self, bucket: Bucket) -> bool {
-        self.buckets
-            .read()
-            .iter()
-            .any(|b| b.bucket == bucket && !b.keys.is_empty())
+    /// The parts of the layer that may have operations in the range, newer first.
+    pub(super) fn sources(
+        &self,
+        bucket: Bucket,
+        range: &KeyRange,
+    ) -> impl Iterator<Item = Source> + use<> {
+        let (start, end) = (Bound::Included(&range.start[..]), range.end_bound());
+        let buckets = self.buckets.read();
+        let found = buckets.iter().find(|b| b.bucket == bucket);
+        let keys = found.is_some_and(|b| b.keys.range(start, end).next().is_some());
+        let runs = found.is_some_and(|b| b.runs.range(start, end).next().is_some());
+        let keys = keys.then_some(Source::Keys);
+        keys.into_iter().chain(runs.then_some(Source::Runs))
     }
 
     /// Copies up to `want` visible operations behind the resume point into `out`. Returns the key to
@@ -252,17 +291,27 @@ impl Layer {
         out: &mut Vec<(Bytes, Op)>,
     ) -> Option<Bytes> {
         let buckets = self.buckets.read();
-        let keys = &buckets.iter().find(|b| b.bucket == bucket)?.keys;
+        let BucketLayer { keys, runs, .. } = buckets.iter().find(|b| b.bucket == bucket)?;
         let (start, end) = (
             Bound::Included(&resume.range.start[..]),
             resume.range.end_bound(),
         );
         let after = resume.after.map(|k| Bound::Excluded(&k[..]));
-        match resume.direction {
-            Direction::Forward => take(keys.range(after.unwrap_or(start), end), seq, want, out),
-            Direction::Backward => {
-                take(keys.range_back(start, after.unwrap_or(end)), seq, want, out)
+        let (start, end) = match resume.direction {
+            Direction::Forward => (after.unwrap_or(start), end),
+            Direction::Backward => (start, after.unwrap_or(end)),
+        };
+        let rows = || {
+            let visible = runs.range(start, end).filter(|(_, s, _)| **s <= seq);
+            visible.flat_map(|(run, _, rows)| rows.map(move |row| (run, row)))
+        };
+        match (resume.source, resume.direction) {
+            (Source::Keys, Direction::Forward) => take(keys.range(start, end), seq, want, out),
+            (Source::Keys, Direction::Backward) => {
+                take(keys.range_back(start, end), seq, want, out)
             }
+            (Source::Runs, Direction::Forward) => take_rows(rows(), want, out),
+            (Source::Runs, Direction::Backward) => take_rows(rows().rev(), want, out),
         }
     }
 
@@ -272,6 +321,10 @@ impl Layer {
             if b.created.is_some() {
                 batch.create_bucket(b.bucket);
             }
+            for run in b.runs.iter() {
+                batch.push_run(b.bucket, run);
+            }
+            batch.reserve(b.bucket, b.keys.len());
             for (key, versions) in b.keys.iter() {
                 match versions.newest() {
                     Op::Put(value) => batch.put(b.bucket, key.clone(), value.clone()),
@@ -280,6 +333,20 @@ impl Layer {
             }
         }
     }
+}
+
+fn take_rows<'a>(
+    rows: impl Iterator<Item = (&'a Packed, usize)>,
+    want: usize,
+    out: &mut Vec<(Bytes, Op)>,
+) -> Option<Bytes> {
+    for (run, row) in rows {
+        out.push(run.unpack(row));
+        if out.len() >= want {
+            return out.last().map(|(key, _)| key.clone());
+        }
+    }
+    None
 }
 
 fn take<'a>(

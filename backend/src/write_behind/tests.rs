@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use super::{Backend, BackendOptions};
 use crate::{
     Batch, Bucket, Direction, Engine, Error, Export, KeyRange, MemoryEngine, Reclaimed, Result,
-    Scan, Sizes, Snapshot,
+    Run, Scan, Sizes, Snapshot,
 };
 
 const KEY: Bucket = Bucket::new("key");
@@ -310,6 +310,26 @@ fn the_writer_waits_when_four_batches_are_behind() {
     writer.join().unwrap();
     backend.force_commit().unwrap();
     assert_eq!(backend.commit_stats().ops, 6);
+    backend.close().unwrap();
+}
+
+#[test]
+fn a_large_run_counts_as_one_batch_for_backpressure() {
+    let (backend, enters, permit) = gated(2);
+    let mut run = Run::default();
+    for n in 0..1000 {
+        run.push(&b(n), &b(n));
+    }
+    backend.begin().put_run(KEY, run);
+    assert_eq!(enters.recv().unwrap(), 1000);
+    let stuck = (backend.has_room(), backend.is_congested());
+    (1000..1002).for_each(|n| put(&backend, n));
+    let two_behind = (backend.has_room(), backend.is_congested());
+    permit.send(()).unwrap();
+    permit.send(()).unwrap();
+    backend.force_commit().unwrap();
+    assert_eq!((stuck, two_behind), ((true, false), (true, true)));
+    assert!(!backend.is_congested());
     backend.close().unwrap();
 }
 

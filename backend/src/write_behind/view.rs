@@ -4,7 +4,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::Published;
-use super::layer::{Layer, Resume};
+use super::layer::{Layer, Resume, Source};
 use crate::{Bucket, Direction, KeyRange, Op, Result, Scan};
 
 /// Everything that was written before it was taken, and nothing after (keys written with
@@ -98,13 +98,7 @@ impl View {
         range: &KeyRange,
         direction: Direction,
     ) -> Result<ViewScan<'_>> {
-        let layers = self
-            .published
-            .layers
-            .iter()
-            .filter(|layer| layer.touches(bucket))
-            .map(|layer| LayerScan::new(layer))
-            .collect();
+        let layers = self.layer_scans(bucket, range).collect();
         let snapshot = &self.published.snapshot;
         let engine = self
             .published
@@ -123,6 +117,14 @@ impl View {
         })
     }
 
+    /// A scan for each part of a layer that has operations in the range, newest first.
+    fn layer_scans(&self, bucket: Bucket, range: &KeyRange) -> impl Iterator<Item = LayerScan<'_>> {
+        self.published.layers.iter().flat_map(move |layer| {
+            let sources = layer.sources(bucket, range);
+            sources.map(move |source| LayerScan::new(layer, source))
+        })
+    }
+
     /// Calls `visitor` with the pairs of a range in order until it returns `false`; cheaper than a scan
     /// for those who keep no pair.
     pub fn visit(
@@ -132,12 +134,7 @@ impl View {
         direction: Direction,
         visitor: &mut dyn FnMut(&[u8], &[u8]) -> bool,
     ) -> Result<()> {
-        if !self
-            .published
-            .layers
-            .iter()
-            .any(|layer| layer.touches(bucket))
-        {
+        if self.layer_scans(bucket, range).next().is_none() {
             let snapshot = &self.published.snapshot;
             return self
                 .published
@@ -274,6 +271,7 @@ const LAST_CHUNK: usize = 256;
 /// A scan over one layer that copies a chunk at a time.
 struct LayerScan<'a> {
     layer: &'a Layer,
+    source: Source,
     /// Reversed: the next operation is at the end.
     buffer: Vec<(Bytes, Op)>,
     after: Option<Bytes>,
@@ -282,9 +280,10 @@ struct LayerScan<'a> {
 }
 
 impl<'a> LayerScan<'a> {
-    fn new(layer: &'a Layer) -> Self {
+    fn new(layer: &'a Layer, source: Source) -> Self {
         Self {
             layer,
+            source,
             buffer: Vec::new(),
             after: None,
             exhausted: false,
@@ -295,6 +294,7 @@ impl<'a> LayerScan<'a> {
     fn fill(&mut self, bucket: Bucket, range: &KeyRange, direction: Direction, seq: u64) {
         while self.buffer.is_empty() && !self.exhausted {
             let resume = Resume {
+                source: self.source,
                 range,
                 direction,
                 after: self.after.as_ref(),

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use varve_backend::{Backend, BackendOptions, Bucket, Direction, KeyRange, MemoryEngine, View};
+use varve_backend::{
+    Backend, BackendOptions, Bucket, Direction, KeyRange, MemoryEngine, Run, View,
+};
 
 const BUCKETS: [Bucket; 2] = [Bucket::new("a"), Bucket::new("key")];
 
@@ -16,15 +18,25 @@ type Model = BTreeMap<(Bucket, Bytes), Bytes>;
 enum Step {
     Put(usize, u8, u8),
     Delete(usize, u8),
+    /// Puts the value under each key, or deletes the keys.
+    Run(usize, Vec<u8>, Option<u8>),
     End,
     Commit,
     View,
+}
+
+/// Mostly ascending keys that are close together, so that many runs stay packed.
+fn run_keys() -> impl Strategy<Value = Vec<u8>> {
+    let ascending = (0..40u8, 0..12usize, 1..3usize)
+        .prop_map(|(first, len, gap)| (first..40).step_by(gap).take(len).collect::<Vec<_>>());
+    prop_oneof![4 => ascending, 1 => prop::collection::vec(0..40u8, 0..6)]
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
     let step = prop_oneof![
         4 => (0..2usize, 0..40u8, any::<u8>()).prop_map(|(b, k, v)| Step::Put(b, k, v)),
         2 => (0..2usize, 0..40u8).prop_map(|(b, k)| Step::Delete(b, k)),
+        3 => (0..2usize, run_keys(), any::<Option<u8>>()).prop_map(|(b, k, v)| Step::Run(b, k, v)),
         2 => Just(Step::End),
         1 => Just(Step::Commit),
         1 => Just(Step::View),
@@ -79,7 +91,7 @@ proptest! {
     /// Every view shows, at every later time, exactly the model as it was when the view was taken.
     #[test]
     fn every_view_keeps_showing_its_moment(
-        steps in steps(), limit in 1..20usize, lo in 0..40u8, hi in 0..40u8,
+        steps in steps(), limit in 1..60usize, lo in 0..40u8, hi in 0..40u8,
     ) {
         let options = BackendOptions { batch_limit: limit, ..BackendOptions::manual() };
         let backend = Backend::open(Arc::new(MemoryEngine::new()), options).unwrap();
@@ -96,6 +108,22 @@ proptest! {
                 Step::Delete(b, k) => {
                     guard.get_or_insert_with(|| backend.begin()).delete(BUCKETS[b], key(k));
                     model.remove(&(BUCKETS[b], key(k)));
+                }
+                Step::Run(b, keys, v) => {
+                    let mut run = Run::default();
+                    for k in keys {
+                        let value = Bytes::from(vec![k; usize::from(v.unwrap_or(1) % 4)]);
+                        run.push(&key(k), &value);
+                        match v {
+                            Some(_) => model.insert((BUCKETS[b], key(k)), value),
+                            None => model.remove(&(BUCKETS[b], key(k))),
+                        };
+                    }
+                    let guard = guard.get_or_insert_with(|| backend.begin());
+                    match v {
+                        Some(_) => guard.put_run(BUCKETS[b], run),
+                        None => guard.delete_run(BUCKETS[b], run),
+                    }
                 }
                 Step::End => guard = None,
                 Step::Commit => {

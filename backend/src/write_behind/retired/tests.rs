@@ -19,6 +19,7 @@ fn batch(generation: u64, ops: usize, bytes: usize) -> Frozen {
     Frozen {
         layer: Arc::new(Layer::default()),
         ops,
+        packed: 0,
         bytes,
         tag: 0,
         generation,
