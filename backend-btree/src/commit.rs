@@ -9,7 +9,7 @@
 //! 2. Every page is in exactly one place: reachable, free, pending, or one of this transaction's.
 use bytes::Bytes;
 use varve_backend::bbolt::{BUCKET_FLAG, BucketHeader, NO_FREELIST};
-use varve_backend::{Batch, Bucket, Op, Result};
+use varve_backend::{Batch, Bucket, Puts, Result};
 
 use crate::content::{Child, Content, Item, Items};
 use crate::freelist::{FreeList, Run};
@@ -37,11 +37,20 @@ pub(crate) enum Change<'c> {
     /// The leaf moves to another page as it is.
     Move,
     /// Puts alone, from the change's key on, behind all keys of the tree; the last change of all.
-    Puts(&'c [(Bytes, Op)]),
+    Puts(Puts<'c>),
 }
 
 /// Changes of one tree, by key.
 pub(crate) type Changes<'c> = Vec<(&'c [u8], Change<'c>)>;
+
+/// The number of puts from which an append may leave the preceding leaf partly filled.
+const BULK: usize = 4096;
+
+/// Whether there are enough changes for a bulk append.
+fn may_be_bulk(changes: &[(&[u8], Change<'_>)]) -> bool {
+    changes.len() >= BULK
+        || matches!(changes.last(), Some((_, Change::Puts(puts))) if puts.len() >= BULK)
+}
 
 /// A page to move, by the name of its bucket and its first key.
 pub(crate) type Move = (Bytes, Bytes);
@@ -119,11 +128,11 @@ impl<'a> Tx<'a> {
         for bucket in batch.buckets() {
             let name = bucket.as_bytes();
             let behind = self.behind(root, batch, bucket)?;
-            let before = batch.ops_len(bucket) - behind.len();
+            let before = batch.ops_len(bucket) - behind.as_ref().map_or(0, Puts::len);
             let mut changes: Changes<'_> = Vec::with_capacity(before + 1);
-            changes.extend(batch.ops(bucket).take(before).map(change));
-            if let Some((first, _)) = behind.first() {
-                changes.push((first, Change::Puts(behind)));
+            changes.extend(batch.rows(bucket).take(before).map(change));
+            if let Some(behind) = behind {
+                changes.push((behind.get(0).0, Change::Puts(behind)));
             }
             add_moves(&mut changes, moves, name);
             if let Some(change) = self.apply_bucket(root, batch, bucket, &changes)? {
@@ -191,6 +200,7 @@ impl<'a> Tx<'a> {
         if !batch.creates(bucket) {
             return Ok(exists.then_some(Change::DeleteBucket));
         }
+        let (changes, appended) = self.bulk_append(None, changes, fill)?;
         let mut items = Vec::with_capacity(changes.len());
         for (key, change) in changes {
             if let Change::Put { flags, value } = change {
@@ -203,6 +213,7 @@ impl<'a> Tx<'a> {
         }
         let mut content = Content::leaf(items);
         content.appended = true;
+        let content = self.root_over(content, appended, fill)?;
         let value = self.finish_bucket(BucketHeader::default(), content, fill)?;
         Ok(Some(Change::Put {
             flags: BUCKET_FLAG,
@@ -236,12 +247,24 @@ impl<'a> Tx<'a> {
         };
         let entry = leaf.leaf(index)?;
         let header = leaf.bucket_header(&entry)?;
-        let content = if header.root == 0 {
+        let fill = self.options.fill_percent(name);
+        let (changes, appended) = if may_be_bulk(changes) {
+            self.bulk_append(Some(&leaf.bucket_root(&entry)?), changes, fill)?
+        } else {
+            (&changes[..], Vec::new())
+        };
+        let changed = if header.root == 0 {
             apply::inline(&leaf.bucket_root(&entry)?, changes)?
         } else {
-            self.apply(header.root, changes, self.options.fill_percent(name))?
+            self.apply(header.root, changes, fill)?
         };
-        Ok(content.map(|content| (header, content)))
+        let content = match changed {
+            Some(content) => content,
+            None if appended.is_empty() => return Ok(None),
+            None if header.root == 0 => Content::load(&leaf.bucket_root(&entry)?, 0)?,
+            None => self.take_child(header.root)?,
+        };
+        Ok(Some((header, self.root_over(content, appended, fill)?)))
     }
 
     /// Writes a bucket's root and returns the bucket's value.
@@ -373,13 +396,13 @@ impl<'a> Tx<'a> {
 }
 
 /// What an operation of the batch does to its key.
-fn change<'c>((key, op): (&'c Bytes, &'c Op)) -> (&'c [u8], Change<'c>) {
-    let change = match op {
-        Op::Put(value) => Change::Put {
+fn change<'c>((key, value): (&'c [u8], Option<&'c [u8]>)) -> (&'c [u8], Change<'c>) {
+    let change = match value {
+        Some(value) => Change::Put {
             flags: 0,
             value: Slice::Lent(value),
         },
-        Op::Delete => Change::Delete,
+        None => Change::Delete,
     };
     (key, change)
 }

@@ -90,7 +90,7 @@ impl<'a> Left<'a> {
 }
 
 /// Bytes an element of a leaf takes.
-pub(crate) fn entry_len(entry: &LeafEntry) -> usize {
+fn entry_len(entry: &LeafEntry) -> usize {
     ELEMENT_LEN + entry.key.len() + entry.value.len()
 }
 
@@ -111,7 +111,7 @@ pub(crate) fn pair_len(key: &[u8], value: &[u8]) -> usize {
     ELEMENT_LEN + key.len() + value.len()
 }
 
-fn item_len(item: &Item<'_>) -> usize {
+pub(crate) fn item_len(item: &Item<'_>) -> usize {
     pair_len(&item.key, &item.value)
 }
 

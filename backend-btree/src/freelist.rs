@@ -51,6 +51,9 @@ pub(crate) struct FreeList {
     born_after: u64,
 }
 
+/// Spare capacity that `born` keeps for ordinary commits.
+const BORN_SPARE: usize = 4096;
+
 /// Runs from the bottom that are looked at for a row of pages, and sizes of which the lowest run is.
 const LOOKS: usize = 16;
 
@@ -212,20 +215,27 @@ impl FreeList {
         for reader in gone {
             look.extend(self.blocked.remove(&reader).unwrap_or_default());
         }
+        let mut unused = Vec::new();
         for entry in look {
             let at = open.partition_point(|r| *r < entry.born);
             match open.get(at).filter(|r| **r < entry.freed) {
                 Some(reader) => self.blocked.entry(*reader).or_default().push(entry),
-                None => {
-                    self.pending -= entry.run.len;
-                    self.release_run(entry.run);
-                }
+                None => unused.push(entry.run),
             }
+        }
+        // A range delete frees many adjacent pages. Joining them first saves most of the tree updates.
+        unused.sort_unstable_by_key(|run| run.start);
+        for adjacent in unused.chunk_by(|a, b| a.end() == b.start) {
+            let (start, len) = (adjacent[0].start, adjacent.iter().map(|run| run.len).sum());
+            self.pending -= len;
+            self.release_run(Run { start, len });
         }
         let oldest = open.first().copied().unwrap_or(u64::MAX);
         if oldest > self.born_after {
             // A run at least as old as the oldest reader is as good as old: nobody reads from before.
             self.born.retain(|_, born| *born > oldest);
+            // `retain` scans the whole capacity, which one large commit would otherwise set for all later ones.
+            self.born.shrink_to(2 * self.born.len() + BORN_SPARE);
             self.born_after = if oldest == u64::MAX { 0 } else { oldest };
         }
     }

@@ -2,7 +2,7 @@
 use varve_backend::bbolt::BUCKET_FLAG;
 use varve_backend::{Error, Result};
 
-use super::{Change, Tx, change, direct};
+use super::{Change, Tx, change, direct, may_be_bulk};
 use crate::content::{Child, Content, Item, Items, pair_len};
 use crate::freelist::Run;
 use crate::page::{MAX_DEPTH, Node};
@@ -16,6 +16,8 @@ mod tests;
 enum Slot<'c> {
     Clean(Child<'c>),
     Dirty(Content<'c>),
+    /// A leaf that this commit has written. It cannot be read yet, so it is never merged.
+    Written(Child<'c>),
 }
 
 /// What changes make of a node.
@@ -134,16 +136,22 @@ impl<'a> Tx<'a> {
                     if tail.stays {
                         slots.push(Slot::Clean(child));
                     }
-                    slots.extend(tail.written.into_iter().map(Slot::Clean));
+                    slots.extend(tail.written.into_iter().map(Slot::Written));
                     continue;
                 }
             }
+            let (now, appended) = if may_be_bulk(now) {
+                let node = self.pages.node(child.page)?;
+                self.bulk_append(Some(&node), now, fill)?
+            } else {
+                (now, Vec::new())
+            };
             let outcome = if now.is_empty() {
                 Outcome::Same
             } else {
                 self.apply_at(child.page, now, fill, depth + 1)?
             };
-            if !matches!(outcome, Outcome::Same) {
+            if !matches!(outcome, Outcome::Same) || !appended.is_empty() {
                 touched = true;
                 only_last &= children.peek().is_none();
             }
@@ -154,6 +162,7 @@ impl<'a> Tx<'a> {
                     slots.extend([Slot::Clean(child), Slot::Dirty(content)]);
                 }
             }
+            slots.extend(appended.into_iter().map(Slot::Written));
         }
         if !touched {
             return Ok(Outcome::Same);
@@ -163,13 +172,13 @@ impl<'a> Tx<'a> {
             // The root has one child left: that child is the root now.
             match slots.remove(0) {
                 Slot::Dirty(content) => return Ok(Outcome::New(content)),
-                clean @ Slot::Clean(_) => slots.push(clean),
+                child @ (Slot::Clean(_) | Slot::Written(_)) => slots.push(child),
             }
         }
         let mut children = Vec::with_capacity(before + 4);
         for slot in slots {
             match slot {
-                Slot::Clean(child) => children.push(child),
+                Slot::Clean(child) | Slot::Written(child) => children.push(child),
                 Slot::Dirty(content) => children.extend(self.write(content, fill)?),
             }
         }
@@ -224,8 +233,11 @@ impl<'a> Tx<'a> {
     /// anyway if both fit one page, or if their elements are large and together take fewer pages.
     fn should_merge(&self, left: &Slot<'_>, right: &Slot<'_>) -> bool {
         let page_size = self.pages.page_size;
+        if matches!(left, Slot::Written(_)) || matches!(right, Slot::Written(_)) {
+            return false;
+        }
         let thin = |slot: &Slot<'_>| match slot {
-            Slot::Clean(_) => false,
+            Slot::Clean(_) | Slot::Written(_) => false,
             Slot::Dirty(content) => {
                 (content.shrunk && content.size() <= page_size / 4)
                     || (content.is_branch() && content.len() < 2)
@@ -252,6 +264,7 @@ impl<'a> Tx<'a> {
         match slot {
             Slot::Dirty(content) => Ok(content),
             Slot::Clean(child) => self.take_child(child.page),
+            Slot::Written(_) => unreachable!("written leaves are never merged"),
         }
     }
 
@@ -283,7 +296,7 @@ fn leaf<'c>(
     fill: Option<Fill>,
 ) -> Result<Outcome<'c>> {
     if let Some(((_, Change::Puts(puts)), before)) = changes.split_last() {
-        let puts = puts.iter().map(|(key, op)| change((key, op)));
+        let puts = puts.iter().map(|(key, value)| change((key, Some(value))));
         let all: Vec<_> = before.iter().cloned().chain(puts).collect();
         return leaf(node, &all, fill);
     }

@@ -2,19 +2,19 @@
 //!
 //! Used by the pass over a tree for the last leaf of a branch, the place where revisions grow. The pages
 //! are, byte for byte, those that lists of elements would give: what belongs together is decided by the
-//! same [`Plan`].
-use bytes::Bytes;
+//! same [`Plan`]. Where that shortcut does not apply, a bulk append starts a new leaf instead of being listed, so that
+//! the memory of a commit grows with its pages and not with its rows.
 use varve_backend::bbolt::{ELEMENT_LEN, HEADER_LEN, PageBuilder};
-use varve_backend::{Batch, Bucket, Op, Result};
+use varve_backend::{Batch, Bucket, Puts, Result};
 
 use super::apply::ChangeSlice;
 use super::direct::{self, Way};
-use super::{Change, Tx};
-use crate::content::{Child, entry_len, pair_len};
+use super::{BULK, Change, Tx};
+use crate::content::{Child, Content, Item, Items, item_len, pair_len};
 use crate::freelist::Run;
-use crate::page::{LeafEntry, MAX_DEPTH, Node};
+use crate::page::{MAX_DEPTH, Node};
 use crate::slice::Slice;
-use crate::split::{Piece, Plan};
+use crate::split::{Fill, Piece, Plan};
 
 #[cfg(test)]
 mod tests;
@@ -31,41 +31,40 @@ pub(super) struct Tail<'c> {
 }
 
 /// The elements of the new leaves: first those of the old one.
-struct Elements<'l, 'a, 'c> {
-    leaf: &'l Node<'a>,
-    old: Vec<LeafEntry>,
-    new: Puts<'c>,
+struct Elements<'c> {
+    old: Vec<Item<'c>>,
+    new: NewRows<'c>,
 }
 
 /// Changes that are all puts.
-struct Puts<'c> {
+struct NewRows<'c> {
     listed: ChangeSlice<'c>,
-    rest: &'c [(Bytes, Op)],
+    rest: Option<&'c Puts<'c>>,
 }
 
-impl<'c> Puts<'c> {
+impl<'c> NewRows<'c> {
     /// `None` when not all of them are, or there is none.
     fn new(changes: ChangeSlice<'c>) -> Option<Self> {
         let (listed, rest) = match changes.split_last() {
-            Some(((_, Change::Puts(rest)), listed)) => (listed, *rest),
-            _ => (changes, &[][..]),
+            Some(((_, Change::Puts(rest)), listed)) => (listed, Some(rest)),
+            _ => (changes, None),
         };
         let all = listed.iter().all(|(_, c)| matches!(c, Change::Put { .. }));
         (all && !changes.is_empty()).then_some(Self { listed, rest })
     }
 
     fn len(&self) -> usize {
-        self.listed.len() + self.rest.len()
+        self.listed.len() + self.rest.map_or(0, Puts::len)
     }
 
     /// Flags, key and value of one of them.
     fn get(&self, index: usize) -> (u32, &'c [u8], &'c [u8]) {
-        match (self.listed.get(index), index.checked_sub(self.listed.len())) {
+        match (self.listed.get(index), self.rest) {
             (Some((key, Change::Put { flags, value })), _) => (*flags, key, value),
-            (None, Some(index)) => match &self.rest[index] {
-                (key, Op::Put(value)) => (0, key, value),
-                (_, Op::Delete) => unreachable!("only puts are taken together"),
-            },
+            (None, Some(rest)) => {
+                let (key, value) = rest.get(index - self.listed.len());
+                (0, key, value)
+            }
             _ => unreachable!("all changes are puts"),
         }
     }
@@ -84,18 +83,21 @@ impl<'a> Tx<'a> {
         root: u64,
         batch: &'c Batch,
         bucket: Bucket,
-    ) -> Result<&'c [(Bytes, Op)]> {
-        let many = |ops: &&[(Bytes, Op)]| ops.len() >= MANY;
-        let Some(ops) = batch.ascending_puts(bucket).filter(many) else {
-            return Ok(&[]);
-        };
-        if direct::is_off() || batch.removes(bucket) {
-            return Ok(&[]);
+    ) -> Result<Option<Puts<'c>>> {
+        if batch.ops_len(bucket) < MANY || direct::is_off() || batch.removes(bucket) {
+            return Ok(None);
         }
-        let Some((leaf, index)) = self.element(root, bucket.as_bytes())? else {
-            return Ok(&[]);
+        let puts = batch.trailing_puts(bucket);
+        if puts.len() < MANY {
+            return Ok(None);
+        }
+        let root = match self.element(root, bucket.as_bytes())? {
+            Some((leaf, index)) => Some(leaf.bucket_root(&leaf.leaf(index)?)?),
+            None => None,
         };
-        let mut node = leaf.bucket_root(&leaf.leaf(index)?)?;
+        let Some(mut node) = root.filter(|root| root.count() > 0) else {
+            return Ok((puts.len() >= BULK).then_some(puts));
+        };
         for _ in 0..MAX_DEPTH {
             let Some(last) = node.count().checked_sub(1) else {
                 break;
@@ -104,15 +106,14 @@ impl<'a> Tx<'a> {
                 node = self.pages.node(node.branch(last)?.1)?;
                 continue;
             }
-            let last = node.key(last)?;
-            let behind = &ops[ops.partition_point(|(key, _)| key[..] <= *last)..];
-            if many(&behind) {
+            let behind = puts.after(node.key(last)?);
+            if behind.len() >= MANY {
                 direct::note(Way::Behind);
-                return Ok(behind);
+                return Ok(Some(behind));
             }
             break;
         }
-        Ok(&[])
+        Ok(None)
     }
 
     /// Writes pairs that all come behind `leaf`, which has none but clean siblings before it; `None`, and
@@ -126,22 +127,20 @@ impl<'a> Tx<'a> {
     where
         'a: 'c,
     {
-        let (Some(new), Some(last)) = (Puts::new(new), leaf.count().checked_sub(1)) else {
+        let (Some(new), Some(last)) = (NewRows::new(new), leaf.count().checked_sub(1)) else {
             return Ok(None);
         };
         if direct::is_off() || leaf.is_branch() || leaf.key(last)? >= new.get(0).1 {
             return Ok(None);
         }
-        direct::note(Way::Tail);
-        let old: Result<Vec<LeafEntry>> = (0..=last).map(|index| leaf.leaf(index)).collect();
-        let mut elements = Elements {
-            leaf,
-            old: old?,
-            new,
+        let Items::Leaf(old) = Content::load(leaf, 0)?.items else {
+            return Ok(None);
         };
+        direct::note(Way::Tail);
+        let mut elements = Elements { old, new };
         let fill = self.fill(fill);
         let (size, next) = (
-            HEADER_LEN + elements.old.iter().map(entry_len).sum::<usize>(),
+            HEADER_LEN + elements.old.iter().map(item_len).sum::<usize>(),
             elements.new.len_of(0),
         );
         let stays = size + next > fill.page_size && Plan::appending(fill, size).is_full(size, next);
@@ -151,6 +150,63 @@ impl<'a> Tx<'a> {
             let (start, len) = (leaf.id(), leaf.page_count());
             self.release(Run { start, len });
         }
+        let written = self.write_elements(&elements, fill)?;
+        Ok(Some(Tail { stays, written }))
+    }
+
+    /// If the changes end in a bulk append after the last key of `leaf`, writes them to new leaves. Returns the remaining
+    /// changes and those leaves. `leaf` is `None` for a new bucket; a branch gets no new leaves.
+    pub(super) fn bulk_append<'c>(
+        &mut self,
+        leaf: Option<&Node<'_>>,
+        changes: ChangeSlice<'c>,
+        fill: u8,
+    ) -> Result<(ChangeSlice<'c>, Vec<Child<'c>>)> {
+        let last = match leaf {
+            Some(node) if node.is_branch() => return Ok((changes, Vec::new())),
+            Some(node) if node.count() > 0 => node.key(node.count() - 1)?,
+            _ => &[],
+        };
+        let appended = changes.iter().rev().take_while(|(key, change)| {
+            *key > last && matches!(change, Change::Put { .. } | Change::Puts(_))
+        });
+        let (before, after) = changes.split_at(changes.len() - appended.count());
+        let Some(new) = NewRows::new(after).filter(|puts| puts.len() >= BULK) else {
+            return Ok((changes, Vec::new()));
+        };
+        let elements = Elements {
+            old: Vec::new(),
+            new,
+        };
+        Ok((before, self.write_elements(&elements, self.fill(fill))?))
+    }
+
+    /// The new root of a bucket that had at most one leaf: its changed `content`, then the leaves of a bulk append.
+    pub(super) fn root_over<'c>(
+        &mut self,
+        content: Content<'c>,
+        mut appended: Vec<Child<'c>>,
+        fill: u8,
+    ) -> Result<Content<'c>> {
+        if appended.is_empty() {
+            return Ok(content);
+        }
+        let first = match content.items {
+            Items::Branch(leaves) => leaves,
+            _ if content.len() == 0 => Vec::new(),
+            _ => self.write(content, fill)?,
+        };
+        appended.splice(..0, first);
+        let mut root = Content::branch(appended);
+        root.appended = true;
+        Ok(root)
+    }
+
+    fn write_elements<'c>(
+        &mut self,
+        elements: &Elements<'c>,
+        fill: Fill,
+    ) -> Result<Vec<Child<'c>>> {
         let count = elements.old.len() + elements.new.len();
         // Whether they are many is known long before all are counted.
         let counted = (0..count).try_fold(HEADER_LEN, |sum, index| {
@@ -182,22 +238,22 @@ impl<'a> Tx<'a> {
             written.push(Child { key, page });
             from = piece.range.end;
         }
-        Ok(Some(Tail { stays, written }))
+        Ok(written)
     }
 }
 
-impl<'a: 'c, 'c> Elements<'_, 'a, 'c> {
+impl<'c> Elements<'c> {
     /// Bytes one of them takes.
     fn len(&self, index: usize) -> usize {
         match self.old.get(index) {
-            Some(entry) => entry_len(entry),
+            Some(item) => item_len(item),
             None => self.new.len_of(index - self.old.len()),
         }
     }
 
     fn key(&self, index: usize) -> Slice<'c> {
         match (self.old.get(index), index.checked_sub(self.old.len())) {
-            (Some(entry), _) => self.leaf.slice(&entry.key),
+            (Some(item), _) => item.key.clone(),
             (None, Some(index)) => Slice::Lent(self.new.get(index).1),
             (None, None) => Slice::Lent(&[]),
         }
@@ -210,9 +266,8 @@ impl<'a: 'c, 'c> Elements<'_, 'a, 'c> {
         let data = piece.size - HEADER_LEN - (to - from) * ELEMENT_LEN;
         let mut builder = PageBuilder::leaf_behind(buf, count, data);
         let border = self.old.len();
-        for entry in &self.old[from.min(border)..to.min(border)] {
-            let (key, value) = (self.leaf.bytes(&entry.key), self.leaf.bytes(&entry.value));
-            builder.push_leaf(entry.flags, key, value);
+        for item in &self.old[from.min(border)..to.min(border)] {
+            builder.push_leaf(item.flags, &item.key, &item.value);
         }
         for index in from.max(border)..to {
             let (flags, key, value) = self.new.get(index - border);
