@@ -21,8 +21,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 use varve_backend::bbolt::{Meta, NO_FREELIST};
 use varve_backend::{
-    Batch, Bucket, Checkpoint, Engine, Error, ErrorKind, Export, Hint, Reclaimed, Result,
-    ScrubPosition, Sizes, Snapshot,
+    Batch, Checkpoint, Engine, Error, ErrorKind, Export, Hint, Reclaimed, Result, ScrubPosition,
+    Sizes, Snapshot,
 };
 use varve_vfs::{DynFs, File, HintFile, Map, RealFs, open_hint, replace_hint};
 
@@ -46,8 +46,6 @@ mod reclaim;
 mod sidecar;
 mod write;
 
-pub use integrity::ChecksumOptions;
-
 /// What the name of the file with a hint adds to that of the database.
 const HINT: &str = ".hint";
 
@@ -63,7 +61,7 @@ pub struct BtreeEngine {
     /// Length of the file, shared with the maps.
     file_len: Arc<AtomicU64>,
     writer: Mutex<Writer>,
-    write_once: Option<Bucket>,
+    checksum_file_error: Option<Error>,
 }
 
 /// Whether a commit that changes nothing is written all the same.
@@ -97,14 +95,14 @@ impl BtreeEngine {
     /// not a sound bbolt file, [`ErrorKind::Invalid`] for options that make no sense. Nothing is written
     /// to a file that is refused.
     pub fn open(fs: DynFs, path: impl AsRef<Path>, options: BtreeOptions) -> Result<Self> {
-        Self::open_as(fs, path.as_ref(), options, None)
+        Self::open_as(fs, path.as_ref(), options, false)
     }
 
     fn open_as(
         fs: DynFs,
         path: &Path,
         options: BtreeOptions,
-        checksums: Option<ChecksumOptions>,
+        with_checksums: bool,
     ) -> Result<Self> {
         let opened = open(&fs, path, &options)?;
         let meta = opened.meta;
@@ -124,12 +122,15 @@ impl BtreeEngine {
             page_size: usize::try_from(meta.page_size).unwrap_or(usize::MAX),
             high_water: meta.high_water,
             checksums: None,
-            trusts_branches: false,
+            defers_verification: false,
         };
-        let write_once = checksums.and_then(|checksums| checksums.write_once);
-        let checksums = checksums
-            .map(|_| integrity::attach_checksums(&fs, &*file, &meta, &mut pages, options.read_only))
-            .transpose()?;
+        let (checksums, checksum_file_error) = if with_checksums {
+            let (checksums, error) =
+                integrity::attach_checksums(&fs, &*file, &meta, &mut pages, options.read_only)?;
+            (Some(checksums), error)
+        } else {
+            (None, None)
+        };
         let (mut free, mut freelist_page) = (FreeList::default(), None);
         let free_list = HintFile::new(&*fs, sidecar::beside(path, ".freelist"));
         if !options.read_only {
@@ -139,9 +140,9 @@ impl BtreeEngine {
                 None => find_free_pages(&pages, &meta, options.freelist_type)?,
             };
         }
-        let state = State::new(meta, pages, free.free_pages(), write_once);
+        let state = State::new(meta, pages, free.free_pages());
         Ok(Self {
-            write_once,
+            checksum_file_error,
             file,
             fs,
             path: path.to_path_buf(),
@@ -313,8 +314,7 @@ impl BtreeEngine {
             .flatten();
         writer.previous_high_water = state.meta.high_water;
         let free_pages = writer.free.free_pages();
-        self.registry
-            .publish(State::new(meta, pages, free_pages, self.write_once));
+        self.registry.publish(State::new(meta, pages, free_pages));
         Ok(true)
     }
 

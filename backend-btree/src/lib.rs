@@ -68,7 +68,7 @@ mod walk;
 
 pub use check::CheckReport;
 pub use dump::{LeafValue, PageContent, PageDump, PageInfo, PageKind, TreePage};
-pub use engine::{BtreeEngine, ChecksumOptions};
+pub use engine::BtreeEngine;
 pub use options::{BtreeOptions, FreelistType};
 pub use salvage::BtreeSalvage;
 pub use snapshot::Element;

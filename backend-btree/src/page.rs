@@ -6,6 +6,7 @@
 //! # Invariants
 //! 1. A `Node` lies inside the pages of its meta, carries its own id, and its element array fits.
 //! 2. Keys and values handed out lie inside the page.
+//! 3. A `Node` matches its checksum, unless its pages defer verification to [`Node::verify_element`].
 #![deny(clippy::indexing_slicing, clippy::as_conversions)]
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -17,6 +18,7 @@ use varve_backend::bbolt::{
 };
 use varve_backend::{Error, ErrorKind, Result};
 
+use crate::checksums::groups::GROUPS;
 use crate::checksums::{Table, checksum};
 use crate::slice::Slice;
 use crate::source::{PageBuf, PageSource};
@@ -43,8 +45,8 @@ pub(crate) struct Pages {
     /// First page that does not belong to the file's content.
     pub(crate) high_water: u64,
     pub(crate) checksums: Option<Table>,
-    /// Whether only leaves are verified; see [`State::lookup`](crate::readers::State::lookup).
-    pub(crate) trusts_branches: bool,
+    /// Whether the caller verifies the elements that it uses; see [`State::lookup`](crate::readers::State::lookup).
+    pub(crate) defers_verification: bool,
 }
 
 /// Damage found at a place of the file.
@@ -179,6 +181,18 @@ impl Pages {
         ))
     }
 
+    /// The checksums, if nodes still have to be verified against them.
+    fn deferred_checksums(&self) -> Option<&Table> {
+        self.checksums.as_ref().filter(|_| self.defers_verification)
+    }
+
+    /// Prepares [`Node::verify_element`] for a page that is about to be read.
+    pub(crate) fn preload_checksums(&self, id: u64) {
+        if let Some(table) = self.deferred_checksums() {
+            table.preload(id);
+        }
+    }
+
     /// A leaf or branch page.
     pub(crate) fn node(&self, id: u64) -> Result<Node<'_>> {
         let (header, first) = self.checked_header(id)?;
@@ -192,7 +206,7 @@ impl Pages {
             self.source
                 .read(offset, pages.saturating_mul(self.page_size))?
         };
-        if !(self.trusts_branches && header.flags == BRANCH) {
+        if !self.defers_verification {
             self.verify(id, &page)?;
         }
         let end = page.len();
@@ -328,6 +342,68 @@ impl<'a> Node<'a> {
     pub(crate) fn leaf(&self, index: usize) -> Result<LeafEntry> {
         self.leaf_entry(index)
             .ok_or_else(|| self.bad_element(index))
+    }
+
+    /// Verifies a leaf element's flags, key and value, or a branch element's child pointer, unless the node was verified
+    /// when it was read. Calling it after reading the element also catches a bit that flips in between.
+    #[inline]
+    pub(crate) fn verify_element(&self, index: usize) -> Result<()> {
+        let Some(table) = self.pages.deferred_checksums() else {
+            return Ok(());
+        };
+        // A group would be no smaller than the node.
+        if self.count() == 1 {
+            return self.pages.verify(self.id(), &self.page);
+        }
+        let group = index >> self.group_shift();
+        match self.group_checksum(group) {
+            Some(checksum) if table.group_matches(self.id(), group, checksum) => Ok(()),
+            _ => self.verify_and_cache_groups(table),
+        }
+    }
+
+    #[inline(never)]
+    fn verify_and_cache_groups(&self, table: &Table) -> Result<()> {
+        // In the opposite order, a bit that flipped between the two steps would be cached as valid.
+        let checksums: [_; GROUPS] = std::array::from_fn(|group| self.group_checksum(group));
+        self.pages.verify(self.id(), &self.page)?;
+        for (group, checksum) in checksums.into_iter().enumerate() {
+            if let Some(checksum) = checksum {
+                table.cache_group(self.id(), group, checksum);
+            }
+        }
+        Ok(())
+    }
+
+    /// The base 2 logarithm of the number of elements per group.
+    fn group_shift(&self) -> u32 {
+        self.count()
+            .div_ceil(GROUPS)
+            .next_power_of_two()
+            .trailing_zeros()
+    }
+
+    /// The CRC of the node's type and count, a group's element headers and, in a leaf, the group's keys and values.
+    /// `None` if the group is empty or out of bounds.
+    fn group_checksum(&self, group: usize) -> Option<u32> {
+        let shift = self.group_shift();
+        let indices = group << shift..self.count().min((group + 1) << shift);
+        let elements = self
+            .elements()
+            .get(indices.clone())
+            .filter(|elements| !elements.is_empty())?;
+        let seed = (u32::from(self.header.flags) << 16) | u32::from(self.header.count);
+        let mut crc = crc32fast::Hasher::new_with_initial(seed);
+        crc.update(elements.as_flattened());
+        if !self.is_branch() {
+            let (mut start, mut end) = (usize::MAX, 0);
+            for index in indices {
+                let entry = self.leaf_entry(index)?;
+                (start, end) = (start.min(entry.key.start), end.max(entry.value.end));
+            }
+            crc.update(self.page.get(start..end)?);
+        }
+        Some(crc.finalize())
     }
 
     /// Asks for the pair of a leaf that is looked at next, if its value is large: for its beginning and for

@@ -24,27 +24,20 @@ pub(crate) struct State {
     pub(crate) free_pages: u64,
     /// Names and root pages of buckets with a tree of their own, once somebody asked.
     roots: OnceLock<Vec<(Bytes, u64)>>,
-    /// The same pages, with unverified branches.
-    lookup_pages: Pages,
-    write_once: Option<Bucket>,
+    /// The same pages with deferred verification, if they have checksums.
+    lookup_pages: Option<Pages>,
 }
 
 /// Buckets remembered by name; a file with more of them is read without.
 const MAX_ROOTS: usize = 32;
 
 impl State {
-    pub(crate) fn new(
-        meta: Meta,
-        pages: Pages,
-        free_pages: u64,
-        write_once: Option<Bucket>,
-    ) -> Self {
+    pub(crate) fn new(meta: Meta, pages: Pages, free_pages: u64) -> Self {
         Self {
-            lookup_pages: Pages {
-                trusts_branches: true,
+            lookup_pages: pages.checksums.is_some().then(|| Pages {
+                defers_verification: true,
                 ..pages.clone()
-            },
-            write_once,
+            }),
             meta,
             pages,
             free_pages,
@@ -54,40 +47,42 @@ impl State {
 
     /// The root node of a bucket.
     pub(crate) fn bucket(&self, name: &[u8]) -> Result<Option<Node<'_>>> {
-        self.bucket_in(&self.pages, name)
+        match self.root_page(name) {
+            Some(root) => self.pages.node(root).map(Some),
+            None => self.pages.bucket(self.meta.root, name),
+        }
     }
 
-    /// Runs `search` from the root of `bucket`; `None` if the bucket does not exist.
+    /// Runs `search` from the root of `bucket`, if that exists. `search` returns `None` if a key is missing, and must
+    /// call [`Node::verify_element`] for each element that it finds.
     ///
-    /// In the write-once bucket, any intact leaf that has a key also has its only value, no matter how the leaf was
-    /// reached. So the first attempt skips the checksums of branches, and counts only if it `found_all` keys.
+    /// Verified child pointers lead only to this bucket's pages in this commit, where each key occurs once. A verified
+    /// element with the wanted key is therefore the right one, whatever else is corrupt. A miss proves nothing, so the
+    /// search is then repeated with every node verified in full.
     pub(crate) fn lookup<'a, T>(
         &'a self,
         bucket: Bucket,
-        search: impl Fn(&'a Pages, Node<'a>) -> Result<T>,
-        found_all: impl Fn(&T) -> bool,
+        mut search: impl FnMut(&'a Pages, Node<'a>) -> Result<Option<T>>,
     ) -> Result<Option<T>> {
-        let attempt = |pages: &'a Pages| {
-            self.bucket_in(pages, bucket.as_bytes())?
-                .map(|root| search(pages, root))
-                .transpose()
-        };
-        if self.write_once == Some(bucket)
-            && let Ok(Some(result)) = attempt(&self.lookup_pages)
-            && found_all(&result)
+        if let Some(pages) = &self.lookup_pages
+            && let Some(root) = self.root_page(bucket.as_bytes())
+            && let Ok(Some(found)) = pages.node(root).and_then(|root| search(pages, root))
         {
-            return Ok(Some(result));
+            return Ok(Some(found));
         }
-        attempt(&self.pages)
+        match self.bucket(bucket.as_bytes())? {
+            Some(root) => search(&self.pages, root),
+            None => Ok(None),
+        }
     }
 
-    fn bucket_in<'a>(&'a self, pages: &'a Pages, name: &[u8]) -> Result<Option<Node<'a>>> {
+    fn root_page(&self, name: &[u8]) -> Option<u64> {
         // Damage on the way is for the lookup that follows to report.
         let roots = self.roots.get_or_init(|| self.roots().unwrap_or_default());
-        match roots.iter().find(|(n, _)| n[..] == *name) {
-            Some((_, root)) => pages.node(*root).map(Some),
-            None => self.pages.bucket(self.meta.root, name),
-        }
+        roots
+            .iter()
+            .find(|(n, _)| n[..] == *name)
+            .map(|(_, root)| *root)
     }
 
     fn roots(&self) -> Result<Vec<(Bytes, u64)>> {

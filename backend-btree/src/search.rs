@@ -9,6 +9,7 @@
 //!
 //! # Invariants
 //! 1. Guesses choose where to look, comparisons alone decide: what is found does not depend on them.
+//! 2. A child pointer is verified before it is followed.
 #![deny(clippy::indexing_slicing, clippy::as_conversions)]
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -121,46 +122,54 @@ impl Pages {
                 let place = node.search_between(wanted, &between)?;
                 return Ok((node, place));
             }
-            node = self.node(self.step_down(&node, wanted, &mut between)?)?;
+            let (index, child) = self.pick_child(&node, wanted, &mut between)?;
+            self.preload_checksums(child);
+            node.verify_element(index)?;
+            node = self.node(child)?;
         }
         Err(node.corrupt(0, "tree depth", format!("at most {MAX_DEPTH}"), "more"))
     }
 
-    /// The child of a branch that covers a key. It is asked for.
-    fn step_down(
+    /// The index and unverified page number of the child that covers a key. The page is prefetched.
+    fn pick_child(
         &self,
         node: &Node<'_>,
         wanted: &Wanted<'_>,
         between: &mut Between,
-    ) -> Result<u64> {
+    ) -> Result<(usize, u64)> {
         let child = node.child_between(wanted, between)?;
         let (_, id) = node.branch(child)?;
         self.ask(id, between.share(wanted));
-        Ok(id)
+        Ok((child, id))
     }
 
-    /// Calls `found` for each of several keys: with its place in `keys`, its leaf, and its place there if it has one.
+    /// Calls `found` for each of several keys: with the number that `keys` gives it, its leaf, and its place there if it has one.
     ///
     /// Leaves are in no cache when a store is large. So the ways of many keys are gone down to their leaves first, and
     /// all those leaves are waited for together.
     pub(crate) fn find_each<'a>(
         &'a self,
         root: &Node<'a>,
-        keys: &[&[u8]],
+        mut keys: Vec<(usize, Wanted<'_>)>,
         mut found: impl FnMut(usize, &Node<'a>, Option<usize>) -> Result<()>,
     ) -> Result<()> {
-        let mut in_order: Vec<_> = (0..).zip(keys.iter().map(|key| Wanted::new(key))).collect();
         // Keys of one leaf come behind each other: such as were written together and are read in another order.
-        in_order.sort_unstable_by_key(|(at, wanted)| (wanted.head, *at));
+        keys.sort_unstable_by_key(|(at, wanted)| (wanted.head, *at));
         let levels = self.levels(root)?;
         let mut last: Option<Node<'a>> = None;
-        for group in in_order.chunks(AT_ONCE) {
+        // The last verified page number on each level. Sorted keys share most of their paths.
+        let mut verified = vec![None; levels];
+        for group in keys.chunks(AT_ONCE) {
             let mut ways = [(0, Between::default()); AT_ONCE];
             for ((_, wanted), way) in group.iter().zip(&mut ways) {
                 let (page, between) = way;
                 let mut above = Cow::Borrowed(root);
-                for level in 1..=levels {
-                    *page = self.step_down(&above, wanted, between)?;
+                for (level, verified) in (1..).zip(&mut verified) {
+                    let (index, child) = self.pick_child(&above, wanted, between)?;
+                    if verified.replace(child) != Some(child) {
+                        above.verify_element(index)?;
+                    }
+                    *page = child;
                     if level == levels {
                         break;
                     }
@@ -170,6 +179,9 @@ impl Pages {
                         break;
                     }
                 }
+            }
+            for (page, _) in ways.iter().take(group.len()) {
+                self.preload_checksums(*page);
             }
             for ((at, wanted), (page, between)) in group.iter().zip(ways) {
                 let start = match last.take() {
@@ -193,6 +205,7 @@ impl Pages {
                 return Ok(levels);
             }
             let (_, child) = node.branch(0)?;
+            node.verify_element(0)?;
             // Reading the first leaf as a node would compute a checksum that no key needs.
             if self.header(child)?.flags == LEAF {
                 return Ok(levels + 1);

@@ -2,6 +2,7 @@
 //!
 //! Made by [`BtreeEngine::snapshot`](crate::BtreeEngine), used on any thread.
 use std::borrow::Cow;
+use std::ops::Range;
 
 use bytes::Bytes;
 use varve_backend::{Bucket, Direction, KeyRange, Result, Scan, Snapshot};
@@ -9,6 +10,7 @@ use varve_backend::{Bucket, Direction, KeyRange, Result, Scan, Snapshot};
 use crate::cursor::Cursor;
 use crate::page::Node;
 use crate::scan::{NoScan, TreeScan};
+use crate::search::Wanted;
 use crate::view::BtreeSnapshot;
 
 /// One element of a bucket, as tools that walk a whole file need it.
@@ -20,28 +22,34 @@ pub enum Element {
     Bucket(Bytes),
 }
 
+/// Passes the value of a leaf element to `read` and verifies the element; `None` for a nested bucket.
+fn read_value<'a, T>(
+    leaf: &Node<'a>,
+    index: usize,
+    read: impl FnOnce(&Node<'a>, Range<usize>) -> T,
+) -> Result<Option<T>> {
+    let entry = leaf.leaf(index)?;
+    let value = (!entry.is_bucket()).then(|| read(leaf, entry.value));
+    leaf.verify_element(index)?;
+    Ok(value)
+}
+
 impl BtreeSnapshot {
     fn root(&self, name: &[u8]) -> Result<Option<Node<'_>>> {
         self.state.bucket(name)
     }
 
-    /// The leaf that has `key`, and the range of its value there.
-    fn find_value(
-        &self,
+    /// Finds `key` and returns the result of `read`, which sees the value before it is verified.
+    fn find_value<'a, T>(
+        &'a self,
         bucket: Bucket,
         key: &[u8],
-    ) -> Result<Option<(Node<'_>, std::ops::Range<usize>)>> {
-        let found = self.state.lookup(
-            bucket,
-            |pages, root| {
-                let (leaf, place) = pages.find(root, key)?;
-                let Ok(index) = place else { return Ok(None) };
-                let entry = leaf.leaf(index)?;
-                Ok((!entry.is_bucket()).then_some((leaf, entry.value)))
-            },
-            Option::is_some,
-        )?;
-        Ok(found.flatten())
+        read: impl Fn(&Node<'a>, Range<usize>) -> T,
+    ) -> Result<Option<T>> {
+        self.state.lookup(bucket, |pages, root| {
+            let (leaf, place) = pages.find(root, key)?;
+            place.map_or(Ok(None), |index| read_value(&leaf, index, &read))
+        })
     }
 
     /// Number of the commit this snapshot shows.
@@ -108,37 +116,31 @@ impl Snapshot for BtreeSnapshot {
     }
 
     fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Bytes>> {
-        Ok(self
-            .find_value(bucket, key)?
-            .map(|(leaf, value)| self.take(&leaf, &value)))
+        self.find_value(bucket, key, |leaf, value| self.take(leaf, &value))
     }
 
     fn get_with(&self, bucket: Bucket, key: &[u8], look: &mut dyn FnMut(&[u8])) -> Result<bool> {
         Ok(self
-            .find_value(bucket, key)?
-            .map(|(leaf, value)| look(leaf.bytes(&value)))
+            .find_value(bucket, key, |leaf, value| leaf.slice(&value))?
+            .map(|value| look(&value))
             .is_some())
     }
 
     fn get_many(&self, bucket: Bucket, keys: &[&[u8]]) -> Result<Vec<Option<Bytes>>> {
-        let values = self.state.lookup(
-            bucket,
-            |pages, root| {
-                let mut values = vec![None; keys.len()];
-                pages.find_each(&root, keys, |at, leaf, place| {
-                    if let Some(index) = place
-                        && let Some(value) = values.get_mut(at)
-                    {
-                        let entry = leaf.leaf(index)?;
-                        *value = (!entry.is_bucket()).then(|| self.take(leaf, &entry.value));
-                    }
-                    Ok(())
-                })?;
-                Ok(values)
-            },
-            |values| values.iter().all(Option::is_some),
-        )?;
-        Ok(values.unwrap_or_else(|| vec![None; keys.len()]))
+        let mut values = vec![None; keys.len()];
+        self.state.lookup(bucket, |pages, root| {
+            let mut missing = Vec::with_capacity(keys.len());
+            let indices = (0..keys.len()).filter(|at| values[*at].is_none());
+            missing.extend(indices.map(|at| (at, Wanted::new(keys[at]))));
+            pages.find_each(&root, missing, |at, leaf, place| {
+                if let Some(index) = place {
+                    values[at] = read_value(leaf, index, |leaf, value| self.take(leaf, &value))?;
+                }
+                Ok(())
+            })?;
+            Ok(values.iter().all(Option::is_some).then_some(()))
+        })?;
+        Ok(values)
     }
 
     fn scan_bucket_name(

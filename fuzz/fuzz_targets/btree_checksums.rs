@@ -2,7 +2,9 @@
 #![no_main]
 use libfuzzer_sys::fuzz_target;
 use varve_backend::{Batch, Bucket, Engine, ScrubPosition};
-use varve_backend_btree::{BtreeEngine, BtreeOptions, ChecksumOptions};
+use varve_backend_btree::{BtreeEngine, BtreeOptions};
+// Provides the allocator.
+use varve_fuzz as _;
 use varve_vfs::{OpenOptions, SimFs};
 
 const KEY: Bucket = Bucket::new("key");
@@ -15,7 +17,7 @@ fuzz_target!(|data: &[u8]| {
             initial_map_bytes: 0,
             ..BtreeOptions::default()
         };
-        BtreeEngine::open_with_checksums(fs.clone(), "/db", options, ChecksumOptions::default())
+        BtreeEngine::open_with_checksums(fs.clone(), "/db", options)
     };
     let mut batch = Batch::new();
     batch.put(KEY, "k".into(), vec![7; 700].into());

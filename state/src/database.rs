@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use varve_backend::{Engine, copy};
-use varve_backend_btree::{BtreeEngine, BtreeOptions, ChecksumOptions};
+use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_backend_lsm::LsmOptions;
 use varve_mvcc::{Store, schema};
 use varve_vfs::{DynFs, parent_dir};
@@ -236,21 +236,19 @@ impl Database {
             self.fs.clone(),
             path,
             options,
-            ChecksumOptions::default(),
         )?)
     }
 
     fn open_file(&self, path: &Path) -> Result<BtreeEngine, StartError> {
         let options = self.options.btree.clone();
-        let mut checksums = ChecksumOptions::default();
-        // Its keys are revisions, whose rows never change.
-        checksums.write_once = Some(schema::KEY);
-        Ok(BtreeEngine::open_with_checksums(
-            self.fs.clone(),
-            path,
-            options,
-            checksums,
-        )?)
+        let engine = BtreeEngine::open_with_checksums(self.fs.clone(), path, options)?;
+        if let Some(error) = engine.checksum_file_error() {
+            tracing::warn!(
+                %error,
+                "failed to load the page checksums; recomputed them from the database, so they cannot detect earlier corruption"
+            );
+        }
+        Ok(engine)
     }
 
     fn stores(&self) -> Generations {

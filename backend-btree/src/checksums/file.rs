@@ -1,10 +1,11 @@
-//! The file `<database>.sums`: a log with one record of checksums per commit (`docs/formats/btree.md`).
+//! The file `<database>.sums`: a log of the checksums that each commit wrote (`docs/formats/btree.md`).
 //!
 //! A record is synced before the meta page that names it by its token. The token is in the meta page's padding, which
 //! bbolt overwrites with zeros. A file that another program has written to therefore has no token, and gets new checksums.
+use std::io;
 use std::path::{Path, PathBuf};
 
-use varve_backend::{Error, Result};
+use varve_backend::{Error, ErrorKind, Result};
 use varve_vfs::{DynFs, File, OpenOptions, parent_dir};
 
 use super::{RunChecksum, Table};
@@ -13,6 +14,8 @@ use crate::freelist::Run;
 /// Length and CRC-32 of the body.
 const HEADER_LEN: usize = 8;
 const ENTRY_LEN: usize = 16;
+/// Limits the memory for encoding a large commit or the whole table.
+const RECORD_ENTRIES: usize = 4096;
 /// The log is rewritten once it is this much larger than twice the table.
 const SLACK_BYTES: u64 = 64 << 10;
 
@@ -36,23 +39,37 @@ impl ChecksumFile {
         }
     }
 
-    /// The table of the commit with `token`, or `None` if the file does not have it intact.
-    pub(crate) fn load(&mut self, token: u64, pages: u64, read_only: bool) -> Option<Table> {
-        if token == 0 {
-            return None;
-        }
+    /// The table of the commit with the nonzero `token`. Fails if the file does not have it intact.
+    pub(crate) fn load(&mut self, token: u64, pages: u64, read_only: bool) -> Result<Table> {
         let options = if read_only {
             OpenOptions::read_only()
         } else {
             OpenOptions::read_write()
         };
-        let file = self.fs.open(&self.path, options).ok()?;
-        let mut bytes = vec![0; usize::try_from(file.len().ok()?).ok()?];
-        file.read_exact_at(&mut bytes, 0).ok()?;
-        let (table, end) = replay(&bytes, token, pages)?;
-        self.log = Some((file, end as u64));
+        let file = self
+            .fs
+            .open(&self.path, options)
+            .map_err(|error| Error::io("open", &self.path, error))?;
+        let bytes = read_all(&*file).map_err(|error| Error::io("read", &self.path, error))?;
+        let table = Table::new(pages);
+        let mut rest = &bytes[..];
+        loop {
+            let (record_token, next) =
+                replay_record(rest, &table).map_err(|found| ErrorKind::Corrupt {
+                    path: self.path.clone(),
+                    offset: (bytes.len() - rest.len()) as u64,
+                    what: "checksum log",
+                    expected: "records up to the database's last commit".to_owned(),
+                    found: found.to_owned(),
+                })?;
+            rest = next;
+            if record_token == token {
+                break;
+            }
+        }
+        self.log = Some((file, (bytes.len() - rest.len()) as u64));
         self.token = token;
-        Some(table)
+        Ok(table)
     }
 
     /// Durably adds a commit and returns its token. `table` and `pages` describe the previous commit.
@@ -69,31 +86,31 @@ impl ChecksumFile {
                 .rewrite(table, pages)
                 .map_err(|error| Error::io("rewrite", &self.path, error))?,
         };
-        let entries = encode(written.iter().copied());
-        let token = next_token(self.token, &entries);
-        let record = record(token, &entries);
-        file.write_all_at(&record, end)
-            .and_then(|()| file.sync_data())
+        let token = next_token(self.token, written.iter().copied());
+        let end = append(&*file, end, token, written.iter().copied())
             .map_err(|error| Error::io("write", &self.path, error))?;
-        self.log = Some((file, end + record.len() as u64));
+        self.log = Some((file, end));
         self.token = token;
         Ok(token)
     }
 
-    fn rewrite(&mut self, table: &Table, pages: u64) -> std::io::Result<(Box<dyn File>, u64)> {
-        let entries = encode(table.entries(pages));
+    fn rewrite(&mut self, table: &Table, pages: u64) -> io::Result<(Box<dyn File>, u64)> {
         if self.token == 0 {
-            self.token = next_token(0, &entries);
+            self.token = next_token(0, table.entries(pages));
         }
-        let record = record(self.token, &entries);
         let temporary = temporary(&self.path);
         let file = self.fs.open(&temporary, OpenOptions::create_truncate())?;
-        file.write_all_at(&record, 0)?;
-        file.sync_data()?;
+        let end = append(&*file, 0, self.token, table.entries(pages))?;
         self.fs.rename(&temporary, &self.path)?;
         self.fs.sync_dir(&parent_dir(&self.path))?;
-        Ok((file, record.len() as u64))
+        Ok((file, end))
     }
+}
+
+fn read_all(file: &dyn File) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; usize::try_from(file.len()?).map_err(io::Error::other)?];
+    file.read_exact_at(&mut bytes, 0)?;
+    Ok(bytes)
 }
 
 fn temporary(path: &Path) -> PathBuf {
@@ -101,12 +118,9 @@ fn temporary(path: &Path) -> PathBuf {
 }
 
 /// Depends on the whole history of the table, so that the log of another copy of the database does not match.
-fn next_token(previous: u64, entries: &[u8]) -> u64 {
-    let words = entries
-        .as_chunks::<8>()
-        .0
-        .iter()
-        .map(|word| u64::from_le_bytes(*word));
+fn next_token(previous: u64, entries: impl Iterator<Item = RunChecksum>) -> u64 {
+    let words =
+        entries.flat_map(|(run, checksum)| [run.start, run.len | (u64::from(checksum) << 32)]);
     let mix = |hash: u64, word: u64| {
         (hash ^ word)
             .wrapping_mul(0x9e37_79b9_7f4a_7c15)
@@ -115,49 +129,58 @@ fn next_token(previous: u64, entries: &[u8]) -> u64 {
     words.fold(mix(previous, 1), mix).max(1)
 }
 
-fn encode(entries: impl Iterator<Item = RunChecksum>) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    for (run, checksum) in entries {
-        bytes.extend_from_slice(&run.start.to_le_bytes());
-        bytes.extend_from_slice(&u32::try_from(run.len).unwrap_or(u32::MAX).to_le_bytes());
-        bytes.extend_from_slice(&checksum.to_le_bytes());
-    }
-    bytes
-}
-
-fn record(token: u64, entries: &[u8]) -> Vec<u8> {
-    let mut record = [&[0; HEADER_LEN][..], &token.to_le_bytes(), entries].concat();
-    let (header, body) = record.split_at_mut(HEADER_LEN);
-    header[..4].copy_from_slice(&u32::try_from(body.len()).unwrap_or(u32::MAX).to_le_bytes());
-    header[4..].copy_from_slice(&crc32fast::hash(body).to_le_bytes());
-    record
-}
-
-/// Applies records up to the one with `token`. Returns the table and the offset after that record.
-fn replay(bytes: &[u8], token: u64, pages: u64) -> Option<(Table, usize)> {
-    let table = Table::new(pages);
-    let mut rest = bytes;
+/// Writes and syncs `entries` at `offset`, and returns the new end. Only the last record has the `token`.
+fn append(
+    file: &dyn File,
+    mut offset: u64,
+    token: u64,
+    entries: impl Iterator<Item = RunChecksum>,
+) -> io::Result<u64> {
+    let mut entries = entries.peekable();
+    let mut record = Vec::new();
     loop {
-        let (len, after_len) = rest.split_first_chunk()?;
-        let (crc, after_header) = after_len.split_first_chunk()?;
-        let (body, next) =
-            after_header.split_at_checked(usize::try_from(u32::from_le_bytes(*len)).ok()?)?;
-        if crc32fast::hash(body) != u32::from_le_bytes(*crc) {
-            return None;
+        record.clear();
+        record.resize(HEADER_LEN + size_of_val(&token), 0);
+        for (run, checksum) in entries.by_ref().take(RECORD_ENTRIES) {
+            record.extend_from_slice(&run.start.to_le_bytes());
+            record.extend_from_slice(&u32::try_from(run.len).unwrap_or(u32::MAX).to_le_bytes());
+            record.extend_from_slice(&checksum.to_le_bytes());
         }
-        let (record_token, entries) = body.split_first_chunk()?;
-        for entry in entries.as_chunks::<ENTRY_LEN>().0 {
-            let (start, tail) = entry.split_first_chunk()?;
-            let (len, checksum) = tail.split_first_chunk()?;
-            let run = Run {
-                start: u64::from_le_bytes(*start),
-                len: u32::from_le_bytes(*len).into(),
-            };
-            table.set((run, u32::from_le_bytes(checksum.try_into().ok()?)));
+        let is_last = entries.peek().is_none();
+        let (header, body) = record.split_at_mut(HEADER_LEN);
+        if is_last {
+            body[..8].copy_from_slice(&token.to_le_bytes());
         }
-        rest = next;
-        if u64::from_le_bytes(*record_token) == token {
-            return Some((table, bytes.len() - rest.len()));
+        header[..4].copy_from_slice(&u32::try_from(body.len()).unwrap_or(u32::MAX).to_le_bytes());
+        header[4..].copy_from_slice(&crc32fast::hash(body).to_le_bytes());
+        file.write_all_at(&record, offset)?;
+        offset += record.len() as u64;
+        if is_last {
+            return file.sync_data().map(|()| offset);
         }
     }
+}
+
+/// Applies the first record in `bytes`. Returns its token and the remaining bytes, or what was found instead of a record.
+fn replay_record<'b>(
+    bytes: &'b [u8],
+    table: &Table,
+) -> std::result::Result<(u64, &'b [u8]), &'static str> {
+    const TRUNCATED: &str = "a truncated record";
+    let (len, rest) = bytes.split_first_chunk().ok_or("the end of the file")?;
+    let (crc, rest) = rest.split_first_chunk().ok_or(TRUNCATED)?;
+    let len = usize::try_from(u32::from_le_bytes(*len)).unwrap_or(usize::MAX);
+    let (body, rest) = rest.split_at_checked(len).ok_or(TRUNCATED)?;
+    if crc32fast::hash(body) != u32::from_le_bytes(*crc) {
+        return Err("a record with a wrong CRC");
+    }
+    let (token, entries) = body.split_first_chunk().ok_or(TRUNCATED)?;
+    for &[start @ .., l0, l1, l2, l3, c0, c1, c2, c3] in entries.as_chunks::<ENTRY_LEN>().0 {
+        let run = Run {
+            start: u64::from_le_bytes(start),
+            len: u32::from_le_bytes([l0, l1, l2, l3]).into(),
+        };
+        table.set((run, u32::from_le_bytes([c0, c1, c2, c3])));
+    }
+    Ok((u64::from_le_bytes(*token), rest))
 }

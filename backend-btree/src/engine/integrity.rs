@@ -2,7 +2,7 @@
 use std::path::Path;
 
 use varve_backend::bbolt::{META_LEN, Meta, PageHeader};
-use varve_backend::{Bucket, Error, Result, ScrubPosition};
+use varve_backend::{Error, Result, ScrubPosition};
 use varve_vfs::{DynFs, File, read_uncached};
 
 use super::{BtreeEngine, sidecar};
@@ -11,14 +11,6 @@ use crate::checksums::{Table, checksum};
 use crate::options::BtreeOptions;
 use crate::page::{Pages, corrupt};
 use crate::walk::{PageSet, claim, each_run};
-
-/// The options of [`BtreeEngine::open_with_checksums`].
-#[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
-pub struct ChecksumOptions {
-    /// A bucket in which a key, once written, never gets another value. Lookups there need to verify only the leaf.
-    pub write_once: Option<Bucket>,
-}
 
 impl BtreeEngine {
     /// Like [`open`](Self::open), and verifies each page that is read against a checksum in the file `<path>.sums`.
@@ -29,9 +21,14 @@ impl BtreeEngine {
         fs: DynFs,
         path: impl AsRef<Path>,
         options: BtreeOptions,
-        checksums: ChecksumOptions,
     ) -> Result<Self> {
-        Self::open_as(fs, path.as_ref(), options, Some(checksums))
+        Self::open_as(fs, path.as_ref(), options, true)
+    }
+
+    /// Why [`open_with_checksums`](Self::open_with_checksums) could not use `<path>.sums`, although the database was
+    /// last written with checksums. Pages that were corrupt by then cannot be detected.
+    pub fn checksum_file_error(&self) -> Option<&Error> {
+        self.checksum_file_error.as_ref()
     }
 
     pub(super) fn scrub_from(&self, offset: u64, max_bytes: u64) -> Result<Option<ScrubPosition>> {
@@ -95,23 +92,30 @@ impl BtreeEngine {
     }
 }
 
-/// Gives `pages` their stored checksums, or computes new ones.
+/// Gives `pages` their stored checksums, or computes new ones. Also returns why stored checksums were unusable.
 pub(super) fn attach_checksums(
     fs: &DynFs,
     file: &dyn File,
     meta: &Meta,
     pages: &mut Pages,
     read_only: bool,
-) -> Result<ChecksumFile> {
+) -> Result<(ChecksumFile, Option<Error>)> {
     let mut token = [0; 8];
     file.read_exact_at(&mut token, pages.offset(meta.slot()) + META_LEN as u64)
         .map_err(|error| Error::io("read", &*pages.path, error))?;
     let mut checksums = ChecksumFile::new(fs.clone(), sidecar::beside(&pages.path, ".sums"));
-    pages.checksums = match checksums.load(u64::from_le_bytes(token), meta.high_water, read_only) {
+    let (table, error) = match u64::from_le_bytes(token) {
+        0 => (None, None),
+        token => match checksums.load(token, meta.high_water, read_only) {
+            Ok(table) => (Some(table), None),
+            Err(error) => (None, Some(error)),
+        },
+    };
+    pages.checksums = match table {
         None if !read_only => Some(compute_checksums(pages, meta.root)?),
         loaded => loaded,
     };
-    Ok(checksums)
+    Ok((checksums, error))
 }
 
 /// Computes the checksums of a tree that has none.

@@ -46,7 +46,7 @@ fn page_of(keys: &[Vec<u8>], branch: bool) -> Pages {
         page_size: PAGE,
         high_water: 3,
         checksums: None,
-        trusts_branches: false,
+        defers_verification: false,
     }
 }
 

@@ -1,6 +1,6 @@
 //! The checksums in `db.sums`: no flipped bit is served, and no intact file is reported as corrupt.
 use varve_backend::{Engine, Result, ScrubPosition};
-use varve_backend_btree::{BtreeEngine, ChecksumOptions};
+use varve_backend_btree::BtreeEngine;
 use varve_vfs::{CrashRule, Fault, Fs as _, OpenOptions, SimFs};
 
 use crate::common::{KEY, Numbers, content, revision, revisions, small_pages};
@@ -9,9 +9,7 @@ const DB: &str = "/db";
 const SUMS: &str = "/db.sums";
 
 fn open(fs: &SimFs) -> Result<BtreeEngine> {
-    let mut checksums = ChecksumOptions::default();
-    checksums.write_once = Some(KEY);
-    BtreeEngine::open_with_checksums(fs.shared(), DB, small_pages(), checksums)
+    BtreeEngine::open_with_checksums(fs.shared(), DB, small_pages())
 }
 
 /// A tree of three levels with free pages and a value that spans several pages.
@@ -113,6 +111,7 @@ fn a_file_that_was_changed_without_checksums_gets_new_ones() {
     let expected = content(&*other_program.snapshot().unwrap()).unwrap();
     drop(other_program);
     let db = open(&fs).unwrap();
+    assert!(db.checksum_file_error().is_none());
     assert_eq!(content(&*db.snapshot().unwrap()).unwrap(), expected);
     scrub(&db).unwrap();
     db.commit(&revisions(300, 301, 10)).unwrap();
@@ -137,9 +136,36 @@ fn a_damaged_or_stale_checksum_file_raises_no_alarm() {
             .write_all_at(&bytes, 0)
             .unwrap();
         let db = open(&fs).unwrap();
+        let reason = db.checksum_file_error().unwrap().to_string();
+        assert!(reason.contains("db.sums: checksum log"), "{reason}");
         assert!(db.check().is_sound());
         scrub(&db).unwrap();
     }
+    fs.remove_file(SUMS.as_ref()).unwrap();
+    let db = open(&fs).unwrap();
+    assert!(db.checksum_file_error().unwrap().is_io());
+    db.commit(&revisions(340, 341, 60)).unwrap();
+    drop(db);
+    assert!(open(&fs).unwrap().checksum_file_error().is_none());
+}
+
+#[test]
+fn commits_and_rewrites_that_need_several_records_are_loaded() {
+    let fs = SimFs::new();
+    let assert_loads = || {
+        let db = open(&fs).unwrap();
+        assert!(db.sizes().total_bytes > 4096 * 512);
+        assert!(db.checksum_file_error().is_none());
+        assert!(db.check().is_sound());
+    };
+    open(&fs).unwrap().commit(&revisions(0, 9000, 400)).unwrap();
+    assert_loads();
+    fs.remove_file(SUMS.as_ref()).unwrap();
+    open(&fs)
+        .unwrap()
+        .commit(&revisions(9000, 9001, 400))
+        .unwrap();
+    assert_loads();
 }
 
 #[test]
@@ -160,6 +186,7 @@ fn after_a_crash_at_any_operation_the_checksums_match_and_still_protect() {
             assert_protected(&image);
             work(&image).unwrap();
             let db = open(&image).unwrap();
+            assert!(db.checksum_file_error().is_none());
             assert!(db.check().is_sound(), "operation {op}, {rule:?}");
             scrub(&db).unwrap();
         }

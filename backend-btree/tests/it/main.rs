@@ -5,6 +5,7 @@
 )]
 #![expect(clippy::print_stdout, reason = "tests print statistics")]
 mod ahead;
+mod bulk;
 mod checksums;
 mod common;
 mod concurrency;
@@ -14,6 +15,7 @@ mod crash;
 mod damage;
 mod dump;
 mod golden;
+mod lookups;
 mod model;
 mod readers;
 mod salvage;

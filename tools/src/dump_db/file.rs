@@ -201,12 +201,7 @@ impl DbFile {
             ..BtreeOptions::default()
         };
         let fs = LookFs::of_file(Arc::clone(&file), Progress::new(self.watched, file.len()?));
-        let engine = match BtreeEngine::open_with_checksums(
-            fs,
-            &self.path,
-            options,
-            varve_backend_btree::ChecksumOptions::default(),
-        ) {
+        let engine = match BtreeEngine::open_with_checksums(fs, &self.path, options) {
             Ok(engine) => engine,
             Err(e) => return Ok((Err(e.into()), newest(&*file, None) != before)),
         };

@@ -41,6 +41,5 @@ pub(super) fn open(fs: &DynFs, data_dir: &Path, timeout: Duration) -> Result<Box
         fs.clone(),
         path,
         options,
-        varve_backend_btree::ChecksumOptions::default(),
     )?))
 }

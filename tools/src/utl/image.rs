@@ -4,7 +4,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result, bail};
 use sha2::{Digest as _, Sha256};
 use varve_backend::{Engine as _, Export};
-use varve_backend_btree::{BtreeEngine, BtreeOptions, ChecksumOptions};
+use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_vfs::{DynFs, File, OpenOptions};
 
 use crate::console::Progress;
@@ -113,7 +113,6 @@ fn check(fs: &DynFs, from: &Path, copied: &Path) -> Result<()> {
         },
         path,
         options,
-        ChecksumOptions::default(),
     )
     .with_context(damaged)?;
     match engine.check().errors.into_iter().next() {

@@ -1,0 +1,49 @@
+//! A cache of checksums over groups of a node's elements, so that a lookup need not read the whole node.
+//!
+//! Entries have no tags and are never invalidated. The caller mixes the node's own checksum into each entry, so an entry
+//! of another page, or of an earlier use of the same page, is an ordinary mismatch. Entries are therefore independent of
+//! each other, and concurrent readers need no lock.
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+
+/// The maximum number of groups in a node. Their checksums fill one CPU cache line.
+pub(crate) const GROUPS: usize = 16;
+/// Lines are allocated on first use, 64 KiB at a time.
+const CHUNK_LINES: usize = 1024;
+/// Limits the cache to 48 MiB.
+const CHUNKS: usize = 768;
+const LINES: usize = CHUNKS * CHUNK_LINES;
+
+#[derive(Default)]
+#[repr(align(64))]
+struct Line([AtomicU32; GROUPS]);
+
+pub(super) struct GroupCache(Box<[OnceLock<Box<[Line]>>]>);
+
+/// The chunk, line and slot of a group.
+fn position(page: u64, group: usize) -> (usize, usize, usize) {
+    let page = usize::try_from(page).unwrap_or(0);
+    let (lap, line) = (page / LINES, page % LINES);
+    // Two pages that share a line do not evict each other if they have at most eight groups each.
+    let slot = (group + lap * (GROUPS / 2)) % GROUPS;
+    (line / CHUNK_LINES, line % CHUNK_LINES, slot)
+}
+
+impl GroupCache {
+    pub(super) fn new() -> Self {
+        Self((0..CHUNKS).map(|_| OnceLock::new()).collect())
+    }
+
+    #[inline]
+    pub(super) fn get(&self, page: u64, group: usize) -> Option<u32> {
+        let (chunk, line, slot) = position(page, group);
+        Some(self.0[chunk].get()?[line].0[slot].load(Relaxed))
+    }
+
+    pub(super) fn set(&self, page: u64, group: usize, entry: u32) {
+        let (chunk, line, slot) = position(page, group);
+        let lines =
+            self.0[chunk].get_or_init(|| (0..CHUNK_LINES).map(|_| Line::default()).collect());
+        lines[line].0[slot].store(entry, Relaxed);
+    }
+}

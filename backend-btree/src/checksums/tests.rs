@@ -1,0 +1,37 @@
+//! Cached group checksums apply only to the node that they were computed from.
+use super::Table;
+use super::groups::GROUPS;
+use crate::freelist::Run;
+
+fn write_page(table: &Table, start: u64, checksum: u32) {
+    table.set((Run { start, len: 1 }, checksum));
+}
+
+#[test]
+fn group_checksums_survive_growth_but_not_page_reuse() {
+    let table = Table::new(4);
+    write_page(&table, 2, 111);
+    assert!(!table.group_matches(2, 3, 77));
+    table.cache_group(2, 3, 77);
+    let table = table.with_room_for(100);
+    assert!(table.group_matches(2, 3, 77));
+    assert!(!table.group_matches(2, 3, 78));
+    assert!(!table.group_matches(2, 4, 77));
+    write_page(&table, 2, 222);
+    assert!(!table.group_matches(2, 3, 77));
+}
+
+#[test]
+fn pages_that_share_a_line_never_match_each_other() {
+    let (near, far) = (2, 2 + 768 * 1024);
+    let table = Table::new(far + 1);
+    write_page(&table, near, 111);
+    write_page(&table, far, 222);
+    (0..GROUPS).for_each(|group| table.cache_group(near, group, 77));
+    assert!((0..GROUPS).all(|group| !table.group_matches(far, group, 77)));
+    (0..GROUPS / 2).for_each(|group| table.cache_group(far, group, 88));
+    for group in 0..GROUPS {
+        assert_eq!(table.group_matches(near, group, 77), group < GROUPS / 2);
+        assert_eq!(table.group_matches(far, group, 88), group < GROUPS / 2);
+    }
+}
