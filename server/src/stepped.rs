@@ -45,6 +45,7 @@ pub use auth::{AuthRequest, ROOT};
 pub use call::{Call, Reply, Request, Response};
 pub use open::{Numbers, Settings};
 use publish::Publishing;
+pub use recovery::RepairProgress;
 #[cfg(feature = "seeded-bugs")]
 pub use varve_backend_lsm::SeededBug as EngineBug;
 pub use varve_state::Seeded;

@@ -4,10 +4,11 @@
 //! Damage that is found at runtime is recorded in the `journal` and repaired by the next start. No file is moved before
 //! its replacement is certain, and the journal makes the next start resume an interrupted repair.
 pub(crate) mod database;
+pub(crate) mod image;
 mod journal;
 mod quarantine;
 mod rejoin;
-mod scan;
+pub(crate) mod scan;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -123,6 +124,7 @@ impl<'a> Repair<'a> {
 
     /// Carries out a repair that was scheduled or interrupted.
     pub(crate) fn resume(&self, network: &Network<'_, '_>) -> Result<(), StartError> {
+        self.resume_installation()?;
         let Journal { pending, cause, .. } = self.journal();
         match pending {
             Some(Damage::Database) if self.config.auto_repair => {
@@ -133,6 +135,22 @@ impl<'a> Repair<'a> {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Runs even without `--auto-repair`, because the old database may have been moved away.
+    fn resume_installation(&self) -> Result<(), StartError> {
+        let mut journal = self.journal();
+        let Some(image) = journal.installing.take() else {
+            return Ok(());
+        };
+        if self.has_intact_log() && self.reinstall(&self.database()?, self.open_log()?, &image)? {
+            journal.complete();
+            tracing::warn!("completed an interrupted repair of the database");
+        } else {
+            journal.completed = None;
+            tracing::warn!("the database that an interrupted repair prepared is no longer usable");
+        }
+        self.save(&journal)
     }
 
     /// Repairs the cause of `error`. Returns that error if it cannot.
@@ -188,8 +206,7 @@ impl<'a> Repair<'a> {
             Damage::Database => self.rebuild_database(&database, &scan, &mut journal, network)?,
             Damage::Log => self.abandon_log(&scan, &mut journal, network)?,
         }
-        journal.pending = None;
-        journal.attempts += 1;
+        journal.complete();
         self.save(&journal)
     }
 

@@ -13,7 +13,28 @@ use super::{Call, Member, Response, Settings};
 use crate::member::replace::next_step;
 use crate::peers::routes::RejoinRequest;
 use crate::start::repair::Repair;
-use crate::start::repair::database::Image;
+use crate::start::repair::database::check_peer;
+use crate::start::repair::image::Image;
+use crate::start::repair::scan::LogScan;
+
+/// The state of a database repair between its attempts. It replaces the journal, so keep it across crashes.
+#[derive(Debug, Default)]
+pub struct RepairProgress {
+    installing: Option<Image>,
+    pub(super) lacks_history: bool,
+}
+
+impl RepairProgress {
+    /// Whether the old database may have been moved away, so that the member cannot start until the repair completes.
+    pub fn is_installing(&self) -> bool {
+        self.installing.is_some()
+    }
+
+    /// Whether the WAL has turned out not to contain the whole history. A peer's older database is then accepted.
+    pub fn lacks_history(&self) -> bool {
+        self.lacks_history
+    }
+}
 
 impl Member {
     /// The member whose remaining lease times this leader may adopt, and the term in which it led.
@@ -46,17 +67,21 @@ impl Member {
         })
     }
 
-    /// Replaces the database of a stopped member with one that was exported by a peer and received under the index of
-    /// `snapshot`. Returns false if the peer was too far behind.
+    /// Advances the repair of a stopped member's database. Returns whether it is complete.
+    ///
+    /// An interrupted repair is resumed. Otherwise the source is the database that a peer exported with `snapshot`, and
+    /// that was received under its index, or else the member's WAL.
     ///
     /// # Errors
     /// Those of the disk. The caller must repeat the repair before it opens the member.
     pub fn repair_database(
         fs: &DynFs,
         settings: &Settings,
-        snapshot: Snapshot,
+        progress: &mut RepairProgress,
+        snapshot: Option<Snapshot>,
     ) -> Result<bool, StartError> {
         let (config, dir) = (config(settings)?, DataDir::new(Path::new(DATA_DIR), None));
+        let scan = LogScan::read(fs, &dir);
         let boot = varve_raftnode::open_with_durable_state(
             fs,
             &dir.wal,
@@ -64,20 +89,37 @@ impl Member {
             small_wal_options(settings, &config),
             |_| true,
         )?;
-        if snapshot.metadata.index < boot.snapshot_index.max(1) {
-            return Ok(false);
-        }
         let database = database(fs, &dir, settings, &config)?;
-        let image = Image {
-            path: dir.received_db(snapshot.metadata.index),
-            snapshot: Some(snapshot),
-        };
         let repair = Repair {
             config: &config,
             fs: fs.clone(),
             dir,
             options: database.options.clone(),
         };
-        repair.install(&database, boot, &image).map(|()| true)
+        if let Some(image) = &progress.installing {
+            if repair.reinstall(&database, boot, image)? {
+                return Ok(true);
+            }
+            let lost = "the interrupted repair has lost its database";
+            return Err(StartError::Other(lost.to_owned()));
+        }
+        let image = match snapshot {
+            Some(snapshot) => {
+                if check_peer(&snapshot, &boot, &scan, progress.lacks_history).is_err() {
+                    return Ok(false);
+                }
+                repair.catch_up(Image::received(snapshot), &boot, &scan)?
+            }
+            None => match repair.rebuild_locally(&boot, &scan) {
+                Ok((image, _)) => image,
+                Err(_) if scan.is_restored || !scan.covers(0, boot.snapshot_index) => {
+                    progress.lacks_history = true;
+                    return Ok(false);
+                }
+                Err(failure) => return Err(StartError::Other(failure)),
+            },
+        };
+        let image = progress.installing.insert(image);
+        repair.install(&database, boot, image).map(|()| true)
     }
 }

@@ -22,10 +22,12 @@ use super::*;
 use crate::api::validate;
 use crate::config::{CompatVersion, EngineKind};
 
+mod repair;
+
 const TICK_MS: u64 = 100;
 
-fn open(fs: &SimFs) -> Member {
-    let settings = Settings {
+fn settings() -> Settings {
+    Settings {
         id: 1,
         cluster_id: cluster_id(1..=1),
         initial: vec![Peer {
@@ -53,8 +55,11 @@ fn open(fs: &SimFs) -> Member {
         },
         started_unix_ms: 1_700_000_000_000,
         seeded: Seeded::default(),
-    };
-    let mut member = Member::open(&fs.shared(), &settings, Arc::new(NoPeers), |m, _, _| m).unwrap();
+    }
+}
+
+fn open(fs: &SimFs, settings: &Settings) -> Member {
+    let mut member = Member::open(&fs.shared(), settings, Arc::new(NoPeers), |m, _, _| m).unwrap();
     // A sole member leads after an election timeout, and has then applied all that is in its log.
     for _ in 0..50 {
         member.advance(TICK_MS);
@@ -257,7 +262,7 @@ proptest! {
         requests in prop::collection::vec(request(), 1..25),
     ) {
         let fs = SimFs::new();
-        let mut member = open(&fs);
+        let mut member = open(&fs, &settings());
         for (id, (kind, message)) in (1..).zip(&requests) {
             if is_accepted(*kind, message) {
                 member.node().propose(id, encode_request(*kind, id, message)).unwrap();
@@ -268,7 +273,7 @@ proptest! {
         // Nothing was committed to the database, so each start applies the whole log.
         for _ in 0..2 {
             drop(member);
-            member = open(&fs);
+            member = open(&fs, &settings());
             prop_assert_eq!(&look(&member), &held);
         }
     }

@@ -67,7 +67,7 @@ stats! {
     bad_pages: "pages corrupted",
     /// Members that met one and ended.
     met_bad_pages: "members stopped by corruption",
-    /// Databases that were replaced with a peer's.
+    /// Databases that were rebuilt from a peer or the WAL.
     repairs: "database repairs",
     /// Members that lost their data and became voters again.
     rejoins: "rejoins",

@@ -147,12 +147,13 @@ fn seeds_of_whole_members_differ() {
 
 /// Schedules that once ended badly: a leader without an entry of its own term renewed a lease whose end
 /// stood in its log; lost answers to removals were taken for the wrong ones; saving an own snapshot removed the
-/// database of a received one that a hanging disk kept waiting, when a second one had come.
+/// database of a received one that a hanging disk kept waiting, when a second one had come; a repair that
+/// a crash had interrupted needed a peer that was as far as the first one.
 #[test]
 fn schedules_that_were_violated_once_are_not_again() {
     let seeds = [
         101_492, 102_779, 104_091, 107_299, 1_139_622, 1_151_838, 1_185_332, 1_187_290, 19_483,
-        19_805, 44_613, 68_730,
+        19_805, 44_613, 68_730, 68_781, 70_303, 87_332,
     ];
     for seed in seeds {
         if let Err(violation) = run_seed(seed, Seeded::default()) {

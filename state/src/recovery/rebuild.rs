@@ -15,7 +15,7 @@ use crate::error::StartError;
 pub struct Rebuild<'a> {
     /// The file system of `dir`.
     pub fs: &'a DynFs,
-    /// An empty directory for the new database.
+    /// The directory for the new database. It is empty, or its file `db` is an earlier state of the same history.
     pub dir: &'a Path,
     /// Consecutive committed entries from the WAL.
     pub entries: &'a [Entry],
@@ -28,16 +28,24 @@ pub struct Rebuild<'a> {
 }
 
 impl Rebuild<'_> {
-    /// Returns the path of the new database. Without a `chain`, the entries must start at index 1.
+    /// Returns the path of the new database. Without a `chain`, the entries must continue the state in `dir`, and
+    /// all work happens on the calling thread, so the result is deterministic.
     pub fn run(&self, chain: Option<&mut Chain>) -> Result<PathBuf, ReplayError> {
         let path = self.dir.join("db");
         let failed = |index, error: &str| ReplayError::Entry {
             index,
             error: error.into(),
         };
+        let manual = chain.is_none();
         let mut applier = if let Some(chain) = chain {
             let mut base = chain.fetch_base(self.fs, &path, &mut |_| ())?;
-            let mut applier = open(self.fs, self.dir, Some(&base), self.lease_min_ttl_seconds)?;
+            let mut applier = open(
+                self.fs,
+                self.dir,
+                Some(&base),
+                self.lease_min_ttl_seconds,
+                manual,
+            )?;
             let reached = apply_chain(&mut applier, chain, &mut base, &mut |_| ())?.position;
             // Raft's log matching property extends this check to all earlier entries.
             if !self
@@ -52,7 +60,7 @@ impl Rebuild<'_> {
             }
             applier
         } else {
-            open(self.fs, self.dir, None, self.lease_min_ttl_seconds)?
+            open(self.fs, self.dir, None, self.lease_min_ttl_seconds, manual)?
         };
         applier.parts.cluster.write().max_learners = self.max_learners;
         applier.log_cluster.max_learners = self.max_learners;
@@ -62,6 +70,8 @@ impl Rebuild<'_> {
                 applier
                     .apply(entry, &mut NoRaft)
                     .map_err(|error| ReplayError::Entry { index, error })?;
+                let store = &applier.parts.store;
+                while manual && store.step_compaction().map_err(StartError::from)? {}
             }
         }
         if applier.applied < self.index {

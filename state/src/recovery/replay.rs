@@ -65,7 +65,7 @@ pub(super) fn replay(
     progress: &mut dyn FnMut(u64),
 ) -> Result<Replayed, ReplayError> {
     let mut base = chain.fetch_base(fs, &dir.join("db"), progress)?;
-    let mut applier = open(fs, dir, Some(&base), LEASE_MIN_TTL_SECONDS)?;
+    let mut applier = open(fs, dir, Some(&base), LEASE_MIN_TTL_SECONDS, false)?;
     if !check_hashes {
         base.checkpoints.clear();
     }
@@ -206,6 +206,7 @@ pub(super) fn open(
     dir: &Path,
     base: Option<&Base>,
     lease_min_ttl_seconds: i64,
+    manual: bool,
 ) -> Result<Applier, StartError> {
     let invalid = |error: &dyn std::fmt::Display| {
         StartError::Other(format!("invalid base snapshot: {error}"))
@@ -216,9 +217,14 @@ pub(super) fn open(
     let options = StoreOptions {
         lease_min_ttl_seconds,
         publish: Publish::WhenRead,
+        manual,
         ..StoreOptions::default()
     };
-    let store = Store::open(Backend::open(engine, BackendOptions::default())?, options)?;
+    let backend = BackendOptions {
+        manual,
+        ..BackendOptions::default()
+    };
+    let store = Store::open(Backend::open(engine, backend)?, options)?;
     init_auth_revision(&store)?;
     if base.is_some_and(|base| {
         (durable_index, store.revision()) != (base.position.index, base.position.revision)

@@ -1,6 +1,5 @@
 //! Rebuilds the database of a member whose WAL is intact: from a Varve peer, from the WAL, or from the archive.
 use std::error::Error;
-use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
@@ -10,10 +9,11 @@ use varve_proto::prost::Message as _;
 use varve_proto::raftpb::Snapshot;
 use varve_raftnode::{Bootstrapped, PeerError};
 use varve_snap::Snapshotter;
-use varve_state::data_dir::unusable;
 use varve_state::database::{Database, check_received};
 use varve_state::{Rebuild, StartError};
+use varve_vfs::durable;
 
+use super::image::Image;
 use super::journal::Journal;
 use super::scan::LogScan;
 use super::{Network, RETRY, Repair};
@@ -23,19 +23,51 @@ use crate::peers::routes::{self, MemberRequest};
 use crate::start::bootstrap::wal_options;
 use crate::start::lease_min_ttl_seconds;
 
-/// How long to wait for a peer that is down, if there is no other source.
+/// How long to wait for a peer that is down or behind, if there is no other source.
 const PEER_WAIT: Duration = Duration::from_secs(30);
 /// How long a download may stall. The peer verifies its whole database before it sends the last bytes.
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_mins(1);
-const SCRATCH: &str = "tmp.repair";
 
 type Failure = Box<dyn Error + Send + Sync>;
 
-/// A complete database in bbolt's format.
-pub(crate) struct Image {
-    pub(crate) path: PathBuf,
-    /// The Raft snapshot that came with it from a peer.
-    pub(crate) snapshot: Option<Snapshot>,
+/// The state that the WAL's entries are applied to.
+enum Base<'a> {
+    Empty,
+    Peer(&'a Image),
+    Archive(&'a mut Chain),
+}
+
+/// Why a peer's database cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Unusable {
+    #[error("is behind this member's WAL")]
+    Behind,
+    #[error("still lists the removed member {0:x}")]
+    ListsRemoved(u64),
+}
+
+/// Decides whether to use a peer's database. With `accepts_older`, it may precede the WAL's newest snapshot record,
+/// provided that the WAL still has its last entry and all entries from there to that record.
+pub(crate) fn check_peer(
+    snapshot: &Snapshot,
+    boot: &Bootstrapped,
+    scan: &LogScan,
+    accepts_older: bool,
+) -> Result<(), Unusable> {
+    let metadata = &snapshot.metadata;
+    let can_replay = accepts_older
+        && scan.contains(metadata.index, metadata.term)
+        && scan.covers(metadata.index, boot.snapshot_index);
+    if metadata.index < boot.snapshot_index.max(1) && !can_replay {
+        return Err(Unusable::Behind);
+    }
+    // After --force-new-cluster, former members have the same cluster ID but another history.
+    let members = &metadata.conf_state;
+    let mut ids = members.voters.iter().chain(&members.learners);
+    match ids.find(|id| scan.was_removed(**id, boot.commit_index())) {
+        Some(id) => Err(Unusable::ListsRemoved(*id)),
+        None => Ok(()),
+    }
 }
 
 impl Repair<'_> {
@@ -61,11 +93,13 @@ impl Repair<'_> {
         let began = Instant::now();
         let mut local_failure = None;
         let (image, action) = loop {
-            let (peer_failure, may_retry) =
-                match network.block_on(false, self.fetch(&boot, scan, journal, &network.client)) {
-                    Ok(image) => break (image, Action::RepairFromPeer),
-                    Err(failure) => failure,
-                };
+            // An older database is the last resort, because it needs both a download and a replay.
+            let accepts_older = local_failure.is_some();
+            let fetch = self.fetch(&boot, scan, journal, &network.client, accepts_older);
+            let (peer_failure, may_retry) = match network.block_on(false, fetch) {
+                Ok(image) => break (self.catch_up(image, &boot, scan)?, Action::RepairFromPeer),
+                Err(failure) => failure,
+            };
             let local = match local_failure
                 .take()
                 .map_or_else(|| self.rebuild_locally(&boot, scan), Err)
@@ -73,7 +107,7 @@ impl Repair<'_> {
                 Ok(rebuilt) => break rebuilt,
                 Err(failure) => local_failure.insert(failure),
             };
-            if !may_retry || began.elapsed() > PEER_WAIT {
+            if !may_retry || accepts_older && began.elapsed() > PEER_WAIT {
                 self.remove_scratch()?;
                 return Err(StartError::Other(format!(
                     "no source for the database. Peers: {peer_failure}. {local}"
@@ -81,40 +115,30 @@ impl Repair<'_> {
             }
             network.block_on(false, async { tokio::time::sleep(RETRY).await });
         };
+        journal.completed = Some(action);
+        journal.installing = Some(image.clone());
         self.save(journal)?;
         self.install(database, boot, &image)?;
-        journal.completed = Some(action);
         tracing::warn!(action = action.label(), took = ?began.elapsed(), "rebuilt the database");
         Ok(())
     }
 
-    /// Replaces the database. The WAL must cover the image's index before the image becomes the database.
-    pub(crate) fn install(
+    /// Applies the WAL to a peer's database that is older than the WAL's newest snapshot record.
+    pub(crate) fn catch_up(
         &self,
-        database: &Database,
-        boot: Bootstrapped,
-        image: &Image,
-    ) -> Result<(), StartError> {
-        if let Some(snapshot) = image
-            .snapshot
-            .as_ref()
-            .filter(|snapshot| snapshot.metadata.index > boot.snapshot_index)
-        {
-            boot.install_snapshot(snapshot)?;
+        image: Image,
+        boot: &Bootstrapped,
+        scan: &LogScan,
+    ) -> Result<Image, StartError> {
+        if image.index >= boot.snapshot_index {
+            return Ok(image);
         }
-        self.quarantine(&database.files())?;
-        database.receive(&image.path)?;
-        self.remove_scratch()
-    }
-
-    fn remove_scratch(&self) -> Result<(), StartError> {
-        let scratch = self.dir.snap.join(SCRATCH);
-        match self.fs.remove_dir_all(&scratch) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                Err(unusable(&scratch)(error))
-            }
-            _ => Ok(()),
-        }
+        self.replay(boot, scan, Base::Peer(&image))
+            .map_err(|error| {
+                StartError::Other(format!(
+                    "failed to apply the WAL to a peer's database: {error}"
+                ))
+            })
     }
 
     /// Tries each peer once. The error includes whether another round could succeed.
@@ -124,11 +148,16 @@ impl Repair<'_> {
         scan: &LogScan,
         journal: &Journal,
         client: &PeerClient,
+        accepts_older: bool,
     ) -> Result<Image, (String, bool)> {
         let (mut failures, mut may_retry) = (Vec::new(), false);
         for url in self.peer_urls(journal) {
-            match self.download(&url, boot, scan, client).await {
+            match self.download(&url, boot, scan, client, accepts_older).await {
                 Ok(image) => return Ok(image),
+                Err(error) if error.is::<Unusable>() => {
+                    may_retry |= matches!(error.downcast_ref(), Some(Unusable::Behind));
+                    failures.push(format!("{url} {error}"));
+                }
                 Err(error) => match error.downcast_ref() {
                     Some(PeerError::Status {
                         status: StatusCode::NOT_FOUND,
@@ -157,6 +186,7 @@ impl Repair<'_> {
         boot: &Bootstrapped,
         scan: &LogScan,
         client: &PeerClient,
+        accepts_older: bool,
     ) -> Result<Image, Failure> {
         // A frozen peer would otherwise hold up the repair for the whole download timeout.
         client
@@ -193,19 +223,7 @@ impl Repair<'_> {
             head.extend_from_slice(&download.chunk().await?.ok_or_else(truncated)?);
         }
         let snapshot = Snapshot::decode(head.split_to(snapshot_bytes))?;
-        if snapshot.metadata.index < boot.snapshot_index.max(1) {
-            return Err(format!("{url} is behind this member's WAL").into());
-        }
-        // After --force-new-cluster, former members have the same cluster ID but another history.
-        let members = &snapshot.metadata.conf_state;
-        if let Some(id) = members
-            .voters
-            .iter()
-            .chain(&members.learners)
-            .find(|id| scan.was_removed(**id, boot.commit_index()))
-        {
-            return Err(format!("{url} still lists the removed member {id:x}").into());
-        }
+        check_peer(&snapshot, boot, scan, accepts_older)?;
         let mut file = Snapshotter::new(self.fs.clone(), &self.dir.snap)
             .receive_db(snapshot.metadata.index)?;
         file.write(&head)?;
@@ -216,13 +234,11 @@ impl Repair<'_> {
             return Err(truncated().into());
         }
         check_received(&self.fs, file.temporary())?;
-        Ok(Image {
-            path: file.commit()?,
-            snapshot: Some(snapshot),
-        })
+        file.commit()?;
+        Ok(Image::received(snapshot))
     }
 
-    fn rebuild_locally(
+    pub(crate) fn rebuild_locally(
         &self,
         boot: &Bootstrapped,
         scan: &LogScan,
@@ -230,7 +246,7 @@ impl Repair<'_> {
         let from_wal = if scan.is_restored {
             Err("the cluster was restored from a snapshot, whose keys are not in the WAL".into())
         } else {
-            self.replay(boot, scan, None)
+            self.replay(boot, scan, Base::Empty)
         };
         let wal_failure = match from_wal {
             Ok(image) => return Ok((image, Action::RepairFromWal)),
@@ -238,7 +254,7 @@ impl Repair<'_> {
         };
         match self
             .plan_archive(boot)
-            .and_then(|mut chain| self.replay(boot, scan, Some(&mut chain)))
+            .and_then(|mut chain| self.replay(boot, scan, Base::Archive(&mut chain)))
         {
             Ok(image) => Ok((image, Action::RepairFromArchive)),
             Err(failure) => Err(format!("WAL: {wal_failure}. Archive: {failure}")),
@@ -249,14 +265,23 @@ impl Repair<'_> {
         &self,
         boot: &Bootstrapped,
         scan: &LogScan,
-        chain: Option<&mut Chain>,
+        base: Base<'_>,
     ) -> Result<Image, Failure> {
-        let scratch: &Path = &self.dir.snap.join(SCRATCH);
+        let scratch = self.scratch();
         self.remove_scratch()?;
-        self.fs.create_dir_all(scratch, 0o700)?;
+        durable::create_dir_all(&*self.fs, &scratch, 0o700)?;
+        let chain = match base {
+            Base::Empty => None,
+            Base::Peer(image) => {
+                self.fs
+                    .rename(&self.image_path(image), &self.scratch_database())?;
+                None
+            }
+            Base::Archive(chain) => Some(chain),
+        };
         let rebuild = Rebuild {
             fs: &self.fs,
-            dir: scratch,
+            dir: &scratch,
             entries: &scan.entries[..scan
                 .entries
                 .partition_point(|entry| entry.index <= boot.commit_index())],
@@ -264,10 +289,9 @@ impl Repair<'_> {
             max_learners: self.config.max_learners,
             lease_min_ttl_seconds: lease_min_ttl_seconds(self.config),
         };
-        Ok(Image {
-            path: rebuild.run(chain)?,
-            snapshot: None,
-        })
+        rebuild.run(chain)?;
+        self.fs.sync_dir(&scratch)?;
+        Ok(Image::rebuilt(boot.snapshot_index))
     }
 
     /// The newest point of this member's own history that its WAL knows to be committed.

@@ -10,6 +10,7 @@ use varve_state::data_dir::unusable;
 use varve_vfs::{durable, parent_dir};
 
 use super::Repair;
+use super::image::Image;
 use crate::observe::metrics::Action;
 
 pub(super) const FILE: &str = "repair";
@@ -37,6 +38,8 @@ pub(super) struct Journal {
     /// The repair that has to finish before the member starts.
     pub(super) pending: Option<Damage>,
     pub(super) cause: String,
+    /// The replacement of the database, from the time that it is durable until it is installed.
+    pub(super) installing: Option<Image>,
     pub(super) attempts: u32,
     pub(super) completed: Option<Action>,
     pub(super) uses_lsm: bool,
@@ -45,6 +48,13 @@ pub(super) struct Journal {
     pub(super) had_log: bool,
     pub(super) lost_id: Option<u64>,
     pub(super) cluster_id: Option<u64>,
+}
+
+impl Journal {
+    pub(super) fn complete(&mut self) {
+        (self.pending, self.installing) = (None, None);
+        self.attempts += 1;
+    }
 }
 
 impl Repair<'_> {

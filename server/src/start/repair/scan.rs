@@ -12,12 +12,12 @@ use varve_vfs::DynFs;
 use varve_wal::{Record, RecordKind, Wal};
 
 #[derive(Debug, Default)]
-pub(super) struct LogScan {
+pub(crate) struct LogScan {
     pub(super) metadata: Option<Metadata>,
     /// The last consecutive run of entries that agrees with the snapshot records.
     pub(super) entries: Vec<Entry>,
     /// Whether the cluster began with a restored database, which its WAL does not contain.
-    pub(super) is_restored: bool,
+    pub(crate) is_restored: bool,
     /// The peer URLs of current and former members.
     pub(super) peer_urls: BTreeSet<String>,
     /// The membership in the newest readable snapshot.
@@ -25,7 +25,7 @@ pub(super) struct LogScan {
 }
 
 impl LogScan {
-    pub(super) fn read(fs: &DynFs, dir: &DataDir) -> Self {
+    pub(crate) fn read(fs: &DynFs, dir: &DataDir) -> Self {
         let mut scan = Self::default();
         if let Ok(records) = Wal::open_all_read_only(fs, &dir.wal).and_then(|wal| wal.records()) {
             for record in records.map_while(Result::ok) {
@@ -51,6 +51,17 @@ impl LogScan {
         );
         scan.cluster = newest;
         scan
+    }
+
+    pub(super) fn contains(&self, index: u64, term: u64) -> bool {
+        let mut entries = self.entries.iter();
+        entries.any(|entry| (entry.index, entry.term) == (index, term))
+    }
+
+    /// Whether it has all entries after index `from`, up to index `to`.
+    pub(crate) fn covers(&self, from: u64, to: u64) -> bool {
+        let ends = self.entries.first().zip(self.entries.last());
+        from >= to || ends.is_some_and(|(first, last)| first.index <= from + 1 && to <= last.index)
     }
 
     pub(super) fn was_removed(&self, id: u64, commit: u64) -> bool {

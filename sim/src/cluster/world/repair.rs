@@ -1,10 +1,10 @@
-//! A member that has found corruption replaces its database with a peer's, and may crash while it does.
+//! A member that has found corruption rebuilds its database from a peer or its WAL, and may crash while it does.
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use varve_proto::raftpb::Snapshot;
 use varve_raftnode::StateExport;
-use varve_server::stepped::Member;
+use varve_server::stepped::{Member, RepairProgress};
 use varve_vfs::{CrashRule, Fault};
 
 use super::{Event, REPAIRS, World, at, failure};
@@ -15,16 +15,17 @@ use crate::rng::Rng;
 
 type Exported = Arc<Mutex<Option<(Snapshot, StateExport)>>>;
 
-/// Attempts after which a repair that has changed nothing is abandoned.
-const MAX_ATTEMPTS: u64 = 5;
+/// Attempts after which the member stops waiting for a current peer and tries its WAL.
+const PEER_ATTEMPTS: u64 = 5;
+/// Attempts after which a repair is abandoned, if it has changed nothing and the WAL lacks the history.
+const MAX_ATTEMPTS: u64 = 10;
 
 #[derive(Default)]
 pub(super) struct Repair {
     attempts: u64,
     /// The peer that was asked, and its response.
     request: Option<(u64, Exported)>,
-    /// The database may have been moved away, so the member cannot start without a repair.
-    is_interrupted: bool,
+    progress: RepairProgress,
 }
 
 impl World<'_> {
@@ -41,7 +42,15 @@ impl World<'_> {
             return Ok(true);
         };
         repair.attempts += 1;
-        if repair.attempts > MAX_ATTEMPTS && !repair.is_interrupted {
+        let request = repair.request.as_ref();
+        let response =
+            request.and_then(|(donor, exported)| Some((*donor, exported.lock().take()?)));
+        let progress = &repair.progress;
+        let (donor, export) = response.filter(|_| !progress.is_installing()).unzip();
+        let is_local = progress.is_installing()
+            || repair.attempts > PEER_ATTEMPTS && !progress.lacks_history();
+        if export.is_none() && !is_local && repair.attempts > MAX_ATTEMPTS {
+            // The server exits here. Simulated corruption ends with the process, so `--auto-repair=false` can start it.
             self.repairs.remove(&id);
             return Ok(true);
         }
@@ -50,11 +59,7 @@ impl World<'_> {
             REPAIRS + id,
             self.queue.now(),
         ));
-        let response = repair
-            .request
-            .as_ref()
-            .and_then(|(donor, exported)| Some((*donor, exported.lock().take()?)));
-        if let Some((donor, export)) = response {
+        if export.is_some() || is_local {
             if self.healing.is_none() && rng.chance(400) {
                 self.arm(
                     id,
@@ -65,7 +70,9 @@ impl World<'_> {
                 );
             }
             let installed = self.install(id, export);
-            self.settle(donor)?;
+            if let Some(donor) = donor {
+                self.settle(donor)?;
+            }
             if installed? {
                 self.repairs.remove(&id);
                 self.stats.repairs += 1;
@@ -81,26 +88,36 @@ impl World<'_> {
         Ok(false)
     }
 
+    /// Repairs from a peer's export, or else from the member's own disk.
     fn install(
         &mut self,
         id: u64,
-        (snapshot, state): (Snapshot, StateExport),
+        export: Option<(Snapshot, StateExport)>,
     ) -> Result<bool, Violation> {
-        let (slot, index) = (&self.slots[at(id)], snapshot.metadata.index);
+        let (slot, settings) = (&self.slots[at(id)], self.settings_of(id));
         let fs = slot.fs.shared();
-        if !receive(&fs, index, state) {
+        let (snapshot, state) = export.unzip();
+        let index = snapshot.as_ref().map(|snapshot| snapshot.metadata.index);
+        if index
+            .zip(state)
+            .is_some_and(|(index, state)| !receive(&fs, index, state))
+        {
             return Ok(false);
         }
-        let result = Member::repair_database(&fs, &self.settings_of(id), snapshot);
+        let progress = &mut self.repairs.entry(id).or_default().progress;
+        let result = Member::repair_database(&fs, &settings, progress, snapshot);
+        let source = index.map_or_else(
+            || "its own disk".to_owned(),
+            |index| format!("a peer at index {index}"),
+        );
         self.trace.line(
             self.queue.now(),
-            format_args!("{id} repairs its database at index {index}: {result:?}"),
+            format_args!("{id} repairs its database from {source}: {result:?}"),
         );
-        if !slot.has_failed() {
-            return result.map_err(|error| failure(id, format_args!("failed to repair: {error}")));
+        if slot.has_failed() {
+            return Ok(false);
         }
-        self.repairs.entry(id).or_default().is_interrupted = true;
-        Ok(false)
+        result.map_err(|error| failure(id, format_args!("failed to repair: {error}")))
     }
 
     fn request_export(&mut self, id: u64, rng: &mut Rng) -> Checked {

@@ -1,0 +1,136 @@
+//! Replaces the database with a verified image, and completes a replacement that was interrupted.
+//!
+//! The journal records the image before anything changes, so completing the repair needs no other source. That matters
+//! because the WAL may already start at the image's index, which no remaining peer need have reached.
+use std::io::ErrorKind::NotFound;
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+use varve_proto::raftpb::Snapshot;
+use varve_raftnode::Bootstrapped;
+use varve_state::StartError;
+use varve_state::data_dir::unusable;
+use varve_state::database::{Database, check_received};
+
+use super::Repair;
+
+/// A complete and durable database in bbolt's format.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Image {
+    /// The index of its last entry.
+    pub(super) index: u64,
+    /// The Raft snapshot that came with it from a peer. Without one, it was built in the scratch directory.
+    #[serde(with = "encoded")]
+    snapshot: Option<Snapshot>,
+}
+
+impl Image {
+    pub(crate) fn received(snapshot: Snapshot) -> Self {
+        Self {
+            index: snapshot.metadata.index,
+            snapshot: Some(snapshot),
+        }
+    }
+
+    pub(super) fn rebuilt(index: u64) -> Self {
+        Self {
+            index,
+            snapshot: None,
+        }
+    }
+}
+
+impl Repair<'_> {
+    pub(super) fn scratch(&self) -> PathBuf {
+        self.dir.snap.join("tmp.repair")
+    }
+
+    pub(super) fn scratch_database(&self) -> PathBuf {
+        self.scratch().join("db")
+    }
+
+    pub(super) fn image_path(&self, image: &Image) -> PathBuf {
+        match image.snapshot {
+            Some(_) => self.dir.received_db(image.index),
+            None => self.scratch_database(),
+        }
+    }
+
+    /// Replaces the database. The WAL must cover the image's index before the image becomes the database.
+    pub(crate) fn install(
+        &self,
+        database: &Database,
+        boot: Bootstrapped,
+        image: &Image,
+    ) -> Result<(), StartError> {
+        if let Some(snapshot) = &image.snapshot
+            && image.index > boot.snapshot_index
+        {
+            boot.install_snapshot(snapshot)?;
+        }
+        self.quarantine(&database.files())?;
+        database.receive(&self.image_path(image))?;
+        self.remove_scratch()
+    }
+
+    /// Completes an [`install`](Self::install) that stopped at any step. Returns false if the image is no longer usable.
+    pub(crate) fn reinstall(
+        &self,
+        database: &Database,
+        boot: Bootstrapped,
+        image: &Image,
+    ) -> Result<bool, StartError> {
+        let exists = |path: &PathBuf| self.fs.exists(path).map_err(unusable(path));
+        let path = self.image_path(image);
+        if exists(&path)? {
+            if image.index < boot.snapshot_index || check_received(&self.fs, &path).is_err() {
+                return Ok(false);
+            }
+            return self.install(database, boot, image).map(|()| true);
+        }
+        // The image disappears only by becoming the database.
+        if image.index != boot.snapshot_index || !exists(&database.path())? {
+            return Ok(false);
+        }
+        let snap = &self.dir.snap;
+        self.fs.sync_dir(snap).map_err(unusable(snap))?;
+        self.remove_scratch().map(|()| true)
+    }
+
+    pub(super) fn remove_scratch(&self) -> Result<(), StartError> {
+        let scratch = self.scratch();
+        match self.fs.remove_dir_all(&scratch) {
+            Err(error) if error.kind() != NotFound => Err(unusable(&scratch)(error)),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Stores a snapshot as base64 of its protobuf encoding.
+mod encoded {
+    use base64::Engine as _;
+    use base64::engine::general_purpose::STANDARD;
+    use serde::de::Error as _;
+    use serde::{Deserialize as _, Deserializer, Serialize as _, Serializer};
+    use varve_proto::prost::Message as _;
+    use varve_proto::raftpb::Snapshot;
+
+    #[expect(clippy::ref_option, reason = "serde passes a reference to the field")]
+    pub(super) fn serialize<S: Serializer>(
+        snapshot: &Option<Snapshot>,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        let encode = |snapshot: &Snapshot| STANDARD.encode(snapshot.encode_to_vec());
+        snapshot.as_ref().map(encode).serialize(serializer)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Option<Snapshot>, D::Error> {
+        let decode = |text: String| {
+            let bytes = STANDARD.decode(text).map_err(D::Error::custom)?;
+            Snapshot::decode(&bytes[..]).map_err(D::Error::custom)
+        };
+        Option::deserialize(deserializer)?.map(decode).transpose()
+    }
+}
