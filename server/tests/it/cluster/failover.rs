@@ -3,10 +3,16 @@
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Streaming;
+use varve_proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 
 use super::bootstrap::three;
 use super::long;
 use super::traffic::{Plan, Traffic};
+use crate::client::{Client, block_on, get};
 
 #[test]
 fn no_acknowledged_write_is_lost_when_leaders_are_killed() {
@@ -136,4 +142,84 @@ fn repeated_leadership_transfers_do_not_keep_a_lease_alive() {
             .iter()
             .any(|seat| seat.actions("lease_handover") > 0)
     );
+}
+
+/// A keep-alive stream for a new lease.
+struct KeepAlive {
+    id: i64,
+    requests: mpsc::Sender<LeaseKeepAliveRequest>,
+    responses: Streaming<LeaseKeepAliveResponse>,
+}
+
+impl KeepAlive {
+    const TTL: i64 = 600;
+
+    async fn start(client: &mut Client) -> Self {
+        let id = client.grant(Self::TTL, 0).await;
+        let (requests, receiver) = mpsc::channel(1);
+        requests.send(LeaseKeepAliveRequest { id }).await.unwrap();
+        let call = client.lease.lease_keep_alive(ReceiverStream::new(receiver));
+        let mut responses = call.await.unwrap().into_inner();
+        assert_eq!(responses.message().await.unwrap().unwrap().ttl, Self::TTL);
+        Self {
+            id,
+            requests,
+            responses,
+        }
+    }
+
+    /// Sends a renewal that must stay pending.
+    async fn send_pending(&mut self) {
+        let request = LeaseKeepAliveRequest { id: self.id };
+        self.requests.send(request).await.unwrap();
+        let response = timeout(Duration::from_secs(1), self.responses.message()).await;
+        assert!(response.is_err(), "{response:?}");
+    }
+}
+
+/// The leader cannot know that it has no successor. The long election timeout keeps it from stepping down.
+#[test]
+fn a_leader_renews_a_lease_only_once_a_quorum_confirms_it() {
+    let group = super::repair::cluster(3, &["--election-timeout=50000"]);
+    let leader = group.leader();
+    let signal_followers = |signal| {
+        for offset in [1, 2] {
+            group.seats[(leader + offset) % 3].signal(signal);
+        }
+    };
+    block_on(async {
+        let mut client = Client::connect_to(group.seats[leader].client_url()).await;
+        let mut lease = KeepAlive::start(&mut client).await;
+        signal_followers(Signal::STOP);
+        // Once a read has waited for ten heartbeats, the last confirmation has expired.
+        while timeout(Duration::from_secs(1), client.kv.range(get("k")))
+            .await
+            .is_ok()
+        {}
+        lease.send_pending().await;
+        signal_followers(Signal::CONT);
+        let response = lease.responses.message().await.unwrap().unwrap();
+        assert_eq!(response.ttl, KeepAlive::TTL);
+    });
+}
+
+#[test]
+fn a_deposed_leader_does_not_renew_a_lease_that_its_successor_revoked() {
+    let group = super::repair::cluster(3, &[]);
+    let old = group.leader();
+    let others = [(old + 1) % 3, (old + 2) % 3];
+    block_on(async {
+        let mut client = Client::connect_to(group.seats[old].client_url()).await;
+        let mut lease = KeepAlive::start(&mut client).await;
+        group.seats[old].signal(Signal::STOP);
+        group.ctl_at_last(&others, &["put", "k", "after the election"]);
+        group.ctl(&others, &["lease", "revoke", &format!("{:x}", lease.id)]);
+        lease.send_pending().await;
+        group.seats[old].signal(Signal::CONT);
+        let response = lease.responses.message().await;
+        assert!(
+            !matches!(&response, Ok(Some(renewed)) if renewed.ttl > 0),
+            "{response:?}"
+        );
+    });
 }

@@ -7,6 +7,9 @@ use super::group::{Group, wait_for};
 use crate::harness::{binary, require_varve};
 
 pub(super) const VALUE: &str = "balance=1000";
+const NO_SOURCE: &str = "no source for the database";
+/// Raft logs this as soon as a member runs.
+const RUNNING: &str = "became follower";
 
 /// A running cluster whose key `account` has `VALUE`.
 pub(super) fn cluster(members: usize, flags: &[&str]) -> Group {
@@ -54,6 +57,14 @@ pub(super) fn assert_serves_the_value(group: &Group, seat: usize) {
 fn stop_and_corrupt(group: &mut Group, seat: usize) {
     group.seats[seat].stop();
     assert!(flip(&group.seats[seat].data_dir.join("member/snap")) > 0);
+}
+
+/// Starts a member that must exit with an error, and returns the output of that run.
+fn failed_start(group: &mut Group, seat: usize) -> String {
+    std::fs::write(group.seats[seat].log(), "").unwrap();
+    group.start(seat, &[seat], "existing");
+    assert!(!group.seats[seat].wait_end().success());
+    group.seats[seat].output()
 }
 
 fn utl(args: &[&str], data_dir: &Path) -> bool {
@@ -138,6 +149,41 @@ fn a_single_member_rebuilds_from_its_wal() {
     }
 }
 
+#[test]
+fn a_failed_repair_stays_pending_and_the_next_start_completes_it_without_peers() {
+    let mut group = cluster(3, &["--backend=btree"]);
+    stop_and_corrupt(&mut group, 2);
+    // The repair fails after the download, when it moves the damaged files into this directory.
+    let obstacle = group.seats[2].data_dir.join("member/corrupt");
+    std::fs::write(&obstacle, "").unwrap();
+    let output = failed_start(&mut group, 2);
+    assert!(
+        output.contains("failed to repair the data directory"),
+        "{output}"
+    );
+    let output = failed_start(&mut group, 2);
+    assert!(
+        output.contains("member/corrupt") && !output.contains(RUNNING),
+        "{output}"
+    );
+
+    group.seats[0].kill();
+    group.seats[1].kill();
+    std::fs::remove_file(&obstacle).unwrap();
+    group.start(2, &[2], "existing");
+    wait_for("the repair", || {
+        let output = group.seats[2].output();
+        output
+            .contains("completed an interrupted repair")
+            .then_some(())
+    });
+    group.restart(0);
+    assert_serves_the_value(&group, 2);
+    assert_eq!(group.seats[2].actions("repair_from_peer"), 1);
+    assert!(obstacle.join("1/db").exists());
+    group.equal_hashes();
+}
+
 /// The WAL of a restored cluster does not contain the restored keys.
 #[test]
 fn a_restored_member_rebuilds_only_from_its_archive() {
@@ -181,12 +227,11 @@ fn a_restored_member_rebuilds_only_from_its_archive() {
     stop_and_corrupt(&mut group, 0);
 
     group.seats[0].flags.clear();
-    group.start(0, &[0], "existing");
-    assert!(!group.seats[0].wait_end().success());
+    assert!(failed_start(&mut group, 0).contains(NO_SOURCE));
+    let output = failed_start(&mut group, 0);
     assert!(
-        group.seats[0]
-            .output()
-            .contains("no source for the database")
+        output.contains(NO_SOURCE) && !output.contains(RUNNING),
+        "{output}"
     );
 
     group.seats[0].flags = archiving;
