@@ -1,4 +1,5 @@
-//! The load generator: etcd's `benchmark` put, range, txn-put and watch-latency, with its flags.
+//! The load generator: etcd's `benchmark` put, range, txn-put and watch-latency, with its flags,
+//! and a simulated Kubernetes cluster (`kubernetes`).
 //!
 //! `src/bin/varve-bench.rs` calls [`run`]. One thread (or `--threads`) drives everything, because
 //! on a small machine the client competes with the server it measures.
@@ -17,6 +18,7 @@
 mod args;
 mod connect;
 mod keys;
+mod kubernetes;
 mod load;
 mod output;
 mod put;
@@ -42,8 +44,9 @@ use server_stats::{Servers, Snapshot, Usage};
 
 /// Runs the benchmark that `cli` describes and writes its report to `out`.
 ///
-/// Returns how many requests failed. Fails when the arguments contradict each other, when no
-/// connection could be made, or when `out` cannot be written.
+/// Returns how many requests failed; for `kubernetes`, 1 if its limits did not hold. Fails when
+/// the arguments contradict each other, when no connection could be made, when `kubernetes`
+/// detects a wrong result, or when `out` cannot be written.
 pub fn run(cli: &Cli, out: &mut impl Write) -> anyhow::Result<u64> {
     let mut builder = if cli.global.threads == 1 {
         tokio::runtime::Builder::new_current_thread()
@@ -56,20 +59,20 @@ pub fn run(cli: &Cli, out: &mut impl Write) -> anyhow::Result<u64> {
         .enable_all()
         .build()
         .context("failed to start the runtime")?;
-    let reports = runtime.block_on(dispatch(cli))?;
+    let global = &cli.global;
+    let reports = match &cli.command {
+        Command::Put(args) => runtime.block_on(put::run(global, args)),
+        Command::Range(args) => runtime.block_on(range::run(global, args)),
+        Command::TxnPut(args) => runtime.block_on(txn::run(global, args)),
+        Command::WatchLatency(args) => runtime.block_on(watch_latency::run(global, args)),
+        Command::Kubernetes(args) => {
+            return kubernetes::run(&runtime, global, args, out).map(|held| u64::from(!held));
+        }
+    }?;
     let failed = reports.iter().map(|report| report.recorder.failed()).sum();
-    output::write_all(&reports, &cli.global, out).context("failed to write the report")?;
+    output::write_all(&reports, global, out).context("failed to write the report")?;
     out.flush().context("failed to write the report")?;
     Ok(failed)
-}
-
-async fn dispatch(cli: &Cli) -> anyhow::Result<Vec<Report>> {
-    match &cli.command {
-        Command::Put(args) => put::run(&cli.global, args).await,
-        Command::Range(args) => range::run(&cli.global, args).await,
-        Command::TxnPut(args) => txn::run(&cli.global, args).await,
-        Command::WatchLatency(args) => watch_latency::run(&cli.global, args).await,
-    }
 }
 
 /// Runs `load` over `clients` and measures the server (with `--server-pid`) and this process

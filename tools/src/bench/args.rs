@@ -8,6 +8,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use clap::builder::RangedU64ValueParser;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
 use crate::flags::values::duration;
@@ -121,6 +122,16 @@ pub(crate) enum Command {
     /// Reports put latency, and event latency from both the end and the start of the put. As in
     /// etcd's benchmark, an event that arrives before the put response counts as 0 from the end.
     WatchLatency(WatchLatencyArgs),
+    /// Simulate the load of a Kubernetes cluster. (Not in etcd's benchmark.)
+    ///
+    /// Sends the API servers' guarded transactions on a fixed schedule, and checks every watch for
+    /// gaps, duplicates, order and prev_kv. Latency and watch lag are measured from the time at
+    /// which a write was due. Exits with 1 unless both are within their limits and no request
+    /// fails.
+    ///
+    /// Writes only under --prefix, but compaction discards the history of the whole store. Use a
+    /// dedicated store, and run one benchmark at a time.
+    Kubernetes(Box<KubernetesArgs>),
 }
 
 const RATE_HELP: &str = "Maximum requests per second (0 is no limit)";
@@ -257,6 +268,118 @@ pub(crate) struct WatchLatencyArgs {
     /// Value size of watch response, in bytes.
     #[arg(long, value_name = "BYTES", default_value_t = 32)]
     pub(crate) val_size: usize,
+}
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct KubernetesArgs {
+    /// Number of nodes. Each renews its lease every 10s and updates its status every 5m.
+    #[arg(long, value_name = "N", value_parser = at_least_one)]
+    pub(crate) nodes: usize,
+    /// Duration of a trial, excluding the time to load the objects.
+    #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = positive_duration)]
+    pub(crate) duration: Duration,
+    /// Number of pods to create before the trial.
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    pub(crate) pods: usize,
+    /// Pods replaced per second. Each replacement is 8 pod writes and 5 events.
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    pub(crate) pods_per_second: usize,
+    /// Number of API servers. Each has its own connections and watches leases, nodes and pods.
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = RangedU64ValueParser::<usize>::new().range(1..=100))]
+    pub(crate) api_servers: usize,
+    /// Key prefix. Keys from an earlier run are deleted; any other key under it is an error.
+    #[arg(long, default_value = "/varve-bench/")]
+    pub(crate) prefix: String,
+    /// Leave the generated keys in the store after the run.
+    #[arg(long)]
+    pub(crate) keep_keys: bool,
+    /// Interval between compactions, which affect the whole store (0 is never).
+    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = duration)]
+    pub(crate) compaction_interval: Duration,
+    /// Compact even if the store has keys outside --prefix. This discards their history.
+    #[arg(long)]
+    pub(crate) allow_compaction: bool,
+    /// Interval at which each API server lists every watched resource to check its cache (0 is
+    /// never).
+    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = duration)]
+    pub(crate) cache_check_interval: Duration,
+    /// Interval between consistent reads from each API server's cache of a resource (0 is never).
+    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = duration)]
+    pub(crate) read_interval: Duration,
+    /// Time after which one API server restarts: it drops its watches, lists every watched resource
+    /// and watches again.
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    pub(crate) relist_at: Option<Duration>,
+    /// Keys per page of a list.
+    #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(i64).range(1..))]
+    pub(crate) page_size: i64,
+    /// Percentage of updates that first use a stale revision, conflict and are retried.
+    #[arg(long, value_name = "PERCENT", default_value_t = 0, value_parser = clap::value_parser!(u32).range(..=100))]
+    pub(crate) conflict_percent: u32,
+    /// Time after which Kubernetes events expire.
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = positive_duration)]
+    pub(crate) event_ttl: Duration,
+    /// Size of a node's Lease object.
+    #[arg(long, value_name = "BYTES", default_value_t = 600, value_parser = object_size())]
+    pub(crate) lease_size: usize,
+    /// Size of a Node object.
+    #[arg(long, value_name = "BYTES", default_value_t = 10_000, value_parser = object_size())]
+    pub(crate) node_size: usize,
+    /// Size of a Pod object.
+    #[arg(long, value_name = "BYTES", default_value_t = 4000, value_parser = object_size())]
+    pub(crate) pod_size: usize,
+    /// Size of an Event object.
+    #[arg(long, value_name = "BYTES", default_value_t = 600, value_parser = object_size())]
+    pub(crate) event_size: usize,
+    /// Pause between loading the objects and starting the trial.
+    #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = duration)]
+    pub(crate) settle: Duration,
+    /// Limit for the p99 write latency.
+    #[arg(long, value_name = "DURATION", default_value = "100ms", value_parser = positive_duration)]
+    pub(crate) max_write_p99: Duration,
+    /// Limit for the p99 watch lag.
+    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = positive_duration)]
+    pub(crate) max_watch_lag_p99: Duration,
+    /// End the trial as overloaded when a write or a watch event is this late.
+    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = positive_duration)]
+    pub(crate) overload_timeout: Duration,
+    /// Find the largest node count that holds the limits, by doubling from --nodes and then
+    /// bisecting. With JSON output, each trial's summary goes to standard error.
+    #[arg(long)]
+    pub(crate) search: bool,
+    /// Largest node count that --search tries.
+    #[arg(
+        long,
+        value_name = "N",
+        default_value_t = 1_000_000,
+        requires = "search"
+    )]
+    pub(crate) max_nodes: usize,
+    /// End --search when the node counts that held and failed differ by at most this percentage.
+    #[arg(
+        long,
+        value_name = "PERCENT",
+        default_value_t = 10,
+        requires = "search"
+    )]
+    pub(crate) precision: u8,
+}
+
+impl KubernetesArgs {
+    pub(crate) const fn compacts(&self) -> bool {
+        !self.compaction_interval.is_zero()
+    }
+
+    /// An upper bound for the number of pods that a trial creates.
+    pub(crate) fn total_pods(&self) -> usize {
+        let seconds = usize::try_from(self.duration.as_secs() + 1).unwrap_or(usize::MAX);
+        let replacements = self.pods_per_second.saturating_mul(seconds);
+        self.pods.saturating_add(replacements)
+    }
+}
+
+fn object_size() -> RangedU64ValueParser<usize> {
+    RangedU64ValueParser::new().range(64..=1 << 20)
 }
 
 fn at_least_one(text: &str) -> Result<usize, String> {

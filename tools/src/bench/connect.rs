@@ -31,7 +31,15 @@ pub(crate) async fn connect_one(global: &Global) -> anyhow::Result<Client> {
 /// Each client has one connection, and a token of its own: those of the simple kind are known to the member that gave
 /// them.
 async fn connect(endpoint: &str, global: &Global) -> anyhow::Result<Client> {
-    let client = Client::new(&Config {
+    let client = Client::new(&config(&[endpoint.to_owned()], global))?;
+    let connected = client.connect().await;
+    connected.with_context(|| format!("failed to connect to {endpoint}"))?;
+    Ok(client)
+}
+
+/// The client settings of the global flags.
+pub(crate) fn config(endpoints: &[String], global: &Global) -> Config {
+    Config {
         tls: tls(global),
         user: global.user.clone(),
         dial_timeout: if global.dial_timeout.is_zero() {
@@ -40,11 +48,8 @@ async fn connect(endpoint: &str, global: &Global) -> anyhow::Result<Client> {
             global.dial_timeout
         },
         max_send_bytes: MAX_REQUEST_BYTES,
-        ..Config::new([endpoint])
-    })?;
-    let connected = client.connect().await;
-    connected.with_context(|| format!("failed to connect to {endpoint}"))?;
-    Ok(client)
+        ..Config::new(endpoints)
+    }
 }
 
 /// The files of `--cert`, `--key` and `--cacert`, if there are any.

@@ -39,6 +39,11 @@ impl Random {
         self.next() % bound
     }
 
+    /// An index below `len`, which must not be 0.
+    pub(crate) fn index(&mut self, len: usize) -> usize {
+        usize::try_from(self.below(len as u64)).expect("the result is below a usize")
+    }
+
     /// `len` random bytes.
     pub(crate) fn bytes(&mut self, len: usize) -> Bytes {
         let mut out = Vec::with_capacity(len + 8);

@@ -139,7 +139,7 @@ impl Report {
 }
 
 /// To three digits after the point: below what is measured, and short to read.
-fn round(value: f64) -> f64 {
+pub(super) fn round(value: f64) -> f64 {
     (value * 1000.0).round() / 1000.0
 }
 

@@ -7,6 +7,7 @@
 //!
 //! A process that is gone, or whose files may not be read, is an error that names the file.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -97,7 +98,53 @@ impl Usage {
     }
 }
 
+/// The CPU time of a process's threads, summed by thread name.
+#[derive(Debug)]
+pub(crate) struct ThreadTimes {
+    pid: u32,
+    by_name: BTreeMap<String, Duration>,
+}
+
+impl ThreadTimes {
+    /// Skips threads that exit while they are read.
+    pub(crate) fn of(pid: u32) -> Self {
+        let ticks = rustix::param::clock_ticks_per_second();
+        let read = |thread: std::io::Result<fs::DirEntry>| {
+            let stat = fs::read_to_string(thread.ok()?.path().join("stat")).ok()?;
+            let (user, system) = cpu_times(&stat, ticks).ok()?;
+            let name = stat.split_once('(')?.1.rsplit_once(')')?.0;
+            Some((name.to_owned(), user + system))
+        };
+        let threads = fs::read_dir(format!("/proc/{pid}/task"));
+        let mut by_name = BTreeMap::new();
+        for (name, cpu) in threads.into_iter().flatten().filter_map(read) {
+            *by_name.entry(name).or_default() += cpu;
+        }
+        Self { pid, by_name }
+    }
+
+    /// The CPU time that the current threads have used since `self` was read.
+    pub(crate) fn used_since(&self) -> BTreeMap<String, Duration> {
+        let mut now = Self::of(self.pid).by_name;
+        for (name, cpu) in &mut now {
+            *cpu = cpu.saturating_sub(self.by_name.get(name).copied().unwrap_or_default());
+        }
+        now
+    }
+}
+
+/// The anonymous resident memory of a process, which excludes a mapped database.
+pub(crate) fn heap_bytes(pid: u32) -> Option<u64> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    kibibytes(&status, "RssAnon").ok()
+}
+
 impl Snapshot {
+    /// User and system time.
+    pub(crate) fn cpu(&self) -> Duration {
+        self.user + self.system
+    }
+
     pub(crate) fn of_process(pid: u32) -> anyhow::Result<Self> {
         Self::read(PathBuf::from(format!("/proc/{pid}")))
     }
