@@ -21,29 +21,34 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use crate::key_history::{Entry, Found, KeyHistory};
+use crate::key_history::{Entry, Found};
 use crate::revision::{Revision, RowKey};
 
+mod counts;
 mod cursor;
 mod due;
 mod keys;
 mod loader;
 mod order;
+mod search;
 mod slot;
 #[cfg(test)]
 mod tests;
 mod tree;
 
+use counts::CountCache;
 use due::DueQueue;
 pub(crate) use loader::Loader;
+pub(crate) use search::Version;
 use slot::{Compacted, Slot};
 use tree::Tree;
-pub(crate) use tree::{Bounds, KeyParts};
+pub(crate) use tree::{Bounds, KeyParts, Order, Span, Subtree};
 
 /// The index, as the writer has it.
 #[derive(Debug)]
 pub(crate) struct Index {
     tree: Tree<Slot>,
+    counts: Arc<CountCache>,
     /// Main revisions that superseded an older revision of a key.
     superseding: DueQueue,
     /// Main revisions of tombstones.
@@ -54,6 +59,7 @@ pub(crate) struct Index {
 #[derive(Clone, Debug)]
 pub(crate) struct IndexView {
     tree: Tree<Slot>,
+    counts: Arc<CountCache>,
 }
 
 /// A write as the `key` bucket has it.
@@ -86,15 +92,17 @@ impl Index {
     pub(crate) fn new() -> Self {
         Self {
             tree: Tree::new(),
+            counts: Arc::default(),
             superseding: DueQueue::default(),
             tombstones: DueQueue::default(),
         }
     }
 
-    /// A snapshot; costs one reference count.
+    /// A snapshot. It copies no nodes.
     pub(crate) fn view(&self) -> IndexView {
         IndexView {
             tree: self.tree.clone(),
+            counts: Arc::clone(&self.counts),
         }
     }
 
@@ -103,6 +111,7 @@ impl Index {
         &mut self,
         key: &[u8],
         revision: Revision,
+        unleased: bool,
         record: impl FnOnce(Found) -> u32,
     ) {
         self.write(key, |last| {
@@ -110,6 +119,7 @@ impl Index {
                 Some(last) => last.next_put(revision),
                 None => Entry::put(revision, revision.main, 1),
             };
+            let entry = entry.with_unleased(unleased);
             let found = entry.found().expect("it is a put");
             Some((entry, record(found)))
         });
@@ -122,6 +132,22 @@ impl Index {
             live.then(|| (Entry::tombstone(revision), 0))
         });
         written.is_some()
+    }
+
+    /// Deletes the live keys in `bounds`, in ascending order. `revision` receives each key and assigns its revision.
+    pub(crate) fn tombstone_range(
+        &mut self,
+        bounds: Bounds<'_>,
+        mut revision: impl FnMut(&[u8]) -> Revision,
+    ) {
+        let mut whole = Vec::new();
+        self.tree.retire(bounds, &mut |key, slot| {
+            key.copy_to(&mut whole);
+            let revision = revision(&whole);
+            self.tombstones.push(revision.main, &whole);
+            self.superseding.push(revision.main, &whole);
+            slot.pushed(Entry::tombstone(revision))
+        });
     }
 
     /// Adds writes read back from the `key` bucket, which are newer than all before, ascending.
@@ -178,25 +204,25 @@ impl Index {
                 let (entry, weight) = next(None)?;
                 (entry, weight, Some(Slot::of(entry)))
             }
-            Some((Slot::One(one), _)) => {
+            Some((slot @ Slot::One(one), _)) => {
                 let (entry, weight) = next(Some(one.entry()))?;
-                let versions = KeyHistory::of_two(one.entry(), entry);
-                (entry, weight, Some(Slot::many(versions)))
+                (entry, weight, Some(slot.pushed(entry)))
             }
-            Some((Slot::Many(history), weighed)) => {
+            Some((slot @ Slot::Many(history), weighed)) => {
                 let mut versions = history.lock();
                 let (entry, weight) = next(Some(versions.last()))?;
                 versions.push(entry);
                 drop(versions);
-                // Of what the tree itself holds only the weight changes.
-                let slot = match (weighed, weight) {
-                    (0, 1..) | (1.., 0) => Some(Slot::Many(Arc::clone(history))),
-                    _ => None,
-                };
-                if slot.is_none() && weight != weighed {
-                    self.tree.reweigh(&place, weight, entry.revision.main);
+                match entry.found().filter(|_| weighed != 0) {
+                    // The key stays live, so the nodes need no copy.
+                    Some(found) => {
+                        let main = entry.revision.main;
+                        self.tree
+                            .update(&place, main, found.version, (weighed, weight));
+                        (entry, weight, None)
+                    }
+                    None => (entry, weight, Some(slot.clone())),
                 }
-                (entry, weight, slot)
             }
         };
         let live = !entry.is_tombstone();
@@ -247,13 +273,18 @@ impl Index {
         match slot.compacted(at, dead) {
             Compacted::Same => {}
             Compacted::Left(left) => self.tree.insert_at(&place, key, left, weight),
-            Compacted::Gone => self.tree.remove(key),
+            Compacted::Gone => self.tree.remove_at(&place),
         }
     }
 
     /// The version of `key` visible at main revision `at`.
     pub(crate) fn get(&self, key: &[u8], at: i64) -> Option<Found> {
         self.tree.get(key)?.0.get(at)
+    }
+
+    /// Number of keys visible now in `bounds`.
+    pub(crate) fn count_live(&self, bounds: Bounds<'_>) -> usize {
+        self.tree.live(bounds, usize::MAX).count
     }
 
     /// Memory of the index in bytes: tree, histories and queues. Walks all of it.
@@ -316,27 +347,6 @@ impl IndexView {
         (self.tree.reweighed() <= now).then_some(live.weight)
     }
 
-    /// Calls `f` with every key of `bounds` visible at main revision `at`, in order, until it breaks.
-    /// With `now`, `at` is known not to be older than the view, and deleted keys are passed over
-    /// without looking into their history.
-    pub(crate) fn visit<'t>(
-        &'t self,
-        bounds: Bounds<'_>,
-        at: i64,
-        now: bool,
-        f: &mut dyn FnMut(KeyParts<'t>, Found) -> ControlFlow<()>,
-    ) {
-        self.tree.visit(bounds, &mut |key, slot, weight| {
-            if now && weight == 0 {
-                return ControlFlow::Continue(());
-            }
-            match slot.get(at) {
-                Some(found) => f(key, found),
-                None => ControlFlow::Continue(()),
-            }
-        });
-    }
-
     /// Calls `f` with every key from `start` on, in order, until it breaks.
     pub(crate) fn visit_histories<'t>(
         &'t self,
@@ -363,10 +373,16 @@ impl IndexView {
             start: b"",
             end: None,
         };
-        self.visit(bounds, at, false, &mut |_, _| {
-            any = true;
-            ControlFlow::Break(())
-        });
+        self.search(
+            bounds,
+            at,
+            Order::Forward,
+            |_| true,
+            |_| {
+                any = true;
+                ControlFlow::Break(())
+            },
+        );
         any
     }
 }

@@ -32,6 +32,8 @@ pub(crate) struct Found {
     pub created: i64,
     /// Number of puts since then, this one included.
     pub version: i64,
+    /// The put is known to have no lease, so the index has every field of its record except the value.
+    pub unleased: bool,
 }
 
 /// One write of a key.
@@ -41,6 +43,7 @@ pub(crate) struct Entry {
     pub revision: Revision,
     created: i64,
     version: i64,
+    unleased: bool,
 }
 
 impl Entry {
@@ -50,7 +53,14 @@ impl Entry {
             revision,
             created,
             version,
+            unleased: false,
         }
+    }
+
+    /// Sets [`Found::unleased`]. It has no effect on a deletion.
+    pub(crate) const fn with_unleased(mut self, unleased: bool) -> Self {
+        self.unleased = unleased && !self.is_tombstone();
+        self
     }
 
     /// A deletion.
@@ -59,6 +69,7 @@ impl Entry {
             revision,
             created: 0,
             version: TOMBSTONE,
+            unleased: false,
         }
     }
 
@@ -76,6 +87,7 @@ impl Entry {
             revision: self.revision,
             created: self.created,
             version: self.version,
+            unleased: self.unleased,
         })
     }
 
@@ -197,6 +209,23 @@ impl KeyHistory {
         }
     }
 
+    /// Clears [`Found::unleased`] of the newest write.
+    pub(crate) fn forget_lease_of_last(&mut self) {
+        let packed = match &mut self.versions {
+            Versions::Two([_, last]) => Some(last),
+            Versions::List(List::Packed(list)) => list.last_mut(),
+            Versions::List(List::Wide(list)) => {
+                if let Some(last) = list.last_mut() {
+                    last.unleased = false;
+                }
+                None
+            }
+        };
+        if let Some(packed) = packed {
+            packed.forget_lease();
+        }
+    }
+
     /// Number of writes whose main revision is at most `at`.
     pub(crate) fn up_to(&self, at: i64) -> usize {
         match &self.versions {
@@ -228,14 +257,16 @@ impl KeyHistory {
 
     /// The history without its `count` oldest writes, `None` when nothing is left.
     pub(crate) fn without_oldest(&self, count: usize) -> Option<Self> {
-        let mut left = self.entries().skip(count);
-        let first = left.next()?;
-        let Some(second) = left.next() else {
-            return Some(Self::new(first));
+        let versions = match (self.len().checked_sub(count)?, &self.versions) {
+            (0, _) => return None,
+            (1, _) => return Some(Self::new(self.last())),
+            (2, _) => return Some(Self::of_two(self.entry(count), self.last())),
+            (_, Versions::List(List::Packed(list))) => List::Packed(list[count..].to_vec()),
+            _ => List::Wide(self.entries().skip(count).collect()),
         };
-        let mut history = Self::of_two(first, second);
-        left.for_each(|entry| history.push(entry));
-        Some(history)
+        Some(Self {
+            versions: Versions::List(versions),
+        })
     }
 
     /// Memory behind the history, in bytes.

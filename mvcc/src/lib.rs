@@ -76,6 +76,7 @@
 mod background;
 mod clock;
 mod compact;
+mod compare;
 mod core;
 mod db;
 mod engine_kind;
@@ -88,11 +89,13 @@ mod lease;
 mod measure;
 mod options;
 mod pair;
+mod query;
 mod range;
 mod read;
 mod record;
 mod restore;
 mod revision;
+mod rows;
 /// Buckets, keys of bucket `meta`, and typed access to its numbers.
 pub mod schema;
 mod signal;
@@ -105,6 +108,7 @@ mod write;
 
 pub use bytes::Bytes;
 pub use clock::{Clock, ManualClock, SystemClock};
+pub use compare::{Comparison, KeyField};
 pub use db::{
     Db, DbOptions, EventStream, History, Iter, KeyBounds, Keys, Snapshot, Transaction,
     TransactionIter, Watcher,

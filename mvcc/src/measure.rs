@@ -22,7 +22,7 @@ impl IndexAlone {
 
     /// Adds a put; revisions ascend.
     pub fn put(&mut self, key: &[u8], revision: Revision) {
-        self.0.put(key, revision, |_| 1);
+        self.0.put(key, revision, true, |_| 1);
     }
 
     /// Holds on to the index as it is.

@@ -2,20 +2,14 @@
 //!
 //! The rules are those of etcd's Range (features RA1-RA10), its one oddity included: a sort by
 //! something other than the key with order "none" sorts only the rows that the limit let through.
-//! Which keys there are comes from the index; rows are read only for what is returned, or to sort by
-//! value. Used by [`ReadView`](crate::ReadView) and [`WriteTxn`](crate::WriteTxn).
-
-use std::cmp::Ordering;
-use std::ops::ControlFlow;
+//! `query` evaluates the request.
 
 use bytes::Bytes;
 
-use crate::error::{Error, Result};
-use crate::index::{Bounds, IndexView};
-use crate::key_history::Found;
+use crate::error::Result;
+use crate::index::Bounds;
 use crate::pair::Pair;
-use crate::record::{self, Record};
-use crate::revision::{Revision, RowKey, RowKeyBytes};
+use crate::revision::Revision;
 
 #[cfg(test)]
 mod tests;
@@ -207,211 +201,9 @@ impl<'a> Keys<'a> {
     }
 }
 
-/// Where rows come from: a reader's view or a transaction's own picture.
-pub(crate) trait Rows {
-    fn row(&self, key: &[u8]) -> Result<Option<Bytes>>;
-
-    /// The same for several keys at once.
-    fn rows(&self, keys: &[RowKeyBytes]) -> Result<Vec<Option<Bytes>>> {
-        keys.iter().map(|key| self.row(key.as_ref())).collect()
-    }
-}
-
-/// Rows that are asked for at once.
-const ROWS_AT_ONCE: usize = 256;
-
-/// The row of a put that the index knows.
-pub(crate) fn load(rows: &dyn Rows, revision: Revision) -> Result<Bytes> {
-    rows.row(RowKey::put(revision).to_array().as_ref())?
-        .ok_or(Error::MissingRow { revision })
-}
-
-/// One consistent picture of the store to ask.
-pub(crate) struct Query<'a> {
-    pub index: &'a IndexView,
-    pub rows: &'a dyn Rows,
-    /// Current revision.
-    pub revision: i64,
-    pub compacted: i64,
-}
-
-impl Query<'_> {
-    /// The revision to read at.
-    fn at(&self, asked: i64) -> Result<i64> {
-        if asked > self.revision {
-            return Err(Error::FutureRevision);
-        }
-        let at = if asked <= 0 { self.revision } else { asked };
-        if at < self.compacted {
-            return Err(Error::Compacted);
-        }
-        Ok(at)
-    }
-
-    /// Versions in key order, `limit` at most, and how many there are in all, if `counts`.
-    fn find(&self, keys: Keys<'_>, at: i64, limit: usize, counts: bool) -> (Vec<Found>, usize) {
-        let bounds = match keys {
-            Keys::One(key) => {
-                let found = self.index.get(key, at);
-                let count = usize::from(found.is_some());
-                return (found.into_iter().take(limit).collect(), count);
-            }
-            Keys::Range(bounds) => bounds,
-        };
-        let mut versions = Vec::new();
-        let mut count = 0;
-        let now = at == self.revision;
-        if now && counts {
-            // The tree knows how many there are, so the walk may end at the limit.
-            count = self.index.count_live(bounds);
-            versions.reserve_exact(count.min(limit));
-        }
-        if limit == 0 && now {
-            return (versions, count);
-        }
-        self.index.visit(bounds, at, now, &mut |_, found| {
-            if versions.len() < limit {
-                versions.push(found);
-            }
-            if now || !counts {
-                if versions.len() == limit {
-                    return ControlFlow::Break(());
-                }
-            } else {
-                count += 1;
-            }
-            ControlFlow::Continue(())
-        });
-        if !counts {
-            count = versions.len();
-        }
-        (versions, count)
-    }
-
-    pub(crate) fn locate(&self, o: &RangeOptions) -> Result<Located> {
-        let at = self.at(o.revision)?;
-        let keys = Keys::of(&o.key, &o.end);
-        let limit = usize::try_from(o.limit).ok().filter(|limit| *limit > 0);
-        let fetch = match limit {
-            _ if o.count_only => 0,
-            Some(limit) if !o.looks_at_all() => limit.saturating_add(1),
-            _ => usize::MAX,
-        };
-        let (mut versions, count) = self.find(keys, at, fetch, !o.skip_count);
-        let count = i64::try_from(count).unwrap_or(i64::MAX);
-        versions.retain(|found| o.passes(found));
-        self.sort(o, &mut versions)?;
-        let more = limit.is_some_and(|limit| versions.len() > limit);
-        if let Some(limit) = limit {
-            versions.truncate(limit);
-        }
-        Ok(Located {
-            revisions: versions.iter().map(|found| found.revision).collect(),
-            count,
-            more,
-            revision: self.revision,
-        })
-    }
-
-    /// See [`ReadView::answer_bytes`](crate::ReadView::answer_bytes).
-    pub(crate) fn answer_bytes(&self, o: &RangeOptions) -> Result<Option<u64>> {
-        let now = self.at(o.revision)? == self.revision;
-        let Keys::Range(bounds) = Keys::of(&o.key, &o.end) else {
-            return Ok(None);
-        };
-        let limit = usize::try_from(o.limit).ok().filter(|limit| *limit > 0);
-        if !now || o.keys_only || o.is_filtered() || (limit.is_some() && !o.is_by_key()) {
-            return Ok(None);
-        }
-        let limit = if o.count_only { Some(0) } else { limit };
-        let limit = limit.unwrap_or(usize::MAX);
-        Ok(self.index.weight(bounds, limit, self.revision))
-    }
-
-    fn sort(&self, o: &RangeOptions, versions: &mut Vec<Found>) -> Result<()> {
-        let descend = o.sort == SortOrder::Descend;
-        let directed = |order: Ordering| if descend { order.reverse() } else { order };
-        // All sorts are stable: equals stay in key order, as they do in etcd's small results.
-        match o.target {
-            SortTarget::Key if descend => versions.reverse(),
-            SortTarget::Key => {}
-            SortTarget::Version => versions.sort_by(|a, b| directed(a.version.cmp(&b.version))),
-            SortTarget::Create => versions.sort_by(|a, b| directed(a.created.cmp(&b.created))),
-            SortTarget::Mod => {
-                versions.sort_by(|a, b| directed(a.revision.main.cmp(&b.revision.main)));
-            }
-            SortTarget::Value => {
-                let mut valued = Vec::with_capacity(versions.len());
-                for found in versions.drain(..) {
-                    let row = load(self.rows, found.revision)?;
-                    let value = Record::of_row(RowKey::put(found.revision), &row)?.value;
-                    valued.push((row.slice(value), found));
-                }
-                valued.sort_by(|a, b| directed(a.0.cmp(&b.0)));
-                versions.extend(valued.into_iter().map(|(_, found)| found));
-            }
-        }
-        Ok(())
-    }
-
-    /// The pair of one key at `revision`, 0 for the current one.
-    pub(crate) fn get(&self, key: &[u8], revision: i64) -> Result<Option<Pair>> {
-        let at = self.at(revision)?;
-        let Some(found) = self.index.get(key, at) else {
-            return Ok(None);
-        };
-        Pair::decode(&load(self.rows, found.revision)?).map(Some)
-    }
-
-    pub(crate) fn range(&self, o: &RangeOptions) -> Result<RangeResult> {
-        let located = self.locate(o)?;
-        let mut kvs = Vec::with_capacity(located.revisions.len());
-        self.load_each(&located.revisions, o.keys_only, &mut |kv| kvs.push(kv))?;
-        Ok(RangeResult {
-            kvs,
-            count: located.count,
-            more: located.more,
-            revision: located.revision,
-        })
-    }
-
-    pub(crate) fn load_each(
-        &self,
-        revisions: &[Revision],
-        keys_only: bool,
-        f: &mut dyn FnMut(Bytes),
-    ) -> Result<()> {
-        if let [revision] = revisions {
-            f(self.load(*revision, keys_only)?);
-            return Ok(());
-        }
-        for part in revisions.chunks(ROWS_AT_ONCE) {
-            let keys: Vec<_> = part.iter().map(|r| RowKey::put(*r).to_array()).collect();
-            for (revision, row) in part.iter().zip(self.rows.rows(&keys)?) {
-                let revision = *revision;
-                let row = row.ok_or(Error::MissingRow { revision })?;
-                f(if keys_only {
-                    record::without_value(RowKey::put(revision), &row)?
-                } else {
-                    row
-                });
-            }
-        }
-        Ok(())
-    }
-
-    pub(crate) fn load(&self, revision: Revision, keys_only: bool) -> Result<Bytes> {
-        let row = load(self.rows, revision)?;
-        if keys_only {
-            return record::without_value(RowKey::put(revision), &row);
-        }
-        Ok(row)
-    }
-}
-
 impl RangeOptions {
     /// Whether the limit applies only after everything was filtered and sorted.
-    fn looks_at_all(&self) -> bool {
+    pub(crate) fn looks_at_all(&self) -> bool {
         self.sort != SortOrder::None || self.is_filtered()
     }
 
@@ -426,20 +218,5 @@ impl RangeOptions {
             || self.max_mod_revision != 0
             || self.min_create_revision != 0
             || self.max_create_revision != 0
-    }
-
-    fn passes(&self, found: &Found) -> bool {
-        let within = |number: i64, min: i64, max: i64| {
-            (max == 0 || number <= max) && (min == 0 || number >= min)
-        };
-        within(
-            found.revision.main,
-            self.min_mod_revision,
-            self.max_mod_revision,
-        ) && within(
-            found.created,
-            self.min_create_revision,
-            self.max_create_revision,
-        )
     }
 }

@@ -7,11 +7,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use varve_backend::{Bucket, View};
 
+use crate::compare::Comparison;
 use crate::error::{Error, Result};
 use crate::index::IndexView;
 use crate::pair::Pair;
-use crate::range::{Located, Query, RangeOptions, RangeResult, Rows, load};
+use crate::query::Query;
+use crate::range::{Located, RangeOptions, RangeResult};
 use crate::revision::{Revision, RowKeyBytes};
+use crate::rows::{Rows, load};
 use crate::schema::KEY;
 
 /// What the last ended transaction left, published as one.
@@ -122,6 +125,29 @@ impl ReadView {
     /// [`Error::FutureRevision`](crate::Error::FutureRevision) above the view's.
     pub fn range(&self, options: &RangeOptions) -> Result<RangeResult> {
         Error::heard(&self.view, self.query().range(options))
+    }
+
+    /// Whether a comparison holds for every key of a range, given in the notation of [`RangeOptions::end`]. If the range
+    /// has no keys, the field counts as 0, as in etcd's transactions. No rows are read.
+    ///
+    /// ```
+    /// # use std::sync::Arc;
+    /// # use varve_backend::MemoryEngine;
+    /// # use varve_mvcc::Store;
+    /// use std::cmp::Ordering;
+    /// use varve_mvcc::{Comparison, KeyField};
+    ///
+    /// # let store = Store::open_engine(Arc::new(MemoryEngine::new()))?;
+    /// let unchanged = Comparison::new(KeyField::ModRevision, Ordering::is_le, store.revision());
+    /// assert!(store.read().compare(b"/a/", b"/a0", &unchanged));
+    /// let mut txn = store.write();
+    /// txn.put("/a/1".into(), "x".into(), 0)?;
+    /// txn.end();
+    /// assert!(!store.read().compare(b"/a/", b"/a0", &unchanged));
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn compare(&self, key: &[u8], end: &[u8], comparison: &Comparison) -> bool {
+        self.query().compare(key, end, comparison)
     }
 
     /// The first half of [`range`](Self::range): which rows, how many, whether more. With

@@ -178,6 +178,29 @@ pub(crate) fn put(
     version: i64,
     lease: i64,
 ) -> Bytes {
+    let mut record = Vec::new();
+    append_put(
+        [key, &[]],
+        value,
+        revision,
+        created,
+        version,
+        lease,
+        &mut record,
+    );
+    record.into()
+}
+
+/// Appends the record of a put whose key comes in two parts.
+pub(crate) fn append_put(
+    key: [&[u8]; 2],
+    value: &[u8],
+    revision: Revision,
+    created: i64,
+    version: i64,
+    lease: i64,
+    to: &mut Vec<u8>,
+) {
     let numbers = [
         (CREATED_FIELD, created),
         (MODIFIED_FIELD, revision.main),
@@ -187,22 +210,25 @@ pub(crate) fn put(
         0 => 0,
         number => 1 + encoded_len_varint(number.cast_unsigned()),
     };
-    let of_bytes = |bytes: &[u8]| match bytes.len() {
-        0 => 0,
-        len => message_len(len),
-    };
-    let len = of_bytes(key)
-        + numbers.iter().map(|(_, n)| of_number(*n)).sum::<usize>()
-        + of_bytes(value)
-        + of_number(lease);
-    let mut record = Vec::with_capacity(len);
-    put_bytes(KEY_FIELD, key, &mut record);
-    for (tag, number) in numbers {
-        put_number(tag, number, &mut record);
+    let of_bytes = |len: usize| if len == 0 { 0 } else { message_len(len) };
+    let key_len = key[0].len() + key[1].len();
+    to.reserve(
+        of_bytes(key_len)
+            + numbers.iter().map(|(_, n)| of_number(*n)).sum::<usize>()
+            + of_bytes(value.len())
+            + of_number(lease),
+    );
+    if key_len > 0 {
+        to.push(KEY_FIELD);
+        encode_varint(key_len as u64, to);
+        to.extend_from_slice(key[0]);
+        to.extend_from_slice(key[1]);
     }
-    put_bytes(VALUE_FIELD, value, &mut record);
-    put_number(LEASE_FIELD, lease, &mut record);
-    record.into()
+    for (tag, number) in numbers {
+        put_number(tag, number, to);
+    }
+    put_bytes(VALUE_FIELD, value, to);
+    put_number(LEASE_FIELD, lease, to);
 }
 
 /// What a stored record weighs in an answer: its bytes, and before them a tag and their number.
@@ -213,8 +239,12 @@ pub(crate) fn weight(stored: &[u8]) -> u32 {
 /// A deletion as it is stored.
 pub(crate) fn tombstone(key: &[u8]) -> Bytes {
     let mut record = Vec::with_capacity(message_len(key.len()));
-    put_bytes(KEY_FIELD, key, &mut record);
+    append_tombstone(key, &mut record);
     record.into()
+}
+
+pub(crate) fn append_tombstone(key: &[u8], to: &mut Vec<u8>) {
+    put_bytes(KEY_FIELD, key, to);
 }
 
 /// The record without its value; the same bytes when it has none.

@@ -260,7 +260,8 @@ impl Decoder {
         let (entry, weight, lease) = if row.tombstone {
             (Entry::tombstone(row.revision), 0, 0)
         } else {
-            let entry = Entry::put(row.revision, record.created, record.version);
+            let entry = Entry::put(row.revision, record.created, record.version)
+                .with_unleased(record.lease == 0);
             (entry, record::weight(value), record.lease)
         };
         self.chunk.keys.extend_from_slice(&value[record.key]);

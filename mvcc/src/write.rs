@@ -12,24 +12,33 @@
 use bytes::Bytes;
 use parking_lot::MutexGuard;
 use prost::Message;
-use std::ops::ControlFlow;
-use varve_backend::{Bucket, Guard};
+use varve_backend::{Bucket, Guard, Run};
 use varve_proto::leasepb;
 
 use crate::compact::compactor::Job;
+use crate::compare::Comparison;
 use crate::core::{Core, Counters, Writer};
 use crate::error::{Error, Result};
+use crate::index::Bounds;
 use crate::lease::Lease;
 use crate::options::Durability;
 use crate::pair::Pair;
-use crate::range::{Keys, Query, RangeOptions, RangeResult, Rows, load, prefix_range};
+use crate::query::Query;
+use crate::range::{Keys, RangeOptions, RangeResult, prefix_range};
 use crate::record;
 use crate::revision::{Revision, RowKey};
+use crate::rows::{Rows, load};
 use crate::schema::{self, KEY, LEASE};
 use crate::watch::event::Change;
 
 /// Deleting more keys than this takes long enough to leave readers a picture from before.
 const MANY_KEYS: usize = 64;
+
+/// Deleting more keys than this, none of them watched, packs the tombstones and creates no events.
+const BULK_KEYS: usize = 1024;
+
+/// Tombstones per packed run.
+const RUN_ROWS: usize = 4096;
 
 /// The exclusive writer of a store. Its changes share one revision and become visible together when it ends.
 ///
@@ -59,7 +68,12 @@ pub struct WriteTxn<'a> {
     // Dropped before the writer's lock, which was taken first.
     guard: Option<Guard<'a>>,
     writer: MutexGuard<'a, Writer>,
+    /// The changes to publish to watchers, except those in `unlisted`.
     changes: Vec<Change>,
+    /// The key and end of each bulk deletion.
+    unlisted: Vec<(Bytes, Bytes)>,
+    /// The number of keys that were put or deleted.
+    written: usize,
     operations: u32,
     compaction: Option<Job>,
     /// Checked once at the start, so that a transaction is never rejected halfway.
@@ -85,6 +99,8 @@ impl<'a> WriteTxn<'a> {
             guard: Some(guard),
             writer,
             changes: Vec::new(),
+            unlisted: Vec::new(),
+            written: 0,
             operations: 0,
             compaction: None,
         }
@@ -109,7 +125,7 @@ impl<'a> WriteTxn<'a> {
     /// The revision of the next change.
     fn next(&self) -> Result<Revision> {
         let main = self.writer.revision.checked_add(1);
-        let sub = i64::try_from(self.changes.len()).ok();
+        let sub = i64::try_from(self.written).ok();
         match (main, sub) {
             // One is left for "the revision after the last".
             (Some(main), Some(sub)) if main < i64::MAX => Ok(Revision::new(main, sub)),
@@ -127,9 +143,14 @@ impl<'a> WriteTxn<'a> {
         self.query(|query| query.get(key.as_ref(), 0))
     }
 
-    fn query<T>(&self, ask: impl FnOnce(Query<'_>) -> Result<T>) -> Result<T> {
+    /// Like [`ReadView::compare`](crate::ReadView::compare), including this transaction's own writes.
+    pub fn compare(&self, key: &[u8], end: &[u8], comparison: &Comparison) -> bool {
+        self.query(|query| query.compare(key, end, comparison))
+    }
+
+    fn query<T>(&self, ask: impl FnOnce(Query<'_>) -> T) -> T {
         Counters::add(&self.core.counters.ranges.0, 1);
-        let changed = i64::from(!self.changes.is_empty());
+        let changed = i64::from(self.written > 0);
         ask(Query {
             index: &self.writer.index.view(),
             rows: self.guard.as_ref().expect("taken only at the end"),
@@ -146,7 +167,7 @@ impl<'a> WriteTxn<'a> {
         let revision = self.next()?;
         self.core.lessor.attach(&key, lease)?;
         let mut stored = Bytes::new();
-        self.writer.index.put(&key, revision, |found| {
+        self.writer.index.put(&key, revision, lease == 0, |found| {
             stored = record::put(&key, &value, revision, found.created, found.version, lease);
             record::weight(&stored)
         });
@@ -161,6 +182,7 @@ impl<'a> WriteTxn<'a> {
     fn change(&mut self, row: RowKey, key: Bytes, stored: Bytes) {
         self.guard().put(KEY, row.encode(), stored.clone());
         self.changes.push(Change { row, key, stored });
+        self.written += 1;
     }
 
     /// Deletes one key. Returns whether it existed; the revision moves only if it did.
@@ -198,26 +220,67 @@ impl<'a> WriteTxn<'a> {
         let deleted = match Keys::of(key, end) {
             Keys::One(_) => i64::from(self.delete_one(key)?),
             Keys::Range(bounds) => {
-                let mut keys = Vec::new();
-                let view = self.writer.index.view();
-                view.visit(bounds, i64::MAX, true, &mut |key, _| {
-                    keys.push(Bytes::from(key.to_vec()));
-                    ControlFlow::Continue(())
-                });
-                // While the view lives every change copies its nodes.
-                drop(view);
-                if self.changes.is_empty() && keys.len() > MANY_KEYS {
+                let count = self.writer.index.count_live(bounds);
+                if self.written == 0 && count > MANY_KEYS {
                     self.core.publish_ahead(&self.writer);
                 }
-                let mut deleted = 0;
-                for key in keys {
-                    deleted += i64::from(self.delete_one(&key)?);
+                if count > BULK_KEYS && self.core.hub.watchers_of(key, end) == 0 {
+                    self.delete_in_bulk(bounds)?;
+                    self.unlisted.push((key.clone(), end.clone()));
+                } else if count > 0 {
+                    self.delete_with_events(bounds)?;
                 }
-                deleted
+                i64::try_from(count).unwrap_or(i64::MAX)
             }
         };
         Counters::add(&self.core.counters.deletes, 1);
         Ok(deleted)
+    }
+
+    /// Deletes the keys in `bounds` from the index and the lessor, and passes their rows to `store`.
+    fn tombstone_range(
+        &mut self,
+        bounds: Bounds<'_>,
+        mut store: impl FnMut(&mut Guard<'a>, RowKey, &[u8]),
+    ) -> Result<()> {
+        let mut next = self.next()?;
+        self.core.lessor.detach_range(bounds);
+        let guard = self.guard.as_mut().expect("taken only at the end");
+        self.writer.index.tombstone_range(bounds, |key| {
+            let revision = next;
+            next.sub += 1;
+            self.written += 1;
+            store(guard, RowKey::tombstone(revision), key);
+            revision
+        });
+        Ok(())
+    }
+
+    fn delete_with_events(&mut self, bounds: Bounds<'_>) -> Result<()> {
+        let mut changes = std::mem::take(&mut self.changes);
+        let deleted = self.tombstone_range(bounds, |guard, row, key| {
+            let stored = record::tombstone(key);
+            guard.put(KEY, row.encode(), stored.clone());
+            // A tombstone ends with its key.
+            let key = stored.slice(stored.len() - key.len()..);
+            changes.push(Change { row, key, stored });
+        });
+        self.changes = changes;
+        deleted
+    }
+
+    fn delete_in_bulk(&mut self, bounds: Bounds<'_>) -> Result<()> {
+        let (mut run, mut stored) = (Run::default(), Vec::new());
+        self.tombstone_range(bounds, |guard, row, key| {
+            stored.clear();
+            record::append_tombstone(key, &mut stored);
+            run.push(row.to_array().as_ref(), &stored);
+            if run.len() == RUN_ROWS {
+                guard.put_run(KEY, std::mem::take(&mut run));
+            }
+        })?;
+        self.guard().put_run(KEY, run);
+        Ok(())
     }
 
     fn delete_one(&mut self, key: &Bytes) -> Result<bool> {
@@ -357,7 +420,7 @@ impl<'a> WriteTxn<'a> {
 
     /// Number of keys put and deleted so far.
     pub fn changes(&self) -> usize {
-        self.changes.len()
+        self.written
     }
 
     /// Shows the transaction to readers and watchers; returns the store's revision after it.
@@ -391,7 +454,7 @@ impl<'a> WriteTxn<'a> {
         if self.operations > 1 {
             Counters::add(&self.core.counters.multi_txns, 1);
         }
-        let changed = !self.changes.is_empty();
+        let changed = self.written > 0;
         self.writer.revision += i64::from(changed);
         if changed || self.compaction.is_some() {
             self.core.publish(&mut self.writer);
@@ -414,6 +477,14 @@ impl<'a> WriteTxn<'a> {
     /// True when a watcher fell behind.
     fn tell_watchers(&mut self) -> bool {
         let changes = std::mem::take(&mut self.changes);
+        if !self.unlisted.is_empty() {
+            let mut touched = std::mem::take(&mut self.unlisted);
+            touched.extend(changes.into_iter().map(|change| (change.key, Bytes::new())));
+            return self
+                .core
+                .hub
+                .notify_unlisted(self.writer.revision, &touched);
+        }
         let writer = &*self.writer;
         let backend = &self.core.backend;
         let mut previous = |change: &Change| {

@@ -5,9 +5,9 @@ use varve_backend::View;
 
 use crate::error::{Error, Result};
 use crate::pair::Pair;
-use crate::range;
 use crate::read::ReadView;
 use crate::revision::Revision;
+use crate::rows;
 
 /// Engines may return rows of this size as references into a memory map. Such a row would block the reuse
 /// of disk space and keep the database locked after it is closed, so it is copied.
@@ -23,7 +23,7 @@ pub(super) fn decode(view: &View, row: &Bytes) -> Result<Pair> {
 }
 
 pub(super) fn load(view: &View, revision: Revision) -> Result<Pair> {
-    decode(view, &Error::heard(view, range::load(view, revision))?)
+    decode(view, &Error::heard(view, rows::load(view, revision))?)
 }
 
 /// The version of `key` at revision `at`, which must be readable in `view`.

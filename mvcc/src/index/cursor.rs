@@ -6,7 +6,7 @@ use varve_backend::Direction;
 
 use super::IndexView;
 use super::slot::Slot;
-use super::tree::{Bounds, KeyParts};
+use super::tree::{Bounds, KeyParts, Order, Subtree};
 use crate::key_history::Entry;
 use crate::revision::Revision;
 
@@ -21,14 +21,16 @@ impl IndexView {
         direction: Direction,
         mut f: impl FnMut(KeyParts<'t>, Revision, u32) -> ControlFlow<()>,
     ) {
-        let mut each = |key, slot: &Slot, weight| match slot.get(at) {
-            Some(found) => f(key, found.revision, weight),
-            None => ControlFlow::Continue(()),
+        let order = match direction {
+            Direction::Forward => Order::Forward,
+            Direction::Backward => Order::Backward,
         };
-        match direction {
-            Direction::Forward => self.tree.visit(bounds, &mut each),
-            Direction::Backward => self.tree.visit_reverse(bounds, &mut each),
-        }
+        let enter = |subtree: &Subtree| subtree.may_exist_at(at);
+        self.tree
+            .walk(bounds, order, enter, |entry| match entry.value.get(at) {
+                Some(found) => f(entry.key, found.revision, entry.weight),
+                None => ControlFlow::Continue(()),
+            });
     }
 
     /// Positions of the writes of `key` up to revision `at` that survive a compaction at `compacted`.

@@ -1,7 +1,6 @@
 //! An index from keys in their order, each with all its writes.
 
 use crate::key_history::Entry;
-use crate::revision::Revision;
 
 use super::slot::Slot;
 use super::{Index, supersedes};
@@ -10,15 +9,18 @@ use super::{Index, supersedes};
 #[derive(Debug)]
 pub(crate) struct Loader {
     index: Index,
-    /// What the queues of the index will hold; they want the order of revisions.
-    superseding: Vec<(Revision, Box<[u8]>)>,
-    tombstones: Vec<(Revision, Box<[u8]>)>,
+    /// The keys that have a queue entry, once each.
+    keys: Vec<Box<[u8]>>,
+    /// The entries of the index's queues, unsorted: a main revision and a position in `keys`.
+    superseding: Vec<(i64, usize)>,
+    tombstones: Vec<(i64, usize)>,
 }
 
 impl Loader {
     pub(crate) fn new() -> Self {
         Self {
             index: Index::new(),
+            keys: Vec::new(),
             superseding: Vec::new(),
             tombstones: Vec::new(),
         }
@@ -34,13 +36,17 @@ impl Loader {
         });
         for (key, entries, _) in keys {
             let mut was_live = None;
+            let position = self.keys.len();
+            if entries.len() > 1 || entries.iter().any(Entry::is_tombstone) {
+                self.keys.push((*key).into());
+            }
             for entry in *entries {
                 let live = !entry.is_tombstone();
                 if !live {
-                    self.tombstones.push((entry.revision, (*key).into()));
+                    self.tombstones.push((entry.revision.main, position));
                 }
                 if supersedes(was_live, live) {
-                    self.superseding.push((entry.revision, (*key).into()));
+                    self.superseding.push((entry.revision.main, position));
                 }
                 was_live = Some(live);
             }
@@ -53,8 +59,8 @@ impl Loader {
             (self.tombstones, &mut self.index.tombstones),
         ] {
             due.sort_unstable();
-            for (revision, key) in due {
-                queue.push(revision.main, &key);
+            for (main, key) in due {
+                queue.push(main, &self.keys[key]);
             }
         }
         self.index

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use super::tree::{Span, Stamped};
 use crate::key_history::{Entry, Found, KeyHistory, Packed};
 use crate::revision::RowKey;
 
@@ -42,17 +43,20 @@ impl Slot {
     }
 
     /// What becomes of a slot (or of nothing) when at least one newer write is added.
+    ///
+    /// A saved index may have taken a key's lease from one of these newer writes, so its flag is cleared.
     pub(super) fn with(was: Option<&Self>, mut newer: impl Iterator<Item = Entry>) -> Self {
         let mut next = || newer.next();
         let first = match was {
             Some(Self::Many(history)) => {
                 let mut versions = history.lock();
+                versions.forget_lease_of_last();
                 while let Some(entry) = next() {
                     versions.push(entry);
                 }
                 return Self::Many(Arc::clone(history));
             }
-            Some(Self::One(one)) => one.entry(),
+            Some(Self::One(one)) => one.entry().with_unleased(false),
             None => next().expect("the caller has one"),
         };
         let Some(second) = next() else {
@@ -63,6 +67,34 @@ impl Slot {
             versions.push(entry);
         }
         Self::many(versions)
+    }
+
+    /// The slot with one more write. A history is appended to in place.
+    pub(super) fn pushed(&self, entry: Entry) -> Self {
+        match self {
+            Self::One(one) => Self::many(KeyHistory::of_two(one.entry(), entry)),
+            Self::Many(history) => {
+                history.lock().push(entry);
+                self.clone()
+            }
+        }
+    }
+
+    /// Adds the first `limit` rows whose main revision is in `first..=last` to `rows`.
+    pub(super) fn rows(&self, first: i64, last: i64, limit: usize, rows: &mut Vec<RowKey>) {
+        match self {
+            Self::One(one) if limit > 0 && (first..=last).contains(&one.main()) => {
+                rows.push(one.entry().row());
+            }
+            Self::One(_) => {}
+            Self::Many(history) => {
+                let history = history.lock();
+                if history.last().revision.main >= first {
+                    let positions = history.up_to(first.saturating_sub(1))..history.up_to(last);
+                    rows.extend(positions.take(limit).map(|i| history.entry(i).row()));
+                }
+            }
+        }
     }
 
     /// Adds all writes to `all`, oldest first.
@@ -122,6 +154,56 @@ impl Slot {
                     + history.lock().heap_bytes()
             }
         }
+    }
+}
+
+impl Stamped for Slot {
+    fn span(&self) -> Span {
+        match self {
+            Self::One(one) => span_of(one.entry(), one.main()),
+            Self::Many(history) => {
+                let history = history.lock();
+                incarnations(&history).fold(Span::EMPTY, Span::union)
+            }
+        }
+    }
+
+    fn newest_span(&self) -> Span {
+        match self {
+            Self::One(_) => self.span(),
+            Self::Many(history) => incarnations(&history.lock()).next().unwrap_or(Span::EMPTY),
+        }
+    }
+}
+
+/// The span of each deletion and of each run of puts between two deletions, newest first.
+fn incarnations(history: &KeyHistory) -> impl Iterator<Item = Span> {
+    let mut end = history.len();
+    std::iter::from_fn(move || {
+        let position = end.checked_sub(1)?;
+        let last = history.entry(position);
+        let mut first = position;
+        if let Some(found) = last.found() {
+            first = history.up_to(found.created.saturating_sub(1)).min(position);
+        }
+        end = first;
+        let began = history.entry(first).revision.main;
+        Some(span_of(history.entry(first), began).union(span_of(last, began)))
+    })
+}
+
+/// The span of one write of a key that was last created or deleted at `flipped`.
+fn span_of(entry: Entry, flipped: i64) -> Span {
+    let main = entry.revision.main;
+    let (created, version) = entry
+        .found()
+        .map_or((main, 1), |found| (found.created, found.version));
+    Span {
+        oldest: main.min(created),
+        flipped: flipped.max(created),
+        written: main,
+        min_version: version.min(1),
+        max_version: version,
     }
 }
 

@@ -29,6 +29,7 @@ impl Model {
             revision,
             created,
             version,
+            unleased: false,
         })
     }
 
@@ -123,12 +124,12 @@ proptest! {
                     sub += 1;
                     let before = model.get(&key, i64::MAX);
                     let mut found = None;
-                    index.put(&key, revision, |put| {
+                    index.put(&key, revision, false, |put| {
                         found = Some(put);
                         weight(revision)
                     });
                     let (created, version) = before.map_or((main, 1), |b| (b.created, b.version + 1));
-                    prop_assert_eq!(found, Some(Found { revision, created, version }));
+                    prop_assert_eq!(found, Some(Found { revision, created, version, unleased: false }));
                     model.writes.insert(RowKey::put(revision), key.to_vec());
                     model.created.insert(RowKey::put(revision), (created, version));
                 }
@@ -167,8 +168,8 @@ proptest! {
                 }
                 let mut all = Vec::new();
                 let bounds = Bounds { start: b"k", end: Some(b"l") };
-                view.visit(bounds, at, at == *revision, &mut |key, found| {
-                    all.push((key.to_vec(), found));
+                view.search(bounds, at, Order::Forward, |_| true, |version| {
+                    all.push((version.key.to_vec(), version.found));
                     ControlFlow::Continue(())
                 });
                 prop_assert_eq!(view.any_at(at), !expected.is_empty());
@@ -192,9 +193,92 @@ proptest! {
 fn a_compaction_forgets_its_queue() {
     let mut index = Index::new();
     for main in 2..1000 {
-        index.put(b"hot", Revision::new(main, 0), |_| 1);
+        index.put(b"hot", Revision::new(main, 0), true, |_| 1);
     }
     assert_eq!(compact(&mut index, 999, 100).len(), 997);
     assert!(index.superseding.is_empty() && index.tombstones.is_empty());
     assert!(matches!(index.tree.get(b"hot"), Some((Slot::One(_), 1))));
+}
+
+fn numbered(n: i64) -> [u8; 8] {
+    n.to_be_bytes()
+}
+
+#[test]
+fn a_paginated_list_at_a_past_revision_checks_each_key_about_twice() {
+    let mut index = Index::new();
+    let keys = 20_000;
+    for n in 0..keys {
+        index.put(&numbered(n), Revision::new(2, n), true, |_| 1);
+    }
+    let all = Bounds {
+        start: b"",
+        end: None,
+    };
+    for n in 0..keys {
+        index.put(&numbered(n), Revision::new(3, n), true, |_| 1);
+    }
+    let (count, cost) = index.view().count_and_cost(all, 2);
+    assert_eq!(count, 20_000);
+    assert!(
+        cost <= 64,
+        "updates do not change the count, but {cost} keys were checked"
+    );
+
+    // Every leaf loses a key.
+    for n in (0..keys).step_by(10) {
+        assert!(index.tombstone(&numbered(n), Revision::new(4, n)));
+    }
+    let mut total = 0;
+    for page in (0..keys).step_by(100) {
+        // Two lists at different revisions take turns.
+        for at in [2, 3] {
+            let rest = Bounds {
+                start: &numbered(page),
+                end: None,
+            };
+            let (count, cost) = index.view().count_and_cost(rest, at);
+            assert_eq!(i64::try_from(count).unwrap(), keys - page);
+            total += cost;
+        }
+    }
+    assert!(total <= 2 * 2 * 20_000, "{total} keys were checked");
+}
+
+#[test]
+fn a_search_skips_deleted_keys_and_unchanged_ranges() {
+    let mut index = Index::new();
+    for n in 0..20_000 {
+        index.put(&numbered(n), Revision::new(2, n), true, |_| 1);
+    }
+    let most = Bounds {
+        start: &numbered(0),
+        end: Some(&numbered(19_990)),
+    };
+    let mut sub = 0..;
+    index.tombstone_range(most, |_| Revision::new(3, sub.next().unwrap()));
+    index.put(&numbered(19_995), Revision::new(4, 0), true, |_| 1);
+    let (view, all) = (
+        index.view(),
+        Bounds {
+            start: b"",
+            end: None,
+        },
+    );
+    let (mut entered, mut found) = (0, 0);
+    let enter = |_: &Subtree| {
+        entered += 1;
+        true
+    };
+    view.search(all, 4, Order::Forward, enter, |_| {
+        found += 1;
+        ControlFlow::Continue(())
+    });
+    assert_eq!(found, 10);
+    assert!(entered < 10, "{entered} subtrees were entered");
+    assert_eq!(
+        view.changes(all, 4, 4, 100),
+        Some(vec![RowKey::put(Revision::new(4, 0))])
+    );
+    assert_eq!(view.changes(all, 3, 4, 100), None);
 }

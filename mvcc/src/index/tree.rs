@@ -11,21 +11,29 @@
 //! 3. No node but an empty root is empty.
 //! 4. Whether an entry is live never changes in a node that a snapshot shares. What a live one weighs does: copying
 //!    the way to it would cost more than the write itself.
+//! 5. A node's stamps cover every value in its subtree.
 //!
-//! `tests.rs` checks the first three after every step of a random history, against a `BTreeMap`.
+//! `tests.rs` checks all but the fourth after every step of a random history, against a `BTreeMap`.
 
-use std::ops::ControlFlow;
+use std::mem::take;
 use std::sync::Arc;
 
 use super::keys::{Keys, Parts, common_parts_len, make_room};
 
 mod merge;
 mod remove;
-mod reverse;
+mod retire;
+mod stamps;
 #[cfg(test)]
 mod tests;
+mod walk;
 mod weight;
 
+pub(crate) use stamps::Span;
+pub(super) use stamps::Stamped;
+use stamps::Stamps;
+pub(super) use walk::Visited;
+pub(crate) use walk::{Order, Subtree};
 pub(crate) use weight::Live;
 use weight::{Newest, Sum, Weight};
 
@@ -102,6 +110,7 @@ struct Leaf<V> {
     values: Vec<V>,
     /// What each entry weighs.
     weights: Vec<Weight>,
+    stamps: Stamps,
 }
 
 #[derive(Clone, Debug)]
@@ -109,6 +118,7 @@ struct Inner<V> {
     /// Key `i` separates child `i` from child `i + 1`.
     keys: Keys,
     children: Vec<Child<V>>,
+    stamps: Stamps,
 }
 
 #[derive(Clone, Debug)]
@@ -129,6 +139,7 @@ struct Inserted<V> {
     key: bool,
     /// What the entry weighed before, and what it weighs now.
     weight: (u32, u32),
+    span: Span,
     split: Option<Split<V>>,
 }
 
@@ -139,7 +150,18 @@ pub(crate) struct KeyParts<'a> {
     suffix: &'a [u8],
 }
 
-impl KeyParts<'_> {
+impl<'a> KeyParts<'a> {
+    pub(crate) fn whole(key: &'a [u8]) -> Self {
+        Self {
+            prefix: key,
+            suffix: &[],
+        }
+    }
+
+    pub(crate) fn parts(self) -> Parts<'a> {
+        [self.prefix, self.suffix]
+    }
+
     pub(crate) fn to_vec(self) -> Vec<u8> {
         [self.prefix, self.suffix].concat()
     }
@@ -166,13 +188,14 @@ fn separator(last: Parts<'_>, next: Parts<'_>) -> Vec<u8> {
     key
 }
 
-impl<V: Clone> Tree<V> {
+impl<V: Clone + Stamped> Tree<V> {
     pub(super) fn new() -> Self {
         Self {
             root: Arc::new(Node::Leaf(Leaf {
                 keys: Keys::default(),
                 values: Vec::new(),
                 weights: Vec::new(),
+                stamps: Stamps::default(),
             })),
             reweighed: Newest::default(),
             appending: false,
@@ -247,35 +270,18 @@ impl<V: Clone> Tree<V> {
         let left = Child::of(Arc::clone(&self.root));
         let mut keys = Keys::default();
         keys.insert(0, &split.separator);
-        self.root = Arc::new(Node::Inner(Inner {
-            keys,
-            children: vec![left, Child::of(Arc::new(split.right))],
-        }));
+        let children = vec![left, Child::of(Arc::new(split.right))];
+        self.root = Arc::new(Node::Inner(Inner::of(keys, children)));
     }
 
-    /// Removes `key` if it is there.
-    pub(super) fn remove(&mut self, key: &[u8]) {
-        if self.get(key).is_none() {
-            return;
-        }
-        Node::remove(&mut self.root, key);
+    /// Removes the entry at a place that [`find`](Self::find) returned. The tree has not changed since.
+    pub(super) fn remove_at(&mut self, place: &Place) {
+        Node::remove(&mut self.root, place, 0);
         while let Node::Inner(inner) = &*self.root
             && let [only] = &inner.children[..]
         {
             self.root = Arc::clone(&only.node);
         }
-    }
-
-    /// Calls `f` with every entry within `bounds` in order, until it breaks.
-    pub(super) fn visit<'t>(
-        &'t self,
-        bounds: Bounds<'_>,
-        f: &mut dyn FnMut(KeyParts<'t>, &'t V, u32) -> ControlFlow<()>,
-    ) {
-        if bounds.end.is_some_and(|end| end <= bounds.start) {
-            return;
-        }
-        let _stopped: ControlFlow<()> = self.root.visit(Some(bounds.start), bounds.end, f);
     }
 
     /// Memory behind the tree itself, in bytes, values' own allocations excluded.
@@ -318,19 +324,37 @@ impl<V> Child<V> {
     }
 }
 
-impl<V> Leaf<V> {
-    /// Replaces entry `i`; returns what it weighed.
+impl<V: Stamped> Leaf<V> {
+    fn of(keys: Keys, values: Vec<V>, weights: Vec<Weight>) -> Self {
+        Self {
+            stamps: Stamps::of(values.iter().map(V::span)),
+            keys,
+            values,
+            weights,
+        }
+    }
+
+    /// Replaces entry `i` by a value with at most one new write, and returns its old weight.
     fn replace(&mut self, i: usize, value: V, weight: u32) -> u32 {
+        self.stamps.widen(value.newest_span());
         self.values[i] = value;
         std::mem::replace(&mut self.weights[i], Weight::new(weight)).get()
     }
 
     fn insert(&mut self, i: usize, key: &[u8], value: V, weight: u32) {
+        self.stamps.widen(value.span());
         self.keys.insert(i, key);
         make_room(&mut self.values, 1, ROOM_ENTRIES);
         self.values.insert(i, value);
         make_room(&mut self.weights, 1, ROOM_ENTRIES);
         self.weights.insert(i, Weight::new(weight));
+    }
+}
+
+impl<V> Leaf<V> {
+    fn key(&self, i: usize) -> KeyParts<'_> {
+        let [prefix, suffix] = self.keys.parts(i);
+        KeyParts { prefix, suffix }
     }
 
     fn range(&self, start: Option<&[u8]>, end: Option<&[u8]>) -> (usize, usize) {
@@ -340,6 +364,14 @@ impl<V> Leaf<V> {
 }
 
 impl<V> Inner<V> {
+    fn of(keys: Keys, children: Vec<Child<V>>) -> Self {
+        Self {
+            stamps: Stamps::of(children.iter().map(|child| child.node.stamps().get())),
+            keys,
+            children,
+        }
+    }
+
     /// The child that would hold `key`.
     fn child_of(&self, key: &[u8]) -> usize {
         match self.keys.search(key) {
@@ -411,34 +443,6 @@ impl<V> Node<V> {
         self.len() > self.max_len() || (self.len() > 4 && self.key_bytes() > MAX_KEY_BYTES)
     }
 
-    fn visit<'t>(
-        &'t self,
-        start: Option<&[u8]>,
-        end: Option<&[u8]>,
-        f: &mut dyn FnMut(KeyParts<'t>, &'t V, u32) -> ControlFlow<()>,
-    ) -> ControlFlow<()> {
-        match self {
-            Self::Leaf(leaf) => {
-                let (first, after) = leaf.range(start, end);
-                let prefix = leaf.keys.prefix();
-                for i in first..after {
-                    let suffix = leaf.keys.suffix(i);
-                    let key = KeyParts { prefix, suffix };
-                    f(key, &leaf.values[i], leaf.weights[i].get())?;
-                }
-            }
-            Self::Inner(inner) => {
-                let (first, last) = inner.range(start, end);
-                for i in first..=last {
-                    let start = start.filter(|_| i == first);
-                    let end = end.filter(|_| i == last);
-                    inner.children[i].node.visit(start, end, f)?;
-                }
-            }
-        }
-        ControlFlow::Continue(())
-    }
-
     fn heap_bytes(&self) -> usize {
         // Two reference counts stand before the node.
         let own = size_of::<Self>() + 2 * size_of::<usize>() + self.key_bytes();
@@ -455,7 +459,7 @@ impl<V> Node<V> {
     }
 }
 
-impl<V: Clone> Node<V> {
+impl<V: Clone + Stamped> Node<V> {
     /// Inserts or replaces at a place, from `level` on.
     fn insert(
         this: &mut Arc<Self>,
@@ -473,6 +477,7 @@ impl<V: Clone> Node<V> {
                     return Inserted {
                         key: false,
                         weight: (was, weight),
+                        span: leaf.stamps.get(),
                         split: None,
                     };
                 }
@@ -481,6 +486,7 @@ impl<V: Clone> Node<V> {
                     let inserted = Inserted {
                         key: true,
                         weight: (0, weight),
+                        span: leaf.stamps.get(),
                         split: None,
                     };
                     (i, inserted)
@@ -491,6 +497,7 @@ impl<V: Clone> Node<V> {
                 let child = &mut inner.children[i];
                 let mut inserted =
                     Self::insert(&mut child.node, place, level + 1, key, value, weight);
+                inner.stamps.widen(inserted.span);
                 let Some(split) = inserted.split.take() else {
                     child.add(&inserted);
                     return inserted;
@@ -521,13 +528,10 @@ impl<V: Clone> Node<V> {
                 leaf.values.shrink_to_fit();
                 let weights = leaf.weights.split_off(at);
                 leaf.weights.shrink_to_fit();
+                leaf.stamps = Stamps::of(leaf.values.iter().map(V::span));
                 Split {
                     separator: separator(leaf.keys.parts(at - 1), keys.parts(0)),
-                    right: Self::Leaf(Leaf {
-                        keys,
-                        values,
-                        weights,
-                    }),
+                    right: Self::Leaf(Leaf::of(keys, values, weights)),
                 }
             }
             Self::Inner(inner) => {
@@ -536,9 +540,10 @@ impl<V: Clone> Node<V> {
                 keys.remove(0);
                 let children = inner.children.split_off(at);
                 inner.children.shrink_to_fit();
+                *inner = Inner::of(take(&mut inner.keys), take(&mut inner.children));
                 Split {
                     separator,
-                    right: Self::Inner(Inner { keys, children }),
+                    right: Self::Inner(Inner::of(keys, children)),
                 }
             }
         }

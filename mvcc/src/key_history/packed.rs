@@ -8,7 +8,10 @@ use crate::revision::Revision;
 /// Marks a deletion in [`Packed::version`]; a put of this version is not packed.
 const TOMBSTONE: u32 = u32::MAX;
 
-/// An [`Entry`] that fits: its main revision is not 0, and sub revision and version have 32 bits.
+/// The bit of [`Packed::sub`] that holds [`Entry::unleased`].
+const UNLEASED: u32 = 1 << 31;
+
+/// An [`Entry`] that fits: its main revision is not 0, its sub revision has 31 bits and its version 32.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Packed {
     main: NonZeroI64,
@@ -28,21 +31,27 @@ impl Packed {
         if version == TOMBSTONE && !entry.is_tombstone() {
             return None;
         }
+        let sub = u32::try_from(sub).ok().filter(|sub| *sub < UNLEASED)?;
         Some(Self {
             main: NonZeroI64::new(main)?,
             created,
-            sub: u32::try_from(sub).ok()?,
+            sub: if entry.unleased { sub | UNLEASED } else { sub },
             version,
         })
     }
 
     /// The entry that was packed.
     pub(crate) fn entry(self) -> Entry {
-        let revision = Revision::new(self.main.get(), i64::from(self.sub));
+        let revision = Revision::new(self.main.get(), i64::from(self.sub & !UNLEASED));
         match self.version {
             TOMBSTONE => Entry::tombstone(revision),
-            version => Entry::put(revision, self.created, i64::from(version)),
+            version => Entry::put(revision, self.created, i64::from(version))
+                .with_unleased(self.sub & UNLEASED != 0),
         }
+    }
+
+    pub(super) fn forget_lease(&mut self) {
+        self.sub &= !UNLEASED;
     }
 
     /// Main revision of the write.

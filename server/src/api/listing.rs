@@ -7,7 +7,7 @@
 //! and leaves processor time to others.
 use std::sync::{Arc, Weak};
 
-use varve_mvcc::RangeOptions;
+use varve_mvcc::{RangeOptions, ReadView};
 use varve_proto::etcdserverpb::RangeRequest;
 use varve_rpc::{EncodedMessage, MAX_SEND_BYTES, Reply, RequestCtx, Status, too_long};
 use varve_state::apply::{Op, range_options};
@@ -15,6 +15,7 @@ use varve_state::auth::Identity;
 
 use super::blocking::blocking;
 use super::encode::RangeAnswer;
+use super::pairs::{Pairs, is_found_at_once};
 use super::{admit, long_range};
 use crate::admission::cost::{Demand, stops_at_limit};
 use crate::member::core::Core;
@@ -105,7 +106,6 @@ fn is_surely_long(core: &Core, options: &RangeOptions, limit_bytes: usize) -> bo
         ..options.clone()
     };
     !options.count_only
-        && options.revision <= 0
         && !(1..=VERY_MANY_PAIRS).contains(&options.limit)
         && view
             .locate(&counted)
@@ -120,6 +120,10 @@ fn read_up_to(
     is_wanted: impl Fn() -> bool,
 ) -> Result<Option<(EncodedMessage, i64)>, Status> {
     let view = core.store().read();
+    let is_short = (1..=INLINE_LIMIT).contains(&options.limit) && !options.keys_only;
+    if is_found_at_once(options) && !options.count_only && !is_short {
+        return read_in_steps(core, view, options, limit_bytes, is_wanted);
+    }
     let located = view.locate(options)?;
     let mut answer = RangeAnswer::begin(&core.header(), located.revision);
     for rows in located.revisions.chunks(ROWS.min(limit_bytes / ROW_BYTES)) {
@@ -132,6 +136,31 @@ fn read_up_to(
         answer.finish(located.more, located.count),
         located.count,
     )))
+}
+
+/// [`read_up_to`] for a range in key order. It finds no more keys than it returns, and reads no rows for keys alone.
+fn read_in_steps(
+    core: &Core,
+    view: ReadView,
+    options: &RangeOptions,
+    limit_bytes: usize,
+    is_wanted: impl Fn() -> bool,
+) -> Result<Option<(EncodedMessage, i64)>, Status> {
+    let (mut pairs, extent) = Pairs::find(view, options, limit_bytes.min(ROWS * ROW_BYTES))?;
+    let mut answer = RangeAnswer::begin(&core.header(), extent.revision);
+    loop {
+        let next = pairs.load()?;
+        if next.is_empty() {
+            return Ok(Some((
+                answer.finish(extent.more, extent.count),
+                extent.count,
+            )));
+        }
+        if answer.size() > limit_bytes || !is_wanted() {
+            return Ok(None);
+        }
+        next.into_iter().for_each(|kv| answer.push(kv));
+    }
 }
 
 /// Whether a range is over so soon that another thread would only cost.

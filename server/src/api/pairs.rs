@@ -96,13 +96,13 @@ impl Pairs {
             Rest::Sought(options) => {
                 let step = i64::try_from(self.step).unwrap_or(i64::MAX);
                 let is_last = (1..=step).contains(&options.limit);
-                let located = self.view.locate(&RangeOptions {
+                let page = self.view.range(&RangeOptions {
                     limit: if is_last { options.limit } else { step },
                     skip_count: true,
                     ..options.clone()
                 })?;
-                let pairs = load(&self.view, &located.revisions, self.keys_only)?;
-                match pairs.last().filter(|_| located.more && !is_last) {
+                let pairs = page.kvs;
+                match pairs.last().filter(|_| page.more && !is_last) {
                     Some(last) => {
                         options.key = behind(&Pair::decode(last)?.key);
                         if options.limit > 0 {

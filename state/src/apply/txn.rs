@@ -8,7 +8,7 @@ mod flat;
 use std::cmp::Ordering;
 
 use bytes::Bytes;
-use varve_mvcc::{Lessor, RangeOptions, RangeResult, ReadView, WriteTxn};
+use varve_mvcc::{Comparison, KeyField, Lessor, RangeOptions, RangeResult, ReadView, WriteTxn};
 use varve_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use varve_proto::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest, RangeRequest};
 use varve_proto::rpc::RpcError;
@@ -26,6 +26,7 @@ pub use flat::{FlatTxn, Level, Op};
 /// What both a snapshot and a write transaction can read.
 pub(crate) trait Reader {
     fn range(&self, options: &RangeOptions) -> varve_mvcc::Result<RangeResult>;
+    fn compare(&self, key: &[u8], end: &[u8], comparison: &Comparison) -> bool;
     fn revision(&self) -> i64;
     fn compact_revision(&self) -> i64;
 }
@@ -33,6 +34,9 @@ pub(crate) trait Reader {
 impl Reader for ReadView {
     fn range(&self, options: &RangeOptions) -> varve_mvcc::Result<RangeResult> {
         self.range(options)
+    }
+    fn compare(&self, key: &[u8], end: &[u8], comparison: &Comparison) -> bool {
+        self.compare(key, end, comparison)
     }
     fn revision(&self) -> i64 {
         self.revision()
@@ -45,6 +49,9 @@ impl Reader for ReadView {
 impl Reader for WriteTxn<'_> {
     fn range(&self, options: &RangeOptions) -> varve_mvcc::Result<RangeResult> {
         self.range(options)
+    }
+    fn compare(&self, key: &[u8], end: &[u8], comparison: &Comparison) -> bool {
+        self.compare(key, end, comparison)
     }
     fn revision(&self) -> i64 {
         self.revision()
@@ -166,84 +173,66 @@ impl<'a> Iterator for Steps<'a> {
 /// Whether a comparison holds for every key of its range; a missing key counts as one with all
 /// numbers zero, except that a comparison of values never holds for it.
 fn holds(reader: &impl Reader, compare: &Compare) -> Result<bool, ApplyError> {
-    let options = RangeOptions {
-        key: compare.key.clone(),
-        end: compare.range_end.clone(),
-        ..RangeOptions::default()
+    let accepts: fn(Ordering) -> bool = match compare.result() {
+        CompareResult::Equal => Ordering::is_eq,
+        CompareResult::NotEqual => Ordering::is_ne,
+        CompareResult::Greater => Ordering::is_gt,
+        CompareResult::Less => Ordering::is_lt,
     };
-    let found = reader.range(&options)?;
-    if found.kvs.is_empty() {
-        if compare.target() == CompareTarget::Value {
-            return Ok(false);
+    // An operand of another kind than the target counts as zero.
+    let (number, value): (i64, &[u8]) = match (compare.target(), &compare.target_union) {
+        (CompareTarget::Version, Some(TargetUnion::Version(number)))
+        | (CompareTarget::Create, Some(TargetUnion::CreateRevision(number)))
+        | (CompareTarget::Mod, Some(TargetUnion::ModRevision(number)))
+        | (CompareTarget::Lease, Some(TargetUnion::Lease(number))) => (*number, &[]),
+        (CompareTarget::Value, Some(TargetUnion::Value(value))) => (0, value),
+        _ => (0, &[]),
+    };
+    let field = match compare.target() {
+        CompareTarget::Version => KeyField::Version,
+        CompareTarget::Create => KeyField::CreateRevision,
+        CompareTarget::Mod => KeyField::ModRevision,
+        CompareTarget::Lease => {
+            let holds = all_pairs(reader, compare, |kv| accepts(kv.lease.cmp(&number)))?;
+            return Ok(holds.unwrap_or_else(|| accepts(0.cmp(&number))));
         }
-        return Ok(matches(compare, &KeyValueView::default()));
-    }
-    for kv in &found.kvs {
-        let view = KeyValueView::parse(kv)?;
-        if !matches(compare, &view) {
-            return Ok(false);
+        CompareTarget::Value => {
+            let holds = all_pairs(reader, compare, |kv| accepts(kv.value.cmp(value)))?;
+            return Ok(holds.unwrap_or(false));
         }
-    }
-    Ok(true)
+    };
+    let comparison = Comparison::new(field, accepts, number);
+    Ok(reader.compare(&compare.key, &compare.range_end, &comparison))
 }
 
-fn matches(compare: &Compare, kv: &KeyValueView<'_>) -> bool {
-    let number = |wanted: Option<i64>, actual: i64| actual.cmp(&wanted.unwrap_or(0));
-    let union = compare.target_union.as_ref();
-    let ordering = match compare.target() {
-        CompareTarget::Version => number(
-            union.and_then(|u| {
-                if let TargetUnion::Version(n) = u {
-                    Some(*n)
-                } else {
-                    None
-                }
-            }),
-            kv.version,
-        ),
-        CompareTarget::Create => number(
-            union.and_then(|u| {
-                if let TargetUnion::CreateRevision(n) = u {
-                    Some(*n)
-                } else {
-                    None
-                }
-            }),
-            kv.create_revision,
-        ),
-        CompareTarget::Mod => number(
-            union.and_then(|u| {
-                if let TargetUnion::ModRevision(n) = u {
-                    Some(*n)
-                } else {
-                    None
-                }
-            }),
-            kv.mod_revision,
-        ),
-        CompareTarget::Lease => number(
-            union.and_then(|u| {
-                if let TargetUnion::Lease(n) = u {
-                    Some(*n)
-                } else {
-                    None
-                }
-            }),
-            kv.lease,
-        ),
-        CompareTarget::Value => {
-            let wanted: &[u8] = match union {
-                Some(TargetUnion::Value(v)) => v,
-                _ => &[],
-            };
-            kv.value.cmp(wanted)
-        }
+/// Whether `test` passes for every pair in a comparison's range, or `None` if there is none. Reads a page at a time.
+fn all_pairs(
+    reader: &impl Reader,
+    compare: &Compare,
+    test: impl Fn(&KeyValueView<'_>) -> bool,
+) -> Result<Option<bool>, ApplyError> {
+    let mut options = RangeOptions {
+        key: compare.key.clone(),
+        end: compare.range_end.clone(),
+        limit: 256,
+        skip_count: true,
+        keys_only: compare.target() != CompareTarget::Value,
+        ..RangeOptions::default()
     };
-    match compare.result() {
-        CompareResult::Equal => ordering == Ordering::Equal,
-        CompareResult::NotEqual => ordering != Ordering::Equal,
-        CompareResult::Greater => ordering == Ordering::Greater,
-        CompareResult::Less => ordering == Ordering::Less,
+    loop {
+        let page = reader.range(&options)?;
+        let mut last = None;
+        for kv in &page.kvs {
+            let kv = KeyValueView::parse(kv)?;
+            if !test(&kv) {
+                return Ok(Some(false));
+            }
+            last = Some(kv.key);
+        }
+        match last {
+            Some(key) if page.more => options.key = [key, &[0]].concat().into(),
+            _ => return Ok(last.map(|_| true)),
+        }
     }
 }
 

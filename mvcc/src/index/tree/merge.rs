@@ -8,7 +8,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::{
-    Child, Inner, Leaf, MAX_CHILDREN, MAX_ENTRIES, MAX_KEY_BYTES, Node, Tree, Weight, separator,
+    Child, Inner, Leaf, MAX_CHILDREN, MAX_ENTRIES, MAX_KEY_BYTES, Node, Stamped, Tree, Weight,
+    separator,
 };
 use crate::index::keys::{Keys, Parts};
 
@@ -102,10 +103,10 @@ fn level<V>(
     let ranges = cut(children.len(), MAX_CHILDREN, full, len);
     let mut children = children.into_iter();
     let mut nodes = ranges.into_iter().map(|range| {
-        let inner = Inner {
-            keys: Keys::of(range.start..range.end - 1, |i| separators[i]),
-            children: children.by_ref().take(range.len()).collect(),
-        };
+        let inner = Inner::of(
+            Keys::of(range.start..range.end - 1, |i| separators[i]),
+            children.by_ref().take(range.len()).collect(),
+        );
         (range.start, inner)
     });
     let (_, first) = nodes.next().expect("at least one child");
@@ -117,7 +118,7 @@ fn level<V>(
     (first, right)
 }
 
-impl<V: Clone> Tree<V> {
+impl<V: Clone + Stamped> Tree<V> {
     /// Puts in what `make` makes of each of `keys`, which ascend strictly.
     pub(in crate::index) fn merge(&mut self, keys: &[&[u8]], make: &mut Make<'_, V>) {
         self.appending = false;
@@ -136,7 +137,7 @@ impl<V: Clone> Tree<V> {
     }
 }
 
-impl<V: Clone> Node<V> {
+impl<V: Clone + Stamped> Node<V> {
     fn merge(this: &mut Arc<Self>, part: Part<'_>, make: &mut Make<'_, V>) -> Siblings<V> {
         match Arc::make_mut(this) {
             Self::Leaf(leaf) => leaf.merge(part, make),
@@ -145,7 +146,7 @@ impl<V: Clone> Node<V> {
     }
 }
 
-impl<V: Clone> Inner<V> {
+impl<V: Clone + Stamped> Inner<V> {
     fn merge(&mut self, part: Part<'_>, make: &mut Make<'_, V>) -> Siblings<V> {
         let mut grown = Vec::new();
         let mut from = 0;
@@ -159,6 +160,7 @@ impl<V: Clone> Inner<V> {
             let child = &mut self.children[i];
             let right = Node::merge(&mut child.node, part.part(from..to), make);
             child.count();
+            self.stamps.widen(child.node.stamps().get());
             if !right.nodes.is_empty() {
                 grown.push((i, right));
             }
@@ -192,7 +194,7 @@ impl<V: Clone> Inner<V> {
     }
 }
 
-impl<V: Clone> Leaf<V> {
+impl<V: Clone + Stamped> Leaf<V> {
     fn merge(&mut self, part: Part<'_>, make: &mut Make<'_, V>) -> Siblings<V> {
         let mut fresh: Vec<Fresh<'_, V>> = Vec::new();
         for (key, number) in part.keys.iter().zip(part.first..) {
@@ -200,6 +202,7 @@ impl<V: Clone> Leaf<V> {
                 Ok(i) => {
                     let was = (&self.values[i], self.weights[i].get());
                     let (value, weight) = make(number, Some(was));
+                    self.stamps.widen(value.span());
                     self.replace(i, value, weight);
                 }
                 Err(at) => {
@@ -256,16 +259,14 @@ impl<V: Clone> Leaf<V> {
         });
         let mut entries = entries.into_iter();
         let mut leaves = ranges.into_iter().map(|range| {
-            let mut leaf = Self {
-                keys: Keys::of(range.clone(), |i| keys[i]),
-                values: Vec::with_capacity(range.len()),
-                weights: Vec::with_capacity(range.len()),
-            };
+            let mut values = Vec::with_capacity(range.len());
+            let mut weights = Vec::with_capacity(range.len());
             for (value, weight) in entries.by_ref().take(range.len()) {
-                leaf.values.push(value);
-                leaf.weights.push(Weight::new(weight));
+                values.push(value);
+                weights.push(Weight::new(weight));
             }
-            (range.start, leaf)
+            let keys = Keys::of(range.clone(), |i| keys[i]);
+            (range.start, Self::of(keys, values, weights))
         });
         let (_, first) = leaves.next().expect("a leaf with new keys is not empty");
         let mut right = Siblings::NONE;

@@ -2,24 +2,27 @@
 
 use std::sync::Arc;
 
-use super::{Inner, MAX_KEY_BYTES, Node};
+use super::{Inner, MAX_KEY_BYTES, Node, Place};
 
 impl<V: Clone> Node<V> {
-    /// Removes `key`, which is there.
-    pub(super) fn remove(this: &mut Arc<Self>, key: &[u8]) {
+    /// Removes the entry at a place, from `level` on, and returns its weight.
+    pub(super) fn remove(this: &mut Arc<Self>, place: &Place, level: usize) -> u32 {
         match Arc::make_mut(this) {
             Self::Leaf(leaf) => {
-                let i = leaf.keys.search(key).expect("looked up before");
+                let i = place.at.expect("the entry was found");
                 leaf.keys.remove(i);
                 leaf.values.remove(i);
-                leaf.weights.remove(i);
+                leaf.weights.remove(i).get()
             }
             Self::Inner(inner) => {
-                let i = inner.child_of(key);
+                let i = usize::from(place.children[level]);
                 let child = &mut inner.children[i];
-                Self::remove(&mut child.node, key);
-                child.count();
+                let weight = Self::remove(&mut child.node, place, level + 1);
+                child.counts.keys -= 1;
+                child.counts.live -= usize::from(weight != 0);
+                child.weight.change(weight, 0);
                 inner.rebalance(i);
+                weight
             }
         }
     }
@@ -28,12 +31,14 @@ impl<V: Clone> Node<V> {
     fn join(&mut self, separator: &[u8], right: &Self) {
         match (self, right) {
             (Self::Leaf(left), Self::Leaf(right)) => {
+                left.stamps.widen(right.stamps.get());
                 left.keys.append(&right.keys);
                 left.values.extend_from_slice(&right.values);
                 left.weights.extend_from_slice(&right.weights);
             }
             (Self::Inner(left), Self::Inner(right)) => {
                 left.keys.insert(left.keys.len(), separator);
+                left.stamps.widen(right.stamps.get());
                 left.keys.append(&right.keys);
                 left.children.extend_from_slice(&right.children);
             }

@@ -3,6 +3,35 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::*;
+use std::ops::ControlFlow;
+
+impl Stamped for u32 {
+    fn span(&self) -> Span {
+        let number = i64::from(*self);
+        Span {
+            oldest: number,
+            flipped: number,
+            written: number,
+            min_version: number,
+            max_version: number,
+        }
+    }
+
+    fn newest_span(&self) -> Span {
+        self.span()
+    }
+}
+
+fn assert_covers(node: &Node<u32>, span: Span) {
+    let stamps = node.stamps().get();
+    assert_eq!(stamps.union(span), stamps);
+}
+
+fn remove(tree: &mut Tree<u32>, key: &[u8]) {
+    if let (place, Some(_)) = tree.find(key) {
+        tree.remove_at(&place);
+    }
+}
 
 /// Value and weight of each key.
 type Model = BTreeMap<Vec<u8>, (u32, u32)>;
@@ -16,6 +45,7 @@ fn check_node(node: &Node<u32>, low: Option<&[u8]>, high: Option<&[u8]>, root: b
             assert_eq!(leaf.keys.len(), leaf.values.len());
             assert_eq!(leaf.weights.len(), leaf.values.len());
             for i in 0..leaf.keys.len() {
+                assert_covers(node, leaf.values[i].span());
                 assert!(inside(&leaf.keys.to_vec(i)));
                 assert!(i == 0 || leaf.keys.to_vec(i - 1) < leaf.keys.to_vec(i));
             }
@@ -31,6 +61,7 @@ fn check_node(node: &Node<u32>, low: Option<&[u8]>, high: Option<&[u8]>, root: b
             let mut depths = Vec::new();
             for (i, child) in inner.children.iter().enumerate() {
                 assert_eq!((child.counts, child.weight.get()), child.node.sums());
+                assert_covers(node, child.node.stamps().get());
                 let low = i.checked_sub(1).map(|i| &separators[i][..]).or(low);
                 let high = separators.get(i).map(|key| &key[..]).or(high);
                 depths.push(check_node(&child.node, low, high, false));
@@ -88,6 +119,7 @@ enum Step {
     Merge(Vec<(Vec<u8>, u32, u32)>),
     Remove(Vec<u8>),
     RemoveRange(Vec<u8>, Vec<u8>),
+    Retire(Vec<u8>, Vec<u8>, u32),
     Count(Vec<u8>, Option<Vec<u8>>),
     Snapshot,
 }
@@ -100,6 +132,7 @@ fn step() -> impl Strategy<Value = Step> {
             .prop_map(Step::Merge),
         8 => key().prop_map(Step::Remove),
         1 => (key(), key()).prop_map(|(a, b)| Step::RemoveRange(a, b)),
+        1 => (key(), key(), any::<u32>()).prop_map(|(a, b, v)| Step::Retire(a, b, v)),
         4 => (key(), proptest::option::of(key())).prop_map(|(a, b)| Step::Count(a, b)),
         1 => Just(Step::Snapshot),
     ]
@@ -141,14 +174,24 @@ proptest! {
                     model.extend(run);
                 }
                 Step::Remove(key) => {
-                    tree.remove(&key);
+                    remove(&mut tree, &key);
                     model.remove(&key);
                 }
                 Step::RemoveRange(start, end) => {
                     for (key, _, _) in expected(&model, &start, Some(&end)) {
-                        tree.remove(&key);
+                        remove(&mut tree, &key);
                         model.remove(&key);
                     }
+                }
+                Step::Retire(start, end, value) => {
+                    let mut live = expected(&model, &start, Some(&end)).into_iter().filter(|e| e.2 > 0);
+                    tree.retire(Bounds { start: &start, end: Some(&end) }, &mut |key, old| {
+                        let next = live.next().unwrap();
+                        assert_eq!((key.to_vec(), *old), (next.0.clone(), next.1));
+                        model.insert(next.0, (value, 0));
+                        value
+                    });
+                    prop_assert_eq!(live.next(), None);
                 }
                 Step::Count(start, end) => {
                     let bounds = Bounds { start: &start, end: end.as_deref() };

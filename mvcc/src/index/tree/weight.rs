@@ -120,32 +120,41 @@ impl<V: Clone> Tree<V> {
         self.reweighed.get()
     }
 
-    /// A live entry at a place that was found weighs something else from main revision `main` on, and stays live.
-    pub(in crate::index) fn reweigh(&mut self, place: &Place, weight: u32, main: i64) {
-        self.reweighed.set(main);
-        self.root.reweigh(place, 0, weight);
+    /// Records that revision `main` updated the live entry at a place in place: its version, and its old and new weight.
+    pub(in crate::index) fn update(
+        &mut self,
+        place: &Place,
+        main: i64,
+        version: i64,
+        (was, is): (u32, u32),
+    ) {
+        if was != is {
+            self.reweighed.set(main);
+        }
+        let mut node = &*self.root;
+        let mut children = place.children.iter();
+        loop {
+            node.stamps().touch(main, version);
+            match node {
+                Node::Inner(inner) => {
+                    let i = children
+                        .next()
+                        .expect("the place has a child for each level");
+                    let child = &inner.children[usize::from(*i)];
+                    if was != is {
+                        child.weight.change(was, is);
+                    }
+                    node = &child.node;
+                }
+                Node::Leaf(leaf) => {
+                    return leaf.weights[place.at.expect("the entry was found")].set(is);
+                }
+            }
+        }
     }
 }
 
 impl<V> Node<V> {
-    /// Changes the weight of the entry at a place, from `level` on; returns what it was.
-    fn reweigh(&self, place: &Place, level: usize, weight: u32) -> u32 {
-        match self {
-            Self::Leaf(leaf) => {
-                let i = place.at.expect("the entry was found");
-                let was = leaf.weights[i].get();
-                leaf.weights[i].set(weight);
-                was
-            }
-            Self::Inner(inner) => {
-                let child = &inner.children[usize::from(place.children[level])];
-                let was = child.node.reweigh(place, level + 1, weight);
-                child.weight.change(was, weight);
-                was
-            }
-        }
-    }
-
     /// Adds the live entries of a range until `sum` has `limit`.
     fn add_live(&self, start: Option<&[u8]>, end: Option<&[u8]>, limit: usize, sum: &mut Live) {
         match self {
