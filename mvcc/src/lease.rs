@@ -6,38 +6,40 @@
 //!
 //! # Invariants
 //!
-//! 1. A key hangs on at most one lease, and the two maps agree (`tests.rs`).
+//! 1. A key hangs on at most one lease, and the two maps agree between changes (`tests.rs`).
 //! 2. A primary lessor has at most one deadline entry per lease. Renewing only moves the lease's own expiry;
 //!    an entry that comes up early is put back, so a renewal costs a look-up and a store.
 //! 3. A lessor that is not primary lets nothing expire.
 //! 4. `listed` has each lease once, under the seconds it would have under a new leader. Promotion and
 //!    demotion therefore touch no lease (`term`).
+//! 5. Loops that change many leases or keys yield the lock to waiting threads after each one.
 //!
 //! # Not here
 //!
 //! Deleting the keys of a revoked lease: `write`.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::clock::Clock;
 use crate::error::{Error, Result};
 use crate::options::StoreOptions;
 
+mod attachments;
 mod deadlines;
 mod handover;
 mod term;
 #[cfg(test)]
 mod tests;
 
-use deadlines::Entry;
 pub use handover::LeaseHandover;
-use term::{Leases, Listed, Own, Term};
+use term::{Leases, Listed, Own, Step, Term};
 
 /// Longest time to live, in seconds.
 pub const MAX_LEASE_TTL_SECONDS: i64 = 9_000_000_000;
@@ -117,6 +119,8 @@ pub struct LeaseCounts {
 #[derive(Debug)]
 pub struct Lessor {
     state: Mutex<State>,
+    /// Whether any key has a lease.
+    has_keys: AtomicBool,
     clock: Arc<dyn Clock>,
     min_ttl_seconds: i64,
     checkpoint_ms: u64,
@@ -125,13 +129,13 @@ pub struct Lessor {
 #[derive(Debug)]
 struct State {
     leases: BTreeMap<i64, Held>,
-    /// Looked up, never walked: its order is not fixed.
-    by_key: HashMap<Box<[u8]>, i64>,
+    /// Shares its keys with [`Held::keys`].
+    by_key: BTreeMap<Arc<[u8]>, i64>,
     listed: BTreeSet<Listed>,
     /// While this lessor is primary.
     term: Option<Term>,
     terms: u64,
-    /// Leases whose checkpoint a renewal made void.
+    /// Leases whose checkpoint a renewal made void. Empty unless this lessor is primary.
     cleared: BTreeSet<i64>,
     persist_checkpoints: bool,
     counts: LeaseCounts,
@@ -149,7 +153,11 @@ struct Held {
     /// When it runs out, if that was settled in the current term.
     own: Option<Own>,
     incarnation: u64,
-    keys: BTreeSet<Box<[u8]>>,
+    /// The time of its entry in the term's expiries. Not after its expiry, unless it is being offered.
+    expiry_entry_ms: u64,
+    /// The time of its entry in the term's checkpoints.
+    checkpoint_entry_ms: u64,
+    keys: BTreeSet<Arc<[u8]>>,
 }
 
 fn ms(seconds: i64) -> u64 {
@@ -169,20 +177,13 @@ impl Held {
             self.ttl
         }
     }
-
-    fn entry(&self, id: i64) -> Entry {
-        Entry {
-            id,
-            incarnation: self.incarnation,
-        }
-    }
 }
 
 impl State {
     fn new(options: &StoreOptions) -> Self {
         Self {
             leases: BTreeMap::new(),
-            by_key: HashMap::new(),
+            by_key: BTreeMap::new(),
             listed: BTreeSet::new(),
             term: None,
             terms: 0,
@@ -216,33 +217,24 @@ impl State {
         Some(lease.ttl)
     }
 
-    fn attach(&mut self, key: &[u8], lease: i64) -> Result<()> {
-        if lease != 0 && !self.leases.contains_key(&lease) {
-            return Err(Error::LeaseNotFound);
+    /// Removes a lease. The caller detaches its keys.
+    fn remove(&mut self, id: i64) -> Option<Held> {
+        let lease = self.leases.remove(&id)?;
+        if let Some(term) = &mut self.term {
+            term.remove(id, &lease);
         }
-        if lease == 0 && self.by_key.is_empty() {
-            return Ok(());
-        }
-        if let Some(old) = self.by_key.remove(key)
-            && let Some(old) = self.leases.get_mut(&old)
-        {
-            old.keys.remove(key);
-        }
-        if let Some(held) = self.leases.get_mut(&lease) {
-            held.keys.insert(key.into());
-            self.by_key.insert(key.into(), lease);
-        }
-        Ok(())
+        self.listed.remove(&(lease.seconds(), id));
+        self.cleared.remove(&id);
+        self.counts.revoked += 1;
+        Some(lease)
     }
 
-    fn detach(&mut self, key: &[u8]) {
-        self.attach(key, 0).expect("no lease is needed to detach");
-    }
-
-    fn promote(&mut self, now: u64, extend: Duration, checkpoint_ms: u64) {
+    /// Returns the previous term, so that the caller can free it after releasing the lock.
+    fn promote(&mut self, now: u64, extend: Duration, checkpoint_ms: u64) -> Option<Term> {
         let extend = u64::try_from(extend.as_millis()).unwrap_or(u64::MAX);
         self.terms += 1;
-        self.term = Some(Term::new(self.terms, now, extend, checkpoint_ms));
+        self.term
+            .replace(Term::new(self.terms, now, extend, checkpoint_ms))
     }
 }
 
@@ -251,6 +243,7 @@ impl Lessor {
         let checkpoint_ms = options.lease_checkpoint_interval.as_millis();
         Self {
             state: Mutex::new(State::new(options)),
+            has_keys: AtomicBool::new(false),
             clock: Arc::clone(&options.clock),
             min_ttl_seconds: options.lease_min_ttl_seconds,
             checkpoint_ms: u64::try_from(checkpoint_ms).unwrap_or(u64::MAX).max(1),
@@ -282,6 +275,11 @@ impl Lessor {
 
     /// The lease as it stands, `None` when unknown.
     pub fn time_to_live(&self, id: i64) -> Option<LeaseInfo> {
+        self.lease_info(id, true)
+    }
+
+    /// Like [`time_to_live`](Self::time_to_live), but lists the keys only if `with_keys` is set.
+    pub fn lease_info(&self, id: i64, with_keys: bool) -> Option<LeaseInfo> {
         let now = self.clock.now_ms();
         let state = self.state.lock();
         let lease = state.leases.get(&id)?;
@@ -289,12 +287,18 @@ impl Lessor {
             Some(term) => term.expiry_ms(lease).saturating_sub(now),
             None => ms(lease.seconds()),
         };
-        let keys = lease.keys.iter().map(|key| Bytes::copy_from_slice(key));
+        let granted_ttl = lease.ttl;
+        let keys: Vec<_> = if with_keys {
+            lease.keys.iter().cloned().collect()
+        } else {
+            Vec::new()
+        };
+        drop(state);
         Some(LeaseInfo {
             id,
-            granted_ttl: lease.ttl,
+            granted_ttl,
             remaining_ttl: seconds(left),
-            keys: keys.collect(),
+            keys: keys.into_iter().map(Bytes::from_owner).collect(),
         })
     }
 
@@ -309,6 +313,7 @@ impl Lessor {
                 (term.map_or(u64::MAX, |term| term.expiry_ms(lease)), *id)
             })
             .collect();
+        drop(state);
         all.sort_unstable();
         all.into_iter().map(|(_, id)| id).collect()
     }
@@ -318,20 +323,27 @@ impl Lessor {
         self.state.lock().leases.contains_key(&id)
     }
 
-    /// The lease a key hangs on.
-    pub fn lease_of(&self, key: &[u8]) -> Option<i64> {
-        self.state.lock().by_key.get(key).copied()
-    }
-
     /// At most `limit` leases that have run out, soonest first. Each is offered again three seconds
     /// later if it still exists then. Empty unless this lessor is primary.
     pub fn expired(&self, limit: usize) -> Vec<i64> {
+        self.collect_due(limit, |state, now| match state.timed() {
+            Some((term, mut leases)) => term.next_expired(&mut leases, now),
+            None => Step::Done,
+        })
+    }
+
+    /// Repeats `step` until it is done or has found `limit` items. It may skip any number of renewed leases.
+    fn collect_due<T>(&self, limit: usize, step: impl Fn(&mut State, u64) -> Step<T>) -> Vec<T> {
         let now = self.clock.now_ms();
         let mut state = self.state.lock();
-        let Some((term, mut leases)) = state.timed() else {
-            return Vec::new();
-        };
-        term.expired(&mut leases, now, limit)
+        let mut due = Vec::new();
+        while due.len() < limit
+            && let Step::Checked(found) = step(&mut state, now)
+        {
+            due.extend(found);
+            MutexGuard::bump(&mut state);
+        }
+        due
     }
 
     /// When [`expired`](Self::expired) may next have something, in milliseconds of the store's clock.
@@ -344,33 +356,18 @@ impl Lessor {
     /// At most `limit` leases whose remaining time should be agreed on now: those that ran another
     /// checkpoint interval, and those whose checkpoint a renewal made void. Empty unless primary.
     pub fn due_checkpoints(&self, limit: usize) -> Vec<LeaseCheckpoint> {
-        let now = self.clock.now_ms();
-        let state = &mut *self.state.lock();
-        let mut due = Vec::new();
-        if state.term.is_none() {
-            return due;
-        }
-        while due.len() < limit
-            && let Some(id) = state.cleared.pop_first()
-        {
-            due.push(LeaseCheckpoint {
-                id,
-                remaining_ttl: 0,
-            });
-        }
-        let Some((term, leases)) = state.timed() else {
-            return due;
-        };
-        term.list_checkpoints(&leases, now, limit - due.len());
-        while due.len() < limit
-            && let Some((_, entry)) = term.checkpoints.pop_due(now)
-        {
-            let id = entry.id;
-            let lease = leases.by_id.get(&id);
-            let remaining = lease.and_then(|lease| term.checkpoint(lease, entry, now));
-            due.extend(remaining.map(|remaining_ttl| LeaseCheckpoint { id, remaining_ttl }));
-        }
-        due
+        self.collect_due(limit, |state, now| {
+            if let Some(id) = state.cleared.pop_first() {
+                return Step::Checked(Some(LeaseCheckpoint {
+                    id,
+                    remaining_ttl: 0,
+                }));
+            }
+            match state.timed() {
+                Some((term, mut leases)) => term.next_checkpoint(&mut leases, now),
+                None => Step::Done,
+            }
+        })
     }
 
     /// This member leads now: every lease gets its remaining time plus `extend`, counted from now, and of
@@ -378,7 +375,8 @@ impl Lessor {
     /// of leases.
     pub fn promote(&self, extend: Duration) {
         let now = self.clock.now_ms();
-        self.state.lock().promote(now, extend, self.checkpoint_ms);
+        let ended = self.state.lock().promote(now, extend, self.checkpoint_ms);
+        drop(ended);
     }
 
     /// Another member leads now: nothing expires here any more. Takes the same time for any number of
@@ -453,6 +451,8 @@ impl Lessor {
             remaining,
             own: None,
             incarnation,
+            expiry_entry_ms: 0,
+            checkpoint_entry_ms: 0,
             keys: BTreeSet::new(),
         };
         if let Some(term) = &mut state.term {
@@ -462,45 +462,11 @@ impl Lessor {
         state.leases.insert(id, lease);
     }
 
-    /// Removes a lease and returns its keys, ascending.
-    pub(crate) fn revoke(&self, id: i64) -> Result<Vec<Bytes>> {
-        let state = &mut *self.state.lock();
-        let lease = state.leases.remove(&id).ok_or(Error::LeaseNotFound)?;
-        state.listed.remove(&(lease.seconds(), id));
-        state.cleared.remove(&id);
-        state.counts.revoked += 1;
-        for key in &lease.keys {
-            state.by_key.remove(key);
-        }
-        Ok(lease.keys.into_iter().map(Bytes::from).collect())
-    }
-
     /// Notes a checkpoint. Returns the lease's granted time if the lease must be stored again.
     pub(crate) fn checkpoint(&self, id: i64, remaining: i64) -> Option<i64> {
         let state = &mut *self.state.lock();
         let ttl = state.set_remaining(id, remaining)?;
         state.persist_checkpoints.then_some(ttl)
-    }
-
-    /// Lets `key` hang on `lease` (0 for none) and on no other.
-    pub(crate) fn attach(&self, key: &[u8], lease: i64) -> Result<()> {
-        self.state.lock().attach(key, lease)
-    }
-
-    /// Attaches keys that were read back, oldest writes first. A lease may be gone while an old version of a
-    /// key still names it.
-    pub(crate) fn attach_restored<'k>(&self, keys: impl Iterator<Item = (&'k [u8], i64)>) {
-        let mut state = self.state.lock();
-        for (key, lease) in keys {
-            if state.attach(key, lease).is_err() {
-                state.detach(key);
-            }
-        }
-    }
-
-    /// Lets `key` hang on no lease.
-    pub(crate) fn detach(&self, key: &[u8]) {
-        self.state.lock().detach(key);
     }
 
     /// Adds a lease that was read back; one that was granted under a lower minimum is raised to ours.
@@ -512,17 +478,18 @@ impl Lessor {
     pub(crate) fn replace(&self, fresh: Self) {
         let now = self.clock.now_ms();
         let fresh = fresh.state.into_inner();
-        let mut state = self.state.lock();
-        let old = std::mem::replace(&mut *state, fresh);
-        state.persist_checkpoints = old.persist_checkpoints;
-        state.counts = old.counts;
-        state.next_incarnation = state.next_incarnation.max(old.next_incarnation);
-        state.terms = old.terms;
-        state.restores = old.restores + 1;
-        if old.term.is_some() {
-            state.promote(now, Duration::ZERO, self.checkpoint_ms);
-        }
-        drop(state);
-        drop((old.leases, old.by_key));
+        let old = self.change_keys(|state| {
+            let old = std::mem::replace(&mut **state, fresh);
+            state.persist_checkpoints = old.persist_checkpoints;
+            state.counts = old.counts;
+            state.next_incarnation = state.next_incarnation.max(old.next_incarnation);
+            state.terms = old.terms;
+            state.restores = old.restores + 1;
+            if old.term.is_some() {
+                state.promote(now, Duration::ZERO, self.checkpoint_ms);
+            }
+            old
+        });
+        drop(old);
     }
 }

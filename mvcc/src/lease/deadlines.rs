@@ -1,39 +1,31 @@
-//! Moments at which something about a lease may be due, soonest first.
+//! The times at which leases may be due, soonest first.
 //!
-//! Used by the lessor under its lock. An entry may outlive its lease or come up before the lease is
-//! due; the lessor compares and drops it or puts it back.
+//! A lease has at most one entry, and stores its time so that the entry can be moved or removed. A stored time without
+//! an entry is harmless.
 
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::BTreeSet;
 
-/// The lease a deadline was made for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Entry {
-    pub id: i64,
-    pub incarnation: u64,
-}
-
-/// A heap of deadlines.
 #[derive(Debug, Default)]
-pub(super) struct Deadlines {
-    heap: BinaryHeap<Reverse<(u64, Entry)>>,
-}
+pub(super) struct Deadlines(BTreeSet<(u64, i64)>);
 
 impl Deadlines {
-    pub(super) fn push(&mut self, at_ms: u64, entry: Entry) {
-        self.heap.push(Reverse((at_ms, entry)));
+    /// Moves the lease's entry from `stored_ms` to `at_ms`, or adds one.
+    pub(super) fn schedule(&mut self, id: i64, stored_ms: &mut u64, at_ms: u64) {
+        self.remove(id, std::mem::replace(stored_ms, at_ms));
+        self.0.insert((at_ms, id));
     }
 
-    /// Takes the soonest entry, with its moment, if that has come.
-    pub(super) fn pop_due(&mut self, now_ms: u64) -> Option<(u64, Entry)> {
-        let Reverse((at_ms, _)) = self.heap.peek()?;
-        if *at_ms > now_ms {
-            return None;
-        }
-        self.heap.pop().map(|Reverse(due)| due)
+    pub(super) fn remove(&mut self, id: i64, stored_ms: u64) {
+        self.0.remove(&(stored_ms, id));
+    }
+
+    /// Removes the soonest entry if it is due, and returns its lease.
+    pub(super) fn pop_due(&mut self, now_ms: u64) -> Option<i64> {
+        self.next_due().filter(|at_ms| *at_ms <= now_ms)?;
+        self.0.pop_first().map(|(_, id)| id)
     }
 
     pub(super) fn next_due(&self) -> Option<u64> {
-        self.heap.peek().map(|Reverse((at_ms, _))| *at_ms)
+        self.0.first().map(|(at_ms, _)| *at_ms)
     }
 }

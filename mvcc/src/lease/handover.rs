@@ -1,6 +1,8 @@
 //! Carries the remaining time of leases from one leader to the next.
 use std::time::Duration;
 
+use parking_lot::MutexGuard;
+
 use super::Lessor;
 
 /// The remaining times of a lessor's leases when it stopped being primary; see [`Lessor::hand_over`].
@@ -27,10 +29,13 @@ impl Lessor {
                 term.expiry_ms(lease).saturating_sub(now),
             )
         });
-        LeaseHandover {
+        let handover = LeaseHandover {
             restores: state.restores,
             leases: leases.collect(),
-        }
+        };
+        // The term is freed after the lock is released.
+        drop(state);
+        handover
     }
 
     /// The recorded time of each lease that has not been revoked since, even if its ID was granted again.
@@ -58,10 +63,15 @@ impl Lessor {
     /// applied at its promotion. Otherwise a lease could end early.
     pub fn adopt(&self, remaining: &[(i64, Duration)]) {
         let now = self.clock.now_ms();
-        let state = &mut *self.state.lock();
-        let Some(term) = &mut state.term else { return };
+        let mut state = self.state.lock();
+        let promotion = state.terms;
         for (id, left) in remaining {
-            if let Some(lease) = state.leases.get_mut(id) {
+            MutexGuard::bump(&mut state);
+            let Some((term, leases)) = state.timed().filter(|(term, _)| term.number == promotion)
+            else {
+                return;
+            };
+            if let Some(lease) = leases.by_id.get_mut(id) {
                 term.shorten(
                     *id,
                     lease,

@@ -3,7 +3,7 @@
 //! Used by the lessor under its lock. At a promotion every lease gets the time it has left, counted
 //! from then: so its deadline follows from the moment of the promotion and from a number that was known
 //! before, and nothing has to be done per lease. [`Listed`] keeps all leases by that number; a term walks
-//! along it as time passes. A lease leaves the walk for a deadline of its own, in a heap, when it
+//! along it as time passes. A lease leaves the walk for a deadline of its own when it
 //! is granted, renewed or checkpointed in this term, or is due.
 //!
 //! # Invariants
@@ -15,8 +15,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use super::deadlines::{Deadlines, Entry};
-use super::{Held, ms};
+use super::deadlines::Deadlines;
+use super::{Held, LeaseCheckpoint, ms};
 
 /// Seconds a lease would have under a new leader, and its id.
 pub(super) type Listed = (i64, i64);
@@ -34,11 +34,15 @@ pub(super) struct Own {
     /// Number of the term it was made in, and is good for.
     pub term: u64,
     pub expiry_ms: u64,
-    /// When its entry in the heap comes up; any other is from before. Not after `expiry_ms`, unless the
-    /// lease is being offered.
-    entry_ms: u64,
     /// It was inherited: expires only as fast as those.
     pub spread: bool,
+}
+
+/// One step of a search for due leases, which looks at one lease.
+pub(super) enum Step<T> {
+    /// Holds a result if the lease was due.
+    Checked(Option<T>),
+    Done,
 }
 
 #[derive(Debug)]
@@ -94,15 +98,9 @@ pub(super) struct Leases<'a> {
 }
 
 impl Leases<'_> {
-    fn next_inherited(&self, term: u64, passed: &mut Option<Listed>) -> Option<Listed> {
-        loop {
-            let behind = passed.map_or(Bound::Unbounded, Bound::Excluded);
-            let next = *self.listed.range((behind, Bound::Unbounded)).next()?;
-            if self.by_id.get(&next.1)?.is_inherited(term) {
-                return Some(next);
-            }
-            *passed = Some(next);
-        }
+    fn after(&self, passed: Option<Listed>) -> Option<Listed> {
+        let start = passed.map_or(Bound::Unbounded, Bound::Excluded);
+        self.listed.range((start, Bound::Unbounded)).next().copied()
     }
 }
 
@@ -148,36 +146,45 @@ impl Term {
     /// Starts the time of a lease that was just granted.
     pub(super) fn add(&mut self, id: i64, lease: &mut Held, now: u64) {
         let left = ms(lease.seconds());
-        let expiry_ms = now.saturating_add(left);
-        let entry = lease.entry(id);
-        self.own(lease, entry, expiry_ms, false);
-        if left > self.checkpoint_ms {
-            self.checkpoints
-                .push(now.saturating_add(self.checkpoint_ms), entry);
-        }
+        self.own(id, lease, now.saturating_add(left), false);
+        self.schedule_checkpoint(id, lease, now, left);
     }
 
-    fn own(&mut self, lease: &mut Held, entry: Entry, expiry_ms: u64, spread: bool) {
+    /// Removes the deadlines of a revoked lease.
+    pub(super) fn remove(&mut self, id: i64, lease: &Held) {
+        self.expiries.remove(id, lease.expiry_entry_ms);
+        self.checkpoints.remove(id, lease.checkpoint_entry_ms);
+    }
+
+    fn own(&mut self, id: i64, lease: &mut Held, expiry_ms: u64, spread: bool) {
         lease.own = Some(Own {
             term: self.number,
             expiry_ms,
-            entry_ms: expiry_ms,
             spread,
         });
-        self.expiries.push(expiry_ms, entry);
+        self.expiries
+            .schedule(id, &mut lease.expiry_entry_ms, expiry_ms);
+    }
+
+    /// Schedules the next checkpoint, unless the lease expires first.
+    fn schedule_checkpoint(&mut self, id: i64, lease: &mut Held, now: u64, left_ms: u64) {
+        if left_ms > self.checkpoint_ms {
+            let at_ms = now.saturating_add(self.checkpoint_ms);
+            self.checkpoints
+                .schedule(id, &mut lease.checkpoint_entry_ms, at_ms);
+        }
     }
 
     /// Lets a lease run out at another time. Later costs a store; earlier (after a promotion that
-    /// extended it) another entry.
+    /// extended it) moves its entry.
     pub(super) fn renew(&mut self, id: i64, lease: &mut Held, expiry_ms: u64) {
         self.make_own(id, lease);
-        let entry = lease.entry(id);
         match &mut lease.own {
-            Some(own) if own.entry_ms <= expiry_ms => {
+            Some(own) if lease.expiry_entry_ms <= expiry_ms => {
                 own.expiry_ms = expiry_ms;
                 own.spread = false;
             }
-            _ => self.own(lease, entry, expiry_ms, false),
+            _ => self.own(id, lease, expiry_ms, false),
         }
     }
 
@@ -185,8 +192,7 @@ impl Term {
     pub(super) fn shorten(&mut self, id: i64, lease: &mut Held, expiry_ms: u64) {
         if lease.is_inherited(self.number) && expiry_ms < self.expiry_ms(lease) {
             self.make_own(id, lease);
-            let entry = lease.entry(id);
-            self.own(lease, entry, expiry_ms, true);
+            self.own(id, lease, expiry_ms, true);
         }
     }
 
@@ -197,103 +203,110 @@ impl Term {
         }
         let expiry_ms = self.expiry_ms(lease);
         let listed = (lease.seconds(), id);
-        let entry = lease.entry(id);
-        self.own(lease, entry, expiry_ms, true);
+        self.own(id, lease, expiry_ms, true);
         if self.checkpointed.is_none_or(|passed| passed < listed) {
             // The walk will not meet it as an inherited one any more.
-            self.checkpoints.push(self.first_checkpoint_ms, entry);
+            self.checkpoints
+                .schedule(id, &mut lease.checkpoint_entry_ms, self.first_checkpoint_ms);
         }
     }
 
-    /// At most `limit` leases that have run out, soonest first.
-    pub(super) fn expired(&mut self, leases: &mut Leases<'_>, now: u64, limit: usize) -> Vec<i64> {
-        let mut due = Vec::new();
-        while due.len() < limit {
-            let own = self.expiries.next_due().filter(|at| *at <= now);
-            let inherited = self.next_inherited(leases).filter(|(at, _)| *at <= now);
-            match (inherited, own) {
-                (None, None) => break,
-                (Some((at, listed)), own) if own.is_none_or(|own| at < own) => {
-                    if let Some(lease) = leases.by_id.get_mut(&listed.1) {
-                        self.make_own(listed.1, lease);
-                    }
-                    // The deadline it has now lies in the past and is met below.
-                    self.passed = Some(listed);
-                }
-                _ => due.extend(self.pop_expired(leases, now)),
+    /// Checks the lease that may have expired first.
+    pub(super) fn next_expired(&mut self, leases: &mut Leases<'_>, now: u64) -> Step<i64> {
+        let own = self.expiries.next_due().filter(|at| *at <= now);
+        let listed = leases.after(self.passed).filter(|listed| {
+            let at = self.inherited_due_ms(*listed);
+            at <= now && own.is_none_or(|own| at < own)
+        });
+        if let Some((_, id)) = listed {
+            // If it is inherited, a later step finds its new entry, which is already due.
+            if let Some(lease) = leases.by_id.get_mut(&id) {
+                self.make_own(id, lease);
             }
+            self.passed = listed;
+            Step::Checked(None)
+        } else if own.is_some() {
+            Step::Checked(self.pop_expired(leases, now))
+        } else {
+            Step::Done
         }
-        due
     }
 
-    /// Looks at the first entry of the heap, which is due.
+    /// Reschedules the first entry, which is due. Returns its lease if that has expired.
     fn pop_expired(&mut self, leases: &mut Leases<'_>, now: u64) -> Option<i64> {
-        let (at, entry) = self.expiries.pop_due(now)?;
-        let lease = leases.by_id.get_mut(&entry.id)?;
-        let own = lease.own.as_mut().filter(|own| own.term == self.number)?;
-        if lease.incarnation != entry.incarnation || own.entry_ms != at {
-            return None;
-        }
+        let id = self.expiries.pop_due(now)?;
+        let lease = leases.by_id.get_mut(&id)?;
+        let own = lease.own.as_mut()?;
         let opens = if own.spread {
             self.window.opens_ms()
         } else {
             0
         };
         let is_due = own.expiry_ms.max(opens) <= now;
-        own.entry_ms = if is_due {
+        let at_ms = if is_due {
             now.saturating_add(RETRY_MS)
         } else {
             // Renewed since the entry was made, or held back.
             own.expiry_ms.max(opens)
         };
-        self.expiries.push(own.entry_ms, entry);
+        self.expiries
+            .schedule(id, &mut lease.expiry_entry_ms, at_ms);
         if is_due && std::mem::take(&mut own.spread) {
             self.window.take(now);
         }
-        is_due.then_some(entry.id)
+        is_due.then_some(id)
     }
 
-    fn next_inherited(&mut self, leases: &Leases<'_>) -> Option<(u64, Listed)> {
-        let listed = leases.next_inherited(self.number, &mut self.passed)?;
-        let due = self.start_ms.saturating_add(ms(listed.0));
-        Some((due.max(self.window.opens_ms()), listed))
+    /// When a listed lease may be offered if it is inherited.
+    fn inherited_due_ms(&self, (seconds, _): Listed) -> u64 {
+        let expiry_ms = self.start_ms.saturating_add(ms(seconds));
+        expiry_ms.max(self.window.opens_ms())
     }
 
-    /// When [`expired`](Self::expired) may next have something.
+    /// When [`next_expired`](Self::next_expired) may next find a lease.
     pub(super) fn next_due(&mut self, leases: &Leases<'_>) -> Option<u64> {
-        let inherited = self.next_inherited(leases).map(|(at, _)| at);
+        while let Some(listed) = leases.after(self.passed)
+            && !leases.by_id.get(&listed.1)?.is_inherited(self.number)
+        {
+            self.passed = Some(listed);
+        }
+        let inherited = leases
+            .after(self.passed)
+            .map(|listed| self.inherited_due_ms(listed));
         inherited.into_iter().chain(self.expiries.next_due()).min()
     }
 
-    /// Lists at most `limit` inherited leases for their first checkpoint, if its time has come.
-    pub(super) fn list_checkpoints(&mut self, leases: &Leases<'_>, now: u64, limit: usize) {
-        if now < self.first_checkpoint_ms {
-            return;
+    /// Checks a lease whose checkpoint entry is due, or else the next listed lease for its first checkpoint.
+    pub(super) fn next_checkpoint(
+        &mut self,
+        leases: &mut Leases<'_>,
+        now: u64,
+    ) -> Step<LeaseCheckpoint> {
+        if let Some(id) = self.checkpoints.pop_due(now) {
+            let lease = leases.by_id.get_mut(&id);
+            return Step::Checked(lease.and_then(|lease| self.checkpoint(id, lease, now)));
         }
-        for _ in 0..limit {
-            let next = leases.next_inherited(self.number, &mut self.checkpointed);
-            let Some(listed) = next else { break };
-            self.checkpointed = Some(listed);
-            if let Some(lease) = leases.by_id.get(&listed.1) {
-                self.checkpoints.push(now, lease.entry(listed.1));
-            }
-        }
+        let listed = leases.after(self.checkpointed);
+        let Some((_, id)) = listed.filter(|_| now >= self.first_checkpoint_ms) else {
+            return Step::Done;
+        };
+        self.checkpointed = listed;
+        let lease = leases
+            .by_id
+            .get_mut(&id)
+            .filter(|lease| lease.is_inherited(self.number));
+        Step::Checked(lease.and_then(|lease| self.checkpoint(id, lease, now)))
     }
 
-    /// What a lease that is due for a checkpoint has left in seconds, unless it was renewed too recently
-    /// to have anything to agree on.
-    pub(super) fn checkpoint(&mut self, lease: &Held, entry: Entry, now: u64) -> Option<i64> {
-        let expiry = self.expiry_ms(lease);
-        if lease.incarnation != entry.incarnation || expiry <= now {
+    /// The checkpoint of a lease that is due for one, unless it has expired or was renewed too recently to need it.
+    fn checkpoint(&mut self, id: i64, lease: &mut Held, now: u64) -> Option<LeaseCheckpoint> {
+        let left = self.expiry_ms(lease).saturating_sub(now);
+        if left == 0 {
             return None;
         }
-        let left = expiry - now;
-        if left > self.checkpoint_ms {
-            self.checkpoints
-                .push(now.saturating_add(self.checkpoint_ms), entry);
-        }
-        let remaining = super::seconds(left.saturating_add(999));
+        self.schedule_checkpoint(id, lease, now, left);
+        let remaining_ttl = super::seconds(left.saturating_add(999));
         let is_old = left.saturating_add(self.checkpoint_ms / 2) < ms(lease.ttl);
-        (remaining < lease.ttl && is_old).then_some(remaining)
+        (remaining_ttl < lease.ttl && is_old).then_some(LeaseCheckpoint { id, remaining_ttl })
     }
 }

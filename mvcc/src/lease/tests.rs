@@ -3,6 +3,7 @@ use proptest::prelude::*;
 use super::term::RETRY_MS;
 use super::*;
 use crate::clock::ManualClock;
+use crate::index::Bounds;
 
 struct Bench {
     clock: Arc<ManualClock>,
@@ -227,6 +228,121 @@ fn an_inherited_lease_that_is_held_back_can_still_be_renewed() {
     assert_eq!(lessor.next_deadline(), Some(11_000));
     clock.advance_ms(1_000);
     assert_eq!(lessor.expired(usize::MAX).len(), 49);
+}
+
+#[test]
+fn revoking_a_lease_removes_its_deadlines() {
+    let Bench { clock, lessor } = bench();
+    lessor.grant(1, 1000);
+    lessor.grant(2, 1000);
+    lessor.promote(Duration::from_secs(5));
+    lessor.grant(3, 1000);
+    lessor.renew(1).unwrap();
+    clock.advance_ms(300_000);
+    assert_eq!(lessor.due_checkpoints(10).len(), 3);
+    for id in 1..=3 {
+        lessor.revoke(id).unwrap();
+    }
+    let term = lessor.state.lock().term.take().unwrap();
+    assert_eq!(term.expiries.next_due(), None);
+    assert_eq!(term.checkpoints.next_due(), None);
+}
+
+#[test]
+fn the_expiry_check_does_not_visit_new_leases() {
+    let Bench { clock, lessor } = primary();
+    for id in 1..=100 {
+        lessor.grant(id, 60);
+    }
+    clock.advance_ms(59_999);
+    let mut state = lessor.state.lock();
+    let (term, mut leases) = state.timed().unwrap();
+    assert!(matches!(
+        term.next_expired(&mut leases, clock.now_ms()),
+        term::Step::Done
+    ));
+}
+
+#[test]
+fn keys_without_a_lease_need_no_lock_once_the_last_key_is_detached() {
+    let everything = Bounds {
+        start: b"",
+        end: None,
+    };
+    let removals: [&dyn Fn(&Lessor); 5] = [
+        &|lessor| lessor.attach(b"a", 0).unwrap(),
+        &|lessor| lessor.detach(b"a"),
+        &|lessor| lessor.detach_range(everything),
+        &|lessor| assert_eq!(lessor.revoke(1).unwrap(), ["a"]),
+        &|lessor| lessor.replace(bench().lessor),
+    ];
+    for remove in removals {
+        let Bench { lessor, .. } = bench();
+        lessor.grant(1, 10);
+        lessor.attach(b"a", 1).unwrap();
+        remove(&lessor);
+        assert!(lessor.state.lock().by_key.is_empty());
+        assert!(!lessor.has_keys.into_inner());
+    }
+}
+
+#[test]
+fn keys_of_a_restored_lessor_can_be_detached() {
+    let (lessor, fresh) = (bench().lessor, bench().lessor);
+    fresh.insert_restored(1, 10, 0);
+    fresh.attach_restored([(&b"a"[..], 1), (b"b", 1), (b"b", 9)].into_iter());
+    lessor.replace(fresh);
+    assert_eq!(lessor.lease_info(1, true).unwrap().keys, ["a"]);
+    assert!(lessor.lease_info(1, false).unwrap().keys.is_empty());
+    lessor.detach(b"a");
+    assert!(lessor.is_unused(1));
+}
+
+proptest! {
+    #[test]
+    fn attachments_match_a_map(
+        steps in proptest::collection::vec((0..8, 0u8..8, 0u8..8, 0i64..4), 1..80),
+    ) {
+        let Bench { lessor, .. } = bench();
+        lessor.grant(1, 10);
+        lessor.grant(2, 10);
+        let mut model: BTreeMap<u8, i64> = BTreeMap::new();
+        let keys_of = |model: &BTreeMap<u8, i64>, id| -> Vec<Bytes> {
+            let attached = model.iter().filter(|(_, lease)| **lease == id);
+            attached.map(|(key, _)| vec![*key].into()).collect()
+        };
+        for (kind, key, end, id) in steps {
+            match kind {
+                0 => {
+                    lessor.detach(&[key]);
+                    model.remove(&key);
+                }
+                1 => {
+                    let bounds = Bounds { start: &[key], end: (end > 0).then_some(std::slice::from_ref(&end)) };
+                    lessor.detach_range(bounds);
+                    model.retain(|k, _| *k < key || (end > 0 && *k >= end));
+                }
+                2 if id == 1 => {
+                    prop_assert_eq!(lessor.revoke(id).unwrap(), keys_of(&model, id));
+                    model.retain(|_, lease| *lease != id);
+                    lessor.grant(id, 10);
+                }
+                _ => {
+                    prop_assert_eq!(lessor.attach(&[key], id).is_ok(), id != 3);
+                    if id != 3 {
+                        model.insert(key, id);
+                        model.retain(|_, lease| *lease != 0);
+                    }
+                }
+            }
+            for key in 0..8 {
+                prop_assert_eq!(lessor.lease_of(&[key]), model.get(&key).copied());
+            }
+            for id in [1, 2] {
+                prop_assert_eq!(lessor.time_to_live(id).unwrap().keys, keys_of(&model, id));
+            }
+        }
+    }
 }
 
 /// A lease with everything worked out at once: what the walks and heaps amount to.

@@ -64,7 +64,7 @@ impl Core {
         if self.raft_status().is_leader {
             self.wait_applied_to_commit().await?;
             let lessor = self.store().lessor();
-            let info = lessor.time_to_live(request.id);
+            let info = lessor.lease_info(request.id, request.keys);
             // A lessor that was demoted meanwhile has answered with the full time.
             if lessor.is_primary() {
                 let info = info.ok_or(RpcError::LeaseNotFound)?;
@@ -73,7 +73,7 @@ impl Core {
                     id: request.id,
                     ttl: info.remaining_ttl,
                     granted_ttl: info.granted_ttl,
-                    keys: if request.keys { info.keys } else { Vec::new() },
+                    keys: info.keys,
                 });
             }
         }

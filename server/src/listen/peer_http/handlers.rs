@@ -158,7 +158,7 @@ impl PeerHttp {
         }
         let request = request.lease_time_to_live_request.unwrap_or_default();
         let lessor = self.core.store().lessor();
-        let Some(info) = lessor.time_to_live(request.id) else {
+        let Some(info) = lessor.lease_info(request.id, request.keys) else {
             return text(StatusCode::NOT_FOUND, NOT_FOUND);
         };
         if !lessor.is_primary() {
@@ -169,7 +169,7 @@ impl PeerHttp {
             id: request.id,
             ttl: info.remaining_ttl,
             granted_ttl: info.granted_ttl,
-            keys: if request.keys { info.keys } else { Vec::new() },
+            keys: info.keys,
         };
         let response = LeaseInternalResponse {
             lease_time_to_live_response: Some(response),
