@@ -1,17 +1,19 @@
-//! The thread "mvcc-background": compaction at its pace, catching up as fast as consumers drain.
+//! The thread "mvcc-background": paced compaction, and watcher catch-up as fast as consumers drain.
 //!
-//! Runs unless the store is manual; sleeps when there is nothing to do. While others write, a compaction
-//! gets [`IDLE_SHARE`] times the rest it worked, so that it takes a small and known share of the
-//! processor, of the writer's lock and of the disk; alone, it rests for the configured pause.
+//! Runs unless the store is manual, and sleeps when there is nothing to do. `compact::pacer` has the pacing policy.
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use crate::compact::Stepped;
+use crate::compact::pacer::{Pacer, Step};
 use crate::core::Core;
 use crate::hint::keeper;
+
+/// How often a congested backend is checked. Blocking on it would delay watchers.
+const CONGESTION_POLL: Duration = Duration::from_millis(2);
 
 pub(crate) fn spawn(core: Arc<Core>) -> io::Result<JoinHandle<()>> {
     std::thread::Builder::new()
@@ -19,36 +21,80 @@ pub(crate) fn spawn(core: Arc<Core>) -> io::Result<JoinHandle<()>> {
         .spawn(move || run(&core))
 }
 
-/// Rest after each step of a compaction beside a writer, in units of the step's own work.
-const IDLE_SHARE: u32 = 11;
-
 fn run(core: &Arc<Core>) {
-    // When the next batch of a running compaction is due.
-    let mut compaction_due: Option<Instant> = None;
-    let mut revision = core.numbers().0;
+    // The compaction in progress, and when its next step is due.
+    let mut compacting: Option<(Compacting, Instant)> = None;
     let mut until = Some(Instant::now());
     while core.signal.wait(until) {
         let catching_up = core.step_watchers();
-        if compaction_due.is_none_or(|due| due <= Instant::now()) {
-            // The backend keeps the error and has told the store's owner.
-            let step = crate::compact::step(core).unwrap_or(Stepped {
-                more: false,
-                worked: Duration::ZERO,
-            });
-            let now = core.numbers().0;
-            let beside_a_writer = now != revision;
-            revision = now;
-            let share = if beside_a_writer { IDLE_SHARE } else { 0 };
-            let rest = core.options.compaction_pause.max(step.worked * share);
-            compaction_due = step.more.then(|| Instant::now() + rest);
+        if compacting
+            .as_ref()
+            .is_none_or(|(_, due)| *due <= Instant::now())
+        {
+            let mut state = compacting.map_or_else(|| Compacting::new(core), |(state, _)| state);
+            let pause = state.step(core);
+            compacting = pause.map(|pause| (state, Instant::now() + pause));
         }
-        if core.hints.is_due(revision) {
+        if core.hints.is_due(core.numbers().0) {
             keeper::begin(core);
         }
         until = if catching_up {
             Some(Instant::now())
         } else {
-            compaction_due
+            compacting.as_ref().map(|(_, due)| *due)
         };
+    }
+}
+
+/// Feeds the pacer while there are compactions to do.
+struct Compacting {
+    pacer: Pacer,
+    /// The revision and the number of puts that the pacer knows of.
+    seen: (i64, u64),
+    /// Whether the last step was in the phase that writes to the backend.
+    is_deleting: bool,
+}
+
+fn write_counts(core: &Core) -> (i64, u64) {
+    (core.numbers().0, core.counters.puts.load(Ordering::Relaxed))
+}
+
+impl Compacting {
+    fn new(core: &Core) -> Self {
+        Self {
+            pacer: Pacer::default(),
+            seen: write_counts(core),
+            is_deleting: false,
+        }
+    }
+
+    fn count_writes(&mut self, core: &Core) {
+        let (revision, puts) = write_counts(core);
+        // A transaction without puts counts as one row.
+        let rows = revision.abs_diff(self.seen.0).max(puts - self.seen.1);
+        self.pacer.add_writes(rows);
+        self.seen = (revision, puts);
+    }
+
+    /// Runs one step if the backend can take it. Returns the pause before the next call, or `None` when done.
+    fn step(&mut self, core: &Core) -> Option<Duration> {
+        if self.is_deleting && self.pacer.yields_to_backend() && core.backend.is_congested() {
+            self.count_writes(core);
+            return Some(CONGESTION_POLL);
+        }
+        // The backend keeps an error and has reported it to the store's owner.
+        let stepped = crate::compact::step(core).ok().filter(|step| step.more)?;
+        self.is_deleting = stepped.is_deleting;
+        self.count_writes(core);
+        Some(self.pacer.pause_after(Step {
+            worked: stepped.worked,
+            rows: core.options.compaction_batch_limit.max(1),
+            queued: core.compactor.queued(),
+            min_pause: if stepped.is_deleting {
+                core.options.compaction_pause
+            } else {
+                Duration::ZERO
+            },
+        }))
     }
 }

@@ -3,8 +3,8 @@
 //! A transaction accepts a compaction: from then on older revisions are refused, which is all a client
 //! can observe. The work follows in the background, in bounded steps: first the index lets go of what
 //! dies, then the rows are deleted and, on the way, what stays is hashed for comparison with other
-//! members. Within a step, writers are kept waiting for [`SLICE`] keys at a time; between steps the
-//! background thread sleeps in proportion to what the step worked (`background`).
+//! members. Within a step, writers are kept waiting for [`SLICE`] keys at a time. [`pacer`] decides how long
+//! the background thread pauses between steps.
 //!
 //! # Failure model
 //!
@@ -16,9 +16,12 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use varve_backend::{Direction, KeyRange};
+use parking_lot::MutexGuard;
+use varve_backend::{Direction, KeyRange, Run as KeyRun};
 
 pub(crate) mod compactor;
+mod dead;
+pub(crate) mod pacer;
 
 use crate::core::{Core, Counters};
 use crate::error::{Error, Result};
@@ -27,15 +30,16 @@ use crate::options::CompactionStep;
 use crate::revision::{Revision, RowKey};
 use crate::schema::{self, KEY, META_FINISHED_COMPACT};
 use compactor::{Phase, RowsPhase, Run};
+use dead::{DeadRows, SortedRows};
 
 /// Rows a hashing step reads for every row it may delete.
 const READS_PER_DELETE: usize = 10;
 
-/// Keys cleaned or rows deleted under a lock that writers need: less than a tenth of a millisecond.
-const SLICE: usize = 32;
+/// Bytes after which a hashing step ends, so that large values do not delay watchers for long.
+const MAX_HASHED_BYTES: usize = 8 << 20;
 
-/// Rows that a slice of the index rarely has more of.
-const ROOM: usize = 4096;
+/// Keys cleaned under the writer's lock at a time: about a tenth of a millisecond.
+const SLICE: usize = 128;
 
 /// What a step did.
 #[derive(Clone, Copy, Debug)]
@@ -44,6 +48,8 @@ pub(crate) struct Stepped {
     pub more: bool,
     /// Time it worked, without what it waited for locks.
     pub worked: Duration,
+    /// Whether it worked on rows rather than on the index.
+    pub is_deleting: bool,
 }
 
 /// Does one bounded part of the compaction that is next. An error is the store's end
@@ -65,22 +71,25 @@ fn try_step(core: &Core) -> Result<Stepped> {
             return Ok(Stepped {
                 more: false,
                 worked: Duration::ZERO,
+                is_deleting: false,
             });
         };
         core.report(CompactionStep::Started { revision: job.at });
         *running = Some(Run {
             job,
             started_ms: core.options.clock.now_ms(),
-            phase: Phase::Index { dead: Vec::new() },
+            phase: Phase::Index {
+                dead: DeadRows::default(),
+            },
         });
     }
     let run = running.as_mut().expect("set above");
+    let is_deleting = matches!(run.phase, Phase::Rows(_));
     let (done, worked) = match &mut run.phase {
         Phase::Index { dead } => {
             let (done, worked) = step_index(core, run.job.at, dead);
             if done {
-                let mut dead = std::mem::take(dead);
-                dead.sort_unstable();
+                let dead = std::mem::take(dead).into_sorted();
                 run.phase = Phase::Rows(RowsPhase {
                     dead,
                     deleted: 0,
@@ -93,7 +102,11 @@ fn try_step(core: &Core) -> Result<Stepped> {
         Phase::Rows(rows) => rows.step(core, run.job.at)?,
     };
     if !done {
-        return Ok(Stepped { more: true, worked });
+        return Ok(Stepped {
+            more: true,
+            worked,
+            is_deleting,
+        });
     }
     core.backend.force_commit()?;
     let run = running.take().expect("a step of it was just done");
@@ -128,27 +141,29 @@ fn try_step(core: &Core) -> Result<Stepped> {
         revision: run.job.at,
         took_ms,
     });
-    let more = !core.compactor.queue.lock().jobs.is_empty();
+    let more = core.compactor.queued() > 0;
     core.hints.compacted();
-    Ok(Stepped { more, worked })
+    Ok(Stepped {
+        more,
+        worked,
+        is_deleting,
+    })
 }
 
 /// Lets the index forget a part; true when nothing is left in it.
-fn step_index(core: &Core, at: i64, dead: &mut Vec<RowKey>) -> (bool, Duration) {
+fn step_index(core: &Core, at: i64, dead: &mut DeadRows) -> (bool, Duration) {
     let mut left = core.options.compaction_batch_limit.max(1);
     let mut worked = Duration::ZERO;
     loop {
         let slice = left.min(SLICE);
-        // A list of a million rows takes milliseconds to move: not while writers wait.
-        if dead.capacity() - dead.len() < ROOM {
-            dead.reserve(dead.len().max(ROOM));
-        }
+        let buffer = dead.buffer();
         let mut writer = core.writer.lock();
         let start = Instant::now();
-        let done = writer.index.compact_some(at, slice, dead);
+        let done = writer.index.compact_some(at, slice, buffer);
         core.publish(&mut writer);
         let held = start.elapsed();
-        drop(writer);
+        // Otherwise the next slice would take the lock again before a waiting writer has woken up.
+        MutexGuard::unlock_fair(writer);
         worked += held;
         core.report(CompactionStep::Index { held });
         left -= slice;
@@ -163,76 +178,95 @@ impl RowsPhase {
     fn step(&mut self, core: &Core, at: i64) -> Result<(bool, Duration)> {
         let start = Instant::now();
         let limit = core.options.compaction_batch_limit.max(1);
-        let from = self.deleted;
-        let (to, done) = match &mut self.hashing {
+        let mut keys = KeyRun::default();
+        let done = match &mut self.hashing {
             None => {
-                let to = self.dead.len().min(from + limit);
-                (to, to == self.dead.len())
+                for row in self.dead.by_ref().take(limit) {
+                    push_key(&mut keys, row);
+                }
+                self.dead.peek().is_none()
             }
-            Some((next, hasher)) => hash_some(core, at, limit, &self.dead, from, next, hasher)?,
+            Some((next, hasher)) => {
+                hash_some(core, at, limit, &mut self.dead, &mut keys, next, hasher)?
+            }
         };
-        let mut took = start.elapsed();
-        for slice in self.dead[from..to].chunks(SLICE) {
-            let mut guard = core.backend.begin();
-            let start = Instant::now();
-            for row in slice {
-                guard.delete(KEY, row.encode());
-            }
-            guard.end();
-            took += start.elapsed();
+        let took = start.elapsed();
+        let deleted = keys.len();
+        if deleted > 0 {
+            core.backend.begin().delete_run(KEY, keys);
         }
         if done {
             let mut guard = core.backend.begin();
             schema::set_compaction(&mut guard, META_FINISHED_COMPACT, at);
             guard.end();
         }
-        self.deleted = to;
-        let deleted = to - from;
+        self.deleted += deleted;
         Counters::add(&core.counters.compacted_rows, deleted as u64);
         core.report(CompactionStep::Rows { deleted, took });
         Ok((done, took))
     }
 }
 
-/// Hashes rows from `next` on, until `limit` of them die or many were read. Returns how many of `dead`
-/// are behind the scan now, and whether the scan has passed `at`.
+fn push_key(keys: &mut KeyRun, row: RowKey) {
+    keys.push(row.to_array().as_ref(), &[]);
+}
+
+/// Hashes rows from `next` on, until `limit` of them die or many were read. Moves the rows that the scan passes from
+/// `dead` to `keys`. Returns whether the scan has passed `at`.
 fn hash_some(
     core: &Core,
     at: i64,
     limit: usize,
-    dead: &[RowKey],
-    mut passed: usize,
+    dead: &mut SortedRows,
+    keys: &mut KeyRun,
     next: &mut Bytes,
     hasher: &mut CompactionHasher,
-) -> Result<(usize, bool)> {
+) -> Result<bool> {
     let range = KeyRange {
         start: next.clone(),
         end: at
             .checked_add(1)
             .map(|end| RowKey::put(Revision::new(end, 0)).encode()),
     };
-    let most_dead = passed.saturating_add(limit);
+    let max_reads = limit.saturating_mul(READS_PER_DELETE);
+    let (mut reads, mut bytes) = (0, 0);
+    let mut done = Ok(true);
+    let mut visit = |key: &[u8], value: &[u8]| {
+        if keys.len() >= limit || reads == max_reads || bytes >= MAX_HASHED_BYTES {
+            *next = Bytes::copy_from_slice(key);
+            done = Ok(false);
+            return false;
+        }
+        let row = match RowKey::decode(key) {
+            Ok(row) => row,
+            Err(error) => {
+                done = Err(error);
+                return false;
+            }
+        };
+        // Dead rows that the scan does not find were deleted by an earlier process.
+        let mut dies = false;
+        while let Some(passed) = dead.peek().filter(|passed| *passed <= row) {
+            dead.next();
+            push_key(keys, passed);
+            dies = passed == row;
+        }
+        hasher.add(row, key, value, dies);
+        reads += 1;
+        bytes += value.len();
+        true
+    };
     // A fresh view per step pins nothing for long. It shows what the first one would have: below
     // `at`, only this compaction deletes rows, and those behind the scan.
     let view = core.backend.view();
-    let mut rows = view.scan(KEY, &range, Direction::Forward)?;
-    let mut read = 0;
-    while let Some((key, value)) = rows.next()? {
-        if passed == most_dead || read == limit.saturating_mul(READS_PER_DELETE) {
-            *next = key;
-            return Ok((passed, false));
+    view.visit(KEY, &range, Direction::Forward, &mut visit)?;
+    let done = done?;
+    if done {
+        for row in dead {
+            push_key(keys, row);
         }
-        let row = RowKey::decode(&key)?;
-        // Rows that die but are not there any more were deleted by an earlier process.
-        while dead.get(passed).is_some_and(|dies| *dies < row) {
-            passed += 1;
-        }
-        let dies = dead.get(passed) == Some(&row);
-        passed += usize::from(dies);
-        hasher.add(row, &key, &value, dies);
-        read += 1;
     }
-    Ok((dead.len(), true))
+    Ok(done)
 }
 
 impl Core {

@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use crate::clock::{Clock, SystemClock};
 
-/// How a [`Store`](crate::Store) behaves. The defaults are etcd's.
+/// How a [`Store`](crate::Store) behaves. The defaults are etcd's, except that compaction paces itself.
 #[derive(Clone)]
 pub struct StoreOptions {
     /// No background thread: the caller drives [`step_compaction`](crate::Store::step_compaction) and
     /// [`step_watchers`](crate::Store::step_watchers). For simulation and tests.
     pub manual: bool,
-    /// Rows a compaction looks at or deletes at most before it pauses.
+    /// Maximum number of rows that a compaction deletes in one batch.
     pub compaction_batch_limit: usize,
-    /// How long the background thread leaves the store to others between two such batches, at least:
-    /// while others write, it works a twelfth of the time.
+    /// Minimum pause after each batch, which caps the compaction rate. The default is zero: compaction runs at full speed
+    /// on an idle store, and otherwise pauses as long as it can while still outpacing the writers.
     pub compaction_pause: Duration,
     /// Whether each compaction hashes what it keeps, for comparison between members. Costs one read of
     /// all rows up to the compaction revision, in the background.
@@ -46,7 +46,7 @@ impl Default for StoreOptions {
         Self {
             manual: false,
             compaction_batch_limit: 1000,
-            compaction_pause: Duration::from_millis(10),
+            compaction_pause: Duration::ZERO,
             compaction_hash: true,
             lease_min_ttl_seconds: 2,
             lease_checkpoint_persist: false,

@@ -224,7 +224,7 @@ pub struct Config {
     pub watch_progress_notify_interval: Duration,
     /// Revisions per step of a compaction.
     pub compaction_batch_limit: usize,
-    /// Pause between two steps.
+    /// Minimum pause between compaction batches. With zero, compaction adapts to the write load.
     pub compaction_sleep_interval: Duration,
     /// Origins browsers may come from.
     pub cors: Access,

@@ -6,8 +6,8 @@ use std::fmt;
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 
+use super::dead::{DeadRows, SortedRows};
 use crate::hash::CompactionHasher;
-use crate::revision::RowKey;
 
 type Waiter = Box<dyn FnOnce(i64) + Send>;
 
@@ -57,15 +57,15 @@ pub(super) struct Run {
 pub(super) enum Phase {
     /// Collecting what dies, in no order.
     Index {
-        dead: Vec<RowKey>,
+        dead: DeadRows,
     },
     Rows(RowsPhase),
 }
 
 pub(super) struct RowsPhase {
-    /// What dies, ascending.
-    pub(super) dead: Vec<RowKey>,
-    /// How many of them are deleted.
+    /// The rows that remain to be deleted.
+    pub(super) dead: SortedRows,
+    /// Rows deleted so far.
     pub(super) deleted: usize,
     /// The first row not yet hashed, and the hash so far; `None` when nothing is hashed.
     pub(super) hashing: Option<(Bytes, CompactionHasher)>,
@@ -74,6 +74,11 @@ pub(super) struct RowsPhase {
 impl Compactor {
     pub(crate) fn push(&self, job: Job) {
         self.queue.lock().jobs.push_back(job);
+    }
+
+    /// The number of compactions that have not started.
+    pub(crate) fn queued(&self) -> usize {
+        self.queue.lock().jobs.len()
     }
 
     /// Waits for the step that runs and lets no other begin.

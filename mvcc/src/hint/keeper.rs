@@ -15,6 +15,12 @@ use crate::options::StoreOptions;
 const IDLE_SHARE: u32 = 9;
 const LONGEST_REST: Duration = Duration::from_millis(100);
 
+/// A hint contains every version of every key. With a long history, the next one is therefore due only after the
+/// history has grown by this fraction, which keeps the cost per write constant.
+const HISTORY_DIVISOR: i64 = 4;
+/// Revisions of history that are cheap to save, and are not counted.
+const SHORT_HISTORY: i64 = 100_000;
+
 impl Moment {
     fn now(writer: &Writer) -> Self {
         Self {
@@ -44,9 +50,14 @@ fn is_wanted(core: &Core) -> bool {
 /// The revision at which a hint of now is too old: what is read behind it is bounded by what it saves.
 fn next_due(writer: &Writer, options: &StoreOptions) -> i64 {
     let keys = writer.index.view().keys().max(options.hint_from_keys);
-    writer
-        .revision
-        .saturating_add(i64::try_from(keys).unwrap_or(i64::MAX))
+    let history = writer.revision.saturating_sub(writer.compacted);
+    writer.revision.saturating_add(interval(keys, history))
+}
+
+/// Revisions between two hints.
+pub(super) fn interval(keys: usize, history: i64) -> i64 {
+    let keys = i64::try_from(keys).unwrap_or(i64::MAX);
+    keys.max((history - SHORT_HISTORY) / HISTORY_DIVISOR)
 }
 
 /// Keeps a hint of now, on a thread of its own, if the store is large enough. Called when one
@@ -68,11 +79,13 @@ pub(crate) fn begin(core: &Arc<Core>) {
 fn run(core: &Core) {
     loop {
         let mut worked = Instant::now();
+        let compacted = core.numbers().1;
         keep(core, || {
             let rest = worked.elapsed() * IDLE_SHARE;
             std::thread::sleep(rest.min(LONGEST_REST));
             worked = Instant::now();
-            core.hints.goes_on()
+            // Another compaction invalidates the hint, and triggers a new one when it is done.
+            core.hints.goes_on() && core.numbers().1 == compacted
         });
         let mut writing = core.hints.writing.lock();
         writing.is_on = std::mem::take(&mut writing.again) && core.hints.goes_on();

@@ -267,3 +267,15 @@ fn a_compaction_meanwhile_ends_a_hint() {
     });
     assert!(engine.hint().is_none());
 }
+
+#[test]
+fn a_growing_history_is_saved_at_a_constant_cost_per_write() {
+    const WRITES: i64 = 6_000_000;
+    assert_eq!(keeper::interval(100_000, 0), 100_000);
+    let (mut history, mut saved) = (0, 0);
+    while history < WRITES {
+        saved += history;
+        history += keeper::interval(100_000, history);
+    }
+    assert!(saved <= 6 * WRITES, "{saved}");
+}

@@ -330,7 +330,14 @@ pub(crate) fn build(
             .compaction_batch_limit
             .filter(|n| *n > 0)
             .unwrap_or(1000),
-        compaction_sleep_interval: or_default(flags.compaction_sleep_interval, 10),
+        compaction_sleep_interval: or_default(
+            flags.compaction_sleep_interval,
+            // A batch limit alone sets the rate, as it does in etcd.
+            match flags.compaction_batch_limit {
+                Some(1..) => 10,
+                _ => 0,
+            },
+        ),
         cors: Access::parse(flags.cors.as_deref().unwrap_or("*")),
         host_whitelist: Access::parse(flags.host_whitelist.as_deref().unwrap_or("*")),
         enable_grpc_gateway: flags.enable_grpc_gateway.unwrap_or(true),

@@ -401,7 +401,7 @@ pub(crate) struct Flags {
         help_heading = "Features"
     )]
     pub compaction_batch_limit: Option<usize>,
-    /// Pause between compaction batches; 0 = 10ms (default 0)
+    /// Minimum pause between compaction batches; 0 = adapt to the write load, or 10ms if --compaction-batch-limit is set (default 0)
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, alias = "experimental-compaction-sleep-interval", help_heading = "Features")]
     pub compaction_sleep_interval: Option<Duration>,
     /// Comma-separated etcd 3.6 and 3.7 feature gates: Name=true,Name=false

@@ -108,6 +108,19 @@ fn flags_are_read_as_go_reads_them() {
 }
 
 #[test]
+fn compaction_has_a_fixed_pause_only_if_one_of_its_flags_is_set() {
+    for (flag, pause_ms) in [
+        ("--compaction-batch-limit=0", 0),
+        ("--compaction-sleep-interval=0", 0),
+        ("--compaction-batch-limit=1000", 10),
+        ("--compaction-sleep-interval=50ms", 50),
+    ] {
+        let pause = parse(&[flag]).unwrap().compaction_sleep_interval;
+        assert_eq!(pause, Duration::from_millis(pause_ms), "{flag}");
+    }
+}
+
+#[test]
 fn a_command_line_that_cannot_be_read_ends_with_2() {
     refused(&["--foo"], "--foo", 2);
     refused(&["--data-dri", "x"], "--data-dir", 2);
