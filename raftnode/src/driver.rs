@@ -40,6 +40,7 @@ mod merge;
 mod outgoing;
 mod proposals;
 mod reads;
+mod retention;
 mod retries;
 mod snapshots;
 mod stall;
@@ -58,6 +59,7 @@ use held::HeldCommits;
 use merge::merge_appends;
 use outgoing::OutgoingSnapshots;
 use reads::ReadRounds;
+use retention::Retention;
 use retries::Retries;
 use stall::StallWatch;
 use transfer::Transfer;
@@ -139,6 +141,7 @@ pub(crate) struct Driver {
     failover: Option<Failover>,
     retries: Retries,
     outgoing: OutgoingSnapshots,
+    retention: Retention,
     /// Index of a snapshot that was saved while the log had to be kept.
     unreleased: Option<u64>,
     /// Appends handed to the WAL thread and not answered yet.
@@ -193,6 +196,7 @@ impl Driver {
             failover: None,
             retries: Retries::default(),
             outgoing: OutgoingSnapshots::new(limits.snapshot_hold_ticks),
+            retention: Retention::new(limits.snapshot_hold_ticks),
             unreleased: None,
             appends_in_flight: 0,
             applies_in_flight: 0,
@@ -263,6 +267,7 @@ impl Driver {
         self.settle_transfers();
         self.watch_disk();
         self.trim_log();
+        self.review_retention();
         self.forget_abandoned();
         self.forget_completed_proposals();
         if self.unreleased.is_some() && !self.outgoing.hold(self.ticks) {

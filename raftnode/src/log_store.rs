@@ -38,6 +38,8 @@ struct Log {
     terms: Terms,
     entries: VecDeque<Entry>,
     bytes: usize,
+    /// The total size of all entries ever appended.
+    appended_bytes: u64,
     /// Entries up to this index show parts of the blocks that a start read the log into.
     borrowed_to: u64,
 }
@@ -148,6 +150,7 @@ impl LogStore {
         let base = log.base;
         for entry in entries.iter().filter(|e| e.index > base) {
             log.bytes += entry_size(entry);
+            log.appended_bytes += entry_size(entry) as u64;
             log.terms.push(entry.index, entry.term);
             log.entries.push_back(entry.clone());
         }
@@ -208,6 +211,10 @@ impl LogStore {
     /// Bytes the entries keep in memory.
     pub fn bytes(&self) -> usize {
         self.log.read().bytes
+    }
+
+    pub(crate) fn appended_bytes(&self) -> u64 {
+        self.log.read().appended_bytes
     }
 
     /// Entries that are in the WAL only.

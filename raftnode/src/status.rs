@@ -21,6 +21,8 @@ pub struct Published {
     pub(crate) applied_term: AtomicU64,
     pub(crate) term: AtomicU64,
     pub(crate) commit: AtomicU64,
+    pub(crate) log_bytes: AtomicU64,
+    pub(crate) appended_bytes: AtomicU64,
     pub(crate) leader: AtomicU64,
     pub(crate) is_leader: AtomicBool,
     pub(crate) is_learner: AtomicBool,
@@ -65,6 +67,8 @@ impl Published {
             applied_term: AtomicU64::default(),
             term: AtomicU64::default(),
             commit: AtomicU64::default(),
+            log_bytes: AtomicU64::default(),
+            appended_bytes: AtomicU64::default(),
             leader: AtomicU64::default(),
             is_leader: AtomicBool::default(),
             is_learner: AtomicBool::default(),
@@ -136,6 +140,16 @@ impl Published {
     /// machine with a [`CommitLimit`](crate::CommitLimit) is ahead of a slow disk.
     pub fn durable(&self) -> &AppliedIndex {
         &self.durable
+    }
+
+    /// The size of the in-memory log at the last tick. It includes all entries that wait to be applied.
+    pub fn log_bytes(&self) -> u64 {
+        self.log_bytes.load(Ordering::Relaxed)
+    }
+
+    /// The total size of the entries appended to the log since the start, as of the last tick.
+    pub fn appended_bytes(&self) -> u64 {
+        self.appended_bytes.load(Ordering::Relaxed)
     }
 
     /// The figures now.

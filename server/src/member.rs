@@ -1,6 +1,7 @@
 //! The member as services see it: propose and wait, read, change the cluster.
 //!
 //! Runs on the tokio runtime. Changes go through the log only.
+mod backlog;
 pub(crate) mod core;
 pub(crate) mod events;
 pub(crate) mod handover;

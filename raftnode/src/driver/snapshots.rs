@@ -1,8 +1,11 @@
 //! Saved and sent snapshots, and the log compaction that follows them.
+use std::sync::atomic::Ordering;
+
 use varve_proto::raftpb::Snapshot;
-use varve_raft::SnapshotStatus;
+use varve_raft::{SnapshotStatus, Storage};
 
 use super::{Driver, Work};
+use crate::progress::ClusterProgress;
 
 /// Bytes of applied entries that a single voter keeps in memory. It has no followers that could need them.
 const SOLE_VOTER_LOG_BYTES: usize = 1 << 20;
@@ -23,10 +26,18 @@ impl Driver {
         self.observer.snapshot_saved(index);
     }
 
-    /// Compacts the log up to a saved snapshot, except for the catch-up entries. Returns the compacted index.
+    /// Compacts the log up to a saved snapshot, except for the entries kept for followers. Returns the compacted index.
     pub(super) fn release(&self, snapshot_index: u64) -> u64 {
         let keep = self.limits.catch_up_entries;
-        self.log.release_to(snapshot_index.saturating_sub(keep))
+        let limit = self.retention.limit(&ClusterProgress::of(&self.raw));
+        self.log
+            .release_to(snapshot_index.saturating_sub(keep).min(limit))
+    }
+
+    pub(super) fn review_retention(&mut self) {
+        let last_index = self.log.last_index().unwrap_or_default();
+        self.retention
+            .tick(self.ticks, last_index, || ClusterProgress::of(&self.raw));
     }
 
     pub(super) fn snapshot_sent(&mut self, id: u64, ok: bool) {
@@ -34,6 +45,7 @@ impl Driver {
             return;
         }
         let status = if ok {
+            self.retention.snapshot_delivered(id, self.ticks);
             SnapshotStatus::Finish
         } else {
             SnapshotStatus::Failure
@@ -41,7 +53,7 @@ impl Driver {
         self.raw.report_snapshot(id, status);
     }
 
-    /// Keeps the applied part of the log in memory within its bounds.
+    /// Keeps the applied part of the log in memory within its bounds, and publishes the log's sizes.
     pub(super) fn trim_log(&self) {
         let bytes = if self.is_sole_voter() {
             SOLE_VOTER_LOG_BYTES
@@ -51,5 +63,12 @@ impl Driver {
         // Past the durable index, the store can still hold entries that the applied ones are about to replace.
         let limit = self.published.applied.get().min(self.durable.get());
         self.log.trim(limit, bytes);
+        let published = &self.published;
+        published
+            .log_bytes
+            .store(self.log.bytes() as u64, Ordering::Relaxed);
+        published
+            .appended_bytes
+            .store(self.log.appended_bytes(), Ordering::Relaxed);
     }
 }

@@ -27,6 +27,12 @@ pub trait PeerHost: Send + Sync + 'static {
     /// The index of the last entry that this member applied: while it grows, snapshots leave more slowly.
     fn applied(&self) -> u64;
 
+    /// [`Published::appended_bytes`](crate::Published::appended_bytes). Snapshots are never throttled to less than four
+    /// times the rate at which this grows.
+    fn appended_bytes(&self) -> u64 {
+        0
+    }
+
     /// How sending a snapshot to this member ended. Until then raft sends it nothing else.
     fn report_snapshot(&self, id: u64, sent: bool);
 

@@ -81,6 +81,10 @@ impl Link {
         self.host.get().map_or(0, |host| host.applied())
     }
 
+    pub(crate) fn appended_bytes(&self) -> u64 {
+        self.host.get().map_or(0, |host| host.appended_bytes())
+    }
+
     pub(crate) fn removed_from_cluster(&self) {
         if let Some(host) = self.host.get() {
             host.removed_from_cluster();

@@ -50,6 +50,10 @@ impl<S: ReplicatedState> PeerHost for Host<S> {
         self.node.published().applied().get()
     }
 
+    fn appended_bytes(&self) -> u64 {
+        self.node.published().appended_bytes()
+    }
+
     fn report_snapshot(&self, id: u64, sent: bool) {
         self.node.report_snapshot(id, sent);
     }

@@ -24,6 +24,7 @@ use varve_state::auth::{AuthStore, Identity, TokenProvider};
 
 use crate::admission::Admission;
 use crate::config::Config;
+use crate::member::backlog::BacklogLimit;
 use crate::member::events::{LeaderElected, LeaderWatch};
 use crate::member::handover::Handover;
 use crate::member::quota_state::Quota;
@@ -87,6 +88,7 @@ pub(crate) struct Core {
     request_timeout: Duration,
     quota: Quota,
     admission: Admission,
+    pub(super) backlog_limit: BacklogLimit,
     ledger: Arc<Ledger>,
     watches: Watches,
     audit: OnceLock<Arc<AuditLog>>,
@@ -118,6 +120,7 @@ impl Core {
             request_timeout: Duration::from_secs(5) + 2 * parts.config.election_timeout,
             quota: Quota::default(),
             admission: Admission::new(&parts.config),
+            backlog_limit: BacklogLimit::default(),
             ledger: Ledger::new(Instant::now()),
             watches: Watches::default(),
             audit: OnceLock::new(),

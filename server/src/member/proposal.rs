@@ -9,12 +9,9 @@ use varve_state::apply::request::{RequestKind, encode_request_of, request_error}
 use varve_state::apply::waiters::ApplyTrace;
 use varve_state::auth::Identity;
 
+use super::backlog::{Backlog, FREE_ENTRIES};
 use super::core::Core;
 use crate::config::Gate;
-
-/// Committed entries that may wait to be applied before new requests are refused
-/// (etcd `server/etcdserver/v3_server.go`, maxGapBetweenApplyAndCommitIndex).
-const MAX_APPLY_BACKLOG: u64 = 5000;
 
 /// An entry that was proposed. Its owner must pass it to [`Core::forget`].
 #[derive(Debug)]
@@ -50,9 +47,9 @@ impl Core {
         let is_urgent =
             kind == RequestKind::LeaseRevoke && self.config().is_on(Gate::PriorityRequest);
         self.check_backlog(if is_urgent {
-            2 * MAX_APPLY_BACKLOG
+            2 * FREE_ENTRIES
         } else {
-            MAX_APPLY_BACKLOG
+            FREE_ENTRIES
         })?;
         let id = self.next_request_id();
         let entry = encode_request_of(who, kind, id, request);
@@ -64,7 +61,7 @@ impl Core {
 
     /// Proposes a client's request that is already encoded as an entry with this ID.
     pub(crate) fn propose_encoded(&self, id: u64, entry: Bytes) -> Result<Proposal, Status> {
-        self.check_backlog(MAX_APPLY_BACKLOG)?;
+        self.check_backlog(FREE_ENTRIES)?;
         self.check_size(&entry)?;
         self.propose(id, entry)
     }
@@ -177,10 +174,18 @@ impl Core {
         self.process_for(&Identity::default(), kind, request).await
     }
 
-    /// Refuses requests while more than `limit` committed entries wait to be applied.
-    fn check_backlog(&self, limit: u64) -> Result<(), RpcError> {
+    /// Rejects requests while applying is too far behind. A backlog of `free_entries` is always accepted.
+    fn check_backlog(&self, free_entries: u64) -> Result<(), RpcError> {
         let status = self.node().status();
-        if status.commit.saturating_sub(status.applied) > limit {
+        let backlog = Backlog {
+            commit: status.commit,
+            applied: status.applied,
+            log_bytes: self.node().published().log_bytes(),
+        };
+        if !self
+            .backlog_limit
+            .admits(backlog, free_entries, Instant::now)
+        {
             return Err(RpcError::TooManyRequests);
         }
         Ok(())

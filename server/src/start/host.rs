@@ -79,6 +79,10 @@ impl PeerHost for MemberHost {
         self.node.published().applied().get()
     }
 
+    fn appended_bytes(&self) -> u64 {
+        self.node.published().appended_bytes()
+    }
+
     fn report_snapshot(&self, id: u64, sent: bool) {
         self.node.report_snapshot(id, sent);
     }

@@ -5,6 +5,9 @@
 //! nothing to apply there is no limit to speak of, and the more entries there are, the slower it goes. However
 //! long it takes, the log behind it is kept (`driver::outgoing`).
 //!
+//! The receiver has to replay that log afterwards, so the throttle never holds the transfer below [`LEAD_FACTOR`] times
+//! the log's growth.
+//!
 //! Called by the thread that reads the database; a function of the times and counts it is given.
 use std::time::{Duration, Instant};
 
@@ -14,6 +17,8 @@ const MOST_BYTES: f64 = 1_073_741_824.0;
 const HALVING_ENTRIES: f64 = 2000.0;
 /// Bytes a second beside no matter how many entries.
 const LEAST_BYTES: f64 = 16_777_216.0;
+/// Snapshot bytes that may be sent without waiting for each byte that the log grows.
+const LEAD_FACTOR: u64 = 4;
 /// What is assumed until the first measurement.
 const ENTRIES_AT_FIRST: f64 = 20_000.0;
 /// How long entries are counted for one measurement.
@@ -31,6 +36,8 @@ pub(crate) struct Pace {
     entries_per_second: Option<f64>,
     counted: (Instant, u64),
     due: Instant,
+    sent: u64,
+    log_growth: u64,
 }
 
 impl Pace {
@@ -40,7 +47,14 @@ impl Pace {
             entries_per_second: None,
             counted: (now, applied),
             due: now,
+            sent: 0,
+            log_growth: 0,
         }
+    }
+
+    /// Sets the bytes by which the log has grown since the transfer began.
+    pub(crate) fn set_log_growth(&mut self, bytes: u64) {
+        self.log_growth = bytes;
     }
 
     /// How long to wait before a piece of so many bytes leaves, with so many entries applied by now.
@@ -54,6 +68,10 @@ impl Pace {
                 .map_or(0.0, |earlier| earlier * FADING);
             self.entries_per_second = Some(entries.max(faded));
             self.counted = (now, applied);
+        }
+        self.sent += bytes as u64;
+        if self.sent < self.log_growth.saturating_mul(LEAD_FACTOR) {
+            return Duration::ZERO;
         }
         let wait = self.due.saturating_duration_since(now);
         let takes = Duration::from_secs_f64(float(bytes as u64) / self.bytes_per_second());

@@ -165,6 +165,7 @@ fn read_ahead(
     pieces: &mpsc::Sender<std::io::Result<Bytes>>,
 ) {
     let mut pace = Pace::new(Instant::now(), link.applied());
+    let appended_before = link.appended_bytes();
     loop {
         let mut piece = BytesMut::zeroed(PIECE_BYTES);
         let read = match reader.read(&mut piece) {
@@ -177,6 +178,7 @@ fn read_ahead(
             Err(error) => Err(error),
         };
         if let Ok(piece) = &read {
+            pace.set_log_growth(link.appended_bytes().saturating_sub(appended_before));
             std::thread::sleep(pace.wait(Instant::now(), link.applied(), piece.len()));
         }
         let failed = read.is_err();

@@ -5,7 +5,7 @@ use super::Pace;
 const PIECE: usize = 256 << 10;
 
 /// Sends for some seconds while so many entries a second are applied; bytes a second of the second half.
-fn rate(entries_per_second: u64) -> u64 {
+fn rate(entries_per_second: u64, entry_bytes: u64) -> u64 {
     let start = Instant::now();
     let (mut now, mut sent) = (start, 0);
     let applied = |now: Instant| {
@@ -14,6 +14,7 @@ fn rate(entries_per_second: u64) -> u64 {
     };
     let mut pace = Pace::new(now, applied(now));
     while now < start + Duration::from_secs(4) {
+        pace.set_log_growth((applied(now) - applied(start)) * entry_bytes);
         now += pace.wait(now, applied(now), PIECE);
         if now >= start + Duration::from_secs(2) {
             sent += PIECE as u64;
@@ -26,12 +27,22 @@ fn rate(entries_per_second: u64) -> u64 {
 
 #[test]
 fn the_more_is_applied_the_slower_a_snapshot_leaves() {
-    let mib = |entries| rate(entries) >> 20;
+    let mib = |entries| rate(entries, 0) >> 20;
     assert!((950..=1030).contains(&mib(0)), "{}", mib(0));
     assert!((480..=520).contains(&mib(2000)), "{}", mib(2000));
     assert!((90..=96).contains(&mib(20_000)), "{}", mib(20_000));
     // It never stops.
     assert!((15..=17).contains(&mib(10_000_000)));
+}
+
+#[test]
+fn a_snapshot_outpaces_the_log() {
+    for (entries, bytes) in [(100_000, 600), (16_800, 4000), (2000, 100_000)] {
+        let (rate, growth) = (rate(entries, bytes), entries * bytes);
+        assert!(rate * 10 >= growth * 39, "{rate} for {growth}");
+        assert!(rate <= growth * 5, "{rate} for {growth}");
+    }
+    assert!((90..=96).contains(&(rate(20_000, 300) >> 20)));
 }
 
 #[test]
