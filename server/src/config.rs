@@ -22,6 +22,12 @@ mod error;
 mod features;
 mod file;
 mod flags;
+#[cfg(any(test, feature = "fuzzing"))]
+#[cfg_attr(
+    not(feature = "fuzzing"),
+    expect(unreachable_pub, reason = "exported only for the fuzz targets")
+)]
+pub(crate) mod fuzzing;
 mod gates;
 mod http_proxy;
 mod known;
@@ -144,20 +150,8 @@ pub struct Config {
     pub max_request_bytes: usize,
     /// Memory for requests being read and answers not taken, over all connections of clients.
     pub max_in_flight_bytes: usize,
-    /// Whether expensive requests are queued fairly between clients.
-    pub fair_admission: bool,
-    /// Requests per second by user name. `*` applies to each user that is not listed.
-    pub user_rate_limits: Vec<(String, u32)>,
-    /// Maximum live bytes by key prefix.
-    pub prefix_quotas: Vec<(String, u64)>,
-    /// The audit log file; `None` disables auditing.
-    pub audit_log: Option<PathBuf>,
-    /// Size at which the audit log is rotated.
-    pub audit_log_max_bytes: u64,
-    /// Number of rotated audit log files to keep.
-    pub audit_log_max_files: usize,
-    /// Minimum age of the history that is compacted when the database is nearly full; `None` disables this.
-    pub nospace_auto_compact: Option<Duration>,
+    /// Admission control, limits, the audit log and NOSPACE recovery.
+    pub(crate) limits: limits::LimitConfig,
     /// Concurrent streams per connection.
     pub max_concurrent_streams: u32,
     /// Least time between two pings of a client.

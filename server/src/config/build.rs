@@ -262,13 +262,7 @@ pub(crate) fn build(
             flags.max_in_flight_bytes,
             cgroup::memory_limit,
         )?,
-        fair_admission: limits.fair_admission,
-        user_rate_limits: limits.user_rate_limits,
-        prefix_quotas: limits.prefix_quotas,
-        audit_log: limits.audit_log,
-        audit_log_max_bytes: limits.audit_log_max_bytes,
-        audit_log_max_files: limits.audit_log_max_files,
-        nospace_auto_compact: limits.nospace_auto_compact,
+        limits,
         max_concurrent_streams: flags.max_concurrent_streams.unwrap_or(u32::MAX),
         grpc_keepalive_min_time: flags
             .grpc_keepalive_min_time

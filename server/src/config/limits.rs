@@ -65,18 +65,26 @@ pub(crate) struct LimitFlags {
 #[derive(Clone, Debug)]
 pub(crate) struct Pairs<T>(Vec<(String, T)>);
 
-/// The validated values. See the fields of `Config`.
-pub(super) struct Validated {
+/// The validated values of [`LimitFlags`].
+#[derive(Clone, Debug)]
+pub(crate) struct LimitConfig {
+    /// Whether expensive requests are queued fairly between clients.
     pub fair_admission: bool,
+    /// Requests per second by user name. `*` applies to each user that is not listed.
     pub user_rate_limits: Vec<(String, u32)>,
+    /// Maximum live bytes by key prefix.
     pub prefix_quotas: Vec<(String, u64)>,
+    /// The audit log file; `None` disables auditing.
     pub audit_log: Option<PathBuf>,
+    /// Size at which the audit log is rotated.
     pub audit_log_max_bytes: u64,
+    /// Number of rotated audit log files to keep.
     pub audit_log_max_files: usize,
+    /// Minimum age of the history that is compacted when the database is nearly full; `None` disables this.
     pub nospace_auto_compact: Option<Duration>,
 }
 
-pub(super) fn read(flags: &LimitFlags) -> Result<Validated, ConfigError> {
+pub(super) fn read(flags: &LimitFlags) -> Result<LimitConfig, ConfigError> {
     let audit_log = flags.audit_log.as_deref().filter(|path| !path.is_empty());
     match audit_log {
         Some(path) => check_audit_path(path)?,
@@ -87,7 +95,7 @@ pub(super) fn read(flags: &LimitFlags) -> Result<Validated, ConfigError> {
         }
         None => {}
     }
-    Ok(Validated {
+    Ok(LimitConfig {
         fair_admission: flags.fair_admission.unwrap_or(true),
         user_rate_limits: merge("--user-rate-limit", &flags.user_rate_limit)?,
         prefix_quotas: merge("--prefix-quota", &flags.prefix_quota)?,

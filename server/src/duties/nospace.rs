@@ -42,7 +42,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         core: &core,
         quota,
         threshold: threshold(quota, config.max_request_bytes as u64),
-        history: config.nospace_auto_compact.map(History::new),
+        history: config.limits.nospace_auto_compact.map(History::new),
         reclaimed_after: 0,
         compaction_pause: MIN_COMPACTION_PAUSE,
         last: LastTimes::default(),

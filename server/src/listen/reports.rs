@@ -83,7 +83,7 @@ impl Reports {
             }
             "/varve/changes" => {
                 let revisions = revisions(&parameter(query, "revisions"))?;
-                let searches = is_root && core.config().audit_log.is_some();
+                let searches = is_root && core.config().limits.audit_log.is_some();
                 let only_scan = if searches {
                     Arc::clone(&self.scans).acquire_owned().await.ok()
                 } else {

@@ -175,12 +175,12 @@ impl Core {
     /// Opens the audit log, if one is configured.
     pub(crate) fn open_audit_log(&self) -> Result<(), StartError> {
         let config = self.config();
-        if let Some(path) = &config.audit_log {
+        if let Some(path) = &config.limits.audit_log {
             let metrics = self.metrics().audit().clone();
             let log = AuditLog::open(
                 path,
-                config.audit_log_max_bytes,
-                config.audit_log_max_files,
+                config.limits.audit_log_max_bytes,
+                config.limits.audit_log_max_files,
                 metrics,
             )
             .map_err(|error| {

@@ -59,7 +59,7 @@ impl Core {
         revisions: &BTreeSet<i64>,
         with_authors: bool,
     ) -> std::io::Result<Changes> {
-        let mut authors = match &self.config().audit_log {
+        let mut authors = match &self.config().limits.audit_log {
             Some(path) if with_authors => audit::search(path, revisions)?,
             _ => BTreeMap::new(),
         };

@@ -65,11 +65,11 @@ pub(super) fn configuration(c: &Config, member_initialized: bool) {
         auto_rejoin = c.auto_rejoin,
         scrub_rate = c.scrub_rate,
         max_in_flight_bytes = c.max_in_flight_bytes,
-        fair_admission = c.fair_admission,
-        user_rate_limit = limits(&c.user_rate_limits),
-        prefix_quota = limits(&c.prefix_quotas),
-        audit_log = c.audit_log.as_ref().map(|path| path.display().to_string()),
-        nospace_auto_compact = c.nospace_auto_compact.map(duration),
+        fair_admission = c.limits.fair_admission,
+        user_rate_limit = limits(&c.limits.user_rate_limits),
+        prefix_quota = limits(&c.limits.prefix_quotas),
+        audit_log = c.limits.audit_log.as_ref().map(|path| path.display().to_string()),
+        nospace_auto_compact = c.limits.nospace_auto_compact.map(duration),
         "varve-specific settings"
     );
 }

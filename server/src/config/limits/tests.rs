@@ -19,12 +19,12 @@ fn parse_with(args: &[&str], variables: &[(&str, &str)]) -> Result<Config, Confi
 #[test]
 fn only_fair_admission_is_on_by_default() {
     let config = parse_with(&[], &[]).unwrap();
-    assert!(config.fair_admission);
-    assert!(config.user_rate_limits.is_empty() && config.prefix_quotas.is_empty());
-    assert_eq!(config.audit_log, None);
-    assert_eq!(config.audit_log_max_bytes, 100 << 20);
-    assert_eq!(config.audit_log_max_files, 5);
-    assert_eq!(config.nospace_auto_compact, None);
+    assert!(config.limits.fair_admission);
+    assert!(config.limits.user_rate_limits.is_empty() && config.limits.prefix_quotas.is_empty());
+    assert_eq!(config.limits.audit_log, None);
+    assert_eq!(config.limits.audit_log_max_bytes, 100 << 20);
+    assert_eq!(config.limits.audit_log_max_files, 5);
+    assert_eq!(config.limits.nospace_auto_compact, None);
 }
 
 #[test]
@@ -60,19 +60,22 @@ fn flags_variables_and_file_keys_agree() {
         parse_with(&[&from_file], &[]),
     ] {
         let config = config.unwrap();
-        assert!(!config.fair_admission);
+        assert!(!config.limits.fair_admission);
         assert_eq!(
-            config.user_rate_limits,
+            config.limits.user_rate_limits,
             [("ci".to_owned(), 10), ("*".to_owned(), 500)]
         );
         assert_eq!(
-            config.prefix_quotas,
+            config.limits.prefix_quotas,
             [("/a=b/".to_owned(), 100 << 20), ("/c/".to_owned(), 4096)]
         );
-        assert_eq!(config.audit_log, Some(PathBuf::from("audit.log")));
-        assert_eq!(config.audit_log_max_bytes, 2_000_000);
-        assert_eq!(config.audit_log_max_files, 2);
-        assert_eq!(config.nospace_auto_compact, Some(Duration::from_hours(24)));
+        assert_eq!(config.limits.audit_log, Some(PathBuf::from("audit.log")));
+        assert_eq!(config.limits.audit_log_max_bytes, 2_000_000);
+        assert_eq!(config.limits.audit_log_max_files, 2);
+        assert_eq!(
+            config.limits.nospace_auto_compact,
+            Some(Duration::from_hours(24))
+        );
     }
 }
 
@@ -109,7 +112,7 @@ fn unrelated_audit_variables_do_not_prevent_a_start() {
         ("ETCD_AUDIT_LOG", "true"),
         ("ETCD_AUDIT_LOG_MAX_FILES", "3"),
     ];
-    assert_eq!(parse_with(&[], &variables).unwrap().audit_log, None);
+    assert_eq!(parse_with(&[], &variables).unwrap().limits.audit_log, None);
 }
 
 #[test]
