@@ -5,8 +5,6 @@
 //! or invalid credentials and 403 for insufficient ones. etcd responds with 404.
 //!
 //! Keys and prefixes are rendered by [`key_text`]. User names are not escaped.
-use std::fmt::Write as _;
-
 use serde::{Deserialize, Serialize};
 
 /// `GET /varve/load`: the clients and prefixes that cost this member the most, in descending order.
@@ -246,10 +244,12 @@ pub struct Author {
 pub fn key_text(key: &[u8]) -> String {
     fn escape(text: &mut String, bytes: &[u8]) {
         for byte in bytes {
-            let _infallible = write!(text, "\\x{byte:02x}");
+            text.push_str("\\x");
+            let digits = [byte >> 4, byte & 0xf].map(|digit| char::from_digit(digit.into(), 16));
+            text.extend(digits.into_iter().flatten());
         }
     }
-    let mut text = String::with_capacity(key.len());
+    let mut text = String::with_capacity(key.len() + 32);
     for chunk in key.utf8_chunks() {
         for character in chunk.valid().chars() {
             if character == '\\' {

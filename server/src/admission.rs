@@ -7,15 +7,18 @@ mod fair;
 pub(crate) mod gate;
 pub(crate) mod prefix_quota;
 pub(crate) mod rate;
+pub(crate) mod window;
 
 use std::sync::Arc;
 use std::thread::available_parallelism;
+use std::time::Instant;
 
 use crate::config::Config;
-use cost::{READ_SLOT, WRITE_WINDOW};
+use cost::{MAX_WRITE_WINDOW, READ_SLOT};
 use gate::Gate;
 use prefix_quota::PrefixQuotas;
 use rate::RateLimits;
+use window::Window;
 
 /// As many as the memory budget builds at once on the largest host, so that its first-come queue stays short.
 const LARGE_RESPONSES: u64 = 4;
@@ -25,6 +28,8 @@ const LARGE_RESPONSES: u64 = 4;
 pub(crate) struct Admission {
     /// Held from the proposal until the entry is applied.
     pub(crate) writes: Arc<Gate>,
+    /// Sizes `writes`, unless fair admission is off.
+    pub(crate) window: Option<Window>,
     /// Held while the store is read.
     pub(crate) reads: Arc<Gate>,
     /// Held while a large response waits for memory and is built. Acquire it before the other gates.
@@ -37,19 +42,24 @@ impl Admission {
     pub(crate) fn new(config: &Config) -> Self {
         let cores = available_parallelism().map_or(1, |cores| cores.get() as u64);
         let gate = |capacity, light| {
-            let capacity = if config.fair_admission {
+            let capacity = if config.limits.fair_admission {
                 capacity
             } else {
                 u64::MAX
             };
             Arc::new(Gate::new(capacity, light, config.max_in_flight_bytes / 2))
         };
+        let writes = gate(MAX_WRITE_WINDOW, MAX_WRITE_WINDOW / 64);
         Self {
-            writes: gate(WRITE_WINDOW, WRITE_WINDOW / 64),
+            window: config
+                .limits
+                .fair_admission
+                .then(|| Window::new(Arc::clone(&writes), Instant::now())),
+            writes,
             reads: gate(cores * READ_SLOT, READ_SLOT / 4),
             large_responses: gate(LARGE_RESPONSES * READ_SLOT, 0),
-            rates: RateLimits::new(&config.user_rate_limits),
-            prefixes: PrefixQuotas::new(&config.prefix_quotas),
+            rates: RateLimits::new(&config.limits.user_rate_limits),
+            prefixes: PrefixQuotas::new(&config.limits.prefix_quotas),
         }
     }
 }

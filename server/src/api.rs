@@ -129,20 +129,20 @@ impl Api {
         &self,
         work: &mut Work,
         ctx: &RequestCtx,
-        message: Bytes,
+        message: &Bytes,
     ) -> Result<Reply, Status> {
         let method = ctx.method;
         let core = &self.core;
-        permit::check(core, ctx, &message).await?;
+        permit::check(core, ctx, message).await?;
         let answer = match method {
-            Method::Range => return kv::range(core, work, ctx, decode(message)?).await,
+            Method::Range => return kv::range(core, work, ctx, decode(message.clone())?).await,
             Method::Put => kv::put(core, work, ctx, message).await,
             Method::DeleteRange => kv::delete_range(core, work, ctx, message).await,
             Method::Txn => kv::txn(core, work, ctx, message).await,
-            Method::LeaseGrant => lease::grant(core, work, ctx, decode(message)?).await,
-            Method::LeaseRevoke => lease::revoke(core, work, ctx, message).await,
+            Method::LeaseGrant => lease::grant(core, work, ctx, decode(message.clone())?).await,
+            Method::LeaseRevoke => lease::revoke(core, work, ctx, message.clone()).await,
             // Boxed, so that the futures of the frequent calls stay small.
-            _ => Box::pin(self.dispatch_other(work, ctx, message)).await,
+            _ => Box::pin(self.dispatch_other(work, ctx, message.clone())).await,
         };
         answer.map(Reply::from)
     }
@@ -236,7 +236,7 @@ impl Services for Api {
             call.work.audit = Some(Subject::Call(ctx.method, message.clone()));
         }
         let outcome = match self.admit(&ctx) {
-            Ok(()) => self.dispatch(&mut call.work, &ctx, message.clone()).await,
+            Ok(()) => self.dispatch(&mut call.work, &ctx, &message).await,
             Err(status) => Err(status),
         };
         call.work

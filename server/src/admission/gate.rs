@@ -6,7 +6,7 @@
 //! 3. A caller that stops waiting leaves the queue at once and is not charged.
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 
 use parking_lot::Mutex;
@@ -33,11 +33,14 @@ pub(crate) struct Claim {
 
 #[derive(Debug)]
 pub(crate) struct Gate {
-    capacity: u64,
+    capacity: AtomicU64,
+    express_capacity: u64,
     /// The largest weight that may use the express lane.
     light: u64,
     max_queued_bytes: usize,
     in_flight: AtomicU64,
+    /// The highest `in_flight` since [`take_peak`](Self::take_peak).
+    peak: AtomicU64,
     /// The weight of light requests that bypassed the queue because their connection had nothing in it.
     express: AtomicU64,
     waiting: AtomicUsize,
@@ -72,44 +75,91 @@ impl Queue for Fifo {
     }
 }
 
-/// The right to run. Dropping it admits the next requests.
+/// The right to run, for an owner that can reach the gate. It must be passed to [`Gate::release`].
 #[derive(Debug)]
-pub(crate) struct Permit {
-    gate: Arc<Gate>,
+#[must_use]
+pub(crate) struct Ticket {
     weight: u64,
     is_express: bool,
 }
 
+/// A [`Ticket`] that releases itself when it is dropped.
+#[derive(Debug)]
+pub(crate) struct Permit {
+    gate: Arc<Gate>,
+    ticket: Option<Ticket>,
+}
+
+impl Permit {
+    pub(crate) fn into_ticket(mut self) -> Option<Ticket> {
+        self.ticket.take()
+    }
+}
+
 impl Drop for Permit {
     fn drop(&mut self) {
-        if self.is_express {
-            self.gate.express.fetch_sub(self.weight, SeqCst);
-            return;
-        }
-        self.gate.in_flight.fetch_sub(self.weight, SeqCst);
-        if self.gate.waiting.load(SeqCst) > 0 {
-            self.gate.dispatch();
+        if let Some(ticket) = self.ticket.take() {
+            self.gate.release(ticket);
         }
     }
 }
 
 impl Gate {
+    /// The express lane adds half of `capacity`, and keeps that size if the capacity changes.
     pub(crate) fn new(capacity: u64, light: u64, max_queued_bytes: usize) -> Self {
         Self {
-            capacity,
+            capacity: AtomicU64::new(capacity),
+            express_capacity: capacity / 2,
             light,
             max_queued_bytes,
             in_flight: AtomicU64::new(0),
+            peak: AtomicU64::new(0),
             express: AtomicU64::new(0),
             waiting: AtomicUsize::new(0),
             backlog: Mutex::default(),
         }
     }
 
+    pub(super) fn set_capacity(self: &Arc<Self>, capacity: u64) {
+        self.capacity.store(capacity, SeqCst);
+        self.dispatch();
+    }
+
+    /// Returns the highest weight that was in flight since the last call, without the express lane.
+    pub(super) fn take_peak(&self) -> u64 {
+        self.peak.swap(self.in_flight.load(SeqCst), Relaxed)
+    }
+
     /// Admits a request if nothing is queued and there is capacity.
+    pub(crate) fn try_enter(&self, weight: u64) -> Option<Ticket> {
+        if self.waiting.load(SeqCst) > 0 {
+            return None;
+        }
+        let Some(in_flight) = take(&self.in_flight, weight, self.capacity.load(SeqCst)) else {
+            return self.try_express(weight);
+        };
+        self.raise_peak(in_flight);
+        Some(Ticket {
+            weight,
+            is_express: false,
+        })
+    }
+
+    /// Like [`try_enter`](Self::try_enter), with a permit.
     pub(crate) fn try_acquire(self: &Arc<Self>, weight: u64) -> Option<Permit> {
-        (self.waiting.load(SeqCst) == 0 && take(&self.in_flight, weight, self.capacity))
-            .then(|| self.permit(weight, false))
+        self.try_enter(weight).map(|ticket| self.permit(ticket))
+    }
+
+    /// Ends a request, and admits the next ones.
+    pub(crate) fn release(self: &Arc<Self>, ticket: Ticket) {
+        if ticket.is_express {
+            self.express.fetch_sub(ticket.weight, SeqCst);
+            return;
+        }
+        self.in_flight.fetch_sub(ticket.weight, SeqCst);
+        if self.waiting.load(SeqCst) > 0 {
+            self.dispatch();
+        }
     }
 
     /// Waits for admission. Returns `None` if the queue is full.
@@ -129,10 +179,9 @@ impl Gate {
                 .and_then(|flows| flows.get(&connection));
             let own_bytes = own.map_or(0, |fifo| fifo.bytes);
             if own.is_none()
-                && claim.weight <= self.light
-                && take(&self.express, claim.weight, self.capacity / 2)
+                && let Some(ticket) = self.try_express(claim.weight)
             {
-                return Some(self.permit(claim.weight, true));
+                return Some(self.permit(ticket));
             }
             let limit = self.max_queued_bytes;
             if backlog.bytes > limit
@@ -166,11 +215,11 @@ impl Gate {
     }
 
     fn dispatch(self: &Arc<Self>) {
-        while self.in_flight.load(SeqCst) < self.capacity {
+        while self.has_capacity() {
             let (claim, sender) = {
                 let backlog = &mut *self.backlog.lock();
                 // Another thread may have used the capacity while this one waited for the lock.
-                if self.in_flight.load(SeqCst) >= self.capacity {
+                if !self.has_capacity() {
                     return;
                 }
                 let next = backlog
@@ -178,29 +227,52 @@ impl Gate {
                     .serve(|flows| flows.serve(|fifo| fifo.remove(fifo.head()?.1)));
                 let Some((claim, sender)) = next else { return };
                 backlog.bytes -= claim.bytes;
-                self.in_flight.fetch_add(claim.weight, SeqCst);
+                self.raise_peak(self.in_flight.fetch_add(claim.weight, SeqCst) + claim.weight);
                 self.waiting.fetch_sub(1, SeqCst);
                 (claim, sender)
             };
             // Outside the lock, because a permit that cannot be delivered releases itself.
-            drop(sender.send(self.permit(claim.weight, false)));
+            drop(sender.send(self.permit(Ticket {
+                weight: claim.weight,
+                is_express: false,
+            })));
         }
     }
 
-    fn permit(self: &Arc<Self>, weight: u64, is_express: bool) -> Permit {
+    pub(crate) fn permit(self: &Arc<Self>, ticket: Ticket) -> Permit {
         Permit {
             gate: Arc::clone(self),
+            ticket: Some(ticket),
+        }
+    }
+
+    fn try_express(&self, weight: u64) -> Option<Ticket> {
+        if weight > self.light {
+            return None;
+        }
+        take(&self.express, weight, self.express_capacity).map(|_| Ticket {
             weight,
-            is_express,
+            is_express: true,
+        })
+    }
+
+    fn has_capacity(&self) -> bool {
+        self.in_flight.load(SeqCst) < self.capacity.load(SeqCst)
+    }
+
+    fn raise_peak(&self, in_flight: u64) {
+        if in_flight > self.peak.load(Relaxed) {
+            self.peak.store(in_flight, Relaxed);
         }
     }
 }
 
-fn take(used: &AtomicU64, weight: u64, capacity: u64) -> bool {
-    used.fetch_update(SeqCst, SeqCst, |used| {
+/// Adds `weight` if `used` is below `capacity`, and returns the sum.
+fn take(used: &AtomicU64, weight: u64, capacity: u64) -> Option<u64> {
+    let before = used.fetch_update(SeqCst, SeqCst, |used| {
         (used < capacity).then(|| used + weight)
-    })
-    .is_ok()
+    });
+    before.ok().map(|before| before + weight)
 }
 
 /// Removes a request from the queue if its caller stops waiting.

@@ -14,6 +14,11 @@ use crate::member::work::Work;
 /// A client whose last response of unknown size was smaller than this reads without a permit.
 const SMALL_READ_BYTES: u64 = 64 << 10;
 
+/// Fewer notifications per operation cost less than the write itself.
+const FEW_WATCHERS: u64 = 4;
+/// After this many writes in a row with few watchers, only one in this many has its watchers counted.
+const WATCHER_SAMPLING: u32 = 64;
+
 /// A call that is exempt from admission is small. A larger one has been padded, and waits like a write.
 pub(super) const MAX_EXEMPT_BYTES: usize = 4096;
 
@@ -45,6 +50,44 @@ pub(super) async fn enter(work: &mut Work, ctx: &RequestCtx) -> Result<Identity,
     let who = work.core.identify(ctx).await?;
     work.enter(work.core.client(ctx, &who.user)).await?;
     Ok(who)
+}
+
+/// Adds the watchers of the keys and ranges that a write changes to its demand.
+///
+/// Counting them takes a lock, so a client whose writes notify few watchers is only sampled.
+pub(super) fn with_watchers<'a>(
+    work: &Work,
+    mut demand: Demand,
+    changed: impl IntoIterator<Item = (&'a [u8], &'a [u8])>,
+) -> Demand {
+    let Some(client) = &work.client else {
+        return demand;
+    };
+    let quiet = client.quiet_writes.load(Ordering::Relaxed);
+    if quiet >= WATCHER_SAMPLING && fastrand::u32(..WATCHER_SAMPLING) != 0 {
+        return demand;
+    }
+    let mut few = 0;
+    for (key, end) in changed {
+        demand.notifications += work.core.store().watchers_of(key, end) as u64;
+        few += FEW_WATCHERS;
+    }
+    let quiet = if demand.notifications > few {
+        0
+    } else {
+        WATCHER_SAMPLING.min(quiet + 1)
+    };
+    client.quiet_writes.store(quiet, Ordering::Relaxed);
+    demand
+}
+
+/// The keys and ranges that any branch of a transaction changes.
+pub(super) fn changed_keys(txn: &FlatTxn) -> impl Iterator<Item = (&[u8], &[u8])> {
+    txn.all_operations().filter_map(|op| match op {
+        Op::Put(put) => Some((&put.key[..], &[][..])),
+        Op::DeleteRange(delete) => Some((&delete.key[..], &delete.range_end[..])),
+        _ => None,
+    })
 }
 
 /// Admits the calls whose handlers do not. Calls that keep a cluster alive or repair it are exempt.

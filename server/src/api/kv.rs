@@ -23,6 +23,7 @@ use crate::admission::cost::Demand;
 use crate::admission::prefix_quota;
 use crate::member::core::Core;
 use crate::member::work::Work;
+use crate::observe::audit::Subject;
 
 pub(super) async fn range(
     core: &Arc<Core>,
@@ -31,10 +32,10 @@ pub(super) async fn range(
     request: RangeRequest,
 ) -> Result<Reply, Status> {
     validate::range(&request)?;
-    let began = Instant::now();
-    let outcome = read(core, work, ctx, request).await;
+    let outcome = read(core, work, ctx, &request).await;
+    work.key = request.key;
     core.metrics()
-        .observe_request("Range", outcome.is_ok(), began.elapsed());
+        .observe_request("Range", outcome.is_ok(), ctx.arrived.elapsed());
     outcome
 }
 
@@ -42,14 +43,13 @@ async fn read(
     core: &Arc<Core>,
     work: &mut Work,
     ctx: &RequestCtx,
-    request: RangeRequest,
+    request: &RangeRequest,
 ) -> Result<Reply, Status> {
-    work.key = request.key.clone();
     if !request.serializable {
         check_voter(core)?;
         work.linearizable_read().await?;
     }
-    let is_exempt = admit::is_health_check(&request);
+    let is_exempt = admit::is_health_check(request);
     let who = if is_exempt {
         admit::exempt(work, ctx).await?
     } else {
@@ -65,7 +65,7 @@ async fn read(
         } else {
             admit::unknown_read(work).await?
         };
-        let found = core.store().read().range(&range_options(&request));
+        let found = core.store().read().range(&range_options(request));
         found.map_err(Status::from).map(|found| {
             work.response_count = found.count;
             let response = encode::range(&core.header(), found);
@@ -73,8 +73,10 @@ async fn read(
             response.into()
         })
     } else {
+        // A list that is cancelled is still charged to its prefix.
+        work.key = request.key.clone();
         // Boxed, so that the future of every other call stays small.
-        Box::pin(listing::read(core, work, ctx, &who, request)).await
+        Box::pin(listing::read(core, work, ctx, &who, request.clone())).await
     };
     was_read(core, &who, began, outcome)
 }
@@ -124,15 +126,17 @@ pub(super) async fn put(
     core: &Arc<Core>,
     work: &mut Work,
     ctx: &RequestCtx,
-    message: Bytes,
+    message: &Bytes,
 ) -> Result<EncodedMessage, Status> {
     let request: PutRequest =
-        wire::put_request(&message).map_or_else(|| decode(message.clone()), Ok)?;
+        wire::put_request(message).map_or_else(|| decode(message.clone()), Ok)?;
     core.check_quota(quota::put_cost(&request)).await?;
     validate::put(&request)?;
     work.key = request.key.clone();
     let who = admit::enter(work, ctx).await?;
-    work.admit_write(Demand::write(message.len())).await?;
+    let demand = Demand::write(message.len());
+    let demand = admit::with_watchers(work, demand, [(&request.key[..], &[][..])]);
+    work.admit_write(demand).await?;
     if work.has_queued() {
         core.check_quota(quota::put_cost(&request)).await?;
     }
@@ -142,7 +146,7 @@ pub(super) async fn put(
         return Err(exceeded);
     }
     match work
-        .apply(core.propose_for(&who, RequestKind::Put, &message)?)
+        .apply(core.propose_for(&who, RequestKind::Put, message)?)
         .await?
     {
         Applied::Put { revision, prev_kv } => Ok(encode::put(&core.header(), revision, prev_kv)),
@@ -154,17 +158,18 @@ pub(super) async fn delete_range(
     core: &Arc<Core>,
     work: &mut Work,
     ctx: &RequestCtx,
-    message: Bytes,
+    message: &Bytes,
 ) -> Result<EncodedMessage, Status> {
     let request: DeleteRangeRequest = decode(message.clone())?;
     validate::delete_range(&request)?;
     work.key = request.key.clone();
     let who = admit::enter(work, ctx).await?;
     let demand = Demand::delete(core.store(), &request, message.len());
+    let demand = admit::with_watchers(work, demand, [(&request.key[..], &request.range_end[..])]);
     let _turn = listing::turn_if_many(work, ctx, demand, [Op::DeleteRange(request)].iter()).await?;
     work.admit_write(demand).await?;
     match work
-        .apply(core.propose_for(&who, RequestKind::DeleteRange, &message)?)
+        .apply(core.propose_for(&who, RequestKind::DeleteRange, message)?)
         .await?
     {
         Applied::DeleteRange {
@@ -188,9 +193,9 @@ pub(super) async fn txn(
     core: &Arc<Core>,
     work: &mut Work,
     ctx: &RequestCtx,
-    message: Bytes,
+    message: &Bytes,
 ) -> Result<EncodedMessage, Status> {
-    let request = FlatTxn::decode(&message).map_err(|error| undecodable(&error))?;
+    let request = FlatTxn::decode(message).map_err(|error| undecodable(&error))?;
     let only_reads = only_reads(&request);
     work.audit.take_if(|_| only_reads);
     core.check_txn_quota(&request).await?;
@@ -204,10 +209,11 @@ pub(super) async fn txn(
         outcome?
     } else if admit::is_compactor(&request, message.len()) {
         let who = admit::exempt(work, ctx).await?;
-        apply_txn(core, work, &who, &message).await?
+        apply_txn(core, work, &who, message).await?
     } else {
         let who = admit::enter(work, ctx).await?;
         let demand = Demand::txn(core.store(), &request, message.len());
+        let demand = admit::with_watchers(work, demand, admit::changed_keys(&request));
         let _turn = listing::turn_if_many(work, ctx, demand, request.all_operations()).await?;
         work.admit_write(demand).await?;
         if work.has_queued() {
@@ -217,7 +223,10 @@ pub(super) async fn txn(
             core.access(&who).txn(&request)?;
             return Err(exceeded);
         }
-        apply_txn(core, work, &who, &message).await?
+        if let Some(subject) = &mut work.audit {
+            *subject = Subject::Txn(request);
+        }
+        apply_txn(core, work, &who, message).await?
     };
     Ok(encode::txn(&core.header(), applied))
 }

@@ -27,9 +27,14 @@ pub(crate) struct MetadataCache {
     pub(crate) counter: OnceLock<IntCounter>,
 }
 
-/// The users that a connection has carried most recently. Only a proxy's connection has more than one.
+/// The users of one connection.
 #[derive(Debug, Default)]
-struct ConnectionClients(Mutex<Vec<Arc<Client>>>);
+struct ConnectionClients {
+    /// The first two, which are found without a lock. A client is anonymous until it has logged in.
+    first: [OnceLock<Arc<Client>>; 2],
+    /// The most recent others. Only a proxy's connection has any.
+    others: Mutex<Vec<Arc<Client>>>,
+}
 
 const MAX_CLIENTS_PER_CONNECTION: usize = 64;
 
@@ -40,14 +45,20 @@ impl Core {
             Some(name) if user.is_empty() => name.as_bytes(),
             _ => user,
         };
-        let mut clients = ctx.account.state::<ConnectionClients>().0.lock();
+        let register = || self.ledger().client(user, ctx.peer.address);
+        let ConnectionClients { first, others } = ctx.account.state();
+        let mut first = first.iter().map(|slot| slot.get_or_init(register));
+        if let Some(client) = first.find(|client| client.user() == user) {
+            return Arc::clone(client);
+        }
+        let mut clients = others.lock();
         if let Some(client) = clients.iter().rev().find(|client| client.user() == user) {
             return Arc::clone(client);
         }
         if clients.len() == MAX_CLIENTS_PER_CONNECTION {
             clients.remove(0);
         }
-        let client = self.ledger().client(user, ctx.peer.address);
+        let client = register();
         clients.push(Arc::clone(&client));
         client
     }

@@ -15,15 +15,16 @@ use varve_state::apply::{Applied, OpApplied};
 
 use super::core::Core;
 use super::proposal::Proposal;
-use crate::admission::cost::{Demand, READ_SLOT};
-use crate::admission::gate::{Claim, Gate, Permit};
+use crate::admission::cost::{Demand, MAX_WRITE_WINDOW, MIN_WRITE_WINDOW, READ_SLOT};
+use crate::admission::gate::{Claim, Gate, Permit, Ticket};
 use crate::admission::prefix_quota::Reservation;
+use crate::admission::window::Window;
 use crate::observe::audit::{Outcome, Record, Subject};
 use crate::observe::load::Client;
 use crate::observe::metrics::{Limit, micros};
 
 /// The longest pause between two of this member's writes that block the state machine.
-const MAX_PAUSE: Duration = Duration::from_millis(500);
+const MAX_PAUSE: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub(crate) struct Work {
@@ -49,7 +50,10 @@ pub(crate) struct Work {
     raft_began: Option<(Instant, u64)>,
     /// When that wait ended, and the time in the queue by then.
     raft_ended: Option<(Instant, Duration)>,
-    permit: Option<Permit>,
+    /// When its entry had been applied.
+    applied: Option<Instant>,
+    /// Its share of the write gate.
+    ticket: Option<Ticket>,
     reservations: Vec<Reservation>,
     proposal: Option<Proposal>,
 }
@@ -72,7 +76,8 @@ impl Work {
             is_continuation: false,
             raft_began: None,
             raft_ended: None,
-            permit: None,
+            applied: None,
+            ticket: None,
             reservations: Vec::new(),
             proposal: None,
         }
@@ -119,14 +124,13 @@ impl Work {
     /// Waits until a write may be proposed.
     pub(crate) async fn admit_write(&mut self, demand: Demand) -> Result<(), Status> {
         self.demand = demand;
-        self.permit = Some(
-            self.pass(
-                |core| &core.admission().writes,
-                demand.write_weight(),
-                demand.cost(),
-            )
-            .await?,
-        );
+        let weight = demand.write_weight();
+        self.release();
+        self.ticket = self.core.admission().writes.try_enter(weight);
+        if self.ticket.is_none() {
+            let queued = self.queue(|core| &core.admission().writes, weight, demand.cost());
+            self.ticket = Box::pin(queued).await?.into_ticket();
+        }
         Ok(())
     }
 
@@ -137,7 +141,14 @@ impl Work {
 
     /// Takes the write permit, for a call that continues long after its write.
     pub(crate) fn take_permit(&mut self) -> Option<Permit> {
-        self.permit.take()
+        let ticket = self.ticket.take()?;
+        Some(self.core.admission().writes.permit(ticket))
+    }
+
+    fn release(&mut self) {
+        if let Some(ticket) = self.ticket.take() {
+            self.core.admission().writes.release(ticket);
+        }
     }
 
     /// Waits until the store may be read. The thread that reads should own the permit, which then outlasts a cancellation.
@@ -159,14 +170,24 @@ impl Work {
 
     async fn pass(
         &mut self,
-        gate: impl Fn(&Core) -> &Arc<Gate>,
+        gate: fn(&Core) -> &Arc<Gate>,
+        weight: u64,
+        cost: u64,
+    ) -> Result<Permit, Status> {
+        if let Some(permit) = gate(&self.core).try_acquire(weight) {
+            return Ok(permit);
+        }
+        Box::pin(self.queue(gate, weight, cost)).await
+    }
+
+    /// Waits at a gate. Callers box this future, so that the future of a request that does not queue stays small.
+    async fn queue(
+        &mut self,
+        gate: fn(&Core) -> &Arc<Gate>,
         weight: u64,
         cost: u64,
     ) -> Result<Permit, Status> {
         let gate = gate(&self.core);
-        if let Some(permit) = gate.try_acquire(weight) {
-            return Ok(permit);
-        }
         let claim = Claim {
             weight,
             cost,
@@ -176,13 +197,12 @@ impl Work {
             .client
             .get_or_insert_with(|| self.core.ledger().transient_client(&[], None));
         let waiting = Waiting::begin(&self.core, &mut self.queued);
-        // Boxed, so that the future of a request that does not queue stays small.
-        let queued = Box::pin(gate.acquire(&client.principal, client.connection, claim));
+        let queued = gate.acquire(&client.principal, client.connection, claim);
         let outcome = if self.is_continuation {
             // A response that has already started waits for as long as its client does.
             Ok(queued.await)
         } else {
-            Box::pin(tokio::time::timeout(self.core.request_timeout(), queued)).await
+            tokio::time::timeout(self.core.request_timeout(), queued).await
         };
         drop(waiting);
         match outcome {
@@ -201,12 +221,21 @@ impl Work {
         self.core.metrics().admission().reject(limit);
     }
 
+    /// When the request left the queues, estimated without reading the clock.
+    fn admitted(&self) -> Instant {
+        if self.has_queued() {
+            self.arrived + self.queued
+        } else {
+            self.arrived
+        }
+    }
+
     /// Waits until a read of the applied state is linearizable.
     pub(crate) async fn linearizable_read(&mut self) -> Result<(), Status> {
         if self.core.node().published().reads_are_linearizable() {
             return Ok(());
         }
-        self.raft_began = Some((Instant::now(), self.core.metrics().wal_sync_micros()));
+        self.raft_began = Some((self.admitted(), self.core.metrics().wal_sync_micros()));
         self.core.linearizable_read().await?;
         self.raft_ended = Some((Instant::now(), self.queued));
         Ok(())
@@ -222,15 +251,16 @@ impl Work {
             self.core.forget(&proposal);
         }
         self.reservations.clear();
-        let permit = self.permit.take();
         if let Some(trace) = trace {
             self.revision = trace.revision;
             let queued = trace.queued.max(began);
             self.raft_ended = Some((queued, self.queued));
-            if self.demand.blocks_apply() {
-                pause(permit, &trace, queued);
+            self.applied = Some(trace.began + trace.took);
+            if self.demand.execution_cost() >= MIN_WRITE_WINDOW {
+                self.pause(&trace, queued);
             }
         }
+        self.release();
         if self.audit.is_some() {
             self.record(match &outcome {
                 Ok(Applied::Txn(txn)) => {
@@ -251,6 +281,35 @@ impl Work {
         outcome
     }
 
+    /// Keeps an expensive write's share of the gate while the other members run one each.
+    ///
+    /// Each member admits one such write at a time. Without the pause, they would all queue at the state machine, and
+    /// every other write would wait for one per member.
+    fn pause(&mut self, trace: &ApplyTrace, queued: Instant) {
+        let window = self.core.admission().window.as_ref();
+        let half_turns = if window.is_some_and(Window::is_contended) {
+            // The state machine is then idle at times, so that no queue can last.
+            3
+        } else if self.demand.execution_cost() >= MAX_WRITE_WINDOW
+            && trace.began.duration_since(queued) > trace.took / 4
+        {
+            // Another member may have a light client.
+            2
+        } else {
+            return;
+        };
+        let members = self.core.cluster().read().members().count();
+        if let Ok(others @ 1..) = u32::try_from(members.saturating_sub(1))
+            && let Some(permit) = self.take_permit()
+        {
+            let pause = (trace.took * others * half_turns / 2).min(MAX_PAUSE);
+            tokio::spawn(async move {
+                tokio::time::sleep(pause).await;
+                drop(permit);
+            });
+        }
+    }
+
     /// Records the outcome of a request that [`apply`](Self::apply) has not recorded.
     pub(crate) fn finish(&mut self, error: Option<&Status>) {
         if self.audit.is_some() {
@@ -260,13 +319,13 @@ impl Work {
 
     fn record(&mut self, outcome: Outcome) {
         if let Some((subject, log)) = self.audit.take().zip(self.core.audit()) {
-            log.record(Record {
-                time_ms: unix_ms(),
-                client: self.client.clone(),
+            let record = Record {
+                client: self.client.as_deref(),
                 subject,
                 revision: self.revision,
                 outcome,
-            });
+            };
+            log.record(unix_ms(), &record);
         }
     }
 
@@ -309,8 +368,8 @@ impl Work {
             return self.core.forget(&proposal);
         };
         let mut rest = self.continuation();
-        (rest.demand, rest.audit, rest.permit) =
-            (self.demand, self.audit.take(), self.permit.take());
+        (rest.demand, rest.audit, rest.ticket) =
+            (self.demand, self.audit.take(), self.ticket.take());
         rest.reservations = std::mem::take(&mut self.reservations);
         rest.proposal = Some(proposal);
         runtime.spawn(async move {
@@ -319,6 +378,43 @@ impl Work {
             }
         });
     }
+
+    /// Reports a write, or a read that waited for Raft, to the write window.
+    fn report_to_window(&self, client: &Client) {
+        let is_write = self.demand.written_bytes > 0 && !self.is_rejected;
+        if !is_write && self.raft_began.is_none() {
+            return;
+        }
+        let Some(window) = &self.core.admission().window else {
+            return;
+        };
+        let cost = if is_write { self.demand.cost() } else { 0 };
+        let latency = (self.applied.zip(self.raft_began))
+            .map(|(applied, (began, _))| applied.duration_since(began));
+        let now = self.applied.unwrap_or_else(|| self.admitted());
+        window.record(now, &client.recent_write_cost, cost, latency);
+    }
+
+    fn usage(&self) -> Usage {
+        let demand = if self.is_rejected {
+            Demand::default()
+        } else {
+            self.demand
+        };
+        let mut usage = Usage::default();
+        usage.requests = 1;
+        usage.request_bytes = self.request_bytes as u64;
+        usage.response_bytes = self.response_bytes as u64;
+        usage.keys = demand.keys();
+        usage.cost = Demand {
+            read_bytes: demand.read_bytes.max(usage.response_bytes),
+            ..demand
+        }
+        .cost();
+        usage.queue_micros = micros(self.queued);
+        usage.rejected = u64::from(self.is_rejected);
+        usage
+    }
 }
 
 impl Drop for Work {
@@ -326,41 +422,17 @@ impl Drop for Work {
         if let Some(proposal) = self.proposal.take() {
             self.detach(proposal);
         }
-        self.record(Outcome::Unknown);
-        if let Some(client) = self.client.as_ref().filter(|_| !self.is_continuation) {
-            let mut usage = Usage::default();
-            let demand = if self.is_rejected {
-                Demand::default()
-            } else {
-                self.demand
-            };
-            usage.requests = 1;
-            usage.request_bytes = self.request_bytes as u64;
-            usage.response_bytes = self.response_bytes as u64;
-            usage.keys = demand.keys();
-            usage.cost = Demand {
-                read_bytes: demand.read_bytes.max(usage.response_bytes),
-                ..demand
-            }
-            .cost();
-            usage.queue_micros = micros(self.queued);
-            usage.rejected = u64::from(self.is_rejected);
-            client.charge(self.arrived + self.queued, &self.key, usage);
+        self.release();
+        if self.audit.is_some() {
+            self.record(Outcome::Unknown);
         }
-    }
-}
-
-/// Keeps the write gate closed for as long as an expensive write waited behind other entries.
-///
-/// Each member admits one such write at a time. Without the pause, they would all queue at the state machine, and
-/// every other write would wait for one per member.
-fn pause(permit: Option<Permit>, trace: &ApplyTrace, queued: Instant) {
-    let waited = trace.began.duration_since(queued);
-    if waited > trace.took / 4 {
-        tokio::spawn(async move {
-            tokio::time::sleep((2 * waited).min(MAX_PAUSE)).await;
-            drop(permit);
-        });
+        if let Some(client) = &self.client {
+            // Only the continuation knows the latency of a write whose caller has left.
+            self.report_to_window(client);
+            if !self.is_continuation {
+                client.charge(self.admitted(), &self.key, self.usage());
+            }
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! `--audit-log`: one JSON line for each request that changes something.
 //!
-//! A request only appends its record to a bounded queue. A dedicated thread formats and writes the records, so a slow
-//! disk drops records and never delays a client.
+//! A request formats its record while its data is in the CPU cache, and appends the text to a bounded queue. A dedicated
+//! thread writes the text, so a slow disk drops records and never delays a client.
 mod record;
 mod search;
 
@@ -18,7 +18,7 @@ use super::metrics::AuditMetrics;
 pub(crate) use record::{Outcome, Record, Subject, is_audited};
 pub(crate) use search::search;
 
-/// The memory of the records that wait for the writer, including the requests that they refer to.
+/// The text that may wait for the writer.
 const MAX_QUEUED_BYTES: usize = 32 << 20;
 const FLUSH_INTERVAL: Duration = Duration::from_millis(100);
 /// Files are rotated between writes of about this size.
@@ -30,17 +30,26 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct AuditLog {
     queue: Mutex<Queue>,
     changed: Condvar,
+    max_queued_bytes: usize,
     metrics: AuditMetrics,
 }
 
 #[derive(Debug, Default)]
 struct Queue {
-    records: Vec<Record>,
+    batches: Vec<Batch>,
     bytes: usize,
+    timestamp: record::Timestamp,
     /// Records that were dropped since the writer last looked.
     dropped: u64,
     is_closing: bool,
     is_closed: bool,
+}
+
+/// The lines of one write.
+#[derive(Debug)]
+struct Batch {
+    text: Vec<u8>,
+    records: u64,
 }
 
 impl AuditLog {
@@ -53,23 +62,24 @@ impl AuditLog {
         let mut rotation = LogRotation::default();
         (rotation.max_bytes, rotation.max_backups) = (max_bytes, max_files);
         let file = RotatingFile::open(path, rotation)?;
-        Self::start(file, has_torn_line(path)?, metrics)
+        Self::start(file, has_torn_line(path)?, MAX_QUEUED_BYTES, metrics)
     }
 
     fn start(
         output: impl Write + Send + 'static,
         is_torn: bool,
+        max_queued_bytes: usize,
         metrics: AuditMetrics,
     ) -> io::Result<Arc<Self>> {
         let log = Arc::new(Self {
             queue: Mutex::default(),
             changed: Condvar::new(),
+            max_queued_bytes,
             metrics,
         });
         let writer = Writer {
             log: Arc::clone(&log),
             output,
-            lines: record::Lines::default(),
             is_torn,
             lost: 0,
         };
@@ -79,17 +89,37 @@ impl AuditLog {
         Ok(log)
     }
 
-    pub(crate) fn record(&self, record: Record) {
-        let mut queue = self.queue.lock();
-        if queue.bytes > MAX_QUEUED_BYTES || queue.is_closed {
+    pub(crate) fn record(&self, time_ms: u64, record: &Record<'_>) {
+        let fields = record.fields();
+        let queue = &mut *self.queue.lock();
+        if queue.bytes > self.max_queued_bytes || queue.is_closed {
             queue.dropped += 1;
             return self.metrics.dropped.inc();
         }
-        queue.bytes += record.memory_bytes();
-        queue.records.push(record);
-        if queue.records.len() == 1 || queue.bytes > MAX_QUEUED_BYTES / 4 {
-            self.changed.notify_all();
+        let start = queue.timestamp.line_start(time_ms);
+        let len = start.len() + fields.len();
+        queue.bytes += len;
+        match queue.batches.last_mut() {
+            Some(batch) if batch.text.len() + len <= WRITE_BYTES => {
+                batch.text.extend_from_slice(start);
+                batch.text.extend_from_slice(&fields);
+                batch.records += 1;
+            }
+            _ => {
+                let mut text = Vec::with_capacity(WRITE_BYTES.max(len));
+                text.extend_from_slice(start);
+                text.extend_from_slice(&fields);
+                queue.batches.push(Batch { text, records: 1 });
+                if queue.batches.len() == 1 || self.is_filling_up(queue) {
+                    self.changed.notify_all();
+                }
+            }
         }
+    }
+
+    /// Whether the writer should not wait for the flush interval.
+    fn is_filling_up(&self, queue: &Queue) -> bool {
+        queue.bytes > self.max_queued_bytes / 4
     }
 
     /// Writes the queued records and ends the writer.
@@ -115,7 +145,6 @@ fn has_torn_line(path: &Path) -> io::Result<bool> {
 struct Writer<W> {
     log: Arc<AuditLog>,
     output: W,
-    lines: record::Lines,
     is_torn: bool,
     /// Dropped records that the file does not mention yet.
     lost: u64,
@@ -123,63 +152,53 @@ struct Writer<W> {
 
 impl<W: Write> Writer<W> {
     fn run(mut self) {
-        let mut records = Vec::new();
         loop {
-            let mut queue = self.log.queue.lock();
-            self.log.changed.wait_while(&mut queue, |queue| {
-                queue.records.is_empty() && !queue.is_closing
+            let log = &self.log;
+            let mut queue = log.queue.lock();
+            log.changed.wait_while(&mut queue, |queue| {
+                queue.batches.is_empty() && !queue.is_closing
             });
-            let is_small =
-                |queue: &mut Queue| queue.bytes <= MAX_QUEUED_BYTES / 4 && !queue.is_closing;
-            self.log
-                .changed
-                .wait_while_for(&mut queue, is_small, FLUSH_INTERVAL);
-            if queue.records.is_empty() {
+            let can_wait = |queue: &mut Queue| !log.is_filling_up(queue) && !queue.is_closing;
+            log.changed
+                .wait_while_for(&mut queue, can_wait, FLUSH_INTERVAL);
+            let mut batches = std::mem::take(&mut queue.batches);
+            let Some(last) = batches.pop() else {
                 queue.is_closed = true;
-                self.log.changed.notify_all();
+                log.changed.notify_all();
                 return;
-            }
-            std::mem::swap(&mut queue.records, &mut records);
+            };
             queue.bytes = 0;
             let dropped = std::mem::take(&mut queue.dropped);
             drop(queue);
 
-            let mut count = 0;
-            for record in &records {
-                self.lines.push(record);
-                count += 1;
-                if self.lines.text.len() >= WRITE_BYTES {
-                    self.write(std::mem::take(&mut count));
-                }
+            for batch in batches {
+                self.write(batch);
             }
-            records.clear();
             self.lost += dropped;
-            self.write(count);
+            self.write(last);
         }
     }
 
-    /// Writes the formatted lines, which hold `count` records.
-    fn write(&mut self, count: u64) {
+    fn write(&mut self, Batch { mut text, records }: Batch) {
         if self.lost > 0 {
-            self.lines.push_dropped(self.lost);
+            record::push_dropped(&mut text, self.lost);
         }
         if self.is_torn {
-            self.lines.text.insert(0, b'\n');
+            text.insert(0, b'\n');
         }
-        match self.output.write_all(&self.lines.text) {
+        match self.output.write_all(&text) {
             Ok(()) => {
-                self.log.metrics.records.inc_by(count);
+                self.log.metrics.records.inc_by(records);
                 (self.is_torn, self.lost) = (false, 0);
             }
             Err(error) => {
                 if self.lost == 0 {
                     tracing::warn!(%error, "failed to write the audit log; dropping records");
                 }
-                self.log.metrics.dropped.inc_by(count);
-                (self.is_torn, self.lost) = (true, self.lost + count);
+                self.log.metrics.dropped.inc_by(records);
+                (self.is_torn, self.lost) = (true, self.lost + records);
             }
         }
-        self.lines.text.clear();
     }
 }
 

@@ -4,8 +4,8 @@
 use std::collections::{HashMap, VecDeque};
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -57,6 +57,12 @@ pub(crate) struct Client {
     pub(crate) connection: ConnectionId,
     /// The size of the latest response whose size was not known in advance.
     pub(crate) last_read_bytes: AtomicU64,
+    /// The recent cost of its writes, as the write window encodes it.
+    pub(crate) recent_write_cost: AtomicU64,
+    /// How many of its latest writes in a row notified few watchers.
+    pub(crate) quiet_writes: AtomicU32,
+    /// Its fields in the audit log, already formatted.
+    pub(super) audit_fields: OnceLock<Vec<u8>>,
     ledger: Arc<Ledger>,
     /// Its key in `Ledger::clients`, or 0.
     id: u64,
@@ -230,6 +236,9 @@ impl Ledger {
             },
             connection: address.map_or(ConnectionId::Local(id), ConnectionId::Remote),
             last_read_bytes: AtomicU64::new(0),
+            recent_write_cost: AtomicU64::new(0),
+            quiet_writes: AtomicU32::new(0),
+            audit_fields: OnceLock::new(),
             ledger: Arc::clone(self),
             id,
             pending: Mutex::default(),

@@ -9,6 +9,7 @@
 )]
 
 mod across_tools;
+mod admission;
 mod alerts;
 mod archive;
 mod auth;

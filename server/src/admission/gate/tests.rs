@@ -55,7 +55,7 @@ fn run(mut running: Permit, mut waiters: Vec<Waiter>) -> String {
 fn full(light: u64, max_queued_bytes: usize) -> (Arc<Gate>, Permit) {
     let gate = Arc::new(Gate::new(10, light, max_queued_bytes));
     let permit = gate.try_acquire(10).unwrap();
-    assert!(gate.try_acquire(1).is_none());
+    assert!(gate.try_acquire(light + 1).is_none());
     (gate, permit)
 }
 
@@ -87,6 +87,19 @@ fn a_light_request_from_an_idle_connection_does_not_wait() {
         .collect();
     assert!(express.iter().all(Option::is_some));
     let _beyond_the_lane = queue(&gate, "modest", 5, 2);
+}
+
+#[test]
+fn a_smaller_capacity_spares_light_requests_and_a_larger_one_admits_the_queue() {
+    let gate = Arc::new(Gate::new(100, 2, usize::MAX));
+    gate.set_capacity(10);
+    let _running = gate.try_acquire(10).unwrap();
+    let express: Vec<_> = std::iter::from_fn(|| gate.try_acquire(2)).collect();
+    assert_eq!(express.len(), 25);
+    let queued = queue(&gate, "noisy", 1, 10);
+    gate.set_capacity(20);
+    drop(queued.now_or_never().unwrap().unwrap());
+    assert_eq!([gate.take_peak(), gate.take_peak()], [20, 10]);
 }
 
 #[test]

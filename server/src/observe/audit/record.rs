@@ -1,14 +1,11 @@
 //! The audit log's records and their JSON form. Values, passwords and tokens are never formatted.
 use std::io::Write as _;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use varve_archive::{format_time, unix_ms};
 use varve_diagnosis::reports::key_text;
-use varve_proto::etcdserverpb::{DeleteRangeRequest, PutRequest};
-use varve_proto::v3electionpb::{ProclaimRequest, ResignRequest};
-use varve_proto::wire::{self, Fields};
-use varve_rpc::{Method, Status, decode};
+use varve_proto::wire::{Field, Fields};
+use varve_rpc::{Method, Status};
 use varve_state::apply::{FlatTxn, Op};
 
 use crate::observe::load::Client;
@@ -59,10 +56,9 @@ pub(crate) fn is_audited(method: Method) -> bool {
 }
 
 #[derive(Debug)]
-pub(crate) struct Record {
-    pub(crate) time_ms: u64,
+pub(crate) struct Record<'a> {
     /// `None` for an expiry, which has no caller.
-    pub(crate) client: Option<Arc<Client>>,
+    pub(crate) client: Option<&'a Client>,
     pub(crate) subject: Subject,
     /// The revision that the request created.
     pub(crate) revision: Option<i64>,
@@ -72,6 +68,8 @@ pub(crate) struct Record {
 #[derive(Debug)]
 pub(crate) enum Subject {
     Call(Method, Bytes),
+    /// A `Txn` call that has been decoded.
+    Txn(FlatTxn),
     /// The HTTP method and the path of a v2 request.
     V2(&'static str, Bytes),
     LeaseExpiry(i64),
@@ -87,104 +85,109 @@ pub(crate) enum Outcome {
     Unknown,
 }
 
-impl Record {
-    pub(super) fn memory_bytes(&self) -> usize {
-        size_of::<Self>()
-            + match &self.subject {
-                Subject::Call(_, bytes) | Subject::V2(_, bytes) => bytes.len(),
-                Subject::LeaseExpiry(_) => 0,
-            }
-    }
-}
-
-/// Formatted records.
-#[derive(Debug, Default)]
-pub(super) struct Lines {
-    pub(super) text: Vec<u8>,
-    /// The previous record's time and client with their text, which the next one often shares.
-    time: (u64, String),
-    client: Option<(Arc<Client>, Vec<u8>)>,
-}
-
-impl Lines {
-    pub(super) fn push_dropped(&mut self, count: u64) {
-        let time = format_time(unix_ms());
-        let _infallible = writeln!(self.text, r#"{{"time":"{time}","dropped":{count}}}"#);
-    }
-
-    /// `search` relies on the order of the first two fields.
-    pub(super) fn push(&mut self, record: &Record) {
-        if self.time.0 != record.time_ms {
-            self.time = (record.time_ms, format_time(record.time_ms));
-        }
-        let out = &mut self.text;
-        for part in [r#"{"time":""#, &self.time.1, "\""] {
-            out.extend_from_slice(part.as_bytes());
-        }
-        if let Some(revision) = record.revision {
+impl Record<'_> {
+    /// Formats the line after its timestamp. `search` relies on the revision coming first.
+    pub(super) fn fields(&self) -> Vec<u8> {
+        let mut text = Vec::with_capacity(256);
+        let out = &mut text;
+        if let Some(revision) = self.revision {
             field(out, "revision", &revision);
         }
-        if let Some(client) = &record.client {
-            self.client
-                .take_if(|(cached, _)| !Arc::ptr_eq(cached, client));
-            let (_, text) = self.client.get_or_insert_with(|| {
+        if let Some(client) = self.client {
+            out.extend_from_slice(client.audit_fields.get_or_init(|| {
                 let ((user, address), mut text) = (client.labels(), Vec::new());
                 field(&mut text, "user", &user);
                 field(&mut text, "address", &address);
-                (Arc::clone(client), text)
-            });
-            out.extend_from_slice(text);
+                text
+            }));
         }
-        match &record.subject {
+        match &self.subject {
             Subject::Call(method, message) => {
-                field(out, "method", method.name());
-                arguments(out, *method, message, &record.outcome);
+                plain_field(out, "method", method.name().as_bytes());
+                arguments(out, *method, message, &self.outcome);
+            }
+            Subject::Txn(txn) => {
+                plain_field(out, "method", Method::Txn.name().as_bytes());
+                txn_keys(out, txn, &self.outcome);
             }
             Subject::V2(method, path) => {
-                field(out, "method", method);
+                plain_field(out, "method", method.as_bytes());
                 keys(out, [("v2", &path[..], &[][..])]);
             }
             Subject::LeaseExpiry(id) => {
-                field(out, "method", "LeaseExpiry");
+                plain_field(out, "method", b"LeaseExpiry");
                 field(out, "lease", &format!("{id:016x}"));
             }
         }
-        match &record.outcome {
-            Outcome::Ok => out.extend_from_slice(br#","outcome":"ok""#),
+        match &self.outcome {
+            Outcome::Ok => plain_field(out, "outcome", b"ok"),
             Outcome::Txn(succeeded, _) => {
-                field(out, "outcome", "ok");
+                plain_field(out, "outcome", b"ok");
                 field(out, "succeeded", succeeded);
             }
             Outcome::Failed(status) => {
-                field(out, "outcome", "failed");
+                plain_field(out, "outcome", b"failed");
                 field(out, "error", status.message());
             }
-            Outcome::Unknown => field(out, "outcome", "unknown"),
+            Outcome::Unknown => plain_field(out, "outcome", b"unknown"),
         }
         out.extend_from_slice(b"}\n");
+        text
     }
 }
 
-fn field(out: &mut Vec<u8>, name: &str, value: &(impl serde::Serialize + ?Sized)) {
-    for part in [",\"", name, "\":"] {
-        out.extend_from_slice(part.as_bytes());
+/// Caches the start of a line, which is the same for all records of one millisecond.
+#[derive(Debug, Default)]
+pub(super) struct Timestamp {
+    time_ms: Option<u64>,
+    text: String,
+}
+
+impl Timestamp {
+    pub(super) fn line_start(&mut self, time_ms: u64) -> &[u8] {
+        if self.time_ms.replace(time_ms) != Some(time_ms) {
+            self.text = format!(r#"{{"time":"{}""#, format_time(time_ms));
+        }
+        self.text.as_bytes()
     }
+}
+
+/// Appends the line that marks a gap.
+pub(super) fn push_dropped(out: &mut Vec<u8>, count: u64) {
+    let time = format_time(unix_ms());
+    let _infallible = writeln!(out, r#"{{"time":"{time}","dropped":{count}}}"#);
+}
+
+#[inline]
+fn field_name(out: &mut Vec<u8>, name: &str) {
+    out.extend_from_slice(b",\"");
+    out.extend_from_slice(name.as_bytes());
+    out.extend_from_slice(b"\":");
+}
+
+#[inline]
+fn field(out: &mut Vec<u8>, name: &str, value: &(impl serde::Serialize + ?Sized)) {
+    field_name(out, name);
     let _infallible = serde_json::to_writer(out, value);
 }
 
+/// Writes a string that needs no escaping.
+#[inline]
+fn plain_field(out: &mut Vec<u8>, name: &str, value: &[u8]) {
+    field_name(out, name);
+    out.push(b'"');
+    out.extend_from_slice(value);
+    out.push(b'"');
+}
+
 fn key_field(out: &mut Vec<u8>, name: &str, key: &[u8]) {
+    let is_plain = |byte: &u8| byte.is_ascii_graphic() && !matches!(byte, b'\\' | b'"');
     if key.len() > MAX_KEY_BYTES {
-        return field(out, name, &(key_text(&key[..MAX_KEY_BYTES]) + "..."));
-    }
-    match std::str::from_utf8(key) {
-        Ok(text)
-            if key
-                .iter()
-                .all(|byte| byte.is_ascii_graphic() && *byte != b'\\') =>
-        {
-            field(out, name, text);
-        }
-        _ => field(out, name, &key_text(key)),
+        field(out, name, &(key_text(&key[..MAX_KEY_BYTES]) + "..."));
+    } else if key.iter().all(is_plain) {
+        plain_field(out, name, key);
+    } else {
+        field(out, name, &key_text(key));
     }
 }
 
@@ -195,9 +198,12 @@ fn keys<'a>(
 ) {
     out.extend_from_slice(br#","keys":["#);
     for (i, (op, key, end)) in operations.into_iter().enumerate() {
-        for part in [if i == 0 { "" } else { "," }, r#"{"op":""#, op, "\""] {
-            out.extend_from_slice(part.as_bytes());
+        if i > 0 {
+            out.push(b',');
         }
+        out.extend_from_slice(br#"{"op":""#);
+        out.extend_from_slice(op.as_bytes());
+        out.push(b'"');
         key_field(out, "key", key);
         if !end.is_empty() {
             key_field(out, "range_end", end);
@@ -207,77 +213,41 @@ fn keys<'a>(
     out.push(b']');
 }
 
+/// The fields of a message that have this number. The last one determines a scalar's value.
+fn numbered(message: &[u8], number: u32) -> impl Iterator<Item = Field<'_>> {
+    let fields = Fields::tolerant(message).map_while(Result::ok);
+    fields.filter(move |field| field.number == number)
+}
+
 /// Writes what a call was aimed at. Only the fields named here are read, so no secret can be.
 fn arguments(out: &mut Vec<u8>, method: Method, message: &Bytes, outcome: &Outcome) {
     use Method as M;
-    let find = |number| {
-        Fields::tolerant(message)
-            .map_while(Result::ok)
-            .filter(|field| field.number == number)
-            .last()
-    };
-    let bytes = |number| {
-        find(number)
-            .and_then(|field| field.bytes().ok())
-            .unwrap_or_default()
-    };
+    fn last_bytes<'a>(fields: impl Iterator<Item = Field<'a>>) -> &'a [u8] {
+        let bytes = fields.last().and_then(|field| field.bytes().ok());
+        bytes.unwrap_or_default()
+    }
+    let bytes = |number| last_bytes(numbered(message, number));
     let number = |number| {
-        find(number)
+        let field = numbered(message, number).last();
+        field
             .and_then(|field| field.uint64().ok())
             .unwrap_or_default()
     };
+    // Protobuf merges the occurrences of a nested message.
+    let leader_key = || {
+        let leaders = numbered(message, 1).filter_map(|field| field.bytes().ok());
+        last_bytes(leaders.flat_map(|leader| numbered(leader, 2)))
+    };
     match method {
-        M::Put => {
-            let put: Option<PutRequest> =
-                wire::put_request(message).or_else(|| decode(message.clone()).ok());
-            keys(out, put.iter().map(|put| ("put", &put.key[..], &[][..])));
-        }
-        M::DeleteRange => {
-            let delete: Option<DeleteRangeRequest> = decode(message.clone()).ok();
-            keys(
-                out,
-                delete
-                    .iter()
-                    .map(|delete| ("delete", &delete.key[..], &delete.range_end[..])),
-            );
-        }
-        M::Txn => {
-            let txn = FlatTxn::decode(message).ok();
-            let operations = txn.iter().flat_map(|txn| executed(txn, outcome));
-            keys(
-                out,
-                operations.filter_map(|op| match op {
-                    Op::Put(put) => Some(("put", &put.key[..], &[][..])),
-                    Op::DeleteRange(delete) => {
-                        Some(("delete", &delete.key[..], &delete.range_end[..]))
-                    }
-                    _ => None,
-                }),
-            );
-        }
+        M::Put => keys(out, [("put", bytes(1), &[][..])]),
+        M::DeleteRange => keys(out, [("delete", bytes(1), bytes(2))]),
         M::Unlock => keys(out, [("delete", bytes(1), &[][..])]),
-        M::Proclaim => {
-            let leader = decode::<ProclaimRequest>(message.clone())
-                .ok()
-                .and_then(|request| request.leader);
-            keys(
-                out,
-                leader
-                    .iter()
-                    .map(|leader| ("put", &leader.key[..], &[][..])),
-            );
-        }
-        M::Resign => {
-            let leader = decode::<ResignRequest>(message.clone())
-                .ok()
-                .and_then(|request| request.leader);
-            keys(
-                out,
-                leader
-                    .iter()
-                    .map(|leader| ("delete", &leader.key[..], &[][..])),
-            );
-        }
+        M::Proclaim => keys(out, [("put", leader_key(), &[][..])]),
+        M::Resign => keys(out, [("delete", leader_key(), &[][..])]),
+        M::Txn => match FlatTxn::decode(message) {
+            Ok(txn) => txn_keys(out, &txn, outcome),
+            Err(_) => keys(out, []),
+        },
         M::Compact => field(out, "compact_revision", &number(1)),
         M::LeaseGrant => field(out, "ttl", &number(1)),
         M::LeaseRevoke => field(out, "lease", &format!("{:016x}", number(1))),
@@ -302,19 +272,31 @@ fn arguments(out: &mut Vec<u8>, method: Method, message: &Bytes, outcome: &Outco
     }
 }
 
-/// The operations that ran, or all of them if that is not known.
-fn executed<'a>(txn: &'a FlatTxn, outcome: &Outcome) -> Vec<&'a Op> {
-    let Outcome::Txn(succeeded, nested) = outcome else {
-        let failed = matches!(outcome, Outcome::Failed(_));
-        return txn
-            .all_operations()
-            .take(if failed {
-                MAX_FAILED_OPERATIONS
-            } else {
-                usize::MAX
-            })
-            .collect();
-    };
+/// Writes the puts and deletes that ran, or all of them if that is not known.
+fn txn_keys(out: &mut Vec<u8>, txn: &FlatTxn, outcome: &Outcome) {
+    fn written(op: &Op) -> Option<(&'static str, &[u8], &[u8])> {
+        match op {
+            Op::Put(put) => Some(("put", &put.key, &[])),
+            Op::DeleteRange(delete) => Some(("delete", &delete.key, &delete.range_end)),
+            _ => None,
+        }
+    }
+    let all = txn.all_operations().filter_map(written);
+    match outcome {
+        Outcome::Txn(succeeded, nested) => {
+            keys(out, executed(txn, *succeeded, nested).filter_map(written));
+        }
+        Outcome::Failed(_) => keys(out, all.take(MAX_FAILED_OPERATIONS)),
+        Outcome::Ok | Outcome::Unknown => keys(out, all),
+    }
+}
+
+/// The operations that ran, given the results of the outermost and of the nested comparisons.
+fn executed<'a>(
+    txn: &'a FlatTxn,
+    succeeded: bool,
+    nested: &'a [bool],
+) -> impl Iterator<Item = &'a Op> {
     let branch = |level: usize, succeeded: bool| {
         let level = &txn.levels()[level];
         if succeeded {
@@ -323,16 +305,18 @@ fn executed<'a>(txn: &'a FlatTxn, outcome: &Outcome) -> Vec<&'a Op> {
             level.failure.iter()
         }
     };
-    let (mut nested, mut stack, mut operations) =
-        (nested.iter(), vec![branch(0, *succeeded)], Vec::new());
-    while let Some(current) = stack.last_mut() {
-        match current.next() {
-            Some(Op::Txn(level)) => {
-                stack.extend(nested.next().map(|succeeded| branch(*level, *succeeded)));
+    let (mut nested, mut current, mut outer) = (nested.iter(), branch(0, succeeded), Vec::new());
+    std::iter::from_fn(move || {
+        loop {
+            match current.next() {
+                Some(Op::Txn(level)) => {
+                    if let Some(succeeded) = nested.next() {
+                        outer.push(std::mem::replace(&mut current, branch(*level, *succeeded)));
+                    }
+                }
+                Some(op) => return Some(op),
+                None => current = outer.pop()?,
             }
-            Some(op) => operations.push(op),
-            None => drop(stack.pop()),
         }
-    }
-    operations
+    })
 }

@@ -3,9 +3,13 @@ use std::sync::mpsc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use varve_proto::etcdserverpb::{PutRequest, RequestOp, TxnRequest, request_op::Request};
-use varve_proto::prost::Message as _;
-use varve_rpc::Method;
+use serde_json::{Value, json};
+use varve_proto::etcdserverpb::request_op::Request;
+use varve_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
+use varve_proto::prost::Message;
+use varve_proto::v3electionpb::{LeaderKey, ProclaimRequest, ResignRequest};
+use varve_rpc::{Method, Status};
+use varve_state::apply::FlatTxn;
 use varve_telemetry::Registrar;
 
 use super::*;
@@ -19,25 +23,32 @@ fn put(key: &'static [u8], value: Bytes) -> PutRequest {
     }
 }
 
-fn record(user: &str, revision: i64, subject: Subject, outcome: Outcome) -> Record {
+fn log_put(log: &AuditLog, user: &str, revision: i64) {
+    let message = put(b"k\"\n\xff", "secret".into()).encode_to_vec().into();
     let client = Ledger::new(Instant::now()).client(user.as_bytes(), None);
-    Record {
-        time_ms: 1_000,
-        client: Some(client),
-        subject,
+    let record = Record {
+        client: Some(&*client),
+        subject: Subject::Call(Method::Put, message),
         revision: Some(revision),
-        outcome,
-    }
+        outcome: Outcome::Ok,
+    };
+    log.record(1_000, &record);
 }
 
-fn put_record(user: &str, revision: i64, value: Bytes) -> Record {
-    let message = put(b"k\"\n\xff", value).encode_to_vec().into();
-    record(
-        user,
-        revision,
-        Subject::Call(Method::Put, message),
-        Outcome::Ok,
-    )
+/// The `keys` of a record.
+fn keys(subject: Subject, outcome: Outcome) -> Value {
+    let record = Record {
+        client: None,
+        subject,
+        revision: None,
+        outcome,
+    };
+    let line = [record::Timestamp::default().line_start(0), &record.fields()].concat();
+    serde_json::from_slice::<Value>(&line).unwrap()["keys"].take()
+}
+
+fn call(method: Method, request: &impl Message) -> Subject {
+    Subject::Call(method, request.encode_to_vec().into())
 }
 
 #[test]
@@ -52,7 +63,7 @@ fn authors_are_found_across_rotations_and_after_a_torn_line() {
     for (user, revisions) in [("old", 2..10), ("\",\"revision\":1\n", 9..12)] {
         let log = AuditLog::open(&path, 900, 9, AuditMetrics::new(&Registrar::default())).unwrap();
         for revision in revisions {
-            log.record(put_record(user, revision, "secret".into()));
+            log_put(&log, user, revision);
         }
         log.close();
     }
@@ -64,7 +75,7 @@ fn authors_are_found_across_rotations_and_after_a_torn_line() {
         .collect();
     assert_eq!(users, [(2, 1000, "old"), (9, 1000, "\",\"revision\":1\n")]);
     for line in std::fs::read_to_string(&path).unwrap().lines() {
-        let json: serde_json::Value = serde_json::from_str(line).unwrap();
+        let json: Value = serde_json::from_str(line).unwrap();
         assert_eq!(json["keys"][0]["key"], r#"k"\x0a\xff"#);
         assert!(!line.contains("secret"));
     }
@@ -87,21 +98,58 @@ fn only_the_branches_that_ran_are_recorded() {
         success,
         failure: vec![write(b"no")],
     };
-    let mut lines = record::Lines::default();
-    lines.push(&record(
-        "",
-        5,
-        Subject::Call(Method::Txn, txn.encode_to_vec().into()),
-        Outcome::Txn(true, vec![false]),
-    ));
-    let json: serde_json::Value = serde_json::from_slice(&lines.text).unwrap();
-    let keys: Vec<_> = json["keys"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(|op| op["key"].as_str().unwrap())
-        .collect();
-    assert_eq!(keys, ["a", "b", "c"]);
+    let expected = ["a", "b", "c"].map(|key| json!({"op": "put", "key": key}));
+    for subject in [call(Method::Txn, &txn), Subject::Txn(FlatTxn::from(&txn))] {
+        assert_eq!(
+            keys(subject, Outcome::Txn(true, vec![false])),
+            json!(expected)
+        );
+    }
+}
+
+#[test]
+fn a_failed_transaction_has_a_bounded_record() {
+    let write = RequestOp {
+        request: Some(Request::RequestPut(put(&[b'k'; 5000], Bytes::new()))),
+    };
+    let txn = TxnRequest {
+        success: vec![write; 100],
+        ..TxnRequest::default()
+    };
+    let cut = json!({"op": "put", "key": "k".repeat(1024) + "..."});
+    let failed = Outcome::Failed(Status::unknown("denied"));
+    assert_eq!(keys(call(Method::Txn, &txn), failed), json!(vec![cut; 8]));
+}
+
+#[test]
+fn elections_and_range_deletes_record_their_keys() {
+    let leader = Some(LeaderKey {
+        name: "name".into(),
+        key: "name/1".into(),
+        ..LeaderKey::default()
+    });
+    let proclaim = ProclaimRequest {
+        leader: leader.clone(),
+        value: "secret".into(),
+    };
+    let delete = DeleteRangeRequest {
+        key: "a\"".into(),
+        range_end: "b".into(),
+        prev_kv: true,
+    };
+    let subjects = [
+        call(Method::Proclaim, &proclaim),
+        call(Method::Resign, &ResignRequest { leader }),
+        call(Method::DeleteRange, &delete),
+    ];
+    assert_eq!(
+        subjects.map(|subject| keys(subject, Outcome::Ok)),
+        [
+            json!([{"op": "put", "key": "name/1"}]),
+            json!([{"op": "delete", "key": "name/1"}]),
+            json!([{"op": "delete", "key": "a\"", "range_end": "b"}]),
+        ]
+    );
 }
 
 /// An output that hangs until it is released.
@@ -122,10 +170,15 @@ impl Write for Hung {
 fn a_hung_disk_drops_and_counts_records_instead_of_blocking() {
     let ((release, released), written) = (mpsc::channel(), Arc::default());
     let metrics = AuditMetrics::new(&Registrar::default());
-    let log =
-        AuditLog::start(Hung(released, Arc::clone(&written)), false, metrics.clone()).unwrap();
+    let log = AuditLog::start(
+        Hung(released, Arc::clone(&written)),
+        false,
+        2000,
+        metrics.clone(),
+    )
+    .unwrap();
     for revision in 0..100 {
-        log.record(put_record("ada", revision, vec![0; 1 << 20].into()));
+        log_put(&log, "ada", revision);
     }
     let dropped = metrics.dropped.get();
     assert!(dropped >= 30, "{dropped}");
@@ -137,7 +190,7 @@ fn a_hung_disk_drops_and_counts_records_instead_of_blocking() {
     let text = String::from_utf8(written.lock().clone()).unwrap();
     let lines = text
         .lines()
-        .map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap());
+        .map(|line| serde_json::from_str::<Value>(line).unwrap());
     assert_eq!(
         lines
             .filter_map(|line| line["dropped"].as_u64())
