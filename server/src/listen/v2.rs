@@ -24,6 +24,7 @@ use http::{HeaderName, Method, Request, Response, StatusCode};
 use varve_rpc::{HttpBody, HttpHandler, Peer};
 
 use crate::member::core::Core;
+use crate::observe::load::Client;
 use answer::Answer;
 use auth::Users;
 use stats::LastLook;
@@ -141,6 +142,15 @@ impl V2Api {
             ("auth", _) => auth::answer(self, asked, rest).await,
             _ => Err(Answer::text(StatusCode::NOT_FOUND, "404 page not found\n")),
         }
+    }
+
+    /// The client to charge for a request. Without a user, a certificate's name identifies it.
+    fn client(&self, asked: &Asked, user: &str) -> Arc<Client> {
+        let certified = asked.peer.common_name.as_deref();
+        let user = certified.filter(|_| user.is_empty()).unwrap_or(user);
+        self.core
+            .ledger()
+            .transient_client(user.as_bytes(), asked.peer.address)
     }
 
     /// Every answer about the cluster names it.

@@ -4,6 +4,7 @@
 //! `varve-v2store`; here are the parts that a server adds.
 
 mod answers;
+mod audit;
 mod beside;
 mod ctl;
 mod http;

@@ -56,15 +56,18 @@ pub(super) async fn answer(api: &V2Api, asked: &Asked, rest: &str) -> Result<Ans
     let changes: &[&str] = &["GET", "PUT", "DELETE"];
     let is_list = !is_switch && name.is_empty();
     asked.allow(if is_list { &["GET"] } else { changes })?;
-    if !is_switch || asked.method() != Method::GET {
-        api.users.check_root(asked).await?;
-    }
+    let caller = if is_switch && asked.method() == Method::GET {
+        String::new()
+    } else {
+        api.users.check_root(asked).await?
+    };
+    let users = api.users.for_caller(api.client(asked, &caller));
     let answer = match (kind, name) {
-        ("enable", _) => enable(&api.users, asked.method()).await,
-        ("users", "") => list_users(&api.users),
-        ("roles", "") => list_roles(&api.users),
-        ("users", name) => user(&api.users, asked, name).await,
-        (_, name) => role(&api.users, asked, name).await,
+        ("enable", _) => enable(&users, asked.method()).await,
+        ("users", "") => list_users(&users),
+        ("roles", "") => list_roles(&users),
+        ("users", name) => user(&users, asked, name).await,
+        (_, name) => role(&users, asked, name).await,
     };
     let answer = answer.unwrap_or_else(|refusal| refusal);
     Ok(answer.with(CLUSTER_ID, api.cluster_id()))

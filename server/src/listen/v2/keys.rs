@@ -38,12 +38,6 @@ async fn carry_out(api: &V2Api, asked: &Asked) -> Result<Answer, Answer> {
         key => key,
     };
     let user = api.users.check_key(asked, key, request.recursive).await?;
-    let user = asked
-        .peer
-        .common_name
-        .as_deref()
-        .filter(|_| user.is_empty())
-        .unwrap_or(&user);
     let mut work = Work::new(&api.core, Instant::now());
     (work.key, work.request_bytes) = (Bytes::copy_from_slice(key), asked.body.len() + path.len());
     let audited = match *method {
@@ -57,11 +51,7 @@ async fn carry_out(api: &V2Api, asked: &Asked) -> Result<Answer, Answer> {
         .audit()
         .and(audited)
         .map(|method| Subject::V2(method, work.key.clone()));
-    let client = api
-        .core
-        .ledger()
-        .transient_client(user.as_bytes(), asked.peer.address);
-    if let Err(status) = work.enter(client).await {
+    if let Err(status) = work.enter(api.client(asked, &user)).await {
         work.finish(Some(&status));
         return Err(Answer::message(
             StatusCode::TOO_MANY_REQUESTS,

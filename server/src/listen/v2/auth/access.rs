@@ -36,17 +36,15 @@ impl Users {
         Err(Answer::error(&Error::new(Code::Unauthorized, REFUSAL, 0)))
     }
 
-    /// Refuses everybody but users with the role `root`.
-    pub(in crate::listen::v2) async fn check_root(&self, asked: &Asked) -> Result<(), Answer> {
+    /// Requires a user with the role `root`, and returns its name. The name is empty while authentication is disabled.
+    pub(in crate::listen::v2) async fn check_root(&self, asked: &Asked) -> Result<String, Answer> {
         if !self.are_enabled() {
-            return Ok(());
+            return Ok(String::new());
         }
-        let user = self.identify(asked).await.unwrap_or_default();
-        let mut roles = user.iter().flat_map(|user| user.roles.iter().flatten());
-        if roles.any(|role| role == ROOT) {
-            return Ok(());
+        match self.identify(asked).await {
+            Ok(Some(user)) if user.roles.iter().flatten().any(|role| role == ROOT) => Ok(user.user),
+            _ => Err(Answer::message(StatusCode::UNAUTHORIZED, REFUSAL)),
         }
-        Err(Answer::message(StatusCode::UNAUTHORIZED, REFUSAL))
     }
 
     /// The user that a request names, by password or by its connection's certificate.

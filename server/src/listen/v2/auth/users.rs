@@ -21,6 +21,7 @@ use super::verified::Verified;
 use crate::member::core::Core;
 use crate::member::work::Work;
 use crate::observe::audit::Subject;
+use crate::observe::load::Client;
 
 const DIR: &str = "/2";
 /// What etcd hashes passwords of v2 users with, whatever `--bcrypt-cost` says.
@@ -30,16 +31,29 @@ const BCRYPT_COST: u32 = 10;
 pub(in crate::listen::v2) struct Users {
     core: Arc<Core>,
     /// Whether the directories are known to be there.
-    has_dirs: AtomicBool,
-    verified: Verified,
+    has_dirs: Arc<AtomicBool>,
+    verified: Arc<Verified>,
+    /// The client that is charged for requests, and that the audit log names.
+    caller: Option<Arc<Client>>,
 }
 
 impl Users {
     pub(in crate::listen::v2) fn new(core: Arc<Core>) -> Self {
         Self {
             core,
-            has_dirs: AtomicBool::new(false),
-            verified: Verified::default(),
+            has_dirs: Arc::default(),
+            verified: Arc::default(),
+            caller: None,
+        }
+    }
+
+    /// Returns a handle to the same users that acts on behalf of `caller`.
+    pub(super) fn for_caller(&self, caller: Arc<Client>) -> Self {
+        Self {
+            core: Arc::clone(&self.core),
+            has_dirs: Arc::clone(&self.has_dirs),
+            verified: Arc::clone(&self.verified),
+            caller: Some(caller),
         }
     }
 
@@ -111,7 +125,7 @@ impl Users {
     /// A user as the cluster knows it.
     pub(super) async fn user_now(&self, name: &str) -> Result<User, AuthError> {
         let path = format!("users/{name}");
-        let stored = self.request("QGET", &path, "", None).await;
+        let stored = self.request("QGET", &path, "", None, None).await;
         let user: User = parse(value(stored), "User", name)?;
         Ok(user.with_root_role())
     }
@@ -171,7 +185,7 @@ impl Users {
 
     async fn role_now(&self, name: &str) -> Result<Role, AuthError> {
         let path = format!("roles/{name}");
-        let stored = self.request("QGET", &path, "", None).await;
+        let stored = self.request("QGET", &path, "", None, None).await;
         parse(value(stored), "Role", name)
     }
 
@@ -232,13 +246,15 @@ impl Users {
     async fn put<T: Serialize>(&self, path: &str, record: &T, exists: bool) -> Result<(), Error> {
         self.make_dirs().await?;
         let json = to_json(record);
-        self.request("PUT", path, &json, Some(exists)).await?;
+        self.request("PUT", path, &json, Some(exists), Some("v2 auth PUT"))
+            .await?;
         Ok(())
     }
 
     async fn delete(&self, path: &str) -> Result<(), Error> {
         self.make_dirs().await?;
-        self.request("DELETE", path, "", Some(true)).await?;
+        self.request("DELETE", path, "", Some(true), Some("v2 auth DELETE"))
+            .await?;
         Ok(())
     }
 
@@ -247,7 +263,7 @@ impl Users {
             return Ok(());
         }
         for (path, value) in [("", ""), ("users", ""), ("roles", ""), ("enabled", "false")] {
-            let made = self.request("PUT", path, value, Some(false)).await;
+            let made = self.request("PUT", path, value, Some(false), None).await;
             if let Err(error) = made
                 && error.code != Code::NodeExist
             {
@@ -258,12 +274,14 @@ impl Users {
         Ok(())
     }
 
+    /// Runs a request. The audit log records it under the method name `audited`, if there is one.
     async fn request(
         &self,
         method: &str,
         path: &str,
         value: &str,
         prev_exist: Option<bool>,
+        audited: Option<&'static str>,
     ) -> Result<Arc<Event>, Error> {
         let is_dir = method == "PUT" && value.is_empty();
         let request = Request {
@@ -275,10 +293,12 @@ impl Users {
             ..Request::default()
         };
         let mut work = Work::new(&self.core, Instant::now());
+        work.client.clone_from(&self.caller);
         work.audit = self
             .core
             .audit()
-            .map(|_| Subject::V2("v2 auth", Bytes::copy_from_slice(path.as_bytes())));
+            .and(audited)
+            .map(|method| Subject::V2(method, Bytes::copy_from_slice(path.as_bytes())));
         self.core.v2_request(&mut work, request).await
     }
 }
