@@ -17,7 +17,6 @@ use super::survey;
 use crate::ctl::context::Context;
 use crate::ctl::failure::{Failure, words};
 use crate::ctl::http::Http;
-use crate::ctl::output::Format;
 use report::Report;
 
 /// Checks cluster health and suggests fixes.
@@ -31,9 +30,6 @@ pub(crate) struct Doctor {
 
 impl Doctor {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
-        context
-            .form
-            .require("doctor", &[Format::Simple, Format::Json])?;
         let client = context.client()?;
         let http = Http::new(&context.global)?;
         let members = match survey::members(&client).await {

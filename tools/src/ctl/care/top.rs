@@ -46,9 +46,6 @@ impl Drop for Screen {
 
 impl Top {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
-        context
-            .form
-            .require("top", &[Format::Simple, Format::Table, Format::Json])?;
         let is_json = context.form.format == Format::Json;
         let client = context.client()?;
         let http = Http::new(&context.global)?;
