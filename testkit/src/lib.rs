@@ -4,8 +4,12 @@
 //! that needs anything outside this repository with `#[ignore = "needs ..."]`.
 #![forbid(unsafe_code)]
 
+mod mutate;
+
 use std::path::{Path, PathBuf};
 use std::process::Command;
+
+pub use mutate::mutations;
 
 /// Returns the path in the environment variable `variable`.
 #[track_caller]

@@ -2,6 +2,12 @@
 //!
 //! Commands are declared with clap. [`Invocation`] splits the arguments the way the Go packages
 //! do, then passes them to clap in a canonical form for validation and conversion.
+#[cfg(any(test, feature = "fuzzing"))]
+#[cfg_attr(
+    not(feature = "fuzzing"),
+    expect(unreachable_pub, reason = "exported only for the fuzz targets")
+)]
+pub(crate) mod fuzzing;
 mod lookup;
 pub(crate) mod time;
 pub(crate) mod values;

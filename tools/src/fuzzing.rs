@@ -1,4 +1,5 @@
 //! The decoders of the dump tools on bytes that no file holds: what the fuzz target `dump_tools` calls.
+pub use crate::flags::fuzzing::point_in_time;
 use crate::flags::{Invocation, Syntax};
 use crate::{ctl, dump_db, dump_snap, dump_wal};
 

@@ -9,7 +9,7 @@ pub(super) fn memory_limit() -> Option<u64> {
     })
 }
 
-fn find(read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
+pub(super) fn find(read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
     let groups = read(Path::new("/proc/self/cgroup"))?;
     let mounts = read(Path::new("/proc/self/mountinfo"))?;
     let limits = mounts

@@ -1,0 +1,109 @@
+//! The fuzz targets `cgroup` and `limit_flags`.
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::fmt::Display;
+use std::path::{Component, Path};
+
+use clap::{Args as _, FromArgMatches as _};
+
+use super::cgroup;
+use super::limits::{self, LimitConfig, LimitFlags};
+
+/// Splits `data` at NUL bytes into `/proc/self/cgroup`, `/proc/self/mountinfo` and the content of every other file.
+/// Returns the memory limit, and panics if it came from anything but a limit file below a mount point.
+pub fn cgroup_limit(data: &[u8]) -> Option<u64> {
+    let text = String::from_utf8_lossy(data);
+    let mut parts = text.split('\0');
+    let [groups, mounts, content] = [(); 3].map(|()| parts.next().unwrap_or_default());
+    let files = RefCell::new(Vec::new());
+    let limit = cgroup::find(&|path| {
+        let text = if path == Path::new("/proc/self/cgroup") {
+            groups
+        } else if path == Path::new("/proc/self/mountinfo") {
+            mounts
+        } else {
+            files.borrow_mut().push(path.to_owned());
+            content
+        };
+        Some(text.to_owned())
+    });
+    let files = files.into_inner();
+    for file in &files {
+        let names = ["memory.max", "memory.high", "memory.limit_in_bytes"];
+        let escapes = file.components().any(|part| part == Component::ParentDir);
+        assert!(names.iter().any(|name| file.ends_with(name)));
+        assert!(!escapes || mounts.contains(".."), "{}", file.display());
+    }
+    let expected = content.trim().parse().ok().filter(|_| !files.is_empty());
+    assert_eq!(limit, expected);
+    limit
+}
+
+/// Parses `data` as NUL-separated flags for limits and auditing. Returns whether they are valid, and panics if a valid
+/// limit is zero, is listed twice or changes in a round trip.
+pub fn limit_flags(data: &[u8]) -> bool {
+    let Some(limits) = parse(String::from_utf8_lossy(data).split('\0')) else {
+        return false;
+    };
+    assert!(limits.audit_log_max_bytes > 0 && limits.audit_log_max_files > 0);
+    assert!(limits.nospace_auto_compact.is_none_or(|age| !age.is_zero()));
+    let rates = list_flag("user-rate-limit", &limits.user_rate_limits);
+    let quotas = list_flag("prefix-quota", &limits.prefix_quotas);
+    let again = parse([rates.as_str(), quotas.as_str()].into_iter());
+    assert_eq!(
+        again.map(|again| (again.user_rate_limits, again.prefix_quotas)),
+        Some((limits.user_rate_limits, limits.prefix_quotas))
+    );
+    true
+}
+
+fn parse<'a>(args: impl Iterator<Item = &'a str>) -> Option<LimitConfig> {
+    let command = LimitFlags::augment_args(clap::Command::new("varve").no_binary_name(true));
+    let mut flags = LimitFlags::from_arg_matches(&command.try_get_matches_from(args).ok()?).ok()?;
+    // The result must not depend on the files of the host.
+    flags.audit_log = flags.audit_log.map(|_| "audit.log".to_owned());
+    limits::read(&flags).ok()
+}
+
+/// Checks the items of a list, and formats them as a flag.
+fn list_flag<T: Copy + Display + Into<u64>>(flag: &str, items: &[(String, T)]) -> String {
+    let mut names = BTreeSet::new();
+    let items = items.iter().map(|(name, limit)| {
+        assert!(!name.is_empty() && names.insert(name) && (*limit).into() > 0);
+        format!("{name}={limit}")
+    });
+    format!("--{flag}={}", items.collect::<Vec<_>>().join(","))
+}
+
+#[cfg(test)]
+mod tests {
+    use varve_testkit::mutations;
+
+    use super::*;
+
+    #[test]
+    fn mutated_cgroup_files_give_only_limits_that_were_read() {
+        for valid in [
+            "0::/pods/a.b\n\x0030 23 0:26 / /cg rw shared:4 - cgroup2 cgroup2 rw\n\x00700\n",
+            "4:memory:/a b/./c\n\x0032 23 0:28 /a\\040b /mem rw - cgroup cgroup rw,memory\n\x00700\n",
+        ] {
+            assert_eq!(cgroup_limit(valid.as_bytes()), Some(700));
+            let limits = mutations(valid.as_bytes(), 3000).filter_map(|data| cgroup_limit(&data));
+            assert!((100..3000).contains(&limits.count()));
+        }
+    }
+
+    #[test]
+    fn mutated_limit_flags_are_rejected_or_survive_a_round_trip() {
+        for valid in [
+            "--user-rate-limit=ci=10, *=500\0--user-rate-limit=c1=4294967295",
+            "--prefix-quota=/a=b/=100MiB,/c/=16777215TiB",
+            "--audit-log=a\0--audit-log-max-bytes=2MB\0--audit-log-max-files=1",
+            "--nospace-auto-compact=1.5d12h30m",
+        ] {
+            assert!(limit_flags(valid.as_bytes()), "{valid}");
+            let accepted = mutations(valid.as_bytes(), 1000).filter(|data| limit_flags(data));
+            assert!((2..1000).contains(&accepted.count()), "{valid}");
+        }
+    }
+}
