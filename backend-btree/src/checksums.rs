@@ -32,7 +32,7 @@ impl std::fmt::Debug for Table {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Table")
             .field("pages", &self.runs.len())
-            .finish()
+            .finish_non_exhaustive()
     }
 }
 
