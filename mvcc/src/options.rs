@@ -110,11 +110,12 @@ pub struct WatchLimits {
     /// backend. One item is always accepted.
     pub queue_bytes: usize,
     /// Bytes of the newest changes that are kept for watchers that are a little behind, once for all of
-    /// them; further back they read from the backend. Nothing is kept while nobody watches.
+    /// them; further back they read from the backend. An eighth of this is kept while all watchers are
+    /// synced, and nothing while there are none.
     pub recent_bytes: usize,
     /// Revisions one catch-up step reads at most. etcd: 1000.
     pub catch_up_revisions: i64,
-    /// Bytes of rows after which a catch-up step ends at the next revision.
+    /// Bytes of rows after which a catch-up step ends. A revision's events are still delivered together.
     pub catch_up_bytes: usize,
     /// Watchers one catch-up step serves at most. etcd: 512.
     pub catch_up_watchers: usize,
@@ -124,7 +125,7 @@ impl Default for WatchLimits {
     fn default() -> Self {
         Self {
             queue_bytes: 16 << 20,
-            recent_bytes: 4 << 20,
+            recent_bytes: 32 << 20,
             catch_up_revisions: 1000,
             catch_up_bytes: 4 << 20,
             catch_up_watchers: 512,

@@ -3,15 +3,15 @@
 //! A [`WatchStream`] is one client's set of watchers and the queue they share. The write transaction
 //! puts events of synced watchers into the queues when it ends ([`hub`]); watchers that start in the
 //! past or cannot keep up read what they missed in bounded steps, on the background thread
-//! ([`catch_up`]): from memory while that is recent, else from the rows of the backend. Consumers drain
-//! their queue on their own threads.
+//! ([`catch_up`]): from recent changes in memory, from the rows that the key index lists, or by
+//! scanning the backend ([`route`]). Consumers drain their queue on their own threads.
 //!
 //! # Invariants
 //!
 //! 1. Per watcher, revisions arrive ascending, none missing and none twice, and the events of one
 //!    revision in one item, by sub-revision (`tests/it/watch.rs` checks all of it against a model).
 //! 2. A progress item is queued only behind every event at or before its revision.
-//! 3. Locks nest in this order: hub, stream queue. Wake callbacks run without either.
+//! 3. Locks nest in this order: hub, synced set, stream queue. Wake callbacks run without any.
 //!
 //! # Failure model
 //!
@@ -21,21 +21,28 @@
 use std::fmt;
 use std::sync::Arc;
 
+mod backlog;
 pub(crate) mod catch_up;
 pub(crate) mod event;
+mod fan_out;
 pub(crate) mod hub;
 mod intervals;
 mod item;
 mod matcher;
 mod monitor;
 mod recent;
+mod registry;
+mod route;
+mod source;
 mod stream;
+mod synced;
+mod watcher;
 
 use crate::core::Core;
-use hub::StreamId;
 pub use item::{ALL_WATCHERS, WatchError, WatchItem, WatchOptions};
 pub use monitor::{WatchMonitor, WatcherProgress};
 use stream::StreamQueue;
+use watcher::StreamId;
 
 /// One client's watchers. Dropping it ends them.
 ///
@@ -84,7 +91,7 @@ impl WatchStream {
     /// `wake` is called, on any thread and without locks, when the queue stops being empty.
     pub(crate) fn open(core: Arc<Core>, wake: Arc<dyn Fn() + Send + Sync>) -> Self {
         let queue = Arc::new(StreamQueue::new(wake, core.options.watch.queue_bytes));
-        let id = core.hub.add_stream(Arc::clone(&queue));
+        let id = core.hub.registry.lock().add_stream(Arc::clone(&queue));
         Self { core, id, queue }
     }
 
@@ -95,7 +102,7 @@ impl WatchStream {
         if self.core.signal.is_stopped() {
             return Err(WatchError::Closed);
         }
-        let created = self.core.hub.add_watcher(self.id, options)?;
+        let created = self.core.hub.add_watcher(self.id, &options)?;
         if !created.synced {
             self.core.signal.notify();
         }
@@ -104,7 +111,7 @@ impl WatchStream {
 
     /// Ends a watcher; events already queued stay. False when there is none of this id.
     pub fn cancel(&self, id: i64) -> bool {
-        self.core.hub.cancel(self.id, id)
+        self.core.hub.registry.lock().cancel(self.id, id)
     }
 
     /// Queues a progress item for all watchers behind everything that was queued before, unless one of
@@ -139,7 +146,7 @@ impl WatchStream {
 
     /// Whether the watcher gets events as they happen; `None` when there is none of this id.
     pub fn is_synced(&self, id: i64) -> Option<bool> {
-        self.core.hub.is_synced(self.id, id)
+        self.core.hub.registry.lock().is_synced(self.id, id)
     }
 }
 

@@ -1,238 +1,389 @@
-//! One step of catching up: watchers that are behind read the rows they missed.
+//! One step of catching up: unsynced watchers read the changes that they missed.
 //!
-//! Called in the background (or by whoever drives a manual store). A step takes one watcher that is
-//! behind and everyone who is about as far, takes a bounded number of revisions from the hub's recent
-//! changes or reads them from a view of the backend without any lock, and hands out what it found. Watchers that reach the present are synced
-//! under the hub's lock, so that nothing falls between. The next step takes the next in line: one that
-//! is far behind holds up nobody.
+//! It runs in the background, or on the thread that drives a manual store. A step takes watchers at about the same
+//! revision from the backlog and reads a bounded number of changes for them without any lock. Those with a row list
+//! from the index read only their rows, and the others share one scan. Watchers that reach the newest revision are
+//! synced under the hub's lock, so that they miss nothing.
+//!
+//! A step may stop in the middle of a large revision. Its events are held until a later step completes it.
 //!
 //! # Failure model
-//! Watchers whose rows cannot be read are told and are gone; the others go on.
+//! Watchers whose rows cannot be read receive a failure and are removed. The others continue.
 
+use std::collections::HashMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use varve_backend::{Direction, KeyRange};
 
-use super::event::{Change, SharedEvent};
-use super::hub::{Hub, Spec, Wakes, Watcher, WatcherId};
+use super::event::{Change, Previous, SharedEvent};
+use super::hub::Hub;
 use super::item::WatchItem;
 use super::matcher::Matcher;
+use super::registry::{Cursor, Registry, Taken};
+use super::route::{Candidate, span};
+use super::source::Source;
+use super::stream::Wakes;
 use crate::error::{Error, Result};
 use crate::options::WatchLimits;
+use crate::range::Keys;
 use crate::read::ReadView;
-use crate::record::Record;
-use crate::revision::{Revision, RowKey};
-use crate::schema::KEY;
+use crate::revision::Revision;
 
-/// A watcher this step serves.
+/// What a row costs a step in addition to its size, so that small rows are bounded too.
+const ROW_BYTES: usize = 64;
+/// The most watchers for which a read stops inside a revision. A larger group completes it, because every such group
+/// would otherwise hold the revision's events at the same time.
+const MAX_PAUSED: usize = 16;
+/// The most changes that a step reads under the hub's lock.
+const MAX_TAIL: usize = 256;
+
+/// A watcher that this step serves.
 struct Served {
-    id: WatcherId,
-    watcher: Watcher,
+    watcher: Taken,
+    /// The first row that it has not read.
+    from: Revision,
+    /// The events that this step found.
     events: Vec<Bytes>,
+    /// The revision of the last event, and the index of that revision's first event.
+    newest: (i64, usize),
+    failed: bool,
 }
 
-impl Served {
-    fn wants(&self, change: &Change) -> bool {
-        self.watcher.spec.wants(change, self.watcher.next)
-    }
-}
-
-/// Does one step; `view` takes a view no older than everything the hub has told. False when nobody is
-/// behind or those who are have no room.
+/// Runs one step; `view` takes a view no older than everything the hub has delivered. Returns false if no watcher is
+/// behind, or none of those has room in its queue.
 pub(crate) fn step(hub: &Hub, limits: &WatchLimits, view: impl FnOnce() -> ReadView) -> bool {
-    let (mut served, recent) = choose(hub, limits);
-    if served.is_empty() {
+    let mut registry = hub.registry.lock();
+    let taken = registry.take_behind(limits);
+    let Some(first) = taken.iter().map(|watcher| watcher.next).min() else {
         return false;
-    }
+    };
+    let in_memory = registry.recent.contains(first);
+    drop(registry);
     let view = view();
-    match Error::heard(&view.view, read(&mut served, recent, limits, &view)) {
-        Ok(up_to) => hand_out(hub, served, view.compact_revision(), up_to),
-        // What it was is with the backend now, and with the store's owner.
-        Err(_) => give_up(hub, served),
+    let served = taken.into_iter().map(|watcher| Served::new(watcher, &view));
+    let mut step = Step {
+        served: served.collect(),
+        view: &view,
+        limits,
+    };
+    if !in_memory || view.revision() - first >= limits.catch_up_revisions {
+        step.plan(hub, in_memory);
     }
+    step.read_listed();
+    step.read_unlisted(hub);
+    step.hand_out(hub);
     true
 }
 
-/// Ends watchers whose history cannot be read.
-fn give_up(hub: &Hub, served: Vec<Served>) {
-    let mut wakes = Wakes::default();
-    let mut state = hub.state.lock();
-    for Served { id, watcher, .. } in served {
-        if state.watcher(id).is_some() {
-            state.drop_watcher(id);
-            let Spec { queue, id, .. } = &*watcher.spec;
-            wakes.note(queue.push_notice(WatchItem::Failed { id: *id }), queue);
+impl Served {
+    fn new(mut watcher: Taken, view: &ReadView) -> Self {
+        let (cursor, epoch) = (&mut *watcher.cursor, view.published.epoch);
+        if cursor.epoch != epoch {
+            *cursor = Cursor {
+                epoch,
+                ..Cursor::default()
+            };
+        }
+        cursor.route.list.take_if(|list| list.last < watcher.next);
+        Self {
+            from: Revision::new(watcher.next, cursor.sub),
+            watcher,
+            events: Vec::new(),
+            newest: (0, 0),
+            failed: false,
         }
     }
-    drop(state);
-    wakes.wake();
-}
 
-/// Changes of consecutive transactions.
-type Transactions = Vec<Arc<[Change]>>;
+    fn is_compacted(&self, view: &ReadView) -> bool {
+        self.watcher.next < view.compact_revision()
+    }
 
-/// Takes the first watcher in line that has room out of the line, and those about as far with it; and
-/// what they missed, if that is recent.
-fn choose(hub: &Hub, limits: &WatchLimits) -> (Vec<Served>, Option<Transactions>) {
-    let state = &mut *hub.state.lock();
-    let mut served: Vec<Served> = Vec::new();
-    let mut window = None;
-    // The served stream goes to the back, so that a stream with many watchers gets no more steps than any other.
-    let mut same_stream = Vec::new();
-    for _ in 0..state.unsynced.len() {
-        let Some(id) = state.unsynced.pop_front() else {
-            break;
+    fn push(&mut self, revision: i64, event: Bytes) {
+        if self.newest.0 != revision {
+            self.newest = (revision, self.events.len());
+        }
+        self.events.push(event);
+    }
+
+    /// Moves the watcher to where the step stopped, and returns the events of the revisions that are complete.
+    /// If its queue has no room for them, the watcher stays where it was.
+    fn commit(&mut self) -> Vec<Bytes> {
+        let Taken {
+            spec, next, cursor, ..
+        } = &mut self.watcher;
+        if self.from.main == *next {
+            cursor.held.append(&mut self.events);
+            cursor.sub = self.from.sub;
+            return Vec::new();
+        }
+        let complete = match self.newest {
+            (revision, start) if revision == self.from.main => start,
+            _ => self.events.len(),
         };
-        let Some(watcher) = state.watcher(id) else {
-            continue;
-        };
-        let next = watcher.next;
-        let fits = window.is_none_or(|(first, last)| first <= next && next <= last);
-        if fits && served.len() < limits.catch_up_watchers.max(1) && watcher.spec.queue.has_room() {
-            let last = next.saturating_add(limits.catch_up_revisions.max(1) - 1);
-            window.get_or_insert((next, last));
-            let watcher = watcher.clone();
-            let events = Vec::new();
-            served.push(Served {
-                id,
-                watcher,
-                events,
-            });
-        } else if served
-            .first()
-            .is_some_and(|first| Arc::ptr_eq(&first.watcher.spec.queue, &watcher.spec.queue))
-        {
-            same_stream.push(id);
+        // Other watchers of the stream may have filled the queue.
+        if complete + cursor.held.len() > 0 && !spec.queue.has_room() {
+            return Vec::new();
+        }
+        let mut events = std::mem::replace(&mut cursor.held, self.events.split_off(complete));
+        if events.is_empty() {
+            events = std::mem::take(&mut self.events);
         } else {
-            state.unsynced.push_back(id);
+            events.append(&mut self.events);
         }
+        (*next, cursor.sub) = (self.from.main, self.from.sub);
+        events
     }
-    state.unsynced.extend(same_stream);
-    let recent = window.and_then(|(first, last)| state.recent.between(first, last));
-    (served, recent)
 }
 
-/// Collects the events of everyone served; returns the last revision that was looked at.
-fn read(
-    served: &mut [Served],
-    recent: Option<Transactions>,
-    limits: &WatchLimits,
-    view: &ReadView,
-) -> Result<i64> {
-    let mut matcher = Matcher::new();
-    let mut first = i64::MAX;
-    for (i, one) in served.iter().enumerate() {
-        if one.watcher.next >= view.compact_revision() {
-            matcher.insert(&one.watcher.spec.target, i);
-            first = first.min(one.watcher.next);
+/// Watchers that read the same changes, as indexes into the step's watchers.
+struct Group {
+    members: Vec<usize>,
+    matcher: Matcher<usize>,
+    /// A buffer for the members that want the current change.
+    wanted: Vec<usize>,
+}
+
+impl Group {
+    fn new(members: Vec<usize>, served: &[Served]) -> Self {
+        let mut matcher = Matcher::new();
+        for i in &members {
+            matcher.insert(&served[*i].watcher.spec.target, *i);
+        }
+        Self {
+            members,
+            matcher,
+            wanted: Vec::new(),
         }
     }
-    let last = first.saturating_add(limits.catch_up_revisions.max(1) - 1);
-    let newest = last.min(view.revision());
-    let mut up_to = newest;
-    let mut bytes = 0;
-    let mut seen = first;
-    let mut tell = |change: &Change| {
-        let main = change.row.revision.main;
-        if bytes >= limits.catch_up_bytes && main > seen {
-            up_to = main - 1;
-            return Ok(ControlFlow::Break(()));
-        }
-        seen = main;
-        bytes += change.stored.len();
-        let mut wanted = Vec::new();
-        matcher.matching(&change.key, &mut |i: &usize| {
-            if served[*i].wants(change) {
-                wanted.push(*i);
+
+    /// The first row that a member has not read.
+    fn start(&self, served: &[Served]) -> Revision {
+        let start = self.members.iter().map(|i| served[*i].from).min();
+        start.expect("a group has members")
+    }
+
+    /// Adds a change to the events of the members that want it. Returns the size of its largest event.
+    fn collect(
+        &mut self,
+        served: &mut [Served],
+        change: &Change,
+        previous: &mut Previous<'_>,
+    ) -> Result<usize> {
+        self.wanted.clear();
+        self.matcher.each(&Keys::One(&change.key), |i| {
+            let one = &served[*i];
+            if change.row.revision >= one.from && one.watcher.spec.accepts(change) {
+                self.wanted.push(*i);
             }
         });
         let mut event = SharedEvent::new(change);
-        let mut previous = |change: &Change| view.previous(&change.key, main);
-        for i in wanted {
-            let encoded = event.encoded(served[i].watcher.spec.prev_kv, &mut previous)?;
-            served[i].events.push(encoded);
+        let mut bytes = 0;
+        for i in &self.wanted {
+            let one = &mut served[*i];
+            let encoded = event.encoded(one.watcher.spec.prev_kv, previous)?;
+            bytes = bytes.max(encoded.len());
+            one.push(change.row.revision.main, encoded);
         }
-        Ok(ControlFlow::Continue(()))
-    };
-    match recent {
-        Some(transactions) => {
-            // Later ones may have ended since they were collected.
-            let mut last = first - 1;
-            for change in transactions.iter().flat_map(|changes| changes.iter()) {
-                last = change.row.revision.main;
-                if last >= first && tell(change)?.is_break() {
-                    break;
-                }
+        Ok(bytes)
+    }
+
+    /// Records that the members have read everything before `end`, or that they failed.
+    fn finish(&self, served: &mut [Served], view: &ReadView, end: Result<Revision>) {
+        // The backend keeps the error and reports it to the store's owner.
+        let end = Error::heard(&view.view, end).ok();
+        for i in &self.members {
+            let one = &mut served[*i];
+            match end {
+                Some(end) => one.from = one.from.max(end),
+                None => one.failed = true,
             }
-            up_to = up_to.min(last);
         }
-        None => scan(view, first, newest, &mut tell)?,
     }
-    Ok(up_to)
 }
 
-/// Calls `f` with the rows of the revisions `first..=last` until it breaks.
-fn scan(
-    view: &ReadView,
-    first: i64,
-    last: i64,
-    f: &mut dyn FnMut(&Change) -> Result<ControlFlow<()>>,
-) -> Result<()> {
-    if first > last {
-        return Ok(());
-    }
-    let end = last.checked_add(1);
-    let range = KeyRange {
-        start: RowKey::put(Revision::new(first, 0)).encode(),
-        end: end.map(|end| RowKey::put(Revision::new(end, 0)).encode()),
-    };
-    let mut rows = view.view.scan(KEY, &range, Direction::Forward)?;
-    while let Some((key, stored)) = rows.next()? {
-        let row = RowKey::decode(&key)?;
-        let key = stored.slice(Record::of_row(row, &stored)?.key);
-        if f(&Change { row, key, stored })?.is_break() {
-            break;
-        }
-    }
-    Ok(())
+struct Step<'a> {
+    served: Vec<Served>,
+    view: &'a ReadView,
+    limits: &'a WatchLimits,
 }
 
-/// Queues what was found and moves everyone on.
-fn hand_out(hub: &Hub, served: Vec<Served>, compacted: i64, up_to: i64) {
-    let mut wakes = Wakes::default();
-    let mut sent = 0;
-    let mut state = hub.state.lock();
-    for one in served {
-        let Served {
-            id,
-            watcher,
-            events,
-        } = one;
-        if state.watcher(id).is_none() {
-            continue;
+impl Step<'_> {
+    fn plan(&mut self, hub: &Hub, in_memory: bool) {
+        let readers = self.served.iter_mut();
+        let readers = readers.filter(|one| !one.is_compacted(self.view));
+        let candidates = readers.map(|Served { watcher, .. }| Candidate {
+            target: &watcher.spec.target,
+            next: watcher.next,
+            route: &mut watcher.cursor.route,
+        });
+        hub.planner.plan(candidates.collect(), self.view, in_memory);
+    }
+
+    /// The indexes of the watchers that satisfy `f`, among those that can still read.
+    fn select(&self, f: impl Fn(&Served) -> bool) -> Vec<usize> {
+        let all = self.served.iter().enumerate();
+        let selected = all.filter(|(_, one)| !one.failed && !one.is_compacted(self.view) && f(one));
+        selected.map(|(i, _)| i).collect()
+    }
+
+    fn max_revisions(&self) -> usize {
+        span(1, self.limits.catch_up_revisions).max(1)
+    }
+
+    /// Reads the row lists one after another, until the step's bytes are used up.
+    fn read_listed(&mut self) {
+        let mut lists: Vec<(Source, Vec<usize>)> = Vec::new();
+        let mut positions = HashMap::new();
+        for i in self.select(|_| true) {
+            if let Some(list) = &self.served[i].watcher.cursor.route.list {
+                let position = *positions.entry(Arc::as_ptr(list)).or_insert_with(|| {
+                    lists.push((Source::Listed(Arc::clone(list)), Vec::new()));
+                    lists.len() - 1
+                });
+                lists[position].1.push(i);
+            }
         }
-        let queue = &watcher.spec.queue;
-        if watcher.next < compacted {
-            state.drop_watcher(id);
-            let item = WatchItem::Compacted {
-                id: watcher.spec.id,
-                compact_revision: compacted,
-            };
-            wakes.note(queue.push_notice(item), queue);
-        } else if up_to < watcher.next || !queue.has_room() {
-            // The step ended early, or others of this stream filled the queue.
-            state.advance(id, watcher.next);
+        let mut bytes_left = self.limits.catch_up_bytes;
+        for (source, members) in lists {
+            let mut group = Group::new(members, &self.served);
+            self.read(&mut group, &source, &mut bytes_left);
+            if bytes_left == 0 {
+                break;
+            }
+        }
+    }
+
+    /// Reads all changes of the next revisions, once for all watchers without a row list.
+    fn read_unlisted(&mut self, hub: &Hub) {
+        let members = self.select(|one| one.watcher.cursor.route.list.is_none());
+        if members.is_empty() {
+            return;
+        }
+        let mut group = Group::new(members, &self.served);
+        let first = group.start(&self.served).main;
+        let last = first.saturating_add(self.limits.catch_up_revisions.max(1) - 1);
+        let last = last.min(self.view.revision());
+        let registry = hub.registry.lock();
+        let recent = registry.recent.since(first).take(span(first, last));
+        let transactions: Vec<_> = recent.cloned().collect();
+        // The view may have a revision that the hub does not know yet.
+        let newest = registry.revision;
+        drop(registry);
+        let source = if transactions.is_empty() {
+            Source::Scan { last }
         } else {
-            if !events.is_empty() {
-                sent += events.len() as u64;
-                wakes.note(queue.push_history(watcher.spec.id, up_to, events), queue);
-            }
-            state.advance(id, up_to + 1);
+            let last = last.min(newest);
+            Source::Recent { transactions, last }
+        };
+        let mut bytes_left = self.limits.catch_up_bytes;
+        let (rows, revisions) = self.read(&mut group, &source, &mut bytes_left);
+        for i in group.members {
+            self.served[i].watcher.cursor.route.scanned(rows, revisions);
         }
     }
-    drop(state);
-    hub.count_sent(sent);
-    wakes.wake();
+
+    /// Reads at least one change, if there is any, and then until a limit. Returns the numbers of rows and revisions.
+    fn read(
+        &mut self,
+        group: &mut Group,
+        source: &Source,
+        bytes_left: &mut usize,
+    ) -> (usize, usize) {
+        let (view, max_revisions) = (self.view, self.max_revisions());
+        let may_pause = group.members.len() <= MAX_PAUSED;
+        let mut end = Revision::new(source.last().saturating_add(1), 0);
+        let (mut rows, mut revisions, mut current) = (0, 0, 0);
+        let mut previous = |change: &Change| view.previous(&change.key, change.row.revision.main);
+        let outcome = source.read(view, group.start(&self.served), &mut |change| {
+            let revision = change.row.revision;
+            let is_spent = rows > 0 && *bytes_left == 0;
+            if revision.main != current {
+                if is_spent || revisions == max_revisions {
+                    end = Revision::new(revision.main, 0);
+                    return Ok(ControlFlow::Break(()));
+                }
+                current = revision.main;
+                revisions += 1;
+            } else if is_spent && may_pause {
+                end = revision;
+                return Ok(ControlFlow::Break(()));
+            }
+            rows += 1;
+            let bytes = group.collect(&mut self.served, change, &mut previous)?;
+            *bytes_left = bytes_left.saturating_sub(bytes.max(change.stored.len()) + ROW_BYTES);
+            Ok(ControlFlow::Continue(()))
+        });
+        group.finish(&mut self.served, view, outcome.map(|()| end));
+        (rows, revisions)
+    }
+
+    /// Reads the few transactions that ended during the step, for the watchers that have read the whole view. Under a
+    /// steady write load they would otherwise stay just behind, and their progress requests would get no response.
+    fn read_tail(&mut self, registry: &Registry) {
+        let view = self.view;
+        let first = Revision::new(view.revision() + 1, 0);
+        // Half each for the tail and for the earlier events keeps a response within the limit on revisions.
+        let half = self.max_revisions() / 2;
+        let most = MAX_TAIL.min(half);
+        let transactions = registry.recent.since(first.main);
+        let changes = transactions.flat_map(|changes| changes.iter());
+        let tail: Vec<&Change> = changes.take(most + 1).collect();
+        if tail.is_empty() || tail.len() > most {
+            return;
+        }
+        let members = self.select(|one| one.from == first && one.events.len() < half);
+        let mut group = Group::new(members, &self.served);
+        let mut previous = |change: &Change| {
+            let main = change.row.revision.main;
+            let is_earlier = |c: &&&Change| c.row.revision.main < main && c.key == change.key;
+            match tail.iter().rfind(is_earlier) {
+                Some(earlier) => Ok((!earlier.row.tombstone).then(|| earlier.stored.clone())),
+                None => view.previous(&change.key, first.main),
+            }
+        };
+        let outcome = tail.iter().try_for_each(|change| {
+            let bytes = group.collect(&mut self.served, change, &mut previous);
+            bytes.map(drop)
+        });
+        let end = Revision::new(registry.revision + 1, 0);
+        group.finish(&mut self.served, view, outcome.map(|()| end));
+    }
+
+    /// Queues the events and returns the watchers to the registry.
+    fn hand_out(mut self, hub: &Hub) {
+        let mut wakes = Wakes::default();
+        let mut sent = 0;
+        let mut registry = hub.registry.lock();
+        self.read_tail(&registry);
+        for mut one in self.served {
+            let spec = Arc::clone(&one.watcher.spec);
+            let (id, queue) = (spec.id, &spec.queue);
+            if one.failed || one.is_compacted(self.view) {
+                let compact_revision = self.view.compact_revision();
+                let item = if one.failed {
+                    WatchItem::Failed { id }
+                } else {
+                    WatchItem::Compacted {
+                        id,
+                        compact_revision,
+                    }
+                };
+                if registry.remove(one.watcher.id) {
+                    wakes.note(queue.push_notice(item), queue);
+                }
+            } else if registry.contains(one.watcher.id) {
+                let events = one.commit();
+                let next = one.watcher.next;
+                if !events.is_empty() {
+                    sent += events.len();
+                    wakes.note(queue.push_history(id, next - 1, events), queue);
+                }
+                registry.advance(one.watcher.id, next, Some(one.watcher.cursor));
+            }
+        }
+        drop(registry);
+        hub.count_sent(sent);
+        wakes.wake();
+    }
 }

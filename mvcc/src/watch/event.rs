@@ -22,6 +22,9 @@ impl Change {
     }
 }
 
+/// Finds the stored record that a change replaced. It is not called for a create.
+pub(crate) type Previous<'a> = dyn FnMut(&Change) -> Result<Option<Bytes>> + 'a;
+
 /// A change and its encodings, made when somebody first wants them.
 #[derive(Debug)]
 pub(crate) struct SharedEvent<'a> {
@@ -56,7 +59,7 @@ impl<'a> SharedEvent<'a> {
     pub(crate) fn encoded(
         &mut self,
         with_previous: bool,
-        look_up: &mut dyn FnMut(&Change) -> Result<Option<Bytes>>,
+        look_up: &mut Previous<'_>,
     ) -> Result<Bytes> {
         if !with_previous {
             return Ok(self.plain());
@@ -64,10 +67,15 @@ impl<'a> SharedEvent<'a> {
         if let Some(event) = &self.with_previous {
             return Ok(event.clone());
         }
-        let event = match look_up(self.change)? {
-            // As in etcd, a create event has no `prev_kv`, even if the same transaction deleted the key.
-            Some(previous) if !self.change.is_create()? => self.encode(Some(&previous)),
-            _ => self.plain(),
+        // As in etcd, a create event has no `prev_kv`, even if the same transaction deleted the key.
+        let previous = if self.change.is_create()? {
+            None
+        } else {
+            look_up(self.change)?
+        };
+        let event = match previous {
+            Some(previous) => self.encode(Some(&previous)),
+            None => self.plain(),
         };
         Ok(self.with_previous.insert(event).clone())
     }

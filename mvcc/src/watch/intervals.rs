@@ -7,6 +7,9 @@
 //! 1. In-order traversal ascends by (start, end); priorities form a heap.
 //! 2. `reach` is the greatest end in the subtree.
 
+use std::cmp::Ordering;
+use std::ops::{Bound, ControlFlow};
+
 use bytes::Bytes;
 
 #[cfg(test)]
@@ -36,6 +39,9 @@ pub(super) struct Intervals<M> {
     seed: u64,
 }
 
+/// Receives the members of one key or range.
+pub(super) type Visitor<'a, 'f, M> = dyn FnMut(&'a [M]) -> ControlFlow<()> + 'f;
+
 type Link<M> = Option<Box<Node<M>>>;
 
 #[derive(Debug)]
@@ -58,6 +64,14 @@ impl<M> Node<M> {
             _ => self.end.clone(),
         };
     }
+
+    fn child(&mut self, left: bool) -> &mut Link<M> {
+        if left {
+            &mut self.left
+        } else {
+            &mut self.right
+        }
+    }
 }
 
 fn merge<M>(left: Link<M>, right: Link<M>) -> Link<M> {
@@ -76,25 +90,19 @@ fn merge<M>(left: Link<M>, right: Link<M>) -> Link<M> {
     }
 }
 
-/// Splits into ranges before (start, end) and the others.
-fn split<M>(link: Link<M>, start: &[u8], end: &End) -> (Link<M>, Link<M>) {
-    let Some(mut node) = link else {
-        return (None, None);
+/// Makes the left or right child the root of the subtree.
+fn rotate_up<M>(node: &mut Box<Node<M>>, left: bool) {
+    let Some(mut other) = node.child(left).take() else {
+        return;
     };
-    if (&node.start[..], &node.end) < (start, end) {
-        let (before, after) = split(node.right.take(), start, end);
-        node.right = before;
-        node.update();
-        (Some(node), after)
-    } else {
-        let (before, after) = split(node.left.take(), start, end);
-        node.left = after;
-        node.update();
-        (before, Some(node))
-    }
+    *node.child(left) = other.child(!left).take();
+    node.update();
+    std::mem::swap(node, &mut other);
+    *node.child(!left) = Some(other);
+    node.update();
 }
 
-impl<M: PartialEq> Intervals<M> {
+impl<M> Intervals<M> {
     pub(super) fn new() -> Self {
         Self {
             root: None,
@@ -109,77 +117,117 @@ impl<M: PartialEq> Intervals<M> {
         self.seed
     }
 
-    fn find(&mut self, start: &[u8], end: &End) -> Option<&mut Node<M>> {
-        let mut link = &mut self.root;
-        while let Some(node) = link {
-            match (start, end).cmp(&(&node.start[..], &node.end)) {
-                std::cmp::Ordering::Less => link = &mut node.left,
-                std::cmp::Ordering::Greater => link = &mut node.right,
-                std::cmp::Ordering::Equal => return Some(node),
-            }
-        }
-        None
+    /// Adds a member, and returns its position among the members of the same range.
+    pub(super) fn insert(&mut self, start: &Bytes, end: &End, member: M) -> usize {
+        let priority = self.next_priority();
+        insert(&mut self.root, start, end, priority, member)
     }
 
-    pub(super) fn insert(&mut self, start: &Bytes, end: End, member: M) {
-        if let Some(node) = self.find(start, &end) {
-            node.members.push(member);
-            return;
-        }
-        let node = Node {
+    /// Removes the member at `position`, and calls `moved` with the member that takes that position, if any.
+    pub(super) fn remove(
+        &mut self,
+        start: &[u8],
+        end: &End,
+        position: usize,
+        moved: &mut dyn FnMut(&M),
+    ) {
+        remove(&mut self.root, start, end, position, moved);
+    }
+
+    /// Calls `f` with the members of every range that has a key from `first` to `last`, until it breaks.
+    pub(super) fn overlapping<'a>(
+        &'a self,
+        first: &[u8],
+        last: Bound<&[u8]>,
+        f: &mut Visitor<'a, '_, M>,
+    ) -> ControlFlow<()> {
+        overlapping(self.root.as_deref(), first, last, f)
+    }
+}
+
+fn insert<M>(link: &mut Link<M>, start: &Bytes, end: &End, priority: u64, member: M) -> usize {
+    let Some(node) = link else {
+        *link = Some(Box::new(Node {
             start: start.clone(),
+            end: end.clone(),
             reach: end.clone(),
-            priority: self.next_priority(),
+            priority,
             members: vec![member],
             left: None,
             right: None,
-            end,
-        };
-        let (before, after) = split(self.root.take(), &node.start, &node.end);
-        self.root = merge(merge(before, Some(Box::new(node))), after);
+        }));
+        return 0;
+    };
+    let order = (start, end).cmp(&(&node.start, &node.end));
+    if order == Ordering::Equal {
+        node.members.push(member);
+        return node.members.len() - 1;
     }
-
-    pub(super) fn remove(&mut self, start: &[u8], end: &End, member: &M) {
-        let Some(node) = self.find(start, end) else {
-            return;
-        };
-        if let Some(at) = node.members.iter().position(|m| m == member) {
-            node.members.swap_remove(at);
-        }
-        if node.members.is_empty() {
-            remove_node(&mut self.root, start, end);
-        }
+    let left = order == Ordering::Less;
+    let position = insert(node.child(left), start, end, priority, member);
+    let below = node.child(left).as_ref().map_or(0, |child| child.priority);
+    if below > node.priority {
+        rotate_up(node, left);
+    } else if *end > node.reach {
+        node.reach = end.clone();
     }
-
-    /// Calls `f` with every member whose range contains `key`.
-    pub(super) fn stab(&self, key: &[u8], f: &mut dyn FnMut(&M)) {
-        stab(self.root.as_deref(), key, f);
-    }
+    position
 }
 
-fn remove_node<M>(link: &mut Link<M>, start: &[u8], end: &End) {
-    let Some(node) = link else { return };
-    match (start, end).cmp(&(&node.start[..], &node.end)) {
-        std::cmp::Ordering::Less => remove_node(&mut node.left, start, end),
-        std::cmp::Ordering::Greater => remove_node(&mut node.right, start, end),
-        std::cmp::Ordering::Equal => {
+/// Returns whether the subtree's reach may have changed.
+fn remove<M>(
+    link: &mut Link<M>,
+    start: &[u8],
+    end: &End,
+    position: usize,
+    moved: &mut dyn FnMut(&M),
+) -> bool {
+    let Some(node) = link else { return false };
+    let order = (start, end).cmp(&(&node.start[..], &node.end));
+    if order == Ordering::Equal {
+        remove_member(&mut node.members, position, moved);
+        let is_empty = node.members.is_empty();
+        if is_empty {
             *link = merge(node.left.take(), node.right.take());
-            return;
         }
+        return is_empty;
     }
-    node.update();
+    let child = node.child(order == Ordering::Less);
+    let changed = remove(child, start, end, position, moved) && node.reach == *end;
+    if changed {
+        node.update();
+    }
+    changed
 }
 
-fn stab<M>(node: Option<&Node<M>>, key: &[u8], f: &mut dyn FnMut(&M)) {
-    let Some(node) = node else { return };
-    if !node.reach.is_after(key) {
-        return;
+/// Removes a member in constant time, and calls `moved` with the member that takes its position, if any.
+pub(super) fn remove_member<M>(members: &mut Vec<M>, position: usize, moved: &mut dyn FnMut(&M)) {
+    members.swap_remove(position);
+    if let Some(member) = members.get(position) {
+        moved(member);
     }
-    stab(node.left.as_deref(), key, f);
-    if &node.start[..] <= key {
-        if node.end.is_after(key) {
-            node.members.iter().for_each(&mut *f);
-        }
-        stab(node.right.as_deref(), key, f);
+}
+
+fn overlapping<'a, M>(
+    node: Option<&'a Node<M>>,
+    first: &[u8],
+    last: Bound<&[u8]>,
+    f: &mut Visitor<'a, '_, M>,
+) -> ControlFlow<()> {
+    let Some(node) = node.filter(|node| node.reach.is_after(first)) else {
+        return ControlFlow::Continue(());
+    };
+    overlapping(node.left.as_deref(), first, last, f)?;
+    let starts_before_end = match last {
+        Bound::Included(last) => &node.start[..] <= last,
+        Bound::Excluded(end) => &node.start[..] < end,
+        Bound::Unbounded => true,
+    };
+    if !starts_before_end {
+        return ControlFlow::Continue(());
     }
+    if node.end.is_after(first) {
+        f(&node.members)?;
+    }
+    overlapping(node.right.as_deref(), first, last, f)
 }

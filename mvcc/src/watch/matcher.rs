@@ -1,16 +1,17 @@
-//! Who wants a key: exact keys in a hash map, ranges in [`Intervals`].
+//! Finds the watchers of a key: single keys are in a map, ranges in [`Intervals`].
 //!
-//! Used under the hub's lock for synced watchers, and by a catch-up step for those it serves.
+//! Holds the synced watchers, and those that a catch-up step serves.
 
-use std::collections::HashMap;
-use std::collections::hash_map::Entry;
+use std::collections::BTreeMap;
+use std::ops::{Bound, ControlFlow};
 
 use bytes::Bytes;
 
-use super::intervals::{End, Intervals};
+use super::intervals::{End, Intervals, Visitor, remove_member};
+use crate::range::Keys;
 
 /// The keys of one watcher.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Target {
     Key(Bytes),
     Range(Bytes, End),
@@ -18,12 +19,18 @@ pub(super) enum Target {
 
 impl Target {
     /// The keys named by a request; `None` when there can be none.
-    pub(super) fn of(key: &Bytes, end: &Bytes) -> Option<Self> {
-        match &end[..] {
-            [] => Some(Self::Key(key.clone())),
-            [0] => Some(Self::Range(key.clone(), End::Open)),
+    ///
+    /// They are copied: a slice of the request would keep its connection's whole read buffer alive.
+    pub(super) fn of(key: &[u8], end: &[u8]) -> Option<Self> {
+        match end {
+            [] => Some(Self::Key(Bytes::copy_from_slice(key))),
+            [0] => Some(Self::Range(Bytes::copy_from_slice(key), End::Open)),
             _ if end <= key => None,
-            _ => Some(Self::Range(key.clone(), End::Before(end.clone()))),
+            _ => {
+                let mut start = Bytes::from([key, end].concat());
+                let end = start.split_off(key.len());
+                Some(Self::Range(start, End::Before(end)))
+            }
         }
     }
 }
@@ -31,46 +38,80 @@ impl Target {
 /// Members by the keys they want.
 #[derive(Debug)]
 pub(super) struct Matcher<M> {
-    /// Looked up, never walked: its order is not fixed.
-    keys: HashMap<Bytes, Vec<M>>,
+    keys: BTreeMap<Bytes, Vec<M>>,
     ranges: Intervals<M>,
 }
 
-impl<M: PartialEq> Matcher<M> {
+impl<M> Matcher<M> {
     pub(super) fn new() -> Self {
         Self {
-            keys: HashMap::new(),
+            keys: BTreeMap::new(),
             ranges: Intervals::new(),
         }
     }
 
-    pub(super) fn insert(&mut self, target: &Target, member: M) {
+    /// Adds a member, and returns its position among the members of the same target.
+    pub(super) fn insert(&mut self, target: &Target, member: M) -> usize {
         match target {
-            Target::Key(key) => self.keys.entry(key.clone()).or_default().push(member),
-            Target::Range(start, end) => self.ranges.insert(start, end.clone(), member),
+            Target::Key(key) => {
+                let members = self.keys.entry(key.clone());
+                let members = members.or_insert_with(|| Vec::with_capacity(1));
+                members.push(member);
+                members.len() - 1
+            }
+            Target::Range(start, end) => self.ranges.insert(start, end, member),
         }
     }
 
-    pub(super) fn remove(&mut self, target: &Target, member: &M) {
+    /// Removes the member at `position`, and calls `moved` with the member that takes that position, if any.
+    pub(super) fn remove(&mut self, target: &Target, position: usize, moved: &mut dyn FnMut(&M)) {
         match target {
-            Target::Range(start, end) => self.ranges.remove(start, end, member),
+            Target::Range(start, end) => self.ranges.remove(start, end, position, moved),
             Target::Key(key) => {
-                let Entry::Occupied(mut members) = self.keys.entry(key.clone()) else {
+                let Some(members) = self.keys.get_mut(key) else {
                     return;
                 };
-                members.get_mut().retain(|m| m != member);
-                if members.get().is_empty() {
-                    members.remove();
+                remove_member(members, position, moved);
+                if members.is_empty() {
+                    self.keys.remove(key);
                 }
             }
         }
     }
 
-    /// Calls `f` with everyone who wants `key`.
-    pub(super) fn matching(&self, key: &[u8], f: &mut dyn FnMut(&M)) {
-        if let Some(members) = self.keys.get(key) {
-            members.iter().for_each(&mut *f);
+    /// Calls `f` with the members of each target that overlaps `keys`, until it breaks.
+    pub(super) fn overlapping<'a>(
+        &'a self,
+        keys: &Keys<'_>,
+        f: &mut Visitor<'a, '_, M>,
+    ) -> ControlFlow<()> {
+        match keys {
+            Keys::One(key) => {
+                if let Some(members) = self.keys.get(*key) {
+                    f(members)?;
+                }
+                self.ranges.overlapping(key, Bound::Included(key), f)
+            }
+            Keys::Range(bounds) if bounds.end.is_some_and(|end| end <= bounds.start) => {
+                ControlFlow::Continue(())
+            }
+            Keys::Range(bounds) => {
+                let end = bounds.end.map_or(Bound::Unbounded, Bound::Excluded);
+                let range = (Bound::Included(bounds.start), end);
+                for (_, members) in self.keys.range::<[u8], _>(range) {
+                    f(members)?;
+                }
+                self.ranges.overlapping(bounds.start, end, f)
+            }
         }
-        self.ranges.stab(key, f);
+    }
+
+    /// Calls `f` with every member that overlaps `keys`.
+    pub(super) fn each<'a>(&'a self, keys: &Keys<'_>, mut f: impl FnMut(&'a M)) {
+        let flow = self.overlapping(keys, &mut |members| {
+            members.iter().for_each(&mut f);
+            ControlFlow::Continue(())
+        });
+        debug_assert!(flow.is_continue());
     }
 }

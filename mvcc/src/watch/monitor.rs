@@ -3,10 +3,10 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 
-use super::hub::StreamId;
 use super::intervals::End;
 use super::matcher::Target;
 use super::stream::StreamQueue;
+use super::watcher::StreamId;
 use crate::core::Core;
 
 /// Observes a [`WatchStream`](crate::WatchStream) from another thread. It does not keep the store open.
@@ -37,7 +37,7 @@ impl WatchMonitor {
         let Some(core) = self.core.upgrade() else {
             return Vec::new();
         };
-        let watchers = core.hub.watchers_of(self.id);
+        let watchers = core.hub.registry.lock().watchers_of(self.id);
         let queued = self.queue.oldest_revisions();
         let progress = watchers.into_iter().map(|(spec, unread)| {
             let (key, end) = match spec.target.clone() {

@@ -16,6 +16,10 @@ use super::event::Change;
 /// Bytes a change costs besides its key and record.
 const CHANGE_BYTES: usize = size_of::<Change>() + 32;
 
+/// While all watchers are synced, the limit is divided by this. A watcher that falls behind needs only the
+/// changes from then on.
+const IDLE_DIVISOR: usize = 8;
+
 /// The changes of the newest transactions.
 #[derive(Debug, Default)]
 pub(super) struct Recent {
@@ -39,8 +43,9 @@ impl Recent {
         }
     }
 
-    /// Adds what made `revision`.
-    pub(super) fn push(&mut self, revision: i64, changes: Vec<Change>) {
+    /// Adds the changes of `revision`.
+    pub(super) fn push(&mut self, revision: i64, changes: Vec<Change>, any_behind: bool) {
+        let limit_bytes = self.limit_bytes / if any_behind { 1 } else { IDLE_DIVISOR };
         let last = self.transactions.back().map(|last| last.revision);
         if last.is_some_and(|last| last + 1 != revision) {
             self.clear();
@@ -49,7 +54,7 @@ impl Recent {
             .iter()
             .map(|c| c.key.len() + c.stored.len() + CHANGE_BYTES);
         let bytes = each.sum();
-        if bytes > self.limit_bytes {
+        if bytes > limit_bytes {
             self.clear();
             return;
         }
@@ -59,7 +64,7 @@ impl Recent {
             changes: changes.into(),
             bytes,
         });
-        while self.bytes > self.limit_bytes
+        while self.bytes > limit_bytes
             && let Some(oldest) = self.transactions.pop_front()
         {
             self.bytes -= oldest.bytes;
@@ -71,15 +76,21 @@ impl Recent {
         self.bytes = 0;
     }
 
-    /// The transactions of the revisions from `first` to `last`, as far as there are any; `None` when
-    /// `first` is not among those that are kept.
-    pub(super) fn between(&self, first: i64, last: i64) -> Option<Vec<Arc<[Change]>>> {
+    fn position(&self, revision: i64) -> Option<usize> {
         let oldest = self.transactions.front()?.revision;
-        let skipped = usize::try_from(first.checked_sub(oldest)?).ok()?;
-        let wanted = self.transactions.iter().skip(skipped);
-        let wanted = wanted.take_while(|transaction| transaction.revision <= last);
-        let wanted: Vec<_> = wanted.map(|t| Arc::clone(&t.changes)).collect();
-        (!wanted.is_empty()).then_some(wanted)
+        let position = usize::try_from(revision.checked_sub(oldest)?).ok()?;
+        (position < self.transactions.len()).then_some(position)
+    }
+
+    pub(super) fn contains(&self, revision: i64) -> bool {
+        self.position(revision).is_some()
+    }
+
+    /// The transactions from `first` to the newest; none if `first` is not kept.
+    pub(super) fn since(&self, first: i64) -> impl Iterator<Item = &Arc<[Change]>> {
+        let position = self.position(first).unwrap_or(self.transactions.len());
+        let transactions = self.transactions.range(position..);
+        transactions.map(|transaction| &transaction.changes)
     }
 
     pub(super) fn bytes(&self) -> usize {

@@ -56,6 +56,24 @@ pub(super) enum Pushed {
     Full,
 }
 
+/// Consumers to wake once no lock is held.
+#[derive(Debug, Default)]
+pub(super) struct Wakes(Vec<Arc<StreamQueue>>);
+
+impl Wakes {
+    pub(super) fn note(&mut self, pushed: Pushed, queue: &Arc<StreamQueue>) {
+        if pushed == Pushed::First {
+            self.0.push(Arc::clone(queue));
+        }
+    }
+
+    pub(super) fn wake(self) {
+        for queue in self.0 {
+            (queue.wake)();
+        }
+    }
+}
+
 impl fmt::Debug for StreamQueue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let state = self.state.lock();
@@ -103,11 +121,6 @@ impl StreamQueue {
             }
         }
         oldest
-    }
-
-    /// Tells the consumer that the queue is not empty any more. Not to be called under a lock.
-    pub(super) fn wake(&self) {
-        (self.wake)();
     }
 
     /// Whether catch-up may add to the queue; if not, the drain that makes room says so.
@@ -181,12 +194,14 @@ impl StreamQueue {
             && let Some(queued) = state.items.pop_front()
         {
             taken += queued.bytes;
-            items.push(queued.item.into());
+            items.push(queued.item);
         }
         state.bytes -= taken;
         let relieved = state.starved && state.bytes <= self.limit_bytes / 2;
         state.starved &= !relieved;
-        (items, relieved)
+        // The conversion allocates, and the writer must not wait for that.
+        drop(state);
+        (items.into_iter().map(Into::into).collect(), relieved)
     }
 }
 

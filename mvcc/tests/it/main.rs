@@ -15,9 +15,11 @@ mod etcd_model;
 mod golden;
 mod model;
 mod watch;
+mod watch_cost;
 mod watch_crowd;
 mod watch_model;
 mod watch_prev_kv;
+mod watch_probe;
 
 mod kv;
 mod leases;

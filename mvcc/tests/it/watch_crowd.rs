@@ -1,18 +1,15 @@
 //! Ten thousand watchers of one prefix, some of which stop listening; and where laggards read from.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use varve_backend::{
-    Batch, Bucket, Direction, Engine, Export, KeyRange, MemoryEngine, Reclaimed, Scan, Sizes,
-    Snapshot,
-};
+use varve_backend::MemoryEngine;
 use varve_mvcc::{
-    Store, StoreOptions, WatchItem, WatchLimits, WatchOptions, WatchStream, prefix_end, schema,
+    Store, StoreOptions, WatchItem, WatchLimits, WatchOptions, WatchStream, prefix_end,
 };
 
-use crate::support::{event, manual_options, open_on, owned, put, stream};
+use crate::support::{event, manual_options, open, open_on, owned, put, stream};
+use crate::watch_probe::open_probed;
 
 const WATCHERS: usize = 10_000;
 const STALLED: usize = 100;
@@ -124,71 +121,13 @@ fn ten_thousand_watchers_are_told_everything_once_in_order_while_a_hundred_stall
     }
 }
 
-/// Counts the scans of bucket `key` that reach the engine.
-#[derive(Debug, Default)]
-struct Counting {
-    inner: MemoryEngine,
-    scans: Arc<AtomicUsize>,
-}
-
-#[derive(Debug)]
-struct CountingSnapshot(Arc<dyn Snapshot>, Arc<AtomicUsize>);
-
-impl Engine for Counting {
-    fn snapshot(&self) -> varve_backend::Result<Arc<dyn Snapshot>> {
-        let scans = Arc::clone(&self.scans);
-        Ok(Arc::new(CountingSnapshot(self.inner.snapshot()?, scans)))
-    }
-    fn commit(&self, batch: &Batch) -> varve_backend::Result<()> {
-        self.inner.commit(batch)
-    }
-    fn sizes(&self) -> Sizes {
-        self.inner.sizes()
-    }
-    fn export(&self) -> varve_backend::Result<Box<dyn Export>> {
-        self.inner.export()
-    }
-    fn reclaim(&self) -> varve_backend::Result<Reclaimed> {
-        self.inner.reclaim()
-    }
-}
-
-impl Snapshot for CountingSnapshot {
-    fn buckets(&self) -> varve_backend::Result<Vec<Bytes>> {
-        self.0.buckets()
-    }
-    fn has_bucket(&self, bucket: Bucket) -> varve_backend::Result<bool> {
-        self.0.has_bucket(bucket)
-    }
-    fn get(&self, bucket: Bucket, key: &[u8]) -> varve_backend::Result<Option<Bytes>> {
-        self.0.get(bucket, key)
-    }
-    fn scan_bucket_name(
-        &self,
-        name: &[u8],
-        range: &KeyRange,
-        direction: Direction,
-    ) -> varve_backend::Result<Box<dyn Scan + '_>> {
-        if name == schema::KEY.as_bytes() {
-            self.1.fetch_add(1, Ordering::Relaxed);
-        }
-        self.0.scan_bucket_name(name, range, direction)
-    }
-}
-
 #[test]
 fn a_watcher_a_little_behind_reads_no_history_and_one_further_back_does() {
-    let engine = Counting::default();
-    let scans = Arc::clone(&engine.scans);
-    let options = StoreOptions {
-        watch: WatchLimits {
-            queue_bytes: 300,
-            recent_bytes: 4 << 10,
-            ..WatchLimits::default()
-        },
-        ..manual_options()
-    };
-    let store = open_on(Arc::new(engine), options);
+    let (store, probe) = open_probed(WatchLimits {
+        queue_bytes: 300,
+        recent_bytes: 4 << 10,
+        ..WatchLimits::default()
+    });
     let stream = stream(&store);
     let options = WatchOptions {
         key: owned("k"),
@@ -196,7 +135,7 @@ fn a_watcher_a_little_behind_reads_no_history_and_one_further_back_does() {
         ..WatchOptions::default()
     };
     stream.watch(options).unwrap();
-    let before = scans.load(Ordering::Relaxed);
+    probe.take();
     let mut next = 2;
     let mut catch_up = |store: &Store| {
         while next <= store.revision() {
@@ -220,11 +159,71 @@ fn a_watcher_a_little_behind_reads_no_history_and_one_further_back_does() {
     }
     assert_eq!(store.stats().slow_watchers, 1);
     catch_up(&store);
-    assert_eq!(scans.load(Ordering::Relaxed), before);
+    assert_eq!(probe.take().scans, 0);
     for n in 0..200 {
         put(&store, "k", &n.to_string());
     }
     assert!(store.stats().watch_bytes <= 300 + (4 << 10));
     catch_up(&store);
-    assert!(scans.load(Ordering::Relaxed) > before);
+    assert!(probe.take().scans > 0);
+}
+
+#[test]
+fn cancelling_some_watchers_of_the_same_keys_leaves_exactly_the_others() {
+    for options in [pods(), WatchOptions::key("/registry/pods/a")] {
+        let store = open();
+        let stream = stream(&store);
+        for _ in 0..3000 {
+            stream.watch(options.clone()).unwrap();
+        }
+        let mut ids: Vec<i64> = (0..3000).collect();
+        fastrand::Rng::with_seed(1).shuffle(&mut ids);
+        for id in ids.split_off(1500) {
+            assert!(stream.cancel(id));
+        }
+        put(&store, "/registry/pods/a", "");
+        let items = stream.drain(usize::MAX).into_iter();
+        let notified = items.map(|item| match item {
+            WatchItem::Events { id, .. } => id,
+            other => panic!("only events: {other:?}"),
+        });
+        let mut notified: Vec<_> = notified.collect();
+        notified.sort_unstable();
+        ids.sort_unstable();
+        assert_eq!(notified, ids);
+        drop(stream);
+        assert_eq!(store.watchers_of(b"/", b"\0"), 0);
+        assert_eq!(store.stats().watchers, 0);
+    }
+}
+
+#[test]
+fn watchers_of_counts_the_synced_watchers_that_overlap() {
+    let store = open();
+    assert_eq!(store.watchers_of(b"a", b""), 0);
+    let revision = put(&store, "a", "");
+    let stream = stream(&store);
+    for options in [
+        WatchOptions::key("a"),
+        WatchOptions::key("a"),
+        WatchOptions::key("c"),
+        WatchOptions::prefix("b"),
+        WatchOptions::prefix("").since(revision),
+    ] {
+        stream.watch(options).unwrap();
+    }
+    let count = |key: &str, end: &str| store.watchers_of(key.as_bytes(), end.as_bytes());
+    assert_eq!([count("a", ""), count("b1", ""), count("d", "")], [2, 1, 0]);
+    assert_eq!(
+        [count("a", "b"), count("b1", "c"), count("c", "a")],
+        [2, 1, 0]
+    );
+    assert_eq!([count("c", "\0"), count("a", "\0")], [1, 4]);
+    while store.step_watchers() {}
+    assert_eq!(count("d", ""), 1);
+    for n in 0..2000 {
+        stream.watch(WatchOptions::key(format!("k{n}"))).unwrap();
+    }
+    assert_eq!(count("k1999", ""), 2);
+    assert_eq!(count("k", "l"), 2005, "too many to count");
 }

@@ -6,25 +6,38 @@ use std::sync::Arc;
 use bytes::Bytes;
 use proptest::prelude::*;
 use varve_backend::MemoryEngine;
-use varve_mvcc::{StoreOptions, WatchItem, WatchLimits, WatchOptions, WatchStream};
+use varve_mvcc::{
+    Revision, Store, StoreOptions, WatchItem, WatchLimits, WatchOptions, WatchStream,
+};
 use varve_proto::mvccpb::event::EventType;
 use varve_proto::mvccpb::{Event, KeyValue};
 
 use crate::etcd_model::EtcdModel;
 use crate::model::{Op, name, run_txn};
-use crate::support::{compact, event, manual_options, open_on};
+use crate::support::{compact, event, manual_options, open_on, owned};
 use prost::Message;
+
+/// Enough keys for a deletion that does not list its changes.
+const BULK_KEYS: i64 = 1030;
+
+#[derive(Clone, Debug)]
+struct NewWatcher {
+    stream: u8,
+    key: u8,
+    len: u8,
+    back: u8,
+    flags: u8,
+}
 
 #[derive(Clone, Debug)]
 enum Step {
     Txn(Vec<Op>),
-    Watch {
-        stream: u8,
-        key: u8,
-        len: u8,
-        back: u8,
-        flags: u8,
-    },
+    /// So many revisions that no watcher wants, after which the key index beats a scan.
+    Noise(u8),
+    /// Fills a prefix and deletes it. The deleting transaction may also put a key, and a watcher may be created before
+    /// it ends.
+    Bulk(Option<u8>, Option<NewWatcher>),
+    Watch(NewWatcher),
     Cancel(u8, u8),
     Progress(u8),
     Drain(u8, u16),
@@ -40,11 +53,33 @@ fn op() -> impl Strategy<Value = Op> {
     ]
 }
 
+fn new_watcher() -> impl Strategy<Value = NewWatcher> {
+    let parts = (0u8..3, 0u8..12, 0u8..6, any::<u8>(), any::<u8>());
+    parts.prop_map(|(stream, key, len, back, flags)| NewWatcher {
+        stream,
+        key,
+        len,
+        back,
+        flags,
+    })
+}
+
+fn step_or_bulk() -> impl Strategy<Value = Step> {
+    let bulk = (
+        proptest::option::of(0u8..12),
+        proptest::option::of(new_watcher()),
+    );
+    prop_oneof![
+        20 => step(),
+        1 => bulk.prop_map(|(put, watcher)| Step::Bulk(put, watcher)),
+    ]
+}
+
 fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         16 => proptest::collection::vec(op(), 1..4).prop_map(Step::Txn),
-        4 => (0u8..3, 0u8..12, 0u8..6, any::<u8>(), any::<u8>()).prop_map(
-            |(stream, key, len, back, flags)| Step::Watch { stream, key, len, back, flags }),
+        1 => (1u8..40).prop_map(Step::Noise),
+        4 => new_watcher().prop_map(Step::Watch),
         1 => (0u8..3, any::<u8>()).prop_map(|(stream, id)| Step::Cancel(stream, id)),
         2 => (0u8..3).prop_map(Step::Progress),
         4 => (0u8..3, any::<u16>()).prop_map(|(stream, bytes)| Step::Drain(stream, bytes)),
@@ -75,6 +110,55 @@ struct Client {
 }
 
 impl Client {
+    fn watch(&mut self, new: &NewWatcher, id: i64, revision: i64) {
+        let NewWatcher {
+            key,
+            len,
+            back,
+            flags,
+            ..
+        } = *new;
+        let start_revision = match back {
+            0..100 => 0,
+            100..180 => (revision + 3 - i64::from(back % 16)).max(1),
+            _ => (revision - i64::from(back - 180)).max(1),
+        };
+        let options = WatchOptions {
+            id: Some(id),
+            key: name(key),
+            end: match len {
+                0 => Bytes::new(),
+                // Includes the keys of a bulk deletion.
+                _ if flags >= 0b1100_0000 => owned("n"),
+                _ => name(key + len),
+            },
+            start_revision,
+            no_put: flags & 0b111 == 0b111,
+            no_delete: flags & 0b11_000 == 0b11_000,
+            prev_kv: flags & 0b100_000 != 0,
+        };
+        let created = self.stream.watch(options.clone());
+        if !options.end.is_empty() && options.end <= options.key {
+            assert_eq!(created, Err(varve_mvcc::WatchError::EmptyRange));
+            return;
+        }
+        assert_eq!(created, Ok((id, revision)));
+        let start = if start_revision == 0 {
+            revision + 1
+        } else {
+            start_revision
+        };
+        let watched = Watched {
+            options,
+            start,
+            events: Vec::new(),
+            claimed: start - 1,
+            compacted: false,
+            progress_before: self.progress_queued,
+        };
+        self.watched.insert(id, watched);
+    }
+
     fn drain(&mut self, bytes: usize) -> usize {
         let items = self.stream.drain(bytes);
         let count = items.len();
@@ -189,14 +273,23 @@ fn check(history: &EtcdModel, compacted: i64, watched: &Watched) {
     }
 }
 
-fn run(steps: Vec<Step>) {
+/// Puts `keys` in one transaction.
+fn put_all(store: &Store, history: &mut EtcdModel, keys: impl IntoIterator<Item = Bytes>) {
+    let mut txn = store.write();
+    for key in keys {
+        let revision = txn.put(key.clone(), owned("v"), 0).unwrap();
+        history.put(&key, &owned("v"), revision);
+    }
+    history.revision = txn.end();
+}
+
+fn run(steps: Vec<Step>, recent_bytes: usize, catch_up_bytes: usize) {
     let options = StoreOptions {
         watch: WatchLimits {
             queue_bytes: 400,
-            // A few transactions: some laggards are served from memory, some from the backend.
-            recent_bytes: 700,
+            recent_bytes,
             catch_up_revisions: 4,
-            catch_up_bytes: 150,
+            catch_up_bytes,
             catch_up_watchers: 3,
         },
         ..manual_options()
@@ -214,57 +307,34 @@ fn run(steps: Vec<Step>) {
             progress_seen: 0,
         })
         .collect();
-    let mut next_id = 0;
-    for step in steps {
+    for (id, step) in (0..).zip(steps) {
         match step {
             Step::Txn(ops) => {
                 run_txn(&store, &mut history, &ops);
             }
-            Step::Watch {
-                stream,
-                key,
-                len,
-                back,
-                flags,
-            } => {
-                let client = &mut clients[usize::from(stream)];
-                let (key, end) = (name(key), name(key.saturating_add(len)));
-                let start_revision = match back {
-                    0..100 => 0,
-                    _ => (history.revision + 3 - i64::from(back % 16)).max(1),
-                };
-                let options = WatchOptions {
-                    id: Some(next_id),
-                    end: if len == 0 { Bytes::new() } else { end },
-                    key,
-                    start_revision,
-                    no_put: flags & 0b111 == 0b111,
-                    no_delete: flags & 0b11_000 == 0b11_000,
-                    prev_kv: flags & 0b100_000 != 0,
-                };
-                let empty = !options.end.is_empty() && options.end <= options.key;
-                let created = client.stream.watch(options.clone());
-                if empty {
-                    assert_eq!(created, Err(varve_mvcc::WatchError::EmptyRange));
-                    continue;
+            Step::Noise(revisions) => {
+                for _ in 0..revisions {
+                    put_all(&store, &mut history, [owned("noise")]);
                 }
-                assert_eq!(created, Ok((next_id, history.revision)));
-                let start = if start_revision == 0 {
-                    history.revision + 1
-                } else {
-                    start_revision
-                };
-                let watched = Watched {
-                    options,
-                    start,
-                    events: Vec::new(),
-                    claimed: start - 1,
-                    compacted: false,
-                    progress_before: client.progress_queued,
-                };
-                client.watched.insert(next_id, watched);
-                next_id += 1;
+                store.backend().force_commit().unwrap();
             }
+            Step::Bulk(put, watcher) => {
+                let keys = (0..BULK_KEYS).map(|n| owned(&format!("m/{n:04}")));
+                put_all(&store, &mut history, keys);
+                let (main, mut sub) = (history.revision + 1, 0);
+                let mut txn = store.write();
+                assert_eq!(txn.delete_prefix("m/").unwrap(), BULK_KEYS);
+                history.delete(&owned("m/"), Some(&owned("m0")), main, &mut sub);
+                if let Some(key) = put.map(name) {
+                    txn.put(key.clone(), Bytes::new(), 0).unwrap();
+                    history.put(&key, &Bytes::new(), Revision::new(main, sub));
+                }
+                if let Some(new) = watcher {
+                    clients[usize::from(new.stream)].watch(&new, id, history.revision);
+                }
+                history.revision = txn.end();
+            }
+            Step::Watch(new) => clients[usize::from(new.stream)].watch(&new, id, history.revision),
             Step::Cancel(stream, nth) => {
                 let client = &mut clients[usize::from(stream)];
                 let ids: Vec<i64> = client.watched.keys().copied().collect();
@@ -310,7 +380,8 @@ fn run(steps: Vec<Step>) {
             break;
         }
     }
-    assert_eq!(store.stats().slow_watchers, 0);
+    let stats = store.stats();
+    assert_eq!((stats.slow_watchers, stats.pending_events), (0, 0));
     for client in &clients {
         for watched in client.watched.values() {
             check(&history, compacted, watched);
@@ -323,7 +394,21 @@ proptest! {
     #[test]
     fn every_watcher_is_told_its_part_of_the_history_exactly_once_in_order(
         steps in proptest::collection::vec(step(), 1..250),
+        // None, a few or many transactions: some laggards read from memory, some from the backend.
+        recent_bytes in prop_oneof![Just(0), Just(700), Just(8000)],
+        catch_up_bytes in prop_oneof![Just(1), Just(150), Just(1000)],
     ) {
-        run(steps);
+        run(steps, recent_bytes, catch_up_bytes);
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+    #[test]
+    fn bulk_deletions_reach_every_watcher_exactly_once_in_order(
+        steps in proptest::collection::vec(step_or_bulk(), 20..80),
+        recent_bytes in prop_oneof![Just(8000), Just(8 << 20)],
+    ) {
+        run(steps, recent_bytes, 20_000);
     }
 }
