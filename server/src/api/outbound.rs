@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use varve_rpc::{EncodedMessage, Method, ResponseSink, SinkClosed};
+use varve_rpc::{EncodedMessage, Method, PREFIX_BYTES, ResponseSink, SinkClosed};
 
 use crate::member::core::Core;
 
@@ -29,9 +29,32 @@ impl Outbound {
     /// Sends, waiting while the client is behind.
     pub(super) async fn send(&self, message: EncodedMessage) -> Result<(), SinkClosed> {
         let bytes = message.len();
+        self.send_counted(message, 1, bytes).await
+    }
+
+    /// Sends `count` messages that are encoded with their prefixes in one part. Only for a caller that
+    /// [takes parts](varve_rpc::RequestCtx::takes_parts).
+    pub(super) async fn send_batch(
+        &self,
+        part: EncodedMessage,
+        count: usize,
+    ) -> Result<(), SinkClosed> {
+        let bytes = part.len() - count * PREFIX_BYTES;
+        self.send_counted(part, count, bytes).await
+    }
+
+    async fn send_counted(
+        &self,
+        message: EncodedMessage,
+        count: usize,
+        bytes: usize,
+    ) -> Result<(), SinkClosed> {
         self.sink.send(message).await?;
         let grpc = self.core.metrics().grpc();
-        grpc.method(self.method).sent();
+        let method = grpc.method(self.method);
+        for _ in 0..count {
+            method.sent();
+        }
         grpc.sent_bytes(bytes);
         Ok(())
     }

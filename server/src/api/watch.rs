@@ -2,7 +2,8 @@
 //!
 //! One task per stream reads requests, drains the store's queue for the stream and sends, one after
 //! another. While a client does not read, the task waits in `send`; the store's queue is bounded, and
-//! watchers that overflow it catch up from the backend later. Source of the observable behaviour: etcd
+//! watchers that overflow it catch up from the backend later. While a creation waits for admission, later
+//! requests wait behind it, but events are still delivered. Source of the observable behaviour: etcd
 //! `server/etcdserver/api/v3rpc/watch.go`.
 //!
 //! # Invariants
@@ -11,16 +12,21 @@
 //! 2. Nothing is sent for an id that is not in `watchers`.
 
 mod encode;
+mod outbox;
+mod pacer;
 mod progress;
 
 use std::collections::HashMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
+use futures_util::future::{Fuse, FusedFuture as _};
 use tokio::sync::Notify;
 use varve_diagnosis::reports::Usage;
-use varve_mvcc::{Event, WatchItem, WatchOptions, WatchStream};
+use varve_mvcc::{Event, WatchItem, WatchMonitor, WatchOptions, WatchStream};
 use varve_proto::etcdserverpb::{
     WatchCreateRequest, WatchRequest, watch_create_request::FilterType, watch_request::RequestUnion,
 };
@@ -32,15 +38,13 @@ use crate::admission::cost::Demand;
 use crate::member::core::Core;
 use crate::member::work::Work;
 use crate::observe::load::Client;
-use crate::observe::metrics::WatchSent;
 use crate::observe::watches::Registration;
 use encode::Answer;
+use outbox::Outbox;
+use pacer::Pacer;
 
 /// Bytes of events taken from the store's queue before requests are looked at again.
 const DRAIN_BYTES: usize = 1 << 20;
-
-/// Added to `--max-request-bytes` for what gRPC itself may take; responses are fragmented above it.
-const OVERHEAD_BYTES: usize = 512 * 1024;
 
 /// Enough of a key for its prefix.
 const CHARGED_KEY_BYTES: usize = 256;
@@ -58,6 +62,14 @@ struct Watcher {
     idle: Option<bool>,
 }
 
+/// A create request that has passed admission, or was rejected by it.
+struct Creation {
+    options: WatchOptions,
+    watcher: Watcher,
+    /// The client to charge for its events, or why it may not watch.
+    admitted: Result<Option<Arc<Client>>, Status>,
+}
+
 /// Serves one stream until its client ends it.
 pub(super) async fn serve(
     core: &Arc<Core>,
@@ -67,39 +79,53 @@ pub(super) async fn serve(
 ) -> Result<(), Status> {
     let ready = Arc::new(Notify::new());
     let wake = Arc::clone(&ready);
+    let stream = core
+        .store()
+        .watch_stream(Arc::new(move || wake.notify_one()));
     let mut session = Session {
         core,
-        ctx,
-        out,
-        stream: core
-            .store()
-            .watch_stream(Arc::new(move || wake.notify_one())),
+        outbox: Outbox::new(core, &out, ctx.takes_parts),
+        monitor: stream.monitor(),
+        stream,
         watchers: HashMap::new(),
         caller: None,
-        fragment_bytes: core
-            .config()
-            .max_request_bytes
-            .saturating_add(OVERHEAD_BYTES),
     };
     let mut ticks = progress::ticker(core.config().watch_progress_notify_interval);
+    let mut pacer = Pacer::new(Instant::now());
     let mut half_closed = false;
+    let mut closed = pin!(out.closed());
+    let mut creating = pin!(Fuse::terminated());
+    let mut pause = pin!(Fuse::terminated());
     loop {
+        let takes_requests = !half_closed && creating.is_terminated();
+        let is_paused = !pause.is_terminated();
         tokio::select! {
             // Requests first: a client that cancels must not wait behind its own flood of events.
             biased;
-            () = session.out.closed() => return Ok(()),
-            message = requests.next(), if !half_closed => match message {
+            creation = &mut creating => session.create(creation).await?,
+            () = &mut closed => return Ok(()),
+            message = requests.next(), if takes_requests => match message {
                 Some(message) => {
                     let message = message?;
-                    session.out.received(message.len());
-                    session.request(message).await?;
+                    out.received(message.len());
+                    if let Some(create) = session.request(message).await? {
+                        creating.set(admit_creation(core, ctx, create).fuse());
+                    }
                 }
                 // The client may close its side and still listen.
                 None => half_closed = true,
             },
-            () = ready.notified() => {
-                if session.drain().await? {
-                    // There is more; the queue wakes only when it stops being empty.
+            () = &mut pause => {}
+            () = ready.notified(), if !is_paused => {
+                let now = Instant::now();
+                let revisions = session.drain(now).await?;
+                let is_busy = pacer.drained(now, revisions);
+                let backlog = session.monitor.queued_bytes();
+                if is_busy && backlog < pacer::MAX_BACKLOG_BYTES {
+                    pause.set(tokio::time::sleep(pacer::PAUSE).fuse());
+                }
+                // The queue wakes this task only when it stops being empty.
+                if is_busy || backlog > 0 {
                     ready.notify_one();
                 }
             }
@@ -108,22 +134,77 @@ pub(super) async fn serve(
     }
 }
 
+async fn admit_creation(
+    core: &Arc<Core>,
+    ctx: &RequestCtx,
+    create: WatchCreateRequest,
+) -> Creation {
+    let has_filter = |filter: FilterType| create.filters.contains(&filter.into());
+    let (no_put, no_delete) = (
+        has_filter(FilterType::Noput),
+        has_filter(FilterType::Nodelete),
+    );
+    let watcher = Watcher {
+        key: Bytes::copy_from_slice(&create.key[..create.key.len().min(CHARGED_KEY_BYTES)]),
+        fragment: create.fragment,
+        idle: create.progress_notify.then_some(true),
+    };
+    let options = WatchOptions {
+        id: Some(create.watch_id).filter(|id| *id != 0),
+        // An empty key means the smallest one.
+        key: if create.key.is_empty() {
+            Bytes::from_static(b"\0")
+        } else {
+            create.key
+        },
+        end: create.range_end,
+        start_revision: create.start_revision,
+        no_put,
+        no_delete,
+        prev_kv: create.prev_kv,
+    };
+    Creation {
+        admitted: may_watch(core, ctx, &options).await,
+        options,
+        watcher,
+    }
+}
+
+/// Checks the caller's permission and rate limit, and charges it for the catch-up that the watch needs.
+async fn may_watch(
+    core: &Arc<Core>,
+    ctx: &RequestCtx,
+    options: &WatchOptions,
+) -> Result<Option<Arc<Client>>, Status> {
+    let mut work = Work::new(core, Instant::now());
+    (work.key, work.request_bytes) = (options.key.clone(), options.key.len() + options.end.len());
+    let who = admit::enter(&mut work, ctx).await?;
+    core.access(&who).range(&options.key, &options.end)?;
+    if options.start_revision > 0 {
+        let view = core.store().read();
+        let missed = view.revision() - options.start_revision.max(view.compact_revision());
+        // The catch-up itself runs in the background, where streams take turns.
+        work.demand = Demand::read(missed.max(0).unsigned_abs(), 0);
+    }
+    Ok(work.client.clone())
+}
+
 struct Session<'a> {
     core: &'a Arc<Core>,
-    ctx: &'a RequestCtx,
-    out: Outbound,
+    outbox: Outbox<'a>,
     stream: WatchStream,
+    monitor: WatchMonitor,
     watchers: HashMap<i64, Watcher>,
-    fragment_bytes: usize,
     /// Set once the stream has a watcher.
     caller: Option<(Arc<Client>, Registration<'a>)>,
 }
 
 impl Session<'_> {
-    async fn request(&mut self, message: Bytes) -> Result<(), Status> {
+    /// Handles a request, except that a create request is returned for admission.
+    async fn request(&mut self, message: Bytes) -> Result<Option<WatchCreateRequest>, Status> {
         let request: WatchRequest = decode(message)?;
         match request.request_union {
-            Some(RequestUnion::CreateRequest(create)) => self.create(create).await?,
+            Some(RequestUnion::CreateRequest(create)) => return Ok(Some(create)),
             Some(RequestUnion::CancelRequest(cancel)) => self.cancel(cancel.watch_id).await?,
             Some(RequestUnion::ProgressRequest(_)) => {
                 // Unless every watcher is synced there is no answer; the client asks again.
@@ -131,94 +212,43 @@ impl Session<'_> {
             }
             None => tracing::info!("received an empty watch request"),
         }
-        Ok(())
+        Ok(None)
     }
 
-    async fn create(&mut self, create: WatchCreateRequest) -> Result<(), SinkClosed> {
-        let filters = || {
-            create
-                .filters
-                .iter()
-                .filter_map(|f| FilterType::try_from(*f).ok())
-        };
-        let options = WatchOptions {
-            id: Some(create.watch_id).filter(|id| *id != 0),
-            // An empty key means the smallest one.
-            key: if create.key.is_empty() {
-                Bytes::from_static(b"\0")
-            } else {
-                create.key.clone()
+    async fn create(&mut self, creation: Creation) -> Result<(), SinkClosed> {
+        let answer = match self.add_watcher(creation) {
+            Ok((watch_id, revision)) => Answer {
+                watch_id,
+                revision,
+                created: true,
+                ..Answer::default()
             },
-            end: create.range_end.clone(),
-            start_revision: create.start_revision,
-            no_put: filters().any(|f| f == FilterType::Noput),
-            no_delete: filters().any(|f| f == FilterType::Nodelete),
-            prev_kv: create.prev_kv,
-        };
-        if let Err(refused) = self.may_watch(&options).await {
-            let answer = Answer {
+            Err(cancel_reason) => Answer {
                 watch_id: NO_WATCHER,
                 revision: self.core.store().revision(),
                 created: true,
                 canceled: true,
-                cancel_reason: refused.to_string(),
-                ..Answer::default()
-            };
-            return self.send(&answer, Vec::new()).await;
-        }
-        let answer = match self.stream.watch(options) {
-            Ok((id, revision)) => {
-                let idle = create.progress_notify.then_some(true);
-                self.watchers.insert(
-                    id,
-                    Watcher {
-                        key: Bytes::copy_from_slice(
-                            &create.key[..create.key.len().min(CHARGED_KEY_BYTES)],
-                        ),
-                        fragment: create.fragment,
-                        idle,
-                    },
-                );
-                Answer {
-                    watch_id: id,
-                    revision,
-                    created: true,
-                    ..Answer::default()
-                }
-            }
-            Err(reason) => Answer {
-                watch_id: NO_WATCHER,
-                revision: self.core.store().revision(),
-                created: true,
-                canceled: true,
-                cancel_reason: reason.to_string(),
+                cancel_reason,
                 ..Answer::default()
             },
         };
-        self.send(&answer, Vec::new()).await
+        self.outbox.send(answer).await
     }
 
-    /// Checks the caller's permission and rate limit, and charges it for the catch-up that the watch needs.
-    async fn may_watch(&mut self, options: &WatchOptions) -> Result<(), Status> {
-        let core = self.core;
-        let mut work = Work::new(core, Instant::now());
-        (work.key, work.request_bytes) =
-            (options.key.clone(), options.key.len() + options.end.len());
-        let who = admit::enter(&mut work, self.ctx).await?;
-        core.access(&who).range(&options.key, &options.end)?;
-        if options.start_revision > 0 {
-            let view = core.store().read();
-            let missed = view.revision() - options.start_revision.max(view.compact_revision());
-            // The catch-up itself runs in the background, where streams take turns.
-            work.demand = Demand::read(missed.max(0).unsigned_abs(), 0);
-        }
-        if let (None, Some(client)) = (&self.caller, &work.client) {
-            let registration = core
+    /// Returns the watcher's id and the current revision, or the reason for rejecting it.
+    fn add_watcher(&mut self, creation: Creation) -> Result<(i64, i64), String> {
+        let client = creation.admitted.map_err(|status| status.to_string())?;
+        if let (None, Some(client)) = (&self.caller, client) {
+            let registration = self
+                .core
                 .watches()
-                .register(Arc::clone(client), self.stream.monitor());
-            self.caller = Some((Arc::clone(client), registration));
+                .register(Arc::clone(&client), self.monitor.clone());
+            self.caller = Some((client, registration));
         }
-        Ok(())
+        let created = self.stream.watch(creation.options);
+        let (id, revision) = created.map_err(|reason| reason.to_string())?;
+        self.watchers.insert(id, creation.watcher);
+        Ok((id, revision))
     }
 
     async fn cancel(&mut self, id: i64) -> Result<(), Status> {
@@ -226,16 +256,18 @@ impl Session<'_> {
             return Ok(());
         }
         self.watchers.remove(&id);
-        // What is still queued for it must not be taken for a later watcher's of the same id.
-        while self.drain().await? {}
-        let revision = self.core.store().revision();
+        // What is still queued for it must not be taken for a later watcher's of the same id. Other watchers may
+        // refill the queue, so this does not wait for it to be empty.
+        for _ in 0..self.monitor.queued_bytes().div_ceil(DRAIN_BYTES) {
+            self.drain(Instant::now()).await?;
+        }
         let answer = Answer {
             watch_id: id,
-            revision,
+            revision: self.core.store().revision(),
             canceled: true,
             ..Answer::default()
         };
-        Ok(self.send(&answer, Vec::new()).await?)
+        Ok(self.outbox.send(answer).await?)
     }
 
     /// Asks for a progress answer on every watcher that wants to hear and was idle. It comes through
@@ -251,39 +283,19 @@ impl Session<'_> {
         }
     }
 
-    /// Sends what waits, up to a bound. Returns whether more may be waiting.
-    async fn drain(&mut self) -> Result<bool, Status> {
-        let items = self.stream.drain(DRAIN_BYTES);
-        let more = !items.is_empty();
-        let now = Instant::now();
-        for item in items {
+    /// Sends queued items, up to [`DRAIN_BYTES`]. Returns how many revisions had events.
+    async fn drain(&mut self, now: Instant) -> Result<usize, Status> {
+        let (mut revisions, mut newest) = (0, 0);
+        for item in self.stream.drain(DRAIN_BYTES) {
             match item {
                 WatchItem::Events {
                     id,
                     revision,
                     events,
                 } => {
-                    let Some(watcher) = self.watchers.get_mut(&id) else {
-                        continue;
-                    };
-                    if let Some(idle) = &mut watcher.idle {
-                        *idle = false;
-                    }
-                    if let Some((client, registration)) = &self.caller {
-                        client.charge(now, &watcher.key, usage(&events));
-                        registration.set_sending(Some((id, first_revision(&events, revision))));
-                    }
-                    let fragment = watcher.fragment;
-                    let answer = Answer {
-                        watch_id: id,
-                        revision,
-                        ..Answer::default()
-                    };
-                    if fragment {
-                        self.send_in_fragments(&answer, events).await?;
-                    } else {
-                        self.send(&answer, events).await?;
-                    }
+                    revisions += usize::from(revision > newest);
+                    newest = newest.max(revision);
+                    self.push_events(now, id, revision, events).await?;
                 }
                 WatchItem::Compacted {
                     id,
@@ -296,11 +308,14 @@ impl Session<'_> {
                             compact_revision,
                             ..Answer::default()
                         };
-                        self.send(&answer, Vec::new()).await?;
+                        self.outbox.push(answer, Vec::new()).await?;
                     }
                 }
                 // The member ends; its client watches on at another one.
-                WatchItem::Failed { .. } => return Err(RpcError::Stopped.into()),
+                WatchItem::Failed { .. } => {
+                    self.outbox.flush().await?;
+                    return Err(RpcError::Stopped.into());
+                }
                 WatchItem::Progress { id, revision } => {
                     if id == NO_WATCHER || self.watchers.contains_key(&id) {
                         let answer = Answer {
@@ -308,51 +323,45 @@ impl Session<'_> {
                             revision,
                             ..Answer::default()
                         };
-                        self.send(&answer, Vec::new()).await?;
+                        self.outbox.push(answer, Vec::new()).await?;
                     }
                 }
             }
         }
-        if let Some((_, registration)) = self.caller.as_ref().filter(|_| more) {
+        self.outbox.flush().await?;
+        if let Some((_, registration)) = self.caller.as_ref().filter(|_| revisions > 0) {
             registration.set_sending(None);
         }
-        Ok(more)
+        Ok(revisions)
     }
 
-    async fn send_in_fragments(
-        &self,
-        answer: &Answer,
+    async fn push_events(
+        &mut self,
+        now: Instant,
+        id: i64,
+        revision: i64,
         events: Vec<Bytes>,
     ) -> Result<(), SinkClosed> {
-        let began = Instant::now();
-        let sent = WatchSent::Events(events.len());
-        let header = self.core.header();
-        let mut pieces = encode::split(&header, answer, events, self.fragment_bytes).peekable();
-        while let Some(events) = pieces.next() {
-            let answer = Answer {
-                fragment: pieces.peek().is_some(),
-                ..answer.clone()
-            };
-            self.out
-                .send(encode::response(&header, &answer, events))
-                .await?;
-        }
-        self.core.metrics().observe_watch(sent, began.elapsed());
-        Ok(())
-    }
-
-    async fn send(&self, answer: &Answer, events: Vec<Bytes>) -> Result<(), SinkClosed> {
-        let began = Instant::now();
-        let sent = match events.len() {
-            _ if answer.created || answer.canceled => WatchSent::Control,
-            0 => WatchSent::Progress,
-            count => WatchSent::Events(count),
+        let Some(watcher) = self.watchers.get_mut(&id) else {
+            return Ok(());
         };
-        self.out
-            .send(encode::response(&self.core.header(), answer, events))
-            .await?;
-        self.core.metrics().observe_watch(sent, began.elapsed());
-        Ok(())
+        if let Some(idle) = &mut watcher.idle {
+            *idle = false;
+        }
+        if let Some((client, registration)) = &self.caller {
+            client.charge(now, &watcher.key, usage(&events));
+            registration.set_sending(Some((id, first_revision(&events, revision))));
+        }
+        let answer = Answer {
+            watch_id: id,
+            revision,
+            ..Answer::default()
+        };
+        if watcher.fragment {
+            self.outbox.push_fragments(answer, events).await
+        } else {
+            self.outbox.push(answer, events).await
+        }
     }
 }
 

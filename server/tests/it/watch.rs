@@ -1,4 +1,6 @@
-//! Watch as a client sees it. Every test also holds for a real etcd 3.5.1 (`VARVE_TEST_BINARY`).
+//! Watch as a client sees it. Except for rate limits, every test also holds for a real etcd 3.5.1 (`VARVE_TEST_BINARY`).
+
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use tokio::sync::mpsc;
@@ -8,15 +10,15 @@ use tonic::Streaming;
 use varve_proto::etcdserverpb::watch_create_request::FilterType;
 use varve_proto::etcdserverpb::watch_request::RequestUnion;
 use varve_proto::etcdserverpb::{
-    CompactionRequest, PutRequest, WatchCancelRequest, WatchCreateRequest, WatchProgressRequest,
-    WatchRequest, WatchResponse,
+    CompactionRequest, LeaseRevokeRequest, PutRequest, WatchCancelRequest, WatchCreateRequest,
+    WatchProgressRequest, WatchRequest, WatchResponse,
 };
 use varve_proto::mvccpb::Event;
 use varve_proto::mvccpb::event::EventType;
 use varve_proto::prost::Message as _;
 
 use crate::client::{Client, block_on, delete, op_delete, op_put, put, revision, txn};
-use crate::harness::{Member, scratch};
+use crate::harness::{Member, require_varve, scratch};
 
 /// Runs `body` against a fresh server with these further flags.
 fn with_server(flags: &[&str], body: impl AsyncFn(&mut Client)) {
@@ -421,5 +423,68 @@ fn large_answers_are_split_for_those_who_ask() {
             assert!(!(response.fragment && keys.len() == 6));
         }
         assert_eq!(keys, ["k0", "k1", "k2", "k3", "k4", "k5"]);
+    });
+}
+
+#[test]
+fn events_are_delivered_while_creations_wait_for_the_rate_limit() {
+    const CREATIONS: i64 = 12;
+    require_varve();
+    with_server(&["--user-rate-limit=*=1"], async |client| {
+        let lease = client.grant(600, 0).await;
+        let request = PutRequest {
+            lease,
+            ..put("a", "")
+        };
+        client.kv.put(request).await.unwrap();
+        let mut stream = Stream::open(client);
+        assert!(!stream.create(prefix("a")).await.canceled);
+        for _ in 0..CREATIONS {
+            stream.ask(RequestUnion::CreateRequest(prefix("b"))).await;
+        }
+        // Revocations are exempt from the limit.
+        let revoke = LeaseRevokeRequest { id: lease };
+        client.lease.lease_revoke(revoke).await.unwrap();
+        let mut created = 0;
+        let response = loop {
+            let response = stream.next().await;
+            if !response.created {
+                break response;
+            }
+            created += 1;
+            assert_eq!(response.watch_id, created);
+        };
+        assert_eq!(show(&response.events), ["3 a gone"]);
+        assert!(created < CREATIONS, "the event waited for every creation");
+    });
+}
+
+#[test]
+fn a_burst_reaches_every_watcher_of_a_stream_in_order() {
+    const WATCHERS: i64 = 200;
+    const PUTS: i64 = 20;
+    with_server(&[], async |client| {
+        let mut stream = Stream::open(client);
+        for _ in 0..WATCHERS {
+            stream.create(prefix("a")).await;
+        }
+        for n in 0..PUTS {
+            // Both copied and shared events.
+            client
+                .put("a", &"x".repeat(if n % 10 == 9 { 5000 } else { 10 }))
+                .await;
+        }
+        let mut revisions = BTreeMap::<i64, Vec<i64>>::new();
+        let mut received = 0;
+        while received < WATCHERS * PUTS {
+            let response = stream.next().await;
+            let events = response.events.iter();
+            let seen = revisions.entry(response.watch_id).or_default();
+            seen.extend(events.map(|event| event.kv.as_ref().unwrap().mod_revision));
+            assert_eq!(seen.last(), Some(&revision(response.header)));
+            received += i64::try_from(response.events.len()).unwrap();
+        }
+        let expected: Vec<i64> = (2..2 + PUTS).collect();
+        assert!(revisions.values().all(|seen| *seen == expected));
     });
 }

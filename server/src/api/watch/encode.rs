@@ -1,14 +1,20 @@
 //! `WatchResponse`, made of event bytes that all watchers share.
 
-use bytes::Bytes;
+use bytes::{BufMut as _, Bytes};
 use varve_proto::wire;
-use varve_rpc::{EncodedMessage, MessageBuilder};
+use varve_rpc::{EncodedMessage, MessageBuilder, PREFIX_BYTES};
 
 use crate::api::header::{header_len, put_header};
 use crate::member::core::Header;
 
 /// Field number of the events.
 const EVENTS: u32 = 11;
+
+/// The most that is allocated for a response's events in advance.
+const RESERVED_BYTES: usize = 16 << 10;
+
+/// [`MessageBuilder::push`] shares events of this size instead of copying them.
+const SHARED_BYTES: usize = 4096;
 
 /// Everything of a response but its events and its header's fixed part.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -39,25 +45,73 @@ impl Answer {
     }
 }
 
-/// The response. Event bytes are copied when small and shared when not.
-pub(super) fn response(header: &Header, answer: &Answer, events: Vec<Bytes>) -> EncodedMessage {
-    let events_len: usize = events.iter().map(|e| event_len(e)).sum();
-    let mut out = MessageBuilder::with_capacity(answer.len(header) + events_len.min(16 * 1024));
-    let buf = out.buf();
-    put_header(buf, header, answer.revision);
-    wire::put_int64(buf, 2, answer.watch_id);
-    wire::put_bool(buf, 3, answer.created);
-    wire::put_bool(buf, 4, answer.canceled);
-    wire::put_int64(buf, 5, answer.compact_revision);
-    if !answer.cancel_reason.is_empty() {
-        wire::put_len_delimited(buf, 6, answer.cancel_reason.as_bytes());
+/// A response that has not been encoded yet.
+#[derive(Debug)]
+pub(super) struct Response {
+    header: Header,
+    answer: Answer,
+    events: Vec<Bytes>,
+    /// Its encoded size, without the gRPC prefix.
+    len: usize,
+}
+
+impl Response {
+    pub(super) fn new(header: Header, answer: Answer, events: Vec<Bytes>) -> Self {
+        let events_len: usize = events.iter().map(|event| event_len(event)).sum();
+        Self {
+            len: answer.len(&header) + events_len,
+            header,
+            answer,
+            events,
+        }
     }
-    wire::put_bool(buf, 7, answer.fragment);
-    for event in events {
-        wire::put_len_delimited_head(out.buf(), EVENTS, event.len());
-        out.push(event);
+
+    /// Its encoded size, with the gRPC prefix.
+    pub(super) const fn framed_len(&self) -> usize {
+        PREFIX_BYTES + self.len
     }
-    out.finish()
+
+    /// The bytes that encoding copies. Large events are shared instead.
+    fn copied_len(&self) -> usize {
+        let lens = self.events.iter().map(Bytes::len);
+        self.len - lens.filter(|len| *len >= SHARED_BYTES).sum::<usize>()
+    }
+
+    pub(super) fn encode(self) -> EncodedMessage {
+        let mut out = MessageBuilder::with_capacity(self.copied_len().min(RESERVED_BYTES));
+        self.put(&mut out);
+        out.finish()
+    }
+
+    fn put(self, out: &mut MessageBuilder) {
+        let (buf, answer) = (out.buf(), self.answer);
+        put_header(buf, &self.header, answer.revision);
+        wire::put_int64(buf, 2, answer.watch_id);
+        wire::put_bool(buf, 3, answer.created);
+        wire::put_bool(buf, 4, answer.canceled);
+        wire::put_int64(buf, 5, answer.compact_revision);
+        if !answer.cancel_reason.is_empty() {
+            wire::put_len_delimited(buf, 6, answer.cancel_reason.as_bytes());
+        }
+        wire::put_bool(buf, 7, answer.fragment);
+        for event in self.events {
+            wire::put_len_delimited_head(out.buf(), EVENTS, event.len());
+            out.push(event);
+        }
+    }
+}
+
+/// Removes small responses from the vector and encodes them as consecutive gRPC messages in one buffer.
+pub(super) fn batch(responses: &mut Vec<Response>) -> EncodedMessage {
+    let copied = responses.iter().map(|one| PREFIX_BYTES + one.copied_len());
+    let mut out = MessageBuilder::next_part(copied.sum());
+    for response in responses.drain(..) {
+        let len = u32::try_from(response.len).expect("only small responses are batched");
+        out.buf().put_u8(0);
+        out.buf().put_u32(len);
+        response.put(&mut out);
+    }
+    out.finish_part()
 }
 
 fn event_len(event: &[u8]) -> usize {

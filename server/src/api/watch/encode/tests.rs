@@ -27,6 +27,10 @@ fn stored(event: &Event) -> Bytes {
     event.encode_to_vec().into()
 }
 
+fn response(header: &Header, answer: &Answer, events: Vec<Bytes>) -> EncodedMessage {
+    Response::new(*header, answer.clone(), events).encode()
+}
+
 fn header(revision: i64) -> Option<ResponseHeader> {
     Some(ResponseHeader {
         cluster_id: 9,
@@ -103,4 +107,28 @@ fn fragments_stay_below_the_limit_and_keep_every_event_in_order() {
     }
     let none: Vec<Vec<Bytes>> = split(&HEADER, &answer, Vec::new(), 100).collect();
     assert_eq!(none, [Vec::<Bytes>::new()]);
+}
+
+#[test]
+fn a_batch_is_its_responses_with_their_grpc_prefixes() {
+    let (mut responses, mut expected) = (Vec::new(), Vec::new());
+    for (watch_id, sizes) in [(0, &[3, 700][..]), (1, &[]), (300, &[5000, 1])] {
+        let answer = Answer {
+            watch_id,
+            revision: 6,
+            ..Answer::default()
+        };
+        let events: Vec<_> = sizes.iter().map(|size| stored(&event(*size))).collect();
+        let alone = response(&HEADER, &answer, events.clone()).to_bytes();
+        expected.push(0);
+        expected.extend(u32::try_from(alone.len()).unwrap().to_be_bytes());
+        expected.extend(alone);
+        responses.push(Response::new(HEADER, answer, events));
+    }
+    let len: usize = responses.iter().map(Response::framed_len).sum();
+    let batch = batch(&mut responses);
+    assert!(responses.is_empty());
+    assert_eq!((batch.len(), expected.len()), (len, len));
+    // `to_bytes` omits the first prefix.
+    assert_eq!(batch.to_bytes(), expected[PREFIX_BYTES..]);
 }
