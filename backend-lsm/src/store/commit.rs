@@ -11,7 +11,7 @@
 //! Until the sync has returned nothing is shown. After an error it is unknown whether the commit is on disk; the
 //! recovery finds it whole or takes it for the remains of one.
 use bytes::Bytes;
-use varve_backend::{Batch, Bucket, Error, ErrorKind, Op, Result};
+use varve_backend::{Batch, Bucket, Error, ErrorKind, Result};
 use varve_vfs::SyncAhead;
 
 use crate::append::Appender;
@@ -230,31 +230,23 @@ fn change_buckets(batch: &Batch, next: &mut Buckets, next_id: &mut u32, blocks: 
 
 fn part<'a>(batch: &'a Batch, bucket: Bucket, content: &mut Content) -> Result<Parted<'a>> {
     let mut parted = Parted::default();
-    if let Some(puts) = batch.ascending_puts(bucket)
-        && let Some((first, _)) = puts.first()
-        && first[..] > content.greatest[..]
-    {
-        let pair = |(key, op): &'a (Bytes, Op)| match op {
-            Op::Put(value) => Some((&key[..], &value[..])),
-            Op::Delete => None,
-        };
-        parted.growing = puts.iter().filter_map(pair).collect();
-        return Ok(parted);
-    }
-    for (key, op) in batch.ops(bucket) {
-        match op {
-            Op::Put(value) if key[..] > content.greatest[..] => parted.growing.push((key, value)),
-            Op::Put(value) => {
+    let appended = batch.trailing_puts(bucket).after(&content.greatest);
+    let before = batch.ops_len(bucket) - appended.len();
+    for (key, value) in batch.rows(bucket).take(before) {
+        match value {
+            Some(value) if *key > content.greatest[..] => parted.growing.push((key, value)),
+            Some(value) => {
                 content.put_loose(key, value, &mut parted.changes)?;
                 parted.loose.push((key, value));
             }
-            Op::Delete => {
+            None => {
                 if content.delete(key, &mut parted.changes)? {
                     parted.gone.push(key);
                 }
             }
         }
     }
+    parted.growing.extend(appended.iter());
     Ok(parted)
 }
 
