@@ -35,11 +35,8 @@ var kinds = map[string]request{
 		_, err := client.Put(ctx, fmt.Sprint("large/", worker), large)
 		return err
 	},
-	"compare": func(ctx context.Context, client *clientv3.Client, _ int) error {
-		all := clientv3.Compare(clientv3.ModRevision(prefix), ">", 0).WithPrefix()
-		_, err := client.Txn(ctx).If(all).Then(clientv3.OpPut("compared", "")).Commit()
-		return err
-	},
+	"compare":        guardedPut(clientv3.Compare(clientv3.ModRevision(prefix), ">", 0).WithPrefix()),
+	"compare-values": guardedPut(clientv3.Compare(clientv3.Value(prefix), "!=", "").WithPrefix()),
 	"list": func(ctx context.Context, client *clientv3.Client, _ int) error {
 		_, err := client.Get(ctx, prefix, clientv3.WithPrefix(), clientv3.WithLimit(5_000))
 		return err
@@ -62,6 +59,13 @@ var kinds = map[string]request{
 		}
 		return response.Err()
 	},
+}
+
+func guardedPut(guard clientv3.Cmp) request {
+	return func(ctx context.Context, client *clientv3.Client, _ int) error {
+		_, err := client.Txn(ctx).If(guard).Then(clientv3.OpPut("compared", "")).Commit()
+		return err
+	}
 }
 
 func putMany(ctx context.Context, client *clientv3.Client, prefix string, first int) error {
