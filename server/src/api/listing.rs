@@ -159,7 +159,9 @@ fn read_in_steps(
         if answer.size() > limit_bytes || !is_wanted() {
             return Ok(None);
         }
-        next.into_iter().for_each(|kv| answer.push(kv));
+        for kv in next {
+            answer.push(kv);
+        }
     }
 }
 

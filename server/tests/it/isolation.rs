@@ -38,7 +38,7 @@ fn metric(server: &Server, name: &str) -> f64 {
 fn expensive() -> TxnRequest {
     let compare = Compare {
         result: CompareResult::Greater.into(),
-        target: CompareTarget::Mod.into(),
+        target: CompareTarget::Value.into(),
         key: "k".into(),
         range_end: "l".into(),
         ..Compare::default()

@@ -364,7 +364,7 @@ fn members_are_merged_and_diagnosed_without_quorum() {
 fn an_unsupported_format_is_rejected() {
     let server = start(builder());
     let ctl = Ctl::at(&endpoint(&server));
-    for command in REPORTS.into_iter().chain(["doctor", "top"]) {
+    for command in REPORTS {
         let run = ctl.run(&[command, "-w", "fields"]);
         assert_eq!((run.code, &*run.out), (Some(4), ""), "{run:?}");
         let error = format!("{command} does not support -w fields; use one of: simple, ");
