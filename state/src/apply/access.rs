@@ -83,12 +83,14 @@ impl<'a> Access<'a> {
         let Some(rules) = self.rules.as_ref().filter(|_| id != 0) else {
             return Ok(());
         };
-        // Copying the keys on every put would make filling a lease quadratic.
+        // Administrators need no key check. Copying the keys on every put would make filling a lease quadratic.
         if rules.check_admin(self.who).is_ok() {
             return Ok(());
         }
         match self.lessor.time_to_live(id) {
-            Some(lease) => rules.check_lease_keys(self.who, &lease.keys, kind),
+            Some(lease) => {
+                (lease.keys.iter()).try_for_each(|key| rules.check(self.who, key, b"", kind))
+            }
             None => Ok(()),
         }
     }

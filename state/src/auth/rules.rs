@@ -135,20 +135,6 @@ impl Rules {
         }
     }
 
-    /// Whether `who` may do this to every key of a lease. Administrators may, whatever the revision.
-    pub(crate) fn check_lease_keys(
-        &self,
-        who: &Identity,
-        keys: &[Bytes],
-        access: Access,
-    ) -> Result<(), RpcError> {
-        if self.check_admin(who).is_ok() {
-            return Ok(());
-        }
-        keys.iter()
-            .try_for_each(|key| self.check(who, key, b"", access))
-    }
-
     /// Whether somebody is identified, where that is all that is asked.
     pub fn check_known(&self, who: &Identity) -> Result<(), RpcError> {
         if self.enabled && who.revision == 0 {
