@@ -42,7 +42,7 @@ use varve_backend::{Direction, Hint, KeyRange, View};
 use crate::core::Core;
 use crate::index::{IndexView, Indexed, Loader};
 use crate::key_history::Entry;
-use crate::range::load;
+use crate::rows::load;
 use crate::revision::{Revision, RowKey};
 use crate::schema::KEY;
 
@@ -336,7 +336,9 @@ impl Loading {
             }
             let weight = u32::try_from(decode_varint(&mut rest).ok()?).ok()?;
             get_entries(&mut rest, &mut entries)?;
-            let newest = entries.last()?;
+            let newest = entries.last_mut()?;
+            // If the lease is that of a later write, restoring that write clears the flag.
+            *newest = newest.with_unleased(lease == 0);
             if newest.is_tombstone() != (weight == 0) || newest.revision.main > self.revision {
                 return None;
             }

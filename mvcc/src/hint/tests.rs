@@ -95,7 +95,12 @@ fn histories(of: &Restored) -> Vec<Known> {
     index.visit_histories(b"", &mut |history| {
         let key = history.key.to_vec();
         let lease = of.lessor.lease_of(&key);
-        all.push((key, history.entries.to_vec(), history.weight, lease));
+        // A saved index has only the lease of each key's newest version.
+        let entries = history
+            .entries
+            .iter()
+            .map(|entry| entry.with_unleased(false));
+        all.push((key, entries.collect(), history.weight, lease));
         ControlFlow::Continue(())
     });
     all
