@@ -201,7 +201,14 @@ impl Database {
             source,
         };
         if self.kind == EngineKind::Btree {
+            // Only an image that was rebuilt locally has checksums. If a crash leaves them behind, opening recomputes them.
+            let checksums = image.with_added_extension("sums");
+            let has_checksums = exists(&self.fs, &checksums)?;
             self.fs.rename(image, &self.path()).map_err(io)?;
+            if has_checksums {
+                let target = self.path().with_added_extension("sums");
+                self.fs.rename(&checksums, &target).map_err(io)?;
+            }
             self.fs.sync_dir(&self.dir).map_err(io)?;
             return self.open();
         }

@@ -46,3 +46,24 @@ fn a_received_database_is_walked_to_its_last_page() {
         );
     }
 }
+
+#[test]
+fn a_rebuilt_database_keeps_its_checksums() {
+    let (dir, fs) = (tempfile::tempdir().unwrap(), RealFs::shared());
+    let scratch = dir.path().join("scratch");
+    std::fs::create_dir(&scratch).unwrap();
+    let find = |dir: &Path| {
+        Database::find(&fs, dir, Some(EngineKind::Btree), EngineOptions::default()).unwrap()
+    };
+    let (rebuilt, database) = (find(&scratch), find(dir.path()));
+    let mut batch = Batch::new();
+    let value = Bytes::from_static(b"value");
+    batch.put(schema::KEY, Bytes::from_static(b"key"), value);
+    rebuilt.open().unwrap().commit(&batch).unwrap();
+
+    drop(database.receive(&rebuilt.path()).unwrap());
+    assert!(dir.path().join("db.sums").exists());
+    let engine = database.open_read_only(&database.path()).unwrap();
+    let error = engine.checksum_file_error();
+    assert!(error.is_none(), "{error:?}");
+}
