@@ -52,10 +52,15 @@ pub(super) async fn if_unchanged(
     let request = FlatTxn::decode(&message).map_err(|error| undecodable(&error))?;
     core.check_quota(quota::txn_cost(&request)).await?;
     validate::txn(&request, core.config().max_txn_ops)?;
-    let _reserved = core
+    let reserved = core
         .admission()
         .prefixes
-        .reserve(core.store(), &prefix_quota::puts(&request))?;
+        .reserve(core.store(), &prefix_quota::puts(&request));
+    if reserved.is_err() {
+        // A user who may not write there learns nothing about the prefix.
+        core.access(who).txn(&request)?;
+    }
+    let _reserved = reserved?;
     match core.process_for(who, RequestKind::Txn, message).await? {
         Applied::Txn(applied) => Ok(applied),
         other => Err(unexpected(&other)),

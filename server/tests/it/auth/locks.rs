@@ -11,7 +11,7 @@ use varve_proto::v3lockpb::{LockRequest, UnlockRequest};
 
 use super::{Api, jwt, jwt_flag, populate, service};
 use crate::client::block_on;
-use crate::harness::{Member, scratch};
+use crate::harness::{Member, require_varve, scratch};
 
 const NAME: Bytes = Bytes::from_static(b"jobs");
 /// Far in the future, in seconds since 1970.
@@ -81,6 +81,38 @@ fn locks_and_elections_ask_for_permissions_of_their_keys() {
                 let key = key.key;
                 check(locks.unlock(UnlockRequest { key }).await, None);
             }
+        }
+    });
+    server.stop();
+}
+
+#[test]
+fn only_a_user_who_may_write_learns_of_a_prefix_quota() {
+    require_varve();
+    let dir = scratch();
+    let mut member = Member::new(dir.path());
+    member.flags.push(jwt_flag(dir.path()));
+    member.flags.push("--prefix-quota=jobs/=1KiB".to_owned());
+    let server = member.start();
+    block_on(async {
+        let users: &[(&str, &[_])] = &[
+            ("worker", &[(Readwrite, "jobs/", "jobs0")]),
+            ("reader", &[(Read, "jobs/", "jobs0")]),
+        ];
+        populate(&mut Api::connect(&server, None).await, users).await;
+        let mut root = Api::connect(&server, Some(&jwt("root", 1 << 40, NEVER))).await;
+        let status = root.auth.auth_status(AuthStatusRequest {}).await.unwrap();
+        let revision = status.into_inner().auth_revision;
+        for (user, expected) in [("reader", DENIED), ("worker", "(--prefix-quota)")] {
+            let token = jwt(user, revision, NEVER);
+            let mut elections = ElectionClient::new(service(&server, Some(token.as_str())).await);
+            let request = CampaignRequest {
+                name: NAME,
+                value: Bytes::from(vec![0_u8; 2000]),
+                ..CampaignRequest::default()
+            };
+            let error = elections.campaign(request).await.unwrap_err();
+            assert!(error.message().ends_with(expected), "{user}: {error}");
         }
     });
     server.stop();
