@@ -82,7 +82,12 @@ impl RotatingFile {
             // Filled within a millisecond.
             now += Duration::from_millis(1);
         };
-        std::fs::rename(&self.path, old)?;
+        // The file may have been moved or deleted since it was opened.
+        if let Err(error) = std::fs::rename(&self.path, old)
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            return Err(error);
+        }
         self.file = append_to(&self.path, mode)?;
         self.archive.tidy();
         Ok(())

@@ -120,3 +120,19 @@ fn a_device_is_never_rotated() {
     log.rotate().unwrap();
     assert!(path.is_symlink());
 }
+
+#[test]
+fn a_deleted_file_is_recreated_at_the_next_rotation() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("a.log");
+    let rotation = LogRotation {
+        max_bytes: 10,
+        ..LogRotation::default()
+    };
+    let mut log = RotatingFile::open(&path, rotation).unwrap();
+    log.write_all(b"first\n").unwrap();
+    std::fs::remove_file(&path).unwrap();
+    log.write_all(b"second\n").unwrap();
+    assert_eq!(names(dir.path()), ["a.log"]);
+    assert_eq!(std::fs::read_to_string(&path).unwrap(), "second\n");
+}
