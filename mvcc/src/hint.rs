@@ -42,8 +42,9 @@ use varve_backend::{Direction, Hint, KeyRange, View};
 use crate::core::Core;
 use crate::index::{IndexView, Indexed, Loader};
 use crate::key_history::Entry;
-use crate::rows::load;
+use crate::record::Record;
 use crate::revision::{Revision, RowKey};
+use crate::rows::load;
 use crate::schema::KEY;
 
 pub(crate) mod keeper;
@@ -108,7 +109,9 @@ impl<'a, P: FnMut() -> bool> Blocks<'a, P> {
                 return ControlFlow::Continue(());
             };
             history.key.copy_to(&mut key);
-            let lease = self.core.lessor.lease_of(&key).unwrap_or(0);
+            let attached = self.core.lessor.lease_of(&key);
+            let lease = attached.or_else(|| stored_lease(self.core, newest));
+            let lease = lease.unwrap_or(0);
             // The weight may be that of a later write.
             let weight = if newest.is_tombstone() {
                 0
@@ -196,6 +199,13 @@ impl<P: FnMut() -> bool> Iterator for Blocks<'_, P> {
             Next::Nothing => None,
         }
     }
+}
+
+/// The lease in the row of a put that may have one. The lessor does not know it if that lease no longer exists.
+fn stored_lease(core: &Core, entry: &Entry) -> Option<i64> {
+    let revision = entry.found().filter(|found| !found.unleased)?.revision;
+    let row = load(&core.backend.view(), revision).ok()?;
+    Some(Record::of_row(RowKey::put(revision), &row).ok()?.lease)
 }
 
 fn put_key(block: &mut Vec<u8>, last: &[u8], key: &[u8]) {

@@ -284,3 +284,31 @@ fn a_growing_history_is_saved_at_a_constant_cost_per_write() {
     }
     assert!(saved <= 6 * WRITES, "{saved}");
 }
+
+#[test]
+fn a_key_whose_lease_is_missing_keeps_its_lease_id_after_a_restart() {
+    let engine = Arc::new(MemoryEngine::new());
+    let store = open(&engine);
+    apply(&store, &Step::Put(1, 3));
+    let mut guard = store.backend().begin();
+    guard.delete(crate::schema::LEASE, crate::schema::lease_key(3));
+    guard.end();
+    store.backend().force_commit().unwrap();
+    drop(store);
+
+    let store = open(&engine);
+    assert_eq!(store.lessor().lease_of(&key(1)), None);
+    keeper::keep(store.core(), || true);
+    drop(store);
+    assert!(engine.hint().is_some());
+
+    let store = open(&engine);
+    let keys_only = crate::RangeOptions {
+        key: key(1).into(),
+        keys_only: true,
+        ..crate::RangeOptions::default()
+    };
+    let found = store.read().range(&keys_only).unwrap();
+    assert_eq!(crate::Pair::decode(&found.kvs[0]).unwrap().lease, 3);
+    assert_eq!(store.lessor().lease_of(&key(1)), None);
+}
