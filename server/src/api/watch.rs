@@ -89,6 +89,7 @@ pub(super) async fn serve(
         stream,
         watchers: HashMap::new(),
         caller: None,
+        progress_queued: false,
     };
     let mut ticks = progress::ticker(core.config().watch_progress_notify_interval);
     let mut pacer = Pacer::new(Instant::now());
@@ -197,6 +198,8 @@ struct Session<'a> {
     watchers: HashMap<i64, Watcher>,
     /// Set once the stream has a watcher.
     caller: Option<(Arc<Client>, Registration<'a>)>,
+    /// Whether the store's queue may hold a progress response for all watchers.
+    progress_queued: bool,
 }
 
 impl Session<'_> {
@@ -208,14 +211,18 @@ impl Session<'_> {
             Some(RequestUnion::CancelRequest(cancel)) => self.cancel(cancel.watch_id).await?,
             Some(RequestUnion::ProgressRequest(_)) => {
                 // Unless every watcher is synced there is no answer; the client asks again.
-                self.stream.request_progress();
+                self.progress_queued |= self.stream.request_progress();
             }
             None => tracing::info!("received an empty watch request"),
         }
         Ok(None)
     }
 
-    async fn create(&mut self, creation: Creation) -> Result<(), SinkClosed> {
+    async fn create(&mut self, creation: Creation) -> Result<(), Status> {
+        // The client would apply an earlier progress response to the new watcher too, ahead of its past events.
+        if std::mem::take(&mut self.progress_queued) {
+            self.drain_queued().await?;
+        }
         let answer = match self.add_watcher(creation) {
             Ok((watch_id, revision)) => Answer {
                 watch_id,
@@ -232,7 +239,7 @@ impl Session<'_> {
                 ..Answer::default()
             },
         };
-        self.outbox.send(answer).await
+        Ok(self.outbox.send(answer).await?)
     }
 
     /// Returns the watcher's id and the current revision, or the reason for rejecting it.
@@ -256,11 +263,8 @@ impl Session<'_> {
             return Ok(());
         }
         self.watchers.remove(&id);
-        // What is still queued for it must not be taken for a later watcher's of the same id. Other watchers may
-        // refill the queue, so this does not wait for it to be empty.
-        for _ in 0..self.monitor.queued_bytes().div_ceil(DRAIN_BYTES) {
-            self.drain(Instant::now()).await?;
-        }
+        // What is still queued for it must not be taken for a later watcher's of the same id.
+        self.drain_queued().await?;
         let answer = Answer {
             watch_id: id,
             revision: self.core.store().revision(),
@@ -281,6 +285,14 @@ impl Session<'_> {
                 *idle = true;
             }
         }
+    }
+
+    /// Sends the items that are queued now. Watchers may refill the queue, so this does not wait for it to be empty.
+    async fn drain_queued(&mut self) -> Result<(), Status> {
+        for _ in 0..self.monitor.queued_bytes().div_ceil(DRAIN_BYTES) {
+            self.drain(Instant::now()).await?;
+        }
+        Ok(())
     }
 
     /// Sends queued items, up to [`DRAIN_BYTES`]. Returns how many revisions had events.

@@ -1,4 +1,4 @@
-//! Watch as a client sees it. Except for rate limits, every test also holds for a real etcd 3.5.1 (`VARVE_TEST_BINARY`).
+//! Watch as a client sees it. Tests without `require_varve` also hold for a real etcd 3.5.1 (`VARVE_TEST_BINARY`).
 
 use std::collections::BTreeMap;
 
@@ -364,6 +364,30 @@ fn progress_is_answered_for_the_stream_behind_its_events() {
         let progress = stream.next().await;
         assert_eq!((progress.watch_id, progress.events.len()), (-1, 0));
         assert_eq!(revision(progress.header), 3);
+    });
+}
+
+#[test]
+fn progress_precedes_a_watcher_that_is_created_after_the_request() {
+    require_varve();
+    with_server(&[], async |client| {
+        client.put("k", "1").await;
+        let mut stream = Stream::open(client);
+        stream.create(prefix("other")).await;
+        for id in 1..=20 {
+            let from_the_past = WatchCreateRequest {
+                start_revision: 2,
+                ..prefix("k")
+            };
+            stream
+                .ask(RequestUnion::ProgressRequest(WatchProgressRequest {}))
+                .await;
+            stream.ask(RequestUnion::CreateRequest(from_the_past)).await;
+            let progress = stream.next().await;
+            assert_eq!((progress.watch_id, progress.created), (-1, false));
+            assert!(stream.next().await.created);
+            assert_eq!(show(&stream.events(id, 1).await), ["2 k=1"]);
+        }
     });
 }
 
