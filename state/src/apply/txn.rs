@@ -216,7 +216,6 @@ fn all_pairs(
         end: compare.range_end.clone(),
         limit: 256,
         skip_count: true,
-        keys_only: compare.target() != CompareTarget::Value,
         ..RangeOptions::default()
     };
     loop {
