@@ -382,6 +382,11 @@ impl Engine for BtreeEngine {
         self.reclaim_space()
     }
 
+    fn trim(&self) -> bool {
+        let mut writer = self.writer.lock();
+        self.refuse_if_unusable(&writer).is_ok() && self.trim_if_worth_it(&mut writer)
+    }
+
     fn scrub(&self, from: ScrubPosition, max_bytes: u64) -> Result<Option<ScrubPosition>> {
         self.scrub_from(from.offset, max_bytes)
     }

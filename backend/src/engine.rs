@@ -84,6 +84,13 @@ pub trait Engine: Send + Sync + Debug + 'static {
     /// Gives space back to the file system as far as it can without stopping readers or writers.
     fn reclaim(&self) -> Result<Reclaimed>;
 
+    /// Returns a bounded amount of space that commits have freed to the file system, and whether there is more.
+    ///
+    /// [`Backend`](crate::Backend) calls it between commits until it returns `false`. The default does nothing.
+    fn trim(&self) -> bool {
+        false
+    }
+
     /// Makes a durable copy of a commit that is as new as the call or newer, as a directory that this engine opens.
     /// Reads and writes go on, and later ones do not change the copy, nor do changes to the copy change the store.
     ///

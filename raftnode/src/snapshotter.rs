@@ -6,7 +6,7 @@
 //! then, when the raft thread has given up that part of the log, segments are released.
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use varve_proto::raftpb::Snapshot;
 use varve_snap::{EncodedSnapshot, SnapName, Snapshotter};
@@ -17,6 +17,12 @@ use crate::log_writer::LogWriter;
 use crate::mailbox::{Mailbox, Outside};
 use crate::state_machine::{Fatal, SnapshotWrite};
 use crate::status::Published;
+
+/// A WAL segment whose removal takes this long has probably delayed WAL syncs too, as on a disk that is mounted with
+/// `discard`. The purge then pauses, so that the delays do not add up.
+const SLOW_REMOVAL: Duration = Duration::from_millis(10);
+/// The limit on the pauses of one purge, which also delay the next snapshot and a shutdown.
+const MAX_PURGE_PAUSES: Duration = Duration::from_secs(2);
 
 /// What the snapshot thread does, in order.
 pub(crate) enum Job {
@@ -108,7 +114,16 @@ impl SnapshotThread {
     fn release(&self, index: u64) -> Result<(), Fatal> {
         self.writer.release_to(index)?;
         if self.max_wals > 0 {
-            varve_wal::purge(&self.fs, &self.wal_dir, self.max_wals)?;
+            let (mut began, mut budget) = (Instant::now(), MAX_PURGE_PAUSES);
+            varve_wal::purge_with(&self.fs, &self.wal_dir, self.max_wals, || {
+                let took = began.elapsed();
+                if took >= SLOW_REMOVAL {
+                    let pause = (took * 2).min(budget);
+                    budget = budget.saturating_sub(pause);
+                    std::thread::sleep(pause);
+                }
+                began = Instant::now();
+            })?;
         }
         Ok(())
     }

@@ -35,6 +35,8 @@ const LOOKS_PER_MOVE: usize = 4;
 const RECLAIM_BUDGET: usize = 256;
 /// Commits of `reclaim` without any gain after which it stops (readers may pin the tail).
 const FRUITLESS_COMMITS: u32 = 3;
+/// Bytes that one step removes from the file. Truncating a GiB at once blocks commits for half a second.
+const TRIM_BYTES: u64 = 16 << 20;
 /// Buckets asked whether a page is theirs.
 const MAX_BUCKETS: usize = 64;
 
@@ -101,16 +103,21 @@ impl BtreeEngine {
         })
     }
 
-    /// Cuts the file after a commit when a good part of it lies behind both metas' marks.
-    pub(super) fn trim_if_worth_it(&self, writer: &mut Writer) {
+    /// Shortens the file by about [`TRIM_BYTES`] if a good part of it lies past both metas' marks. Returns whether
+    /// there is more to remove.
+    pub(super) fn trim_if_worth_it(&self, writer: &mut Writer) -> bool {
         let newest = self.registry.newest().meta.high_water;
         let need = newest.max(writer.previous_high_water) * self.page_size;
         let room = grown_len(need, self.options.grow_bytes);
         // Twice the room: a file at rest is not cut and grown in turns.
-        if self.file_len.load(Ordering::Relaxed) > room + (room - need).max(self.page_size) {
-            // The commit itself stands; a file that could not be cut is only longer than needed.
-            drop(self.cut(writer, room));
+        let tolerated = room + (room - need).max(self.page_size);
+        let len = self.file_len.load(Ordering::Relaxed);
+        if len <= tolerated {
+            return false;
         }
+        let partial = Some(len.saturating_sub(TRIM_BYTES)).filter(|len| *len > tolerated);
+        // The commit itself stands; a file that could not be cut is only longer than needed.
+        self.cut(writer, partial.unwrap_or(room)).is_ok() && partial.is_some()
     }
 
     fn cut(&self, writer: &mut Writer, len: u64) -> Result<()> {

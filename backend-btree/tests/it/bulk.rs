@@ -1,12 +1,15 @@
 //! Appends of thousands of rows in one commit, onto every shape of tree and together with other changes.
 use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use varve_backend::{Batch, Engine, MemoryEngine};
-use varve_backend_btree::BtreeEngine;
+use varve_backend::{Backend, BackendOptions, Batch, Engine, MemoryEngine};
+use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_vfs::SimFs;
 
-use crate::common::{KEY, content, revision, revisions, small_pages};
+use crate::common::{KEY, content, real, revision, revisions, small_pages};
 
 const APPENDED: Range<u64> = 1000..6000;
 
@@ -72,5 +75,40 @@ fn a_bulk_append_matches_the_model_and_fills_its_pages() {
                 assert!(same, "{existing:?}, case {case}");
             }
         }
+    }
+}
+
+#[test]
+fn a_large_free_tail_is_truncated_in_steps_that_an_idle_backend_completes() {
+    const MIB: u64 = 1 << 20;
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("db");
+    let len = |path: &Path| std::fs::metadata(path).unwrap().len();
+    let engine = Arc::new(BtreeEngine::open(real(), &path, BtreeOptions::default()).unwrap());
+    let (mut fill, mut clear) = (Batch::new(), Batch::new());
+    let value = Bytes::from(vec![7; 1 << 20]);
+    (0..100).for_each(|n| fill.put(KEY, revision(n), value.clone()));
+    delete(&mut clear, 0..100);
+    engine.commit(&fill).unwrap();
+    engine.commit(&clear).unwrap();
+    let full = len(&path);
+    for n in 0..20 {
+        if len(&path) < full {
+            break;
+        }
+        let mut small = Batch::new();
+        put(&mut small, n..n + 1);
+        engine.commit(&small).unwrap();
+    }
+    assert_eq!(len(&path), full - 16 * MIB);
+
+    let backend = Backend::open(engine, BackendOptions::default()).unwrap();
+    let mut guard = backend.begin();
+    guard.put(KEY, revision(100), "last".into());
+    guard.end();
+    let deadline = Instant::now() + Duration::from_mins(2);
+    while len(&path) > 20 * MIB {
+        assert!(Instant::now() < deadline, "{} bytes remain", len(&path));
+        std::thread::sleep(Duration::from_millis(10));
     }
 }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use parking_lot::MutexGuard;
 
@@ -19,6 +19,9 @@ const BYTES_PER_OP: usize = 128;
 
 /// Full batches that are frozen when the backend counts as congested.
 const CONGESTION_FACTOR: usize = 2;
+
+/// The pause between two calls of [`Engine::trim`](crate::Engine::trim), which leaves the disk to the WAL.
+const TRIM_PAUSE: Duration = Duration::from_millis(30);
 
 pub(super) fn spawn(shared: Arc<Shared>) -> Result<JoinHandle<()>> {
     std::thread::Builder::new()
@@ -47,6 +50,7 @@ impl Drop for PanicGuard {
 impl Shared {
     fn run(&self) {
         let mut queue = self.queue.lock();
+        let mut trim = None;
         while !queue.stop {
             if queue.failure.is_some() {
                 self.wake.wait(&mut queue);
@@ -54,13 +58,16 @@ impl Shared {
             }
             if self.committable(&queue) > 0 {
                 // Its error is kept in the queue, where all who wait for it look.
-                drop(MutexGuard::unlocked(&mut queue, || self.commit_frozen()));
+                trim = MutexGuard::unlocked(&mut queue, || {
+                    self.commit_frozen().ok()?;
+                    trim.or_else(|| self.trim())
+                });
                 continue;
             }
             // While a batch waits for the limit, freezing more of them would only slow down reads.
             let batch = queue.deadline.filter(|_| queue.frozen.is_empty());
             let retired = self.retired.lock().due();
-            let Some(next) = batch.into_iter().chain(retired).min() else {
+            let Some(next) = batch.into_iter().chain(retired).chain(trim).min() else {
                 self.wake.wait(&mut queue);
                 continue;
             };
@@ -69,6 +76,8 @@ impl Shared {
                 self.wake.wait_until(&mut queue, next);
             } else if batch.is_some_and(|due| due <= now) {
                 MutexGuard::unlocked(&mut queue, || self.freeze_now());
+            } else if trim.is_some_and(|due| due <= now) {
+                trim = MutexGuard::unlocked(&mut queue, || self.trim());
             } else {
                 MutexGuard::unlocked(&mut queue, || self.free_retired());
             }
@@ -76,6 +85,13 @@ impl Shared {
         drop(queue);
         let left = std::mem::take(&mut *self.retired.lock());
         drop(left);
+    }
+
+    /// Trims the engine's files by one step, and returns when the next one is due.
+    fn trim(&self) -> Option<Instant> {
+        let _commit = self.commit.lock();
+        let engine = Arc::clone(&self.engine.read());
+        engine.trim().then(|| Instant::now() + TRIM_PAUSE)
     }
 
     /// Frees committed batches that no view reads any more.

@@ -43,6 +43,11 @@ func (s *store) paginated(name, revision string, at *snapshot) shape {
 	repeats := min(*pages, *keys/pageSize)
 	return shape{
 		name: name, title: fmt.Sprintf("%d pages of %d keys at %s", repeats, pageSize, revision), repeats: repeats,
+		// Reads the same rows first, so that neither list pays for mapping the database into memory.
+		prepare: func(ctx context.Context) error {
+			_, err := s.client.Get(ctx, prefix, clientv3.WithPrefix(), clientv3.WithLimit(int64(repeats*pageSize)))
+			return err
+		},
 		run: func(ctx context.Context, number int) error { return s.page(ctx, *at, number) },
 	}
 }
