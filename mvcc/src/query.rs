@@ -96,6 +96,17 @@ impl Query<'_> {
         if o.keys_only {
             return self.keys(o);
         }
+        // A point read, the most common request, has nothing to order or limit.
+        if o.end.is_empty() && !o.count_only && !o.is_filtered() {
+            let found = self.index.get(&o.key, self.at(o.revision)?);
+            let kv = found.map(|found| load(self.rows, found.revision));
+            return Ok(RangeResult {
+                kvs: kv.transpose()?.map_or_else(Vec::new, |kv| vec![kv]),
+                count: i64::from(found.is_some()),
+                more: false,
+                revision: self.revision,
+            });
+        }
         let located = self.locate(o)?;
         let mut kvs = Vec::with_capacity(located.revisions.len());
         self.load_each(&located.revisions, false, &mut |kv| kvs.push(kv))?;
