@@ -287,6 +287,10 @@ pub(crate) struct KubernetesArgs {
     /// Number of API servers. Each has its own connections and watches leases, nodes and pods.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = RangedU64ValueParser::<usize>::new().range(1..=100))]
     pub(crate) api_servers: usize,
+    /// Node and lease writes in flight per API server, like its --max-mutating-requests-inflight. Others wait, and
+    /// the wait counts as latency.
+    #[arg(long, value_name = "N", default_value_t = 200, value_parser = RangedU64ValueParser::<usize>::new().range(1..=10_000))]
+    pub(crate) max_in_flight: usize,
     /// Key prefix. Keys from an earlier run are deleted; any other key under it is an error.
     #[arg(long, default_value = "/varve-bench/")]
     pub(crate) prefix: String,

@@ -23,8 +23,6 @@ use crate::bench::keys::Random;
 
 const HEARTBEAT_PERIOD: Duration = Duration::from_secs(10);
 const NODE_STATUS_PERIOD: Duration = Duration::from_mins(5);
-/// Bounds the generator's memory when the store falls behind.
-const MAX_IN_FLIGHT: usize = 100_000;
 /// How long a scheduler with nothing to send takes to notice that the trial was stopped.
 const MAX_SLEEP: Duration = Duration::from_millis(100);
 /// A new pod is created, bound and has three status updates. Each of these writes comes with an event.
@@ -109,6 +107,13 @@ impl Mix {
         Self(plan.map(|(resource, items, period)| (resource, Schedule::new(items, period, random))))
     }
 
+    /// Removes the oldest slot that was due before `now`.
+    fn pop(&mut self, now: Duration) -> Option<(Resource, Slot)> {
+        let (resource, schedule) = (self.0.iter_mut())
+            .min_by_key(|(_, schedule)| schedule.peek().map_or(Duration::MAX, |slot| slot.due))?;
+        Some((*resource, schedule.pop(now)?))
+    }
+
     /// Sends every write when it is due, and then waits for the responses. The timer has a resolution of one
     /// millisecond, so the writes of each millisecond are sent together.
     pub(super) async fn send(
@@ -117,36 +122,39 @@ impl Mix {
         servers: Vec<Arc<ApiServer>>,
     ) -> Result<(), JoinError> {
         let duration = state.setup.args.duration;
-        let mut tasks = JoinSet::new();
+        let max_in_flight = state.setup.args.max_in_flight * servers.len();
+        let (mut writes, mut pods) = (JoinSet::new(), JoinSet::new());
         while !state.is_stopped() {
-            while let Some(joined) = tasks.try_join_next() {
+            while let Some(joined) = writes.try_join_next().or_else(|| pods.try_join_next()) {
                 joined?;
             }
             let now = state.now().min(duration);
-            let mut wake = duration.min(now + MAX_SLEEP);
-            for &mut (resource, ref mut schedule) in &mut self.0 {
-                while let Some(slot) = schedule.pop(now) {
-                    if tasks.len() >= MAX_IN_FLIGHT {
-                        state.stop(&format!("overloaded: {MAX_IN_FLIGHT} writes are in flight"));
-                        break;
-                    }
-                    let state = Arc::clone(&state);
-                    let server = Arc::clone(&servers[slot.item % servers.len()]);
-                    if resource == Resource::Pod {
-                        tasks.spawn(replace_pod(state, server, slot));
-                    } else {
-                        let write = Write::put(resource, slot.item, slot.due);
-                        tasks.spawn(async move { write.send(&state, &server).await });
-                    }
+            while writes.len() < max_in_flight
+                && let Some((resource, slot)) = self.pop(now)
+            {
+                let state = Arc::clone(&state);
+                let server = Arc::clone(&servers[slot.item % servers.len()]);
+                if resource == Resource::Pod {
+                    pods.spawn(replace_pod(state, server, slot));
+                } else {
+                    let write = Write::put(resource, slot.item, slot.due);
+                    writes.spawn(async move { write.send(&state, &server).await });
                 }
-                wake = schedule.peek().map_or(wake, |slot| wake.min(slot.due));
             }
-            if now == duration {
+            if writes.len() >= max_in_flight {
+                writes.join_next().await.transpose()?;
+            } else if now == duration {
                 break;
+            } else {
+                let next = self.0.iter().filter_map(|(_, schedule)| schedule.peek());
+                let latest = duration.min(now + MAX_SLEEP);
+                state
+                    .sleep_until(next.fold(latest, |wake, slot| wake.min(slot.due)))
+                    .await;
             }
-            state.sleep_until(wake).await;
         }
-        tasks.join_all().await;
+        writes.join_all().await;
+        pods.join_all().await;
         Ok(())
     }
 }
