@@ -153,7 +153,7 @@ fn seeds_of_whole_members_differ() {
 fn schedules_that_were_violated_once_are_not_again() {
     let seeds = [
         101_492, 102_779, 104_091, 107_299, 1_139_622, 1_151_838, 1_185_332, 1_187_290, 19_483,
-        19_805, 44_613, 68_730, 68_781, 70_303, 87_332,
+        19_805, 44_613, 68_730, 68_781, 70_303, 87_332, 5772, 8079, 13_230,
     ];
     for seed in seeds {
         if let Err(violation) = run_seed(seed, Seeded::default()) {

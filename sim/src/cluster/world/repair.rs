@@ -19,6 +19,8 @@ type Exported = Arc<Mutex<Option<(Snapshot, StateExport)>>>;
 const PEER_ATTEMPTS: u64 = 5;
 /// Attempts after which a repair is abandoned, if it has changed nothing and the WAL lacks the history.
 const MAX_ATTEMPTS: u64 = 10;
+/// The same while a peer responds but is too far behind, which can last if the cluster has no quorum.
+const MAX_STALE_ATTEMPTS: u64 = 50;
 
 #[derive(Default)]
 pub(super) struct Repair {
@@ -49,7 +51,12 @@ impl World<'_> {
         let (donor, export) = response.filter(|_| !progress.is_installing()).unzip();
         let is_local = progress.is_installing()
             || repair.attempts > PEER_ATTEMPTS && !progress.lacks_history();
-        if export.is_none() && !is_local && repair.attempts > MAX_ATTEMPTS {
+        let max_attempts = if export.is_some() {
+            MAX_STALE_ATTEMPTS
+        } else {
+            MAX_ATTEMPTS
+        };
+        if !is_local && repair.attempts > max_attempts {
             // The server exits here. Simulated corruption ends with the process, so `--auto-repair=false` can start it.
             self.repairs.remove(&id);
             return Ok(true);
