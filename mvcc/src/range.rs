@@ -159,7 +159,7 @@ pub struct RangeResult {
 
 impl RangeResult {
     /// The decoded pairs, in the order of the result. Keys and values are slices of [`kvs`](Self::kvs).
-    /// [`Error::BadMessage`] when stored bytes are damaged.
+    /// [`Error::BadMessage`](crate::Error::BadMessage) when stored bytes are damaged.
     pub fn pairs(&self) -> Result<Vec<Pair>> {
         self.kvs.iter().map(Pair::decode).collect()
     }
