@@ -15,12 +15,11 @@ use crate::rng::Rng;
 
 type Exported = Arc<Mutex<Option<(Snapshot, StateExport)>>>;
 
-/// Attempts after which the member stops waiting for a current peer and tries its WAL.
+/// Attempts after which the member stops waiting for a peer and tries its WAL. After twice as many, a repair is abandoned
+/// if it has changed nothing and the WAL lacks the history.
 const PEER_ATTEMPTS: u64 = 5;
-/// Attempts after which a repair is abandoned, if it has changed nothing and the WAL lacks the history.
-const MAX_ATTEMPTS: u64 = 10;
 /// The same while a peer responds but is too far behind, which can last if the cluster has no quorum.
-const MAX_STALE_ATTEMPTS: u64 = 50;
+const STALE_PEER_ATTEMPTS: u64 = 25;
 
 #[derive(Default)]
 pub(super) struct Repair {
@@ -48,14 +47,13 @@ impl World<'_> {
         let response =
             request.and_then(|(donor, exported)| Some((*donor, exported.lock().take()?)));
         let progress = &repair.progress;
-        let (donor, export) = response.filter(|_| !progress.is_installing()).unzip();
-        let is_local = progress.is_installing()
-            || repair.attempts > PEER_ATTEMPTS && !progress.lacks_history();
-        let max_attempts = if export.is_some() {
-            MAX_STALE_ATTEMPTS
-        } else {
-            MAX_ATTEMPTS
+        let (peer_attempts, max_attempts) = match response {
+            Some(_) => (STALE_PEER_ATTEMPTS, 2 * STALE_PEER_ATTEMPTS),
+            None => (PEER_ATTEMPTS, 2 * PEER_ATTEMPTS),
         };
+        let is_local = progress.is_installing()
+            || repair.attempts > peer_attempts && !progress.lacks_history();
+        let (donor, export) = response.filter(|_| !is_local).unzip();
         if !is_local && repair.attempts > max_attempts {
             // The server exits here. Simulated corruption ends with the process, so `--auto-repair=false` can start it.
             self.repairs.remove(&id);
