@@ -68,6 +68,8 @@ impl Stored {
         let mut durable_index = consistent_index(&*engine)?;
         let store = Store::open(Backend::open(engine, backend)?, options)?;
         varve_state::database::init_auth_revision(&store)?;
+        // As in etcd, a running member's file has every bucket, which tools that read it rely on.
+        store.backend().force_commit()?;
         if durable_index < boot.snapshot_index {
             // This start installed a received database. Older etcd leaders do not advance the consistent
             // index for every entry, but the database does contain everything up to its snapshot.

@@ -37,6 +37,25 @@ fn dump_tools_read_a_varve_member_under_load() {
     inspect_under_load(&Etcd::varve());
 }
 
+#[test]
+fn a_new_member_has_committed_its_buckets_before_its_first_write() {
+    // Its peer never responds, so it applies nothing that would force a commit.
+    let listeners = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    let [own, peer] = listeners
+        .each_ref()
+        .map(|listener| listener.local_addr().unwrap());
+    let server = varve_server::Server::builder()
+        .temporary()
+        .name("a")
+        .flag("backend-batch-interval", "1h")
+        .flag("initial-advertise-peer-urls", format!("http://{own}"))
+        .flag("initial-cluster", format!("a=http://{own},b=http://{peer}"))
+        .start()
+        .unwrap();
+    let found = run("etcd-dump-db", &["list-bucket"], server.data_dir());
+    assert!(found.out.lines().any(|name| name == "key"), "{found:?}");
+}
+
 fn inspect_under_load(etcd: &Etcd) {
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
