@@ -17,7 +17,7 @@ use crate::file::DataFile;
 use crate::format::packed::Cache;
 use memory::{Change, Memory};
 use part::{Added, Hit, Part};
-use run::Run;
+use run::{LastBlock, Run};
 
 pub(crate) mod cursor;
 pub(crate) mod dead;
@@ -36,6 +36,15 @@ pub(crate) struct Content {
     /// Others, written when memory was full.
     pub(crate) others: Vec<Run>,
     pub(crate) memory: Memory,
+}
+
+/// The state of one series of deletions and puts in one bucket, during which its runs keep their parts.
+#[derive(Debug, Default)]
+pub(crate) struct Edit {
+    /// What must be added to the bucket's memory afterwards.
+    pub(crate) changes: Vec<Change>,
+    /// One for each run.
+    last: Vec<LastBlock>,
 }
 
 /// A value that was looked for.
@@ -97,43 +106,41 @@ impl Content {
     }
 
     /// Takes a key out of the runs. Returns whether it was there.
-    fn kill(&mut self, key: &[u8]) -> Result<bool> {
-        for run in self.runs_mut() {
-            if run.kill(key)? {
+    fn kill(&mut self, key: &[u8], edit: &mut Edit) -> Result<bool> {
+        edit.last
+            .resize_with(1 + self.others.len(), LastBlock::default);
+        for (run, last) in self.runs_mut().zip(&mut edit.last) {
+            if run.kill(key, last)? {
                 return Ok(true);
             }
         }
         Ok(false)
     }
 
-    /// The key is absent afterwards; what memory has to know of it goes into `changes`. Returns whether it was there.
-    pub(crate) fn delete(&mut self, key: &[u8], changes: &mut Vec<Change>) -> Result<bool> {
+    /// Deletes a key. Returns whether it was there.
+    pub(crate) fn delete(&mut self, key: &[u8], edit: &mut Edit) -> Result<bool> {
         if *key > self.greatest[..] {
             return Ok(false);
         }
         match self.memory.get(key) {
             Some(None) => Ok(false),
             Some(Some(_)) => {
-                changes.push((Bytes::copy_from_slice(key), None));
+                edit.changes.push((Bytes::copy_from_slice(key), None));
                 Ok(true)
             }
-            None => self.kill(key),
+            None => self.kill(key, edit),
         }
     }
 
-    /// Puts a pair into memory, by way of `changes`.
-    pub(crate) fn put_loose(
-        &mut self,
-        key: &[u8],
-        value: &[u8],
-        changes: &mut Vec<Change>,
-    ) -> Result<()> {
+    /// Puts a pair into memory, by way of `edit`.
+    pub(crate) fn put_loose(&mut self, key: &[u8], value: &[u8], edit: &mut Edit) -> Result<()> {
         if self.memory.get(key).is_none() {
-            self.kill(key)?;
+            self.kill(key, edit)?;
         }
         // Copies: the caller's bytes may be small parts of large messages.
         let value = Bytes::copy_from_slice(value);
-        changes.push((Bytes::copy_from_slice(key), Some(value)));
+        edit.changes
+            .push((Bytes::copy_from_slice(key), Some(value)));
         Ok(())
     }
 

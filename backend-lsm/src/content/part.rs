@@ -502,6 +502,16 @@ impl Block<'_> {
 }
 
 impl Hit<'_> {
+    /// The block that contains the pair.
+    pub(crate) fn keep_block(&self, file: &Arc<DataFile>) -> Block<'static> {
+        Block {
+            body: Buf::Kept(self.block.keep(file)),
+            count: self.block.count,
+            ordinal: self.block.ordinal,
+            offset: self.block.offset,
+        }
+    }
+
     pub(crate) fn value(&self) -> &[u8] {
         self.block.body.get(self.value.clone()).unwrap_or_default()
     }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use varve_backend::Result;
 
 use crate::content::dead::Dead;
-use crate::content::part::{Added, Hit, Part};
+use crate::content::part::{Added, Block, Hit, Part};
 use crate::format::cells::head;
 
 /// A part as one version of the store sees it.
@@ -144,16 +144,49 @@ impl Run {
     }
 
     /// Marks the pair under a key dead. Returns whether there was one.
-    pub(crate) fn kill(&mut self, key: &[u8]) -> Result<bool> {
-        let Some((place, hit)) = self.find(key)? else {
+    ///
+    /// `last` must have been used only with this run, whose parts must not have changed since.
+    pub(crate) fn kill(&mut self, key: &[u8], last: &mut LastBlock) -> Result<bool> {
+        let (place, ordinal, bytes) = if let Some(found) = last.find(key) {
+            found
+        } else if let Some((place, hit)) = self.find(key)?
+            && let Some(slot) = self.slot(place)
+        {
+            *last = LastBlock {
+                block: Some(hit.keep_block(&slot.part.file)),
+                place,
+                next: 0,
+            };
+            (place, hit.ordinal, hit.raw_bytes)
+        } else {
             return Ok(false);
         };
-        let (ordinal, bytes) = (hit.ordinal, hit.raw_bytes);
         let slot = if place == self.closed.len() {
             self.tail.as_mut()
         } else {
             Arc::make_mut(&mut self.closed).get_mut(place)
         };
         Ok(slot.is_some_and(|slot| slot.dead.mark(ordinal, bytes)))
+    }
+}
+
+/// The block of a run in which a key was last found. Neighboring keys then need no search and no second checksum.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LastBlock {
+    block: Option<Block<'static>>,
+    /// The position of its part in the run.
+    place: usize,
+    /// The position in the block after the last key.
+    next: usize,
+}
+
+impl LastBlock {
+    /// The part, ordinal and size of a pair, if this block has it.
+    fn find(&mut self, key: &[u8]) -> Option<(usize, u32, u64)> {
+        let block = self.block.as_ref()?;
+        let pairs = block.pairs()?;
+        let at = pairs.search(key, self.next)?.ok()?;
+        self.next = at + 1;
+        Some((self.place, block.number(at), pairs.get(at)?.raw_bytes()))
     }
 }

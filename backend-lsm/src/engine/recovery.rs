@@ -9,9 +9,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use varve_backend::Result;
 
-use crate::content::Content;
 use crate::content::part::{Added, Part, Summary};
 use crate::content::run::{Run, Slot};
+use crate::content::{Content, Edit};
 use crate::file::{DataFile, corrupt};
 use crate::format::block::Kind;
 use crate::format::gone;
@@ -106,7 +106,7 @@ impl Replay<'_> {
         let Some(content) = self.buckets.with_id_mut(header.bucket) else {
             return Ok(None);
         };
-        let mut changes = Vec::new();
+        let mut edit = Edit::default();
         match header.kind {
             Kind::Pairs => {
                 let Some(pairs) = Pairs::new(record.body(), header.count) else {
@@ -138,22 +138,22 @@ impl Replay<'_> {
                     let Some(pair) = pairs.get(at) else {
                         return Ok(None);
                     };
-                    content.put_loose(pair.key, pair.value, &mut changes)?;
+                    content.put_loose(pair.key, pair.value, &mut edit)?;
                 }
             }
             Kind::Gone => {
                 let mut keys = gone::Keys::new(record.body(), header.count);
                 while let Some(key) = keys.next() {
                     let Ok(key) = key else { return Ok(None) };
-                    content.delete(key, &mut changes)?;
+                    content.delete(key, &mut edit)?;
                 }
             }
             _ => return Ok(None),
         }
-        if !changes.is_sorted_by(|(a, _), (b, _)| a < b) {
+        if !edit.changes.is_sorted_by(|(a, _), (b, _)| a < b) {
             return Ok(None);
         }
-        content.memory.add(changes);
+        content.memory.add(edit.changes);
         Ok(Some(()))
     }
 

@@ -10,7 +10,7 @@ use varve_backend::Result;
 
 use crate::content::Content;
 use crate::content::part::Part;
-use crate::content::run::{Run, Slot};
+use crate::content::run::{LastBlock, Run, Slot};
 use crate::version::Buckets;
 
 /// Parts of one bucket and what stands for them.
@@ -36,7 +36,7 @@ impl Replacement {
     /// The new parts with the marks that the old ones got since. Returns how many these were.
     fn marked(&self, content: &Content) -> Result<(Run, usize)> {
         let mut new = Run::of(self.new.clone());
-        let mut count = 0;
+        let (mut count, mut last) = (0, LastBlock::default());
         let slots = content.runs().flat_map(Run::slots);
         for slot in slots.filter(|_| !self.revives) {
             let Some(old) = self.old.iter().find(|old| same(&old.part, &slot.part)) else {
@@ -44,7 +44,7 @@ impl Replacement {
             };
             for ordinal in slot.dead.newer(&old.dead) {
                 if let Some(key) = old.part.key_of(ordinal)? {
-                    new.kill(&key)?;
+                    new.kill(&key, &mut last)?;
                     count += 1;
                 }
             }
@@ -97,9 +97,9 @@ pub(crate) fn move_out(content: &mut Content, written: &Content, new: Vec<Slot>)
     if !content.memory.forget(&written.memory) {
         return Ok(());
     }
-    let mut run = Run::of(new);
+    let (mut run, mut last) = (Run::of(new), LastBlock::default());
     for (key, _) in content.memory.changes() {
-        run.kill(key)?;
+        run.kill(key, &mut last)?;
     }
     if !run.is_empty() {
         content.others.push(run);

@@ -15,9 +15,8 @@ use varve_backend::{Batch, Bucket, Error, ErrorKind, Result};
 use varve_vfs::SyncAhead;
 
 use crate::append::Appender;
-use crate::content::Content;
-use crate::content::memory::Change;
 use crate::content::part::Added;
+use crate::content::{Content, Edit};
 use crate::format::block::{Blocks, Kind, Place};
 use crate::format::gone;
 use crate::format::pairs;
@@ -75,7 +74,7 @@ struct Parted<'a> {
     growing: Vec<Pair<'a>>,
     loose: Vec<Pair<'a>>,
     gone: Vec<&'a [u8]>,
-    changes: Vec<Change>,
+    edit: Edit,
 }
 
 impl Writer {
@@ -236,11 +235,11 @@ fn part<'a>(batch: &'a Batch, bucket: Bucket, content: &mut Content) -> Result<P
         match value {
             Some(value) if *key > content.greatest[..] => parted.growing.push((key, value)),
             Some(value) => {
-                content.put_loose(key, value, &mut parted.changes)?;
+                content.put_loose(key, value, &mut parted.edit)?;
                 parted.loose.push((key, value));
             }
             None => {
-                if content.delete(key, &mut parted.changes)? {
+                if content.delete(key, &mut parted.edit)? {
                     parted.gone.push(key);
                 }
             }
@@ -298,7 +297,7 @@ fn write(
         blocks.begin(Kind::Gone, content.id, count(parted.gone.len()));
         gone::put(blocks.body(), parted.gone.iter().copied());
     }
-    content.memory.add(parted.changes);
+    content.memory.add(parted.edit.changes);
     Ok(())
 }
 

@@ -200,3 +200,36 @@ fn random_commits_agree_with_the_model_in_larger_files() {
     let fs = SimFs::new().shared();
     agree(&fs, "/db".as_ref(), &options, 21, operations(40_000));
 }
+
+#[test]
+fn deleting_rows_of_one_transaction_spares_their_neighbors() {
+    const ROWS: u64 = 20_000;
+    // The rows of one transaction, which share their first eight bytes.
+    let row = |sub: u64| Bytes::from([&revision(7)[..9], &sub.to_be_bytes()].concat());
+    let (disk, mut puts, mut deletes) = (SimFs::new(), Batch::new(), Batch::new());
+    let options = LsmOptions {
+        background: false,
+        mmap: false,
+        ..LsmOptions::default()
+    };
+    let db = open(&disk.shared(), Path::new("/db"), options);
+    for sub in 0..ROWS {
+        puts.put(KEY, row(sub), Bytes::from_static(b"tombstone"));
+        if sub % 1000 != 0 {
+            deletes.delete(KEY, row(sub));
+        }
+    }
+    db.commit(&puts).unwrap();
+    db.commit(&deletes).unwrap();
+    let left = listed(
+        &*db.snapshot().unwrap(),
+        KEY,
+        &KeyRange::all(),
+        Direction::Forward,
+    );
+    assert!(
+        left.into_iter()
+            .map(|(key, _)| key)
+            .eq((0..ROWS).step_by(1000).map(row))
+    );
+}
