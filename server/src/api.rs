@@ -164,25 +164,12 @@ impl Api {
             work.client = Some(core.client(ctx, &who.user));
         }
         let answer = match method {
-            Method::Compact => kv::compact(core, message).await,
             Method::LeaseTimeToLive => {
                 // It may wait for the leader.
                 drop(permit);
                 lease::time_to_live(core, ctx, decode(message)?).await
             }
             Method::LeaseLeases => lease::leases(core, ctx).await,
-            Method::MemberList => cluster::member_list(core, decode(message)?).await,
-            Method::MemberAdd => cluster::member_add(core, decode(message)?).await,
-            Method::MemberRemove => cluster::member_remove(core, decode(message)?).await,
-            Method::MemberUpdate => cluster::member_update(core, decode(message)?).await,
-            Method::MemberPromote => cluster::member_promote(core, decode(message)?, ctx).await,
-            Method::Alarm => {
-                let request: AlarmRequest = decode(message.clone())?;
-                work.audit.take_if(|_| request.action() == AlarmAction::Get);
-                maintenance::alarm(core, message).await
-            }
-            Method::Status => maintenance::status(core),
-            Method::Defragment => maintenance::defragment(core).await,
             Method::Hash => {
                 let _turn = whole_store(work, ctx).await?;
                 maintenance::hash(core).await
@@ -190,15 +177,6 @@ impl Api {
             Method::HashKv => {
                 let _turn = whole_store(work, ctx).await?;
                 maintenance::hash_kv(core, decode(message)?).await
-            }
-            Method::MoveLeader => maintenance::move_leader(core, decode(message)?).await,
-            Method::Downgrade => maintenance::downgrade(core, decode(message)?).await,
-            Method::HealthCheck => health::check(&message, serves(core)),
-            Method::HealthList => Ok(health::list(serves(core))),
-            Method::Authenticate => auth::authenticate(core, decode(message)?).await,
-            Method::UserAdd => auth::user_add(core, ctx, decode(message)?).await,
-            Method::UserChangePassword => {
-                auth::user_change_password(core, ctx, decode(message)?).await
             }
             Method::Lock
             | Method::Unlock
@@ -208,15 +186,53 @@ impl Api {
             | Method::Resign => {
                 concurrency::call(core, &self.queues, work, ctx, message, permit).await
             }
-            _ => match auth_request(method) {
-                Some(kind) => auth::call(core, ctx, kind, message).await,
-                None => Err(misrouted(method)),
-            },
+            _ => {
+                if method == Method::Alarm {
+                    let request: AlarmRequest = decode(message.clone())?;
+                    work.audit.take_if(|_| request.action() == AlarmAction::Get);
+                }
+                let (core, ctx) = (Arc::clone(core), ctx.clone());
+                admit::holding(
+                    permit,
+                    async move { administer(&core, &ctx, message).await },
+                )
+                .await
+            }
         };
         if let (Method::LeaseTimeToLive | Method::LeaseLeases, Ok(response)) = (method, &answer) {
             admit::was_read(work, response.len());
         }
         answer
+    }
+}
+
+/// Handles the calls that manage the cluster, its users and its history.
+async fn administer(
+    core: &Arc<Core>,
+    ctx: &RequestCtx,
+    message: Bytes,
+) -> Result<EncodedMessage, Status> {
+    match ctx.method {
+        Method::Compact => kv::compact(core, message).await,
+        Method::MemberList => cluster::member_list(core, decode(message)?).await,
+        Method::MemberAdd => cluster::member_add(core, decode(message)?).await,
+        Method::MemberRemove => cluster::member_remove(core, decode(message)?).await,
+        Method::MemberUpdate => cluster::member_update(core, decode(message)?).await,
+        Method::MemberPromote => cluster::member_promote(core, decode(message)?, ctx).await,
+        Method::Alarm => maintenance::alarm(core, message).await,
+        Method::Status => maintenance::status(core),
+        Method::Defragment => maintenance::defragment(core).await,
+        Method::MoveLeader => maintenance::move_leader(core, decode(message)?).await,
+        Method::Downgrade => maintenance::downgrade(core, decode(message)?).await,
+        Method::HealthCheck => health::check(&message, serves(core)),
+        Method::HealthList => Ok(health::list(serves(core))),
+        Method::Authenticate => auth::authenticate(core, decode(message)?).await,
+        Method::UserAdd => auth::user_add(core, ctx, decode(message)?).await,
+        Method::UserChangePassword => auth::user_change_password(core, ctx, decode(message)?).await,
+        method => match auth_request(method) {
+            Some(kind) => auth::call(core, ctx, kind, message).await,
+            None => Err(misrouted(method)),
+        },
     }
 }
 

@@ -15,6 +15,9 @@ pub(crate) const MIN_WRITE_WINDOW: u64 = 1_000_000;
 /// A read that costs this much or more occupies one core's share of the read gate.
 pub(crate) const READ_SLOT: u64 = 1_000_000;
 
+/// A client that has the log to itself may have this many times more bytes in flight, which keeps the disk busy.
+const EXCLUSIVE_DISCOUNT: u64 = 8;
+
 const REQUEST: u64 = 2_000;
 /// A written byte is replicated, and stored twice by each member.
 const WRITTEN_BYTE: u64 = 12;
@@ -199,9 +202,12 @@ impl Demand {
     }
 
     /// The share of the write window. Size alone takes at most a third, so that large puts still form a pipeline.
-    pub(crate) fn write_weight(self) -> u64 {
-        (self.transfer_cost().min(MAX_WRITE_WINDOW / 3) + self.execution_cost())
-            .min(MAX_WRITE_WINDOW)
+    ///
+    /// `is_exclusive` means that no other client is known to use the log.
+    pub(crate) fn write_weight(self, is_exclusive: bool) -> u64 {
+        let discount = if is_exclusive { EXCLUSIVE_DISCOUNT } else { 1 };
+        let transfer = (self.transfer_cost() / discount).min(MAX_WRITE_WINDOW / 3);
+        (transfer + self.execution_cost()).min(MAX_WRITE_WINDOW)
     }
 
     /// The share of the read gate. The minimum bounds the number of reading threads.

@@ -18,7 +18,7 @@ use crate::observe::metrics::micros;
 const INTERVAL: u64 = 100_000;
 /// The queuing delay that busy connections may cause.
 const TARGET_DELAY: u64 = 10_000;
-/// How long a light connection counts as active after a request.
+/// How long a light connection or another member counts as active after a request.
 const ACTIVE: u64 = 2_000_000;
 /// The half-life of a connection's recent cost.
 const HALF_LIFE: u64 = 500_000;
@@ -38,6 +38,8 @@ pub(crate) struct Window {
     began: Instant,
     interval_end: AtomicU64,
     contended_until: AtomicU64,
+    /// Until when other members count as writing.
+    shared_until: AtomicU64,
     /// The recent cost of the busiest connection.
     busiest: AtomicU64,
     /// The lowest latency of a busy connection's write in this interval.
@@ -53,6 +55,7 @@ impl Window {
             began: now,
             interval_end: AtomicU64::new(0),
             contended_until: AtomicU64::new(0),
+            shared_until: AtomicU64::new(0),
             busiest: AtomicU64::new(0),
             latency: AtomicU64::new(NO_SAMPLE),
             controller: Mutex::new(Controller::new()),
@@ -64,19 +67,26 @@ impl Window {
         self.interval_end.load(Relaxed) < self.contended_until.load(Relaxed)
     }
 
+    /// Whether no light connection and no other member has recently used the log.
+    pub(crate) fn is_exclusive(&self) -> bool {
+        !self.is_contended() && self.interval_end.load(Relaxed) >= self.shared_until.load(Relaxed)
+    }
+
     /// Records a request that depended on the log. A read has a `cost` of 0.
     ///
     /// `recent` is the connection's counter, and `latency` is the time from the proposal to the end of the apply.
+    /// `foreign_writes` returns a count of the applied writes that came from other members.
     pub(crate) fn record(
         &self,
         now: Instant,
         recent: &AtomicU64,
         cost: u64,
         latency: Option<Duration>,
+        foreign_writes: impl FnOnce() -> u64,
     ) {
         let now = micros(now.duration_since(self.began));
         if now >= self.interval_end.load(Relaxed) {
-            self.adjust(now);
+            self.adjust(now, foreign_writes());
         }
         let clock = self.interval_end.load(Relaxed);
         let epoch = clock / HALF_LIFE;
@@ -102,12 +112,15 @@ impl Window {
     }
 
     #[cold]
-    fn adjust(&self, now: u64) {
+    fn adjust(&self, now: u64, foreign_writes: u64) {
         let mut controller = self.controller.lock();
         if now < self.interval_end.load(Relaxed) {
             return;
         }
         self.interval_end.store(now + INTERVAL, Relaxed);
+        if std::mem::replace(&mut controller.foreign_writes, foreign_writes) != foreign_writes {
+            self.shared_until.store(now + INTERVAL + ACTIVE, Relaxed);
+        }
         let latency = Some(self.latency.swap(NO_SAMPLE, Relaxed)).filter(|min| *min != NO_SAMPLE);
         let window = controller.next(self.gate.take_peak(), latency, self.is_contended());
         self.gate.set_capacity(window);
@@ -136,6 +149,8 @@ struct Controller {
     /// The lowest latency in the current and in the previous period. It estimates the latency without a queue.
     baseline: [u64; 2],
     quiet_intervals: u32,
+    /// The count of other members' writes at the last adjustment.
+    foreign_writes: u64,
 }
 
 impl Controller {
@@ -144,6 +159,7 @@ impl Controller {
             window: MIN_WRITE_WINDOW,
             baseline: [NO_SAMPLE; 2],
             quiet_intervals: 0,
+            foreign_writes: 0,
         }
     }
 

@@ -2,7 +2,7 @@
 use std::sync::atomic::Ordering;
 
 use varve_proto::etcdserverpb::RangeRequest;
-use varve_rpc::{Method, RequestCtx, ResponsePermit, Status};
+use varve_rpc::{Method, RequestCtx, ResponsePermit, RpcError, Status};
 use varve_state::apply::{FlatTxn, Op};
 use varve_state::auth::Identity;
 
@@ -116,6 +116,21 @@ pub(super) async fn other_call(
     } else {
         unknown_read(work).await
     }
+}
+
+/// Runs a call that was admitted by [`other_call`]. With a permit, it continues and keeps the permit if its caller leaves.
+pub(super) async fn holding<T: Send + 'static>(
+    permit: Option<Permit>,
+    call: impl Future<Output = Result<T, Status>> + Send + 'static,
+) -> Result<T, Status> {
+    let Some(permit) = permit else {
+        return call.await;
+    };
+    let task = tokio::spawn(async move {
+        let _permit = permit;
+        call.await
+    });
+    task.await.unwrap_or_else(|_| Err(RpcError::Stopped.into()))
 }
 
 /// Admits a read whose size is not known in advance, by the size of the client's previous one.

@@ -22,6 +22,7 @@ use bytes::Bytes;
 use varve_rpc::{EncodedMessage, Method, RequestCtx, RpcError, Status, decode};
 
 use crate::admission::gate::Permit;
+use crate::api::admit;
 use crate::member::core::Core;
 use crate::member::work::Work;
 pub(super) use election::observe;
@@ -42,14 +43,10 @@ pub(super) async fn call(
         Method::Campaign => election::campaign(core, queues, ctx, decode(message)?, permit).await,
         Method::Proclaim => {
             let (core, ctx, request) = (Arc::clone(core), ctx.clone(), decode(message)?);
-            // The permit must last until the value is applied, even if the caller leaves.
-            let proclaimed = tokio::spawn(async move {
-                let _permit = permit;
+            admit::holding(permit, async move {
                 election::proclaim(&core, &ctx, request).await
-            });
-            proclaimed
-                .await
-                .unwrap_or_else(|_| Err(RpcError::Stopped.into()))
+            })
+            .await
         }
         Method::Leader => election::leader(core, ctx, decode(message)?).await,
         Method::Resign => election::resign(core, ctx, decode(message)?).await,

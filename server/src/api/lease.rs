@@ -33,7 +33,8 @@ pub(super) async fn grant(
     core.check_quota(quota::LEASE_COST).await?;
     let who = admit::enter(work, ctx).await?;
     work.admit_write(Demand::write(work.request_bytes)).await?;
-    let granted = grant_to(core, &who, request).await?;
+    let proposal = core.propose_for(&who, RequestKind::LeaseGrant, &with_id(core, request))?;
+    let granted = granted(core, work.apply(proposal).await?)?;
     Ok(EncodedMessage::encode(&granted))
 }
 
@@ -41,17 +42,23 @@ pub(super) async fn grant(
 pub(super) async fn grant_to(
     core: &Core,
     who: &Identity,
-    mut request: LeaseGrantRequest,
+    request: LeaseGrantRequest,
 ) -> Result<LeaseGrantResponse, Status> {
+    let applied = core.process_for(who, RequestKind::LeaseGrant, with_id(core, request));
+    granted(core, applied.await?)
+}
+
+/// Encodes a request, with a new ID if it has none.
+fn with_id(core: &Core, mut request: LeaseGrantRequest) -> Bytes {
     while request.id == 0 {
         // Positive: the sign bit is cleared.
         request.id = (core.next_request_id() & (u64::MAX >> 1)).cast_signed();
     }
-    let message = request.encode_to_vec().into();
-    match core
-        .process_for(who, RequestKind::LeaseGrant, message)
-        .await?
-    {
+    request.encode_to_vec().into()
+}
+
+fn granted(core: &Core, applied: Applied) -> Result<LeaseGrantResponse, Status> {
+    match applied {
         Applied::LeaseGrant { revision, id, ttl } => {
             core.metrics().lease_ttl(ttl);
             Ok(LeaseGrantResponse {

@@ -15,6 +15,7 @@ use varve_state::apply::{Applied, OpApplied};
 
 use super::core::Core;
 use super::proposal::Proposal;
+use super::turn::Turn;
 use crate::admission::cost::{Demand, MAX_WRITE_WINDOW, MIN_WRITE_WINDOW, READ_SLOT};
 use crate::admission::gate::{Claim, Gate, Permit, Ticket};
 use crate::admission::prefix_quota::Reservation;
@@ -22,9 +23,6 @@ use crate::admission::window::Window;
 use crate::observe::audit::{Outcome, Record, Subject};
 use crate::observe::load::Client;
 use crate::observe::metrics::{Limit, micros};
-
-/// The longest pause between two of this member's writes that block the state machine.
-const MAX_PAUSE: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub(crate) struct Work {
@@ -43,6 +41,8 @@ pub(crate) struct Work {
     pub(crate) revision: Option<i64>,
     arrived: Instant,
     queued: Duration,
+    /// Whether it is waiting for admission. It stays set if the caller leaves meanwhile.
+    is_waiting: bool,
     is_rejected: bool,
     /// Whether another `Work` has been charged for this request.
     is_continuation: bool,
@@ -72,6 +72,7 @@ impl Work {
             revision: None,
             arrived,
             queued: Duration::ZERO,
+            is_waiting: false,
             is_rejected: false,
             is_continuation: false,
             raft_began: None,
@@ -102,7 +103,9 @@ impl Work {
         let delay = delay.inspect_err(|_| self.reject(Limit::UserRate))?;
         if !delay.is_zero() {
             let _waiting = Waiting::begin(&self.core, &mut self.queued);
+            self.is_waiting = true;
             Box::pin(tokio::time::sleep(delay)).await;
+            self.is_waiting = false;
         }
         Ok(())
     }
@@ -124,13 +127,21 @@ impl Work {
     /// Waits until a write may be proposed.
     pub(crate) async fn admit_write(&mut self, demand: Demand) -> Result<(), Status> {
         self.demand = demand;
-        let weight = demand.write_weight();
+        let window = self.core.admission().window.as_ref();
+        let weight = demand.write_weight(window.is_some_and(Window::is_exclusive));
+        let takes_turns = window.is_some() && demand.execution_cost() >= MAX_WRITE_WINDOW;
         self.release();
+        self.is_waiting = true;
         self.ticket = self.core.admission().writes.try_enter(weight);
         if self.ticket.is_none() {
             let queued = self.queue(|core| &core.admission().writes, weight, demand.cost());
             self.ticket = Box::pin(queued).await?.into_ticket();
         }
+        if takes_turns && let Some(turn) = Turn::of(&self.core) {
+            let _waiting = Waiting::begin(&self.core, &mut self.queued);
+            Box::pin(turn.wait(&self.core)).await;
+        }
+        self.is_waiting = false;
         Ok(())
     }
 
@@ -282,9 +293,6 @@ impl Work {
     }
 
     /// Keeps an expensive write's share of the gate while the other members run one each.
-    ///
-    /// Each member admits one such write at a time. Without the pause, they would all queue at the state machine, and
-    /// every other write would wait for one per member.
     fn pause(&mut self, trace: &ApplyTrace, queued: Instant) {
         let window = self.core.admission().window.as_ref();
         let half_turns = if window.is_some_and(Window::is_contended) {
@@ -298,15 +306,10 @@ impl Work {
         } else {
             return;
         };
-        let members = self.core.cluster().read().members().count();
-        if let Ok(others @ 1..) = u32::try_from(members.saturating_sub(1))
+        if let Some(turn) = Turn::of(&self.core)
             && let Some(permit) = self.take_permit()
         {
-            let pause = (trace.took * others * half_turns / 2).min(MAX_PAUSE);
-            tokio::spawn(async move {
-                tokio::time::sleep(pause).await;
-                drop(permit);
-            });
+            turn.pause(trace.took * half_turns / 2, permit);
         }
     }
 
@@ -392,7 +395,14 @@ impl Work {
         let latency = (self.applied.zip(self.raft_began))
             .map(|(applied, (began, _))| applied.duration_since(began));
         let now = self.applied.unwrap_or_else(|| self.admitted());
-        window.record(now, &client.recent_write_cost, cost, latency);
+        let foreign_writes = || self.core.waiters().unawaited();
+        window.record(
+            now,
+            &client.recent_write_cost,
+            cost,
+            latency,
+            foreign_writes,
+        );
     }
 
     fn usage(&self) -> Usage {
@@ -424,7 +434,14 @@ impl Drop for Work {
         }
         self.release();
         if self.audit.is_some() {
-            self.record(Outcome::Unknown);
+            self.record(if self.is_waiting {
+                Outcome::Failed(Status::new(
+                    Code::Canceled,
+                    "canceled before it was admitted",
+                ))
+            } else {
+                Outcome::Unknown
+            });
         }
         if let Some(client) = &self.client {
             // Only the continuation knows the latency of a write whose caller has left.

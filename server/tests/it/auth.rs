@@ -1,5 +1,6 @@
 //! Authentication: who may call what, held against a genuine etcd; logging in; directories with users.
 
+mod admission;
 mod advisories;
 mod audit;
 mod directories;

@@ -5,6 +5,7 @@
 //! What clients saw is judged by `varve_sim::history` after every scenario under [`traffic`]; with
 //! `--nocapture` each says what its history was made of.
 
+mod admission;
 mod bootstrap;
 mod catch_up;
 mod changes;

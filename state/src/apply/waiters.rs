@@ -4,6 +4,7 @@
 //! handler waits for (replay, other members' requests) find nobody, which costs one look-up.
 use std::collections::HashMap;
 use std::collections::hash_map::RandomState;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -58,6 +59,7 @@ impl Waiter {
 #[derive(Debug, Default)]
 pub struct Waiters {
     shards: [Shard; SHARDS],
+    unawaited: AtomicU64,
     held: Mutex<Vec<Held>>,
     is_exceeded: Notify,
     voids: watch::Sender<()>,
@@ -110,9 +112,15 @@ impl Waiters {
 
     pub(crate) fn complete_traced(&self, id: u64, outcome: Outcome, trace: Option<ApplyTrace>) {
         let sender = self.shard(id).lock().remove(&id);
-        if let Some(sender) = sender {
-            sender.send(outcome, trace);
+        match sender {
+            Some(sender) => sender.send(outcome, trace),
+            None => _ = self.unawaited.fetch_add(1, Ordering::Relaxed),
         }
+    }
+
+    /// The number of applied requests that had no waiter. Nearly all of them were proposed by other members.
+    pub fn unawaited(&self) -> u64 {
+        self.unawaited.load(Ordering::Relaxed)
     }
 
     /// The entry `id` went beyond this member's quota: whoever waits for it is told after the alarm is

@@ -73,7 +73,13 @@ fn only_unequal_connections_contend() {
         for now in millis.map(|millis| began + Duration::from_millis(millis)) {
             let _full: Vec<_> = std::iter::from_fn(|| gate.try_acquire(500_000)).collect();
             for connection in &busy {
-                window.record(now, connection, 6_000, Some(Duration::from_millis(latency)));
+                window.record(
+                    now,
+                    connection,
+                    6_000,
+                    Some(Duration::from_millis(latency)),
+                    || 0,
+                );
             }
         }
         std::iter::from_fn(|| gate.try_acquire(MIN_WRITE_WINDOW))
@@ -84,9 +90,31 @@ fn only_unequal_connections_contend() {
     assert_eq!((run(50..3000, 100), window.is_contended()), (16, false));
 
     let reader = AtomicU64::new(0);
-    window.record(began + Duration::from_secs(3), &reader, 0, None);
+    window.record(began + Duration::from_secs(3), &reader, 0, None, || 0);
     assert_eq!((run(3000..3500, 100), window.is_contended()), (1, true));
     assert_eq!((run(3500..5500, 100), window.is_contended()), (16, false));
+}
+
+#[test]
+fn the_log_is_exclusive_only_without_light_connections_and_other_members() {
+    let began = Instant::now();
+    let window = Window::new(Arc::new(Gate::new(1, 0, 0)), began);
+    let (busy, light) = (AtomicU64::new(0), AtomicU64::new(0));
+    let write = |second, connection, cost, foreign_writes| {
+        let now = began + Duration::from_secs(second);
+        window.record(now, connection, cost, None, || foreign_writes);
+        window.is_exclusive()
+    };
+    let foreign_writes = [0, 0, 7, 7, 7, 7];
+    let exclusive = (0..)
+        .zip(foreign_writes)
+        .map(|(second, count)| write(second, &busy, 1 << 20, count));
+    assert_eq!(
+        exclusive.collect::<Vec<_>>(),
+        [true, true, false, false, true, true]
+    );
+    assert!(!write(5, &light, 1, 7));
+    assert!(write(8, &busy, 1 << 20, 7));
 }
 
 #[test]

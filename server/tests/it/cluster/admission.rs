@@ -1,0 +1,115 @@
+//! Cancelling a call does not evade admission.
+use bytes::Bytes;
+use tonic::client::Grpc;
+use tonic::transport::Endpoint;
+use tonic_prost::ProstCodec;
+use varve_proto::etcdserverpb::{AuthRoleAddRequest, PutRequest};
+use varve_proto::prost::Message;
+use varve_proto::v3electionpb::{CampaignRequest, LeaderKey, ProclaimRequest};
+
+use super::group::{Group, Seat, varve, wait_for};
+
+const BYTES: usize = 1 << 20;
+/// The largest write window admits this many calls of that size.
+const WINDOW: u64 = 11;
+
+/// The calls that wait for admission, those that wait for Raft, and those whose proposal timed out.
+fn counts(seat: &Seat) -> [u64; 3] {
+    let metrics = seat.metrics().unwrap();
+    [
+        "varve_admission_queued ",
+        "etcd_server_proposals_pending ",
+        "etcd_server_proposals_failed_total ",
+    ]
+    .map(|name| {
+        let value = metrics.lines().find_map(|line| line.strip_prefix(name));
+        value.unwrap().parse().unwrap()
+    })
+}
+
+/// Sends and cancels one call after another to a member without quorum, where no proposal completes.
+fn assert_bounded<M: Message + Clone + 'static>(path: &'static str, request: &M) {
+    let mut group = Group::new(vec![varve("3.6"), varve("3.6")]).unwrap();
+    let audit = group.dir.path().join("audit.log");
+    group.seats[0].flags = vec![format!("--audit-log={}", audit.display())];
+    group.start_all();
+    group.ctl(&[0], &["put", "k", "v"]);
+    group.seats[1].kill();
+    let seat = &group.seats[0];
+    // The calls run on its workers while this thread polls.
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    runtime.block_on(async {
+        let endpoint = Endpoint::from_shared(seat.client_url()).unwrap();
+        let channel = endpoint.connect().await.unwrap();
+        let mut admitted = 0;
+        for _ in 0..2 * WINDOW {
+            let [_, pending, failed] = counts(seat);
+            let (mut grpc, request) = (Grpc::new(channel.clone()), request.clone());
+            let call = tokio::spawn(async move {
+                grpc.ready().await.unwrap();
+                let codec = ProstCodec::<M, ()>::default();
+                let request = tonic::Request::new(request);
+                grpc.unary(request, path.parse().unwrap(), codec).await
+            });
+            let is_queued = wait_for("the call to be queued or proposed", || {
+                let now = counts(seat);
+                (now[0] > 0 || now[1] + now[2] > pending + failed).then_some(now[0] > 0)
+            });
+            admitted += u64::from(!is_queued);
+            call.abort();
+            wait_for("an empty queue", || (counts(seat)[0] == 0).then_some(()));
+        }
+        let [.., timed_out] = counts(seat);
+        assert!((1..=WINDOW + timed_out).contains(&admitted), "{admitted}");
+    });
+    wait_for("the audit record of a call that never ran", || {
+        let text = std::fs::read_to_string(&audit).unwrap();
+        text.contains("canceled before it was admitted")
+            .then_some(())
+    });
+}
+
+fn large() -> Bytes {
+    vec![b'x'; BYTES].into()
+}
+
+#[test]
+fn a_cancelled_campaign_keeps_its_permit() {
+    let request = CampaignRequest {
+        name: "name".into(),
+        lease: 1,
+        value: large(),
+    };
+    assert_bounded("/v3electionpb.Election/Campaign", &request);
+}
+
+#[test]
+fn a_cancelled_proclamation_keeps_its_permit() {
+    let leader = LeaderKey {
+        name: "name".into(),
+        key: "name/1".into(),
+        rev: 1,
+        lease: 1,
+    };
+    let request = ProclaimRequest {
+        leader: Some(leader),
+        value: large(),
+    };
+    assert_bounded("/v3electionpb.Election/Proclaim", &request);
+}
+
+#[test]
+fn a_cancelled_auth_call_keeps_its_permit() {
+    let name = "x".repeat(BYTES);
+    assert_bounded("/etcdserverpb.Auth/RoleAdd", &AuthRoleAddRequest { name });
+}
+
+#[test]
+fn a_padded_revocation_needs_a_permit() {
+    // A revocation has no second field.
+    let padding = PutRequest {
+        value: large(),
+        ..PutRequest::default()
+    };
+    assert_bounded("/etcdserverpb.Lease/LeaseRevoke", &padding);
+}
