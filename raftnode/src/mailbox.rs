@@ -285,6 +285,10 @@ impl<T> Mailbox<T> {
         (lanes.inside.len(), lanes.outside.len())
     }
 
+    pub(crate) fn is_closed(&self) -> bool {
+        self.lanes.lock().closed
+    }
+
     /// Refuses everything from now on, hands back what still waits, and wakes the consumer.
     pub(crate) fn close(&self) -> Vec<T> {
         let mut lanes = self.lanes.lock();

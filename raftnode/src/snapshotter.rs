@@ -4,9 +4,11 @@
 //! The steps are ordered so that a crash between any two leaves a directory that boots: the state
 //! itself is durable first, then the `.snap` file, then the WAL record that makes it count, and only
 //! then, when the raft thread has given up that part of the log, segments are released.
+mod pacer;
+
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use varve_proto::raftpb::Snapshot;
 use varve_snap::{EncodedSnapshot, SnapName, Snapshotter};
@@ -17,12 +19,7 @@ use crate::log_writer::LogWriter;
 use crate::mailbox::{Mailbox, Outside};
 use crate::state_machine::{Fatal, SnapshotWrite};
 use crate::status::Published;
-
-/// A WAL segment whose removal takes this long has probably delayed WAL syncs too, as on a disk that is mounted with
-/// `discard`. The purge then pauses, so that the delays do not add up.
-const SLOW_REMOVAL: Duration = Duration::from_millis(10);
-/// The limit on the pauses of one purge, which also delay the next snapshot and a shutdown.
-const MAX_PURGE_PAUSES: Duration = Duration::from_secs(2);
+use pacer::Pacer;
 
 /// What the snapshot thread does, in order.
 pub(crate) enum Job {
@@ -50,20 +47,44 @@ pub(crate) struct SnapshotThread {
 
 impl SnapshotThread {
     pub(crate) fn run(self) {
-        let (mut jobs, mut none) = (Vec::new(), Vec::new());
+        if let Err(error) = self.serve() {
+            self.raft.push(Event::Failed(error));
+        }
+    }
+
+    /// Runs jobs, and removes one released segment at a time between them.
+    fn serve(&self) -> Result<(), Fatal> {
+        let (mut jobs, mut none, mut pacer) = (Vec::new(), Vec::new(), Pacer::default());
         loop {
-            self.jobs.drain(&mut jobs, &mut none, Outside::Leave, None);
-            if jobs.is_empty() {
-                return;
+            self.jobs
+                .drain(&mut jobs, &mut none, Outside::Leave, pacer.due());
+            if jobs.is_empty() && self.jobs.is_closed() {
+                return Ok(());
             }
-            if let Err(error) = self.work_off(&mut jobs) {
-                return self.raft.push(Event::Failed(error));
+            if self.run_jobs(&mut jobs)? {
+                pacer.start(Instant::now());
+            }
+            let began = Instant::now();
+            if pacer.due().is_some_and(|due| due <= began) {
+                match self.purge(1)? {
+                    0 => pacer.finish(),
+                    _ => pacer.removed(began, Instant::now()),
+                }
             }
         }
     }
 
-    /// Does jobs, in order.
+    /// Runs jobs in order, and removes all segments that they released.
     pub(crate) fn work_off(&self, jobs: &mut Vec<Job>) -> Result<(), Fatal> {
+        if self.run_jobs(jobs)? {
+            self.purge(usize::MAX)?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether a job released a part of the log.
+    fn run_jobs(&self, jobs: &mut Vec<Job>) -> Result<bool, Fatal> {
+        let mut released = false;
         for job in jobs.drain(..) {
             match job {
                 Job::Save {
@@ -74,10 +95,13 @@ impl SnapshotThread {
                     make_durable()?;
                     self.save(snapshot, when_saved)?;
                 }
-                Job::Release { index } => self.release(index)?,
+                Job::Release { index } => {
+                    self.writer.release_to(index)?;
+                    released = true;
+                }
             }
         }
-        Ok(())
+        Ok(released)
     }
 
     fn save(
@@ -111,20 +135,11 @@ impl SnapshotThread {
         Ok(())
     }
 
-    fn release(&self, index: u64) -> Result<(), Fatal> {
-        self.writer.release_to(index)?;
-        if self.max_wals > 0 {
-            let (mut began, mut budget) = (Instant::now(), MAX_PURGE_PAUSES);
-            varve_wal::purge_with(&self.fs, &self.wal_dir, self.max_wals, || {
-                let took = began.elapsed();
-                if took >= SLOW_REMOVAL {
-                    let pause = (took * 2).min(budget);
-                    budget = budget.saturating_sub(pause);
-                    std::thread::sleep(pause);
-                }
-                began = Instant::now();
-            })?;
+    /// Returns the number of segments that it removed.
+    fn purge(&self, limit: usize) -> Result<usize, Fatal> {
+        if self.max_wals == 0 {
+            return Ok(0);
         }
-        Ok(())
+        Ok(varve_wal::purge_at_most(&self.fs, &self.wal_dir, self.max_wals, limit)?.len())
     }
 }

@@ -299,7 +299,7 @@ impl Appender {
         self.encoder.clear();
         self.unsynced = true;
         self.offset += len;
-        self.pipeline.advance(self.offset);
+        self.pipeline.advance(len);
         Ok(())
     }
 

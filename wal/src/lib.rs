@@ -77,7 +77,7 @@ pub use error::{Error, Result};
 pub use format::RecordKind;
 pub use name::SegmentName;
 pub use options::WalOptions;
-pub use purge::{purge, purge_with};
+pub use purge::{purge, purge_at_most};
 pub use read_only::ReadOnly;
 pub use reader::Reader;
 pub use records::{Record, Records};

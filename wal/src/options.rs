@@ -5,10 +5,9 @@
 pub struct WalOptions {
     /// A segment that has reached this length after a write is closed and the next one begun.
     pub segment_size_bytes: u64,
-    /// Writes zeros over the next segment ahead of need, two bytes for each byte appended until it is
-    /// full, so that a sync of the log has no extents to convert: it is then a third to two fifths
-    /// faster (`docs/formats/wal.md`). Costs as many bytes again as the log has; off, the space is only
-    /// reserved.
+    /// Zero-fills the next segment in advance, so that a sync has no extents to convert and is up to two fifths faster
+    /// (`docs/formats/wal.md`). This doubles the bytes written for appends of up to 32 KiB. Larger appends cause no
+    /// filling. Without this option, the space is only reserved.
     pub prefill: bool,
     /// Never syncs. A crash of the machine may lose or tear anything.
     pub unsafe_no_fsync: bool,

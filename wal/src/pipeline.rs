@@ -6,8 +6,8 @@
 //!
 //! The zeros turn reserved extents into written ones, so that a later sync of records over them is
 //! only a write, not also a change of the file's extents (`docs/formats/wal.md` has the figures). How
-//! many there are follows the log: [`FILL_PER_BYTE`] bytes for each byte appended, so that an idle log
-//! writes nothing and a busy one is ready in time without a burst.
+//! many there are follows the log: [`FILL_PER_BYTE`] bytes for each byte of a small append, so that an idle
+//! log writes nothing and a busy one is ready in time without a burst.
 //!
 //! # Failure model
 //! A crash leaves a `.tmp` behind, with anything in it; the next process empties it before use. What
@@ -36,6 +36,8 @@ const FILL_CHUNK: u64 = 1 << 20;
 const FILL_PIECE: usize = 4 << 10;
 /// Zeros written ahead for each byte appended: the next segment is ready when this one is half full.
 const FILL_PER_BYTE: u64 = 2;
+/// Zeros save a fixed time per sync and have a cost per byte, so they do not pay for a larger append.
+const SMALL_APPEND: u64 = 32 << 10;
 
 /// A segment without records and without its final name.
 #[derive(Debug)]
@@ -68,6 +70,8 @@ pub(crate) struct Pipeline {
     /// Of the next segment prepared on the caller's thread.
     inline_number: usize,
     worker: Option<Worker>,
+    /// The bytes of the small appends to the newest segment.
+    small_bytes: u64,
     /// `due_bytes` as last told.
     told_bytes: u64,
 }
@@ -88,14 +92,19 @@ impl Pipeline {
             job,
             inline_number: 0,
             worker,
+            small_bytes: 0,
             told_bytes: 0,
         })
     }
 
-    /// Tells how long the newest segment has become.
-    pub(crate) fn advance(&mut self, offset: u64) {
+    /// Records an append of `len` bytes to the newest segment.
+    pub(crate) fn advance(&mut self, len: u64) {
+        if len > SMALL_APPEND {
+            return;
+        }
+        self.small_bytes += len;
         let whole = self.job.fill_bytes();
-        let due_bytes = offset.saturating_mul(FILL_PER_BYTE).min(whole);
+        let due_bytes = self.small_bytes.saturating_mul(FILL_PER_BYTE).min(whole);
         let new_bytes = due_bytes.saturating_sub(self.told_bytes);
         if new_bytes == 0 || (new_bytes < FILL_CHUNK && due_bytes < whole) {
             return;
@@ -108,7 +117,7 @@ impl Pipeline {
 
     /// The next segment; waits for it when it is not ready.
     pub(crate) fn take(&mut self) -> Result<Prepared> {
-        self.told_bytes = 0;
+        (self.small_bytes, self.told_bytes) = (0, 0);
         let ready = match &self.worker {
             Some(worker) => worker.take(),
             None => None,

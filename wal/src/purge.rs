@@ -16,19 +16,14 @@ use crate::{SegmentName, Wal, dir};
 /// and then by the server, on any thread.
 /// Errors: the system's, or corruption in a closed WAL.
 pub fn purge(fs: &DynFs, dir: &Path, keep: usize) -> Result<Vec<PathBuf>> {
-    purge_with(fs, dir, keep, || {})
+    purge_at_most(fs, dir, keep, usize::MAX)
 }
 
-/// Like [`purge`], but calls `between` between two removals. Freeing a segment can delay other syncs on the same file
-/// system, so a caller may want to pause there.
-pub fn purge_with(
-    fs: &DynFs,
-    dir: &Path,
-    keep: usize,
-    mut between: impl FnMut(),
-) -> Result<Vec<PathBuf>> {
+/// Like [`purge`], but removes at most `limit` segments. Freeing a segment can delay other syncs on the same file system,
+/// so a caller may want to spread the removals over time.
+pub fn purge_at_most(fs: &DynFs, dir: &Path, keep: usize, limit: usize) -> Result<Vec<PathBuf>> {
     let names = dir::list(fs.as_ref(), dir)?;
-    let mut excess = names.len().saturating_sub(keep.max(1));
+    let mut excess = names.len().saturating_sub(keep.max(1)).min(limit);
     if excess > 0 && is_closed(fs, dir, &names)? {
         let snapshots = Wal::valid_snapshot_entries(fs, dir)?;
         let start = snapshots.last().map_or(0, |snapshot| snapshot.index);
@@ -45,9 +40,6 @@ pub fn purge_with(
             Ok(()) => {}
             Err(Error::Locked { .. }) => break,
             Err(e) => return Err(e),
-        }
-        if !removed.is_empty() {
-            between();
         }
         fs.remove_file(&path).map_err(Error::io("remove", &path))?;
         fs.sync_dir(dir).map_err(Error::io("sync", dir))?;

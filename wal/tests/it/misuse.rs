@@ -1,7 +1,7 @@
 //! Caller mistakes neither delete data nor leave an unreadable WAL.
 use varve_proto::raftpb::Entry;
 use varve_vfs::{Fs, SimFs, durable};
-use varve_wal::{Error, SegmentName, purge, purge_with};
+use varve_wal::{Error, SegmentName, purge, purge_at_most};
 
 use crate::support::{create, dir, entry, open, snapshot, state, zero};
 
@@ -84,9 +84,9 @@ fn a_purged_closed_wal_still_replays_from_its_newest_snapshot() {
             }
         }
         log.close().unwrap();
-        let mut pauses = 0;
-        let removed = purge_with(&sim.shared(), dir(), 1, || pauses += 1).unwrap();
-        assert_eq!(pauses, removed.len().saturating_sub(1));
+        let mut removed = purge_at_most(&sim.shared(), dir(), 1, 1).unwrap();
+        assert!(removed.len() <= 1);
+        removed.extend(purge(&sim.shared(), dir(), 1).unwrap());
         assert!(start < 15 || !removed.is_empty(), "snapshot at {start}");
         let (replay, _) = open(&sim, &newest).unwrap();
         assert_eq!(replay.entries.len() as u64, 20 - start);

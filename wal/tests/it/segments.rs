@@ -269,7 +269,7 @@ fn a_prefilled_segment_is_zeros_all_through_and_synced_before_use() {
 }
 
 #[test]
-fn zeros_follow_the_log_and_an_idle_log_writes_none() {
+fn zeros_follow_small_appends_and_an_idle_log_writes_none() {
     const MIB: u64 = 1 << 20;
     let sim = SimFs::new();
     let with_thread = WalOptions {
@@ -287,8 +287,12 @@ fn zeros_follow_the_log_and_an_idle_log_writes_none() {
     };
     let (_, appended_bytes) = save(&mut log, 1, 1000);
     assert_eq!(sim.counts().written_bytes, appended_bytes, "nothing is due");
-    let (_, appended_bytes) = save(&mut log, 2, 2 << 20);
-    // Two bytes for each one: four whole pieces, and no fifth. The thread writes them in its own time.
+    save(&mut log, 2, 2 << 20);
+    for index in 3..130 {
+        save(&mut log, index, 17 << 10);
+    }
+    let (_, appended_bytes) = save(&mut log, 130, 17 << 10);
+    // Two bytes for each one of the small appends: four whole pieces, and no fifth. The thread writes them in its own time.
     let began = std::time::Instant::now();
     while sim.counts().written_bytes < appended_bytes + 4 * MIB {
         assert!(began.elapsed().as_secs() < 60, "the thread writes nothing");
@@ -296,13 +300,13 @@ fn zeros_follow_the_log_and_an_idle_log_writes_none() {
     }
     assert_eq!(sim.counts().written_bytes, appended_bytes + 4 * MIB);
     // Needed long before it is full of zeros, twice: taken as it is.
-    for index in 3..=4 {
+    for index in 131..=132 {
         assert!(save(&mut log, index, 9 << 20).0);
         let newest = segments(&sim).pop().unwrap().1;
         assert_eq!(newest.len() as u64, 8 * MIB);
         assert!(newest[100..].iter().all(|byte| *byte == 0));
     }
-    save(&mut log, 5, 10);
+    save(&mut log, 133, 10);
     log.close().unwrap();
-    assert_eq!(open(&sim, &zero()).unwrap().0.entries.len(), 5);
+    assert_eq!(open(&sim, &zero()).unwrap().0.entries.len(), 133);
 }
