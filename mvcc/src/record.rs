@@ -14,7 +14,7 @@ use std::ops::Range;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
-use prost::encoding::{decode_varint, encode_varint, encoded_len_varint};
+use prost::encoding::{decode_varint, encoded_len_varint};
 use varve_backend::MAX_VALUE_LEN;
 use varve_proto::mvccpb::KeyValue;
 
@@ -160,11 +160,22 @@ fn put_bytes(tag: u8, bytes: &[u8], to: &mut Vec<u8>) {
     }
 }
 
+/// Unlike prost's generic encoder, this is inlined, which matters in a keys-only range.
+#[inline]
+fn put_varint(mut number: u64, to: &mut Vec<u8>) {
+    while number >= 0x80 {
+        to.push(number.to_le_bytes()[0] | 0x80);
+        number >>= 7;
+    }
+    to.push(number.to_le_bytes()[0]);
+}
+
 /// A field that is a number, which is left out when 0.
+#[inline]
 fn put_number(tag: u8, number: i64, to: &mut Vec<u8>) {
     if number != 0 {
         to.push(tag);
-        encode_varint(number.cast_unsigned(), to);
+        put_varint(number.cast_unsigned(), to);
     }
 }
 
@@ -220,7 +231,7 @@ pub(crate) fn append_put(
     );
     if key_len > 0 {
         to.push(KEY_FIELD);
-        encode_varint(key_len as u64, to);
+        put_varint(key_len as u64, to);
         to.extend_from_slice(key[0]);
         to.extend_from_slice(key[1]);
     }
@@ -270,7 +281,7 @@ fn message_len(len: usize) -> usize {
 
 fn put_message(tag: u8, message: &[u8], to: &mut Vec<u8>) {
     to.push(tag);
-    encode_varint(message.len() as u64, to);
+    put_varint(message.len() as u64, to);
     to.extend_from_slice(message);
 }
 

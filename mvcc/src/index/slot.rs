@@ -106,6 +106,7 @@ impl Slot {
     }
 
     /// The newest write whose main revision is at most `at`.
+    #[inline]
     pub(super) fn write_at(&self, at: i64) -> Option<Entry> {
         match self {
             Self::One(one) => (one.main() <= at).then(|| one.entry()),
@@ -114,6 +115,7 @@ impl Slot {
     }
 
     /// The version visible at main revision `at`.
+    #[inline]
     pub(super) fn get(&self, at: i64) -> Option<Found> {
         self.write_at(at)?.found()
     }
