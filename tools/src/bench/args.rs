@@ -338,6 +338,9 @@ pub(crate) struct KubernetesArgs {
     /// Pause between loading the objects and starting the trial.
     #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = duration)]
     pub(crate) settle: Duration,
+    /// The first part of --duration, whose latencies are not counted. One heartbeat round takes 10s.
+    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration)]
+    pub(crate) warm_up: Duration,
     /// Limit for the p99 write latency.
     #[arg(long, value_name = "DURATION", default_value = "100ms", value_parser = positive_duration)]
     pub(crate) max_write_p99: Duration,

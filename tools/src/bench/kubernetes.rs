@@ -100,6 +100,10 @@ fn validate(global: &Global, args: &KubernetesArgs) -> anyhow::Result<()> {
         args.relist_at.is_none_or(|time| time < args.duration),
         "--relist-at must be less than --duration"
     );
+    ensure!(
+        args.warm_up < args.duration,
+        "--warm-up must be less than --duration"
+    );
     let largest = if args.search {
         args.max_nodes
     } else {

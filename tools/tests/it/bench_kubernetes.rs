@@ -101,6 +101,24 @@ fn the_mix_runs_and_a_second_run_replaces_its_keys() {
 }
 
 #[test]
+fn a_warm_up_is_not_measured() {
+    let store = Store::start();
+    let report =
+        store.report("--nodes 200 --duration 1s --warm-up 999999us --compaction-interval 0");
+    assert!(report["writes"].as_u64().unwrap() > 0, "{report}");
+    assert_eq!(report["watch_lag_us"]["max"], 0.0, "{report}");
+    let reasons = report["reasons"].to_string();
+    assert!(
+        reasons.contains("no write was due after the warm-up"),
+        "{report}"
+    );
+    store.assert_rejects(
+        "--nodes 200 --duration 1s --warm-up 1s",
+        "--warm-up must be less",
+    );
+}
+
+#[test]
 fn an_overloaded_run_ends_early_and_does_not_hold() {
     let store = Store::start();
     let output = Command::new(env!("CARGO_BIN_EXE_varve-bench"))

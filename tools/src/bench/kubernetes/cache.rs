@@ -116,7 +116,9 @@ impl Cache {
             let due = event.kv.as_ref().and_then(|pair| due_of(&pair.value));
             if let Some(due) = due.filter(|_| !self.is_relisting()) {
                 let lag = now.saturating_sub(due);
-                stats.watch_lag.record(lag, now);
+                if due >= state.setup.args.warm_up {
+                    stats.watch_lag.record(lag, now);
+                }
                 stats.peaks.watch_lag = stats.peaks.watch_lag.max(lag);
                 if lag >= limit {
                     state.stop(&format!("overloaded: a watch event is over {limit:?} late"));

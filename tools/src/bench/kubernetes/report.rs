@@ -138,6 +138,8 @@ impl Report {
         }
         if stats.counts.writes == 0 {
             reasons.push("no write completed".to_owned());
+        } else if stats.write_latency.slowest().is_zero() {
+            reasons.push("no write was due after the warm-up".to_owned());
         }
 
         let samples = measured.samples;
@@ -333,7 +335,9 @@ fn notes(args: &KubernetesArgs) -> Vec<String> {
         };
         format!("the {name} was {change}; Kubernetes uses {real:?}")
     };
-    changed.map(describe).collect()
+    let warm_up = (!args.warm_up.is_zero())
+        .then(|| format!("latencies exclude the first {:?}", args.warm_up));
+    changed.map(describe).chain(warm_up).collect()
 }
 
 fn optional(value: Option<f64>, decimals: usize) -> String {

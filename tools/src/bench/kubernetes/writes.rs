@@ -203,7 +203,9 @@ impl Write {
         let latency = now.saturating_sub(self.due);
         {
             let mut stats = state.stats.lock();
-            stats.write_latency.record(latency, now);
+            if self.due >= state.setup.args.warm_up {
+                stats.write_latency.record(latency, now);
+            }
             stats.peaks.write = stats.peaks.write.max(latency);
             stats.counts.writes += u64::from(outcome.is_ok());
         }
