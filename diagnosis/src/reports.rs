@@ -239,7 +239,13 @@ pub struct Author {
     pub method: String,
 }
 
-/// Renders a key on one line. A backslash is doubled, and control characters and invalid UTF-8 become `\xNN`.
+/// Renders a key on one line. A backslash is doubled. Invalid UTF-8, control characters and the characters that separate
+/// lines or reorder text become `\xNN`.
+///
+/// ```
+/// # use varve_diagnosis::reports::key_text;
+/// assert_eq!(key_text("a\n\u{202e}b".as_bytes()), r"a\x0a\xe2\x80\xaeb");
+/// ```
 #[must_use]
 pub fn key_text(key: &[u8]) -> String {
     fn escape(text: &mut String, bytes: &[u8]) {
@@ -254,7 +260,9 @@ pub fn key_text(key: &[u8]) -> String {
         for character in chunk.valid().chars() {
             if character == '\\' {
                 text.push_str("\\\\");
-            } else if character.is_control() {
+            } else if character.is_control()
+                || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+            {
                 escape(&mut text, character.encode_utf8(&mut [0; 4]).as_bytes());
             } else {
                 text.push(character);
