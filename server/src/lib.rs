@@ -29,7 +29,7 @@ pub mod rpc;
 /// What the targets in `fuzz/` call: parts that read what strangers send, without a member behind them.
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing {
-    pub use crate::config::fuzzing::{cgroup_limit, limit_flags};
+    pub use crate::config::fuzzing::{cgroup_limit, config_file, limit_flags};
     pub use crate::listen::fuzzing::connection;
     pub use crate::observe::fuzzing::{audit_search, key_text};
     pub use varve_state::auth::fuzzing::token;

@@ -4,7 +4,7 @@
 //! flags that etcd's file has no keys for ([`applies_with_file`]). [`settings`] turns keys into flags, so that both ways share every
 //! check.
 
-mod settings;
+pub(super) mod settings;
 mod yaml;
 
 use std::collections::BTreeSet;

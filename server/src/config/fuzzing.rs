@@ -1,4 +1,4 @@
-//! The fuzz targets `cgroup` and `limit_flags`.
+//! The fuzz targets `cgroup`, `config_file` and `limit_flags`.
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -7,6 +7,7 @@ use std::path::{Component, Path};
 use clap::{Args as _, FromArgMatches as _};
 
 use super::cgroup;
+use super::file::settings;
 use super::limits::{self, LimitConfig, LimitFlags};
 
 /// Splits `data` at NUL bytes into `/proc/self/cgroup`, `/proc/self/mountinfo` and the content of every other file.
@@ -37,6 +38,17 @@ pub fn cgroup_limit(data: &[u8]) -> Option<u64> {
     let expected = content.trim().parse().ok().filter(|_| !files.is_empty());
     assert_eq!(limit, expected);
     limit
+}
+
+/// Reads `data` as a configuration file. Returns whether it is valid, and panics if a setting has no key or no flag.
+pub fn config_file(data: &[u8]) -> bool {
+    let Ok(read) = settings::read(&String::from_utf8_lossy(data)) else {
+        return false;
+    };
+    for setting in read.known {
+        assert!(!setting.key.is_empty() && !setting.flag.is_empty());
+    }
+    true
 }
 
 /// Parses `data` as NUL-separated flags for limits and auditing. Returns whether they are valid, and panics if a valid
@@ -91,6 +103,14 @@ mod tests {
             let limits = mutations(valid.as_bytes(), 3000).filter_map(|data| cgroup_limit(&data));
             assert!((100..3000).contains(&limits.count()));
         }
+    }
+
+    #[test]
+    fn mutated_configuration_files_are_rejected_or_name_flags() {
+        let valid = b"name: a\nsnapshot-count: 5\nclient-transport-security:\n  auto-tls: true\n";
+        assert!(config_file(valid));
+        let accepted = mutations(valid, 1000).filter(|data| config_file(data));
+        assert!((2..1000).contains(&accepted.count()));
     }
 
     #[test]

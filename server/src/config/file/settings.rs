@@ -9,7 +9,7 @@ use crate::config::known;
 
 /// One value of the file, as the flag of that name takes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Setting {
+pub(in crate::config) struct Setting {
     /// The key, behind those of the blocks around it.
     pub key: String,
     /// Name of the flag, without dashes.
@@ -20,7 +20,7 @@ pub(super) struct Setting {
 
 /// What a file says.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Settings {
+pub(in crate::config) struct Settings {
     /// In the order of the file; the last of a name counts.
     pub known: Vec<Setting>,
     /// Keys that nothing reads.
@@ -379,7 +379,7 @@ pub(super) const CLIENT_SKIP_SAN: &str = "client-skip-client-san-verification";
 ///
 /// # Errors
 /// What is wrong, and with which key.
-pub(super) fn read(text: &str) -> Result<Settings, String> {
+pub(in crate::config) fn read(text: &str) -> Result<Settings, String> {
     let mut settings = Settings::default();
     match yaml::parse(text)? {
         Value::Null => {}
