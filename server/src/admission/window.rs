@@ -40,6 +40,8 @@ pub(crate) struct Window {
     contended_until: AtomicU64,
     /// Until when other members count as writing.
     shared_until: AtomicU64,
+    /// Until when an expensive write continues a series.
+    series_until: AtomicU64,
     /// The recent cost of the busiest connection.
     busiest: AtomicU64,
     /// The lowest latency of a busy connection's write in this interval.
@@ -56,6 +58,7 @@ impl Window {
             interval_end: AtomicU64::new(0),
             contended_until: AtomicU64::new(0),
             shared_until: AtomicU64::new(0),
+            series_until: AtomicU64::new(0),
             busiest: AtomicU64::new(0),
             latency: AtomicU64::new(NO_SAMPLE),
             controller: Mutex::new(Controller::new()),
@@ -70,6 +73,15 @@ impl Window {
     /// Whether no light connection and no other member has recently used the log.
     pub(crate) fn is_exclusive(&self) -> bool {
         !self.is_contended() && self.interval_end.load(Relaxed) >= self.shared_until.load(Relaxed)
+    }
+
+    /// Whether an expensive write must wait for this member's turn.
+    ///
+    /// The first of a series always does, because other members may be starting theirs at the same moment.
+    pub(crate) fn needs_turn(&self, now: Instant) -> bool {
+        let now = micros(now.duration_since(self.began));
+        let is_first = self.series_until.swap(now + ACTIVE, Relaxed) <= now;
+        is_first || !self.is_exclusive()
     }
 
     /// Records a request that depended on the log. A read has a `cost` of 0.

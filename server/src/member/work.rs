@@ -129,7 +129,6 @@ impl Work {
         self.demand = demand;
         let window = self.core.admission().window.as_ref();
         let weight = demand.write_weight(window.is_some_and(Window::is_exclusive));
-        let takes_turns = window.is_some() && demand.execution_cost() >= MAX_WRITE_WINDOW;
         self.release();
         self.is_waiting = true;
         self.ticket = self.core.admission().writes.try_enter(weight);
@@ -137,7 +136,11 @@ impl Work {
             let queued = self.queue(|core| &core.admission().writes, weight, demand.cost());
             self.ticket = Box::pin(queued).await?.into_ticket();
         }
-        if takes_turns && let Some(turn) = Turn::of(&self.core) {
+        if demand.execution_cost() >= MAX_WRITE_WINDOW
+            && let Some(window) = &self.core.admission().window
+            && window.needs_turn(Instant::now())
+            && let Some(turn) = Turn::of(&self.core)
+        {
             let _waiting = Waiting::begin(&self.core, &mut self.queued);
             Box::pin(turn.wait(&self.core)).await;
         }

@@ -118,6 +118,17 @@ fn the_log_is_exclusive_only_without_light_connections_and_other_members() {
 }
 
 #[test]
+fn a_client_that_is_alone_waits_for_a_turn_only_once_per_series() {
+    let began = Instant::now();
+    let window = Window::new(Arc::new(Gate::new(1, 0, 0)), began);
+    let at = |second| began + Duration::from_secs(second);
+    let needs_turn = [0, 1, 2, 5, 6].map(|second| window.needs_turn(at(second)));
+    assert_eq!(needs_turn, [true, false, false, true, false]);
+    window.record(at(6), &AtomicU64::new(0), 1, None, || 1);
+    assert!(window.needs_turn(at(7)));
+}
+
+#[test]
 fn a_recent_cost_halves_across_the_wrap_of_its_epoch() {
     let stored = stamped(800, EPOCH_MASK);
     let epochs = [0, 1, 2, 4, 100].map(|age| EPOCH_MASK - 1 + age);
