@@ -97,7 +97,7 @@ class Packages(unittest.TestCase):
     def setUpClass(cls) -> None:
         cls.work = work = Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
         (work / "bin").mkdir()
-        manifests = [(ROOT / crate / "Cargo.toml").read_text() for crate in ("server", "tools", "manual")]
+        manifests = [(ROOT / crate / "Cargo.toml").read_text() for crate in ("server", "tools", "dev/manual")]
         for binary in (binary for manifest in manifests for binary in tomllib.loads(manifest)["bin"]):
             run("strip", "-o", work / "bin" / binary["name"], Path(sys.argv[1], binary["name"]))
         options = find(r"^RUN packaging/release (.*)", (ROOT / "packaging/Dockerfile").read_text()).split()

@@ -26,7 +26,7 @@ mod peers;
 mod config;
 mod notify;
 pub mod rpc;
-/// What the targets in `fuzz/` call: parts that read what strangers send, without a member behind them.
+/// What the targets in `dev/fuzz/` call: parts that read what strangers send, without a member behind them.
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing {
     pub use crate::config::fuzzing::{cgroup_limit, config_file, limit_flags};
