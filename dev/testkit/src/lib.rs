@@ -1,15 +1,31 @@
-//! Locates the programs and fixtures that tests need.
+//! Finds and starts the programs that tests need.
 //!
-//! Every function panics if its prerequisite is missing, so a test cannot pass without doing its work. Mark a test
-//! that needs anything outside this repository with `#[ignore = "needs ..."]`.
+//! To start Varve or etcd, take a [`ClusterPermit`], allocate a [`loopback_address`], and pass a command with
+//! [`member_args`] to [`Process::spawn`]. [`Process`] and [`HttpRequest`] return errors and never panic, so programs
+//! can use them as well as tests.
+//!
+//! The functions that locate a prerequisite panic if it is missing, so a test cannot pass without doing its work. Mark
+//! a test that needs anything outside this repository with `#[ignore = "needs ..."]`.
 #![forbid(unsafe_code)]
 
+mod address;
+mod http;
+mod member;
 mod mutate;
+mod permit;
+mod process;
+mod wait;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+pub use address::{CLIENT_PORT, PEER_PORT, loopback_address, try_loopback_address};
+pub use http::{HttpRequest, HttpResponse};
+pub use member::{is_healthy, member_args};
 pub use mutate::mutations;
+pub use permit::ClusterPermit;
+pub use process::{Process, Signal};
+pub use wait::{TIMEOUT, try_wait_for, wait_for};
 
 /// Returns the path in the environment variable `variable`.
 #[track_caller]
