@@ -1,17 +1,15 @@
 //! Clusters of any of the servers, each member on an address of its own.
-use std::fs::File;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicU8, Ordering};
-use std::time::{Duration, Instant};
+use std::process::Command;
+use std::time::Duration;
 
 use tempfile::TempDir;
 use varve_client::{Client, Config};
 use varve_server::Server;
-
-/// How long a cluster may take to answer; far above what it takes.
-const PATIENCE: Duration = Duration::from_mins(1);
+use varve_testkit::{
+    CLIENT_PORT, ClusterPermit, PEER_PORT, Process, TIMEOUT, loopback_address, member_args,
+};
 
 /// The Varve server: `VARVE_TEST_BINARY`, or the one in this workspace.
 pub(crate) fn varve() -> PathBuf {
@@ -76,40 +74,55 @@ fn run<F: Future<Output = ()>>(cluster: Cluster, test: impl Fn(Cluster) -> F) {
     });
 }
 
+/// Repeats a request until it succeeds. Panics with its last error after [`TIMEOUT`].
+pub(crate) async fn retry<T, F>(request: impl Fn() -> F) -> T
+where
+    F: Future<Output = Result<T, varve_client::Error>>,
+{
+    let mut last_error = None;
+    let attempts = async {
+        loop {
+            match request().await {
+                Ok(response) => return response,
+                Err(error) => last_error = Some(error),
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    let response = tokio::time::timeout(TIMEOUT, attempts).await;
+    response.unwrap_or_else(|_| panic!("the request timed out; last error: {last_error:?}"))
+}
+
 /// Puts until it succeeds; the revision.
 pub(crate) async fn put(client: &Client, key: &str, value: String) -> i64 {
-    loop {
-        match client.put(key.to_owned(), value.clone()).await {
-            Ok(answer) => return answer.header.unwrap().revision,
-            Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
-        }
-    }
+    let response = retry(|| client.put(key.to_owned(), value.clone())).await;
+    response.header.unwrap().revision
 }
 
 /// The members of a cluster, whether or not they run.
 pub(crate) struct Cluster {
     embedded: Vec<Server>,
+    /// Declared before `dir`, so that the processes are killed and their logs printed before it is removed.
+    members: Vec<Option<Process>>,
     dir: TempDir,
     program: PathBuf,
     flags: Vec<String>,
     addresses: Vec<Ipv4Addr>,
-    members: Vec<Option<Child>>,
     pub(crate) secure: bool,
+    _permit: ClusterPermit,
 }
 
 impl Cluster {
     fn new(program: &Path, size: usize, flags: &[&str]) -> Self {
-        static NEXT: AtomicU8 = AtomicU8::new(1);
-        let [.., high, low] = std::process::id().to_be_bytes();
-        let address = |_| Ipv4Addr::new(127, 64 | high, low, NEXT.fetch_add(1, Ordering::Relaxed));
         Self {
             embedded: Vec::new(),
             dir: tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap(),
             program: program.to_owned(),
             flags: flags.iter().map(|flag| (*flag).to_owned()).collect(),
-            addresses: (0..size).map(address).collect(),
+            addresses: (0..size).map(|_| loopback_address()).collect(),
             members: (0..size).map(|_| None).collect(),
             secure: flags.contains(&"--auto-tls"),
+            _permit: ClusterPermit::acquire(),
         }
     }
 
@@ -137,7 +150,7 @@ impl Cluster {
         let scheme = if self.secure { "https" } else { "http" };
         let addresses = self.addresses.iter();
         addresses
-            .map(|address| format!("{scheme}://{address}:2379"))
+            .map(|address| format!("{scheme}://{address}:{CLIENT_PORT}"))
             .collect()
     }
 
@@ -160,83 +173,43 @@ impl Cluster {
 
     pub(crate) fn kill(&mut self, member: usize) {
         assert!(self.embedded.is_empty(), "use with_processes");
-        if let Some(mut child) = self.members[member].take() {
-            child.kill().unwrap();
-            child.wait().unwrap();
+        if let Some(process) = &mut self.members[member] {
+            process.kill().unwrap();
         }
     }
 
     pub(crate) fn restart(&mut self, member: usize) {
         self.kill(member);
         let name = |member: usize| format!("m{member}");
-        let peer = |member: usize| format!("http://{}:2380", self.addresses[member]);
+        let peer = |member: usize| format!("http://{}:{PEER_PORT}", self.addresses[member]);
         let initial: Vec<String> = (0..self.addresses.len())
             .map(|member| format!("{}={}", name(member), peer(member)))
             .collect();
-        let log = File::options()
-            .create(true)
-            .append(true)
-            .open(self.dir.path().join(name(member)).with_extension("log"))
-            .unwrap();
-        let client = &self.urls()[member];
+        let dir = self.dir.path().join(name(member));
         let mut command = Command::new(&self.program);
         command
-            .arg("--data-dir")
-            .arg(self.dir.path().join(name(member)))
-            .args(["--name", &name(member), "--listen-client-urls", client])
-            .args(["--advertise-client-urls", client])
-            .args(["--listen-peer-urls", &peer(member)])
-            .args(["--initial-advertise-peer-urls", &peer(member)])
+            .args(member_args(
+                &name(member),
+                &dir,
+                &self.urls()[member],
+                &peer(member),
+            ))
             .args(["--initial-cluster", &initial.join(",")])
             .args(["--heartbeat-interval=50", "--election-timeout=500"])
-            .args(&self.flags)
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().unwrap())
-            .stderr(log);
-        for (name, _) in std::env::vars_os() {
-            if name.to_string_lossy().starts_with("ETCD_") {
-                command.env_remove(name);
-            }
-        }
-        self.members[member] = Some(command.spawn().unwrap());
+            .args(&self.flags);
+        let process = Process::spawn(&mut command, dir.with_extension("log"));
+        self.members[member] = Some(process.unwrap());
     }
 
-    /// Waits until the cluster takes a write.
+    /// Waits until the cluster accepts a write.
     async fn wait(&self) {
         let client = self.client().with_timeout(Duration::from_secs(2));
-        let began = Instant::now();
-        while let Err(error) = client.put("ready", "").await {
-            assert!(
-                began.elapsed() < PATIENCE,
-                "no write: {error}: {}",
-                self.logs()
-            );
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        retry(|| client.put("ready", "")).await;
     }
 
-    /// Waits until a member that was started again answers.
+    /// Waits until a restarted member responds.
     pub(crate) async fn answers(&self, member: usize) {
-        let back = self.client().at(&self.urls()[member]).unwrap();
-        while back.get("x").await.is_err() {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    }
-
-    fn logs(&self) -> String {
-        let logs = (0..self.members.len()).map(|member| {
-            let path = self.dir.path().join(format!("m{member}.log"));
-            std::fs::read_to_string(path).unwrap_or_default()
-        });
-        logs.collect()
-    }
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        self.embedded.clear();
-        for member in 0..self.members.len() {
-            self.kill(member);
-        }
+        let client = self.client().at(&self.urls()[member]).unwrap();
+        retry(|| client.get("x")).await;
     }
 }

@@ -5,25 +5,10 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
-use std::time::{Duration, Instant};
 
 use socket2::{Domain, Socket, Type};
 use tempfile::TempDir;
-
-/// Only a failing test waits this long.
-const TIMEOUT: Duration = Duration::from_mins(2);
-
-#[track_caller]
-pub(crate) fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        if let Some(value) = poll() {
-            return value;
-        }
-        assert!(Instant::now() < deadline, "timed out waiting for {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
+use varve_testkit::wait_for;
 
 /// A port that stays reserved while its member restarts. The socket does not listen, so Linux lets a member bind the
 /// same port, but does not assign it to any other socket.

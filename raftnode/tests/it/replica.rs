@@ -6,9 +6,10 @@ use std::time::{Duration, SystemTime};
 use varve_raftnode::{
     Fatal, NodeConfig, PeerListener, Replica, ReplicaConfig, ReplicaError, ReplicatedState,
 };
+use varve_testkit::wait_for;
 use varve_tls::TlsFiles;
 
-use crate::example::{Port, wait_for};
+use crate::example::Port;
 
 /// Holds the last command, and returns the previous one.
 #[derive(Default)]

@@ -2,11 +2,11 @@
 //!
 //! The test plays the other member of a cluster, using plain rustls so that it can present
 //! certificates that `varve-tls` would refuse to load.
-use std::fs::{self, File};
+use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::path::Path;
-use std::process::{Child, Command};
+use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,9 +19,10 @@ use tokio_rustls::rustls::{
     ClientConfig, ClientConnection, RootCertStore, ServerConfig, ServerConnection, StreamOwned,
     SupportedProtocolVersion,
 };
+use varve_testkit::{Process, member_args};
 
 use crate::cluster::group::{etcd_37, wait_for};
-use crate::harness::{get, own_address, scratch};
+use crate::harness::{CLIENT_PORT, PEER_PORT, get, own_address, scratch};
 
 const TIMEOUT: Option<Duration> = Some(Duration::from_mins(1));
 
@@ -40,43 +41,33 @@ pub(crate) fn generate(dir: &Path, recipe: &str) {
     );
 }
 
-/// A server process, killed on drop.
-struct Process(Child);
-
-impl Process {
-    fn spawn(program: &Path, dir: &Path, address: Ipv4Addr, flags: &str) -> Self {
-        let flags = format!(
-            "--name=a --data-dir=data --heartbeat-interval=10 --election-timeout=100 --unsafe-no-fsync \
-             --listen-client-urls=http://{address}:2379 --advertise-client-urls=http://{address}:2379 \
-             --listen-peer-urls=https://{address}:2380 --initial-advertise-peer-urls=https://{address}:2380 {flags}"
-        );
-        let child = Command::new(program)
-            .args(flags.split_whitespace())
-            .current_dir(dir)
-            .env_clear()
-            .envs([
-                ("SSL_CERT_FILE", "system.pem"),
-                ("SSL_CERT_DIR", "missing:system.d"),
-            ])
-            .stderr(File::create(dir.join("log")).unwrap())
-            .spawn();
-        Self(child.unwrap())
-    }
-
-    /// Polls until `ready` yields a value. Returns `None` if the process exits first.
-    fn wait<T>(&mut self, ready: impl Fn() -> Option<T>) -> Option<T> {
-        wait_for("the member", || match self.0.try_wait().unwrap() {
-            Some(_) => Some(None),
-            None => ready().map(Some),
-        })
-    }
+fn spawn(program: &Path, dir: &Path, address: Ipv4Addr, flags: &str) -> Process {
+    let client = format!("http://{address}:{CLIENT_PORT}");
+    let peer = format!("https://{address}:{PEER_PORT}");
+    let mut command = Command::new(program);
+    command
+        .args(member_args("a", Path::new("data"), &client, &peer))
+        .args([
+            "--heartbeat-interval=10",
+            "--election-timeout=100",
+            "--unsafe-no-fsync",
+        ])
+        .args(flags.split_whitespace())
+        .current_dir(dir)
+        .env_clear()
+        .envs([
+            ("SSL_CERT_FILE", "system.pem"),
+            ("SSL_CERT_DIR", "missing:system.d"),
+        ]);
+    Process::spawn(&mut command, dir.join("log")).unwrap()
 }
 
-impl Drop for Process {
-    fn drop(&mut self) {
-        drop(self.0.kill());
-        drop(self.0.wait());
-    }
+/// Polls until `ready` yields a value. Returns `None` if the process exits first.
+fn wait<T>(process: &mut Process, ready: impl Fn() -> Option<T>) -> Option<T> {
+    wait_for("the member", || match process.try_wait().unwrap() {
+        Some(_) => Some(None),
+        None => ready().map(Some),
+    })
 }
 
 fn identity(dir: &Path, key: &str) -> Arc<SingleCertAndKey> {
@@ -108,7 +99,7 @@ fn accepted_as_client(
         .with_root_certificates(roots)
         .with_client_cert_resolver(identity(dir, key));
     let connection = ClientConnection::new(Arc::new(config), "localhost".try_into().unwrap());
-    let socket = TcpStream::connect((address, 2380)).unwrap();
+    let socket = TcpStream::connect((address, PEER_PORT)).unwrap();
     socket.set_read_timeout(TIMEOUT).unwrap();
     let mut stream = StreamOwned::new(connection.unwrap(), socket);
     stream.write_all(b"GET /version HTTP/1.0\r\n\r\n").is_ok()
@@ -126,17 +117,17 @@ fn chain_verdict(program: &Path, dir: &Path, address: Ipv4Addr, recipe: &str) ->
         ""
     };
     let flags = format!(
-        "--initial-cluster=a=https://{address}:2380,b=https://localhost:{port} \
+        "--initial-cluster=a=https://{address}:{PEER_PORT},b=https://localhost:{port} \
          --peer-cert-file=own.crt --peer-key-file=own.key --peer-client-cert-auth {trust}"
     );
-    let mut process = Process::spawn(program, dir, address, &flags);
+    let mut process = spawn(program, dir, address, &flags);
     let accept = || listener.accept().ok();
-    let Some((socket, _)) = process.wait(accept) else {
+    let Some((socket, _)) = wait(&mut process, accept) else {
         return "failed to start";
     };
     let server = accepted_as_server(dir, socket);
     // The first connection was the bootstrap check. The second shows that startup has finished.
-    process.wait(accept).unwrap();
+    wait(&mut process, accept).unwrap();
     let client = [&TLS12, &TLS13].map(|version| {
         assert!(
             !accepted_as_client(dir, "own.key", address, version),
@@ -156,13 +147,11 @@ fn chain_verdict(program: &Path, dir: &Path, address: Ipv4Addr, recipe: &str) ->
 fn key_verdict(program: &Path, dir: &Path, address: Ipv4Addr, recipe: &str) -> &'static str {
     generate(dir, &format!("root; touch flags; {recipe}"));
     let flags = format!(
-        "--initial-cluster=a=https://{address}:2380 --peer-cert-file=leaf.crt --peer-key-file=leaf.key {}",
+        "--initial-cluster=a=https://{address}:{PEER_PORT} --peer-cert-file=leaf.crt --peer-key-file=leaf.key {}",
         fs::read_to_string(dir.join("flags")).unwrap()
     );
-    let mut process = Process::spawn(program, dir, address, &flags);
-    process
-        .wait(|| get(address, "/version"))
-        .map_or("fails", |_| "starts")
+    let mut process = spawn(program, dir, address, &flags);
+    wait(&mut process, || get(address, "/version")).map_or("fails", |_| "starts")
 }
 
 /// `weak` is this program's expected verdict on rows marked "weak".

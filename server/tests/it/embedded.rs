@@ -10,7 +10,7 @@ use varve_client::proto::etcdserverpb::{MemberListRequest, MemberRemoveRequest};
 use varve_client::{Client, Config};
 use varve_server::{EngineKind, Server, ServerBuilder};
 
-use crate::harness::{own_address, scratch};
+use crate::harness::{PEER_PORT, own_address, scratch};
 
 const TIMEOUT: Duration = Duration::from_mins(1);
 
@@ -162,7 +162,7 @@ async fn a_removed_member_stops_without_ending_the_process() {
 #[test]
 fn a_member_without_a_quorum_is_not_ready_and_shuts_down() {
     let absent = builder().name("b").bind().unwrap();
-    let peer_url = format!("http://{}:2380", own_address());
+    let peer_url = format!("http://{}:{PEER_PORT}", own_address());
     let members = format!("a={peer_url},b={}", absent.peer_url());
     let server = builder()
         .name("a")

@@ -5,7 +5,7 @@ use std::process::{Command, Output};
 use varve_proto::etcdserverpb::HashKvRequest;
 
 use crate::client::{Client, State, block_on};
-use crate::harness::{Member, require_varve, scratch};
+use crate::harness::{Member, PEER_PORT, require_varve, scratch};
 
 fn with_engine(member: &Member, engine: &str) -> Member {
     let mut member = member.clone();
@@ -125,7 +125,7 @@ fn a_snapshot_of_the_lsm_engine_is_etcds_file() {
     assert!(status.contains(&revision), "{status}");
 
     let restored = Member::new(&dir.path().join("restored"));
-    let peer = format!("http://{}:2380", restored.address);
+    let peer = format!("http://{}:{PEER_PORT}", restored.address);
     std::fs::create_dir(dir.path().join("restored")).unwrap();
     run(Command::new(&etcdutl)
         .args(["snapshot", "restore", "--name", "s1"])

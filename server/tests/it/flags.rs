@@ -15,7 +15,7 @@ use std::time::Duration;
 use serde_json::Value;
 use varve_server::{Access, AutoCompaction, Config, Environment, Parsed, Url};
 
-use super::harness::{own_address, require_varve};
+use super::harness::{CLIENT_PORT, PEER_PORT, own_address, require_varve};
 use rows::{Expect, Row, rows};
 
 /// Where no directory can be made.
@@ -48,11 +48,11 @@ impl Outcome {
 fn command_line(row: &Row, address: Ipv4Addr) -> Vec<String> {
     let place = [
         NOWHERE.to_owned(),
-        format!("--listen-client-urls=http://{address}:2379"),
-        format!("--advertise-client-urls=http://{address}:2379"),
-        format!("--listen-peer-urls=http://{address}:2380"),
-        format!("--initial-advertise-peer-urls=http://{address}:2380"),
-        format!("--initial-cluster=default=http://{address}:2380"),
+        format!("--listen-client-urls=http://{address}:{CLIENT_PORT}"),
+        format!("--advertise-client-urls=http://{address}:{CLIENT_PORT}"),
+        format!("--listen-peer-urls=http://{address}:{PEER_PORT}"),
+        format!("--initial-advertise-peer-urls=http://{address}:{PEER_PORT}"),
+        format!("--initial-cluster=default=http://{address}:{PEER_PORT}"),
     ];
     place
         .into_iter()

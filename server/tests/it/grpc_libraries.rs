@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::certificates::Authority;
-use crate::harness::{Member, scratch};
+use crate::harness::{CLIENT_PORT, Member, scratch};
 
 /// What each of them prints beside etcd 3.5.1 and 3.7.4.
 const ETCDS_ANSWERS: &str = "\
@@ -60,7 +60,7 @@ fn clients_of_every_grpc_library_get_etcds_answers() {
     let authority = Authority::new(&dir.path().join("authority"));
     let issued = authority.issue("everybody", 1, &[member.address.into()]);
     let (plain, secure) = (
-        format!("{}:2379", member.address),
+        format!("{}:{CLIENT_PORT}", member.address),
         format!("{}:{SECURE_PORT}", member.address),
     );
     member.flags.extend([

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
 
-use super::harness::{Member, Program, binary, scratch};
+use super::harness::{CLIENT_PORT, Member, Program, binary, scratch};
 
 /// Whether somebody takes connections at each of these addresses of this machine.
 fn taken(port: u16) -> [bool; 3] {
@@ -30,7 +30,7 @@ fn reached(program: &Program, host: &str) -> [[bool; 3]; 2] {
     let mut member = Member::new(dir.path());
     member.program = program.clone();
     let [client, peer] = free_ports();
-    let own = format!("http://{}:2379", member.address);
+    let own = format!("http://{}:{CLIENT_PORT}", member.address);
     member.flags.extend([
         format!("--listen-client-urls={own},http://{host}:{client}"),
         format!("--listen-peer-urls=http://{host}:{peer}"),

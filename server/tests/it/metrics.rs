@@ -1,8 +1,7 @@
 //! What can be scraped, beside genuine etcds.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{Read as _, Write as _};
-use std::net::{Ipv4Addr, TcpStream};
+use std::net::Ipv4Addr;
 use std::path::Path;
 
 use serde_json::Value;
@@ -11,7 +10,7 @@ use varve_proto::etcdserverpb::{
 };
 
 use super::client::{Client, block_on, delete, get as get_key, op_put, op_range, put, txn};
-use super::harness::{CLIENT_PORT, Member, Program, binary, require_varve, scratch};
+use super::harness::{Member, Program, binary, require_varve, scratch};
 
 /// Families of etcd that have no counterpart here, by the beginning of their names.
 const ABSENT: &[&str] = &[
@@ -85,16 +84,9 @@ async fn traffic(client: &mut Client) {
     maintenance.defragment(DefragmentRequest {}).await.unwrap();
 }
 
-/// The body of an answer. An older HTTP keeps it in one piece.
+/// Returns the body of a successful response.
 pub(crate) fn get(address: Ipv4Addr, path: &str) -> String {
-    let mut stream = TcpStream::connect((address, CLIENT_PORT)).unwrap();
-    let request = format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n");
-    stream.write_all(request.as_bytes()).unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap();
-    assert!(head.contains(" 200 "), "{path}: {head}");
-    body.to_owned()
+    crate::harness::get(address, path).unwrap_or_else(|| panic!("failed to get {path}"))
 }
 
 /// The families of a scrape, by name.

@@ -1,28 +1,14 @@
 //! Profiles of a running server, in the format of Go's `pprof`.
 
-use std::io::{Read, Write};
-use std::net::TcpStream;
-use std::time::Duration;
+use std::net::SocketAddr;
 
 use super::harness::{Member, Server, require_varve, scratch};
 
 /// Status and body of the answer to a GET.
 fn get(server: &Server, path: &str) -> (u16, Vec<u8>) {
-    let host = server.url().replace("http://", "");
-    let mut stream = TcpStream::connect(&host).unwrap();
-    stream
-        .set_read_timeout(Some(Duration::from_mins(1)))
-        .unwrap();
-    let request = format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).unwrap();
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).unwrap();
-    let head = answer
-        .windows(4)
-        .position(|end| end == b"\r\n\r\n")
-        .unwrap();
-    let status = String::from_utf8_lossy(&answer[9..12]).parse().unwrap();
-    (status, answer.split_off(head + 4))
+    let address: SocketAddr = server.url().replace("http://", "").parse().unwrap();
+    let response = varve_testkit::HttpRequest::get(path).send(address).unwrap();
+    (response.status(), response.body().to_vec())
 }
 
 #[test]

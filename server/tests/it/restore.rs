@@ -4,7 +4,7 @@ use std::process::Command;
 use varve_proto::etcdserverpb::HashKvRequest;
 
 use crate::client::{Client, State, block_on};
-use crate::harness::{Member, Program, Server, require_varve, scratch};
+use crate::harness::{Member, PEER_PORT, Program, Server, require_varve, scratch};
 
 /// What a client sees, and the hash of the key space.
 fn look(server: &Server) -> (State, u32) {
@@ -54,7 +54,7 @@ fn clusters_restored_by_either_tool_answer_alike_on_either_server() {
     for (tool, name) in [(&varveutl, "ours"), (&etcdutl, "theirs")] {
         std::fs::create_dir(dir.path().join(name)).unwrap();
         let ours = Member::new(&dir.path().join(name)).in_etcds_file();
-        let peer = format!("http://{}:2380", ours.address);
+        let peer = format!("http://{}:{PEER_PORT}", ours.address);
         run(Command::new(tool)
             .args(["snapshot", "restore", "--name", "s1"])
             .args(["--initial-cluster", &format!("s1={peer}")])

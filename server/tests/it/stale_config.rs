@@ -6,7 +6,7 @@ use varve_server::{
 };
 
 use crate::commands::Process;
-use crate::harness::{Member, Program, scratch};
+use crate::harness::{CLIENT_PORT, Member, PEER_PORT, Program, scratch};
 
 /// Variables and flags that etcd 3.7 serves with, each with a setting that Varve reports as ignored.
 const STALE: &[&str] = &[
@@ -195,8 +195,8 @@ fn enable_v2_in_a_file_or_variable_follows_the_data_directory() {
         let (address, data) = (member.address, member.data_dir.display());
         let file = dir.path().join("etcd.yml");
         let text = format!(
-            "name: s1\ndata-dir: {data}\nenable-v2: true\nlisten-client-urls: http://{address}:2379\n\
-             listen-peer-urls: http://{address}:2380"
+            "name: s1\ndata-dir: {data}\nenable-v2: true\nlisten-client-urls: http://{address}:{CLIENT_PORT}\n\
+             listen-peer-urls: http://{address}:{PEER_PORT}"
         );
         std::fs::write(&file, text).unwrap();
         for (name, value) in [

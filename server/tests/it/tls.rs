@@ -9,7 +9,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 use crate::certificates::{Authority, Issued};
-use crate::harness::{Member, etcd_351, scratch};
+use crate::harness::{CLIENT_PORT, Member, etcd_351, scratch};
 
 /// Where the member of these tests speaks TLS alone; its usual port is there for the harness.
 const SECURE_PORT: u16 = 2378;
@@ -29,7 +29,7 @@ impl Secure {
         let authority = Authority::new(&dir.path().join("authority"));
         let served = authority.issue("server", 1, &[member.address.into()]);
         let (plain, secure) = (
-            format!("http://{}:2379", member.address),
+            format!("http://{}:{CLIENT_PORT}", member.address),
             format!("https://{}:{SECURE_PORT}", member.address),
         );
         member.flags.extend([
@@ -216,7 +216,7 @@ test_both_clients!(a_client_is_the_user_whom_its_certificate_names);
 fn one_port_can_speak_with_and_without_tls() {
     let mut secure = Secure::new(etcd_351("etcdctl").unwrap());
     let both = format!("{0}:{SECURE_PORT}", secure.member.address);
-    let usual = format!("http://{}:2379", secure.member.address);
+    let usual = format!("http://{}:{CLIENT_PORT}", secure.member.address);
     secure.flag(
         "listen-client-urls",
         &format!("{usual},http://{both},https://{both}"),
@@ -235,7 +235,7 @@ fn http_can_have_urls_of_its_own() {
     // The harness asks for health at the usual port.
     secure.flag(
         "listen-client-http-urls",
-        &format!("http://{address}:2379,https://{address}:2377"),
+        &format!("http://{address}:{CLIENT_PORT},https://{address}:2377"),
     );
     secure.flag("listen-client-urls", &secure.url());
     secure.flag("listen-metrics-urls", &format!("https://{address}:2376"));
@@ -256,7 +256,7 @@ fn clients_can_do_without_any_authority(ctl: PathBuf) {
     let dir = scratch();
     let mut member = Member::new(dir.path());
     let (plain, secure) = (
-        format!("http://{}:2379", member.address),
+        format!("http://{}:{CLIENT_PORT}", member.address),
         format!("https://{}:{SECURE_PORT}", member.address),
     );
     member.flags.extend([

@@ -8,14 +8,14 @@ use varve_tls::{TlsFiles, TlsVersion};
 
 use crate::certificates::Authority;
 use crate::client::block_on;
-use crate::harness::{Member, scratch};
+use crate::harness::{CLIENT_PORT, Member, PEER_PORT, scratch};
 
 /// A member with TLS for clients on port 2378 and for peers on 2381.
 fn with_tls(mut member: Member, flags: &str) -> Member {
     let at = member.address;
     member.flags.extend([
-        format!("--listen-client-urls=http://{at}:2379,https://{at}:2378"),
-        format!("--listen-peer-urls=http://{at}:2380,https://{at}:2381"),
+        format!("--listen-client-urls=http://{at}:{CLIENT_PORT},https://{at}:2378"),
+        format!("--listen-peer-urls=http://{at}:{PEER_PORT},https://{at}:2381"),
         "--auto-tls".to_owned(),
         "--peer-auto-tls".to_owned(),
     ]);
@@ -89,7 +89,7 @@ fn the_crl_applies_when_grpc_and_http_have_separate_ports() {
     let own = ca.issue("server", 1, &[]);
     member.flags.extend([
         format!("--listen-client-urls=https://{at}:2378"),
-        format!("--listen-client-http-urls=http://{at}:2379,https://{at}:2377"),
+        format!("--listen-client-http-urls=http://{at}:{CLIENT_PORT},https://{at}:2377"),
         format!("--listen-metrics-urls=https://{at}:2376"),
         format!("--cert-file={}", own.cert),
         format!("--key-file={}", own.key),

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use crate::certificates::Authority;
 use crate::cluster::group::{Group, varve};
-use crate::harness::{Member, etcd_351, require_varve, scratch};
+use crate::harness::{CLIENT_PORT, Member, etcd_351, require_varve, scratch};
 
 #[test]
 #[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR), curl"]
@@ -21,7 +21,7 @@ fn clients_come_in_at_sockets_of_the_file_system() {
     drop(std::os::unix::net::UnixListener::bind(&plain).unwrap());
     member.flags.extend([
         format!(
-            "--listen-client-urls=http://{}:2379,unix://{plain},unixs://{secure}",
+            "--listen-client-urls=http://{}:{CLIENT_PORT},unix://{plain},unixs://{secure}",
             member.address
         ),
         format!("--cert-file={}", served.cert),

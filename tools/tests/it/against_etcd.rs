@@ -1,82 +1,77 @@
 //! varve-bench against a real etcd 3.5.1 (`VARVE_ETCD_DIR`): what it reports is what happened.
 
-use std::io::{Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
-use std::path::PathBuf;
-use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
 
 use serde_json::Value;
+use varve_testkit::{
+    CLIENT_PORT, ClusterPermit, PEER_PORT, Process, TIMEOUT, is_healthy, loopback_address,
+    member_args,
+};
 
 /// A single-member cluster that stops at the end.
 pub(crate) struct Etcd {
     runner: Runner,
     address: SocketAddr,
     dir: tempfile::TempDir,
+    _permit: ClusterPermit,
 }
 
 enum Runner {
-    Process(Child),
-    Embedded(Option<Box<varve_server::Server>>),
+    Process(Process),
+    Embedded { _server: Box<varve_server::Server> },
 }
 
 impl Etcd {
     /// Starts an embedded Varve member.
     pub(crate) fn varve() -> Self {
+        let permit = ClusterPermit::acquire();
         let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
         let server = varve_server::Server::builder()
             .data_dir(dir.path().join("data"))
             .start()
             .unwrap();
-        server.wait_ready(Duration::from_mins(1)).unwrap();
+        server.wait_ready(TIMEOUT).unwrap();
         Self {
             address: server.client_addr().unwrap(),
-            runner: Runner::Embedded(Some(server.into())),
+            runner: Runner::Embedded {
+                _server: server.into(),
+            },
             dir,
+            _permit: permit,
         }
     }
 
-    /// Starts an etcd process; `number` tells it from others of this process.
-    pub(crate) fn start(binary: &PathBuf, number: u8) -> Self {
+    /// Starts an etcd process.
+    pub(crate) fn start(binary: &Path) -> Self {
+        let permit = ClusterPermit::acquire();
         let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-        let [.., high, low] = std::process::id().to_be_bytes();
-        let address = Ipv4Addr::new(127, high | 0x80, low, number);
+        let ip = loopback_address();
+        let address = SocketAddr::from((ip, CLIENT_PORT));
         let (client, peer) = (
-            format!("http://{address}:2379"),
-            format!("http://{address}:2380"),
+            format!("http://{address}"),
+            format!("http://{ip}:{PEER_PORT}"),
         );
-        let child = Command::new(binary)
-            .arg("--data-dir")
-            .arg(dir.path().join("data"))
-            .args([
-                "--listen-client-urls",
+        let mut command = Command::new(binary);
+        command
+            .args(member_args(
+                "default",
+                &dir.path().join("data"),
                 &client,
-                "--advertise-client-urls",
-                &client,
-            ])
-            .args([
-                "--listen-peer-urls",
                 &peer,
-                "--initial-advertise-peer-urls",
-                &peer,
-            ])
-            .args(["--initial-cluster", &format!("default={peer}")])
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
+            ))
+            .arg(format!("--initial-cluster=default={peer}"));
+        let mut process = Process::spawn(&mut command, dir.path().join("log")).unwrap();
+        process
+            .wait_until(TIMEOUT, |_| is_healthy(address))
             .unwrap();
-        let etcd = Self {
-            runner: Runner::Process(child),
-            address: (address, 2379).into(),
+        Self {
+            runner: Runner::Process(process),
+            address,
             dir,
-        };
-        let give_up = Instant::now() + Duration::from_mins(1);
-        while !etcd.is_healthy() {
-            assert!(Instant::now() < give_up, "etcd did not become healthy");
-            std::thread::sleep(Duration::from_millis(20));
+            _permit: permit,
         }
-        etcd
     }
 
     /// Its data directory.
@@ -89,22 +84,11 @@ impl Etcd {
         self.address.to_string()
     }
 
-    fn is_healthy(&self) -> bool {
-        let Ok(mut stream) = TcpStream::connect(self.address) else {
-            return false;
-        };
-        let request = format!("GET /health HTTP/1.0\r\nHost: {}\r\n\r\n", self.address);
-        let mut answer = String::new();
-        stream.write_all(request.as_bytes()).is_ok()
-            && stream.read_to_string(&mut answer).is_ok()
-            && answer.contains(r#""health":"true""#)
-    }
-
     /// Runs the benchmark and returns its exit code and JSON.
     pub(crate) fn bench(&self, args: &[&str]) -> (Option<i32>, Value) {
         let pid = match &self.runner {
-            Runner::Process(child) => child.id(),
-            Runner::Embedded(_) => std::process::id(),
+            Runner::Process(process) => process.id(),
+            Runner::Embedded { .. } => std::process::id(),
         };
         let pid = pid.to_string();
         let endpoint = self.endpoint();
@@ -129,22 +113,10 @@ impl Etcd {
     }
 }
 
-impl Drop for Etcd {
-    fn drop(&mut self) {
-        match &mut self.runner {
-            Runner::Process(child) => {
-                drop(child.kill());
-                drop(child.wait());
-            }
-            Runner::Embedded(server) => drop(server.take()),
-        }
-    }
-}
-
 #[test]
 #[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn every_request_reaches_the_server_and_is_reported() {
-    check_benchmarks(&Etcd::start(&varve_testkit::etcd35("etcd"), 1));
+    check_benchmarks(&Etcd::start(&varve_testkit::etcd35("etcd")));
 }
 
 #[test]

@@ -3,6 +3,8 @@
 
 use std::process::{Command, Output};
 
+use varve_testkit::{CLIENT_PORT, loopback_address};
+
 fn bench(args: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_varve-bench"))
         .args(args)
@@ -12,13 +14,7 @@ fn bench(args: &[&str]) -> Output {
 
 #[test]
 fn a_server_that_is_not_there_is_a_message_and_exit_code_1() {
-    // A port of ours that nobody listens on: bound, and closed again.
-    let port = std::net::TcpListener::bind("127.0.0.1:0")
-        .unwrap()
-        .local_addr()
-        .unwrap()
-        .port();
-    let endpoint = format!("127.0.0.1:{port}");
+    let endpoint = format!("{}:{CLIENT_PORT}", loopback_address());
     let output = bench(&["put", "--total", "1", "--endpoints", &endpoint]);
     assert_eq!(output.status.code(), Some(1));
     let message = String::from_utf8_lossy(&output.stderr).into_owned();

@@ -34,7 +34,7 @@ impl Ctl {
 #[test]
 #[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn a_cluster_is_used_looked_at_and_saved() {
-    check_commands(&Etcd::start(&varve_testkit::etcd35("etcd"), 3), false);
+    check_commands(&Etcd::start(&varve_testkit::etcd35("etcd")), false);
 }
 
 #[test]

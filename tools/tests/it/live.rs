@@ -29,7 +29,7 @@ const COMMANDS: [(&str, &[&str]); 12] = [
 #[test]
 #[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn an_etcd_under_writes_is_looked_at_and_does_not_notice() {
-    inspect_under_load(&Etcd::start(&varve_testkit::etcd35("etcd"), 2));
+    inspect_under_load(&Etcd::start(&varve_testkit::etcd35("etcd")));
 }
 
 #[test]

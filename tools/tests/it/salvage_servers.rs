@@ -1,18 +1,12 @@
 //! Varve and etcd restore a salvaged snapshot and serve its keys.
-use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
+
+use varve_testkit::{
+    CLIENT_PORT, ClusterPermit, PEER_PORT, Process, loopback_address, member_args,
+};
 
 use crate::member_fixture::{KINDS, Member, flip, salvage};
-
-struct Server(Child);
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        drop(self.0.kill());
-        drop(self.0.wait());
-    }
-}
 
 fn output(command: &mut Command) -> String {
     let output = command.output().unwrap();
@@ -20,8 +14,8 @@ fn output(command: &mut Command) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// `number` gives each test its own loopback address.
-fn restore_and_serve(utl: &Path, server: &Path, number: u8) {
+fn restore_and_serve(utl: &Path, server: &Path) {
+    let _permit = ClusterPermit::acquire();
     for kind in KINDS {
         let scratch = tempfile::tempdir().unwrap();
         let dir = scratch.path();
@@ -38,10 +32,9 @@ fn restore_and_serve(utl: &Path, server: &Path, number: u8) {
         );
         assert_eq!(salvage(dir, "data", &[]).0, 2);
 
-        let [.., high, low] = std::process::id().to_be_bytes();
-        let address = Ipv4Addr::new(127, high | 0x80, low, number);
-        let listeners = [(); 2].map(|()| TcpListener::bind((address, 0)).unwrap());
-        let [client, peer] = listeners.map(|free| format!("http://{}", free.local_addr().unwrap()));
+        let address = loopback_address();
+        let [client, peer] =
+            [CLIENT_PORT, PEER_PORT].map(|port| format!("http://{address}:{port}"));
         let identity = [
             "--data-dir=restored".to_owned(),
             format!("--initial-cluster=default={peer}"),
@@ -55,14 +48,16 @@ fn restore_and_serve(utl: &Path, server: &Path, number: u8) {
                 .current_dir(dir),
         );
         let mut serve = Command::new(server);
-        serve.args(&identity).current_dir(dir).stderr(Stdio::null());
-        serve.args(["--listen-peer-urls", &peer, "--listen-client-urls", &client]);
-        let _server = Server(
-            serve
-                .args(["--advertise-client-urls", &client])
-                .spawn()
-                .unwrap(),
-        );
+        serve
+            .args(member_args(
+                "default",
+                Path::new("restored"),
+                &client,
+                &peer,
+            ))
+            .args(&identity)
+            .current_dir(dir);
+        let _server = Process::spawn(&mut serve, dir.join("log")).unwrap();
         let ctl = |args: &[&str]| {
             let mut ctl = Command::new(env!("CARGO_BIN_EXE_varvectl"));
             ctl.args([
@@ -84,7 +79,7 @@ fn restore_and_serve(utl: &Path, server: &Path, number: u8) {
 #[test]
 fn varve_serves_a_salvaged_snapshot() {
     let utl = Path::new(env!("CARGO_BIN_EXE_varveutl"));
-    restore_and_serve(utl, &varve_testkit::program("varve"), 210);
+    restore_and_serve(utl, &varve_testkit::program("varve"));
 }
 
 #[test]
@@ -93,7 +88,6 @@ fn etcd_serves_a_salvaged_snapshot() {
     restore_and_serve(
         &varve_testkit::etcd35("etcdutl"),
         &varve_testkit::etcd35("etcd"),
-        10,
     );
 }
 
@@ -101,5 +95,5 @@ fn etcd_serves_a_salvaged_snapshot() {
 #[ignore = "needs etcd 3.7 (VARVE_ETCD37, VARVE_ETCDUTL37)"]
 fn etcd_37_serves_a_salvaged_snapshot() {
     let [utl, etcd] = ["VARVE_ETCDUTL37", "VARVE_ETCD37"].map(varve_testkit::required_path);
-    restore_and_serve(&utl, &etcd, 11);
+    restore_and_serve(&utl, &etcd);
 }

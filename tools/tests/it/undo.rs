@@ -1,7 +1,7 @@
 //! `varvectl undo`, the library that it uses, and `varvectl history`.
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
@@ -150,12 +150,9 @@ fn outcomes(report: &Value) -> String {
     keys.collect::<Vec<_>>().join(" ")
 }
 
+#[track_caller]
 fn eventually(what: &str, mut is_done: impl FnMut() -> bool) {
-    let give_up = Instant::now() + Duration::from_mins(1);
-    while !is_done() {
-        assert!(Instant::now() < give_up, "timed out waiting for {what}");
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    varve_testkit::wait_for(what, || is_done().then_some(()));
 }
 
 fn check_all(server: &Etcd) {
@@ -177,16 +174,13 @@ fn undo_and_history_work_on_varve() {
 #[test]
 #[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn undo_and_history_work_on_etcd_3_5() {
-    check_all(&Etcd::start(&varve_testkit::etcd35("etcd"), 35));
+    check_all(&Etcd::start(&varve_testkit::etcd35("etcd")));
 }
 
 #[test]
 #[ignore = "needs etcd 3.7 (VARVE_ETCD37)"]
 fn undo_and_history_work_on_etcd_3_7() {
-    check_all(&Etcd::start(
-        &varve_testkit::required_path("VARVE_ETCD37"),
-        37,
-    ));
+    check_all(&Etcd::start(&varve_testkit::required_path("VARVE_ETCD37")));
 }
 
 fn check_history_after_compaction(operator: &Operator) {

@@ -1,29 +1,25 @@
 //! A genuine etcd 3.4 with its v2 API, and just enough HTTP to ask it.
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
-use std::process::{Child, Command, Stdio};
-use std::thread;
-use std::time::Duration;
+use std::net::{SocketAddr, TcpStream};
+use std::process::Command;
+
+use varve_testkit::{
+    CLIENT_PORT, ClusterPermit, PEER_PORT, Process, TIMEOUT, loopback_address, member_args,
+    wait_for,
+};
 
 use crate::script::Server;
 
-/// Longer waits are failures. Nothing is asserted about shorter ones.
-const PATIENCE: Duration = Duration::from_secs(30);
-
 pub(crate) struct Etcd {
-    process: Child,
+    _process: Process,
     scratch: tempfile::TempDir,
-    address: String,
+    address: SocketAddr,
     pub(crate) client_url: String,
     pub(crate) peer_url: String,
     connection: BufReader<TcpStream>,
     waiting: BTreeMap<String, BufReader<TcpStream>>,
-}
-
-fn free_url() -> String {
-    let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr();
-    format!("http://{}", address.unwrap())
+    _permit: ClusterPermit,
 }
 
 impl Etcd {
@@ -32,39 +28,47 @@ impl Etcd {
     pub(crate) fn start(snapshot_count: u32) -> Self {
         let program = varve_testkit::required_path("VARVE_ETCD34");
         let scratch = tempfile::tempdir().unwrap();
-        let (client_url, peer_url) = (free_url(), free_url());
-        let process = Command::new(program)
-            .args(["--enable-v2", "--data-dir"])
-            .arg(scratch.path().join("data"))
-            .args(["--listen-client-urls", &client_url])
-            .args(["--advertise-client-urls", &client_url])
-            .args(["--listen-peer-urls", &peer_url])
-            .args(["--initial-advertise-peer-urls", &peer_url])
+        let permit = ClusterPermit::acquire();
+        let ip = loopback_address();
+        let address = SocketAddr::from((ip, CLIENT_PORT));
+        let (client_url, peer_url) = (
+            format!("http://{address}"),
+            format!("http://{ip}:{PEER_PORT}"),
+        );
+        let mut command = Command::new(program);
+        command
+            .args(member_args(
+                "default",
+                &scratch.path().join("data"),
+                &client_url,
+                &peer_url,
+            ))
             .args(["--initial-cluster", &format!("default={peer_url}")])
-            .args(["--snapshot-count", &snapshot_count.to_string()])
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
-        let address = client_url.strip_prefix("http://").unwrap().to_owned();
-        let connection = (0..600).find_map(|_| {
-            thread::sleep(Duration::from_millis(50));
-            TcpStream::connect(&address).ok()
-        });
-        let connection = reader(connection.expect("etcd does not listen"));
+            .args([
+                "--enable-v2",
+                "--snapshot-count",
+                &snapshot_count.to_string(),
+            ]);
+        let process = Process::spawn(&mut command, scratch.path().join("log")).unwrap();
+        let connection = reader(wait_for("etcd to listen", || {
+            TcpStream::connect(address).ok()
+        }));
         let mut etcd = Self {
-            process,
+            _process: process,
             scratch,
             address,
             client_url,
             peer_url,
             connection,
             waiting: BTreeMap::new(),
+            _permit: permit,
         };
         // Its own three writes: what it is in the cluster, its name, and the cluster's version.
-        while !etcd.request("GET", "/", "").starts_with("200 3 ") {
-            thread::sleep(Duration::from_millis(50));
-        }
+        wait_for("etcd to publish itself", || {
+            etcd.request("GET", "/", "")
+                .starts_with("200 3 ")
+                .then_some(())
+        });
         etcd
     }
 
@@ -78,7 +82,7 @@ impl Etcd {
     /// The first snapshot, once it is there whole.
     pub(crate) fn snapshot(&self) -> Vec<u8> {
         let dir = self.scratch.path().join("data/member/snap");
-        for _ in 0..600 {
+        wait_for("a snapshot", || {
             let files = std::fs::read_dir(&dir)
                 .unwrap()
                 .map(|entry| entry.unwrap().path());
@@ -86,16 +90,11 @@ impl Etcd {
                 .filter(|f| f.extension().is_some_and(|e| e == "snap"))
                 .collect();
             snaps.sort();
-            let store = snaps.first().and_then(|snap| {
+            snaps.first().and_then(|snap| {
                 let file = std::fs::read(snap).unwrap();
                 Some(bytes_field(1, bytes_field(2, &file)?)?.to_vec())
-            });
-            if let Some(store) = store {
-                return store;
-            }
-            thread::sleep(Duration::from_millis(50));
-        }
-        panic!("etcd takes no snapshot");
+            })
+        })
     }
 
     fn ask(&mut self, method: &str, target: &str, body: &str) -> String {
@@ -107,20 +106,13 @@ impl Etcd {
     }
 }
 
-impl Drop for Etcd {
-    fn drop(&mut self) {
-        self.process.kill().unwrap();
-        self.process.wait().unwrap();
-    }
-}
-
 impl Server for Etcd {
     fn request(&mut self, method: &str, target: &str, body: &str) -> String {
         self.ask(method, &format!("/v2/keys{target}"), body)
     }
 
     fn wait(&mut self, name: &str, target: &str) -> String {
-        let mut connection = reader(TcpStream::connect(&self.address).unwrap());
+        let mut connection = reader(TcpStream::connect(self.address).unwrap());
         send(&mut connection, "GET", &format!("/v2/keys{target}"), "");
         let (head, length) = receive_head(&mut connection);
         let mut body = vec![0; length.unwrap_or_default()];
@@ -148,7 +140,7 @@ impl Server for Etcd {
 }
 
 fn reader(connection: TcpStream) -> BufReader<TcpStream> {
-    connection.set_read_timeout(Some(PATIENCE)).unwrap();
+    connection.set_read_timeout(Some(TIMEOUT)).unwrap();
     connection.set_nodelay(true).unwrap();
     BufReader::new(connection)
 }

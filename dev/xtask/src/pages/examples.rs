@@ -15,7 +15,7 @@ use std::process::{Command, Output};
 use anyhow::{Context, Result, bail};
 
 use super::example::{Example, first_example};
-use super::server::{ADDRESS, Server};
+use super::server::{DOCUMENTED_ENDPOINT, Server};
 
 /// The crates that are made to be used alone.
 const CRATES: [&str; 13] = [
@@ -46,7 +46,9 @@ struct Program {
 pub(super) fn check(root: &Path, target: &Path) -> Result<String> {
     let programs = collect(root)?;
     let project = target.join("pages");
-    write_project(root, &project, &programs)?;
+    let address = varve_testkit::try_loopback_address()?;
+    let endpoint = Server::endpoint(address).to_string();
+    write_project(root, &project, &programs, &endpoint)?;
     let output = cargo(&project, target)?;
     if !output.status.success() {
         let said = String::from_utf8_lossy(&output.stderr);
@@ -57,8 +59,8 @@ pub(super) fn check(root: &Path, target: &Path) -> Result<String> {
     }
     for program in &programs {
         let built = target.join("debug");
-        let asks = program.example.program.contains(ADDRESS);
-        let _server = asks.then(|| Server::start(&built)).transpose()?;
+        let asks = program.example.program.contains(DOCUMENTED_ENDPOINT);
+        let _server = asks.then(|| Server::start(&built, address)).transpose()?;
         run(&built.join(&program.name), program)?;
     }
     let pages: usize = programs.iter().map(|program| program.pages.len()).sum();
@@ -93,7 +95,7 @@ fn collect(root: &Path) -> Result<Vec<Program>> {
     Ok(programs)
 }
 
-fn write_project(root: &Path, project: &Path, programs: &[Program]) -> Result<()> {
+fn write_project(root: &Path, project: &Path, programs: &[Program], endpoint: &str) -> Result<()> {
     let manifest = fs::read_to_string(root.join("Cargo.toml"))?;
     let members: Vec<&str> = programs.iter().map(|program| &*program.name).collect();
     let mut workspace = format!("[workspace]\nresolver = \"3\"\nmembers = {members:?}\n");
@@ -114,7 +116,11 @@ fn write_project(root: &Path, project: &Path, programs: &[Program]) -> Result<()
             program.example.dependencies_in(root)
         );
         write(&directory.join("Cargo.toml"), &manifest)?;
-        write(&directory.join("src/main.rs"), &program.example.program)?;
+        let source = program
+            .example
+            .program
+            .replace(DOCUMENTED_ENDPOINT, endpoint);
+        write(&directory.join("src/main.rs"), &source)?;
     }
     Ok(())
 }

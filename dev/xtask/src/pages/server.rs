@@ -1,59 +1,47 @@
-//! A server for the examples that ask one.
+//! A server for the examples that connect to one.
 
-use std::net::TcpStream;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::process::Command;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result};
 use tempfile::TempDir;
+use varve_testkit::{CLIENT_PORT, PEER_PORT, Process, TIMEOUT, is_healthy, member_args};
 
-/// Where examples look for it.
-pub(super) const ADDRESS: &str = "127.0.0.1:2379";
-/// How long it may take to start.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// The endpoint in the examples. It is replaced with the server's before they are compiled.
+pub(super) const DOCUMENTED_ENDPOINT: &str = "127.0.0.1:2379";
 
-/// A server with nothing in it. It ends with this value.
+/// An empty server, which is killed when this is dropped.
 pub(super) struct Server {
-    process: Child,
+    _process: Process,
     _directory: TempDir,
 }
 
 impl Server {
-    /// Starts the `varve` that lies in `programs`.
-    pub(super) fn start(programs: &Path) -> Result<Self> {
-        ensure!(
-            TcpStream::connect(ADDRESS).is_err(),
-            "somebody listens on {ADDRESS}, where an example needs a server of its own"
-        );
-        let directory = tempfile::tempdir().context("cannot make a directory")?;
-        let binary = programs.join("varve");
-        let process = Command::new(&binary)
-            .arg("--data-dir")
-            .arg(directory.path())
-            .stderr(Stdio::null())
-            .spawn()
-            .with_context(|| format!("cannot run {}: build the workspace", binary.display()))?;
-        let server = Self {
-            process,
-            _directory: directory,
-        };
-        let began = Instant::now();
-        while TcpStream::connect(ADDRESS).is_err() {
-            if began.elapsed() > PATIENCE {
-                bail!("{} does not listen on {ADDRESS}", binary.display());
-            }
-            sleep(Duration::from_millis(20));
-        }
-        Ok(server)
+    /// Returns the client endpoint of a server at `address`.
+    pub(super) fn endpoint(address: Ipv4Addr) -> SocketAddr {
+        (address, CLIENT_PORT).into()
     }
-}
 
-impl Drop for Server {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _ended = self.process.kill();
-        let _status = self.process.wait();
+    /// Starts the `varve` in the directory `programs`.
+    pub(super) fn start(programs: &Path, address: Ipv4Addr) -> Result<Self> {
+        let directory = tempfile::tempdir().context("failed to create a directory")?;
+        let (data, log) = (directory.path().join("data"), directory.path().join("log"));
+        let endpoint = Self::endpoint(address);
+        let (client, peer) = (
+            format!("http://{endpoint}"),
+            format!("http://{address}:{PEER_PORT}"),
+        );
+        let mut command = Command::new(programs.join("varve"));
+        command
+            .args(member_args("default", &data, &client, &peer))
+            .arg(format!("--initial-cluster=default={peer}"));
+        let mut process = Process::spawn(&mut command, log).context("build the workspace first")?;
+        let ready = process.wait_until(TIMEOUT, |_| is_healthy(endpoint));
+        ready.with_context(|| process.log_tail())?;
+        Ok(Self {
+            _process: process,
+            _directory: directory,
+        })
     }
 }

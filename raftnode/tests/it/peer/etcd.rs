@@ -1,10 +1,10 @@
 //! Real members of etcd for the tests of this folder.
 //!
 //! etcd 3.5.1 is found by `VARVE_ETCD_DIR`, a server of 3.6 by `VARVE_ETCD36` (the binary).
-use std::fs::File;
-use std::net::{SocketAddr, TcpListener};
+use std::ffi::OsString;
+use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,6 +12,7 @@ use http::{Method, Request, Response};
 use serde_json::Value;
 use tempfile::TempDir;
 use varve_raftnode::{PeerClient, PeerTimings};
+use varve_testkit::{ClusterPermit, PEER_PORT, Process, loopback_address, member_args};
 
 use super::member::within;
 
@@ -36,27 +37,22 @@ pub(crate) fn releases() -> Vec<Release> {
     ]
 }
 
-/// A free address of the loopback.
+/// Returns an unused loopback address.
 pub(crate) fn free_address() -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    listener.local_addr().unwrap()
+    (loopback_address(), PEER_PORT).into()
 }
 
 /// A member of a cluster of etcd. It ends with this.
 pub(crate) struct Etcd {
     release: Release,
     name: String,
-    arguments: Vec<String>,
+    arguments: Vec<OsString>,
+    /// Declared before `dir`, so that it is killed and its log printed before the directory is removed.
+    process: Option<Process>,
     pub(crate) dir: TempDir,
     pub(crate) listen_peer: SocketAddr,
     pub(crate) client_url: String,
-    child: Option<Child>,
-}
-
-impl Drop for Etcd {
-    fn drop(&mut self) {
-        self.kill();
-    }
+    _permit: ClusterPermit,
 }
 
 impl Etcd {
@@ -71,35 +67,24 @@ impl Etcd {
     ) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let client_url = format!("http://{}", free_address());
-        let data = dir.path().join("data").display().to_string();
-        let listen = format!("http://{listen_peer}");
-        let arguments = [
-            "--name",
-            name,
-            "--data-dir",
-            &data,
-            "--listen-peer-urls",
+        let mut arguments = member_args(name, &dir.path().join("data"), &client_url, peer_url);
+        let listen = format!("--listen-peer-urls=http://{listen_peer}");
+        let fixed = [
             &listen,
-            "--initial-advertise-peer-urls",
-            peer_url,
-            "--listen-client-urls",
-            &client_url,
-            "--advertise-client-urls",
-            &client_url,
             "--initial-cluster",
             initial_cluster,
-            "--log-outputs",
-            "stderr",
+            "--log-outputs=stderr",
         ];
-        let arguments = arguments.iter().chain(more).map(|&a| a.to_owned());
+        arguments.extend(fixed.iter().chain(more).map(OsString::from));
         let mut etcd = Self {
             release: release.clone(),
             name: name.to_owned(),
-            arguments: arguments.collect(),
+            arguments,
             dir,
             listen_peer,
             client_url,
-            child: None,
+            process: None,
+            _permit: ClusterPermit::acquire(),
         };
         etcd.restart();
         etcd
@@ -108,27 +93,15 @@ impl Etcd {
     /// Starts it again, on what it has on disk.
     pub(crate) fn restart(&mut self) {
         self.kill();
-        let log = File::options()
-            .create(true)
-            .append(true)
-            .open(self.dir.path().join("log"))
-            .unwrap();
-        let child = Command::new(&self.release.binary)
-            .args(&self.arguments)
-            .env_clear()
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(log)
-            .spawn()
-            .unwrap();
-        self.child = Some(child);
+        let mut command = Command::new(&self.release.binary);
+        command.args(&self.arguments).env_clear();
+        self.process = Some(Process::spawn(&mut command, self.dir.path().join("log")).unwrap());
     }
 
     /// Stops it without a word.
     pub(crate) fn kill(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            child.kill().unwrap();
-            child.wait().unwrap();
+        if let Some(process) = &mut self.process {
+            process.kill().unwrap();
         }
     }
 

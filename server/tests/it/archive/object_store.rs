@@ -1,5 +1,4 @@
 //! The archive's behavior as an S3 client.
-use std::process::{Child, Stdio};
 
 use super::recovery::{json, put_verified, utl};
 use super::*;
@@ -101,15 +100,6 @@ fn a_restore_retries_and_uses_the_proxy_settings() {
     );
 }
 
-struct KillOnDrop(Child);
-
-impl Drop for KillOnDrop {
-    fn drop(&mut self) {
-        drop(self.0.kill());
-        drop(self.0.wait());
-    }
-}
-
 #[test]
 #[ignore = "needs moto (VARVE_MOTO)"]
 fn a_member_recovers_from_an_independent_s3_server() {
@@ -118,12 +108,7 @@ fn a_member_recovers_from_an_independent_s3_server() {
     let mut moto = Command::new("python3");
     moto.args(["-m", "moto.server", "-H", &host, "-p", "5000"])
         .env("PYTHONPATH", varve_testkit::required_path("VARVE_MOTO"));
-    let _moto = KillOnDrop(
-        moto.stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap(),
-    );
+    let _moto = varve_testkit::Process::spawn(&mut moto, dir.path().join("moto.log")).unwrap();
     let endpoint = format!("http://{host}:5000");
     wait_for("the bucket", || {
         let created = Command::new("curl")

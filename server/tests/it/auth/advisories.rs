@@ -11,10 +11,9 @@ use varve_proto::etcdserverpb::{
 };
 
 use super::{Api, populate};
-use crate::harness::{CLIENT_PORT, Member, Server, scratch};
+use crate::harness::{CLIENT_PORT, Member, PEER_PORT, Server, scratch};
 use crate::net_http::exchange;
 
-const PEER_PORT: u16 = 2380;
 /// The lease of the key `secret`.
 const LEASE: i64 = 7;
 

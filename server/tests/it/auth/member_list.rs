@@ -5,7 +5,7 @@ use varve_tls::TlsFiles;
 
 use super::{Api, populate};
 use crate::certificates::Authority;
-use crate::harness::{Member, scratch};
+use crate::harness::{CLIENT_PORT, Member, scratch};
 
 #[tokio::test]
 async fn members_are_sorted_by_id() {
@@ -42,7 +42,7 @@ async fn a_certificate_without_a_name_can_list_members_and_nothing_else() {
     // The JSON gateway must not pass on the permissions of the server's certificate.
     let own = ca.issue("root", 1, &[address.into()]);
     member.flags.extend([
-        format!("--listen-client-urls=http://{address}:2379,https://{address}:2378"),
+        format!("--listen-client-urls=http://{address}:{CLIENT_PORT},https://{address}:2378"),
         format!("--cert-file={}", own.cert),
         format!("--key-file={}", own.key),
         format!("--trusted-ca-file={}", ca.ca()),

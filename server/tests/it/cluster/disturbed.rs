@@ -9,6 +9,7 @@ use std::time::Duration;
 use super::group::{Group, Seat, varve, wait_for};
 use super::proxy::{Faults, Proxy};
 use super::traffic::{Plan, Traffic};
+use crate::harness::PEER_PORT;
 
 /// Members and the links to them.
 pub(super) struct Disturbed {
@@ -27,7 +28,7 @@ impl Disturbed {
             let behind = format!("{}:2381", seat.address);
             // The last one of a flag counts.
             seat.flags = vec![format!("--listen-peer-urls=http://{behind}")];
-            let listener = TcpListener::bind((seat.address, 2380)).unwrap();
+            let listener = TcpListener::bind((seat.address, PEER_PORT)).unwrap();
             links.push(Proxy::at(listener, behind.parse().unwrap()));
         }
         group.start_all();

@@ -1,22 +1,21 @@
 //! Members of one cluster, started and stopped one by one, and a command-line client for them.
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
-use std::process::{Child, Command, ExitStatus, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, ExitStatus, Output};
+use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tonic::transport::Endpoint;
 use varve_proto::etcdserverpb::StatusRequest;
 use varve_proto::etcdserverpb::maintenance_client::MaintenanceClient;
+pub(crate) use varve_testkit::wait_for;
+use varve_testkit::{ClusterPermit, Process, Signal, TIMEOUT, member_args, try_wait_for};
 
-use crate::harness::{Program, binary, engine_flag, etcd_351, own_address, scratch};
-
-/// How long anything may take before the test fails; far above what it takes on an idle machine.
-const PATIENCE: Duration = Duration::from_mins(2);
+use crate::harness::{
+    CLIENT_PORT, PEER_PORT, Program, binary, engine_flag, etcd_351, own_address, scratch,
+};
 
 /// A real etcd 3.5.1.
 pub(crate) fn etcd() -> Result<Program, String> {
@@ -75,7 +74,9 @@ pub(crate) struct Seat {
     pub(crate) socket: bool,
     /// The one processor core it may use (by `taskset`).
     pub(crate) core: Option<usize>,
-    child: Option<Child>,
+    /// Its latest process, which is kept after it exits so that a failing test prints its log.
+    process: Option<Process>,
+    is_running: bool,
 }
 
 impl Seat {
@@ -85,7 +86,7 @@ impl Seat {
         } else {
             "http"
         };
-        format!("{scheme}://{}:2379", self.address)
+        format!("{scheme}://{}:{CLIENT_PORT}", self.address)
     }
 
     pub(crate) fn peer_url(&self) -> String {
@@ -93,7 +94,7 @@ impl Seat {
             return format!("unix://{}", self.data_dir.with_extension("sock").display());
         }
         let scheme = if self.secure { "https" } else { "http" };
-        format!("{scheme}://{}:2380", self.address)
+        format!("{scheme}://{}:{PEER_PORT}", self.address)
     }
 
     pub(crate) fn log(&self) -> PathBuf {
@@ -122,28 +123,25 @@ impl Seat {
 
     /// The id of its process, which runs.
     pub(crate) fn process(&self) -> u32 {
-        self.child.as_ref().unwrap().id()
-    }
-
-    fn pid(&self) -> Option<Pid> {
-        Pid::from_raw(i32::try_from(self.child.as_ref()?.id()).ok()?)
+        self.process.as_ref().unwrap().id()
     }
 
     /// Sends it a signal.
     pub(crate) fn signal(&self, signal: Signal) {
-        kill_process(self.pid().unwrap(), signal).unwrap();
+        assert!(self.is_running, "{} is not running", self.name);
+        self.process.as_ref().unwrap().signal(signal).unwrap();
     }
 
     pub(crate) fn is_running(&self) -> bool {
-        self.child.is_some()
+        self.is_running
     }
 
     /// Kills it and waits for its end.
     pub(crate) fn kill(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            child.kill().unwrap();
-            child.wait().unwrap();
+        if let Some(process) = &mut self.process {
+            process.kill().unwrap();
         }
+        self.is_running = false;
     }
 
     /// Stops it with SIGTERM.
@@ -154,43 +152,30 @@ impl Seat {
 
     /// Whether it has ended by itself.
     pub(crate) fn has_ended(&mut self) -> bool {
-        let child = self.child.as_mut();
-        child.is_none_or(|child| child.try_wait().unwrap().is_some())
+        let process = self.process.as_mut();
+        process.is_none_or(|process| process.try_wait().unwrap().is_some())
     }
 
     /// Waits until it has ended by itself.
+    #[track_caller]
     pub(crate) fn wait_end(&mut self) -> ExitStatus {
-        let status = wait_for("the end of a member", || {
-            self.child.as_mut().unwrap().try_wait().unwrap()
-        });
-        self.child = None;
-        status
-    }
-}
-
-/// Polls until there is something.
-#[track_caller]
-pub(crate) fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
-    let give_up = Instant::now() + PATIENCE;
-    loop {
-        if let Some(found) = poll() {
-            return found;
-        }
-        assert!(Instant::now() < give_up, "waited in vain for {what}");
-        std::thread::sleep(Duration::from_millis(20));
+        self.is_running = false;
+        self.process.as_mut().unwrap().wait(TIMEOUT).unwrap()
     }
 }
 
 /// A cluster's members and the etcdctl that speaks to them.
 #[derive(Debug)]
 pub(crate) struct Group {
-    pub(crate) dir: TempDir,
+    /// Declared before `dir`, so that the processes are killed and their logs printed before it is removed.
     pub(crate) seats: Vec<Seat>,
+    pub(crate) dir: TempDir,
     ctl: PathBuf,
     /// What every member is told besides.
     pub(crate) flags: Vec<String>,
     /// What etcdctl is.
     pub(crate) ctl_flags: Vec<String>,
+    _permit: ClusterPermit,
 }
 
 impl Group {
@@ -210,6 +195,7 @@ impl Group {
             ctl,
             flags: Vec::new(),
             ctl_flags: Vec::new(),
+            _permit: ClusterPermit::acquire(),
         };
         for program in programs {
             group.add_seat(program);
@@ -231,7 +217,8 @@ impl Group {
             secures_clients: false,
             socket: false,
             core: None,
-            child: None,
+            process: None,
+            is_running: false,
         });
         n
     }
@@ -252,53 +239,28 @@ impl Group {
     }
 
     pub(crate) fn start_with(&mut self, seat: usize, cluster: &str, state: &str) {
-        let flags = self.flags.clone();
         let seat = &mut self.seats[seat];
-        assert!(seat.child.is_none(), "{} runs already", seat.name);
-        let log = File::options()
-            .create(true)
-            .append(true)
-            .open(seat.log())
-            .unwrap();
-        let mut command = match seat.core {
-            Some(core) => {
-                let mut command = Command::new("taskset");
-                command.args(["-c", &core.to_string()]);
-                command.arg(&seat.program.path);
-                command
-            }
-            None => Command::new(&seat.program.path),
-        };
-        command
-            .args(&seat.program.flags)
-            .args(["--name", &seat.name, "--data-dir"])
-            .arg(&seat.data_dir);
-        for (flag, value) in [
-            ("--listen-client-urls", seat.client_url()),
-            ("--advertise-client-urls", seat.client_url()),
-            ("--listen-peer-urls", seat.peer_url()),
-            ("--initial-advertise-peer-urls", seat.peer_url()),
-            ("--initial-cluster", cluster.to_owned()),
-            ("--initial-cluster-state", state.to_owned()),
-            ("--initial-cluster-token", "tkn".to_owned()),
-        ] {
-            command.args([flag, &value]);
-        }
+        assert!(!seat.is_running, "{} is already running", seat.name);
+        let wrapper = seat.core.map_or_else(Vec::new, |core| {
+            vec!["taskset".to_owned(), "-c".to_owned(), core.to_string()]
+        });
         let (program, dir) = (&seat.program, &seat.data_dir);
-        command.args(engine_flag(program, dir, seat.address, &seat.flags));
-        command.args(&flags).args(&seat.flags);
-        for (name, _) in std::env::vars_os() {
-            if name.to_string_lossy().starts_with("ETCD_") {
-                command.env_remove(name);
-            }
-        }
-        let child = command
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().unwrap())
-            .stderr(log)
-            .spawn()
-            .unwrap();
-        seat.child = Some(child);
+        let mut command = program.command(&wrapper);
+        command
+            .args(member_args(
+                &seat.name,
+                dir,
+                &seat.client_url(),
+                &seat.peer_url(),
+            ))
+            .args(["--initial-cluster", cluster])
+            .args(["--initial-cluster-state", state])
+            .args(["--initial-cluster-token", "tkn"])
+            .args(engine_flag(program, dir, seat.address, &seat.flags))
+            .args(&self.flags)
+            .args(&seat.flags);
+        seat.process = Some(Process::spawn(&mut command, seat.log()).unwrap());
+        seat.is_running = true;
     }
 
     /// Starts all seats as a new cluster and waits until each serves.
@@ -360,42 +322,25 @@ impl Group {
     /// members have been connected for five seconds.
     #[track_caller]
     pub(crate) fn ctl_at_last(&self, seats: &[usize], args: &[&str]) -> String {
-        let mut last = String::new();
-        let give_up = Instant::now() + PATIENCE;
-        loop {
+        let mut error = Vec::new();
+        let stdout = try_wait_for(TIMEOUT, || {
             let output = self.try_ctl(seats, args);
-            if output.status.success() {
-                return String::from_utf8(output.stdout).unwrap();
-            }
-            last.clear();
-            last.push_str(&String::from_utf8_lossy(&output.stderr));
-            assert!(Instant::now() < give_up, "{args:?}: {last}");
-            std::thread::sleep(Duration::from_millis(100));
-        }
+            error = output.stderr;
+            output.status.success().then_some(output.stdout)
+        });
+        let Some(stdout) = stdout else {
+            panic!("{args:?}: {}", String::from_utf8_lossy(&error));
+        };
+        String::from_utf8(stdout).unwrap()
     }
 
     /// Waits until a member answers a linearizable read.
     #[track_caller]
     pub(crate) fn wait_healthy(&mut self, seat: usize) {
-        let give_up = Instant::now() + PATIENCE;
-        loop {
-            if self
-                .try_ctl(&[seat], &["get", "no such key"])
-                .status
-                .success()
-            {
-                return;
-            }
-            let one = &mut self.seats[seat];
-            let ended = one.child.as_mut().unwrap().try_wait().unwrap();
-            assert!(
-                ended.is_none() && Instant::now() < give_up,
-                "{} {ended:?} does not serve: {}",
-                one.name,
-                one.output()
-            );
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        let mut read = self.command(&[seat], &["get", "no such key"]);
+        let process = self.seats[seat].process.as_mut().unwrap();
+        let serves = |_: &Process| read.output().unwrap().status.success();
+        process.wait_until(TIMEOUT, serves).unwrap();
     }
 
     /// Id (hexadecimal) of a member by the list that `of` shows.
@@ -445,27 +390,24 @@ impl Group {
     /// Waits until all running members show the same hash of the same revision; returns the hash.
     #[track_caller]
     pub(crate) fn equal_hashes(&self) -> u32 {
-        let seats = self.running();
         let mut last = BTreeMap::new();
-        let give_up = Instant::now() + PATIENCE;
-        loop {
-            last.clear();
-            for &seat in &seats {
+        let hash = try_wait_for(TIMEOUT, || {
+            for seat in self.running() {
                 let output = self.try_ctl(&[seat], &["endpoint", "hashkv", "-w", "json"]);
                 let text = String::from_utf8_lossy(&output.stdout).into_owned();
                 last.insert(seat, (field(&text, "revision"), field(&text, "hash")));
             }
             let mut answers: Vec<_> = last.values().copied().collect();
             answers.dedup();
-            if let [(Some(_), Some(hash))] = answers[..] {
-                return u32::try_from(hash).unwrap();
+            match answers[..] {
+                [(Some(_), hash)] => hash,
+                _ => None,
             }
-            assert!(
-                Instant::now() < give_up,
-                "the members' contents differ: {last:?}"
-            );
-            std::thread::sleep(Duration::from_millis(100));
-        }
+        });
+        let Some(hash) = hash else {
+            panic!("the members' contents differ: {last:?}");
+        };
+        u32::try_from(hash).unwrap()
     }
 
     /// No member has printed what a broken peer would make it print.
@@ -483,27 +425,6 @@ impl Group {
                 .iter()
                 .any(|what| lower.contains(what));
                 assert!(!bad, "{}: {line}", seat.name);
-            }
-        }
-    }
-}
-
-impl Drop for Group {
-    fn drop(&mut self) {
-        for seat in &mut self.seats {
-            seat.kill();
-        }
-        if std::thread::panicking() {
-            for seat in &self.seats {
-                let output = seat.output();
-                let lines: Vec<&str> = output.lines().collect();
-                let tail = &lines[lines.len().saturating_sub(40)..];
-                eprintln!(
-                    "--- {} ({})\n{}",
-                    seat.name,
-                    seat.program.path.display(),
-                    tail.join("\n")
-                );
             }
         }
     }

@@ -115,7 +115,8 @@ fn two_wiped_members_do_not_found_a_cluster() {
 fn peer_routes_require_the_cluster_id() {
     let group = cluster(1, &[]);
     for route in ["hash", "leases", "promote", "rejoin", "snapshot"] {
-        let mut stream = TcpStream::connect((group.seats[0].address, 2380)).unwrap();
+        let mut stream =
+            TcpStream::connect((group.seats[0].address, crate::harness::PEER_PORT)).unwrap();
         write!(stream, "POST /varve/{route} HTTP/1.1\r\nHost: peer\r\nX-Etcd-Cluster-ID: 1\r\nConnection: close\r\n\r\n").unwrap();
         let mut response = String::new();
         stream.read_to_string(&mut response).unwrap();

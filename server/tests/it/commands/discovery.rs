@@ -2,14 +2,13 @@
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use varve_client::proto::etcdserverpb::MemberListRequest;
 
 use super::dns::{DOMAIN, NameServer};
-use super::{PATIENCE, Process, ask, block_on, client, with_v2_member};
+use super::{Process, ask, block_on, client, with_v2_member};
 use crate::harness::{
-    CLIENT_PORT, Member, Program, binary, own_address, scratch, test_varve_and_etcd,
+    CLIENT_PORT, Member, PEER_PORT, Program, binary, own_address, scratch, test_varve_and_etcd,
 };
 
 /// Starts a member that advertises `host` and finds the others by `how`.
@@ -32,8 +31,10 @@ fn member(
         .arg(format!(
             "--advertise-client-urls=http://{address}:{CLIENT_PORT}"
         ))
-        .arg(format!("--listen-peer-urls=http://{address}:2380"))
-        .arg(format!("--initial-advertise-peer-urls=http://{host}:2380"))
+        .arg(format!("--listen-peer-urls=http://{address}:{PEER_PORT}"))
+        .arg(format!(
+            "--initial-advertise-peer-urls=http://{host}:{PEER_PORT}"
+        ))
         .args(how);
     Process::run(dir, command)
 }
@@ -104,7 +105,7 @@ fn by_a_directory(dir: &Path, service: &Member) {
     let address = service.address;
     let url = |token: &str| {
         vec![format!(
-            "--discovery=http://{address}:2379/v2/keys/discovery/{token}"
+            "--discovery=http://{address}:{CLIENT_PORT}/v2/keys/discovery/{token}"
         )]
     };
     let put = |path: &str, form: &str| ask(address, CLIENT_PORT, "PUT", path, form).0;
@@ -141,7 +142,7 @@ fn by_srv_records() {
     let dir = scratch();
     let addresses: Vec<Ipv4Addr> = (0..3).map(|_| own_address()).collect();
     let services = [
-        ("_etcd-server-x._tcp", 2380),
+        ("_etcd-server-x._tcp", PEER_PORT),
         ("_etcd-client._tcp", CLIENT_PORT),
     ];
     let names = NameServer::start(dir.path(), addresses.clone(), &services).unwrap();
@@ -184,9 +185,7 @@ fn by_srv_records() {
     let mut gateway = Process::run(dir.path(), &mut gateway);
     gateway.wait_for("ready to proxy client requests");
     let client = client(&address);
-    let began = Instant::now();
-    while block_on(client.put("k", "v")).is_err() {
-        assert!(began.elapsed() < PATIENCE);
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    varve_testkit::wait_for("a write through the gateway", || {
+        block_on(client.put("k", "v")).ok()
+    });
 }

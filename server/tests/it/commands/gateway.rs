@@ -1,6 +1,6 @@
 //! The gateway in front of a member that comes and goes.
 use crate::commands::{Process, block_on, client};
-use crate::harness::{Member, own_address, scratch};
+use crate::harness::{CLIENT_PORT, Member, own_address, scratch};
 
 #[test]
 fn a_gateway_passes_clients_on_and_leaves_out_who_is_gone() {
@@ -9,7 +9,7 @@ fn a_gateway_passes_clients_on_and_leaves_out_who_is_gone() {
     let server = member.start();
     let address = format!("{}:23790", own_address());
     let nobody = own_address();
-    let endpoints = format!("--endpoints=http://{nobody}:2379,{}", server.url());
+    let endpoints = format!("--endpoints=http://{nobody}:{CLIENT_PORT},{}", server.url());
     let listen = format!("--listen-addr={address}");
     let mut gateway = Process::start(
         dir.path(),

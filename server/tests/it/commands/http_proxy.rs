@@ -3,7 +3,9 @@ use std::path::Path;
 use std::process::Command;
 
 use super::{Process, ask, with_v2_member};
-use crate::harness::{Member, Program, binary, own_address, test_varve_and_etcd};
+use crate::harness::{
+    CLIENT_PORT, Member, PEER_PORT, Program, binary, own_address, test_varve_and_etcd,
+};
 
 fn a_proxy_of_the_v2_api_passes_requests_on(program: Program) {
     with_v2_member(program, passes_requests_on);
@@ -22,16 +24,20 @@ fn passes_requests_on(dir: &Path, member: &Member) {
                 "--data-dir",
             ])
             .arg(dir.join(mode))
-            .arg(format!("--listen-client-urls=http://{address}:2379"))
-            .arg(format!("--advertise-client-urls=http://{address}:2379"))
+            .arg(format!(
+                "--listen-client-urls=http://{address}:{CLIENT_PORT}"
+            ))
+            .arg(format!(
+                "--advertise-client-urls=http://{address}:{CLIENT_PORT}"
+            ))
             .arg(format!("--initial-cluster={cluster}"));
         let mut proxy = Process::run(dir, &mut command);
         proxy.wait_for("v2 proxy started listening");
         (address, proxy)
     };
-    let cluster = format!("s1=http://{}:2380", member.address);
+    let cluster = format!("s1=http://{}:{PEER_PORT}", member.address);
     let (address, proxy) = start("on", &cluster);
-    let asked = |method, path, form| ask(address, 2379, method, path, form);
+    let asked = |method, path, form| ask(address, CLIENT_PORT, method, path, form);
     assert_eq!(asked("PUT", "/v2/keys/a", "value=1").0, 201);
     let (status, body) = asked("GET", "/v2/keys/a", "");
     assert!(
@@ -41,8 +47,11 @@ fn passes_requests_on(dir: &Path, member: &Member) {
     let (_, body) = asked("GET", "/v2/config/local/proxy", "");
     assert!(body.contains(&server.url()), "{body}");
     let (readonly, _proxy) = start("readonly", &cluster);
-    assert_eq!(ask(readonly, 2379, "PUT", "/v2/keys/a", "value=2").0, 501);
-    assert_eq!(ask(readonly, 2379, "GET", "/v2/keys/a", "").0, 200);
+    assert_eq!(
+        ask(readonly, CLIENT_PORT, "PUT", "/v2/keys/a", "value=2").0,
+        501
+    );
+    assert_eq!(ask(readonly, CLIENT_PORT, "GET", "/v2/keys/a", "").0, 200);
     server.kill();
     assert_eq!(asked("GET", "/v2/keys/a", "").0, 502);
     assert_eq!(asked("GET", "/v2/keys/a", "").0, 503);
@@ -52,5 +61,5 @@ fn passes_requests_on(dir: &Path, member: &Member) {
     // A proxy remembers its members.
     drop(proxy);
     let (address, _proxy) = start("on", "nobody=http://127.0.0.1:1");
-    assert_eq!(ask(address, 2379, "GET", "/v2/keys/a", "").0, 200);
+    assert_eq!(ask(address, CLIENT_PORT, "GET", "/v2/keys/a", "").0, 200);
 }

@@ -20,17 +20,12 @@ fn on_redb(builder: ServerBuilder) -> ServerBuilder {
 }
 
 /// Whether the member's metrics show a snapshot from `sender`.
-async fn has_snapshot_from(receiver: &Server, sender: &Server) -> bool {
-    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-    let mut stream = tokio::net::TcpStream::connect(receiver.client_addr().unwrap())
-        .await
-        .unwrap();
-    stream
-        .write_all(b"GET /metrics HTTP/1.0\r\n\r\n")
-        .await
-        .unwrap();
-    let mut metrics = String::new();
-    stream.read_to_string(&mut metrics).await.unwrap();
+fn has_snapshot_from(receiver: &Server, sender: &Server) -> bool {
+    let request = varve_testkit::HttpRequest::get("/metrics");
+    let metrics = request
+        .send(receiver.client_addr().unwrap())
+        .unwrap()
+        .text();
     metrics.contains(&format!(
         "etcd_network_snapshot_receive_success{{From=\"{:x}\"}}",
         sender.member_id()
@@ -76,7 +71,7 @@ async fn snapshots_travel_between_redb_and_both_engines() {
     for (sender, receiver) in [(1, 0), (0, 1), (2, 0), (0, 2)] {
         // An election on a busy machine can change the sender, and the leader may not have truncated its log yet.
         let transfer = async {
-            while !has_snapshot_from(&cluster[receiver], &cluster[sender]).await {
+            while !has_snapshot_from(&cluster[receiver], &cluster[sender]) {
                 elect(&cluster, sender).await;
                 let stopped = cluster[receiver].to_builder();
                 cluster.remove(receiver).shutdown().unwrap();

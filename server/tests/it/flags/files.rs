@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use super::super::harness::{Member, is_varve, own_address, require_varve, scratch};
 use super::rows::{Expect, Row};
 use super::{Outcome, difference, ours, theirs};
+use crate::harness::{CLIENT_PORT, PEER_PORT};
 
 /// Lines of a file, by what is unusual about them. The same must come of them as of etcd 3.6.
 const LINES: &[&str] = &[
@@ -80,18 +81,18 @@ snapshot-count: 10000
 heartbeat-interval: 100
 election-timeout: 1000
 quota-backend-bytes: 0
-listen-peer-urls: http://{address}:2380
-listen-client-urls: http://{address}:2379
+listen-peer-urls: http://{address}:{PEER_PORT}
+listen-client-urls: http://{address}:{CLIENT_PORT}
 max-snapshots: 5
 max-wals: 5
 cors:
-initial-advertise-peer-urls: http://{address}:2380
-advertise-client-urls: http://{address}:2379
+initial-advertise-peer-urls: http://{address}:{PEER_PORT}
+advertise-client-urls: http://{address}:{CLIENT_PORT}
 discovery:
 discovery-fallback: 'proxy'
 discovery-proxy:
 discovery-srv:
-initial-cluster: default=http://{address}:2380
+initial-cluster: default=http://{address}:{PEER_PORT}
 initial-cluster-token: 'etcd-cluster'
 initial-cluster-state: 'new'
 strict-reconfig-check: false
@@ -154,11 +155,11 @@ fn a_file_means_what_it_means_to_etcd() {
     for lines in LINES {
         let text = format!(
             "data-dir: /proc/none
-listen-client-urls: http://{address}:2379
-advertise-client-urls: http://{address}:2379
-listen-peer-urls: http://{address}:2380
-initial-advertise-peer-urls: http://{address}:2380
-initial-cluster: default=http://{address}:2380
+listen-client-urls: http://{address}:{CLIENT_PORT}
+advertise-client-urls: http://{address}:{CLIENT_PORT}
+listen-peer-urls: http://{address}:{PEER_PORT}
+initial-advertise-peer-urls: http://{address}:{PEER_PORT}
+initial-cluster: default=http://{address}:{PEER_PORT}
 {lines}
 "
         );

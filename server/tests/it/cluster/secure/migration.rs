@@ -8,7 +8,7 @@ use super::{Secure, equal_users, found_users};
 use crate::certificate_matrix::generate;
 use crate::cluster::group::{Group, etcd_37, varve};
 use crate::cluster::traffic::{Plan, Traffic};
-use crate::harness::Program;
+use crate::harness::{PEER_PORT, Program};
 use crate::preflight::{expect, preflight};
 
 /// Runs `program` in a mount namespace with its own `/etc/hosts`.
@@ -41,7 +41,7 @@ fn wildcard_peers_and_v1_clients_migrate_and_roll_back_under_load() {
     let mut hosts = "127.0.0.1 localhost source.etcd.test\n".to_owned();
     let (mut cluster, mut addresses) = (Vec::new(), Vec::new());
     for seat in &mut group.seats {
-        let url = format!("https://{}.etcd.test:2380", seat.name);
+        let url = format!("https://{}.etcd.test:{PEER_PORT}", seat.name);
         writeln!(hosts, "{} {}.etcd.test", seat.address, seat.name).unwrap();
         cluster.push(format!("{}={url}", seat.name));
         addresses.push(format!("IP:{}", seat.address));
