@@ -1,15 +1,14 @@
-//! Fair admission, the optional limits, and the reports that name a noisy client.
+//! The optional limits, and the reports that name a noisy client.
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
 use serde_json::Value;
 use tonic::Code;
-use varve_proto::etcdserverpb::compare::{CompareResult, CompareTarget};
 use varve_proto::etcdserverpb::watch_request::RequestUnion;
 use varve_proto::etcdserverpb::{
-    Compare, LeaseRevokeRequest, RangeRequest, TxnRequest, WatchCreateRequest, WatchRequest,
+    LeaseRevokeRequest, RangeRequest, WatchCreateRequest, WatchRequest,
 };
 
-use crate::client::{Client, block_on, delete, get, op_put, put, revision, txn};
+use crate::client::{Client, block_on, delete, get, op_put, put, txn};
 use crate::harness::{Member, Server, require_varve, scratch};
 
 fn start(dir: &std::path::Path, flags: &[&str]) -> Server {
@@ -32,82 +31,6 @@ fn metric(server: &Server, name: &str) -> f64 {
         .lines()
         .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
     value.unwrap().parse().unwrap()
-}
-
-/// A write whose comparison visits every key that `Client::fill` wrote.
-fn expensive() -> TxnRequest {
-    let compare = Compare {
-        result: CompareResult::Greater.into(),
-        target: CompareTarget::Value.into(),
-        key: "k".into(),
-        range_end: "l".into(),
-        ..Compare::default()
-    };
-    TxnRequest {
-        compare: vec![compare],
-        ..txn([op_put(put("noisy", ""))])
-    }
-}
-
-/// Queues expensive writes, sends a modest one and abandons the rest. Returns whether the modest write overtook the
-/// backlog and some of the abandoned writes never ran.
-async fn overtakes_a_backlog(server: &Server, modest: &mut Client, noisy: &Client) -> bool {
-    const FLOOD: i64 = 400;
-    let pause = || tokio::time::sleep(std::time::Duration::from_millis(1));
-    let before = modest.put("modest", "").await;
-    let flood = (0..FLOOD).map(|_| {
-        let mut kv = noisy.kv.clone();
-        tokio::spawn(async move { kv.txn(expensive()).await })
-    });
-    let flood: Vec<_> = flood.collect();
-    while metric(server, "varve_admission_queued") < 300.0 {
-        if flood.iter().all(tokio::task::JoinHandle::is_finished) {
-            return false;
-        }
-        pause().await;
-    }
-    // In arrival order, at least 300 writes would come first.
-    let overtook = modest.put("modest", "").await - before < 250;
-
-    flood.iter().for_each(tokio::task::JoinHandle::abort);
-    while metric(server, "varve_admission_queued") + metric(server, "etcd_server_proposals_pending")
-        > 0.0
-    {
-        pause().await;
-    }
-    overtook && revision(modest.all(0).await.header) - before < FLOOD
-}
-
-#[test]
-fn a_modest_write_overtakes_a_backlog_and_abandoned_requests_never_run() {
-    let dir = scratch();
-    let server = start(dir.path(), &[]);
-    block_on(async {
-        let (mut modest, noisy) = (
-            Client::connect(&server).await,
-            Client::connect(&server).await,
-        );
-        modest.fill(30_000, 1).await;
-        // The backlog can drain while this client waits for a CPU. A first-come queue fails every attempt.
-        let mut attempts = 1;
-        while !overtakes_a_backlog(&server, &mut modest, &noisy).await {
-            assert!(attempts < 10, "the backlog always ran first");
-            attempts += 1;
-        }
-    });
-    let load = report(&server, "load");
-    assert_eq!(load["prefixes"][0]["prefix"], "k");
-    assert!(
-        load["clients"][0]["usage"]["keys"].as_u64().unwrap() > 100_000,
-        "{load}"
-    );
-    assert!(
-        load["clients"][0]["usage"]["queue_micros"]
-            .as_u64()
-            .unwrap()
-            > 0,
-        "{load}"
-    );
 }
 
 #[test]
@@ -234,16 +157,11 @@ fn a_slow_request_is_logged_with_etcds_fields_and_its_phases() {
         "{write}"
     );
 
-    let line = loop {
-        if let Some(line) = server
-            .output()
-            .lines()
-            .find(|line| line.contains("KV/Range") && line.ends_with('}'))
-        {
-            break serde_json::from_str::<Value>(line).unwrap();
-        }
-        std::thread::yield_now();
-    };
+    let line: Value = varve_testkit::wait_for("the log line", || {
+        let output = server.output();
+        let mut lines = output.lines().filter(|line| line.contains("KV/Range"));
+        lines.find_map(|line| serde_json::from_str(line).ok())
+    });
     assert_eq!(
         (&line["msg"], &line["response count"]),
         (&"request stats".into(), &1.into())

@@ -1,10 +1,7 @@
-//! A stop is short, whatever clients have open, and they are told.
-//!
-//! Every test prints what its stop took; with `VARVE_TEST_BINARY` it measures an etcd.
+//! Shutdown waits only for in-flight requests, and ends open streams with an error.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
-use std::time::Duration;
 
 use rustix::process::Signal;
 use tokio_stream::wrappers::ReceiverStream;
@@ -18,30 +15,21 @@ use varve_proto::etcdserverpb::{
 };
 
 use crate::client::{Client, everything};
-use crate::harness::{Member, Server, is_varve, require_varve, scratch};
+use crate::harness::{Member, Refused, Server, is_varve, require_varve, scratch};
 
-/// What a stop may take where nobody waits for anything: far above the 0.1 s that it takes, since the machine
-/// may be busy.
-const AT_ONCE: Duration = Duration::from_secs(1);
-/// The same where somebody does, and is cut after 1.2 s.
-const SOON: Duration = Duration::from_secs(3);
-
-/// A stop that waits for its clients is slow every time. One that a busy disk delays is not, so it is repeated.
+/// Stops the server. Varve must exit cleanly, and its drain timeout must expire only if `cuts_clients`.
 #[track_caller]
-fn assert_short(what: &str, limit: Duration, mut stop: impl FnMut() -> Duration) {
-    let is_short = (0..10).any(|_| {
-        let took = stop();
-        eprintln!("{what}: stopped after {took:?}");
-        !is_varve() || took < limit
-    });
-    assert!(is_short, "{what}: every stop took more than {limit:?}");
-}
-
-/// Stops it while the clients' tasks go on.
-async fn stop(server: Server) -> Duration {
-    tokio::task::spawn_blocking(move || server.stop())
-        .await
-        .unwrap()
+fn assert_stops(server: Server, cuts_clients: bool) {
+    server.signal(Signal::TERM);
+    let Refused { status, output } = server.ended();
+    if is_varve() {
+        assert!(status.success(), "{status}: {output}");
+        assert_eq!(
+            output.contains("drain timeout expired"),
+            cuts_clients,
+            "{output}"
+        );
+    }
 }
 
 /// Runs a test's asynchronous part, with a thread to spare for the clients' connections.
@@ -63,13 +51,8 @@ fn silent(server: &Server, sent: &[u8]) -> TcpStream {
 fn an_idle_server_stops_at_once_whoever_is_connected() {
     let dir = scratch();
     let member = Member::new(dir.path());
-    assert_short("alone", AT_ONCE, || member.start().stop());
-    assert_short("with idle connections", AT_ONCE, || {
-        stop_with_idle_connections(member.start())
-    });
-}
-
-fn stop_with_idle_connections(server: Server) -> Duration {
+    assert_stops(member.start(), false);
+    let server = member.start();
     block_on(async {
         let mut client = Client::connect(&server).await;
         client.put("k", "v").await;
@@ -79,18 +62,13 @@ fn stop_with_idle_connections(server: Server) -> Duration {
         // A client that begins HTTP/2 and is not heard of again.
         let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
         let gone = silent(&server, preface);
-        let took = stop(server).await;
+        assert_stops(server, false);
         drop((client, kept_alive, nothing_sent, gone));
-        took
-    })
+    });
 }
 
 #[test]
 fn streams_without_an_end_are_ended_by_a_stop_and_say_so() {
-    assert_short("with open streams", AT_ONCE, stop_with_open_streams);
-}
-
-fn stop_with_open_streams() -> Duration {
     let dir = scratch();
     let server = Member::new(dir.path()).start();
     block_on(async {
@@ -118,7 +96,7 @@ fn stop_with_open_streams() -> Duration {
         let mut kept = kept.unwrap().into_inner();
         assert_eq!(kept.message().await.unwrap().unwrap().ttl, 600);
 
-        let took = stop(server).await;
+        assert_stops(server, false);
         // What makes clients go on with another member.
         let ends = [
             watch.message().await.unwrap_err(),
@@ -131,8 +109,7 @@ fn stop_with_open_streams() -> Duration {
                 assert_eq!(told, (Code::Unavailable, "etcdserver: server stopped"));
             }
         }
-        took
-    })
+    });
 }
 
 /// The answer to a read of everything, of which no more is taken than the connection holds.
@@ -150,10 +127,6 @@ async fn half_read_range(server: &Server) -> Streaming<RangeResponse> {
 
 #[test]
 fn answers_that_nobody_reads_hold_a_stop_up_for_a_moment_only() {
-    assert_short("with half-read answers", SOON, stop_with_unread_responses);
-}
-
-fn stop_with_unread_responses() -> Duration {
     let dir = scratch();
     let server = Member::new(dir.path()).start();
     block_on(async {
@@ -167,10 +140,9 @@ fn stop_with_unread_responses() -> Duration {
         let mut snapshot = snapshot.unwrap().into_inner();
         assert!(snapshot.message().await.unwrap().is_some());
         let half_a_request = silent(&server, b"GET /version HTTP/1.1\r\nHo");
-        let took = stop(server).await;
+        assert_stops(server, true);
         drop((range, snapshot, half_a_request));
-        took
-    })
+    });
 }
 
 #[test]
@@ -182,13 +154,12 @@ fn a_second_signal_ends_the_server_at_once() {
     // It would be waited for.
     let half_a_request = silent(&server, b"GET /version HTTP/1.1\r\nHo");
     assert!(server.get("/version").is_some());
-    server.signal(Signal::TERM);
-    while !server.output().contains(r#""msg":"stopping""#) {
-        std::thread::sleep(Duration::from_millis(1));
+    // Both signals are pending when it resumes, so the second cannot arrive after the drain timeout.
+    for signal in [Signal::STOP, Signal::TERM, Signal::INT, Signal::CONT] {
+        server.signal(signal);
     }
-    server.signal(Signal::INT);
-    let (status, _) = server.wait_end();
-    assert_eq!(status.code(), Some(130), "{}", server.output());
+    let status = server.wait_end();
+    assert!(matches!(status.code(), Some(130 | 143)), "{status}");
     drop(half_a_request);
     // Nothing is lost by it.
     member.start().stop();

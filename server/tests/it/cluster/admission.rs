@@ -1,13 +1,17 @@
-//! Cancelling a call does not evade admission.
+//! The order of admission, and cancelled calls. Members without quorum hold their queues still.
 use bytes::Bytes;
 use tonic::client::Grpc;
 use tonic::transport::Endpoint;
 use tonic_prost::ProstCodec;
-use varve_proto::etcdserverpb::{AuthRoleAddRequest, PutRequest};
+use varve_proto::etcdserverpb::compare::{CompareResult, CompareTarget};
+use varve_proto::etcdserverpb::{AuthRoleAddRequest, Compare, PutRequest, TxnRequest};
 use varve_proto::prost::Message;
 use varve_proto::v3electionpb::{CampaignRequest, LeaderKey, ProclaimRequest};
+use varve_testkit::Signal;
 
 use super::group::{Group, Seat, varve, wait_for};
+use crate::client::{Client, op_put, put, txn};
+use crate::harness::{get, require_varve};
 
 const BYTES: usize = 1 << 20;
 /// The largest write window admits this many calls of that size.
@@ -112,4 +116,84 @@ fn a_padded_revocation_needs_a_permit() {
         ..PutRequest::default()
     };
     assert_bounded("/etcdserverpb.Lease/LeaseRevoke", &padding);
+}
+
+/// A write whose comparison visits every key that `Client::fill` wrote.
+fn expensive() -> TxnRequest {
+    let compare = Compare {
+        result: CompareResult::Greater.into(),
+        target: CompareTarget::Value.into(),
+        key: "k".into(),
+        range_end: "l".into(),
+        ..Compare::default()
+    };
+    TxnRequest {
+        compare: vec![compare],
+        ..txn([op_put(put("noisy", ""))])
+    }
+}
+
+#[test]
+fn a_modest_write_overtakes_a_backlog_and_abandoned_requests_never_run() {
+    const FLOOD: u64 = 40;
+    require_varve();
+    let mut group = Group::new(vec![varve("3.6"), varve("3.6")]).unwrap();
+    // The leader keeps its role while the follower is frozen.
+    group.flags = vec![
+        "--heartbeat-interval=1000".to_owned(),
+        "--election-timeout=50000".to_owned(),
+    ];
+    group.start_all();
+    let leader = group.leader();
+    let (leader, follower) = (&group.seats[leader], &group.seats[1 - leader]);
+    let wait_for_calls = |count| {
+        wait_for("the calls to arrive", || {
+            let [queued, pending, _] = counts(leader);
+            (queued + pending == count).then_some(())
+        });
+    };
+    // The calls run on its workers while this thread polls.
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    runtime.block_on(async {
+        let mut modest = Client::connect_to(leader.client_url()).await;
+        let noisy = Client::connect_to(leader.client_url()).await;
+        modest.fill(30_000, 1).await;
+        let freeze_and_flood = || {
+            follower.signal(Signal::STOP);
+            let calls = (0..FLOOD).map(|_| {
+                let mut kv = noisy.kv.clone();
+                tokio::spawn(async move { kv.txn(expensive()).await })
+            });
+            let calls: Vec<_> = calls.collect();
+            wait_for_calls(FLOOD);
+            calls
+        };
+
+        let before = modest.put("modest", "").await;
+        let flood = freeze_and_flood();
+        let mut client = modest.clone();
+        let write = tokio::spawn(async move { client.put("modest", "").await });
+        wait_for_calls(FLOOD + 1);
+        follower.signal(Signal::CONT);
+        // In arrival order, the whole flood would run first.
+        let position = write.await.unwrap().abs_diff(before);
+        assert!(position < FLOOD / 4, "{position}");
+        for call in flood {
+            call.await.unwrap().unwrap();
+        }
+
+        let before = modest.put("modest", "").await;
+        let flood = freeze_and_flood();
+        flood.iter().for_each(tokio::task::JoinHandle::abort);
+        wait_for("an empty queue", || (counts(leader)[0] == 0).then_some(()));
+        follower.signal(Signal::CONT);
+        let position = modest.put("modest", "").await.abs_diff(before);
+        assert!(position < FLOOD / 4, "{position}");
+    });
+    let load = get(leader.address, "/varve/load").unwrap();
+    let load: serde_json::Value = serde_json::from_str(&load).unwrap();
+    assert_eq!(load["prefixes"][0]["prefix"], "k");
+    let usage = &load["clients"][0]["usage"];
+    assert!(usage["keys"].as_u64().unwrap() > 100_000, "{load}");
+    assert!(usage["queue_micros"].as_u64().unwrap() > 0, "{load}");
 }

@@ -1,6 +1,4 @@
-//! A member stops in little time whatever state its cluster is in, and whoever waits for it is told.
-
-use std::time::{Duration, Instant};
+//! A member shuts down in any cluster state, and fails the requests that cannot complete.
 
 use rustix::process::Signal;
 use tonic::transport::Endpoint;
@@ -12,31 +10,24 @@ use super::processes::SmallDisk;
 use crate::client::{block_on, put};
 use crate::harness::{get_from_peer, is_varve};
 
-/// Far above what a stop takes: 0.1 s, and 1.2 s more where requests wait in vain or a member does not answer.
-const LIMIT: Duration = Duration::from_secs(4);
-
-/// Stops a member; the stop must be short.
+/// Stops a member. Varve must exit cleanly, which it does not if the shutdown timeout forces the exit.
 #[track_caller]
 fn stop(group: &mut Group, seat: usize, what: &str) {
-    let began = Instant::now();
     let status = group.seats[seat].stop();
-    let took = began.elapsed();
-    eprintln!("{what}: stopped after {took:?}, {status}");
-    if is_varve() {
-        let output = group.seats[seat].output();
-        assert!(status.success(), "{what}: {status}: {output}");
-        assert!(took < LIMIT, "{what}: {took:?}: {output}");
-    }
+    assert!(!is_varve() || status.success(), "{what}: {status}");
 }
 
 #[test]
-fn the_members_of_a_cluster_stop_one_after_the_other_in_no_time() {
+fn the_members_of_a_cluster_stop_one_after_the_other() {
     let mut group = three().unwrap();
     let leader = group.leader();
     stop(&mut group, leader, "the leader");
     // With two left the next one hands over to the last; that one knows no leader then.
     let leader = group.leader();
     stop(&mut group, leader, "the next leader");
+    for seat in &group.seats {
+        assert!(!seat.output().contains("drain timeout expired"));
+    }
     let last = group.running()[0];
     let url = group.seats[last].client_url();
     let waiting = std::thread::spawn(move || {
@@ -93,11 +84,11 @@ fn a_member_whose_disk_is_full_stops_when_it_is_told_to() {
     // The log has its space already; the database finds none when it commits, at the latest with the stop.
     let value = "v".repeat(100 << 10);
     group.ctl(&[0], &["put", "k", &value]);
-    let began = Instant::now();
-    group.seats[0].signal(Signal::TERM);
-    let status = group.seats[0].wait_end();
-    let took = began.elapsed();
-    eprintln!("with a full disk: stopped after {took:?}, {status}");
-    assert!(!is_varve() || took < LIMIT, "{}", group.seats[0].output());
+    group.seats[0].stop();
+    assert!(
+        !group.seats[0]
+            .output()
+            .contains("graceful shutdown timed out")
+    );
     drop(group);
 }
