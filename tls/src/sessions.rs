@@ -62,3 +62,6 @@ impl StoresServerSessions for Sessions {
         self.cache.can_cache()
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,7 +1,6 @@
 //! CA reloading and session resumption.
 use std::fs;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
 
 use rcgen::IsCa;
 use rustls::pki_types::pem::PemObject as _;
@@ -89,32 +88,6 @@ async fn removing_a_ca_ends_its_sessions() {
             assert_eq!(visit(&client, &server).await, Some(HandshakeKind::Resumed));
         }
         fs::write(own.path("ca"), &own.pem).unwrap();
-        assert_eq!(visit(&client, &server).await, None);
-    }
-}
-
-#[tokio::test]
-async fn a_session_ends_when_the_certificate_or_its_ca_expires() {
-    const LIFETIME: Duration = Duration::from_secs(6);
-    let end = SystemTime::now() + LIFETIME;
-    let (own, ca) = (leaf(None), Identity::root("ca"));
-    let short_ca = Identity::new("short", None, |params| params.not_after = end.into());
-    let short_leaf = Identity::new("leaf", Some(&ca), |params| params.not_after = end.into());
-    let server = own
-        .trusting(&format!("{}{}", ca.pem, short_ca.pem))
-        .server(&[])
-        .unwrap();
-    let mut clients = Vec::new();
-    for identity in [short_leaf, leaf(Some(&short_ca))] {
-        for version in rustls::ALL_VERSIONS {
-            let client = resuming(&identity, &own, version);
-            assert_eq!(visit(&client, &server).await, Some(HandshakeKind::Full));
-            assert_eq!(visit(&client, &server).await, Some(HandshakeKind::Resumed));
-            clients.push(client);
-        }
-    }
-    tokio::time::sleep(LIFETIME + Duration::from_secs(1)).await;
-    for client in clients {
         assert_eq!(visit(&client, &server).await, None);
     }
 }

@@ -3,7 +3,8 @@
 //! `.ci/run differ` holds its output against etcdctl's, with the cases in `tests/data/ctl`.
 use std::io::Write as _;
 use std::process::{Command, Output, Stdio};
-use std::time::{Duration, Instant};
+
+use varve_archive::{format_time, unix_ms};
 
 use crate::against_etcd::Etcd;
 
@@ -105,15 +106,14 @@ fn a_value_comes_back_as_it_was_at_a_time() {
     let ctl = Ctl {
         endpoint: server.endpoint(),
     };
-    // The server notes its revision every second.
-    let pause = || std::thread::sleep(Duration::from_millis(1500));
     ctl.good(&["put", "color", "red"]);
-    pause();
-    let then = Instant::now();
-    pause();
+    // The server samples its revision once a second.
+    let then = varve_testkit::wait_for("a sample after the write", || {
+        let now = format!("--at-time={}", format_time(unix_ms()));
+        (ctl.run(&["get", "color", &now]).stdout == b"color\nred\n").then_some(now)
+    });
     ctl.good(&["put", "color", "blue"]);
-    let ago = format!("--at-time=-{}ms", then.elapsed().as_millis());
-    assert_eq!(ctl.good(&["get", "color", &ago]), "color\nred\n");
+    assert_eq!(ctl.good(&["get", "color", &then]), "color\nred\n");
     assert_eq!(ctl.good(&["get", "color"]), "color\nblue\n");
     let refused = ctl.run(&["get", "color", "--at-time=2001-01-01T00:00:00Z"]);
     let text = String::from_utf8_lossy(&refused.stderr).into_owned();

@@ -1,7 +1,7 @@
 //! The news of a commit that waits for a message to ride along with, and for whom it does not.
 use std::sync::Arc;
 use std::sync::mpsc::channel;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use varve_proto::raftpb::{ConfChangeType, MessageType};
@@ -203,15 +203,16 @@ fn a_leader_that_stops_or_is_replaced_keeps_nothing_back() {
 /// With threads: the one that sleeps is told that there is something to leave before the next tick.
 #[test]
 fn followers_learn_of_a_last_put_long_before_the_next_heartbeat() {
-    let tick = Duration::from_millis(500);
+    // No tick happens during the test, so no heartbeat can deliver the commit index.
+    let tick = Duration::from_hours(1);
     let board = Arc::new(Switchboard::default());
     for id in 1..=3 {
         let fs: DynFs = SimFs::new().shared();
         start_ticking(&board, id, &fs, true, tick);
     }
+    node(&board, 1).report_reached(2);
     let index = read(&board, 1);
     let leader = node(&board, 1).status().leader;
-    let began = Instant::now();
     for n in 1..=10 {
         node(&board, leader)
             .propose(n, Bytes::from(format!("{n:020}")))
@@ -220,8 +221,5 @@ fn followers_learn_of_a_last_put_long_before_the_next_heartbeat() {
             wait(&board, id, index + n);
         }
     }
-    // Were heartbeats what tells them, each but the first would take a tick.
-    let took = began.elapsed();
-    assert!(took < 9 * tick, "{took:?}");
     stop(&board);
 }

@@ -16,11 +16,13 @@ fn passes_requests_on(dir: &Path, member: &Member) {
     let server = member.start();
     let start = |mode: &str, cluster: &str| {
         let address = own_address();
+        // The writable proxy never retries a failed member during the test, and the read-only one soon does.
+        let failure_wait = if mode == "on" { 3_600_000 } else { 200 };
         let mut command = Command::new(binary().path);
         command
             .args([
                 &format!("--proxy={mode}"),
-                "--proxy-failure-wait=200",
+                &format!("--proxy-failure-wait={failure_wait}"),
                 "--data-dir",
             ])
             .arg(dir.join(mode))
@@ -53,11 +55,13 @@ fn passes_requests_on(dir: &Path, member: &Member) {
     );
     assert_eq!(ask(readonly, CLIENT_PORT, "GET", "/v2/keys/a", "").0, 200);
     server.kill();
+    assert_eq!(ask(readonly, CLIENT_PORT, "GET", "/v2/keys/a", "").0, 502);
     assert_eq!(asked("GET", "/v2/keys/a", "").0, 502);
     assert_eq!(asked("GET", "/v2/keys/a", "").0, 503);
     let _server = member.start();
-    std::thread::sleep(std::time::Duration::from_millis(300));
-    assert_eq!(asked("GET", "/v2/keys/a", "").0, 200);
+    varve_testkit::wait_for("the proxy to retry the member", || {
+        (ask(readonly, CLIENT_PORT, "GET", "/v2/keys/a", "").0 == 200).then_some(())
+    });
     // A proxy remembers its members.
     drop(proxy);
     let (address, _proxy) = start("on", "nobody=http://127.0.0.1:1");
