@@ -70,7 +70,11 @@ fn run<F: Future<Output = ()>>(cluster: Cluster, test: impl Fn(Cluster) -> F) {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(async {
         cluster.wait().await;
-        test(cluster).await;
+        // The test outlives the timeout, so that its members print their logs during the panic.
+        let mut test = Box::pin(test(cluster));
+        let timeout = TIMEOUT * u32::try_from(crate::kills::kill_count().max(2)).unwrap();
+        let finished = tokio::time::timeout(timeout, &mut test).await;
+        finished.expect("the test timed out");
     });
 }
 

@@ -12,10 +12,13 @@ use varve_client::{
     Cache, Client, Election, LockGuard, Mutex, Operation as _, Session, delete, put, watch_prefix,
 };
 
-use crate::cluster::{self, Cluster, test_each_server, with_processes};
+use crate::cluster::{self, Cluster, retry, test_each_server, with_processes};
 use crate::watch::until_end;
 
-const KILLS: usize = 4;
+/// The number of kills. It also scales the deadline of each test.
+pub(crate) fn kill_count() -> usize {
+    std::env::var("VARVE_KILLS").map_or(4, |kills| kills.parse().unwrap())
+}
 
 /// Something that only one may be in at a time, with a number that grows from one to the next.
 #[derive(Clone, Default)]
@@ -40,12 +43,7 @@ impl Room {
 
 /// Adds 1 to a counter with a read and a write, which loses no update only if nobody else does so meanwhile.
 async fn count(client: &Client, held: &LockGuard) {
-    let read = loop {
-        match client.get("counter").await {
-            Ok(answer) => break answer.kvs,
-            Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
-        }
-    };
+    let read = retry(|| client.get("counter")).await.kvs;
     let value = read
         .first()
         .map_or("0", |kv| str::from_utf8(&kv.value).unwrap());
@@ -56,12 +54,8 @@ async fn count(client: &Client, held: &LockGuard) {
         success: vec![put("counter", next.to_string()).operation()],
         ..Default::default()
     };
-    loop {
-        match client.txn(request.clone()).await {
-            Ok(answer) => return assert!(answer.succeeded, "the lock was lost"),
-            Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
-        }
-    }
+    let response = retry(|| client.txn(request.clone())).await;
+    assert!(response.succeeded, "the lock was lost");
 }
 
 async fn lock(client: Client, session: Session, room: Room, is_over: Arc<AtomicBool>) {
@@ -131,7 +125,7 @@ fn read(cache: &Cache, is_over: &AtomicBool) -> u64 {
 }
 
 fn no_event_is_lost_or_doubled_and_no_lock_shared_while_members_are_killed(server: &Path) {
-    let kills = std::env::var("VARVE_KILLS").map_or(KILLS, |kills| kills.parse().unwrap());
+    let kills = kill_count();
     with_processes(server, 3, &[], async |mut cluster: Cluster| {
         let client = cluster.client().with_timeout(Duration::from_secs(5));
         let is_over = Arc::new(AtomicBool::new(false));

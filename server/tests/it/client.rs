@@ -90,7 +90,15 @@ pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
         .enable_all()
         .build()
         .unwrap();
-    runtime.block_on(future)
+    runtime.block_on(with_deadline(future))
+}
+
+/// Fails the test if its asynchronous part hangs.
+pub(crate) async fn with_deadline<T>(future: impl Future<Output = T>) -> T {
+    // The future outlives the timeout, so that a server that it owns prints its log during the panic.
+    let mut future = Box::pin(future);
+    let output = tokio::time::timeout(3 * varve_testkit::TIMEOUT, &mut future).await;
+    output.expect("the test timed out")
 }
 
 /// What a client can see of a member, apart from times and ids of the cluster.

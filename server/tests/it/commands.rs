@@ -73,5 +73,7 @@ fn client(endpoint: &str) -> Client {
 }
 
 fn block_on<T>(test: impl Future<Output = T>) -> T {
-    tokio::runtime::Runtime::new().unwrap().block_on(test)
+    tokio::runtime::Runtime::new()
+        .unwrap()
+        .block_on(crate::client::with_deadline(test))
 }

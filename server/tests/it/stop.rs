@@ -36,7 +36,7 @@ fn assert_stops(server: Server, cuts_clients: bool) {
 fn block_on<T>(future: impl Future<Output = T>) -> T {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let runtime = builder.worker_threads(1).enable_all().build().unwrap();
-    runtime.block_on(future)
+    runtime.block_on(crate::client::with_deadline(future))
 }
 
 /// A connection on which so much was sent, and after that nothing ever again.

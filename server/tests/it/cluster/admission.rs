@@ -10,7 +10,7 @@ use varve_proto::v3electionpb::{CampaignRequest, LeaderKey, ProclaimRequest};
 use varve_testkit::Signal;
 
 use super::group::{Group, Seat, varve, wait_for};
-use crate::client::{Client, op_put, put, txn};
+use crate::client::{Client, op_put, put, txn, with_deadline};
 use crate::harness::{get, require_varve};
 
 const BYTES: usize = 1 << 20;
@@ -154,7 +154,7 @@ fn a_modest_write_overtakes_a_backlog_and_abandoned_requests_never_run() {
     };
     // The calls run on its workers while this thread polls.
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    runtime.block_on(async {
+    runtime.block_on(with_deadline(async {
         let mut modest = Client::connect_to(leader.client_url()).await;
         let noisy = Client::connect_to(leader.client_url()).await;
         modest.fill(30_000, 1).await;
@@ -189,7 +189,7 @@ fn a_modest_write_overtakes_a_backlog_and_abandoned_requests_never_run() {
         follower.signal(Signal::CONT);
         let position = modest.put("modest", "").await.abs_diff(before);
         assert!(position < FLOOD / 4, "{position}");
-    });
+    }));
     let load = get(leader.address, "/varve/load").unwrap();
     let load: serde_json::Value = serde_json::from_str(&load).unwrap();
     assert_eq!(load["prefixes"][0]["prefix"], "k");
