@@ -175,6 +175,12 @@ impl Member {
         self
     }
 
+    /// The same with 16 runtime workers, so that its memory use does not depend on the host's number of CPUs.
+    pub(crate) fn with_many_workers(mut self) -> Self {
+        self.wrapper = ["env", "TOKIO_WORKER_THREADS=16"].map(str::to_owned).into();
+        self
+    }
+
     /// The command line that starts it.
     pub(crate) fn command(&self) -> Command {
         let client = format!("http://{}:{CLIENT_PORT}", self.address);

@@ -43,7 +43,7 @@ struct Target {
 impl Target {
     fn new() -> Self {
         let dir = scratch();
-        let mut member = Member::new(dir.path());
+        let mut member = Member::new(dir.path()).with_many_workers();
         member.flags.extend([
             format!(
                 "--listen-client-urls=http://{0}:{CLIENT_PORT},https://{0}:{SECURE_PORT}",

@@ -27,7 +27,7 @@ const LISTS: usize = 20;
 fn filled(test: impl AsyncFnOnce(&Server)) {
     require_varve();
     let dir = scratch();
-    let mut member = Member::new(dir.path());
+    let mut member = Member::new(dir.path()).with_many_workers();
     member
         .flags
         .push(format!("--max-in-flight-bytes={IN_FLIGHT_BYTES}"));
@@ -47,7 +47,7 @@ fn long_lists_of_small_pairs_take_little_memory() {
     const GROWN_BYTES: u64 = 64 << 20;
     require_varve();
     let dir = scratch();
-    let server = Member::new(dir.path()).start();
+    let server = Member::new(dir.path()).with_many_workers().start();
     block_on(async {
         let mut client = Client::connect(&server).await;
         client.fill(PAIRS, 100).await;
