@@ -1,27 +1,15 @@
 //! The contract of engines, on a simulated and on a real disk, and the model's exports read back.
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
-use varve_backend::conformance::{TestBed, run_all};
 use varve_backend::{Batch, Engine, ErrorKind, MemoryEngine};
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
-use varve_vfs::{CrashRule, DynFs, Fault, OpenOptions, SimFs};
+use varve_vfs::{DynFs, OpenOptions, SimFs};
 
-use crate::common::{KEY, LEASE, META, content, open, real, revisions, small_pages};
-
-/// Takes a checkpoint beside all that is there.
-fn copy(fs: &DynFs, root: &Path, engine: &Arc<dyn Engine>) -> PathBuf {
-    let mut places = (0..).map(|n| root.join(format!("copy{n}")));
-    let to = places.find(|to| !fs.exists(to).unwrap()).unwrap();
-    let copy = engine.checkpoint(&to).unwrap();
-    assert!(copy.total_bytes > 0);
-    to
-}
-
-struct Simulated {
-    fs: SimFs,
-    options: BtreeOptions,
-}
+use crate::common::{
+    KEY, LEASE, META, Subject, conforms_on_a_simulated_disk, conforms_on_real_files, content, open,
+    revisions, small_pages,
+};
 
 fn engine_of(image: &[u8]) -> Arc<dyn Engine> {
     let fs = SimFs::new().shared();
@@ -34,88 +22,29 @@ fn engine_of(image: &[u8]) -> Arc<dyn Engine> {
     Arc::new(db)
 }
 
-impl TestBed for Simulated {
-    fn open(&mut self) -> Arc<dyn Engine> {
-        Arc::new(open(
-            &self.fs.shared(),
-            "/db".as_ref(),
-            self.options.clone(),
-        ))
+impl Subject for BtreeOptions {
+    fn open(&self, fs: &DynFs, path: &Path) -> Arc<dyn Engine> {
+        Arc::new(open(fs, path, self.clone()))
     }
 
-    fn is_persistent(&self) -> bool {
-        true
+    fn open_checkpoint(&self, fs: &DynFs, dir: &Path) -> Arc<dyn Engine> {
+        self.open(fs, &dir.join("db"))
     }
 
-    fn lose_power(&mut self) {
-        self.fs = self.fs.crash_image(CrashRule::Subset, 1);
-    }
-
-    fn break_next_commit(&mut self, _engine: &Arc<dyn Engine>) {
-        self.fs.fail_at(self.fs.op_count(), Fault::Eio);
-    }
-
-    fn import(&mut self, image: Vec<u8>) -> Option<Arc<dyn Engine>> {
-        Some(engine_of(&image))
-    }
-
-    fn copy(&mut self, engine: &Arc<dyn Engine>) -> Option<Arc<dyn Engine>> {
-        let fs = self.fs.shared();
-        let to = copy(&fs, "/".as_ref(), engine).join("db");
-        Some(Arc::new(open(&fs, &to, self.options.clone())))
+    fn import(&self, image: &[u8]) -> Option<Arc<dyn Engine>> {
+        Some(engine_of(image))
     }
 }
 
 #[test]
 fn the_engine_conforms_on_a_simulated_disk() {
-    for options in [small_pages(), BtreeOptions::default()] {
-        run_all(|| {
-            Box::new(Simulated {
-                fs: SimFs::new(),
-                options: options.clone(),
-            })
-        });
-    }
-}
-
-/// On a real file, mapped. It cannot break, so the guarantee about failures is met by closing.
-struct Mapped {
-    dir: tempfile::TempDir,
-}
-
-impl TestBed for Mapped {
-    fn open(&mut self) -> Arc<dyn Engine> {
-        Arc::new(open(&real(), &self.dir.path().join("db"), small_pages()))
-    }
-
-    fn is_persistent(&self) -> bool {
-        true
-    }
-
-    fn lose_power(&mut self) {}
-
-    fn break_next_commit(&mut self, _engine: &Arc<dyn Engine>) {}
-
-    fn import(&mut self, image: Vec<u8>) -> Option<Arc<dyn Engine>> {
-        Some(engine_of(&image))
-    }
-
-    fn copy(&mut self, engine: &Arc<dyn Engine>) -> Option<Arc<dyn Engine>> {
-        let to = copy(&real(), self.dir.path(), engine).join("db");
-        Some(Arc::new(open(&real(), &to, small_pages())))
-    }
+    conforms_on_a_simulated_disk(&small_pages());
+    conforms_on_a_simulated_disk(&BtreeOptions::default());
 }
 
 #[test]
 fn the_engine_conforms_on_a_mapped_file() {
-    for (name, test) in varve_backend::conformance::GUARANTEES {
-        if name.contains("sticky failure") {
-            continue;
-        }
-        test(&mut Mapped {
-            dir: tempfile::tempdir().unwrap(),
-        });
-    }
+    conforms_on_real_files(&small_pages());
 }
 
 #[test]

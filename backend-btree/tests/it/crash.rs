@@ -1,9 +1,11 @@
 //! Power cuts and failing operations at every step of a workload.
-use varve_backend::{Batch, Engine, MemoryEngine};
+use varve_backend::{Batch, Engine};
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_vfs::{CrashRule, Fault, SimFs};
 
-use crate::common::{Content, KEY, LEASE, META, content, revision, revisions, small_pages};
+use crate::common::{
+    Content, KEY, LEASE, META, content, crash_images, revision, revisions, small_pages, states,
+};
 
 const DB: &str = "/db";
 
@@ -46,15 +48,10 @@ enum Step {
 
 /// What the store holds after each number of commits.
 fn expected() -> Vec<Content> {
-    let model = MemoryEngine::new();
-    let mut states = vec![content(&*model.snapshot().unwrap()).unwrap()];
-    for step in steps() {
-        if let Step::Commit(batch) = step {
-            model.commit(&batch).unwrap();
-            states.push(content(&*model.snapshot().unwrap()).unwrap());
-        }
-    }
-    states
+    states(steps().into_iter().filter_map(|step| match step {
+        Step::Commit(batch) => Some(batch),
+        Step::Reclaim => None,
+    }))
 }
 
 /// Runs the workload as far as it gets; returns how many commits were acknowledged and whether
@@ -106,16 +103,9 @@ fn crash_everywhere(options: &BtreeOptions) {
         let fs = SimFs::new();
         fs.fail_at(op, Fault::Crash);
         let (acknowledged, _, db) = work(&fs, options);
-        for rule in CrashRule::ALL {
-            let seeds = match rule {
-                CrashRule::Subset | CrashRule::Torn => 6,
-                _ => 1,
-            };
-            for seed in 0..seeds {
-                let image = fs.crash_image(rule, seed);
-                let what = format!("operation {op}, {rule:?}, seed {seed}");
-                verify(&image, options, &states, acknowledged, &what);
-            }
+        for (image, how) in crash_images(&fs, 6) {
+            let what = format!("operation {op}, {how}");
+            verify(&image, options, &states, acknowledged, &what);
         }
         drop(db);
     }

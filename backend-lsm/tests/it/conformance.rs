@@ -1,123 +1,37 @@
 //! The contract of engines, on a simulated and on a real disk.
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
-use varve_backend::conformance::{TestBed, run_all};
 use varve_backend::{Engine, ErrorKind};
 use varve_backend_lsm::{LsmEngine, LsmOptions};
-use varve_vfs::{CrashRule, DynFs, Fault, SimFs};
+use varve_vfs::{DynFs, SimFs};
 
-use crate::common::{KEY, open, real, revisions, tiny};
+use crate::common::{
+    KEY, Subject, conforms_on_a_simulated_disk, conforms_on_real_files, open, revisions, tiny,
+};
 
-/// Takes a checkpoint beside all that is there.
-fn copy(fs: &DynFs, root: &Path, engine: &Arc<dyn Engine>) -> PathBuf {
-    let mut places = (0..).map(|n| root.join(format!("copy{n}")));
-    let to = places.find(|to| !fs.exists(to).unwrap()).unwrap();
-    let copy = engine.checkpoint(&to).unwrap();
-    assert!(copy.total_bytes > 0);
-    to
-}
-
-struct Simulated {
-    fs: SimFs,
-    options: LsmOptions,
-}
-
-impl TestBed for Simulated {
-    fn open(&mut self) -> Arc<dyn Engine> {
-        Arc::new(open(
-            &self.fs.shared(),
-            "/db".as_ref(),
-            self.options.clone(),
-        ))
-    }
-
-    fn is_persistent(&self) -> bool {
-        true
-    }
-
-    fn lose_power(&mut self) {
-        self.fs = self.fs.crash_image(CrashRule::Subset, 1);
-    }
-
-    fn break_next_commit(&mut self, _engine: &Arc<dyn Engine>) {
-        self.fs.fail_at(self.fs.op_count(), Fault::Eio);
-    }
-
-    fn import(&mut self, _: Vec<u8>) -> Option<Arc<dyn Engine>> {
-        None
-    }
-
-    fn copy(&mut self, engine: &Arc<dyn Engine>) -> Option<Arc<dyn Engine>> {
-        let fs = self.fs.shared();
-        let to = copy(&fs, "/".as_ref(), engine);
-        Some(Arc::new(open(&fs, &to, self.options.clone())))
+impl Subject for LsmOptions {
+    fn open(&self, fs: &DynFs, path: &Path) -> Arc<dyn Engine> {
+        Arc::new(open(fs, path, self.clone()))
     }
 }
 
 #[test]
 fn the_engine_conforms_on_a_simulated_disk() {
-    let large = LsmOptions {
+    conforms_on_a_simulated_disk(&tiny());
+    conforms_on_a_simulated_disk(&LsmOptions {
         background: false,
         ..LsmOptions::default()
-    };
-    for options in [tiny(), large] {
-        run_all(|| {
-            Box::new(Simulated {
-                fs: SimFs::new(),
-                options: options.clone(),
-            })
-        });
-    }
-}
-
-/// On real files, mapped, with the keeper's thread. They cannot break, so the guarantee about failures is left out.
-struct Mapped {
-    dir: tempfile::TempDir,
-    options: LsmOptions,
-}
-
-impl TestBed for Mapped {
-    fn open(&mut self) -> Arc<dyn Engine> {
-        let options = self.options.clone();
-        Arc::new(open(&real(), &self.dir.path().join("db"), options))
-    }
-
-    fn is_persistent(&self) -> bool {
-        true
-    }
-
-    fn lose_power(&mut self) {}
-
-    fn break_next_commit(&mut self, _engine: &Arc<dyn Engine>) {}
-
-    fn import(&mut self, _: Vec<u8>) -> Option<Arc<dyn Engine>> {
-        None
-    }
-
-    fn copy(&mut self, engine: &Arc<dyn Engine>) -> Option<Arc<dyn Engine>> {
-        let to = copy(&real(), self.dir.path(), engine);
-        Some(Arc::new(open(&real(), &to, self.options.clone())))
-    }
+    });
 }
 
 #[test]
 fn the_engine_conforms_on_mapped_files() {
-    let small = LsmOptions {
+    conforms_on_real_files(&LsmOptions {
         background: true,
         ..tiny()
-    };
-    for options in [small, LsmOptions::default()] {
-        for (name, test) in varve_backend::conformance::GUARANTEES {
-            if name.contains("sticky failure") {
-                continue;
-            }
-            test(&mut Mapped {
-                dir: tempfile::tempdir().unwrap(),
-                options: options.clone(),
-            });
-        }
-    }
+    });
+    conforms_on_real_files(&LsmOptions::default());
 }
 
 #[test]

@@ -5,7 +5,9 @@ use varve_backend::{Batch, Engine, MemoryEngine};
 use varve_backend_lsm::{LsmEngine, LsmOptions};
 use varve_vfs::{CrashRule, Fault, SimFs};
 
-use crate::common::{Content, KEY, LEASE, META, content, revision, revisions, tiny};
+use crate::common::{
+    Content, KEY, LEASE, META, content, crash_images, revision, revisions, states, tiny,
+};
 
 const DB: &str = "/db";
 
@@ -81,15 +83,10 @@ fn steps() -> Vec<Step> {
 
 /// What the store holds after each number of commits.
 fn expected() -> Vec<Content> {
-    let model = MemoryEngine::new();
-    let mut states = vec![content(&*model.snapshot().unwrap()).unwrap()];
-    for step in steps() {
-        if let Step::Commit(batch) = step {
-            model.commit(&batch).unwrap();
-            states.push(content(&*model.snapshot().unwrap()).unwrap());
-        }
-    }
-    states
+    states(steps().into_iter().filter_map(|step| match step {
+        Step::Commit(batch) => Some(batch),
+        Step::Reclaim | Step::Prepare => None,
+    }))
 }
 
 /// Runs the workload as far as it gets; returns how many commits were acknowledged and whether everything went well.
@@ -183,16 +180,9 @@ pub(crate) fn crash_everywhere(options: &LsmOptions, seeds: u64) -> Result<(), S
         let fs = SimFs::new();
         fs.fail_at(op, Fault::Crash);
         let (acknowledged, _, db) = work(&fs, options);
-        for rule in CrashRule::ALL {
-            let seeds = match rule {
-                CrashRule::Subset | CrashRule::Torn => seeds,
-                _ => 1,
-            };
-            for seed in 0..seeds {
-                let image = fs.crash_image(rule, seed);
-                let what = format!("operation {op}, {rule:?}, seed {seed}");
-                verify(&image, options, &states, acknowledged, &what)?;
-            }
+        for (image, how) in crash_images(&fs, seeds) {
+            let what = format!("operation {op}, {how}");
+            verify(&image, options, &states, acknowledged, &what)?;
         }
         drop(db);
     }

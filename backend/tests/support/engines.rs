@@ -1,0 +1,175 @@
+//! Test data, conformance beds and crash loops that the tests of `backend-btree` and `backend-lsm` share.
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use varve_backend::conformance::{GUARANTEES, TestBed, run_all};
+use varve_backend::{Batch, Bucket, Direction, Engine, KeyRange, MemoryEngine, Snapshot};
+use varve_vfs::{CrashRule, DynFs, Fault, RealFs, SimFs};
+
+pub(crate) const KEY: Bucket = Bucket::new("key");
+pub(crate) const META: Bucket = Bucket::new("meta");
+pub(crate) const LEASE: Bucket = Bucket::new("lease");
+
+pub(crate) fn real() -> DynFs {
+    Arc::new(RealFs)
+}
+
+/// A small reproducible source of numbers (xorshift), for workloads that need no shrinking.
+pub(crate) struct Numbers(pub(crate) u64);
+
+impl Numbers {
+    pub(crate) fn below(&mut self, limit: u64) -> u64 {
+        self.0 ^= self.0 << 13;
+        self.0 ^= self.0 >> 7;
+        self.0 ^= self.0 << 17;
+        self.0 % limit
+    }
+}
+
+pub(crate) type Content = BTreeMap<Bytes, BTreeMap<Bytes, Bytes>>;
+
+/// Everything a snapshot shows, by scanning forward.
+pub(crate) fn content(snapshot: &dyn Snapshot) -> varve_backend::Result<Content> {
+    let mut all = Content::new();
+    for name in snapshot.buckets()? {
+        let mut pairs = BTreeMap::new();
+        let mut scan = snapshot.scan_bucket_name(&name, &KeyRange::all(), Direction::Forward)?;
+        while let Some((key, value)) = scan.next()? {
+            pairs.insert(key, value);
+        }
+        drop(scan);
+        all.insert(name, pairs);
+    }
+    Ok(all)
+}
+
+/// A revision key as etcd writes them.
+pub(crate) fn revision(main: u64) -> Bytes {
+    let mut key = main.to_be_bytes().to_vec();
+    key.push(b'_');
+    key.extend_from_slice(&0u64.to_be_bytes());
+    Bytes::from(key)
+}
+
+/// A batch that puts the revisions `from..to` with values that tell where they belong.
+pub(crate) fn revisions(from: u64, to: u64, value_len: usize) -> Batch {
+    let mut batch = Batch::new();
+    for main in from..to {
+        let mut value = vec![0x5a; value_len];
+        let head = main.to_be_bytes();
+        let n = head.len().min(value_len);
+        value[..n].copy_from_slice(&head[..n]);
+        batch.put(KEY, revision(main), Bytes::from(value));
+    }
+    batch
+}
+
+/// Returns the content of a store before the first of `batches` and after each.
+pub(crate) fn states(batches: impl IntoIterator<Item = Batch>) -> Vec<Content> {
+    let model = MemoryEngine::new();
+    let mut states = vec![content(&*model.snapshot().unwrap()).unwrap()];
+    for batch in batches {
+        model.commit(&batch).unwrap();
+        states.push(content(&*model.snapshot().unwrap()).unwrap());
+    }
+    states
+}
+
+/// Returns what a power loss can leave of `fs`, with a description. Randomized rules contribute `seeds` images each.
+pub(crate) fn crash_images(fs: &SimFs, seeds: u64) -> impl Iterator<Item = (SimFs, String)> {
+    CrashRule::ALL.into_iter().flat_map(move |rule| {
+        let seeds = match rule {
+            CrashRule::Subset | CrashRule::Torn => seeds,
+            _ => 1,
+        };
+        (0..seeds).map(move |seed| (fs.crash_image(rule, seed), format!("{rule:?}, seed {seed}")))
+    })
+}
+
+/// One configuration of an engine, for the conformance suite.
+pub(crate) trait Subject: Clone + 'static {
+    fn open(&self, fs: &DynFs, path: &Path) -> Arc<dyn Engine>;
+
+    /// Opens the checkpoint in the directory `dir`.
+    fn open_checkpoint(&self, fs: &DynFs, dir: &Path) -> Arc<dyn Engine> {
+        self.open(fs, dir)
+    }
+
+    /// Opens an exported bbolt image, if the engine can.
+    fn import(&self, _image: &[u8]) -> Option<Arc<dyn Engine>> {
+        None
+    }
+}
+
+struct Bed<S> {
+    subject: S,
+    /// `None` selects the real file system.
+    simulated: Option<SimFs>,
+    root: PathBuf,
+}
+
+impl<S> Bed<S> {
+    fn fs(&self) -> DynFs {
+        self.simulated.as_ref().map_or_else(real, SimFs::shared)
+    }
+}
+
+impl<S: Subject> TestBed for Bed<S> {
+    fn open(&mut self) -> Arc<dyn Engine> {
+        self.subject.open(&self.fs(), &self.root.join("db"))
+    }
+
+    fn is_persistent(&self) -> bool {
+        true
+    }
+
+    fn lose_power(&mut self) {
+        if let Some(fs) = &mut self.simulated {
+            *fs = fs.crash_image(CrashRule::Subset, 1);
+        }
+    }
+
+    fn break_next_commit(&mut self, _engine: &Arc<dyn Engine>) {
+        let fs = self.simulated.as_ref().unwrap();
+        fs.fail_at(fs.op_count(), Fault::Eio);
+    }
+
+    fn import(&mut self, image: Vec<u8>) -> Option<Arc<dyn Engine>> {
+        self.subject.import(&image)
+    }
+
+    fn copy(&mut self, engine: &Arc<dyn Engine>) -> Option<Arc<dyn Engine>> {
+        let fs = self.fs();
+        let mut dirs = (0..u32::MAX).map(|n| self.root.join(format!("copy{n}")));
+        let dir = dirs.find(|dir| !fs.exists(dir).unwrap()).unwrap();
+        assert!(engine.checkpoint(&dir).unwrap().total_bytes > 0);
+        Some(self.subject.open_checkpoint(&fs, &dir))
+    }
+}
+
+/// Checks every guarantee on a simulated disk.
+pub(crate) fn conforms_on_a_simulated_disk(subject: &impl Subject) {
+    run_all(|| {
+        Box::new(Bed {
+            subject: subject.clone(),
+            simulated: Some(SimFs::new()),
+            root: "/".into(),
+        })
+    });
+}
+
+/// Checks the guarantees on real files, except the one that needs an injected I/O error.
+pub(crate) fn conforms_on_real_files(subject: &impl Subject) {
+    for (name, test) in GUARANTEES {
+        if !name.contains("sticky failure") {
+            let dir = tempfile::tempdir().unwrap();
+            test(&mut Bed {
+                subject: subject.clone(),
+                simulated: None,
+                root: dir.path().to_owned(),
+            });
+        }
+    }
+}
