@@ -17,8 +17,11 @@ const LOGS_PER_WINDOW: u32 = 20;
 const LOG_WINDOW: Duration = Duration::from_secs(10);
 
 /// Those under way. Silent ones come first, then by age.
-#[derive(Debug, Default)]
-pub(super) struct Handshakes(Mutex<Waiting>);
+#[derive(Debug)]
+pub(super) struct Handshakes {
+    limit: usize,
+    waiting: Mutex<Waiting>,
+}
 
 #[derive(Debug, Default)]
 struct Waiting {
@@ -37,13 +40,22 @@ pub(super) struct Handshake<'a> {
 }
 
 impl Handshakes {
+    /// Handshakes may use half of the port's connections. If they could use all of them, the port would stop accepting
+    /// before it evicted any.
+    pub(super) fn new(max_connections: usize) -> Self {
+        Self {
+            limit: (max_connections / 2).clamp(1, MAX_WAITING),
+            waiting: Mutex::default(),
+        }
+    }
+
     /// One more; the least hopeful of too many is told to end.
     pub(super) fn enter(&self) -> Handshake<'_> {
         let end = Arc::new(Notify::new());
-        let mut waiting = self.0.lock();
+        let mut waiting = self.waiting.lock();
         let number = waiting.next;
         waiting.next += 1;
-        if waiting.by_age.len() >= MAX_WAITING
+        if waiting.by_age.len() >= self.limit
             && let Some((_, end)) = waiting.by_age.pop_first()
         {
             end.notify_one();
@@ -60,7 +72,7 @@ impl Handshakes {
 impl Handshake<'_> {
     /// The other side has sent something.
     pub(super) fn has_spoken(&self) {
-        let mut waiting = self.all.0.lock();
+        let mut waiting = self.all.waiting.lock();
         if let Some(end) = waiting.by_age.remove(&(false, self.number)) {
             waiting.by_age.insert((true, self.number), end);
         }
@@ -74,7 +86,7 @@ impl Handshake<'_> {
 
 impl Drop for Handshake<'_> {
     fn drop(&mut self) {
-        let mut waiting = self.all.0.lock();
+        let mut waiting = self.all.waiting.lock();
         for has_spoken in [false, true] {
             waiting.by_age.remove(&(has_spoken, self.number));
         }

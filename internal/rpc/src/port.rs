@@ -113,7 +113,7 @@ impl Port {
             endpoint: "client",
             tls: None,
             plain: true,
-            handshakes: Arc::default(),
+            handshakes: Arc::new(Handshakes::new(usize::MAX)),
             rejections: Arc::default(),
         };
         Self {
@@ -127,6 +127,7 @@ impl Port {
     #[must_use]
     pub fn limited(mut self, max_connections: usize) -> Self {
         self.max_connections = max_connections;
+        self.gate.handshakes = Arc::new(Handshakes::new(max_connections));
         self
     }
 

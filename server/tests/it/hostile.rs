@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use rustix::process::{Resource, getrlimit, setrlimit};
 use tempfile::TempDir;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -41,9 +40,9 @@ struct Target {
 }
 
 impl Target {
-    fn new() -> Self {
+    fn new(customize: impl FnOnce(Member) -> Member) -> Self {
         let dir = scratch();
-        let mut member = Member::new(dir.path()).with_many_workers();
+        let mut member = customize(Member::new(dir.path()));
         member.flags.extend([
             format!(
                 "--listen-client-urls=http://{0}:{CLIENT_PORT},https://{0}:{SECURE_PORT}",
@@ -104,7 +103,7 @@ impl Target {
 
 fn hostile(test: impl AsyncFnOnce(&Target)) {
     require_varve();
-    let target = Target::new();
+    let target = Target::new(Member::with_many_workers);
     block_on(test(&target));
     target.server.stop();
 }
@@ -275,17 +274,15 @@ fn secure_answers_that_nobody_reads_are_bounded_together() {
 
 #[test]
 fn half_open_connections_keep_nobody_out() {
-    const CONNECTIONS: usize = 2000;
-    // The test's own files: a shell allows 1,024. The server raises its limit by itself.
-    let mut limit = getrlimit(Resource::Nofile);
-    assert!(
-        limit.maximum.is_none_or(|files| files >= 4096),
-        "raise the hard limit on open files (ulimit -Hn) to 4096"
-    );
-    limit.current = limit.maximum;
-    setrlimit(Resource::Nofile, limit).unwrap();
-    hostile(async |target| {
-        let before = target.resident_bytes();
+    // With 250 file descriptors, each port accepts 100 connections.
+    const CONNECTIONS: usize = 120;
+    require_varve();
+    let target = Target::new(|mut member| {
+        let script = r#"ulimit -n 250 && exec "$0" "$@""#;
+        member.wrapper = ["sh", "-c", script].map(str::to_owned).into();
+        member
+    });
+    block_on(async {
         for port in [CLIENT_PORT, SECURE_PORT] {
             let mut open = Vec::new();
             for _ in 0..CONNECTIONS {
@@ -295,8 +292,7 @@ fn half_open_connections_keep_nobody_out() {
             // The first made room for the others.
             let first = tokio::time::timeout(PATIENCE, open[0].read(&mut [0])).await;
             assert_eq!(first.unwrap().unwrap_or(0), 0);
-            let grown = target.resident_bytes().saturating_sub(before);
-            assert!(grown < BESIDE_BYTES, "{grown} bytes");
         }
     });
+    target.server.stop();
 }

@@ -8,7 +8,7 @@ fn has_to_go(handshake: &Handshake<'_>) -> bool {
 
 #[test]
 fn of_too_many_the_longest_silent_one_goes() {
-    let all = Handshakes::default();
+    let all = Handshakes::new(usize::MAX);
     let mut waiting: Vec<_> = (0..MAX_WAITING).map(|_| all.enter()).collect();
     waiting[0].has_spoken();
     let newest = all.enter();
@@ -27,7 +27,7 @@ fn of_too_many_the_longest_silent_one_goes() {
     let _last = all.enter();
     assert!(has_to_go(&waiting[0]));
     drop(waiting);
-    assert_eq!(all.0.lock().by_age.len(), 3);
+    assert_eq!(all.waiting.lock().by_age.len(), 3);
 }
 
 #[test]
