@@ -10,6 +10,7 @@
 
 mod address;
 mod http;
+mod isolate;
 mod member;
 mod mutate;
 mod permit;
@@ -21,6 +22,7 @@ use std::process::Command;
 
 pub use address::{CLIENT_PORT, PEER_PORT, loopback_address, try_loopback_address};
 pub use http::{HttpRequest, HttpResponse};
+pub use isolate::in_separate_process;
 pub use member::{is_healthy, member_args};
 pub use mutate::mutations;
 pub use permit::ClusterPermit;

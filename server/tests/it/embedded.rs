@@ -1,5 +1,6 @@
 //! Members that run inside the test process.
 mod custom_engine;
+mod descriptors;
 
 use std::collections::BTreeSet;
 use std::net::{TcpListener, TcpStream};

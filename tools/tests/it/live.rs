@@ -113,7 +113,8 @@ fn a_log_that_grows_and_is_cut_is_never_called_damaged() {
     let scratch = tempfile::tempdir().unwrap();
     let dir = scratch.path().join("member/wal");
     let options = WalOptions {
-        segment_size_bytes: 64 << 10,
+        // At most 400 segments, all of which the tool opens at once.
+        segment_size_bytes: 256 << 10,
         ..WalOptions::default()
     };
     let fs = RealFs::shared();
@@ -142,6 +143,8 @@ fn a_log_that_grows_and_is_cut_is_never_called_damaged() {
             while !stop.load(Ordering::Relaxed) && next < 30_000 {
                 log.save(Some(&state(next + 4)), &batch(next), false)
                     .unwrap();
+                // The WAL keeps every segment open and locked until it is released.
+                log.release_to(next).unwrap();
                 next += 5;
             }
             log.close().unwrap();
