@@ -217,6 +217,8 @@ impl Engine for LsmEngine {
         if let Some(mut keeper) = self.keeper_in_a_hurry()? {
             let reclaimed = keeper.reclaim(&self.store);
             reclaimed.inspect_err(|error| self.store.fail(error))?;
+            #[cfg(feature = "failpoints")]
+            fail::fail_point!("defragBeforeRename");
         }
         Ok(Reclaimed {
             bytes_before,

@@ -146,6 +146,8 @@ impl Keeper {
         }
         for piece in self.pick_all(store) {
             let job = Self::rewrite(store, piece)?;
+            #[cfg(feature = "failpoints")]
+            fail::fail_point!("defragBeforeRename");
             self.install(store, job)?;
         }
         self.shorten_manifest(store)

@@ -457,6 +457,8 @@ impl Backend {
 
     fn reclaim_in_steps(&self) -> Result<Reclaimed> {
         let shared = self.shared();
+        #[cfg(feature = "failpoints")]
+        fail::fail_point!("defragBeforeCopy");
         let mut done = self.engine().reclaim()?;
         for _ in 0..MAX_RECLAIM_STEPS {
             shared.refresh_snapshot()?;

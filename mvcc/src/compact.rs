@@ -193,12 +193,20 @@ impl RowsPhase {
         let took = start.elapsed();
         let deleted = keys.len();
         if deleted > 0 {
+            #[cfg(feature = "failpoints")]
+            fail::fail_point!("compactBeforeCommitBatch");
             core.backend.begin().delete_run(KEY, keys);
+            #[cfg(feature = "failpoints")]
+            fail::fail_point!("compactAfterCommitBatch");
         }
         if done {
+            #[cfg(feature = "failpoints")]
+            fail::fail_point!("compactBeforeSetFinishedCompact");
             let mut guard = core.backend.begin();
             schema::set_compaction(&mut guard, META_FINISHED_COMPACT, at);
             guard.end();
+            #[cfg(feature = "failpoints")]
+            fail::fail_point!("compactAfterSetFinishedCompact");
         }
         self.deleted += deleted;
         Counters::add(&core.counters.compacted_rows, deleted as u64);

@@ -388,6 +388,8 @@ impl<'a> WriteTxn<'a> {
             resumed: false,
         };
         schema::set_compaction(self.guard(), schema::META_SCHEDULED_COMPACT, revision);
+        #[cfg(feature = "failpoints")]
+        fail::fail_point!("compactBeforeCommitScheduledCompact");
         self.writer.compacted = revision;
         self.compaction = Some(job);
         Ok(())

@@ -413,6 +413,8 @@ impl Driver {
             // Its entries are in the messages too; what is left are vectors for the next one.
             self.raw.recycle(ready);
             merge_appends(&mut peers);
+            #[cfg(feature = "failpoints")]
+            fail::fail_point!("raftBeforeLeaderSend", self.leads(), |_| ());
             self.send(peers);
             if let Some(context) = self.reads.next(self.ticks) {
                 self.raw.read_index(context);
@@ -445,6 +447,12 @@ impl Driver {
             self.step(message);
         }
         self.acks.thin_out(&mut peers);
+        #[cfg(feature = "failpoints")]
+        fail::fail_point!(
+            "raftBeforeFollowerSend",
+            !self.leads() && !peers.is_empty(),
+            |_| ()
+        );
         self.send(peers);
     }
 

@@ -184,8 +184,12 @@ impl LogWriter {
         for piece in jobs.chunk_by(|_, next| next.snapshot.is_none()) {
             left -= piece.len();
             if let Some(snapshot) = piece.first().and_then(|job| job.snapshot.as_ref()) {
+                #[cfg(feature = "failpoints")]
+                fail::fail_point!("raftBeforeSaveSnap");
                 self.snapshotter.save(snapshot)?;
                 inner.appender.save_snapshot(&record_of(snapshot))?;
+                #[cfg(feature = "failpoints")]
+                fail::fail_point!("raftAfterSaveSnap");
                 sync = true;
             }
             let mut state = None;
@@ -206,9 +210,13 @@ impl LogWriter {
                 state.commit = state.commit.max(inner.written.commit);
             }
             let state = state.or_else(|| self.put_off.lock().take(inner.written, end));
+            #[cfg(feature = "failpoints")]
+            fail::fail_point!("raftBeforeSave");
             let saved = inner
                 .appender
                 .save(state.as_ref(), entries(), sync && left == 0)?;
+            #[cfg(feature = "failpoints")]
+            fail::fail_point!("raftAfterSave");
             if let Some(state) = state {
                 self.wrote(&mut inner, state);
             }
@@ -219,7 +227,11 @@ impl LogWriter {
         drop(inner);
         for job in jobs {
             if let Some(snapshot) = &job.snapshot {
+                #[cfg(feature = "failpoints")]
+                fail::fail_point!("raftBeforeApplySnap");
                 self.log.restore(snapshot.clone());
+                #[cfg(feature = "failpoints")]
+                fail::fail_point!("raftAfterApplySnap");
             }
             self.log.append(&job.entries);
         }

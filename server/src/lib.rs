@@ -32,6 +32,8 @@ pub mod fuzzing {
     pub use crate::config::fuzzing::{cgroup_limit, config_file, limit_flags};
     pub use crate::listen::fuzzing::connection;
     pub use crate::observe::fuzzing::{audit_search, key_text};
+    #[cfg(feature = "failpoints")]
+    pub use crate::run::failpoints::fuzz_settings as failpoint_settings;
     pub use varve_state::auth::fuzzing::token;
 }
 

@@ -1,5 +1,7 @@
 //! Runs a member or a v2 proxy as the main task of a process.
 mod descriptors;
+#[cfg(feature = "failpoints")]
+pub(crate) mod failpoints;
 mod signals;
 
 use varve_state::StartError;
@@ -16,6 +18,8 @@ use signals::Signals;
 /// # Errors
 /// [`StartError`] when it cannot start, or when the member had to stop by itself.
 pub fn run(config: Config) -> Result<(), StartError> {
+    #[cfg(feature = "failpoints")]
+    failpoints::start().map_err(StartError::Other)?;
     if v2_proxy::is_proxy(&config) {
         return v2_proxy::run(config);
     }

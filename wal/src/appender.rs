@@ -170,6 +170,8 @@ impl Appender {
             self.encoder.state(state);
             self.state = *state;
         }
+        #[cfg(feature = "failpoints")]
+        fail::fail_point!("seededEarlyAck", |_| Ok(SaveStats::default()));
         self.flush()?;
         let written_bytes = self.offset - began;
         let cut = written_bytes > 0 && self.offset >= self.options.segment_size_bytes;

@@ -93,6 +93,8 @@ impl BtreeEngine {
                 }
                 let newest = self.registry.newest().meta.high_water;
                 let mark = newest.max(writer.previous_high_water);
+                #[cfg(feature = "failpoints")]
+                fail::fail_point!("defragBeforeRename");
                 self.cut(&mut writer, mark * self.page_size)?;
                 break;
             }

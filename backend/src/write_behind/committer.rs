@@ -105,6 +105,8 @@ impl Shared {
         if writer.ops == 0 && writer.tag <= writer.frozen_tag {
             return;
         }
+        #[cfg(feature = "failpoints")]
+        fail::fail_point!("beforeStartDBTxn");
         writer.generation += 1;
         let mut queue = self.queue.lock();
         queue.deadline = None;
@@ -133,6 +135,8 @@ impl Shared {
         writer.ops = 0;
         writer.packed = 0;
         writer.bytes = 0;
+        #[cfg(feature = "failpoints")]
+        fail::fail_point!("afterStartDBTxn");
     }
 
     /// Freezes as soon as no guard is open; returns the generation that contains everything ended so
@@ -253,11 +257,15 @@ impl Shared {
         }
         let engine = Arc::clone(&self.engine.read());
         let began = Instant::now();
+        #[cfg(feature = "failpoints")]
+        fail::fail_point!("beforeCommit");
         let outcome = if batch.is_empty() {
             Ok(())
         } else {
             engine.commit(&batch)
         };
+        #[cfg(feature = "failpoints")]
+        fail::fail_point!("afterCommit");
         let duration = began.elapsed();
         let snapshot = match outcome.and_then(|()| engine.snapshot()) {
             Ok(snapshot) => snapshot,

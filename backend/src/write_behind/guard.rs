@@ -158,7 +158,11 @@ impl<'a> Guard<'a> {
 impl Drop for Guard<'_> {
     fn drop(&mut self) {
         if self.dirty {
+            #[cfg(feature = "failpoints")]
+            fail::fail_point!("beforeWritebackBuf");
             self.shared.published.write().1 = self.seq;
+            #[cfg(feature = "failpoints")]
+            fail::fail_point!("afterWritebackBuf");
         }
         let options = &self.shared.options;
         if self.writer.ops >= options.batch_limit || self.writer.bytes >= options.batch_bytes {

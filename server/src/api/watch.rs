@@ -354,6 +354,8 @@ impl Session<'_> {
         revision: i64,
         events: Vec<Bytes>,
     ) -> Result<(), SinkClosed> {
+        #[cfg(feature = "failpoints")]
+        fail::fail_point!("seededDroppedEvent", revision % 10 == 0, |_| Ok(()));
         let Some(watcher) = self.watchers.get_mut(&id) else {
             return Ok(());
         };

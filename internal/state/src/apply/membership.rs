@@ -64,6 +64,8 @@ impl Applier {
         entry: &Entry,
         raft: &mut dyn Reconfigure,
     ) -> Result<(), Fatal> {
+        #[cfg(feature = "failpoints")]
+        fail::fail_point!("beforeApplyOneConfChange");
         let data = entry.data.clone().unwrap_or_default();
         let change = ConfChange::decode(data).map_err(|e| {
             format!(

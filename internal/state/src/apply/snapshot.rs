@@ -96,6 +96,8 @@ impl Applier {
             incoming_leader_snapshot_term = term,
             "applying snapshot"
         );
+        #[cfg(feature = "failpoints")]
+        fail::fail_point!("applyBeforeOpenSnapshot");
         let engine = self.parts.database.receive(received)?;
         self.parts.store.restore(engine)?;
         self.parts.database.discard_replaced();

@@ -128,7 +128,11 @@ impl Applier {
         if self.parts.seeded.puts_index_apart() {
             self.index_apart.set(Some((entry.index, entry.term)));
         } else {
+            #[cfg(feature = "failpoints")]
+            fail::fail_point!("commitBeforePreCommitHook");
             write.set_applied(entry.index, entry.term);
+            #[cfg(feature = "failpoints")]
+            fail::fail_point!("commitAfterPreCommitHook");
         }
         write.end();
     }

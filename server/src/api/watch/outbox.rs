@@ -103,6 +103,8 @@ impl<'a> Outbox<'a> {
         if count == 0 {
             return Ok(());
         }
+        #[cfg(feature = "failpoints")]
+        fail::fail_point!("beforeSendWatchResponse");
         let began = Instant::now();
         self.bytes = 0;
         match self.responses.pop_if(|_| count == 1) {
