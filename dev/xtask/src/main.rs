@@ -1,5 +1,5 @@
-//! Chores of the repository, each a subcommand: `cargo xtask codegen`, `cargo xtask pages`,
-//! `cargo xtask reference`, `cargo xtask tidy`.
+//! Chores of the repository, each a subcommand: `cargo xtask codegen`, `cargo xtask drill`,
+//! `cargo xtask pages`, `cargo xtask reference`, `cargo xtask tidy`.
 //!
 //! Run by people and by CI, never by the build: what it generates is committed.
 #![forbid(unsafe_code)]
@@ -10,6 +10,7 @@
 )]
 
 mod codegen;
+mod drill;
 mod pages;
 mod reference;
 mod tidy;
@@ -21,6 +22,7 @@ const USAGE: &str = "usage: cargo xtask <command>
 
   codegen            compile proto/proto/*.proto into proto/src/gen
   codegen --check    fail when proto/src/gen is not what codegen would write
+  drill --seed N     run random operator actions against real processes; --help lists the options
   pages              try what the pages show: the crates' first examples, and the commands of the guide
   pages NAME         try the commands of the guide's pages with NAME in their names, and show what they print
   reference          write the guide's pages about flags, from what the programs know of themselves
@@ -34,6 +36,7 @@ fn main() -> ExitCode {
     let outcome = match args[..] {
         ["codegen"] => codegen::write(&root),
         ["codegen", "--check"] => codegen::check(&root),
+        ["drill", ref options @ ..] => Err(drill::exec(&root, options)),
         ["pages"] => pages::check(&root),
         ["pages", name] => pages::check_guide(&root, name),
         ["reference"] => reference::write(&root),

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::Breach;
 
 /// A crate's directory and the directories of those it may use. `None`: all of them.
-const EDGES: [(&str, Option<&[&str]>); 29] = [
+const EDGES: [(&str, Option<&[&str]>); 30] = [
     ("proto", Some(&[])),
     ("vfs", Some(&[])),
     ("wal", Some(&["proto", "vfs"])),
@@ -83,6 +83,7 @@ const EDGES: [(&str, Option<&[&str]>); 29] = [
         ]),
     ),
     ("benches", None),
+    ("drill", Some(&["testkit"])),
     ("sim", None),
     ("testkit", Some(&[])),
     ("xtask", None),

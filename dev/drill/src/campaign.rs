@@ -1,0 +1,158 @@
+//! Runs many plans concurrently, and shortens and reports those that fail.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use parking_lot::Mutex;
+
+use crate::finding::{Finding, Outcome};
+use crate::judge::{ROUNDS, Runner, Verdict, judge};
+use crate::plan::Plan;
+use crate::programs::Programs;
+use crate::shrink::shrink;
+use crate::{files, report, sandbox};
+
+#[derive(Debug)]
+pub(crate) struct Campaign {
+    pub(crate) programs: Programs,
+    pub(crate) output: PathBuf,
+    pub(crate) jobs: usize,
+    pub(crate) time_limit: Option<Duration>,
+    pub(crate) shrink: bool,
+    pub(crate) keep_logs: bool,
+    pub(crate) began: Instant,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Totals {
+    pub(crate) passed: usize,
+    pub(crate) failed: usize,
+    /// Plans that the drill could not carry out.
+    pub(crate) errors: usize,
+}
+
+impl Campaign {
+    /// Runs plans, each with a label that is usable as a directory name.
+    pub(crate) fn run(&self, plans: impl Iterator<Item = (String, Plan)> + Send) -> Totals {
+        let (plans, totals) = (Mutex::new(plans), Mutex::new(Totals::default()));
+        let next = || plans.lock().next().filter(|_| self.has_time());
+        thread::scope(|scope| {
+            for _ in 0..self.jobs {
+                scope.spawn(|| {
+                    while let Some((label, plan)) = next() {
+                        match self.try_plan(&label, plan) {
+                            Ok(true) => totals.lock().passed += 1,
+                            Ok(false) => totals.lock().failed += 1,
+                            Err(error) => {
+                                println!("{label}: ERROR: {error:#}");
+                                totals.lock().errors += 1;
+                            }
+                        }
+                    }
+                });
+            }
+        });
+        totals.into_inner()
+    }
+
+    fn has_time(&self) -> bool {
+        self.time_limit
+            .is_none_or(|limit| self.began.elapsed() < limit)
+    }
+
+    /// Returns whether the plan passed.
+    fn try_plan(&self, label: &str, plan: Plan) -> Result<bool> {
+        let (dir, began) = (self.output.join(label), Instant::now());
+        files::delete(&dir)?;
+        let mut runner = Sandboxed {
+            programs: &self.programs,
+            dir: &dir,
+            runs: 0,
+        };
+        let verdict = judge(&mut runner, &plan, ROUNDS, None)?;
+        println!(
+            "{}",
+            report::summary(label, &verdict, began.elapsed(), self.began.elapsed())
+        );
+        let Verdict::Failed(finding) = verdict else {
+            if !self.keep_logs {
+                files::delete(&dir)?;
+            }
+            return Ok(true);
+        };
+        let mut failure = (save(&plan, &dir.join("plan.json"))?, plan, finding);
+        if self.shrink
+            && let Some((plan, finding)) = self.shorten(&mut runner, &failure.1, &failure.2)
+        {
+            failure = (save(&plan, &dir.join("shortened.json"))?, plan, finding);
+        }
+        println!(
+            "{}",
+            report::failure(label, &failure.1, &failure.2, &failure.0)
+        );
+        Ok(false)
+    }
+
+    /// Returns `None` unless a shorter plan fails with the same symptom.
+    fn shorten(
+        &self,
+        runner: &mut Sandboxed<'_>,
+        plan: &Plan,
+        finding: &Finding,
+    ) -> Option<(Plan, Finding)> {
+        let mut reproduce =
+            |plan: &Plan, rounds| match judge(runner, plan, rounds, Some(finding.symptom)) {
+                Ok(Verdict::Failed(again)) if again.symptom == finding.symptom => Some(again),
+                _ => None,
+            };
+        let mut prefix = plan.clone();
+        prefix.steps.truncate(finding.step);
+        let shorter = shrink(prefix, |plan| {
+            self.has_time() && reproduce(plan, 1).is_some()
+        });
+        let finding = self.has_time().then(|| reproduce(&shorter, ROUNDS))??;
+        Some((shorter, finding))
+    }
+}
+
+fn save(plan: &Plan, path: &Path) -> Result<PathBuf> {
+    fs::write(path, serde_json::to_vec_pretty(plan)?)?;
+    Ok(path.to_owned())
+}
+
+/// Gives each run of one plan a numbered directory.
+struct Sandboxed<'a> {
+    programs: &'a Programs,
+    dir: &'a Path,
+    runs: usize,
+}
+
+impl Sandboxed<'_> {
+    fn run(&mut self, plan: &Plan, programs: &Programs, suffix: &str) -> Result<Outcome> {
+        self.runs += 1;
+        sandbox::run_plan(
+            plan,
+            programs,
+            &self.dir.join(format!("{:02}-{suffix}", self.runs)),
+        )
+    }
+}
+
+impl Runner for Sandboxed<'_> {
+    fn run_server(&mut self, plan: &Plan) -> Result<Outcome> {
+        self.run(plan, self.programs, "server")
+    }
+
+    fn run_etcd(&mut self, plan: &Plan) -> Result<Option<Outcome>> {
+        let reference = self
+            .programs
+            .reference()
+            .filter(|_| !self.programs.server.is_etcd);
+        reference
+            .map(|programs| self.run(plan, &programs, "etcd"))
+            .transpose()
+    }
+}

@@ -1,0 +1,254 @@
+//! Waits for the members to settle after a step, and checks what they serve and store.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use serde_json::{Value, json};
+use varve_testkit::try_wait_for;
+
+use super::{REQUEST, World};
+use crate::files;
+use crate::finding::Symptom;
+use crate::member::{Harms, Member, Program};
+use crate::model::{HistoryId, Role};
+use crate::plan::{File, Name};
+use crate::record::{self, Writes};
+
+// These waits only pace the plan. No check fails because one of them expires.
+const WITH_QUORUM: Duration = Duration::from_secs(5);
+const WITHOUT_QUORUM: Duration = Duration::from_millis(600);
+const PROBE: Duration = Duration::from_millis(800);
+
+impl World {
+    /// Returns false once the member has exited or the deadline has passed.
+    pub(super) fn await_service(&mut self, name: Name, deadline: Instant) -> Result<bool> {
+        let result = try_wait_for(deadline.saturating_duration_since(Instant::now()), || {
+            if let Err(error) = self.reap() {
+                return Some(Err(error));
+            }
+            match self.endpoint(name) {
+                Ok(endpoint) => endpoint.api.responds(PROBE).then_some(Ok(true)),
+                Err(_) => Some(Ok(false)),
+            }
+        });
+        result.unwrap_or(Ok(false))
+    }
+
+    /// Gives members time to serve or exit. Returns those that serve.
+    pub(super) fn settle(&mut self, names: &[Name]) -> Result<Vec<Name>> {
+        let (began, mut serving) = (Instant::now(), Vec::new());
+        for &name in names {
+            self.reap()?;
+            let member = &self.members[&name];
+            let (is_possible, Some(running)) = (self.can_serve(member), &member.running) else {
+                continue;
+            };
+            let deadline = if !is_possible {
+                running.since + WITHOUT_QUORUM
+            } else if running.is_stalled {
+                began
+            } else {
+                began + WITH_QUORUM
+            };
+            let serves = if is_possible {
+                self.await_service(name, deadline)?
+            } else {
+                self.wait(deadline.saturating_duration_since(Instant::now()));
+                false
+            };
+            if let Some(running) = &mut self.member(name).running {
+                running.is_stalled = is_possible && !serves;
+            }
+            serving.extend(serves.then_some(name));
+        }
+        Ok(serving)
+    }
+
+    /// Whether the member is a voter, and processes run at a quorum of its voters' addresses.
+    fn can_serve(&self, member: &Member) -> bool {
+        let history = self.history(member.history());
+        let is_up = |address: &_| {
+            self.members
+                .values()
+                .any(|other| other.config.address == *address && other.is_awake())
+        };
+        history
+            .voters()
+            .any(|address| address == member.config.address)
+            && history.voters().filter(is_up).count() >= history.quorum()
+    }
+
+    /// Runs the checks that follow every step. Returns the members that serve.
+    pub(super) fn observe(&mut self) -> Result<Vec<Name>> {
+        let mut serving = self.settle(&self.select(Member::is_awake))?;
+        let mut served: BTreeMap<HistoryId, Writes> = BTreeMap::new();
+        for name in serving.clone() {
+            self.finish_forcing(name)?;
+            match self.examine(name) {
+                Ok(writes) => served
+                    .entry(self.members[&name].history())
+                    .or_default()
+                    .extend(writes),
+                Err(error) => {
+                    self.log(format_args!("   failed to examine {name}: {error}"));
+                    serving.retain(|other| *other != name);
+                }
+            }
+        }
+        self.check_copies(&served);
+        self.place_leaders(&serving);
+        self.log(format_args!("   serving: {serving:?}"));
+        Ok(serving)
+    }
+
+    fn examine(&mut self, name: Name) -> Result<Writes> {
+        let endpoint = self.endpoint(name)?;
+        let writes = self.clients.read(&endpoint, REQUEST)?;
+        let (own_id, listed) = self.list_members(&endpoint)?;
+        if self.members[&name].forcing.is_none() {
+            let roles: Vec<_> = listed
+                .iter()
+                .map(|entry| (entry.address, entry.role))
+                .collect();
+            self.clients
+                .model
+                .lock()
+                .check_members(endpoint.source, &roles);
+        }
+        // A full disk can reject the write while reads still work.
+        drop(self.clients.write(&endpoint, PROBE));
+        self.clients.watch(&endpoint);
+
+        let member = self.member(name);
+        let is_voter = listed
+            .iter()
+            .any(|entry| entry.id == own_id && entry.role == Role::Voter);
+        let contents = &mut member.contents;
+        if is_voter {
+            if contents.member_id != 0 && contents.member_id != own_id {
+                // The member has rejoined, with all its files replaced.
+                contents.harm = Harms::default();
+            }
+            contents.member_id = own_id;
+        }
+        if member.has_deleted_files {
+            return Ok(writes);
+        }
+        contents.established = true;
+        contents.checksummed = member.config.program == Program::Server && !contents.harm.auxiliary;
+        if !member.disk.has_fault() {
+            contents.record_read(writes.clone());
+        }
+        Ok(writes)
+    }
+
+    /// Writes through any member of the same history that accepts the writes.
+    pub(super) fn write_keys(&self, name: Name, count: usize) {
+        let history = self.members[&name].history();
+        let mut names = self.select(|member| member.history() == history && self.can_serve(member));
+        names.sort_by_key(|other| *other != name);
+        let mut remaining = count;
+        for endpoint in names.iter().filter_map(|name| self.endpoint(*name).ok()) {
+            while remaining > 0 && self.clients.write(&endpoint, REQUEST).is_ok() {
+                remaining -= 1;
+            }
+        }
+    }
+
+    fn status(&self, name: Name) -> Option<Value> {
+        self.endpoint(name)
+            .ok()?
+            .api
+            .call("maintenance/status", &json!({}), PROBE)
+            .ok()
+    }
+
+    pub(super) fn is_leader(&self, name: Name) -> bool {
+        self.status(name)
+            .is_some_and(|status| status["leader"] == status["header"]["member_id"])
+    }
+
+    fn place_leaders(&self, serving: &[Name]) {
+        let histories: BTreeSet<_> = serving
+            .iter()
+            .map(|name| self.members[name].history())
+            .collect();
+        let preferred = self.settings.members()[self.settings.leader % self.settings.size];
+        for history in histories {
+            let mut names = serving.to_vec();
+            names.retain(|name| self.members[name].history() == history);
+            names.sort_by_key(|name| *name < preferred);
+            if let Some(leader) = names.iter().find(|name| self.is_leader(**name))
+                && *leader != names[0]
+                && let (Ok(endpoint), Some(status)) =
+                    (self.endpoint(*leader), self.status(names[0]))
+            {
+                let request = json!({"targetID": status["header"]["member_id"]});
+                drop(
+                    endpoint
+                        .api
+                        .call("maintenance/transfer-leadership", &request, REQUEST),
+                );
+            }
+        }
+    }
+
+    /// The writes that occur in undamaged files of each history.
+    pub(super) fn intact_copies(&self) -> BTreeMap<HistoryId, Writes> {
+        let mut copies: BTreeMap<_, Writes> = BTreeMap::new();
+        for member in self.members.values() {
+            let harm = member.contents.harm;
+            for (kind, is_damaged) in [(File::Wal, harm.log), (File::Database, harm.database)] {
+                for path in member.disk.files(kind).iter().filter(|_| !is_damaged) {
+                    copies
+                        .entry(member.history())
+                        .or_default()
+                        .extend(record::writes_in(&files::read(path)));
+                }
+            }
+        }
+        copies
+    }
+
+    /// Check 3. A copy in a quarantine directory counts, and so does one that is served.
+    fn check_copies(&mut self, served: &BTreeMap<HistoryId, Writes>) {
+        let now = self.intact_copies();
+        let mut before = self.copies.replace(now.clone()).unwrap_or_default();
+        // The lsm engine may have compressed a value, so only a response shows that it is gone.
+        before.retain(|history, _| !self.settings.lsm || served.contains_key(history));
+        let mut remaining: Writes = now
+            .values()
+            .chain(served.values())
+            .flatten()
+            .copied()
+            .collect();
+        let mut deleted = None;
+        // A search can miss a file that is being renamed.
+        for _ in 0..3 {
+            deleted = self
+                .clients
+                .model
+                .lock()
+                .deleted_copies(&before, &remaining);
+            if deleted.is_none() || self.members.values().any(|member| member.disk.is_hidden()) {
+                return;
+            }
+            for path in self
+                .members
+                .values()
+                .flat_map(|member| files::list(&member.disk.root))
+            {
+                remaining.extend(record::writes_in(&files::read(&path)));
+            }
+        }
+        if let Some((history, writes)) = deleted {
+            let first = writes.first().copied().map(record::key).unwrap_or_default();
+            let text = format!(
+                "the last copy of {} acknowledged writes was deleted, such as {first}",
+                writes.len()
+            );
+            self.report(3, Symptom::LastCopyDeleted, history, text);
+        }
+    }
+}

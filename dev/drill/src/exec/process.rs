@@ -1,0 +1,319 @@
+//! Starts, stops and swaps processes.
+
+use std::fs;
+use std::process::Command;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use varve_testkit::{Process, Signal, member_args};
+
+use super::{World, require, skip};
+use crate::advice;
+use crate::api::Api;
+use crate::clients::Endpoint;
+use crate::finding::Case;
+use crate::member::{Harms, Program, Running};
+use crate::model::Source;
+use crate::plan::{File, Name, Shutdown};
+use crate::programs::{Server, run};
+
+/// As a service manager does, the drill kills a process that has not exited this long after SIGTERM.
+const STOP_TIMEOUT: Duration = Duration::from_secs(3);
+
+impl World {
+    /// Starts or resumes a member, and gives it time to serve or exit.
+    pub(super) fn start(&mut self, name: Name) -> Result<()> {
+        self.launch(name)?;
+        self.settle(&[name]).map(drop)
+    }
+
+    pub(super) fn launch_all(&mut self, names: &[Name]) -> Result<()> {
+        names.iter().try_for_each(|name| self.launch(*name))
+    }
+
+    pub(super) fn launch(&mut self, name: Name) -> Result<()> {
+        self.reap()?;
+        if let Some(running) = &mut self.member(name).running {
+            running.is_frozen = false;
+            return Ok(running.process.signal(Signal::CONT)?);
+        }
+        let member = &self.members[&name];
+        // Without a WAL, the flag has no effect.
+        if member.config.force && !member.disk.files(File::Wal).is_empty() {
+            self.begin_forced_history(name);
+        }
+        self.note_shared_identities(name);
+        if self.copies.is_none() {
+            self.copies = Some(self.intact_copies());
+        }
+        let client = self
+            .network
+            .next_client_address(self.members[&name].config.address);
+        let mut command = self.command(name, &format!("http://{client}"));
+        self.log(format_args!("   starting {name}: {command:?}"));
+        let process = Process::spawn(&mut command, self.dir.join(format!("{name}.log")))?;
+        let member = self.member(name);
+        let source = Source {
+            name,
+            history: member.history(),
+            restored: member.contents.restored,
+        };
+        let endpoint = Endpoint::new(source, Api::new(client));
+        (member.last_output, member.has_deleted_files) = (None, false);
+        member.running = Some(Running {
+            process,
+            endpoint: endpoint.clone(),
+            since: Instant::now(),
+            is_frozen: false,
+            is_stalled: false,
+        });
+        self.clients.endpoints.lock().push(endpoint);
+        Ok(())
+    }
+
+    fn begin_forced_history(&mut self, name: Name) {
+        for other in self.cluster_of(name).unwrap_or_default() {
+            self.member(other).is_retired = other != name;
+        }
+        let clients = self.clients.clone();
+        let member = self.member(name);
+        let contents = &mut member.contents;
+        contents.extent.history =
+            clients
+                .model
+                .lock()
+                .force(&contents.extent, contents.listed_at, member.config.address);
+        contents.last_read = None;
+        member.forcing.get_or_insert(true);
+        let (history, harm) = (member.history(), member.contents.harm);
+        if harm != Harms::default() {
+            self.history(history).harmed.insert(name);
+        }
+    }
+
+    /// Marks the histories that have the same token as this member's, and can exchange messages with it.
+    fn note_shared_identities(&self, name: Name) {
+        let member = &self.members[&name];
+        let mut model = self.clients.model.lock();
+        for other in self
+            .members
+            .values()
+            .filter(|other| other.running.is_some())
+        {
+            let ids = [member.history(), other.history()];
+            if let Ok([ours, theirs]) = model.histories.get_disjoint_mut(ids)
+                && ours.token == theirs.token
+                && (ours.contacts.contains(&other.config.address)
+                    || theirs.contacts.contains(&member.config.address))
+            {
+                ours.cases.insert(Case::SharedIdentity);
+                theirs.cases.insert(Case::SharedIdentity);
+            }
+        }
+    }
+
+    fn server(&self, program: Program) -> &Server {
+        match program {
+            Program::Etcd => self.programs.etcd.as_ref(),
+            Program::Previous => self.programs.previous.as_ref(),
+            Program::Server => None,
+        }
+        .unwrap_or(&self.programs.server)
+    }
+
+    pub(super) fn initial_cluster(&self, name: Name) -> String {
+        let config = &self.members[&name].config;
+        let mut entries = config.peers.clone();
+        entries.push((config.name.clone(), self.peer_url(name)));
+        entries.sort();
+        let entries: Vec<_> = entries
+            .iter()
+            .map(|(name, url)| format!("{name}={url}"))
+            .collect();
+        entries.join(",")
+    }
+
+    fn command(&self, name: Name, client_url: &str) -> Command {
+        let (member, settings) = (&self.members[&name], &self.settings);
+        let (config, disk) = (&member.config, &member.disk);
+        let server = self.server(config.program);
+        let mut command = Command::new(&server.path);
+        command
+            .args(member_args(
+                &config.name,
+                &disk.data,
+                client_url,
+                &self.peer_url(name),
+            ))
+            .arg(format!(
+                "--listen-peer-urls={}",
+                self.network.listen_url(config.address)
+            ))
+            .arg(format!("--initial-cluster={}", self.initial_cluster(name)))
+            .arg(format!("--initial-cluster-token={}", config.token))
+            .args([
+                "--heartbeat-interval=50",
+                "--election-timeout=400",
+                "--bcrypt-cost=4",
+            ])
+            // The check needs five seconds of uptime. The drill counts the quorum itself.
+            .arg("--strict-reconfig-check=false");
+        let files = self.dir.join("mnt");
+        let files = files.display();
+        let tls = format!(
+            "--peer-client-cert-auth --peer-trusted-ca-file={files}/ca.pem \
+             --peer-cert-file={files}/peer.pem --peer-key-file={files}/peer.key"
+        );
+        let is_varve = !server.is_etcd;
+        for (enabled, flags) in [
+            (config.joins, "--initial-cluster-state=existing"),
+            (config.force, "--force-new-cluster"),
+            (
+                disk.has_separate_wal(),
+                &format!("--wal-dir={}", disk.wal.display()),
+            ),
+            (settings.peer_tls, &tls),
+            (
+                settings.frequent_snapshots,
+                "--snapshot-count=10 --snapshot-catchup-entries=5",
+            ),
+            (
+                settings.lease_checkpoints,
+                "--feature-gates=LeaseCheckpoint=true,LeaseCheckpointPersist=true",
+            ),
+            (is_varve && settings.auto_rejoin, "--auto-rejoin"),
+            (
+                is_varve && settings.lsm && !disk.snap.join("db").exists(),
+                "--backend=lsm",
+            ),
+            (
+                is_varve && settings.archive,
+                &format!(
+                    "--archive=file://{} --archive-lag=1s",
+                    config.archive.display()
+                ),
+            ),
+        ] {
+            if enabled {
+                command.args(flags.split(' '));
+            }
+        }
+        command
+    }
+
+    pub(super) fn stop(&mut self, name: Name) -> Result<()> {
+        self.stop_all(&[name], Shutdown::Term)
+    }
+
+    pub(super) fn stop_all(&mut self, names: &[Name], how: Shutdown) -> Result<()> {
+        self.reap()?;
+        // Followers go first, because a leader would try to hand over to a member that is stopping too.
+        let mut names = names.to_vec();
+        if how == Shutdown::Term && names.len() > 1 {
+            names.sort_by_cached_key(|name| self.is_leader(*name));
+        }
+        for name in names {
+            let Some(running) = &mut self.member(name).running else {
+                continue;
+            };
+            let is_clean = how == Shutdown::Term
+                && !running.is_frozen
+                && running.process.stop(STOP_TIMEOUT).is_ok();
+            running.process.kill()?;
+            self.forget_process(name, is_clean);
+        }
+        Ok(())
+    }
+
+    /// Notices the processes that have exited by themselves.
+    pub(super) fn reap(&mut self) -> Result<()> {
+        for name in self.select(|_| true) {
+            let member = self.member(name);
+            if let Some(running) = &mut member.running
+                && let Some(status) = running.process.try_wait()?
+            {
+                let output = running.process.output();
+                let message = advice::fatal_message(&output).unwrap_or_default();
+                member.last_output = Some(output);
+                self.forget_process(name, false);
+                self.log(format_args!("   {name} exited ({status}): {message}"));
+            }
+        }
+        Ok(())
+    }
+
+    fn forget_process(&mut self, name: Name, is_clean: bool) {
+        self.clients
+            .endpoints
+            .lock()
+            .retain(|endpoint| endpoint.source.name != name);
+        let horizon = self.clients.model.lock().horizon();
+        let member = self.member(name);
+        member.running = None;
+        member.contents.extent.horizon = horizon;
+        member.contents.killed = !is_clean;
+    }
+
+    pub(super) fn endpoint(&self, name: Name) -> Result<Arc<Endpoint>> {
+        let running = self.members[&name]
+            .running
+            .as_ref()
+            .filter(|running| !running.is_frozen);
+        let running = running.ok_or_else(|| skip(format_args!("{name} is not running")))?;
+        Ok(running.endpoint.clone())
+    }
+
+    pub(super) fn freeze(&mut self, name: Name) -> Result<()> {
+        let running = self.member(name).running.as_mut();
+        let running = running.ok_or_else(|| skip(format_args!("{name} is not running")))?;
+        running.is_frozen = true;
+        Ok(running.process.signal(Signal::STOP)?)
+    }
+
+    pub(super) fn upgrade(&mut self, name: Name) -> Result<()> {
+        require(
+            self.members[&name].config.program == Program::Previous,
+            "it does not run the previous release",
+        )?;
+        self.stop(name)?;
+        self.member(name).config.program = Program::Server;
+        self.start(name)
+    }
+
+    pub(super) fn swap(&mut self, name: Name) -> Result<()> {
+        require(self.programs.etcd.is_some(), "--no-etcd is set")?;
+        let member = self.active(name)?;
+        // etcd does not verify its database.
+        require(
+            member.contents.is_intact() && !member.disk.has_fault() && member.forcing.is_none(),
+            "only an intact directory is swapped",
+        )?;
+        let (program, engine) = match member.config.program {
+            Program::Etcd => (Program::Server, "lsm"),
+            _ => (Program::Etcd, "btree"),
+        };
+        self.stop(name)?;
+        self.convert(name, engine)?;
+        let member = self.member(name);
+        member.config.program = program;
+        member.contents.checksummed = false;
+        self.start(name)
+    }
+
+    /// Converts a stopped member's database, if the plan uses the `lsm` engine.
+    pub(super) fn convert(&mut self, name: Name, engine: &str) -> Result<()> {
+        let (server, disk) = (&self.programs.server, &self.members[&name].disk);
+        if self.settings.lsm
+            && !server.is_etcd
+            && fs::exists(disk.snap.join("db"))? != (engine == "btree")
+        {
+            self.copies = None;
+            run(Command::new(&server.path)
+                .args(["convert", "--to", engine])
+                .arg(&disk.data))
+            .map_err(skip)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,90 @@
+//! The results of a run, and the cases in which no implementation can do better.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+/// What went wrong. Runs are compared by symptom, because the details depend on timing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Symptom {
+    /// A response lacks a write of its history, or has one of another history.
+    Contradiction,
+    CorruptValue,
+    ForgedValue,
+    /// An intact member exchanged a correct value for a forged one.
+    ForgerySpread,
+    WrongMembership,
+    RestoreLost,
+    LastCopyDeleted,
+    LeaseEndedEarly,
+    Unavailable,
+    NoFatalMessage,
+    AdviceFailed,
+}
+
+/// A situation in which a check can fail through no fault of the server. `README.md` gives the reasons.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Case {
+    /// Applies only if the server is etcd.
+    EtcdTrustsDatabase,
+    TornLog,
+    SharedIdentity,
+    LostLog,
+    LostDatabase,
+    Forgery,
+}
+
+impl Case {
+    pub(crate) fn explains(self, symptom: Symptom) -> bool {
+        use Symptom::{
+            AdviceFailed, Contradiction, ForgedValue, LastCopyDeleted, RestoreLost, Unavailable,
+            WrongMembership,
+        };
+        match self {
+            Self::EtcdTrustsDatabase => true,
+            Self::TornLog | Self::SharedIdentity | Self::LostLog => matches!(
+                symptom,
+                Contradiction
+                    | WrongMembership
+                    | RestoreLost
+                    | LastCopyDeleted
+                    | Unavailable
+                    | AdviceFailed
+            ),
+            Self::LostDatabase => symptom == Unavailable,
+            Self::Forgery => symptom == ForgedValue,
+        }
+    }
+
+    /// Whether the same plan has the same effect on etcd's files.
+    pub(crate) fn applies_to_etcd(self) -> bool {
+        self != Self::TornLog
+    }
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Finding {
+    /// The number of the check in `README.md`.
+    pub(crate) check: u8,
+    pub(crate) symptom: Symptom,
+    pub(crate) step: usize,
+    pub(crate) history: usize,
+    pub(crate) case: Option<Case>,
+    pub(crate) text: String,
+}
+
+/// The result of running a plan once.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Outcome {
+    pub(crate) findings: Vec<Finding>,
+    /// The steps that were not carried out in full.
+    pub(crate) skipped: BTreeSet<usize>,
+    /// Whether all members served in the end without the operator's help.
+    pub(crate) all_served: bool,
+}
+
+impl Outcome {
+    pub(crate) fn shows(&self, symptom: Symptom) -> bool {
+        self.findings.iter().any(|found| found.symptom == symptom)
+    }
+}

@@ -1,0 +1,173 @@
+//! Decides whether the findings of a run are the server's fault, by comparing it with etcd: check 6.
+
+use anyhow::Result;
+
+use crate::finding::{Case, Finding, Outcome, Symptom};
+use crate::plan::Plan;
+
+/// In a listed case, results depend on timing. The server is blamed only if it fails in this many runs out of as many,
+/// and etcd in none.
+pub(crate) const ROUNDS: usize = 3;
+
+pub(crate) trait Runner {
+    fn run_server(&mut self, plan: &Plan) -> Result<Outcome>;
+    /// Returns `None` if there is no etcd to compare with.
+    fn run_etcd(&mut self, plan: &Plan) -> Result<Option<Outcome>>;
+}
+
+#[derive(Debug)]
+pub(crate) enum Verdict {
+    /// Has the findings that a listed case explains, each with the reason for accepting it.
+    Passed(Vec<(Finding, &'static str)>),
+    /// If the finding has a case, etcd did better.
+    Failed(Finding),
+}
+
+/// Runs a plan. With `only`, findings with another symptom are not compared.
+pub(crate) fn judge(
+    runner: &mut impl Runner,
+    plan: &Plan,
+    rounds: usize,
+    only: Option<Symptom>,
+) -> Result<Verdict> {
+    let mut accepted = Vec::new();
+    let mut suspects: Vec<Finding> = Vec::new();
+    for round in 0..rounds {
+        let outcome = runner.run_server(plan)?;
+        if let Some(finding) = outcome
+            .findings
+            .iter()
+            .find(|finding| finding.case.is_none())
+        {
+            return Ok(Verdict::Failed(finding.clone()));
+        }
+        if round == 0 {
+            suspects.clone_from(&outcome.findings);
+            suspects.retain(|finding| only.is_none_or(|symptom| symptom == finding.symptom));
+        }
+        let mut accept = |suspects: &mut Vec<Finding>, reason, test: &dyn Fn(&Finding) -> bool| {
+            accepted.extend(
+                suspects
+                    .extract_if(.., |finding| test(finding))
+                    .map(|finding| (finding, reason)),
+            );
+        };
+        accept(&mut suspects, "it depends on timing", &|finding| {
+            !outcome.shows(finding.symptom)
+        });
+        accept(
+            &mut suspects,
+            "the damage cannot be reproduced on etcd",
+            &|finding| !finding.case.is_some_and(Case::applies_to_etcd),
+        );
+        if suspects.is_empty() {
+            break;
+        }
+        let Some(etcd) = runner.run_etcd(plan)? else {
+            accept(&mut suspects, "not compared", &|_| true);
+            break;
+        };
+        accept(&mut suspects, "etcd fails too", &|finding| {
+            fails_too(&etcd, finding.symptom)
+        });
+        accept(&mut suspects, "a step does not apply to etcd", &|finding| {
+            etcd.skipped
+                .difference(&outcome.skipped)
+                .any(|step| *step <= finding.step)
+        });
+        if suspects.is_empty() {
+            break;
+        }
+    }
+    Ok(suspects
+        .into_iter()
+        .next()
+        .map_or(Verdict::Passed(accepted), Verdict::Failed))
+}
+
+fn fails_too(etcd: &Outcome, symptom: Symptom) -> bool {
+    match symptom {
+        // Serving is no better than refusing if it serves the wrong data.
+        Symptom::Unavailable | Symptom::AdviceFailed => !etcd.findings.is_empty(),
+        // A member that does not serve cannot show the forged value.
+        Symptom::ForgedValue => !etcd.findings.is_empty() || !etcd.all_served,
+        // Either ends the checks of a history, so only the one that is noticed first is recorded.
+        Symptom::Contradiction | Symptom::WrongMembership | Symptom::LastCopyDeleted => [
+            Symptom::Contradiction,
+            Symptom::WrongMembership,
+            Symptom::RestoreLost,
+            symptom,
+        ]
+        .iter()
+        .any(|symptom| etcd.shows(*symptom)),
+        _ => etcd.shows(symptom),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plan::generate;
+
+    /// Returns prepared outcomes in order.
+    struct Canned(Vec<Outcome>, Vec<Outcome>);
+
+    impl Runner for Canned {
+        fn run_server(&mut self, _: &Plan) -> Result<Outcome> {
+            Ok(self.0.remove(0))
+        }
+
+        fn run_etcd(&mut self, _: &Plan) -> Result<Option<Outcome>> {
+            Ok(Some(self.1.remove(0)))
+        }
+    }
+
+    fn outcome(symptom: Symptom, case: Option<Case>) -> Outcome {
+        let finding = Finding {
+            check: 1,
+            symptom,
+            step: 1,
+            history: 0,
+            case,
+            text: String::new(),
+        };
+        Outcome {
+            findings: vec![finding],
+            ..Outcome::default()
+        }
+    }
+
+    fn fails(server: &[&Outcome], etcd: &[&Outcome]) -> bool {
+        let own = |outcomes: &[&Outcome]| outcomes.iter().copied().cloned().collect();
+        let verdict = judge(&mut Canned(own(server), own(etcd)), &generate(0), 2, None);
+        matches!(verdict.unwrap(), Verdict::Failed(_))
+    }
+
+    #[test]
+    fn an_unexplained_finding_fails_without_a_comparison() {
+        assert!(fails(&[&outcome(Symptom::Contradiction, None)], &[]));
+        assert!(!fails(&[&Outcome::default()], &[]));
+    }
+
+    #[test]
+    fn a_listed_case_fails_only_if_etcd_always_does_better() {
+        let (lost, clean) = (
+            &outcome(Symptom::Contradiction, Some(Case::LostLog)),
+            &Outcome::default(),
+        );
+        assert!(fails(&[lost, lost], &[clean, clean]));
+        assert!(!fails(&[lost, lost], &[clean, lost]));
+        assert!(!fails(&[lost, clean], &[clean]));
+    }
+
+    #[test]
+    fn another_symptom_in_etcd_does_not_excuse_data_loss() {
+        let lost = &outcome(Symptom::Contradiction, Some(Case::LostLog));
+        let corrupt = &outcome(Symptom::CorruptValue, Some(Case::EtcdTrustsDatabase));
+        assert!(fails(&[lost, lost], &[corrupt, corrupt]));
+        assert!(!fails(
+            &[&outcome(Symptom::Unavailable, Some(Case::LostLog))],
+            &[corrupt]
+        ));
+    }
+}

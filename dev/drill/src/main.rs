@@ -1,0 +1,195 @@
+//! The operator drill: random operator actions and faults against real server processes. See `README.md`.
+#![forbid(unsafe_code)]
+#![expect(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "a command line tool"
+)]
+
+mod advice;
+mod api;
+mod campaign;
+mod clients;
+mod disk;
+mod exec;
+mod files;
+mod finding;
+mod judge;
+mod member;
+mod model;
+mod network;
+mod plan;
+mod programs;
+mod record;
+mod report;
+mod sandbox;
+mod shrink;
+
+use std::fs;
+use std::num::NonZero;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use clap::Parser;
+
+use crate::campaign::{Campaign, Totals};
+use crate::plan::{Plan, generate};
+use crate::programs::{Programs, Server};
+
+/// Runs random operator actions and faults against real server processes
+#[derive(Debug, Parser)]
+#[command(bin_name = "cargo xtask drill")]
+struct Options {
+    /// First seed
+    #[arg(long, value_name = "N", required_unless_present_any = ["replay", "worker"])]
+    seed: Option<u64>,
+    /// Number of consecutive seeds (default: 1, or unlimited with --time-limit)
+    #[arg(long, value_name = "COUNT")]
+    seeds: Option<usize>,
+    /// Run saved plans instead of seeds
+    #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with_all = ["seed", "seeds"])]
+    replay: Vec<PathBuf>,
+    /// Number of plans to run concurrently
+    #[arg(long, value_name = "N", default_value = "4")]
+    jobs: NonZero<usize>,
+    /// Start no further plan, and stop shortening, after this time
+    #[arg(long, value_name = "SECONDS")]
+    time_limit: Option<u64>,
+    /// Server to test, with varveutl or etcdutl in the same directory (default: this workspace's varve)
+    #[arg(long, value_name = "PATH")]
+    server: Option<PathBuf>,
+    /// etcd 3.7, with etcdutl in the same directory
+    #[arg(long, value_name = "PATH", env = "VARVE_ETCD37")]
+    etcd: Option<PathBuf>,
+    /// Run without etcd: skip swaps, and accept every listed case without a comparison
+    #[arg(long)]
+    no_etcd: bool,
+    /// varve binary of the previous release
+    #[arg(long, value_name = "PATH", env = "VARVE_PREVIOUS")]
+    previous: Option<PathBuf>,
+    /// Run without the previous release: skip upgrades
+    #[arg(long)]
+    no_previous: bool,
+    /// Report failing plans without shortening them
+    #[arg(long)]
+    no_shrink: bool,
+    /// Print the plans without running them
+    #[arg(long)]
+    print: bool,
+    /// Directory for the logs and plans of failures
+    #[arg(long, value_name = "DIR", default_value = "target/drill")]
+    output: PathBuf,
+    /// Also keep the logs of plans that pass
+    #[arg(long)]
+    keep_logs: bool,
+    #[arg(long, hide = true)]
+    worker: Option<PathBuf>,
+}
+
+fn main() -> ExitCode {
+    run(&Options::parse()).unwrap_or_else(|error| {
+        eprintln!("error: {error:#}");
+        ExitCode::from(2)
+    })
+}
+
+fn run(options: &Options) -> Result<ExitCode> {
+    if let Some(dir) = &options.worker {
+        return sandbox::work(dir).map(|()| ExitCode::SUCCESS);
+    }
+    let saved = (1..)
+        .zip(&options.replay)
+        .map(|(number, path)| Ok((format!("replay-{number}"), load(path)?)));
+    let count = options.seeds.unwrap_or(if options.time_limit.is_some() {
+        usize::MAX
+    } else {
+        1
+    });
+    let seeds = options
+        .seed
+        .into_iter()
+        .flat_map(|first| (first..=u64::MAX).take(count));
+    let generated = seeds.map(|seed| (format!("seed-{seed}"), generate(seed)));
+    let plans = saved
+        .collect::<Result<Vec<_>>>()?
+        .into_iter()
+        .chain(generated);
+    if options.print {
+        plans.for_each(|(label, plan)| println!("{label}:\n{plan}\n"));
+        return Ok(ExitCode::SUCCESS);
+    }
+
+    let campaign = Campaign {
+        programs: find_programs(options)?,
+        output: std::path::absolute(&options.output)?,
+        jobs: options.jobs.get(),
+        time_limit: options.time_limit.map(Duration::from_secs),
+        shrink: !options.no_shrink,
+        keep_logs: options.keep_logs,
+        began: Instant::now(),
+    };
+    sandbox::check_prerequisites()?;
+    let Totals {
+        passed,
+        failed,
+        errors,
+    } = campaign.run(plans);
+    println!("{passed} passed, {failed} failed, {errors} could not be run");
+    ensure!(
+        errors == 0 && passed + failed > 0,
+        "the drill is incomplete"
+    );
+    Ok(ExitCode::from(u8::from(failed > 0)))
+}
+
+fn load(path: &Path) -> Result<Plan> {
+    let read = || -> Result<Plan> {
+        let plan: Plan = serde_json::from_slice(&fs::read(path)?)?;
+        ensure!(
+            (1..=7).contains(&plan.settings.size),
+            "the size must be between 1 and 7"
+        );
+        Ok(plan)
+    };
+    read().with_context(|| format!("failed to read the plan {}", path.display()))
+}
+
+fn find_programs(options: &Options) -> Result<Programs> {
+    let optional = |path: &Option<PathBuf>, is_off: bool, flag: &str, variable: &str| {
+        if is_off {
+            println!("Running with --no-{flag}, which skips some steps and checks.");
+            return Ok(None);
+        }
+        let path = path.as_ref().with_context(|| {
+            format!(
+                "--{flag} and {variable} are not set; see dev/drill/README.md, or pass --no-{flag}"
+            )
+        })?;
+        Server::find(path).map(Some)
+    };
+    let own = std::env::current_exe()?.with_file_name("varve");
+    let mut programs = Programs {
+        server: Server::find(options.server.as_ref().unwrap_or(&own))?,
+        etcd: optional(&options.etcd, options.no_etcd, "etcd", "VARVE_ETCD37")?,
+        previous: optional(
+            &options.previous,
+            options.no_previous,
+            "previous",
+            "VARVE_PREVIOUS",
+        )?,
+    };
+    for utl in programs
+        .etcd
+        .iter()
+        .chain([&programs.server])
+        .map(Server::utl)
+    {
+        ensure!(utl.is_file(), "{} does not exist", utl.display());
+    }
+    if programs.server.is_etcd && programs.previous.is_some() {
+        programs.previous = Some(programs.server.clone());
+    }
+    Ok(programs)
+}

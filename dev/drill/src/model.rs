@@ -1,0 +1,226 @@
+//! The histories that exist in a run, and the writes that each must and may contain.
+//!
+//! A history begins with a new cluster, a restore or `--force-new-cluster`. A write belongs to the history of the
+//! directory that the receiving process was started on.
+
+mod checks;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
+
+use crate::finding::{Case, Finding, Symptom};
+use crate::plan::Name;
+use crate::record::{Write, Writes};
+
+/// An index into the run's peer addresses.
+pub(crate) type Address = usize;
+pub(crate) type HistoryId = usize;
+
+/// What the model knows about the process that a response came from.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Source {
+    pub(crate) name: Name,
+    pub(crate) history: HistoryId,
+    /// The operator restored this directory from a snapshot.
+    pub(crate) restored: bool,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct KeyValue {
+    pub(crate) key: String,
+    pub(crate) value: String,
+    pub(crate) revision: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Role {
+    Voter,
+    Learner,
+}
+
+/// A write that was acknowledged, or returned by a linearizable read.
+#[derive(Clone, Copy, Debug)]
+struct Committed {
+    revision: u64,
+    known_since: Instant,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct History {
+    pub(crate) token: String,
+    pub(crate) members: BTreeMap<Address, Role>,
+    /// A membership change has had an unknown outcome.
+    pub(crate) membership_unknown: bool,
+    /// The addresses to which this history's members may connect.
+    pub(crate) contacts: BTreeSet<Address>,
+    pub(crate) cases: BTreeSet<Case>,
+    /// Members whose files were damaged or replaced.
+    pub(crate) harmed: BTreeSet<Name>,
+    /// A leader may have had to send its database to a follower.
+    pub(crate) may_send_snapshots: bool,
+    pub(crate) forgeries: BTreeSet<(Write, String)>,
+    /// Set by a contradiction, after which the history's contents are unknown.
+    pub(crate) diverged: bool,
+    committed: BTreeMap<Write, Committed>,
+    /// Includes writes with an unknown outcome.
+    possible: Writes,
+    restored: Writes,
+}
+
+impl History {
+    pub(crate) fn voters(&self) -> impl Iterator<Item = Address> {
+        let voters = self
+            .members
+            .iter()
+            .filter(|(_, role)| **role == Role::Voter);
+        voters.map(|(address, _)| *address)
+    }
+
+    pub(crate) fn quorum(&self) -> usize {
+        self.voters().count() / 2 + 1
+    }
+
+    pub(crate) fn add_member(&mut self, address: Address, role: Role) {
+        self.members.insert(address, role);
+        self.contacts.insert(address);
+    }
+
+    /// Whether the members may disagree about the log without being able to tell.
+    pub(crate) fn is_at_risk(&self) -> bool {
+        let explains = |case: &Case| case.explains(Symptom::Contradiction);
+        self.diverged || self.cases.iter().any(explains)
+    }
+}
+
+/// Bounds on the writes in a snapshot or a stopped member's directory.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Extent {
+    pub(crate) history: HistoryId,
+    pub(crate) at_least: Writes,
+    /// No write from this number on is included.
+    pub(crate) horizon: Write,
+}
+
+#[derive(Debug)]
+struct Lease {
+    history: HistoryId,
+    stored: Instant,
+    valid_until: Instant,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Model {
+    pub(crate) histories: Vec<History>,
+    pub(crate) findings: Vec<Finding>,
+    pub(crate) step: usize,
+    next_write: Write,
+    leases: BTreeMap<String, Lease>,
+}
+
+impl Model {
+    /// Begins an empty history.
+    pub(crate) fn found(&mut self, token: &str, voters: &[Address]) -> HistoryId {
+        let mut history = History {
+            token: token.to_owned(),
+            ..History::default()
+        };
+        for address in voters {
+            history.add_member(*address, Role::Voter);
+        }
+        self.histories.push(history);
+        self.histories.len() - 1
+    }
+
+    /// Begins a history with the contents of a snapshot.
+    pub(crate) fn restore(&mut self, from: &Extent, token: &str, voters: &[Address]) -> HistoryId {
+        let id = self.fork(from, token, voters);
+        self.histories[id].restored.clone_from(&from.at_least);
+        id
+    }
+
+    /// Begins the history of a member that is forced to `address`, and that its directory lists at `listed`.
+    pub(crate) fn force(&mut self, from: &Extent, listed: Address, address: Address) -> HistoryId {
+        let parent = self.histories[from.history].clone();
+        let id = self.fork(from, &parent.token, &[address]);
+        let history = &mut self.histories[id];
+        history
+            .contacts
+            .extend(parent.contacts.iter().filter(|contact| **contact != listed));
+        history.cases.extend(parent.cases);
+        history.restored = &parent.restored & &from.at_least;
+        history.may_send_snapshots |= parent.may_send_snapshots;
+        id
+    }
+
+    fn fork(&mut self, from: &Extent, token: &str, voters: &[Address]) -> HistoryId {
+        let parent = self.histories[from.history].clone();
+        let id = self.found(token, voters);
+        let history = &mut self.histories[id];
+        history.possible = parent.possible.range(..from.horizon).copied().collect();
+        history.committed = parent.committed;
+        history
+            .committed
+            .retain(|write, _| from.at_least.contains(write));
+        history.diverged = parent.diverged;
+        history.may_send_snapshots = !parent.forgeries.is_empty();
+        history.forgeries = parent.forgeries;
+        history.cases = &parent.cases & &[Case::Forgery, Case::EtcdTrustsDatabase].into();
+        id
+    }
+
+    pub(crate) fn horizon(&self) -> Write {
+        self.next_write
+    }
+
+    /// Must be called before the write is sent.
+    pub(crate) fn begin_write(&mut self, history: HistoryId) -> Write {
+        let write = self.next_write;
+        self.next_write += 1;
+        self.histories[history].possible.insert(write);
+        write
+    }
+
+    /// Records that the lease of `key` was granted or renewed. The key must be stored already.
+    pub(crate) fn hold_lease(&mut self, history: HistoryId, key: &str, valid_until: Instant) {
+        let lease = self.leases.entry(key.to_owned()).or_insert(Lease {
+            history,
+            stored: Instant::now(),
+            valid_until,
+        });
+        lease.valid_until = valid_until;
+    }
+
+    /// Records the first occurrence of each symptom in each history.
+    pub(crate) fn report(&mut self, check: u8, symptom: Symptom, id: HistoryId, text: String) {
+        let history = &mut self.histories[id];
+        let is_repeat = |found: &Finding| (found.symptom, found.history) == (symptom, id);
+        if history.diverged && symptom != Symptom::RestoreLost
+            || self.findings.iter().any(is_repeat)
+        {
+            return;
+        }
+        history.diverged |= matches!(
+            symptom,
+            Symptom::Contradiction | Symptom::RestoreLost | Symptom::WrongMembership
+        );
+        self.findings.push(Finding {
+            check,
+            symptom,
+            step: self.step,
+            history: id,
+            case: history
+                .cases
+                .iter()
+                .copied()
+                .find(|case| case.explains(symptom)),
+            text,
+        });
+    }
+
+    /// Whether there is a finding that no listed case explains.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.findings.iter().any(|finding| finding.case.is_none())
+    }
+}

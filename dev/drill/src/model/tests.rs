@@ -1,0 +1,196 @@
+use std::time::Duration;
+
+use super::*;
+use crate::record;
+
+/// A model with one history of three members, and three acknowledged writes at revisions 2 to 4.
+fn model() -> (Model, Source) {
+    let mut model = Model::default();
+    let history = model.found("token", &[0, 1, 2]);
+    let source = Source {
+        name: 'a',
+        history,
+        restored: false,
+    };
+    for revision in 2..5 {
+        let write = model.begin_write(history);
+        model.acknowledge(source, write, revision);
+    }
+    (model, source)
+}
+
+fn pair(write: Write) -> KeyValue {
+    KeyValue {
+        key: record::key(write),
+        value: record::value(write),
+        revision: u64::from(write) + 2,
+    }
+}
+
+fn read(model: &mut Model, source: Source, pairs: &[KeyValue]) {
+    let later = Instant::now() + Duration::from_secs(1);
+    model.check_read(source, later..later, pairs);
+}
+
+fn symptoms(model: &Model) -> Vec<(u8, Symptom)> {
+    model
+        .findings
+        .iter()
+        .map(|finding| (finding.check, finding.symptom))
+        .collect()
+}
+
+fn after(action: impl FnOnce(&mut Model, Source)) -> Vec<(u8, Symptom)> {
+    let (mut model, source) = model();
+    action(&mut model, source);
+    symptoms(&model)
+}
+
+const CONTRADICTION: [(u8, Symptom); 1] = [(1, Symptom::Contradiction)];
+
+#[test]
+fn a_read_must_have_exactly_the_acknowledged_writes() {
+    let reading = |writes: &[Write]| {
+        let pairs: Vec<_> = writes.iter().copied().map(pair).collect();
+        after(|model, source| read(model, source, &pairs))
+    };
+    assert_eq!(reading(&[0, 1, 2]), []);
+    assert_eq!(reading(&[0, 2]), CONTRADICTION);
+    assert_eq!(reading(&[0, 1, 2, 3]), CONTRADICTION);
+}
+
+#[test]
+fn a_write_with_an_unknown_outcome_is_optional_until_it_is_read() {
+    let (mut model, source) = model();
+    model.begin_write(source.history);
+    read(&mut model, source, &[0, 1, 2].map(pair));
+    read(&mut model, source, &[0, 1, 2, 3].map(pair));
+    assert_eq!(symptoms(&model), []);
+    read(&mut model, source, &[0, 1, 2].map(pair));
+    assert_eq!(symptoms(&model), CONTRADICTION);
+}
+
+#[test]
+fn two_writes_cannot_share_a_revision() {
+    assert_eq!(
+        after(|model, source| model.acknowledge(source, 3, 4)),
+        CONTRADICTION
+    );
+}
+
+#[test]
+fn wrong_values_are_told_apart() {
+    let serving = |value: String, name| {
+        after(|model, source| {
+            model.histories[0]
+                .forgeries
+                .insert((0, record::forged_value(0, 'b')));
+            model.histories[0].harmed.insert('b');
+            read(
+                model,
+                Source { name, ..source },
+                &[KeyValue { value, ..pair(0) }, pair(1), pair(2)],
+            );
+        })
+    };
+    assert_eq!(serving("junk".into(), 'b'), [(1, Symptom::CorruptValue)]);
+    assert_eq!(
+        serving(record::forged_value(0, 'b'), 'b'),
+        [(1, Symptom::ForgedValue)]
+    );
+    assert_eq!(
+        serving(record::forged_value(0, 'b'), 'a'),
+        [(1, Symptom::ForgerySpread)]
+    );
+}
+
+#[test]
+fn a_watch_must_not_skip_or_repeat_events() {
+    let event = |previous, write| {
+        after(|model, source| model.check_event(source, previous, &pair(write), false))
+    };
+    assert_eq!(event(2, 1), []);
+    assert_eq!(event(2, 2), CONTRADICTION);
+    assert_eq!(event(3, 1), CONTRADICTION);
+}
+
+#[test]
+fn a_restored_member_serves_its_snapshot() {
+    let serving = |pairs: &[KeyValue]| {
+        after(|model, source| {
+            let snapshot = Extent {
+                history: source.history,
+                at_least: [0].into(),
+                horizon: 2,
+            };
+            let history = model.restore(&snapshot, "token", &[0]);
+            read(
+                model,
+                Source {
+                    history,
+                    restored: true,
+                    ..source
+                },
+                pairs,
+            );
+        })
+    };
+    assert_eq!(serving(&[pair(0)]), []);
+    assert_eq!(serving(&[0, 1].map(pair)), []);
+    assert_eq!(serving(&[]), [(2, Symptom::RestoreLost)]);
+    assert_eq!(serving(&[0, 1, 2].map(pair)), [(2, Symptom::Contradiction)]);
+}
+
+#[test]
+fn only_the_last_copy_of_an_acknowledged_write_counts() {
+    let (mut model, source) = model();
+    let unacknowledged = model.begin_write(source.history);
+    let before = [(source.history, [0, 1, unacknowledged].into())].into();
+    assert_eq!(model.deleted_copies(&before, &[0, 1].into()), None);
+    let remaining = record::writes_in(record::value(0).as_bytes());
+    assert_eq!(
+        model.deleted_copies(&before, &remaining),
+        Some((source.history, [1].into()))
+    );
+}
+
+#[test]
+fn a_lease_may_end_only_after_its_ttl() {
+    let with_ttl = |seconds| {
+        after(|model, source| {
+            model.hold_lease(
+                source.history,
+                "lease/1",
+                Instant::now() + Duration::from_secs(seconds),
+            );
+            read(model, source, &[0, 1, 2].map(pair));
+        })
+    };
+    assert_eq!(with_ttl(0), []);
+    assert_eq!(with_ttl(3600), [(4, Symptom::LeaseEndedEarly)]);
+}
+
+#[test]
+fn the_member_list_has_the_voters_or_their_replacements() {
+    let listing = |others: &[(Option<Address>, Role)]| {
+        let listed = [&[(Some(0), Role::Voter), (Some(1), Role::Voter)], others].concat();
+        after(|model, source| model.check_members(source, &listed))
+    };
+    assert_eq!(listing(&[(Some(2), Role::Voter)]), []);
+    assert_eq!(listing(&[(None, Role::Learner)]), []);
+    assert_eq!(listing(&[]), [(1, Symptom::WrongMembership)]);
+    assert_eq!(
+        listing(&[(Some(2), Role::Voter), (Some(3), Role::Voter)]),
+        [(1, Symptom::WrongMembership)]
+    );
+}
+
+#[test]
+fn a_case_explains_only_its_symptoms() {
+    let (mut model, source) = model();
+    model.histories[0].cases.insert(Case::LostDatabase);
+    model.report(5, Symptom::Unavailable, source.history, String::new());
+    assert!(!model.has_failed());
+    read(&mut model, source, &[]);
+    assert!(model.has_failed());
+}

@@ -1,0 +1,267 @@
+//! A plan: the settings of a cluster, and the steps that are applied to it.
+//!
+//! Any subsequence of a plan is also a plan, because the executor skips a step whose precondition does not hold.
+
+mod describe;
+mod generate;
+
+use serde::{Deserialize, Serialize};
+
+pub(crate) use generate::generate;
+
+/// A member's label in a plan. The initial members are `a`, `b` and so on.
+pub(crate) type Name = char;
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Plan {
+    pub(crate) settings: Settings,
+    pub(crate) steps: Vec<Step>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Settings {
+    pub(crate) size: usize,
+    pub(crate) origin: Origin,
+    pub(crate) layout: Layout,
+    /// Leadership goes to the first serving member from this position on, which makes runs repeatable.
+    pub(crate) leader: usize,
+    pub(crate) lsm: bool,
+    pub(crate) auto_rejoin: bool,
+    pub(crate) auth: bool,
+    pub(crate) peer_tls: bool,
+    pub(crate) archive: bool,
+    pub(crate) lease_checkpoints: bool,
+    pub(crate) proxy: bool,
+    pub(crate) host_names: bool,
+    pub(crate) frequent_snapshots: bool,
+}
+
+impl Settings {
+    pub(crate) fn members(&self) -> Vec<Name> {
+        ('a'..='z').take(self.size).collect()
+    }
+}
+
+/// How the cluster is created.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Origin {
+    #[default]
+    New,
+    Restored,
+    PreviousRelease,
+}
+
+/// Which of a member's directories is a mount point.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Layout {
+    #[default]
+    Plain,
+    DataMount,
+    WalMount,
+    DatabaseMount,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Step {
+    Stop {
+        members: Vec<Name>,
+        how: Shutdown,
+    },
+    Freeze {
+        members: Vec<Name>,
+    },
+    /// Also resumes a frozen member.
+    Start {
+        members: Vec<Name>,
+    },
+    /// Stops all of the members, then starts them in order.
+    Restart {
+        members: Vec<Name>,
+        how: Shutdown,
+    },
+    /// Switches between the server and etcd.
+    Swap {
+        members: Vec<Name>,
+    },
+    Upgrade {
+        members: Vec<Name>,
+    },
+    /// Long enough for background tasks such as the first scrub.
+    Wait,
+
+    Add {
+        member: Name,
+        via: Name,
+        learner: bool,
+        reuse_address: bool,
+    },
+    Promote {
+        member: Name,
+    },
+    Remove {
+        member: Name,
+    },
+    Move {
+        member: Name,
+        reuse_address: bool,
+    },
+    /// Switches the member's flags between its host name and its IP address.
+    Respell {
+        member: Name,
+    },
+
+    Restore {
+        members: Vec<Name>,
+        pace: Pace,
+        new_token: bool,
+        bump_revision: bool,
+    },
+    /// Starts an empty cluster with a new token on the same addresses.
+    Recreate {
+        members: Vec<Name>,
+        pace: Pace,
+    },
+    /// Starts an empty cluster with the same names and token on other addresses.
+    Twin {
+        of: Name,
+        members: Vec<Name>,
+    },
+    Force {
+        member: Name,
+        keep_flag: bool,
+        others: Others,
+    },
+    Backup {
+        member: Name,
+        how: Copying,
+    },
+    Clone {
+        member: Name,
+        to: Name,
+        how: Copying,
+        keep_flag: bool,
+    },
+
+    Wipe {
+        members: Vec<Name>,
+        part: Part,
+        running: bool,
+    },
+    /// Returns to the last backup, or to a new one that is a few writes old.
+    Rollback {
+        member: Name,
+        how: Copying,
+    },
+    MountLate {
+        members: Vec<Name>,
+        all_volumes: bool,
+    },
+    Fill {
+        members: Vec<Name>,
+    },
+    ReadOnly {
+        members: Vec<Name>,
+    },
+    /// Ends a late mount, a full disk or a read-only disk.
+    Mend {
+        members: Vec<Name>,
+    },
+
+    /// Without `stop`, the members keep running.
+    Damage {
+        harms: Vec<(Name, Harm)>,
+        stop: Option<Shutdown>,
+    },
+    IoErrors {
+        members: Vec<Name>,
+        part: Part,
+        writes: bool,
+        long: bool,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Shutdown {
+    Term,
+    Kill,
+}
+
+/// How the members of a cluster get their new directories.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Pace {
+    AtOnce,
+    InTurn,
+    /// At once, and the members that are not listed start with empty directories.
+    RestEmpty,
+}
+
+/// What happens to the other members when one is started with `--force-new-cluster`.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Others {
+    Stopped,
+    AddedAgain,
+    LeftRunning,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Copying {
+    Stopped,
+    /// The member applies `writes` between the copies of its database and its WAL.
+    Live {
+        wal_first: bool,
+        writes: u8,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Part {
+    All,
+    Wal,
+    Database,
+}
+
+/// Positions are percentages of a file's contents, or of the writes that the member has.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Harm {
+    /// Flips a bit of a stored value in the database.
+    FlipValue(u8),
+    /// Changes a stored value, and discards the database's checksums.
+    ForgeValue(u8),
+    /// Zeroes the WAL after a write.
+    CutWal(u8),
+    FlipBit(File, u8),
+    Truncate(File, u8),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum File {
+    Database,
+    Wal,
+    Snapshot,
+    /// Checksums, the saved index or the free list.
+    Auxiliary,
+}
+
+impl Step {
+    /// The members of a step that still makes sense with fewer of them.
+    pub(crate) fn members_mut(&mut self) -> Option<&mut Vec<Name>> {
+        match self {
+            Self::Stop { members, .. }
+            | Self::Freeze { members }
+            | Self::Start { members }
+            | Self::Restart { members, .. }
+            | Self::Swap { members }
+            | Self::Upgrade { members }
+            | Self::Restore { members, .. }
+            | Self::Recreate { members, .. }
+            | Self::Wipe { members, .. }
+            | Self::MountLate { members, .. }
+            | Self::Fill { members }
+            | Self::ReadOnly { members }
+            | Self::Mend { members }
+            | Self::IoErrors { members, .. } => Some(members),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,444 @@
+//! Derives a plan from a seed.
+//!
+//! This is swarm testing: a seed enables only a few kinds of action, so that those occur repeatedly and in
+//! combination. Steps also prefer the member that the previous step touched.
+
+use fastrand::Rng;
+
+use super::{
+    Copying, File, Harm, Layout, Name, Origin, Others, Pace, Part, Plan, Settings, Shutdown, Step,
+};
+
+type Draw = fn(&mut Generator);
+
+/// Each kind of action, with the percentage of seeds that enable it.
+const KINDS: [(u8, Draw); 18] = [
+    (12, Generator::stop),
+    (8, Generator::freeze),
+    (12, Generator::restart),
+    (8, Generator::swap),
+    (12, Generator::add),
+    (8, Generator::remove),
+    (8, Generator::readdress),
+    (25, Generator::restore),
+    (10, Generator::recreate),
+    (5, Generator::twin),
+    (25, Generator::force),
+    (25, Generator::clone_member),
+    (22, Generator::wipe),
+    (10, Generator::rollback),
+    (15, Generator::mount_late),
+    (8, Generator::restrict_disk),
+    (55, Generator::damage),
+    (15, Generator::io_errors),
+];
+
+/// No more clusters or members are added beyond this number of members.
+const MAX_MEMBERS: usize = 7;
+
+pub(crate) fn generate(seed: u64) -> Plan {
+    let mut generator = Generator {
+        rng: Rng::with_seed(seed),
+        clusters: Vec::new(),
+        focus: 'a',
+        created: 0,
+        steps: Vec::new(),
+        pending: Vec::new(),
+    };
+    let settings = generator.settings();
+    generator.clusters.push(settings.members());
+    generator.created = settings.size;
+    generator.focus = generator.pick(&settings.members());
+    if settings.origin == Origin::PreviousRelease {
+        generator.upgrade();
+    }
+    generator.actions();
+    Plan {
+        settings,
+        steps: generator.steps,
+    }
+}
+
+struct Generator {
+    rng: Rng,
+    /// The members of each cluster, assuming that every step succeeds.
+    clusters: Vec<Vec<Name>>,
+    focus: Name,
+    created: usize,
+    steps: Vec<Step>,
+    /// Steps that complete or undo earlier ones.
+    pending: Vec<Step>,
+}
+
+impl Generator {
+    fn chance(&mut self, percent: u8) -> bool {
+        self.rng.u8(..100) < percent
+    }
+
+    fn below(&mut self, limit: usize) -> usize {
+        usize::from(self.rng.u16(..)) % limit
+    }
+
+    fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+        choices[self.below(choices.len())]
+    }
+
+    fn settings(&mut self) -> Settings {
+        use Layout::{DataMount, DatabaseMount, Plain, WalMount};
+        let size = self.pick(&[1, 1, 1, 3, 3, 3, 3, 3, 3, 5]);
+        Settings {
+            size,
+            origin: match self.below(10) {
+                0 => Origin::PreviousRelease,
+                1..=3 => Origin::Restored,
+                _ => Origin::New,
+            },
+            layout: self.pick(&[Plain, Plain, DataMount, WalMount, DatabaseMount]),
+            leader: self.below(size),
+            lsm: self.chance(25),
+            auto_rejoin: self.chance(55),
+            auth: self.chance(15),
+            peer_tls: self.chance(15),
+            archive: self.chance(20),
+            lease_checkpoints: self.chance(25),
+            proxy: self.chance(15),
+            host_names: self.chance(20),
+            frequent_snapshots: self.chance(25),
+        }
+    }
+
+    fn actions(&mut self) {
+        let mut kinds = Vec::new();
+        while kinds.len() < 2 {
+            kinds = KINDS.to_vec();
+            kinds.retain(|(percent, _)| self.chance(*percent));
+        }
+        for _ in 0..3 + self.below(4) {
+            self.pick(&kinds).1(self);
+            while !self.pending.is_empty() && self.chance(55) {
+                let index = self.below(self.pending.len());
+                self.steps.push(self.pending.remove(index));
+            }
+        }
+        if self.chance(40) {
+            let position = 1 + self.below(self.steps.len().max(1));
+            self.steps
+                .insert(position.min(self.steps.len()), Step::Wait);
+        }
+    }
+
+    fn member(&mut self) -> Name {
+        let all = self.clusters.concat();
+        if !all.contains(&self.focus) || self.chance(35) {
+            self.focus = self.pick(&all);
+        }
+        self.focus
+    }
+
+    fn cluster(&mut self, member: Name) -> &mut Vec<Name> {
+        let index = self.clusters.iter().position(|c| c.contains(&member));
+        &mut self.clusters[index.unwrap_or_default()]
+    }
+
+    /// All members of a cluster, in random order.
+    fn whole_cluster(&mut self) -> Vec<Name> {
+        let first = self.member();
+        let mut rest = self.cluster(first).clone();
+        rest.retain(|member| *member != first);
+        let mut members = vec![first];
+        while !rest.is_empty() {
+            let index = self.below(rest.len());
+            members.push(rest.remove(index));
+        }
+        members
+    }
+
+    /// All members of a cluster in `percent_all` of the cases, and otherwise one or several.
+    fn members(&mut self, percent_all: u8) -> Vec<Name> {
+        let mut members = self.whole_cluster();
+        if !self.chance(percent_all) {
+            let several = 1 + self.below(members.len());
+            members.truncate(self.pick(&[1, several]));
+        }
+        members
+    }
+
+    fn new_names(&mut self, count: usize) -> Option<Vec<Name>> {
+        let names: Vec<_> = ('a'..='z').skip(self.created).take(count).collect();
+        if names.len() < count || self.clusters.concat().len() + count > MAX_MEMBERS {
+            return None;
+        }
+        self.created += count;
+        self.focus = names[0];
+        Some(names)
+    }
+
+    fn shutdown(&mut self) -> Shutdown {
+        self.pick(&[Shutdown::Term, Shutdown::Kill])
+    }
+
+    fn part(&mut self) -> Part {
+        self.pick(&[Part::All, Part::Wal, Part::Database])
+    }
+
+    fn pace(&mut self) -> Pace {
+        self.pick(&[Pace::AtOnce, Pace::InTurn, Pace::InTurn, Pace::RestEmpty])
+    }
+
+    fn copying(&mut self) -> Copying {
+        if self.chance(45) {
+            return Copying::Stopped;
+        }
+        Copying::Live {
+            wal_first: self.chance(50),
+            writes: self.pick(&[0, 1, 2, 25]),
+        }
+    }
+
+    fn upgrade(&mut self) {
+        for member in self.whole_cluster() {
+            if self.chance(25) {
+                self.restart();
+            }
+            let members = vec![member];
+            self.steps.push(Step::Upgrade { members });
+        }
+    }
+
+    fn start_later(&mut self, members: &[Name]) {
+        let starts = members.iter().map(|member| Step::Start {
+            members: vec![*member],
+        });
+        self.pending.extend(starts);
+    }
+
+    fn stop(&mut self) {
+        let (members, how) = (self.members(15), self.shutdown());
+        self.start_later(&members);
+        self.steps.push(Step::Stop { members, how });
+    }
+
+    fn freeze(&mut self) {
+        let members = self.members(0);
+        self.start_later(&members);
+        self.steps.push(Step::Freeze { members });
+    }
+
+    fn restart(&mut self) {
+        let (members, how) = (self.members(40), self.shutdown());
+        self.steps.push(Step::Restart { members, how });
+    }
+
+    fn swap(&mut self) {
+        let members = self.members(20);
+        let step = Step::Swap { members };
+        self.pending.push(step.clone());
+        self.steps.push(step);
+    }
+
+    fn add(&mut self) {
+        let via = self.member();
+        let Some(names) = self.new_names(1) else {
+            return self.remove();
+        };
+        let (member, learner, reuse_address) = (names[0], self.chance(50), self.chance(50));
+        self.cluster(via).push(member);
+        if learner {
+            self.pending.push(Step::Promote { member });
+        }
+        self.steps.push(Step::Add {
+            member,
+            via,
+            learner,
+            reuse_address,
+        });
+    }
+
+    fn remove(&mut self) {
+        let member = self.member();
+        if self.cluster(member).len() == 1 {
+            return self.restart();
+        }
+        self.cluster(member).retain(|other| *other != member);
+        self.start_later(&[member]);
+        self.steps.push(Step::Remove { member });
+    }
+
+    fn readdress(&mut self) {
+        let (member, reuse_address) = (self.member(), self.chance(50));
+        let step = if self.chance(40) {
+            Step::Respell { member }
+        } else {
+            Step::Move {
+                member,
+                reuse_address,
+            }
+        };
+        self.steps.push(step);
+    }
+
+    fn restore(&mut self) {
+        let step = Step::Restore {
+            members: self.members(50),
+            pace: self.pace(),
+            new_token: self.chance(35),
+            bump_revision: self.chance(30),
+        };
+        self.steps.push(step);
+    }
+
+    fn recreate(&mut self) {
+        let (members, pace) = (self.members(50), self.pace());
+        self.steps.push(Step::Recreate { members, pace });
+    }
+
+    fn twin(&mut self) {
+        let of = self.member();
+        let size = self.cluster(of).len();
+        let Some(members) = self.new_names(size) else {
+            return self.recreate();
+        };
+        self.clusters.push(members.clone());
+        self.steps.push(Step::Twin { of, members });
+    }
+
+    fn force(&mut self) {
+        use Others::{AddedAgain, LeftRunning, Stopped};
+        let (member, keep_flag) = (self.member(), self.chance(60));
+        let others = self.pick(&[AddedAgain, AddedAgain, AddedAgain, Stopped, LeftRunning]);
+        if others != AddedAgain {
+            let former = std::mem::replace(self.cluster(member), vec![member]);
+            if self.chance(30) {
+                self.start_later(&former);
+            }
+        }
+        self.steps.push(Step::Force {
+            member,
+            keep_flag,
+            others,
+        });
+    }
+
+    fn clone_member(&mut self) {
+        let member = self.member();
+        let Some(names) = self.new_names(1) else {
+            return self.restart();
+        };
+        let step = Step::Clone {
+            member,
+            to: names[0],
+            how: self.copying(),
+            keep_flag: self.chance(40),
+        };
+        self.clusters.push(names);
+        self.steps.push(step);
+    }
+
+    fn wipe(&mut self) {
+        let step = Step::Wipe {
+            members: self.members(0),
+            part: self.part(),
+            running: self.chance(20),
+        };
+        self.steps.push(step);
+    }
+
+    fn rollback(&mut self) {
+        let (member, how) = (self.member(), self.copying());
+        if self.chance(50) {
+            self.steps.push(Step::Backup { member, how });
+            self.pending.push(Step::Rollback { member, how });
+        } else {
+            self.steps.push(Step::Rollback { member, how });
+        }
+    }
+
+    fn mend_later(&mut self) -> Vec<Name> {
+        let members = self.members(10);
+        self.pending.push(Step::Mend {
+            members: members.clone(),
+        });
+        members
+    }
+
+    fn mount_late(&mut self) {
+        let (members, all_volumes) = (self.mend_later(), self.chance(60));
+        self.steps.push(Step::MountLate {
+            members,
+            all_volumes,
+        });
+    }
+
+    fn restrict_disk(&mut self) {
+        let members = self.mend_later();
+        let step = if self.chance(50) {
+            Step::Fill { members }
+        } else {
+            Step::ReadOnly { members }
+        };
+        self.steps.push(step);
+    }
+
+    fn damage(&mut self) {
+        let stop = self.pick(&[
+            None,
+            None,
+            Some(Shutdown::Term),
+            Some(Shutdown::Term),
+            Some(Shutdown::Kill),
+        ]);
+        let mut harms = Vec::new();
+        for member in self.members(10) {
+            for _ in 0..self.pick(&[1, 1, 2]) {
+                harms.push((member, self.harm(stop.is_some())));
+            }
+        }
+        self.steps.push(Step::Damage { harms, stop });
+    }
+
+    fn harm(&mut self, is_stopped: bool) -> Harm {
+        use File::{Auxiliary, Database, Snapshot, Wal};
+        let file = self.pick(&[Database, Database, Wal, Wal, Snapshot, Auxiliary]);
+        let percent = self.rng.u8(..100);
+        match self.below(10) {
+            0 | 1 if is_stopped => Harm::ForgeValue(percent),
+            2 | 3 if is_stopped => Harm::CutWal(percent),
+            4 => Harm::FlipBit(file, percent),
+            5 => Harm::Truncate(file, percent),
+            _ => Harm::FlipValue(percent),
+        }
+    }
+
+    fn io_errors(&mut self) {
+        let step = Step::IoErrors {
+            members: self.members(50),
+            part: self.part(),
+            writes: self.chance(40),
+            long: self.chance(50),
+        };
+        self.steps.push(step);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::HashSet;
+
+    use super::*;
+
+    #[test]
+    fn a_plan_depends_only_on_its_seed_and_survives_saving() {
+        for seed in 0..200 {
+            let saved = serde_json::to_string(&generate(seed)).unwrap();
+            assert_eq!(generate(seed), serde_json::from_str(&saved).unwrap());
+            assert_ne!(generate(seed), generate(seed + 1));
+        }
+    }
+
+    #[test]
+    fn a_few_hundred_seeds_draw_every_step() {
+        let steps = (0..300).flat_map(|seed| generate(seed).steps);
+        let kinds: HashSet<_> = steps.map(|step| std::mem::discriminant(&step)).collect();
+        assert_eq!(kinds.len(), 26);
+    }
+}

@@ -1,0 +1,63 @@
+//! The external programs that a run uses.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use serde::{Deserialize, Serialize};
+
+/// A build of Varve or etcd.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Server {
+    pub(crate) path: PathBuf,
+    pub(crate) is_etcd: bool,
+}
+
+impl Server {
+    pub(crate) fn find(path: &Path) -> Result<Self> {
+        let path = std::path::absolute(path)?;
+        let version = run(Command::new(&path).arg("--version"))?;
+        let is_etcd = !version.to_lowercase().contains("varve");
+        Ok(Self { path, is_etcd })
+    }
+
+    /// `varveutl` or `etcdutl` in the same directory.
+    pub(crate) fn utl(&self) -> PathBuf {
+        self.path
+            .with_file_name(if self.is_etcd { "etcdutl" } else { "varveutl" })
+    }
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Programs {
+    pub(crate) server: Server,
+    pub(crate) etcd: Option<Server>,
+    pub(crate) previous: Option<Server>,
+}
+
+impl Programs {
+    /// The programs for replaying a plan with etcd in every role.
+    pub(crate) fn reference(&self) -> Option<Self> {
+        let etcd = self.etcd.clone()?;
+        Some(Self {
+            previous: self.previous.as_ref().map(|_| etcd.clone()),
+            etcd: Some(etcd.clone()),
+            server: etcd,
+        })
+    }
+}
+
+/// Runs a short command to completion, and returns its output.
+pub(crate) fn run(command: &mut Command) -> Result<String> {
+    let output = command
+        .output()
+        .with_context(|| format!("failed to run {command:?}"))?;
+    let errors = String::from_utf8_lossy(&output.stderr);
+    ensure!(
+        output.status.success(),
+        "failed to run {command:?}: {}: {}",
+        output.status,
+        errors.trim()
+    );
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}

@@ -1,0 +1,48 @@
+//! The keys and values that clients write. Every write has a unique number, which determines both.
+
+use std::collections::BTreeSet;
+
+use memchr::memmem;
+
+pub(crate) type Write = u32;
+pub(crate) type Writes = BTreeSet<Write>;
+
+const MARKER: &str = "drill-value-";
+const DIGITS: usize = 6;
+
+pub(crate) fn key(write: Write) -> String {
+    format!("key/{write:0DIGITS$}")
+}
+
+pub(crate) fn lease_key(lease: u32) -> String {
+    format!("lease/{lease}")
+}
+
+pub(crate) fn parse_key(key: &str) -> Option<Write> {
+    key.strip_prefix("key/")?.parse().ok()
+}
+
+/// The filler is random so that compression usually leaves the value searchable.
+pub(crate) fn value(write: Write) -> String {
+    let mut rng = fastrand::Rng::with_seed(write.into());
+    let filler: String = (0..60).map(|_| rng.alphanumeric()).collect();
+    format!("{MARKER}{write:0DIGITS$}-{filler}-ok")
+}
+
+/// A wrong value of the same length. It differs between members, so forgeries never agree with each other.
+pub(crate) fn forged_value(write: Write, member: char) -> String {
+    let mut value = value(write);
+    value.replace_range(value.len() - 2.., &format!("!{member}"));
+    value
+}
+
+/// The writes whose values occur in `bytes`.
+pub(crate) fn writes_in(bytes: &[u8]) -> Writes {
+    let number = |at: usize| {
+        let digits = bytes.get(at + MARKER.len()..)?.get(..DIGITS)?;
+        std::str::from_utf8(digits).ok()?.parse().ok()
+    };
+    memmem::find_iter(bytes, MARKER)
+        .filter_map(number)
+        .collect()
+}

@@ -1,0 +1,113 @@
+//! Shortens a failing plan by removing one thing at a time.
+
+use crate::plan::{Layout, Origin, Plan, Settings, Step};
+
+/// Returns a smaller plan for which `fails` still holds. It makes one pass, because every attempt runs servers.
+pub(crate) fn shrink(mut plan: Plan, mut fails: impl FnMut(&Plan) -> bool) -> Plan {
+    let mut attempt = |plan: &mut Plan, change: &dyn Fn(&mut Plan)| {
+        let mut candidate = plan.clone();
+        change(&mut candidate);
+        if candidate != *plan && fails(&candidate) {
+            *plan = candidate;
+        }
+    };
+    // Most settings are irrelevant, and a plain cluster runs faster.
+    attempt(&mut plan, &|plan| {
+        let Settings {
+            size,
+            origin,
+            leader,
+            auto_rejoin,
+            ..
+        } = plan.settings;
+        plan.settings = Settings {
+            size,
+            origin,
+            leader,
+            auto_rejoin,
+            ..Settings::default()
+        };
+    });
+    for index in (0..plan.steps.len()).rev() {
+        attempt(&mut plan, &|plan| drop(plan.steps.remove(index)));
+    }
+    for simplify in SIMPLIFICATIONS {
+        attempt(&mut plan, &|plan| simplify(&mut plan.settings));
+    }
+    for index in 0..plan.steps.len() {
+        for part in (0..parts(&mut plan.steps[index])).rev() {
+            attempt(&mut plan, &|plan| remove_part(&mut plan.steps[index], part));
+        }
+    }
+    plan
+}
+
+const SIMPLIFICATIONS: [fn(&mut Settings); 12] = [
+    |settings| settings.size = settings.size.min(3),
+    |settings| settings.origin = Origin::New,
+    |settings| settings.layout = Layout::Plain,
+    |settings| settings.lsm = false,
+    |settings| settings.auto_rejoin = false,
+    |settings| settings.auth = false,
+    |settings| settings.peer_tls = false,
+    |settings| settings.archive = false,
+    |settings| settings.lease_checkpoints = false,
+    |settings| settings.proxy = false,
+    |settings| settings.host_names = false,
+    |settings| settings.frequent_snapshots = false,
+];
+
+fn parts(step: &mut Step) -> usize {
+    match step {
+        Step::Damage { harms, .. } => harms.len(),
+        step => step.members_mut().map_or(0, |members| members.len()),
+    }
+}
+
+fn remove_part(step: &mut Step, index: usize) {
+    if parts(step) < 2 {
+        return;
+    }
+    if let Step::Damage { harms, .. } = step {
+        harms.remove(index);
+    } else if let Some(members) = step.members_mut() {
+        members.remove(index);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_the_failure_needs_remains() {
+        let fill = |members: &[char]| Step::Fill {
+            members: members.to_vec(),
+        };
+        let needed = Settings {
+            size: 3,
+            lsm: true,
+            ..Settings::default()
+        };
+        let plan = Plan {
+            settings: Settings {
+                size: 5,
+                auth: true,
+                ..needed.clone()
+            },
+            steps: vec![Step::Wait, fill(&['a', 'b', 'c']), fill(&['a']), Step::Wait],
+        };
+        let fills_b =
+            |step: &Step| matches!(step, Step::Fill { members } if members.contains(&'b'));
+        let shrunk = shrink(plan, |plan| {
+            plan.settings.lsm && plan.steps.iter().any(fills_b)
+        });
+        assert_eq!(
+            shrunk,
+            Plan {
+                settings: needed,
+                steps: vec![fill(&['b'])]
+            }
+        );
+    }
+}
