@@ -30,10 +30,6 @@ impl Api {
         }
     }
 
-    pub(crate) fn address(&self) -> SocketAddr {
-        self.address
-    }
-
     /// Calls `/v3/METHOD`, and logs in if the server requires it.
     pub(crate) fn call(&self, method: &str, request: &Value, timeout: Duration) -> Result<Value> {
         match self.call_once(method, request, timeout) {

@@ -1,4 +1,4 @@
-//! A member's volumes. Each is a tmpfs, so it can be filled, made read-only or hidden.
+//! A member's volumes. Each is a separate mount, so it can be filled, made read-only or hidden.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -21,11 +21,18 @@ pub(crate) struct Disk {
     /// The outermost mount point comes first.
     mounts: Vec<PathBuf>,
     hidden: Option<PathBuf>,
-    is_restricted: bool,
+    is_full: bool,
+    is_read_only: bool,
 }
 
 impl Disk {
-    pub(crate) fn create(root: PathBuf, layout: Layout, for_etcd: bool) -> Result<Self> {
+    /// Stores the files in `layers`, or else on tmpfs. Only tmpfs can be filled.
+    pub(crate) fn create(
+        root: PathBuf,
+        layout: Layout,
+        for_etcd: bool,
+        layers: Option<&Path>,
+    ) -> Result<Self> {
         let data = root.join("data");
         let (mut wal, snap) = (data.join("member/wal"), data.join("member/snap"));
         let mut mounts = vec![root.clone()];
@@ -39,8 +46,13 @@ impl Disk {
                 wal = root.join(if for_etcd { "wal/wal" } else { "wal" });
             }
         }
-        for path in &mounts {
-            mount_tmpfs(path)?;
+        for (index, path) in mounts.iter().enumerate() {
+            // Some file systems cannot hold an overlay. tmpfs is only slower.
+            if layers
+                .is_none_or(|layers| mount_overlay(path, &layers.join(index.to_string())).is_err())
+            {
+                mount_tmpfs(path)?;
+            }
         }
         Ok(Self {
             root,
@@ -49,7 +61,8 @@ impl Disk {
             snap,
             mounts,
             hidden: None,
-            is_restricted: false,
+            is_full: false,
+            is_read_only: false,
         })
     }
 
@@ -68,7 +81,7 @@ impl Disk {
     }
 
     pub(crate) fn has_fault(&self) -> bool {
-        self.is_restricted || self.is_hidden()
+        self.is_full || self.is_read_only || self.is_hidden()
     }
 
     /// Covers volumes with an empty directory, as if they were not mounted yet. Returns what is missing.
@@ -90,7 +103,7 @@ impl Disk {
     }
 
     pub(crate) fn fill(&mut self) -> Result<()> {
-        self.is_restricted = true;
+        self.is_full = true;
         for path in &self.mounts {
             let shrink = || {
                 let usage = rustix::fs::statvfs(path)?;
@@ -105,7 +118,7 @@ impl Disk {
 
     /// The member must be stopped.
     pub(crate) fn make_read_only(&mut self) -> Result<()> {
-        self.is_restricted = true;
+        self.is_read_only = true;
         self.mounts.iter().try_for_each(|path| remount(path, "ro"))
     }
 
@@ -114,9 +127,11 @@ impl Disk {
         if let Some(path) = self.hidden.take() {
             run(Command::new("umount").arg(path))?;
         }
-        if std::mem::take(&mut self.is_restricted) {
-            for path in &self.mounts {
-                remount(path, &format!("rw,{SIZE}"))?;
+        for (is_set, options) in [(&mut self.is_full, SIZE), (&mut self.is_read_only, "rw")] {
+            if std::mem::take(is_set) {
+                self.mounts
+                    .iter()
+                    .try_for_each(|path| remount(path, options))?;
             }
         }
         Ok(())
@@ -171,6 +186,20 @@ pub(crate) fn kind_of(path: &Path) -> Option<File> {
         "sums" | "hint" | "freelist" => Some(File::Auxiliary),
         _ => None,
     }
+}
+
+/// A volatile overlay ignores fsync as tmpfs does, but does not spend CPU time on zeroing preallocated WAL segments.
+fn mount_overlay(path: &Path, layers: &Path) -> Result<()> {
+    fs::create_dir_all(path)?;
+    let mut options = vec!["volatile".to_owned()];
+    for layer in ["lowerdir", "upperdir", "workdir"] {
+        fs::create_dir_all(layers.join(layer))?;
+        options.push(format!("{layer}={}", layers.join(layer).display()));
+    }
+    run(Command::new("mount")
+        .args(["-t", "overlay", "-o", &options.join(","), "overlay"])
+        .arg(path))
+    .map(drop)
 }
 
 pub(crate) fn mount_tmpfs(path: &Path) -> Result<()> {

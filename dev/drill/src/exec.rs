@@ -21,6 +21,7 @@ use serde_json::json;
 use crate::api::{PASSWORD, ROOT};
 use crate::clients::Clients;
 use crate::disk::{Disk, mount_tmpfs};
+use crate::files;
 use crate::finding::{Outcome, Symptom};
 use crate::member::{Config, Member, Program};
 use crate::model::{Address, Extent, History, HistoryId};
@@ -38,6 +39,7 @@ const LONG_WAIT: Duration = Duration::from_secs(13);
 /// Longer than the interval between database commits.
 const COMMIT_WAIT: Duration = Duration::from_millis(300);
 const INITIAL_WRITES: usize = 20;
+const LAYERS: &str = "layers";
 
 /// The error for a step whose precondition does not hold.
 #[derive(Debug)]
@@ -69,6 +71,8 @@ struct World {
     programs: Programs,
     /// Holds the logs, which outlive the run.
     dir: PathBuf,
+    /// Holds the members' files, unless the plan fills a disk.
+    layers: Option<PathBuf>,
     began: Instant,
     network: Network,
     clients: Arc<Clients>,
@@ -85,12 +89,23 @@ struct World {
 
 /// Must run in separate namespaces, which also clean up after it.
 pub(crate) fn run(plan: &Plan, programs: &Programs, dir: &Path) -> Result<Outcome> {
+    let outcome = run_steps(plan, programs, dir);
+    files::delete(&dir.join(LAYERS))?;
+    outcome
+}
+
+fn run_steps(plan: &Plan, programs: &Programs, dir: &Path) -> Result<Outcome> {
     mount_tmpfs(&dir.join("mnt"))?;
+    let fills = plan
+        .steps
+        .iter()
+        .any(|step| matches!(step, Step::Fill { .. }));
     let mut world = World {
         network: Network::new(&plan.settings, &dir.join("mnt"))?,
         settings: plan.settings.clone(),
         programs: programs.clone(),
         dir: dir.to_owned(),
+        layers: (!fills).then(|| dir.join(LAYERS)),
         began: Instant::now(),
         clients: Arc::default(),
         members: BTreeMap::new(),
@@ -159,13 +174,17 @@ impl World {
         }
         self.write_keys('a', INITIAL_WRITES);
         if self.settings.origin == Origin::Restored {
+            self.observe()?;
             self.restore(&names, Pace::AtOnce, false, false)?;
             self.await_initial_cluster(&names)?;
         }
         self.clients.start();
+        // Two reads with a write between them establish what each directory holds.
         self.observe()?;
         std::thread::sleep(COMMIT_WAIT);
-        self.observe().map(drop)
+        self.observe()?;
+        // A restore falls back on this snapshot if no intact member serves.
+        self.save_snapshot('a')
     }
 
     fn await_initial_cluster(&mut self, names: &[Name]) -> Result<()> {
@@ -324,7 +343,16 @@ impl World {
         cluster: usize,
     ) -> Result<()> {
         let root = self.scratch(&name.to_string());
-        let disk = Disk::create(root, self.settings.layout, self.programs.server.is_etcd)?;
+        let layers = self
+            .layers
+            .as_ref()
+            .map(|layers| layers.join(self.counter.to_string()));
+        let disk = Disk::create(
+            root,
+            self.settings.layout,
+            self.programs.server.is_etcd,
+            layers.as_deref(),
+        )?;
         self.members
             .insert(name, Member::new(config, disk, history, cluster));
         self.copies = None;

@@ -84,6 +84,11 @@ pub(crate) struct Outcome {
 }
 
 impl Outcome {
+    /// The first finding that no listed case explains.
+    pub(crate) fn unexplained(&self) -> Option<&Finding> {
+        self.findings.iter().find(|found| found.case.is_none())
+    }
+
     pub(crate) fn shows(&self, symptom: Symptom) -> bool {
         self.findings.iter().any(|found| found.symptom == symptom)
     }

@@ -1,5 +1,7 @@
 //! Decides whether the findings of a run are the server's fault, by comparing it with etcd: check 6.
 
+use std::ops::ControlFlow;
+
 use anyhow::Result;
 
 use crate::finding::{Case, Finding, Outcome, Symptom};
@@ -30,59 +32,58 @@ pub(crate) fn judge(
     rounds: usize,
     only: Option<Symptom>,
 ) -> Result<Verdict> {
+    let outcome = runner.run_server(plan)?;
+    if let Some(finding) = outcome.unexplained() {
+        return Ok(Verdict::Failed(finding.clone()));
+    }
     let mut accepted = Vec::new();
-    let mut suspects: Vec<Finding> = Vec::new();
-    for round in 0..rounds {
-        let outcome = runner.run_server(plan)?;
-        if let Some(finding) = outcome
-            .findings
-            .iter()
-            .find(|finding| finding.case.is_none())
-        {
-            return Ok(Verdict::Failed(finding.clone()));
-        }
-        if round == 0 {
-            suspects.clone_from(&outcome.findings);
-            suspects.retain(|finding| only.is_none_or(|symptom| symptom == finding.symptom));
-        }
-        let mut accept = |suspects: &mut Vec<Finding>, reason, test: &dyn Fn(&Finding) -> bool| {
-            accepted.extend(
-                suspects
-                    .extract_if(.., |finding| test(finding))
-                    .map(|finding| (finding, reason)),
-            );
-        };
-        accept(&mut suspects, "it depends on timing", &|finding| {
-            !outcome.shows(finding.symptom)
-        });
-        accept(
-            &mut suspects,
-            "the damage cannot be reproduced on etcd",
-            &|finding| !finding.case.is_some_and(Case::applies_to_etcd),
-        );
-        if suspects.is_empty() {
-            break;
-        }
-        let Some(etcd) = runner.run_etcd(plan)? else {
-            accept(&mut suspects, "not compared", &|_| true);
-            break;
-        };
-        accept(&mut suspects, "etcd fails too", &|finding| {
-            fails_too(&etcd, finding.symptom)
-        });
-        accept(&mut suspects, "a step does not apply to etcd", &|finding| {
-            etcd.skipped
-                .difference(&outcome.skipped)
-                .any(|step| *step <= finding.step)
-        });
-        if suspects.is_empty() {
-            break;
+    for finding in &outcome.findings {
+        if only.is_none_or(|symptom| symptom == finding.symptom) {
+            match compare(runner, plan, &outcome, finding, rounds)? {
+                ControlFlow::Continue(reason) => accepted.push((finding.clone(), reason)),
+                ControlFlow::Break(finding) => return Ok(Verdict::Failed(finding)),
+            }
         }
     }
-    Ok(suspects
-        .into_iter()
-        .next()
-        .map_or(Verdict::Passed(accepted), Verdict::Failed))
+    Ok(Verdict::Passed(accepted))
+}
+
+/// Continues with the reason for accepting a finding in a listed case, or breaks with a failure.
+fn compare(
+    runner: &mut impl Runner,
+    plan: &Plan,
+    outcome: &Outcome,
+    finding: &Finding,
+    rounds: usize,
+) -> Result<ControlFlow<Finding, &'static str>> {
+    let accept = |reason| Ok(ControlFlow::Continue(reason));
+    if !finding.case.is_some_and(Case::applies_to_etcd) {
+        return accept("the damage cannot be reproduced on etcd");
+    }
+    // What etcd does in later steps is no excuse.
+    let mut plan = plan.clone();
+    plan.steps.truncate(finding.step);
+    for round in 1..=rounds {
+        let Some(etcd) = runner.run_etcd(&plan)? else {
+            return accept("not compared");
+        };
+        if fails_too(&etcd, finding.symptom) {
+            return accept("etcd fails too");
+        }
+        if !etcd.skipped.is_subset(&outcome.skipped) {
+            return accept("a step does not apply to etcd");
+        }
+        if round < rounds {
+            let again = runner.run_server(&plan)?;
+            if let Some(other) = again.unexplained() {
+                return Ok(ControlFlow::Break(other.clone()));
+            }
+            if !again.shows(finding.symptom) {
+                return accept("it depends on timing");
+            }
+        }
+    }
+    Ok(ControlFlow::Break(finding.clone()))
 }
 
 fn fails_too(etcd: &Outcome, symptom: Symptom) -> bool {

@@ -85,7 +85,12 @@ impl World {
         let mut served: BTreeMap<HistoryId, Writes> = BTreeMap::new();
         for name in serving.clone() {
             self.finish_forcing(name)?;
-            match self.examine(name) {
+            let mut result = self.examine(name);
+            // The read may have run into damage, which the member then repairs.
+            if result.is_err() && !self.settle(&[name])?.is_empty() {
+                result = self.examine(name);
+            }
+            match result {
                 Ok(writes) => served
                     .entry(self.members[&name].history())
                     .or_default()

@@ -35,10 +35,7 @@ impl World {
         let first = self.existing(names)?[0];
         let cluster = self.active(first)?.cluster;
         for name in self.settle(&self.cluster_of(first)?)? {
-            if self.members[&name].contents.is_intact()
-                && let Ok(snapshot) = self.save_snapshot(name)
-            {
-                self.snapshots.insert(cluster, snapshot);
+            if self.members[&name].contents.is_intact() && self.save_snapshot(name).is_ok() {
                 self.write_keys(name, LATER_WRITES);
                 break;
             }
@@ -49,7 +46,7 @@ impl World {
         self.rebuild(names, pace, new_token, Some((&path, &extent, bump)))
     }
 
-    fn save_snapshot(&mut self, name: Name) -> Result<(PathBuf, Extent)> {
+    pub(super) fn save_snapshot(&mut self, name: Name) -> Result<()> {
         let (endpoint, path) = (self.endpoint(name)?, self.scratch("snapshot"));
         let at_least = self.clients.read(&endpoint, REQUEST)?;
         fs::write(&path, endpoint.api.snapshot(REQUEST)?)?;
@@ -58,7 +55,9 @@ impl World {
             at_least,
             horizon: self.clients.model.lock().horizon(),
         };
-        Ok((path, extent))
+        self.snapshots
+            .insert(self.members[&name].cluster, (path, extent));
+        Ok(())
     }
 
     /// With the same token, this would be indistinguishable from wiping the members.

@@ -153,8 +153,8 @@ impl World {
             .arg(format!("--initial-cluster={}", self.initial_cluster(name)))
             .arg(format!("--initial-cluster-token={}", config.token))
             .args([
-                "--heartbeat-interval=50",
-                "--election-timeout=400",
+                "--heartbeat-interval=100",
+                "--election-timeout=500",
                 "--bcrypt-cost=4",
             ])
             // The check needs five seconds of uptime. The drill counts the quorum itself.

@@ -22,7 +22,7 @@ impl World {
     pub(super) fn note_lost_log(&mut self, name: Name, case: Case) {
         let contents = &mut self.member(name).contents;
         contents.harm.log = true;
-        contents.extent.at_least.clear();
+
         contents.last_read = None;
         self.note_harm(name, Some(case));
     }
@@ -51,7 +51,10 @@ impl World {
                 contents.harm.database_lost = true;
                 return self.note_harm(name, Some(Case::LostDatabase));
             }
-            Part::All => (contents.restored, contents.harm) = (false, Harms::default()),
+            Part::All => {
+                (contents.restored, contents.harm) = (false, Harms::default());
+                contents.extent.at_least.clear();
+            }
             Part::Wal => {}
         }
         self.note_lost_log(name, Case::LostLog);

@@ -23,13 +23,13 @@ const KINDS: [(u8, Draw); 18] = [
     (25, Generator::restore),
     (10, Generator::recreate),
     (5, Generator::twin),
-    (25, Generator::force),
+    (30, Generator::force),
     (25, Generator::clone_member),
     (22, Generator::wipe),
     (10, Generator::rollback),
     (15, Generator::mount_late),
     (8, Generator::restrict_disk),
-    (55, Generator::damage),
+    (65, Generator::damage),
     (15, Generator::io_errors),
 ];
 
@@ -113,8 +113,13 @@ impl Generator {
             kinds = KINDS.to_vec();
             kinds.retain(|(percent, _)| self.chance(*percent));
         }
-        for _ in 0..3 + self.below(4) {
-            self.pick(&kinds).1(self);
+        let mut kind = self.below(kinds.len());
+        for _ in 0..3 + self.below(3) {
+            // Two different actions in a row are more likely to interact than a repeated one.
+            if self.chance(85) {
+                kind = (kind + 1 + self.below(kinds.len() - 1)) % kinds.len();
+            }
+            kinds[kind].1(self);
             while !self.pending.is_empty() && self.chance(55) {
                 let index = self.below(self.pending.len());
                 self.steps.push(self.pending.remove(index));
@@ -129,7 +134,7 @@ impl Generator {
 
     fn member(&mut self) -> Name {
         let all = self.clusters.concat();
-        if !all.contains(&self.focus) || self.chance(35) {
+        if !all.contains(&self.focus) || self.chance(25) {
             self.focus = self.pick(&all);
         }
         self.focus
@@ -389,7 +394,7 @@ impl Generator {
         ]);
         let mut harms = Vec::new();
         for member in self.members(10) {
-            for _ in 0..self.pick(&[1, 1, 2]) {
+            for _ in 0..self.pick(&[1, 2]) {
                 harms.push((member, self.harm(stop.is_some())));
             }
         }
@@ -402,8 +407,8 @@ impl Generator {
         let percent = self.rng.u8(..100);
         match self.below(10) {
             0 | 1 if is_stopped => Harm::ForgeValue(percent),
-            2 | 3 if is_stopped => Harm::CutWal(percent),
-            4 => Harm::FlipBit(file, percent),
+            2..=4 if is_stopped => Harm::CutWal(percent),
+            6 => Harm::FlipBit(file, percent),
             5 => Harm::Truncate(file, percent),
             _ => Harm::FlipValue(percent),
         }
