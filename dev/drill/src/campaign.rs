@@ -64,7 +64,7 @@ impl Campaign {
     }
 
     /// Returns whether the plan passed.
-    fn try_plan(&self, label: &str, plan: Plan) -> Result<bool> {
+    fn try_plan(&self, label: &str, mut plan: Plan) -> Result<bool> {
         let (dir, began) = (self.output.join(label), Instant::now());
         files::delete(&dir)?;
         let mut runner = Sandboxed {
@@ -83,6 +83,7 @@ impl Campaign {
             }
             return Ok(true);
         };
+        plan.steps.truncate(finding.step);
         let mut failure = (save(&plan, &dir.join("plan.json"))?, plan, finding);
         if self.shrink
             && let Some((plan, finding)) = self.shorten(&mut runner, &failure.1, &failure.2)
@@ -105,12 +106,13 @@ impl Campaign {
     ) -> Option<(Plan, Finding)> {
         let mut reproduce =
             |plan: &Plan, rounds| match judge(runner, plan, rounds, Some(finding.symptom)) {
-                Ok(Verdict::Failed(again)) if again.symptom == finding.symptom => Some(again),
+                Ok(Verdict::Failed(again)) if again.symptom.resembles(finding.symptom) => {
+                    Some(again)
+                }
                 _ => None,
             };
-        let mut prefix = plan.clone();
-        prefix.steps.truncate(finding.step);
-        let shorter = shrink(prefix, |plan| {
+
+        let shorter = shrink(plan.clone(), |plan| {
             self.has_time() && reproduce(plan, 1).is_some()
         });
         let finding = self.has_time().then(|| reproduce(&shorter, ROUNDS))??;

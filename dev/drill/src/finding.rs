@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 pub(crate) enum Symptom {
     /// A response lacks a write of its history, or has one of another history.
     Contradiction,
+    /// Usually the first sign of a contradiction, which then replaces it.
+    WrongRevision,
     CorruptValue,
     ForgedValue,
     /// An intact member exchanged a correct value for a forged one.
@@ -20,6 +22,26 @@ pub(crate) enum Symptom {
     Unavailable,
     NoFatalMessage,
     AdviceFailed,
+}
+
+impl Symptom {
+    pub(crate) fn resembles(self, other: Self) -> bool {
+        self.implies(other) || other.implies(self)
+    }
+
+    /// Whether a run with this symptom counts as a run with `other`. A member on the wrong history has several
+    /// symptoms, and timing decides which is noticed first.
+    pub(crate) fn implies(self, other: Self) -> bool {
+        let is_divergence = |symptom| {
+            matches!(
+                symptom,
+                Self::Contradiction | Self::WrongRevision | Self::WrongMembership
+            )
+        };
+        self == other
+            || (is_divergence(self) || self == Self::RestoreLost)
+                && (is_divergence(other) || other == Self::LastCopyDeleted)
+    }
 }
 
 /// A situation in which a check can fail through no fault of the server. `README.md` gives the reasons.
@@ -38,13 +60,14 @@ impl Case {
     pub(crate) fn explains(self, symptom: Symptom) -> bool {
         use Symptom::{
             AdviceFailed, Contradiction, ForgedValue, LastCopyDeleted, RestoreLost, Unavailable,
-            WrongMembership,
+            WrongMembership, WrongRevision,
         };
         match self {
             Self::EtcdTrustsDatabase => true,
             Self::TornLog | Self::SharedIdentity | Self::LostLog => matches!(
                 symptom,
                 Contradiction
+                    | WrongRevision
                     | WrongMembership
                     | RestoreLost
                     | LastCopyDeleted
@@ -90,6 +113,8 @@ impl Outcome {
     }
 
     pub(crate) fn shows(&self, symptom: Symptom) -> bool {
-        self.findings.iter().any(|found| found.symptom == symptom)
+        self.findings
+            .iter()
+            .any(|found| found.symptom.implies(symptom))
     }
 }

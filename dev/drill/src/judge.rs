@@ -38,7 +38,7 @@ pub(crate) fn judge(
     }
     let mut accepted = Vec::new();
     for finding in &outcome.findings {
-        if only.is_none_or(|symptom| symptom == finding.symptom) {
+        if only.is_none_or(|symptom| finding.symptom.resembles(symptom)) {
             match compare(runner, plan, &outcome, finding, rounds)? {
                 ControlFlow::Continue(reason) => accepted.push((finding.clone(), reason)),
                 ControlFlow::Break(finding) => return Ok(Verdict::Failed(finding)),
@@ -92,15 +92,6 @@ fn fails_too(etcd: &Outcome, symptom: Symptom) -> bool {
         Symptom::Unavailable | Symptom::AdviceFailed => !etcd.findings.is_empty(),
         // A member that does not serve cannot show the forged value.
         Symptom::ForgedValue => !etcd.findings.is_empty() || !etcd.all_served,
-        // Either ends the checks of a history, so only the one that is noticed first is recorded.
-        Symptom::Contradiction | Symptom::WrongMembership | Symptom::LastCopyDeleted => [
-            Symptom::Contradiction,
-            Symptom::WrongMembership,
-            Symptom::RestoreLost,
-            symptom,
-        ]
-        .iter()
-        .any(|symptom| etcd.shows(*symptom)),
         _ => etcd.shows(symptom),
     }
 }

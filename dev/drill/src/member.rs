@@ -1,6 +1,7 @@
 //! A member as the operator sees it: a configuration, a disk and perhaps a process.
 
 use std::path::PathBuf;
+use std::process::ExitStatus;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -115,8 +116,8 @@ pub(crate) struct Member {
     pub(crate) running: Option<Running>,
     /// Files were deleted under the running process.
     pub(crate) has_deleted_files: bool,
-    /// The output of the last process, if it exited by itself.
-    pub(crate) last_output: Option<String>,
+    /// The status and output of the last process, if it exited by itself.
+    pub(crate) last_exit: Option<(ExitStatus, String)>,
     /// Set until a forced start has served. The value is whether the flag then stays on.
     pub(crate) forcing: Option<bool>,
     /// The contents of a volume that is not mounted yet.
@@ -134,7 +135,7 @@ impl Member {
             is_retired: false,
             running: None,
             has_deleted_files: false,
-            last_output: None,
+            last_exit: None,
             forcing: None,
             hidden: None,
             backup: None,

@@ -205,6 +205,12 @@ impl Model {
             symptom,
             Symptom::Contradiction | Symptom::RestoreLost | Symptom::WrongMembership
         );
+        if matches!(symptom, Symptom::Contradiction | Symptom::RestoreLost) {
+            let step = self.step;
+            self.findings.retain(|found| {
+                (found.symptom, found.history, found.step) != (Symptom::WrongRevision, id, step)
+            });
+        }
         self.findings.push(Finding {
             check,
             symptom,

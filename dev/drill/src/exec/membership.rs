@@ -203,7 +203,8 @@ impl World {
         let attempt = || {
             Some(self.change(&endpoint, "promote", &request)).filter(|result| !is_behind(result))
         };
-        try_wait_for(REQUEST, attempt).ok_or_else(|| skip("the learner did not catch up"))??;
+        try_wait_for(REQUEST * 3, attempt)
+            .ok_or_else(|| skip("the learner did not catch up"))??;
         self.history(history).add_member(address, Role::Voter);
         Ok(())
     }

@@ -101,6 +101,8 @@ impl World {
                 }
             }
         }
+        self.reap()?;
+        serving.retain(|name| self.members[name].is_awake());
         self.check_copies(&served);
         self.place_leaders(&serving);
         self.log(format_args!("   serving: {serving:?}"));

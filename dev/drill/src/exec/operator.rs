@@ -108,7 +108,7 @@ impl World {
             &chosen
         };
         if pace != Pace::InTurn {
-            self.stop_all(affected, Shutdown::Term)?;
+            self.stop_all(affected, Shutdown::Kill)?;
         }
         for &name in affected {
             self.stop(name)?;

@@ -60,7 +60,7 @@ impl World {
             restored: member.contents.restored,
         };
         let endpoint = Endpoint::new(source, Api::new(client));
-        (member.last_output, member.has_deleted_files) = (None, false);
+        (member.last_exit, member.has_deleted_files) = (None, false);
         member.running = Some(Running {
             process,
             endpoint: endpoint.clone(),
@@ -235,7 +235,7 @@ impl World {
             {
                 let output = running.process.output();
                 let message = advice::fatal_message(&output).unwrap_or_default();
-                member.last_output = Some(output);
+                member.last_exit = Some((status, output));
                 self.forget_process(name, false);
                 self.log(format_args!("   {name} exited ({status}): {message}"));
             }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use super::{DEADLINE, REQUEST, Skip, World, require, skip};
+use super::{DEADLINE, LONG_WAIT, REQUEST, Skip, World, require, skip};
 use crate::advice::{Advice, fatal_message};
 use crate::files;
 use crate::finding::{Case, Symptom};
@@ -41,6 +41,13 @@ impl World {
             self.launch(name)?;
         }
         let names = self.select(|member| !member.is_retired);
+        // Only a comparison of hashes can act on a forged value. The first one is soon after a start.
+        let mut forged = names.clone();
+        forged.retain(|name| {
+            let history = self.history(self.members[name].history());
+            !history.forgeries.is_empty() && history.members.len() > 1 && !history.diverged
+        });
+        self.stop_all(&forged, Shutdown::Kill)?;
         for _ in 0..STARTS {
             self.launch_all(&names)?;
             self.settle(&names)?;
@@ -51,6 +58,9 @@ impl World {
             {
                 break;
             }
+        }
+        if !forged.is_empty() {
+            self.wait(LONG_WAIT);
         }
         for history in self.current_histories() {
             self.expect_service(history)?;
@@ -150,14 +160,16 @@ impl World {
     }
 
     fn message(&self, name: Name) -> Option<String> {
-        fatal_message(self.members[&name].last_output.as_ref()?)
+        fatal_message(&self.members[&name].last_exit.as_ref()?.1)
     }
 
     fn condition(&self, name: Name) -> String {
-        match (&self.members[&name].running, self.message(name)) {
-            (Some(_), _) => format!("{name} runs without serving"),
-            (None, Some(message)) => format!("{name} exits at every start: {message}"),
-            (None, None) => format!("{name} exits at every start without a fatal message"),
+        match (&self.members[&name].last_exit, self.message(name)) {
+            (None, _) => format!("{name} does not serve"),
+            (Some(_), Some(message)) => format!("{name} exits at every start: {message}"),
+            (Some((status, _)), None) => {
+                format!("{name} exits at every start without a fatal message ({status})")
+            }
         }
     }
 
@@ -172,8 +184,10 @@ impl World {
             return Ok(());
         }
         let (condition, message) = (self.condition(name), self.message(name));
+        // As in etcd, a member that was removed exits with status 0.
+        let exit = self.members[&name].last_exit.as_ref();
         if message.is_none()
-            && self.members[&name].running.is_none()
+            && exit.is_some_and(|(status, _)| !status.success())
             && !self.programs.server.is_etcd
         {
             self.report(5, Symptom::NoFatalMessage, id, condition);

@@ -23,7 +23,7 @@ impl Model {
                 record::key(*other),
                 known.revision
             );
-            return self.report(1, Symptom::Contradiction, source.history, text);
+            return self.report(1, Symptom::WrongRevision, source.history, text);
         }
         committed.entry(write).or_insert(Committed {
             revision,

@@ -74,7 +74,7 @@ fn a_write_with_an_unknown_outcome_is_optional_until_it_is_read() {
 fn two_writes_cannot_share_a_revision() {
     assert_eq!(
         after(|model, source| model.acknowledge(source, 3, 4)),
-        CONTRADICTION
+        [(1, Symptom::WrongRevision)]
     );
 }
 
