@@ -54,7 +54,7 @@ pub use map::Map;
 pub use real::RealFs;
 #[cfg(feature = "sim")]
 pub use sim::{CrashRule, Fault, Latency, OpCounts, SECTOR_BYTES, SimFs};
-pub use uncached::read_uncached;
+pub use uncached::{drop_cached_pages, read_uncached};
 
 // The examples of the README compile and run with the documentation tests.
 #[cfg(all(doctest, feature = "sim"))]

@@ -180,7 +180,18 @@ impl Fs for RealFs {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        os::sync_all(&fs::File::open(path)?)
+        match fs::File::open(path) {
+            Ok(dir) => os::sync_all(&dir),
+            // A directory that can be entered but not listed cannot be opened either.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied && path.is_dir() => {
+                // Unless it is writable, this process has not changed it.
+                if rustix::fs::access(path, rustix::fs::Access::WRITE_OK).is_ok() {
+                    rustix::fs::sync();
+                }
+                Ok(())
+            }
+            Err(error) => Err(error),
+        }
     }
 
     fn metadata(&self, path: &Path) -> io::Result<Metadata> {

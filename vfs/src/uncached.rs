@@ -19,6 +19,17 @@ pub fn read_uncached(file: &dyn File, buf: &mut [u8], offset: u64) -> io::Result
     file.read_exact_at(buf, offset)
 }
 
+/// Asks Linux to read the file from the disk the next time. Pages that are dirty or mapped stay in the cache.
+#[doc(hidden)]
+pub fn drop_cached_pages(file: &dyn File) {
+    #[cfg(target_os = "linux")]
+    if let Some(real) = file.as_real() {
+        let _only_advice = rustix::fs::fadvise(real, 0, None, rustix::fs::Advice::DontNeed);
+    }
+    #[cfg(not(target_os = "linux"))]
+    let _ = file;
+}
+
 #[cfg(target_os = "linux")]
 mod linux {
     use std::fs::File;
