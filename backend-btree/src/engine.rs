@@ -388,7 +388,7 @@ impl Engine for BtreeEngine {
     }
 
     fn scrub(&self, from: ScrubPosition, max_bytes: u64) -> Result<Option<ScrubPosition>> {
-        self.scrub_from(from.offset, max_bytes)
+        self.scrub_from(from, max_bytes)
     }
 
     fn checkpoint(&self, to: &Path) -> Result<Checkpoint> {

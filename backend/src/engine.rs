@@ -123,10 +123,12 @@ pub trait Engine: Send + Sync + Debug + 'static {
     fn prepare_reopening(&self) {}
 
     /// Reads about `max_bytes` of stored data from the disk, starting at `from`, and verifies its checksums. Returns where
-    /// to continue, or `None` at the end. A pass begins at the default position. The default does nothing.
+    /// to continue, or `None` at the end. A pass begins at the default position, and ends even if the store keeps growing.
+    /// The default does nothing.
     ///
     /// # Errors
-    /// [`ErrorKind::Corrupt`] if the data is unreadable or does not match its checksum.
+    /// [`ErrorKind::Corrupt`] if the data is missing or does not match its checksum. After [`ErrorKind::Io`], the caller may
+    /// try the same position again.
     fn scrub(&self, _from: ScrubPosition, _max_bytes: u64) -> Result<Option<ScrubPosition>> {
         Ok(None)
     }
@@ -228,11 +230,26 @@ pub struct ScrubPosition {
     pub file: u64,
     /// The offset in that file.
     pub offset: u64,
+    /// The file and offset at which the pass ends. An engine sets it in the first step.
+    pub end: Option<(u64, u64)>,
 }
 
 impl ScrubPosition {
     /// The position at `offset` in `file`.
     pub const fn new(file: u64, offset: u64) -> Self {
-        Self { file, offset }
+        Self {
+            file,
+            offset,
+            end: None,
+        }
+    }
+
+    /// The same position in a pass that ends at `end`.
+    #[must_use]
+    pub const fn until(self, end: (u64, u64)) -> Self {
+        Self {
+            end: Some(end),
+            ..self
+        }
     }
 }

@@ -31,22 +31,30 @@ impl BtreeEngine {
         self.checksum_file_error.as_ref()
     }
 
-    pub(super) fn scrub_from(&self, offset: u64, max_bytes: u64) -> Result<Option<ScrubPosition>> {
-        let first = (offset / self.page_size).max(2);
+    pub(super) fn scrub_from(
+        &self,
+        from: ScrubPosition,
+        max_bytes: u64,
+    ) -> Result<Option<ScrubPosition>> {
+        let first = (from.offset / self.page_size).max(2);
         // The lock makes the freelist match the snapshot, which then keeps its pages from being reused.
         let writer = self.writer.lock();
         let snapshot = self.btree_snapshot();
         let pages = &snapshot.state.pages;
+        let limit = from
+            .end
+            .map_or(u64::MAX, |(_, end)| end / self.page_size)
+            .min(pages.high_water);
         let Some(table) = pages
             .checksums
             .as_ref()
-            .filter(|_| first < pages.high_water && !self.options.read_only)
+            .filter(|_| first < limit && !self.options.read_only)
         else {
             return Ok(None);
         };
         let end = first
             .saturating_add((max_bytes / self.page_size).max(1))
-            .min(pages.high_water);
+            .min(limit);
         let pending: Vec<_> = writer
             .free
             .pending_runs()
@@ -80,14 +88,20 @@ impl BtreeEngine {
                 }
             }
         }
-        Ok(Some(ScrubPosition::new(0, end * self.page_size)))
+        Ok(Some(
+            ScrubPosition::new(0, end * self.page_size).until((0, limit * self.page_size)),
+        ))
     }
 
     fn read_pages(&self, first: u64, count: u64) -> Result<Vec<u8>> {
         let offset = first * self.page_size;
         let mut bytes = vec![0; usize::try_from(count * self.page_size).unwrap_or(usize::MAX)];
-        read_uncached(&*self.file, &mut bytes, offset)
-            .map_err(|error| corrupt(&self.path, offset, "pages", "readable data", error))?;
+        read_uncached(&*self.file, &mut bytes, offset).map_err(|error| match error.kind() {
+            std::io::ErrorKind::UnexpectedEof => {
+                corrupt(&self.path, offset, "pages", "data", "the end of the file")
+            }
+            _ => Error::io("read", &*self.path, error),
+        })?;
         Ok(bytes)
     }
 }

@@ -29,6 +29,19 @@ fn scrub(db: &BtreeEngine) -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn a_scrub_pass_ends_while_the_file_grows() {
+    let db = open(&sample()).unwrap();
+    let mut position = Some(ScrubPosition::default());
+    for step in 0..1000 {
+        let Some(from) = position else { return };
+        db.commit(&revisions(1000 + step, 1001 + step, 3000))
+            .unwrap();
+        position = db.scrub(from, 2048).unwrap();
+    }
+    panic!("the pass has not ended");
+}
+
 /// Flips a bit in each copy of a value.
 fn corrupt_a_value(fs: &SimFs) {
     let needle = [&100u64.to_be_bytes()[..], &[0x5a; 4]].concat();

@@ -1,10 +1,12 @@
 //! Verifies the blocks on disk in the order of their files and offsets.
 use std::io;
 use std::ops::Range;
+use std::sync::Arc;
 
 use varve_backend::{Error, Result, ScrubPosition};
 use varve_vfs::{OpenOptions, read_uncached};
 
+use crate::content::part::Part;
 use crate::content::run::Run;
 use crate::engine::LsmEngine;
 use crate::file::DataFile;
@@ -25,9 +27,25 @@ impl LsmEngine {
                 .flat_map(Run::slots)
                 .map(|slot| &slot.part)
         };
+        let end = match from.end {
+            Some(end) => end,
+            None => match parts()
+                .map(|part| &part.file)
+                .max_by_key(|file| file.number)
+            {
+                // Only the newest file grows.
+                Some(newest) => {
+                    let ends = block_ranges(newest, parts())?
+                        .into_iter()
+                        .map(|range| range.end);
+                    (newest.number, ends.max().unwrap_or_default())
+                }
+                None => return Ok(None),
+            },
+        };
         let files = parts()
             .map(|part| &part.file)
-            .filter(|file| file.number >= from.file);
+            .filter(|file| (from.file..=end.0).contains(&file.number));
         let Some(file) = files.min_by_key(|file| file.number) else {
             return Ok(None);
         };
@@ -37,33 +55,20 @@ impl LsmEngine {
             0
         };
 
-        let mut ranges = Vec::new();
-        for part in parts().filter(|part| part.file.number == file.number) {
-            let cells = part.cells()?;
-            let spots = (0..cells.len())
-                .filter_map(|cell| cells.spot(cell))
-                .map(|spot| (spot.offset, spot.len));
-            let index = part.extent().map(|extent| (extent.offset, extent.len));
-            ranges.extend(
-                spots
-                    .chain(index)
-                    .filter(|(offset, _)| *offset >= start)
-                    .map(|(offset, len)| offset..offset + u64::from(len)),
-            );
-        }
+        let mut ranges = block_ranges(file, parts())?;
+        ranges.retain(|range| range.start >= start && (file.number, range.start) < end);
         ranges.sort_unstable_by_key(|range| range.start);
         let limit = ranges
             .first()
             .map_or(0, |first| first.start.saturating_add(max_bytes.max(1)));
         let (now, later) = ranges.split_at(ranges.partition_point(|range| range.start < limit));
         self.verify_ranges(file, now)?;
-        Ok(Some(
-            later
-                .first()
-                .map_or(ScrubPosition::new(file.number + 1, 0), |next| {
-                    ScrubPosition::new(file.number, next.start)
-                }),
-        ))
+        let next = later
+            .first()
+            .map_or(ScrubPosition::new(file.number + 1, 0), |next| {
+                ScrubPosition::new(file.number, next.start)
+            });
+        Ok(Some(next.until(end)))
     }
 
     /// Each of the sorted `ranges` is a sequence of whole blocks.
@@ -79,8 +84,12 @@ impl LsmEngine {
         };
         let relative = |offset: u64| usize::try_from(offset - first.start).unwrap_or(usize::MAX);
         let mut bytes = vec![0; relative(end)];
-        read_uncached(&*handle, &mut bytes, first.start)
-            .map_err(|error| file.corrupt(first.start, "blocks", "readable data", error))?;
+        read_uncached(&*handle, &mut bytes, first.start).map_err(|error| match error.kind() {
+            io::ErrorKind::UnexpectedEof => {
+                file.corrupt(first.start, "blocks", "data", "the end of the file")
+            }
+            _ => Error::io("read", &file.path, error),
+        })?;
         for range in ranges {
             let mut offset = range.start;
             while offset < range.end {
@@ -103,4 +112,25 @@ impl LsmEngine {
         }
         Ok(())
     }
+}
+
+/// The byte ranges of `file` that `parts` refer to.
+fn block_ranges<'a>(
+    file: &DataFile,
+    parts: impl Iterator<Item = &'a Arc<Part>>,
+) -> Result<Vec<Range<u64>>> {
+    let mut ranges = Vec::new();
+    for part in parts.filter(|part| part.file.number == file.number) {
+        let cells = part.cells()?;
+        let spots = (0..cells.len())
+            .filter_map(|cell| cells.spot(cell))
+            .map(|spot| (spot.offset, spot.len));
+        let index = part.extent().map(|extent| (extent.offset, extent.len));
+        ranges.extend(
+            spots
+                .chain(index)
+                .map(|(offset, len)| offset..offset + u64::from(len)),
+        );
+    }
+    Ok(ranges)
 }
