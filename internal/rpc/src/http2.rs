@@ -43,7 +43,7 @@ use super::options::ConnOptions;
 use super::request_body::{self, RequestBody};
 use super::service::{self, CallHeaders, Input, Services, UnaryResult};
 use super::socket::Socket;
-use super::{Kind, RequestStream};
+use super::{Kind, Method, RequestStream};
 use crate::KeepaliveTimer;
 use partial_headers::PartialHeaders;
 use signals::{Signals, signals, stop_or_shed};
@@ -377,6 +377,7 @@ where
             self.places.push(StreamSlot::new(self.wakes.place(number)));
         }
         self.places[stream.place()].stream = Some(stream);
+        self.places[stream.place()].keeps_leases = false;
         if !service::is_grpc(head) {
             return self.page(stream, head, ends);
         }
@@ -401,6 +402,7 @@ where
                 self.begun.push(stream);
             }
         } else {
+            self.places[stream.place()].keeps_leases = ctx.method == Method::LeaseKeepAlive;
             let body = self.body(stream, ends);
             let limit_bytes = self.max_receive_bytes;
             let account = Arc::clone(&self.site.account);

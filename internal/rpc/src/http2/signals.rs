@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::sleep;
+use varve_wire::Reason;
 
 use super::{End, FAREWELL, Http2, SIGNAL};
 use crate::memory::Account;
@@ -21,6 +22,8 @@ pub(super) enum Signal {
     Stop,
     /// The client should move to another server.
     Shed,
+    /// The calls that were open then have had their time.
+    Evict,
     /// Some time has passed since the stop.
     Late,
     Cut,
@@ -74,8 +77,26 @@ impl<S, C, F> Http2<S, C, F> {
                     self.wire.stop();
                     self.signals = signals(&self.site.account, async {
                         sleep(SHED_GRACE).await;
-                        Signal::Cut
+                        Signal::Evict
                     });
+                }
+                Signal::Evict => {
+                    // Renewals do not use this member's disk, and the client may know no other member.
+                    if !self
+                        .places
+                        .iter()
+                        .any(|slot| slot.stream.is_some() && slot.keeps_leases)
+                    {
+                        return Some(End::Cut);
+                    }
+                    for slot in self.places.iter_mut().filter(|slot| !slot.keeps_leases) {
+                        if let Some(stream) = slot.stream {
+                            // etcd's client resumes a watch after this code, and does not repeat a write.
+                            self.wire.reset(stream, Reason::INTERNAL_ERROR);
+                            slot.clear();
+                        }
+                    }
+                    self.signals = signals(&self.site.account, std::future::pending());
                 }
                 // The client is gone, or stands still.
                 Signal::Late if self.was_idle && self.wire.streams() == 0 => {

@@ -42,6 +42,8 @@ pub(super) struct StreamSlot<F> {
     /// Where the request's data goes, if somebody reads it piece by piece.
     pub(super) inflow: Option<BodySender>,
     pub(super) wakes: wakes::WakeSlot,
+    /// Whether the stream renews leases.
+    pub(super) keeps_leases: bool,
 }
 
 impl<F> StreamSlot<F> {
@@ -51,6 +53,7 @@ impl<F> StreamSlot<F> {
             work: Work::Nothing,
             inflow: None,
             wakes,
+            keeps_leases: false,
         }
     }
 
