@@ -1,6 +1,7 @@
 //! One other member, as everything that deals with it shares it.
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 
 use parking_lot::RwLock;
 use varve_proto::raftpb::Message;
@@ -32,6 +33,8 @@ pub(crate) struct Link {
     pub(crate) picker: UrlPicker,
     pub(crate) counters: Arc<MemberCounters>,
     pub(crate) status: PeerStatus,
+    /// Open streams that the member has dialed.
+    pub(crate) inbound_streams: AtomicUsize,
     pub(super) host: Arc<HostSlot>,
 }
 

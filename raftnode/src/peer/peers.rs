@@ -391,6 +391,7 @@ impl Peers {
             picker,
             status: PeerStatus::new(id, Arc::clone(&counters)),
             counters,
+            inbound_streams: 0.into(),
             host: Arc::clone(&inner.host),
         })
     }

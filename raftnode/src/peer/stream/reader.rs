@@ -2,6 +2,7 @@
 use std::future::Future;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use http::{Response, StatusCode};
@@ -96,7 +97,9 @@ impl StreamReader {
                 Err(error) => {
                     let what = format_args!("dial {}", self.kind);
                     self.link.status.deactivate(what, &error);
-                    if is_refused(&error) && lost_at.take().is_some() {
+                    // If the peer's own connections are still open, only a proxy in front of it is down.
+                    let is_gone = self.link.inbound_streams.load(Ordering::Relaxed) == 0;
+                    if is_refused(&error) && is_gone && lost_at.take().is_some() {
                         self.link.report_down();
                     } else if lost_at.is_some_and(|at| at.elapsed() < pause) {
                         // A dying process may close its listener slightly after its connections.

@@ -141,6 +141,7 @@ impl StreamWriter {
             }
             attachment.generation
         };
+        self.link.inbound_streams.fetch_add(1, Ordering::Relaxed);
         self.link.activate();
         tracing::info!(
             stream_writer_type = %self.kind,
@@ -269,6 +270,7 @@ impl Body for StreamBody {
 impl Drop for StreamBody {
     fn drop(&mut self) {
         let writer = &self.writer;
+        writer.link.inbound_streams.fetch_sub(1, Ordering::Relaxed);
         {
             let mut attachment = writer.attached.lock();
             if attachment.generation == self.generation {
