@@ -305,6 +305,7 @@ impl Driver {
                 self.observer.snapshot_written(write);
                 self.snapshot_saved(*snapshot, work);
             }
+            Event::Message(message) if self.is_backlogged(&message) => {}
             Event::Message(message) => self.step(*message),
             Event::PassedOn { message, .. } => {
                 self.passed_on(message.from);

@@ -1,7 +1,7 @@
 //! Saved and sent snapshots, and the log compaction that follows them.
 use std::sync::atomic::Ordering;
 
-use varve_proto::raftpb::Snapshot;
+use varve_proto::raftpb::{Message, MessageType, Snapshot};
 use varve_raft::{SnapshotStatus, Storage};
 
 use super::{Driver, Work};
@@ -10,7 +10,19 @@ use crate::progress::ClusterProgress;
 /// Bytes of applied entries that a single voter keeps in memory. It has no followers that could need them.
 const SOLE_VOTER_LOG_BYTES: usize = 1 << 20;
 
+/// The memory for entries that wait to be applied.
+const MAX_UNAPPLIED_BYTES: usize = 128 << 20;
+
 impl Driver {
+    /// Whether a follower that applies slowly has to drop this append. The leader sends it again after a heartbeat.
+    pub(super) fn is_backlogged(&self, message: &Message) -> bool {
+        // Uncommitted entries alone never block an append, because it may be the one that commits them.
+        message.r#type() == MessageType::MsgApp
+            && !message.entries.is_empty()
+            && self.published.commit.load(Ordering::Relaxed) > self.published.applied.get()
+            && self.log.bytes() > self.limits.log_bytes.saturating_add(MAX_UNAPPLIED_BYTES)
+    }
+
     pub(super) fn snapshot_saved(&mut self, snapshot: Snapshot, work: &mut Work) {
         let index = snapshot.metadata.index;
         self.log.set_snapshot(snapshot);

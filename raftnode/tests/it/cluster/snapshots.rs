@@ -220,3 +220,25 @@ fn a_receiver_that_crashes_at_any_operation_boots_and_catches_up() {
         }
     }
 }
+
+#[test]
+fn a_follower_that_does_not_apply_falls_behind_instead_of_keeping_every_entry() {
+    let settings = Settings {
+        snapshot_count: u64::MAX,
+        commit_every: u64::MAX,
+        ..Settings::default()
+    };
+    let mut world = World::new(3, settings);
+    let leader = world.elect();
+    let slow = world.ids().into_iter().find(|id| *id != leader).unwrap();
+    let data = bytes::Bytes::from(vec![b'x'; 1 << 20]);
+    for _ in 0..170 {
+        let (name, _) = world.name();
+        world.node(leader).propose(name, data.clone()).unwrap();
+        world.round_without(&[(slow, varve_raftnode::Role::Apply)]);
+    }
+    let kept = world.node(slow).published().log_bytes() >> 20;
+    assert!((128..150).contains(&kept), "{kept} MiB");
+    let last = world.applied(leader);
+    world.until("it catches up", |world| world.applied(slow) >= last);
+}
