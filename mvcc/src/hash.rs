@@ -125,6 +125,15 @@ pub(crate) fn hash_kv(view: &ReadView, revision: i64) -> Result<HashKv> {
     })
 }
 
+impl ReadView {
+    /// The hash of all rows up to this view's revision. Unlike [`Store::hash_kv`](crate::Store::hash_kv), it never
+    /// returns the remembered hash of a compaction.
+    #[doc(hidden)]
+    pub fn hash_kv(&self) -> Result<HashKv> {
+        Error::heard(&self.view, hash_kv(self, 0))
+    }
+}
+
 /// Whether the row is what a reader at `at` finds under its key.
 fn is_kept(index: &IndexView, row: RowKey, value: &[u8], at: i64) -> Result<bool> {
     let key = &value[Record::of_row(row, value)?.key];

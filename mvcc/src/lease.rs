@@ -318,6 +318,17 @@ impl Lessor {
         all.into_iter().map(|(_, id)| id).collect()
     }
 
+    /// Whether another member could still have a checkpoint of the lease.
+    #[doc(hidden)]
+    pub fn has_checkpoint(&self, id: i64) -> bool {
+        let state = self.state.lock();
+        state.cleared.contains(&id)
+            || state
+                .leases
+                .get(&id)
+                .is_some_and(|lease| lease.remaining > 0)
+    }
+
     /// Whether the lease exists.
     pub fn lookup(&self, id: i64) -> bool {
         self.state.lock().leases.contains_key(&id)
@@ -466,6 +477,9 @@ impl Lessor {
     pub(crate) fn checkpoint(&self, id: i64, remaining: i64) -> Option<i64> {
         let state = &mut *self.state.lock();
         let ttl = state.set_remaining(id, remaining)?;
+        if remaining == 0 {
+            state.cleared.remove(&id);
+        }
         state.persist_checkpoints.then_some(ttl)
     }
 

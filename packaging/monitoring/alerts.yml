@@ -76,6 +76,12 @@ groups:
         annotations:
           summary: "A peer of {{ $labels.instance }} has different data"
           action: "Run varvectl doctor, and replace the member that it names."
+      - alert: VarveScrubOverdue
+        expr: 0 < varve_scrub_deadline_timestamp_seconds < time()
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has not finished verifying its database in time"
+          action: "Look for read errors in the log and in dmesg."
       - alert: VarveClientsWait
         expr: varve_client_waiting_calls > 0
         for: 5m

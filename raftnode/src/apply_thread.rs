@@ -190,7 +190,8 @@ impl ApplyWork {
                 && last.index >= self.state_machine.durable_index()
                 && self.state_machine.wants_snapshot()
         };
-        if since > self.snapshot_count || wanted() {
+        // Only a restore writes a snapshot in the first term, which is how recovery recognizes one.
+        if last.term > 1 && (since > self.snapshot_count || wanted()) {
             self.start_snapshot(last.index, last.term)?;
         }
         Ok(())

@@ -153,7 +153,7 @@ pub use bootstrap::{Bootstrapped, create, has_wal, open, open_with_durable_state
 pub use config::NodeConfig;
 #[expect(deprecated, reason = "re-exported for compatibility")]
 pub use deprecated_tls::{PeerTls, ServerTls, TlsError, TlsFiles};
-pub use error::{Error, RequestError, Result, is_log_loss};
+pub use error::{Error, RequestError, Result, is_log_loss, lost_index};
 pub use event::Done;
 pub use log_store::LogStore;
 pub use node::{Ender, Node};

@@ -13,6 +13,7 @@
 mod archive;
 mod argv;
 mod auth;
+mod automation;
 mod build;
 mod cgroup;
 mod choices;
@@ -47,6 +48,7 @@ use clap::CommandFactory;
 
 pub use archive::ArchiveConfig;
 use argv::End;
+pub(crate) use automation::Automation;
 pub(crate) use choices::parse_engine;
 pub use choices::{AutoCompaction, ConsoleMode, FreelistKind, MetricsLevel};
 pub use discovery::Discovery;
@@ -142,6 +144,7 @@ pub struct Config {
     pub auto_repair: bool,
     /// Whether a member that lost its WAL rejoins with a new ID.
     pub auto_rejoin: bool,
+    pub(crate) automation: Automation,
     /// Bytes per second that the scrub reads; 0 disables it.
     pub scrub_rate: u64,
     /// Operations allowed in a transaction.

@@ -27,6 +27,7 @@
 //! after a rejoin ([`promotion`]). It warns about and recovers from a nearly full database ([`nospace`]).
 pub(crate) mod archive;
 pub(crate) mod compactor;
+pub(crate) mod comparison;
 pub(crate) mod corruption;
 pub(crate) mod lease_expiry;
 pub(crate) mod lease_keeper;

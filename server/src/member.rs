@@ -2,9 +2,12 @@
 //!
 //! Runs on the tokio runtime. Changes go through the log only.
 mod backlog;
+pub(crate) mod copy;
 pub(crate) mod core;
+pub(crate) mod digest;
 pub(crate) mod events;
 pub(crate) mod handover;
+pub(crate) mod history;
 pub(crate) mod identity;
 mod proposal;
 pub(crate) mod quota;

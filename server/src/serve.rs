@@ -33,7 +33,8 @@ use crate::listen::reports::Reports;
 use crate::listen::v2::V2Api;
 use crate::member::core::Core;
 use crate::member::events::Ending;
-use crate::start::repair::Repair;
+use crate::peers::routes::Early;
+use crate::start::repair::{HttpNetwork, Repair};
 use crate::start::{Running, Storage, start};
 use stop::{DRAIN, Tasks};
 
@@ -110,7 +111,7 @@ impl Bound {
         self.peers.block_on(async {
             tokio::select! {
                 output = future => output,
-                never = answer_early(&self.listeners.peer, false) => match never {},
+                never = answer_early(&self.listeners.peer, Early::Unknown) => match never {},
             }
         })
     }
@@ -127,12 +128,12 @@ impl Bound {
             clients,
             peers,
         } = self;
-        let running = start(config, storage, peers.handle(), &|has_no_data| {
-            Box::pin(answer_early(&listeners.peer, has_no_data))
+        let running = start(config, storage, peers.handle(), &|early| {
+            Box::pin(answer_early(&listeners.peer, early))
         })?;
         let repair = Repair::new(config, storage);
         let opened = running.core.open_audit_log();
-        let outcome = opened
+        let mut outcome = opened
             .and_then(|()| supervisor.started(&running.core))
             .and_then(|()| {
                 clients.block_on(serve(
@@ -143,11 +144,11 @@ impl Bound {
                     supervisor,
                 ))
             });
-        if outcome
-            .as_ref()
-            .is_err_and(|error| repair.schedule(error, &running.core.other_members()))
-        {
-            supervisor.repair_scheduled();
+        let mut ended = running.ended();
+        if outcome.is_ok() && was_replaced(&running, &repair, peers.handle()) {
+            ended.is_replaced = true;
+            let cause = "the cluster has replaced this member with a new ID";
+            outcome = Err(StartError::LogLost(cause.to_owned()));
         }
         clients.shutdown_timeout(RUNTIME_END);
         peers.shutdown_timeout(RUNTIME_END);
@@ -155,8 +156,34 @@ impl Bound {
             audit.close();
         }
         let stopped = running.stop();
+        repair.note_database();
+        if outcome
+            .as_ref()
+            .is_err_and(|error| repair.record(error, ended))
+        {
+            supervisor.repair_scheduled();
+        }
         outcome.and(stopped)
     }
+}
+
+/// Whether the cluster has removed this member for a rejoin that ran without its data, as before a volume is mounted.
+fn was_replaced(running: &Running, repair: &Repair<'_>, runtime: &Handle) -> bool {
+    let core = &running.core;
+    if !core.config().auto_rejoin
+        || *running.ending.borrow() != Some(Ending::Removed)
+        || core.cluster().read().is_removed(core.member_id())
+    {
+        return false;
+    }
+    let peers: Vec<_> = core
+        .other_members()
+        .into_iter()
+        .map(|m| m.peer_urls)
+        .collect();
+    let idle = |_| Box::pin(std::future::pending()) as _;
+    let network = HttpNetwork::new(repair, core.peer_client().clone(), runtime, &idle);
+    network.was_replaced(core.header().cluster_id, &peers)
 }
 
 async fn serve(
@@ -169,6 +196,7 @@ async fn serve(
     let core = Arc::clone(&running.core);
     let mut ending = running.ending.clone();
     let mut tasks = Tasks::default();
+    let mut directory_lost = std::pin::pin!(repair.directory_lost());
 
     let Ports {
         client,
@@ -199,6 +227,7 @@ async fn serve(
     let joined = tokio::select! {
         joined = checked => joined.map(|()| None),
         signal = supervisor.stop_requested() => Ok(Some(signal)),
+        error = &mut directory_lost => Err(error),
         ended = ending.wait_for(Option::is_some) => ended_with(ended.ok()),
     };
     let why = match joined {
@@ -222,6 +251,7 @@ async fn serve(
             supervisor.ready(connector);
             tokio::select! {
                 signal = supervisor.stop_requested() => Ok(Some(signal)),
+                error = &mut directory_lost => Err(error),
                 ended = ending.wait_for(Option::is_some) => ended_with(ended.ok()),
             }
         }
@@ -435,7 +465,7 @@ fn ended_with(
         }
         Some(Ending::Failed(text)) => Err(StartError::Other(text)),
         Some(Ending::Damaged(text)) => Err(StartError::Damaged(text)),
-        Some(Ending::LogLost(text)) => Err(StartError::LogLost(text)),
+        Some(Ending::LogLost(text, _)) => Err(StartError::LogLost(text)),
         None => Err(StartError::Other("the member stopped".to_owned())),
     }
 }

@@ -6,6 +6,7 @@ mod archiving;
 pub(crate) mod bootstrap;
 pub(crate) mod discovery;
 pub(crate) mod dry_run;
+mod dry_run_fs;
 mod host;
 pub(crate) mod join;
 mod log;
@@ -20,6 +21,7 @@ mod unsynced;
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
@@ -42,8 +44,9 @@ use varve_vfs::{DynFs, RealFs};
 use self::archiving::Archiving;
 use self::bootstrap::{Opened, Opening, wal_options};
 use self::host::MemberHost;
+use self::join::FirstStart;
 use self::reclaim::give_back_unused;
-use self::repair::{Network, Repair};
+use self::repair::{Ended, HttpNetwork, Recovered, Repair};
 use self::replica::{Replica, Stored, refuse_removed};
 use self::store_failure::StoreFailure;
 use crate::config::Config;
@@ -54,6 +57,7 @@ use crate::member::remote;
 use crate::observe::metrics::Metrics;
 use crate::peers::client::PeerClient;
 use crate::peers::links::MemberLinks;
+use crate::peers::routes::Early;
 
 /// Applied log entries kept in memory, in bytes. Followers that lag further are sent a snapshot.
 const LOG_MEMORY_BYTES: usize = 16 << 20;
@@ -66,6 +70,9 @@ const COMMIT_DELAY: Duration = Duration::from_millis(1);
 const FINAL_SYNC: Duration = Duration::from_secs(2);
 /// Requests that may wait for the raft thread.
 const MAX_WAITING_REQUESTS: usize = 20_000;
+
+/// Attempts to start on the same files. The second one rebuilds the key index, and the third follows a refuted finding.
+const MAX_FAILURES: u32 = 3;
 
 /// What goes on beside something else, and ends with it.
 pub(crate) type Meanwhile<'a> = Pin<Box<dyn Future<Output = Infallible> + 'a>>;
@@ -111,6 +118,19 @@ impl Running {
         self.core.waiters().fail_all(RpcError::Stopped);
     }
 
+    /// What a restart needs to know about this run's failure.
+    pub(crate) fn ended(&self) -> Ended {
+        Ended {
+            durable_index: self.node.published().durable().get(),
+            lost_index: match *self.ending.borrow() {
+                Some(Ending::LogLost(_, index)) => index,
+                _ => 0,
+            },
+            is_outvoted: self.core.is_outvoted.load(Ordering::SeqCst),
+            is_replaced: false,
+        }
+    }
+
     /// Lets the database commit everything that was applied. Otherwise the next start fetches those entries again.
     fn wait_for_wal(&self) {
         let (published, (done, durable)) = (self.node.published(), std::sync::mpsc::channel());
@@ -140,13 +160,57 @@ impl Running {
 }
 
 /// Opens the data directory, repairing it if necessary, replays the log and starts the member's threads. `meanwhile` runs
-/// while the member waits for its peers; its argument is whether the member has never had any data.
+/// while the member waits for its peers; its argument is what to tell them.
 pub(crate) fn start<'a>(
     config: &Config,
     storage: &Storage,
     runtime: &tokio::runtime::Handle,
-    meanwhile: &dyn Fn(bool) -> Meanwhile<'a>,
+    meanwhile: &dyn Fn(Early) -> Meanwhile<'a>,
 ) -> Result<Running, StartError> {
+    let repair = Repair::new(config, storage);
+    let (tls, timings, client) = peer_access(config)?;
+    let network = HttpNetwork::new(&repair, client, runtime, meanwhile);
+    Archiving::prepare(config)?;
+    repair.resume()?;
+    // A member that may rejoin consults the archive only after it has asked its cluster.
+    let asks_first = config.auto_rejoin && config.initial_cluster.len() > 1;
+    let restore = || lost::restore_if_empty(config, &repair.fs, &repair.dir, &repair.options);
+    let (mut cause, mut failures) = (None, 0);
+    loop {
+        if !asks_first {
+            restore()?;
+        }
+        lost::reject_unfinished_restore(&repair.fs, &repair.dir)?;
+        repair.dir.prepare(&repair.fs)?;
+        let recovered = match repair.examine(cause.take(), failures)? {
+            Some(case) => network.recover(&repair, case)?,
+            None => Recovered::default(),
+        };
+        if asks_first && recovered.first.is_none() {
+            restore()?;
+        }
+        if recovered.is_repaired {
+            failures = 0;
+        }
+        match start_once(&repair, &network, recovered.first, (tls.clone(), timings)) {
+            Err(error)
+                if (error.is_database_damage() || error.is_log_damage())
+                    && failures < MAX_FAILURES =>
+            {
+                if matches!(error, StartError::LogLost(_)) {
+                    repair.record(&error, Ended::default());
+                }
+                (cause, failures) = (Some(error), failures + 1);
+            }
+            started => return started,
+        }
+    }
+}
+
+/// How this member connects to its peers.
+pub(crate) fn peer_access(
+    config: &Config,
+) -> Result<(Option<ClientTls>, PeerTimings, PeerClient), StartError> {
     let mut timings = PeerTimings::new(config.election_timeout);
     timings.read = config.raft_read_timeout;
     timings.write = config.raft_write_timeout;
@@ -156,41 +220,20 @@ pub(crate) fn start<'a>(
     };
     let client = varve_raftnode::PeerClient::new(tls.clone(), timings)
         .from_address(config.member_local_address);
-    let network = Network {
-        client: PeerClient::new(client),
-        runtime,
-        meanwhile,
-    };
-    let repair = Repair::new(config, storage);
-    repair.resume(&network)?;
-    loop {
-        match start_once(config.clone(), &repair, &network, (tls.clone(), timings)) {
-            Ok(running) => return Ok(running),
-            Err(error) => repair.run(error, &network)?,
-        }
-    }
+    Ok((tls, timings, PeerClient::new(client)))
 }
 
 fn start_once(
-    mut config: Config,
     repair: &Repair<'_>,
-    network: &Network<'_, '_>,
+    network: &HttpNetwork<'_, '_>,
+    first: Option<FirstStart>,
     (tls, timings): (Option<ClientTls>, PeerTimings),
 ) -> Result<Running, StartError> {
-    let (fs, dir, options) = (
-        repair.fs.clone(),
-        repair.dir.clone(),
-        repair.options.clone(),
-    );
+    let (fs, dir) = (repair.fs.clone(), repair.dir.clone());
     let (client, runtime) = (network.client.clone(), network.runtime);
+    let mut config = repair.config.clone();
+    config.force_new_cluster = repair.forces_new_cluster()?;
     let archiving = Archiving::prepare(&config)?;
-    // A member that may rejoin consults the archive only after it has asked its cluster.
-    if !repair.may_rejoin() {
-        lost::restore_if_empty(&config, &fs, &dir, &options)?;
-    }
-    lost::reject_unfinished_restore(&fs, &dir)?;
-    dir.prepare(&fs)?;
-
     let database = repair.database()?;
     config.engine = Some(database.kind);
     let opened = bootstrap::open(&Opening {
@@ -199,18 +242,20 @@ fn start_once(
         config: &config,
         database: &database,
         wal: wal_options(&config),
-        first: &|| repair.first_start(network),
+        first: &|| match &first {
+            Some(first) => Ok(first.clone()),
+            None => network.block_on(discovery::first_start(repair.config, &client)),
+        },
     })?;
     let joined = joined_version(&config, &opened, &client, runtime);
     release::settle(&mut config, &opened, joined.as_deref())?;
     log::configuration(&config, !opened.boot.is_new);
     let metrics = Arc::new(Metrics::new(&config));
-    repair.report(&metrics);
     let store_failure = StoreFailure::default();
     let backend = backend_options(&config, &metrics, &store_failure);
     let stored = Stored::open(
         opened,
-        (&dir, &database),
+        (&config, &dir, &database),
         backend,
         store_options(&config, &metrics),
     )?;
@@ -233,7 +278,11 @@ fn start_once(
         store_failure,
         archiving,
     };
-    parts.assemble(stored)
+    let running = parts.assemble(stored)?;
+    if let Err(error) = repair.started(running.core.metrics()) {
+        tracing::warn!(%error, "failed to update the repair journal");
+    }
+    Ok(running)
 }
 
 /// What the cluster that a new member joins has agreed on, as the first who answers says.
@@ -315,6 +364,7 @@ impl Parts {
             auth,
             waiters,
             v2,
+            pins,
         } = replica::assemble(
             stored,
             &config,
@@ -350,6 +400,7 @@ impl Parts {
             ending: ending.clone(),
             last: Mutex::new(0),
             shedding,
+            automation: config.automation,
         });
         let node = Node::start(
             boot,
@@ -365,6 +416,7 @@ impl Parts {
             ending,
             Arc::clone(&metrics),
             fs.clone(),
+            config.automation.early_election,
         )));
         if let Err(error) = wait_replayed(&node, commit_index, &ending_watch)
             .and_then(|()| refuse_removed(&cluster.read()))
@@ -375,7 +427,7 @@ impl Parts {
         }
         let archiver = tapped
             .map(|(archiving, tap)| {
-                archiving.start(&config, fs, &cluster.read(), tap, &node, &metrics)
+                archiving.start(&config, fs.clone(), &cluster.read(), tap, &node, &metrics)
             })
             .transpose()
             .inspect_err(|_| {
@@ -393,6 +445,8 @@ impl Parts {
             tokens,
             waiters,
             v2,
+            pins,
+            fs,
             metrics,
             request_ids: RequestIds::new(node_id, request_id_seed),
             leader: leader_watch,
@@ -432,7 +486,7 @@ fn wait_replayed(node: &Node, index: u64, ending: &EndingWatch) -> Result<(), St
         match ending.borrow().clone() {
             Some(Ending::Failed(error)) => return Err(StartError::Other(error)),
             Some(Ending::Damaged(error)) => return Err(StartError::Damaged(error)),
-            Some(Ending::LogLost(error)) => return Err(StartError::LogLost(error)),
+            Some(Ending::LogLost(error, _)) => return Err(StartError::LogLost(error)),
             // What follows says so.
             Some(Ending::Removed) => return Ok(()),
             None => {}
@@ -499,7 +553,11 @@ pub(crate) fn node_config(config: &Config, started_unix_ms: u64) -> NodeConfig {
         max_snapshots: config.max_snapshots,
         jitter_seed: started_unix_ms,
         started_unix_ms,
-        stalled_sync_timeouts: STALLED_SYNC_TIMEOUTS,
+        stalled_sync_timeouts: if config.automation.leadership_transfer {
+            STALLED_SYNC_TIMEOUTS
+        } else {
+            0
+        },
         commit_delay: COMMIT_DELAY,
     }
 }

@@ -45,7 +45,7 @@ pub use auth::{AuthRequest, ROOT};
 pub use call::{Call, Reply, Request, Response};
 pub use open::{Numbers, Settings};
 use publish::Publishing;
-pub use recovery::RepairProgress;
+pub use recovery::{Peers, Recovery, RepairProgress};
 #[cfg(feature = "seeded-bugs")]
 pub use varve_backend_lsm::SeededBug as EngineBug;
 pub use varve_state::Seeded;
@@ -83,6 +83,7 @@ pub(crate) struct Shared {
 
 /// A member. Dropping it is what `kill -9` is to a process.
 pub struct Member {
+    fs: DynFs,
     stepper: Stepper,
     shared: Arc<Shared>,
     clock: Arc<ManualClock>,

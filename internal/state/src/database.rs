@@ -190,6 +190,37 @@ impl Database {
         }
     }
 
+    /// Opens it for reading, or returns `None` if it does not exist. Only a custom engine may write.
+    #[doc(hidden)]
+    pub fn inspect(&self) -> Result<Option<Arc<dyn Engine>>, StartError> {
+        let mut database = self.clone();
+        // A mapped read would turn an I/O error into SIGBUS.
+        database.options.btree.mmap = false;
+        database.options.btree.lock_memory = false;
+        database.options.lsm.read_only = true;
+        match self.current_path()? {
+            None => Ok(None),
+            Some(path) if self.kind == EngineKind::Btree => {
+                Ok(Some(Arc::new(database.open_read_only(&path)?)))
+            }
+            Some(_) => database.stores().open_newest(),
+        }
+    }
+
+    /// The file or store directory that is in use, unless it is missing or an empty file.
+    #[doc(hidden)]
+    pub fn current_path(&self) -> Result<Option<PathBuf>, StartError> {
+        if self.kind != EngineKind::Btree {
+            return self.stores().newest_path();
+        }
+        let path = self.path();
+        match self.fs.metadata(&path) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+            Err(source) => Err(StartError::DataDir { path, source }),
+            Ok(found) => Ok((found.len_bytes > 0).then_some(path)),
+        }
+    }
+
     /// Puts an image in its place that another member sent, and opens that. The engine that is open reads what it
     /// had before.
     ///

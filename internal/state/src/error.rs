@@ -92,28 +92,45 @@ pub enum StartError {
     /// The database turned out to be damaged while the member ran.
     #[error("{0}")]
     Damaged(String),
+    /// Automatic recovery has examined the data directory and left it as it is.
+    #[error("{}{reason}", cause.as_ref().map(|cause| format!("{cause}; ")).unwrap_or_default())]
+    #[non_exhaustive]
+    Unrecovered {
+        /// The failure that led to the examination.
+        cause: Option<Box<StartError>>,
+        /// Why the member cannot recover by itself.
+        reason: String,
+        /// What an operator can do in this state.
+        advice: &'static str,
+    },
     /// Something else.
     #[error("{0}")]
     Other(String),
 }
 
-const REPLACE_DATABASE: &str = "this member's database is corrupt, and a restart will not repair it unless a Varve peer or \
- the archive becomes available. Keep the data directory for analysis. If the other members are healthy, they have all the \
- data: remove this member (etcdctl member remove), add it again (etcdctl member add) and start it with an empty data \
- directory and --initial-cluster-state=existing. Restore a single-member cluster from a backup (etcdutl snapshot restore), \
- or recover the readable keys with varveutl salvage. To start with the corrupt database anyway, set --auto-repair=false";
+const REPLACE_DATABASE: &str = "this member has read corrupt data from its database. Keep the data directory, and start the \
+ member again with --auto-repair=true: it verifies the database, and rebuilds it or prints the steps for this state. Only if \
+ that fails and the other members have a quorum, remove this member (etcdctl member remove), add it again (etcdctl member add) \
+ and start it with an empty data directory and --initial-cluster-state=existing";
 
 const REPLACE_LOG: &str = "this member's WAL is corrupt or incomplete, so it must not vote under its current ID. Keep the data \
- directory. If the other members are healthy, they have all the data: restart this member with --auto-rejoin, or remove it \
- (etcdctl member remove), add it again (etcdctl member add) and start it with an empty data directory and \
- --initial-cluster-state=existing. If there are no other members, the database has all but the last moments of data. With \
- the lsm engine, first run: varve convert --to btree DATA_DIR. Then run: varveutl snapshot restore DATA_DIR/member/snap/db \
- --skip-hash-check --bump-revision 1000000000 --mark-compacted --data-dir NEW_DIR";
+ directory, and start the member again: it checks its WAL against its peers, and prints the steps for this state";
 
 impl StartError {
+    #[doc(hidden)]
+    pub fn unrecovered(cause: Option<Self>, reason: String, advice: &'static str) -> Self {
+        Self::Unrecovered {
+            cause: cause.map(Box::new),
+            reason,
+            advice,
+        }
+    }
+
     /// What an operator can do about it, where starting again will not help.
     pub fn advice(&self) -> Option<&'static str> {
-        if self.is_database_damage() {
+        if let Self::Unrecovered { advice, .. } = self {
+            Some(advice)
+        } else if self.is_database_damage() {
             Some(REPLACE_DATABASE)
         } else {
             self.is_log_damage().then_some(REPLACE_LOG)
@@ -124,6 +141,9 @@ impl StartError {
     pub fn is_database_damage(&self) -> bool {
         match self {
             Self::Damaged(_) | Self::DatabaseBehind { .. } => true,
+            Self::Unrecovered { cause, .. } => {
+                cause.as_deref().is_some_and(Self::is_database_damage)
+            }
             Self::Backend(error) => error.is_corruption(),
             Self::Store(error) => error.is_corruption(),
             _ => false,
@@ -138,6 +158,7 @@ impl StartError {
             Self::LogLost(_) | Self::Raft(Raft::CommitPastEnd { .. } | Raft::Metadata { .. }) => {
                 true
             }
+            Self::Unrecovered { cause, .. } => cause.as_deref().is_some_and(Self::is_log_damage),
             Self::Raft(Raft::Wal(error)) => {
                 error.is_corruption()
                     || matches!(

@@ -118,7 +118,7 @@ fn check(run: Run, offline: bool, report: &mut Report) {
     permissions::check(&config, report.section("permissions"));
     let is_member = !is_proxy(&config);
     let stored = if is_member {
-        data::check(&mut config, report.section("data"))
+        data::check(&mut config, offline, report.section("data"))
     } else {
         report
             .section("data")

@@ -255,6 +255,9 @@ pub(crate) fn build(
         archive_key_file: flags.archive_key_file.as_ref().map(PathBuf::from),
         auto_repair: flags.auto_repair.unwrap_or(true),
         auto_rejoin: flags.auto_rejoin.unwrap_or(false),
+        automation: super::Automation::without(
+            flags.disable_actions.as_deref().unwrap_or_default(),
+        )?,
         scrub_rate: flags.scrub_rate.unwrap_or(4 << 20),
         max_txn_ops: flags.max_txn_ops.unwrap_or(128),
         max_request_bytes,

@@ -160,6 +160,10 @@ pub(crate) struct Flags {
     /// A new cluster then starts only once all its members are up (default false)
     #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Member")]
     pub auto_rejoin: Option<bool>,
+    /// Automatic responses to faults to turn off, separated by commas: client_shedding, early_election,
+    /// leadership_transfer, lease_handover, proposal_retry (default: none)
+    #[arg(long, value_name = "ACTION,...", help_heading = "Member")]
+    pub disable_actions: Option<String>,
     /// Bytes per second at which the database is read back and verified in the background. 0 disables this and the hash
     /// comparison with peers (default 4194304)
     #[arg(long, value_parser = parse_uint::<u64>, value_name = "BYTES", help_heading = "Member")]

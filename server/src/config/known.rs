@@ -141,6 +141,7 @@ pub(crate) const OWN: &[&str] = &[
     "backend",
     "compat-version",
     "console",
+    "disable-actions",
     "fair-admission",
     "max-in-flight-bytes",
     "nospace-auto-compact",

@@ -320,7 +320,7 @@ async fn peer_hashes(core: &Core, revision: i64) -> Vec<PeerHash> {
     join_all(asked).await
 }
 
-async fn peer_hash(core: &Core, member: &Member, revision: i64) -> Option<HashAnswer> {
+pub(super) async fn peer_hash(core: &Core, member: &Member, revision: i64) -> Option<HashAnswer> {
     for url in &member.peer_urls {
         match ask(core, url, revision).await {
             Ok(answer) => return Some(answer),

@@ -6,6 +6,7 @@
 //!    the log in its own term only: its successor may have renewed what ran out here.
 //!
 //! Source of the figures: etcd `server/lease/lessor.go` and `server/etcdserver/server.go`.
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -83,8 +84,12 @@ impl Duty {
 }
 
 /// The entry that tells what long leases have left, if there is anything to tell.
+#[cfg(feature = "stepped")]
 pub(crate) fn checkpoint_request(lessor: &Lessor) -> Option<Bytes> {
-    let due = lessor.due_checkpoints(CHECKPOINTS);
+    encode_checkpoints(lessor.due_checkpoints(CHECKPOINTS))
+}
+
+fn encode_checkpoints(due: Vec<varve_mvcc::LeaseCheckpoint>) -> Option<Bytes> {
     if due.is_empty() {
         return None;
     }
@@ -104,7 +109,13 @@ pub(crate) fn checkpoint_request(lessor: &Lessor) -> Option<Bytes> {
 
 /// Tells what long leases have left, so that the next leader does not begin them anew.
 async fn checkpoint(core: &Core, term: u64) {
-    let Some(request) = checkpoint_request(core.store().lessor()) else {
+    let mut due = Vec::new();
+    core.checkpointing.send_if_modified(|in_flight| {
+        due = core.store().lessor().due_checkpoints(CHECKPOINTS);
+        in_flight.extend(due.iter().map(|lease| lease.id));
+        false
+    });
+    let Some(request) = encode_checkpoints(due) else {
         return;
     };
     if let Err(error) = core
@@ -113,6 +124,7 @@ async fn checkpoint(core: &Core, term: u64) {
     {
         tracing::warn!(%error, "failed to checkpoint leases");
     }
+    core.checkpointing.send_modify(BTreeSet::clear);
 }
 
 /// Revokes a lease that ran out.
@@ -196,9 +208,9 @@ pub(crate) async fn run(core: Arc<Core>) {
         );
         if kept != before {
             // Times that were requested for an earlier promotion must not be adopted.
-            let predecessor = duty
-                .predecessor()
-                .filter(|_| core.store().lessor().counts().leases > 0);
+            let predecessor = duty.predecessor().filter(|_| {
+                core.config().automation.lease_handover && core.store().lessor().counts().leases > 0
+            });
             fetching.set(predecessor.map_or_else(Fuse::terminated, |predecessor| {
                 fetch_remaining(&core, predecessor).fuse()
             }));

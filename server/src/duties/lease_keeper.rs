@@ -10,11 +10,13 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use varve_mvcc::Error as StoreError;
 use varve_proto::etcdserverpb::{
-    LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
+    LeaseCheckpoint, LeaseCheckpointRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
+    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
 use varve_proto::leasepb::{LeaseInternalRequest, LeaseInternalResponse};
 use varve_proto::prost::Message;
 use varve_rpc::{RpcError, Status};
+use varve_state::apply::request::RequestKind;
 
 use crate::config::Gate;
 use crate::member::core::Core;
@@ -42,7 +44,7 @@ impl Core {
                     return Err(Status::unknown(NOT_PRIMARY));
                 }
             }
-            match lessor.renew(id) {
+            match self.renew_past_checkpoints(id).await? {
                 Err(StoreError::NotPrimary) => {}
                 Err(StoreError::LeaseNotFound) => return Err(RpcError::LeaseNotFound.into()),
                 outcome => return Ok(outcome?),
@@ -51,6 +53,37 @@ impl Core {
         let request = LeaseKeepAliveRequest { id }.encode_to_vec();
         let response: LeaseKeepAliveResponse = self.ask_leader("/leases", request.into()).await?;
         Ok(response.ttl)
+    }
+
+    /// Renews a lease, and returns once no checkpoint in the log can shorten it under the next leader.
+    async fn renew_past_checkpoints(&self, id: i64) -> Result<varve_mvcc::Result<i64>, Status> {
+        let lessor = self.store().lessor();
+        loop {
+            if lessor.has_checkpoint(id) && lessor.is_primary() {
+                let checkpoints = vec![LeaseCheckpoint {
+                    id,
+                    remaining_ttl: 0,
+                }];
+                let clear = LeaseCheckpointRequest { checkpoints }.encode_to_vec();
+                self.process_in_term(
+                    RequestKind::LeaseCheckpoint,
+                    clear.into(),
+                    self.raft_status().term,
+                )
+                .await?;
+            }
+            let renewed = lessor.renew(id);
+            let is_in_flight = self.checkpointing.borrow().contains(&id);
+            if renewed.is_err() || !is_in_flight && !lessor.has_checkpoint(id) {
+                return Ok(renewed);
+            }
+            drop(
+                self.checkpointing
+                    .subscribe()
+                    .wait_for(|ids| !ids.contains(&id))
+                    .await,
+            );
+        }
     }
 
     /// What a lease has left.

@@ -49,12 +49,8 @@ async fn request(core: &Core) -> Result<(), String> {
         .await
     {
         Ok(Some(())) => Ok(()),
-        // The leader is an etcd member.
-        Ok(None) => core
-            .promote_member(id, None)
-            .await
-            .map(drop)
-            .map_err(|error| error.to_string()),
+        // The leader is an etcd member, whose route for this requires a user's token.
+        Ok(None) => core.promote_self().await.map_err(|error| error.to_string()),
         Err(error) => Err(error.to_string()),
     }
 }

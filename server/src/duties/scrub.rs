@@ -1,106 +1,120 @@
-//! Finds corruption before a client does: reads the database back from the disk, then compares hashes with Varve peers.
+//! Finds corruption before a client does: reads the database back from the disk, then compares it with Varve peers'.
 //!
 //! Either finding fails the store, which stops this member and starts its repair. It never raises the CORRUPT alarm,
 //! because that would stop the whole cluster.
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 use varve_backend::ScrubPosition;
 
-use super::corruption::{HashAnswer, HashRequest, hash};
+use super::comparison::{compare, differences, other_voters};
 use crate::member::core::Core;
-use crate::peers::routes;
+use crate::peers::routes::Standing;
 
 const STEP_BYTES: u64 = 1 << 20;
 const FIRST_PASS_AFTER: Duration = Duration::from_secs(10);
 /// A pass is followed by a pause of this many times its duration, and of at least `MIN_PAUSE`.
 const PAUSE_FACTOR: u32 = 10;
 const MIN_PAUSE: Duration = Duration::from_secs(30);
-/// The wait before a mismatch is checked again.
-const RECHECK_AFTER: Duration = Duration::from_secs(1);
-/// A peer has to read its whole database to respond.
-const HASH_TIMEOUT: Duration = Duration::from_mins(10);
+/// A pass is overdue after twice the time that its rate allows, plus this.
+const GRACE: Duration = Duration::from_mins(30);
+/// How often a step is tried after I/O errors, which say nothing about the data.
+const READ_ATTEMPTS: u32 = 5;
+/// The wait before a read or a mismatch is tried again.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 pub(crate) async fn run(core: Arc<Core>) {
     if core.config().scrub_rate == 0 {
         return;
     }
-    sleep(FIRST_PASS_AFTER).await;
+    let (mut pause, mut differing) = (FIRST_PASS_AFTER, BTreeSet::new());
+    set_deadline(&core, pause);
     loop {
+        sleep(pause).await;
         let began = Instant::now();
-        match scrub(&core).await {
-            Ok(()) => core.metrics().faults().scrub_passes.inc(),
-            Err(error) => tracing::error!(error, "failed to scrub the database"),
-        }
-        if outvoted(&core).await.is_some() {
-            sleep(RECHECK_AFTER).await;
-            if let Some(difference) = outvoted(&core).await {
+        let result = scrub(&core).await;
+        if outvoted(&core, &mut differing).await.is_some() {
+            sleep(RETRY_AFTER).await;
+            if let Some(difference) = outvoted(&core, &mut differing)
+                .await
+                .filter(|_| core.config().auto_repair)
+            {
+                core.is_outvoted.store(true, Ordering::SeqCst);
                 core.store().backend().report_damage(difference);
             }
         }
-        sleep((began.elapsed() * PAUSE_FACTOR).max(MIN_PAUSE)).await;
+        pause = (began.elapsed() * PAUSE_FACTOR).max(MIN_PAUSE);
+        match result {
+            Ok(()) => {
+                core.metrics().faults().scrub_passes.inc();
+                set_deadline(&core, pause);
+            }
+            Err(error) => tracing::error!(error, "failed to scrub the database"),
+        }
     }
+}
+
+fn set_deadline(core: &Core, pause: Duration) {
+    let bytes = core.store().backend().sizes().total_bytes;
+    let seconds = (pause + GRACE).as_secs() + 2 * bytes / core.config().scrub_rate;
+    let deadline = i64::try_from(varve_archive::unix_ms() / 1000 + seconds).unwrap_or(i64::MAX);
+    core.metrics().faults().scrub_deadline.set(deadline);
 }
 
 async fn scrub(core: &Core) -> Result<(), String> {
     let rate = core.config().scrub_rate;
     let bytes = STEP_BYTES.min(rate);
-    let mut position = Some(ScrubPosition::default());
+    let (mut position, mut failures) = (Some(ScrubPosition::default()), 0);
     while let Some(from) = position {
         let backend = core.store().backend().clone();
         let step = tokio::task::spawn_blocking(move || backend.scrub(from, bytes)).await;
-        position = step
-            .map_err(|error| error.to_string())?
-            .map_err(|error| error.to_string())?;
+        match step.map_err(|error| error.to_string())? {
+            Ok(next) => (position, failures) = (next, 0),
+            Err(error) if error.is_io() && failures + 1 < READ_ATTEMPTS => {
+                tracing::warn!(%error, "failed to read the database for the scrub; retrying");
+                failures += 1;
+                sleep(RETRY_AFTER).await;
+            }
+            Err(error) => return Err(error.to_string()),
+        }
         sleep(Duration::from_micros(bytes * 1_000_000 / rate)).await;
     }
     Ok(())
 }
 
-/// Describes the difference if a quorum of voters agrees on a hash other than this member's.
-async fn outvoted(core: &Arc<Core>) -> Option<String> {
-    let mut voters = core.other_members();
-    voters.retain(|member| !member.is_learner);
-    if voters.is_empty() {
+/// Describes the difference if a quorum of voters agrees on a state other than this member's.
+async fn outvoted(core: &Arc<Core>, differing: &mut BTreeSet<u64>) -> Option<String> {
+    let faults = core.metrics().faults();
+    let gauge = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
+    let Some(compared) = compare(core, None).await else {
+        faults
+            .uncompared_peers
+            .set(gauge(other_voters(core, None).len()));
         return None;
+    };
+    faults.uncompared_peers.set(gauge(compared.uncompared()));
+    let (index, own) = (compared.index, compared.own.digest);
+    for (id, digest) in compared.different() {
+        tracing::error!(peer_id = %format_args!("{id:x}"), index, differs_in = differences(own, digest), "a peer's data differs from this member's");
     }
-    let own = hash(core, 0).await.ok()?;
-    let request = routes::request(
-        routes::HASH,
-        core.header().cluster_id,
-        &HashRequest {
-            revision: own.hash_revision,
-        },
-    );
-    let responses = join_all(voters.iter().map(|voter| {
-        core.peer_client()
-            .call_member::<HashAnswer>(voter, request.clone(), HASH_TIMEOUT)
-    }))
-    .await;
-    let different: Vec<(u64, u32)> = voters
-        .iter()
-        .zip(responses)
-        .filter_map(|(voter, response)| Some((voter.id, response.ok()??)))
-        .filter(|(_, theirs)| {
-            theirs.compact_revision == own.compact_revision && theirs.hash != own.hash
-        })
-        .map(|(id, theirs)| (id, theirs.hash))
-        .collect();
-    core.metrics()
-        .faults()
-        .hash_mismatch
-        .set(i64::from(!different.is_empty()));
-    for (id, hash) in &different {
-        tracing::error!(peer_id = %format_args!("{id:x}"), peer_hash = hash, local_hash = own.hash, revision = own.hash_revision, "a peer's data differs from this member's");
+    // A peer that cannot be compared now keeps its last result.
+    differing.retain(|id| {
+        compared
+            .peers
+            .iter()
+            .any(|(peer, state)| peer == id && state.is_none())
+    });
+    differing.extend(compared.different().map(|(id, _)| id));
+    faults.hash_mismatch.set(i64::from(!differing.is_empty()));
+    if compared.own.is_copy && compared.standing() == Standing::Confirmed {
+        core.confirm_database();
     }
     let quorum = core.cluster().read().voters().count() / 2 + 1;
-    let (_, agreed) = different
-        .iter()
-        .find(|(_, hash)| different.iter().filter(|(_, other)| other == hash).count() >= quorum)?;
+    let parts = differences(own, compared.outvoted_by(quorum)?);
     Some(format!(
-        "the hash at revision {} is {}, but a quorum has {agreed}",
-        own.hash_revision, own.hash
+        "at index {index}, this member differs from a quorum in: {parts}"
     ))
 }

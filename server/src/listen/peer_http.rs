@@ -18,7 +18,7 @@ use varve_raftnode::{DirectSocket, Peers};
 pub(crate) use listener::{PeerListener, answer_early};
 
 use crate::member::core::Core;
-use crate::peers::routes;
+use crate::peers::routes::{self, Early};
 use varve_rpc::{
     BodyError, HttpBody, HttpHandler, Peer, Reply, RequestCtx, RequestStream, ResponseSink,
     Services, Status, read_whole,
@@ -54,8 +54,7 @@ fn not_here(ctx: &RequestCtx) -> Status {
 /// What the peer URL answers before there is a member.
 #[derive(Clone, Copy, Debug)]
 struct NothingYet {
-    /// Whether the member has never had any data, and could found a cluster.
-    has_no_data: bool,
+    early: Early,
 }
 
 impl HttpHandler for NothingYet {
@@ -65,10 +64,16 @@ impl HttpHandler for NothingYet {
         _: Peer,
     ) -> Pin<Box<dyn Future<Output = Response<HttpBody>> + Send + '_>> {
         let mut answer = text(StatusCode::SERVICE_UNAVAILABLE, "the member is starting");
-        if self.has_no_data {
-            answer
-                .headers_mut()
-                .insert(routes::NO_DATA, HeaderValue::from_static("true"));
+        let header = match self.early {
+            Early::Unknown => None,
+            Early::NoData => Some((routes::NO_DATA, HeaderValue::from_static("true"))),
+            Early::HasLog(starting) => {
+                let json = varve_raftnode::membership::to_json(&starting);
+                json.parse().ok().map(|json| (routes::STARTING, json))
+            }
+        };
+        if let Some((name, value)) = header {
+            answer.headers_mut().insert(name, value);
         }
         Box::pin(ready(answer))
     }

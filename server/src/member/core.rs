@@ -1,7 +1,9 @@
 //! The member as its services see it: propose and wait, read, ask for facts.
 //!
 //! Shared by every connection (`Arc<Core>`); nothing here blocks a runtime thread.
+use std::collections::BTreeSet;
 use std::pin::pin;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -21,10 +23,14 @@ use varve_state::apply::v2_store::V2View;
 use varve_state::apply::waiters::Waiters;
 use varve_state::apply::{Alarms, ClusterView};
 use varve_state::auth::{AuthStore, Identity, TokenProvider};
+use varve_state::data_dir::DataDir;
+use varve_vfs::DynFs;
 
 use crate::admission::Admission;
 use crate::config::Config;
 use crate::member::backlog::BacklogLimit;
+use crate::member::copy;
+use crate::member::digest::Pins;
 use crate::member::events::{LeaderElected, LeaderWatch};
 use crate::member::handover::Handover;
 use crate::member::quota_state::Quota;
@@ -70,6 +76,8 @@ pub(crate) struct CoreParts {
     pub(crate) tokens: TokenProvider,
     pub(crate) waiters: Arc<Waiters>,
     pub(crate) v2: V2View,
+    pub(crate) pins: Arc<Pins>,
+    pub(crate) fs: DynFs,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) request_ids: RequestIds,
     pub(crate) leader: LeaderWatch,
@@ -96,6 +104,10 @@ pub(crate) struct Core {
     pauses: watch::Sender<u32>,
     times: Times,
     handover: Handover,
+    /// The leases whose checkpoints are being proposed.
+    pub(crate) checkpointing: watch::Sender<BTreeSet<i64>>,
+    /// Whether the store was failed because a quorum has other contents.
+    pub(crate) is_outvoted: AtomicBool,
     /// Passwords that may be hashed at once. Hashing is slow by design; requests keep the other cores.
     hashing: Semaphore,
 }
@@ -127,6 +139,8 @@ impl Core {
             pauses: watch::Sender::new(0),
             times: Times::default(),
             handover: Handover::default(),
+            checkpointing: watch::Sender::default(),
+            is_outvoted: AtomicBool::new(false),
             hashing: Semaphore::new(hashing_threads()),
             parts,
         }
@@ -206,6 +220,28 @@ impl Core {
 
     pub(crate) fn handover(&self) -> &Handover {
         &self.handover
+    }
+
+    pub(crate) fn pins(&self) -> &Arc<Pins> {
+        &self.parts.pins
+    }
+
+    pub(crate) fn files(&self) -> (&DynFs, DataDir) {
+        let config = self.config();
+        (
+            &self.parts.fs,
+            DataDir::new(&config.data_dir, config.wal_dir.as_deref()),
+        )
+    }
+
+    pub(crate) fn database_is_copy(&self) -> bool {
+        let (fs, dir) = self.files();
+        copy::is_marked(fs, &dir.snap)
+    }
+
+    pub(crate) fn confirm_database(&self) {
+        let (fs, dir) = self.files();
+        copy::confirm(fs, &dir.snap);
     }
 
     /// True while the disk is too slow for this member to serve clients.

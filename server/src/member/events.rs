@@ -10,6 +10,8 @@ use varve_raftnode::{DiskState, Mitigation, Observer, SnapshotWrite, WalWrite};
 use varve_state::apply::ApplyObserver;
 use varve_state::apply::waiters::Waiters;
 
+use crate::config::Automation;
+use crate::member::digest::Pins;
 use crate::observe::metrics::{Action, Metrics};
 use crate::peers::links::MemberLinks;
 
@@ -21,11 +23,16 @@ const REMOVED_GRACE: Duration = Duration::from_secs(1);
 pub(crate) struct AppliedObserver {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) links: MemberLinks,
+    pub(crate) pins: Arc<Pins>,
     /// Requests that take longer to apply are logged.
     pub(crate) slow: Duration,
 }
 
 impl ApplyObserver for AppliedObserver {
+    fn reached(&self, index: u64) {
+        self.pins.reached(index);
+    }
+
     fn restoring(&self, in_progress: bool) {
         self.metrics.applying_snapshot(in_progress);
     }
@@ -53,8 +60,8 @@ pub(crate) enum Ending {
     Failed(String),
     /// It cannot go on, and not with this database either.
     Damaged(String),
-    /// It has lost entries that it acknowledged.
-    LogLost(String),
+    /// It has lost entries that it acknowledged. The leader has committed up to this index.
+    LogLost(String, u64),
     /// The cluster goes on without it, for good: a clean end.
     Removed,
 }
@@ -82,6 +89,7 @@ pub(crate) struct MemberObserver {
     pub(crate) ending: watch::Sender<Option<Ending>>,
     pub(crate) last: Mutex<u64>,
     pub(crate) shedding: watch::Sender<bool>,
+    pub(crate) automation: Automation,
 }
 
 impl Observer for MemberObserver {
@@ -96,15 +104,16 @@ impl Observer for MemberObserver {
     }
 
     fn retries_proposals(&self) -> bool {
-        true
+        self.automation.proposal_retry
     }
 
     fn disk_changed(&self, state: DiskState) {
         self.metrics.faults().set_disk_state(state);
-        let is_stuck = state == DiskState::Stuck;
+        let is_stuck = state == DiskState::Stuck && self.automation.client_shedding;
         self.shedding
             .send_if_modified(|shedding| std::mem::replace(shedding, is_stuck) != is_stuck);
         match state {
+            DiskState::Stuck if !is_stuck => tracing::error!("the disk cannot keep up"),
             DiskState::Stuck => {
                 self.metrics.faults().count(Action::ClientShedding);
                 tracing::error!(
@@ -180,8 +189,8 @@ impl Observer for MemberObserver {
         let why = error.to_string();
         self.ending.send_replace(Some(if is_damage(error) {
             Ending::Damaged(why)
-        } else if varve_raftnode::is_log_loss(error) {
-            Ending::LogLost(why)
+        } else if let Some(index) = varve_raftnode::lost_index(error) {
+            Ending::LogLost(why, index)
         } else {
             Ending::Failed(why)
         }));

@@ -2,20 +2,39 @@
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::sync::watch;
 use varve_mvcc::{LeaseHandover, Lessor};
 
 #[derive(Debug, Default)]
-pub(crate) struct Handover(Mutex<Option<(u64, LeaseHandover)>>);
+pub(crate) struct Handover {
+    recorded: Mutex<Option<(u64, LeaseHandover)>>,
+    /// The last term whose times were taken.
+    taken: watch::Sender<u64>,
+}
 
 impl Handover {
     /// Demotes the lessor, which was primary in `term`.
     pub(crate) fn record(&self, term: u64, lessor: &Lessor) {
-        *self.0.lock() = Some((term, lessor.hand_over()));
+        *self.recorded.lock() = Some((term, lessor.hand_over()));
     }
 
     /// The times at the end of `term`. They are returned only once.
     pub(crate) fn take(&self, term: u64, lessor: &Lessor) -> Option<Vec<(i64, Duration)>> {
-        let (_, handover) = self.0.lock().take_if(|(recorded, _)| *recorded == term)?;
-        Some(lessor.remaining(&handover))
+        let (_, handover) = self
+            .recorded
+            .lock()
+            .take_if(|(recorded, _)| *recorded == term)?;
+        let remaining = lessor.remaining(&handover);
+        self.taken.send_replace(term);
+        Some(remaining)
+    }
+
+    pub(crate) async fn taken(&self, term: u64) {
+        drop(
+            self.taken
+                .subscribe()
+                .wait_for(|taken| *taken >= term)
+                .await,
+        );
     }
 }

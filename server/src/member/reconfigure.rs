@@ -272,9 +272,9 @@ impl Core {
         }
         // One that stands still counts as connected for a while: then the next one gets it.
         for to in self.links().longest_connected(voters).into_iter().take(2) {
-            let moving = self.move_leader(to);
+            let (term, moving) = (self.raft_status().term, self.move_leader(to));
             match tokio::time::timeout(self.config().election_timeout / 2, moving).await {
-                Ok(Ok(())) => return,
+                Ok(Ok(())) => return self.hand_over_leases(term).await,
                 Ok(Err(error)) => tracing::warn!(%error, "leadership transfer failed"),
                 Err(_) => tracing::warn!(
                     transferee_member_id = %format_args!("{to:x}"),
@@ -374,6 +374,22 @@ impl Core {
                 return refused;
             }
         }
+    }
+
+    /// Stays until the successor has fetched the remaining lease times. An etcd member never does.
+    async fn hand_over_leases(&self, term: u64) {
+        if self.config().automation.lease_handover && self.store().lessor().counts().leases > 0 {
+            let taken = self.handover().taken(term);
+            let _gave_up = tokio::time::timeout(self.config().election_timeout / 2, taken).await;
+        }
+    }
+
+    /// Proposes this learner's promotion without the leader's check of its progress. The read replaces that check.
+    pub(crate) async fn promote_self(&self) -> Result<(), Status> {
+        self.linearizable_read().await?;
+        let (kind, id) = (ConfChangeType::ConfChangeAddNode, self.member_id());
+        let promoted = self.configure(kind, id, promotion(id), || self.may_promote());
+        promoted.await.map(drop)
     }
 
     fn may_promote(&self) -> Result<(), RpcError> {

@@ -14,6 +14,8 @@ use crate::peers::routes::{RejoinRequest, RejoinResponse};
 
 /// How long to wait for a quorum before responding from local state.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
+/// For how many election timeouts the old volume of a replaced member is expected to return.
+const HOLD_TIMEOUTS: u32 = 120;
 /// The low bits of a replacement's ID are a checksum of the others.
 const TAG_BITS: u32 = 24;
 
@@ -66,12 +68,14 @@ impl Step {
     }
 }
 
+/// The URL of a replacement until it gets `peer_urls`. It is a Unix socket that does not exist, so that members dial
+/// nothing on the network.
+pub(crate) fn placeholder(peer_urls: &[String]) -> String {
+    format!("unix://rejoin-{:x}:0", member_id(peer_urls, "", None))
+}
+
 pub(crate) fn next_step(cluster: &Cluster, request: &RejoinRequest) -> Step {
-    // A Unix socket that does not exist, so that members dial nothing on the network.
-    let placeholder = format!(
-        "unix://rejoin-{:x}:0",
-        member_id(&request.peer_urls, "", None)
-    );
+    let placeholder = placeholder(&request.peer_urls);
     let staged = cluster
         .members()
         .find(|member| member.peer_urls.contains(&placeholder));
@@ -79,7 +83,7 @@ pub(crate) fn next_step(cluster: &Cluster, request: &RejoinRequest) -> Step {
         member
             .peer_urls
             .iter()
-            .any(|url| request.peer_urls.contains(url))
+            .any(|url| request.peer_urls.contains(url) || request.aliases.contains(url))
     });
     let may_have_acknowledged = |member: &Member| {
         !member.client_urls.is_empty()
@@ -119,12 +123,23 @@ fn replacement_id(cluster: &Cluster, old: u64) -> u64 {
     id
 }
 
+/// Whether a quorum would remain if `old` and all recently replaced members got their old volumes back.
+fn may_replace_empty(cluster: &Cluster, old: u64, is_recent: impl Fn(u64) -> bool) -> bool {
+    let is_at_risk =
+        |voter: &&Member| voter.id != old && is_replacement(voter.id) && is_recent(voter.id);
+    let at_risk = cluster.voters().filter(is_at_risk).count();
+    at_risk == 0 || 2 * (at_risk + 1) < cluster.voters().count()
+}
+
 impl Core {
+    /// Whether a quorum confirms that this member has applied all committed entries.
+    pub(crate) async fn has_quorum(&self) -> bool {
+        let read = tokio::time::timeout(QUORUM_TIMEOUT, self.linearizable_read());
+        matches!(read.await, Ok(Ok(())))
+    }
+
     pub(crate) async fn rejoin(&self, request: &RejoinRequest) -> RejoinResponse {
-        let has_quorum = matches!(
-            tokio::time::timeout(QUORUM_TIMEOUT, self.linearizable_read()).await,
-            Ok(Ok(()))
-        );
+        let has_quorum = self.has_quorum().await;
         loop {
             let cluster = self.cluster().read().clone();
             let step = next_step(&cluster, request);
@@ -142,7 +157,7 @@ impl Core {
                     };
                 }
                 Step::AddLearner { old, .. } | Step::Remove(old) => {
-                    if let Err(reason) = self.may_replace(&cluster, old, &step) {
+                    if let Err(reason) = self.may_replace(&cluster, old, &step, request) {
                         return RejoinResponse::Wait(reason);
                     }
                 }
@@ -178,7 +193,13 @@ impl Core {
         }
     }
 
-    fn may_replace(&self, cluster: &Cluster, old: u64, step: &Step) -> Result<(), String> {
+    fn may_replace(
+        &self,
+        cluster: &Cluster,
+        old: u64,
+        step: &Step,
+        request: &RejoinRequest,
+    ) -> Result<(), String> {
         if self.links().is_connected(old) {
             return Err(format!("member {old:x} is still running at these URLs"));
         }
@@ -192,6 +213,17 @@ impl Core {
             .find(|member| member.is_learner && member.id != old && is_replacement(member.id));
         if let (Step::AddLearner { .. }, Some(other)) = (step, other_repair) {
             return Err(format!("member {:x} is being repaired", other.id));
+        }
+        let hold = self.config().election_timeout * HOLD_TIMEOUTS;
+        let is_recent = |id| self.links().listed_for(id) < hold;
+        if matches!(step, Step::AddLearner { .. })
+            && !request.had_log
+            && !may_replace_empty(cluster, old, is_recent)
+        {
+            return Err(format!(
+                "another member was replaced less than {} s ago, and this member's volume may only be mounted late",
+                hold.as_secs()
+            ));
         }
         let remaining = || cluster.voters().filter(|voter| voter.id != old);
         if remaining()

@@ -2,7 +2,7 @@
 //! since when a connection stands.
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use varve_raftnode::membership::Cluster;
@@ -69,6 +69,8 @@ pub(crate) struct MemberLinks {
     links: Arc<dyn Links>,
     /// Whom the transport was told of, and where they are.
     known: Arc<Mutex<BTreeMap<u64, Vec<String>>>>,
+    /// When this process first saw each member.
+    listed: Arc<Mutex<BTreeMap<u64, Instant>>>,
     local_id: u64,
 }
 
@@ -85,6 +87,7 @@ impl MemberLinks {
         Self {
             links,
             known: Arc::default(),
+            listed: Arc::default(),
             local_id,
         }
     }
@@ -96,6 +99,10 @@ impl MemberLinks {
 
     /// Tells the transport what changed in the membership.
     pub(crate) fn sync(&self, cluster: &Cluster) {
+        let mut listed = self.listed.lock();
+        let since = |id| listed.get(&id).copied().unwrap_or_else(Instant::now);
+        *listed = cluster.members().map(|m| (m.id, since(m.id))).collect();
+        drop(listed);
         let mut known = self.known.lock();
         known.retain(|id, _| {
             let stays = cluster.member(*id).is_some();
@@ -112,6 +119,15 @@ impl MemberLinks {
             }
             known.insert(member.id, member.peer_urls.clone());
         }
+    }
+
+    /// How long this process has known the member.
+    pub(crate) fn listed_for(&self, id: u64) -> Duration {
+        self.listed
+            .lock()
+            .get(&id)
+            .map(Instant::elapsed)
+            .unwrap_or_default()
     }
 
     /// What was counted.

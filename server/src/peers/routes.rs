@@ -7,20 +7,26 @@ use bytes::Bytes;
 use http::{Method, Request, StatusCode};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use varve_archive::Position;
 use varve_raftnode::membership::Member;
 
 use super::client::{PeerClient, PeerError};
 
 pub(crate) const PREFIX: &str = "/varve/";
+pub(crate) const CONFIRM: &str = "/varve/confirm";
 pub(crate) const HASH: &str = "/varve/hash";
+pub(crate) const HISTORY: &str = "/varve/history";
 pub(crate) const LEASES: &str = "/varve/leases";
 pub(crate) const PROMOTE: &str = "/varve/promote";
 pub(crate) const REJOIN: &str = "/varve/rejoin";
 pub(crate) const SNAPSHOT: &str = "/varve/snapshot";
+pub(crate) const STATE: &str = "/varve/state";
 
 pub(crate) const CLUSTER_ID: &str = "x-etcd-cluster-id";
 /// Set on the 503 of a starting member that has never had any data.
 pub(crate) const NO_DATA: &str = "x-varve-no-data";
+/// Set on the 503 of a starting member that is examining its WAL: a [`Starting`] as JSON.
+pub(crate) const STARTING: &str = "x-varve-starting";
 /// The response to [`SNAPSHOT`] is a Raft snapshot message followed by the database, with these lengths.
 pub(crate) const SNAPSHOT_BYTES: &str = "x-varve-snapshot-bytes";
 pub(crate) const DATABASE_BYTES: &str = "x-varve-database-bytes";
@@ -47,6 +53,9 @@ pub(crate) struct RejoinRequest {
     pub(crate) had_log: bool,
     /// The ID in that WAL, if it was readable.
     pub(crate) lost_id: Option<u64>,
+    /// Other spellings of `peer_urls` under which the member may be listed.
+    #[serde(default)]
+    pub(crate) aliases: Vec<String>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -60,6 +69,96 @@ pub(crate) enum RejoinResponse {
     NotListed,
     /// Not possible yet, for this reason.
     Wait(String),
+}
+
+/// What a member tells its peers before it runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Early {
+    Unknown,
+    NoData,
+    HasLog(Starting),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Starting {
+    pub(crate) cluster_id: u64,
+    pub(crate) last_index: u64,
+    pub(crate) origin: Origin,
+}
+
+/// The database to which a log's first entry was applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Origin {
+    Empty,
+    Restored,
+    /// The WAL no longer has the beginning of the log.
+    Unknown,
+}
+
+/// The body of [`HISTORY`].
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct HistoryRequest {
+    /// The sender's commit index.
+    pub(crate) commit: u64,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct History {
+    /// The entry at the lower of both commit indexes, if the WAL has it.
+    pub(crate) anchor: Option<Position>,
+    pub(crate) committed: u64,
+    pub(crate) last_index: u64,
+    pub(crate) origin: Origin,
+    /// Whether a quorum has just confirmed that this member has all committed entries.
+    pub(crate) is_current: bool,
+    pub(crate) members: Vec<Member>,
+    pub(crate) removed: Vec<u64>,
+}
+
+/// The response to [`CONFIRM`], whose body is a [`MemberRequest`] with the member to leave out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Standing {
+    /// An independent database has the same contents, or there is no other member.
+    Confirmed,
+    Unconfirmed,
+    /// Another member has different contents, and there is no majority for these.
+    Disputed,
+}
+
+/// The body of [`STATE`].
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct StateRequest {
+    pub(crate) index: u64,
+    /// Hashing reads the whole database, so it is requested only once all members have pinned the index.
+    pub(crate) hash_keys: bool,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum StateResponse {
+    /// The member keeps its state at the index for a few seconds.
+    Pinned,
+    State {
+        digest: Digest,
+        /// Whether the database came from another member and has not been confirmed since.
+        is_copy: bool,
+    },
+    /// The member has already applied up to this later index.
+    Passed(u64),
+    NotReached,
+}
+
+/// Equal for all members that have applied the same entries.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Digest {
+    pub(crate) revision: i64,
+    pub(crate) compact_revision: i64,
+    pub(crate) keys: u32,
+    pub(crate) auth: u32,
+    pub(crate) leases: u32,
+    pub(crate) members: u32,
 }
 
 pub(crate) fn request(

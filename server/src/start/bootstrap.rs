@@ -10,7 +10,7 @@ use varve_backend_btree::FreelistType;
 use varve_mvcc::{Store, schema};
 use varve_proto::raftpb::{ConfState, Snapshot};
 use varve_raftnode::Bootstrapped;
-use varve_raftnode::membership::Member;
+use varve_raftnode::membership::{Cluster, Member};
 use varve_state::StartError;
 use varve_state::apply::stored_cluster;
 use varve_state::data_dir::DataDir;
@@ -21,6 +21,8 @@ use varve_vfs::DynFs;
 use varve_wal::WalOptions;
 
 use crate::config::{Config, FreelistKind};
+use crate::member::history::{Depth, LogScan};
+use crate::peers::routes::Origin;
 use crate::start::join::FirstStart;
 pub(crate) use varve_state::database::consistent_index;
 
@@ -59,15 +61,12 @@ pub(super) fn open_with(
     engine: Arc<dyn Engine>,
 ) -> Result<Opened, StartError> {
     let Opening {
-        fs,
-        dir,
-        config,
-        database,
-        ..
+        fs, dir, database, ..
     } = *opening;
     let has_wal = varve_raftnode::has_wal(fs, &dir.wal)?;
     let (mut boot, remotes) = if has_wal {
         let boot = open_wal(opening, &*engine)?;
+        reject_lost_restore(opening, &*engine, &boot)?;
         database.check_unused_file(&*engine, recoverable_index(opening, &*engine, &boot)?)?;
         (finish_first_start(boot, opening)?, Vec::new())
     } else {
@@ -84,9 +83,6 @@ pub(super) fn open_with(
         None => engine,
     };
     boot.note_committed(consistent_index(&*engine)?);
-    if config.force_new_cluster && has_wal {
-        force_new_cluster(&mut boot, config)?;
-    }
     Ok(Opened {
         engine,
         boot,
@@ -124,6 +120,25 @@ fn open_wal(opening: &Opening<'_>, engine: &dyn Engine) -> Result<Bootstrapped, 
     )?)
 }
 
+/// The restored keys are not in the WAL, so replaying it into an empty database would lose them.
+fn reject_lost_restore(
+    opening: &Opening<'_>,
+    engine: &dyn Engine,
+    boot: &Bootstrapped,
+) -> Result<(), StartError> {
+    if boot.snapshot_index > 0 || consistent_index(engine)? > 0 {
+        return Ok(());
+    }
+    let scan = LogScan::read(opening.fs, &opening.dir.wal, Depth::Beginning);
+    if scan.map_err(varve_raftnode::Error::from)?.origin() != Origin::Restored {
+        return Ok(());
+    }
+    Err(StartError::DatabaseBehind {
+        path: opening.database.path(),
+        what: "the database is empty, but the WAL continues a restored database".to_owned(),
+    })
+}
+
 /// The index that the database can reach from the WAL and from a received snapshot.
 fn recoverable_index(
     opening: &Opening<'_>,
@@ -154,24 +169,27 @@ pub(crate) fn recover_membership(
         return Ok(());
     }
     let cluster = stored_cluster::read(store, boot.cluster_id, boot.node_id)?;
-    let conf_state = ConfState {
-        voters: cluster.voters().map(|m| m.id).collect(),
-        learners: cluster
-            .members()
-            .filter(|m| m.is_learner)
-            .map(|m| m.id)
-            .collect(),
-        ..ConfState::default()
-    };
     let mut v2 = V2Store::new();
     cluster
         .complete_v2(&mut v2)
         .map_err(|e| StartError::Other(e.to_string()))?;
-    Ok(boot.skip_applied(durable_index, conf_state, v2.to_json().into())?)
+    Ok(boot.skip_applied(durable_index, conf_state(&cluster), v2.to_json().into())?)
+}
+
+fn conf_state(cluster: &Cluster) -> ConfState {
+    let learners = cluster.members().filter(|member| member.is_learner);
+    ConfState {
+        voters: cluster.voters().map(|member| member.id).collect(),
+        learners: learners.map(|member| member.id).collect(),
+        ..ConfState::default()
+    }
 }
 
 /// Makes this member the only one of its cluster: the others' removals enter its log as committed.
-fn force_new_cluster(boot: &mut Bootstrapped, config: &Config) -> Result<(), StartError> {
+pub(super) fn force_new_cluster(
+    boot: &mut Bootstrapped,
+    config: &Config,
+) -> Result<(), StartError> {
     let own = Member {
         id: boot.node_id,
         peer_urls: config
@@ -249,16 +267,16 @@ fn finish_first_start(
 pub(crate) fn continue_behind(
     boot: &mut Bootstrapped,
     store: &Store,
-    (dir, database): (&DataDir, &Database),
+    (config, dir, database): (&Config, &DataDir, &Database),
     index: u64,
 ) -> Result<(), StartError> {
     let cluster = stored_cluster::read(store, boot.cluster_id, boot.node_id)?;
     let sole =
         cluster.members().all(|m| m.id == boot.node_id) && cluster.member(boot.node_id).is_some();
-    if !sole {
+    if !sole && !config.force_new_cluster {
         return Err(StartError::LogLost(format!(
             "{}: the database is at raft index {index}, but the WAL in {} ends at {}: this member lost entries \
-                 that it acknowledged to its cluster; remove it and add it again",
+                 that it acknowledged to its cluster",
             database.path().display(),
             dir.wal.display(),
             boot.last_index()
@@ -275,11 +293,7 @@ pub(crate) fn continue_behind(
     let term = schema::term(&store.backend().view())?
         .unwrap_or_default()
         .max(boot.term());
-    let conf_state = ConfState {
-        voters: vec![boot.node_id],
-        ..ConfState::default()
-    };
-    boot.continue_behind(index, term, conf_state, v2.to_json().into())?;
+    boot.continue_behind(index, term, conf_state(&cluster), v2.to_json().into())?;
     Ok(())
 }
 

@@ -11,20 +11,20 @@ use varve_raftnode::membership::Cluster;
 use varve_state::Seeded;
 use varve_state::StartError;
 use varve_state::apply::stored_cluster;
-use varve_state::data_dir::DataDir;
+use varve_state::data_dir::{DataDir, unusable};
 use varve_state::database::{Database, EngineOptions};
-use varve_vfs::OpenOptions;
+use varve_vfs::{OpenOptions, RealFs};
 
 use super::bootstrap::{self, Opening};
-use super::release;
+use super::dry_run_fs::DryRunFs;
+use super::repair::survey::Offline;
+use super::repair::{HttpNetwork, Repair};
 use super::replica::{self, Stored};
+use super::{Storage, peer_access, release};
 use crate::config::{Config, EngineKind};
 use crate::observe::metrics::Metrics;
 use crate::peers::links::MemberLinks;
 use crate::start::bootstrap::engine_options;
-use fs::DryRunFs;
-
-mod fs;
 
 /// Attempts to copy the metadata between two commits.
 const COPY_ATTEMPTS: usize = 50;
@@ -47,10 +47,11 @@ pub(crate) struct DryRun {
 pub(crate) fn run(config: &mut Config, dir: &DataDir) -> Result<DryRun, StartError> {
     // The member writes the WAL, then the database, then a snapshot. Reading in the reverse order
     // gives a state that a crash could have left.
-    let fs = DryRunFs::shared(&dir.snap).map_err(|source| StartError::DataDir {
-        path: dir.snap.clone(),
-        source,
-    })?;
+    let fs =
+        DryRunFs::shared(RealFs::shared(), &dir.snap).map_err(|source| StartError::DataDir {
+            path: dir.snap.clone(),
+            source,
+        })?;
     dir.prepare(&fs)?;
     let mut database = Database::find(&fs, &dir.snap, config.engine, engine_options(config))?;
     database.options = EngineOptions::default();
@@ -83,7 +84,7 @@ pub(crate) fn run(config: &mut Config, dir: &DataDir) -> Result<DryRun, StartErr
     release::settle(config, &opened, None)?;
     let stored = Stored::open(
         opened,
-        (dir, &database),
+        (config, dir, &database),
         BackendOptions::default(),
         StoreOptions::default(),
     )?;
@@ -105,6 +106,41 @@ pub(crate) fn run(config: &mut Config, dir: &DataDir) -> Result<DryRun, StartErr
         Seeded::default(),
     )?;
     Ok(found)
+}
+
+/// The recovery that a start would carry out after the dry run's `failure`, or `None` for an ordinary start.
+///
+/// # Errors
+/// The error with which that start would exit.
+pub(crate) fn recovery(
+    config: &Config,
+    failure: Option<StartError>,
+    offline: bool,
+) -> Result<Option<String>, StartError> {
+    let mut repair = Repair::new(config, &Storage::default());
+    repair.fs =
+        DryRunFs::shared(repair.fs, &repair.dir.snap).map_err(unusable(&repair.dir.snap))?;
+    // The dry run has already been repeated.
+    let failures = if failure.is_some() { 2 } else { 0 };
+    let Some(mut case) = repair.examine(failure, failures)? else {
+        return Ok(None);
+    };
+    if offline {
+        return repair.preview(&mut case, &Offline);
+    }
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build();
+    let runtime = runtime.map_err(|error| {
+        StartError::Other(format!("failed to start the async runtime: {error}"))
+    })?;
+    let idle = |_| Box::pin(std::future::pending()) as _;
+    let (_, _, client) = peer_access(config)?;
+    repair.preview(
+        &mut case,
+        &HttpNetwork::new(&repair, client, runtime.handle(), &idle),
+    )
 }
 
 impl DryRun {

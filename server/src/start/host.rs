@@ -10,8 +10,9 @@ use varve_proto::raftpb::Message;
 use varve_raftnode::{Node, PeerHost, ReceiveError, RequestError};
 use varve_state::apply::ClusterView;
 use varve_state::database::check_received;
-use varve_vfs::DynFs;
+use varve_vfs::{DynFs, parent_dir};
 
+use crate::member::copy;
 use crate::member::events::Ending;
 use crate::observe::metrics::Metrics;
 
@@ -23,6 +24,7 @@ pub(crate) struct MemberHost {
     ending: watch::Sender<Option<Ending>>,
     metrics: Arc<Metrics>,
     fs: DynFs,
+    elects_early: bool,
 }
 
 impl MemberHost {
@@ -32,6 +34,7 @@ impl MemberHost {
         ending: watch::Sender<Option<Ending>>,
         metrics: Arc<Metrics>,
         fs: DynFs,
+        elects_early: bool,
     ) -> Self {
         let local_id = cluster.read().local_id;
         Self {
@@ -41,6 +44,7 @@ impl MemberHost {
             ending,
             metrics,
             fs,
+            elects_early,
         }
     }
 }
@@ -68,7 +72,9 @@ impl PeerHost for MemberHost {
     }
 
     fn report_down(&self, id: u64) {
-        self.node.report_down(id);
+        if self.elects_early {
+            self.node.report_down(id);
+        }
     }
 
     fn report_unreachable(&self, id: u64) {
@@ -88,7 +94,8 @@ impl PeerHost for MemberHost {
     }
 
     fn check_database(&self, path: &Path) -> Result<(), String> {
-        check_received(&self.fs, path)
+        check_received(&self.fs, path)?;
+        copy::mark(&self.fs, &parent_dir(path)).map_err(|error| error.to_string())
     }
 
     fn database_received(&self, took: Duration, sync: Duration) {

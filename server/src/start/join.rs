@@ -24,7 +24,7 @@ const MEMBERS_TIMEOUT: Duration = Duration::from_secs(10);
 const MIN_CLUSTER: (u32, u32) = (3, 0);
 
 /// Who a member is when it starts for the first time.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct FirstStart {
     /// Its own id.
     pub(crate) id: u64,
@@ -198,7 +198,7 @@ async fn assign_ids(local: &mut [Member], running: &Cluster) -> Result<(), Strin
 }
 
 /// Whether two lists name the same listeners: by text, or by what the names resolve to.
-async fn same_urls(a: &[String], b: &[String]) -> bool {
+pub(super) async fn same_urls(a: &[String], b: &[String]) -> bool {
     let sorted = |urls: &[String]| {
         let mut urls = urls.to_vec();
         urls.sort();

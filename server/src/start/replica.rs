@@ -24,11 +24,12 @@ use varve_state::database::Database;
 use varve_v2store::Store as V2Store;
 
 use crate::config::{Config, EngineKind};
+use crate::member::digest::Pins;
 use crate::member::events::AppliedObserver;
 use crate::observe::metrics::Metrics;
 use crate::peers::links::MemberLinks;
 use crate::start::bootstrap::{
-    Opened, consistent_index, continue_behind, recover_membership, v2_store,
+    Opened, consistent_index, continue_behind, force_new_cluster, recover_membership, v2_store,
 };
 
 /// A store and the log that goes with it.
@@ -50,13 +51,14 @@ pub(crate) struct Replica {
     pub(crate) auth: AuthStore,
     pub(crate) waiters: Arc<Waiters>,
     pub(crate) v2: V2View,
+    pub(crate) pins: Arc<Pins>,
 }
 
 impl Stored {
     /// Opens the store of a directory whose log was opened.
     pub(crate) fn open(
         opened: Opened,
-        (dir, database): (&DataDir, &Database),
+        (config, dir, database): (&Config, &DataDir, &Database),
         backend: BackendOptions,
         options: StoreOptions,
     ) -> Result<Self, StartError> {
@@ -79,9 +81,13 @@ impl Stored {
             txn.end_durable()?;
         }
         if durable_index > boot.last_index() {
-            continue_behind(&mut boot, &store, (dir, database), durable_index)?;
+            continue_behind(&mut boot, &store, (config, dir, database), durable_index)?;
         }
         recover_membership(&mut boot, &store, durable_index)?;
+        // Last, because it appends to the WAL and must see the database's membership.
+        if config.force_new_cluster && !boot.is_new {
+            force_new_cluster(&mut boot, config)?;
+        }
         Ok(Self {
             store,
             boot,
@@ -120,6 +126,7 @@ pub(crate) fn assemble(
     drop(view);
     let waiters = Arc::new(Waiters::default());
     let v2 = Arc::new(RwLock::new(v2));
+    let pins = Pins::new(store.clone(), Arc::clone(&cluster));
     let applier = Applier::new(ApplierParts {
         store,
         cluster: Arc::clone(&cluster),
@@ -133,6 +140,7 @@ pub(crate) fn assemble(
         observer: Box::new(AppliedObserver {
             metrics: Arc::clone(metrics),
             links,
+            pins: Arc::clone(&pins),
             slow: config.warning_apply_duration,
         }),
         compat: config.compat,
@@ -151,6 +159,7 @@ pub(crate) fn assemble(
         auth,
         waiters,
         v2,
+        pins,
     })
 }
 

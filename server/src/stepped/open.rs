@@ -108,6 +108,7 @@ pub(super) fn config(settings: &Settings) -> Result<Config, StartError> {
     let election = Duration::from_millis(tick_ms * election_ticks);
     Ok(Config {
         compat,
+        engine: Some(settings.numbers.engine),
         name: format!("m{}", settings.id),
         data_dir: DATA_DIR.into(),
         heartbeat_interval: tick,
@@ -158,7 +159,7 @@ pub(super) fn open(
     };
     let stored = Stored::open(
         opened,
-        (&dir, &database),
+        (&config, &dir, &database),
         backend,
         store_options_of(&config, metrics, numbers, &clock),
     )?;
@@ -173,6 +174,7 @@ pub(super) fn open(
         auth,
         waiters,
         v2,
+        pins: _,
     } = replica::assemble(
         stored,
         &config,
@@ -199,6 +201,7 @@ pub(super) fn open(
     )?;
     store_failure.connect(stepper.node(), &store);
     Ok(Member {
+        fs: fs.clone(),
         shared: Arc::new(Shared {
             id: settings.id,
             node: stepper.node().clone(),

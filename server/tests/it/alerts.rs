@@ -21,7 +21,16 @@ const MINUTES: u64 = 240;
 type Series = (&'static str, fn(u64) -> u64);
 
 /// The member is repaired in minutes 10 and 100, and restarts without a repair in minute 180.
-const SERIES: [Series; 6] = [
+const SERIES: [Series; 7] = [
+    // A deadline in 1970 has passed, and one in the year 2286 has not.
+    (
+        "varve_scrub_deadline_timestamp_seconds",
+        |minute| match minute {
+            0..20 => 0,
+            20..30 => 1,
+            _ => 10_000_000_000,
+        },
+    ),
     (
         "varve_automatic_actions_total{action=\"repair_from_peer\"}",
         |minute| u64::from((10..180).contains(&minute)),
@@ -43,7 +52,8 @@ const SERIES: [Series; 6] = [
 ];
 
 /// An alert, the minutes in which it fires, and minutes in which it must not.
-const EXPECTED: [(&str, &[u64], &[u64]); 4] = [
+const EXPECTED: [(&str, &[u64], &[u64]); 5] = [
+    ("VarveScrubOverdue", &[22], &[19, 31]),
     (
         "VarveMemberRepaired",
         &[11, 60, 101, 150],

@@ -19,6 +19,7 @@ pub(crate) mod group;
 mod in_turn;
 mod load;
 mod mixed;
+mod operator;
 mod processes;
 mod promotion_auth;
 #[path = "../../../raftnode/tests/it/peer/proxy.rs"]

@@ -173,7 +173,7 @@ fn whatever_meets_a_damaged_page_the_member_ends_and_names_it() {
         }
         let last = ended.output.lines().last().unwrap();
         let place = format!("member/snap/db: page type at offset {at}");
-        for part in [r#""level":"fatal""#, &place, "etcdctl member add"] {
+        for part in [r#""level":"fatal""#, &place, "--auto-repair=true"] {
             assert!(last.contains(part), "{way:?}: no {part} in {last}");
         }
         // The next start says the same, and does not serve.
@@ -183,7 +183,7 @@ fn whatever_meets_a_damaged_page_the_member_ends_and_names_it() {
             "{way:?}: {}",
             refused.output
         );
-        assert!(refused.output.contains("etcdctl member add"), "{way:?}");
+        assert!(refused.output.contains("varveutl salvage"), "{way:?}");
     }
 }
 

@@ -41,6 +41,12 @@ impl Position {
         }
     }
 
+    /// Whether equality with this position proves a common history.
+    #[doc(hidden)]
+    pub fn has_fingerprint(self) -> bool {
+        self.fingerprint != UNKNOWN
+    }
+
     /// Derives the ID of a cluster restored to this position, so that members restored differently reject each other.
     pub fn cluster_id(self, configured_id: u64, revision_bump: i64) -> u64 {
         if SeededBug::ClusterIdIgnoresPoint.is_enabled() {

@@ -8,6 +8,10 @@ pub trait ApplyObserver: Send + Sync {
     /// A request of type `op` was applied.
     fn applied(&self, _op: &'static str, _success: bool, _took: Duration) {}
 
+    /// The entry at `index` was applied, and no later one has begun.
+    #[doc(hidden)]
+    fn reached(&self, _index: u64) {}
+
     /// The installation of a received snapshot has started or ended.
     fn restoring(&self, _in_progress: bool) {}
 

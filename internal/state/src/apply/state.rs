@@ -166,6 +166,7 @@ impl StateMachine for Applier {
             self.catch_up_index();
             self.entry(entry, raft)?;
             self.applied = self.applied.max(entry.index);
+            self.parts.observer.reached(entry.index);
         }
         if self.parts.storage == Storage::Behind
             && entries.last().is_some_and(|e| self.is_new(e.index))

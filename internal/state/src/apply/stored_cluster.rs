@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use parking_lot::RwLock;
-use varve_backend::{Direction, KeyRange, View};
+use varve_backend::{Direction, KeyRange, Snapshot, View};
 use varve_mvcc::{Store, schema};
 use varve_raftnode::membership::{Cluster, Member};
 
@@ -31,20 +31,38 @@ pub fn load(store: &Store, cluster_id: u64, local_id: u64) -> Result<Option<Clus
 /// What the buckets say, whether or not they are the authority.
 pub fn read(store: &Store, cluster_id: u64, local_id: u64) -> Result<Cluster, StartError> {
     let view = store.backend().view();
+    from_rows(cluster_id, local_id, |bucket| all(&view, bucket))
+}
+
+/// Like [`read`], for a database without a store.
+#[doc(hidden)]
+pub fn read_snapshot(snapshot: &dyn Snapshot) -> Result<Cluster, StartError> {
+    from_rows(0, 0, |bucket| {
+        let mut scan = snapshot.scan(bucket, &KeyRange::all(), Direction::Forward)?;
+        Ok(std::iter::from_fn(|| scan.next().transpose()).collect::<Result<_, _>>()?)
+    })
+}
+
+fn from_rows(
+    cluster_id: u64,
+    local_id: u64,
+    rows: impl Fn(varve_backend::Bucket) -> Result<Vec<(bytes::Bytes, bytes::Bytes)>, StartError>,
+) -> Result<Cluster, StartError> {
     let mut cluster = Cluster::new(cluster_id, local_id);
-    for (key, value) in all(&view, schema::MEMBERS)? {
+    for (key, value) in rows(schema::MEMBERS)? {
         let member: Member = serde_json::from_slice(&value)
             .map_err(|e| malformed("members", &key, &e.to_string()))?;
         cluster.restore_member(member);
     }
-    for (key, _) in all(&view, schema::MEMBERS_REMOVED)? {
+    for (key, _) in rows(schema::MEMBERS_REMOVED)? {
         let id = std::str::from_utf8(&key)
             .ok()
             .and_then(|hex| u64::from_str_radix(hex, 16).ok())
             .ok_or_else(|| malformed("members_removed", &key, "invalid member ID"))?;
         cluster.restore_removed(id);
     }
-    if let Some(version) = view.get(schema::CLUSTER, b"clusterVersion")? {
+    let mut settings = rows(schema::CLUSTER)?.into_iter();
+    if let Some((_, version)) = settings.find(|(key, _)| key == "clusterVersion") {
         cluster.set_version(&String::from_utf8_lossy(&version));
     }
     Ok(cluster)

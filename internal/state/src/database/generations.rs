@@ -53,6 +53,18 @@ impl Generations {
         Ok(engine)
     }
 
+    pub(crate) fn newest_path(&self) -> Result<Option<PathBuf>, StartError> {
+        Ok(self.newest()?.map(|newest| self.dir.join(name(newest))))
+    }
+
+    /// Opens the current store without creating or removing any.
+    pub(crate) fn open_newest(&self) -> Result<Option<Arc<dyn Engine>>, StartError> {
+        let newest = self.newest()?;
+        newest
+            .map(|newest| self.open_store(&name(newest)))
+            .transpose()
+    }
+
     /// Has `fill` write a new store, puts that in the place of the old one and opens it.
     pub(crate) fn replace(
         &self,

@@ -1,9 +1,11 @@
 //! Rebuilds a member's database from its own WAL, optionally on top of its archive.
 use std::path::{Path, PathBuf};
 
-use varve_archive::Chain;
-use varve_proto::raftpb::Entry;
+use varve_archive::{Chain, Position};
+use varve_proto::prost::Message as _;
+use varve_proto::raftpb::{ConfChange, Entry, EntryType};
 use varve_raftnode::StateMachine as _;
+use varve_raftnode::membership::Cluster;
 use varve_vfs::DynFs;
 
 use super::outcome::ReplayError;
@@ -31,6 +33,25 @@ impl Rebuild<'_> {
     /// Returns the path of the new database. Without a `chain`, the entries must continue the state in `dir`, and
     /// all work happens on the calling thread, so the result is deterministic.
     pub fn run(&self, chain: Option<&mut Chain>) -> Result<PathBuf, ReplayError> {
+        self.replay(chain, None)
+    }
+
+    /// Like [`run`](Self::run), and reproduces `members`, the committed membership at `index`. It decides which learners
+    /// were accepted, because `--max-learners` may have changed since.
+    #[doc(hidden)]
+    pub fn run_to_members(
+        &self,
+        chain: Option<&mut Chain>,
+        members: &Cluster,
+    ) -> Result<PathBuf, ReplayError> {
+        self.replay(chain, Some(members))
+    }
+
+    fn replay(
+        &self,
+        chain: Option<&mut Chain>,
+        members: Option<&Cluster>,
+    ) -> Result<PathBuf, ReplayError> {
         let path = self.dir.join("db");
         let failed = |index, error: &str| ReplayError::Entry {
             index,
@@ -47,12 +68,11 @@ impl Rebuild<'_> {
                 manual,
             )?;
             let reached = apply_chain(&mut applier, chain, &mut base, &mut |_| ())?.position;
-            // Raft's log matching property extends this check to all earlier entries.
-            if !self
+            let end = self
                 .entries
-                .iter()
-                .any(|entry| (entry.index, entry.term) == (reached.index, reached.term))
-            {
+                .partition_point(|entry| entry.index <= reached.index);
+            let own = Position::default().after(&self.entries[..end], reached.revision);
+            if own != reached || !own.has_fingerprint() {
                 return Err(failed(
                     reached.index,
                     "the WAL does not contain this archived entry",
@@ -62,11 +82,16 @@ impl Rebuild<'_> {
         } else {
             open(self.fs, self.dir, None, self.lease_min_ttl_seconds, manual)?
         };
-        applier.parts.cluster.write().max_learners = self.max_learners;
-        applier.log_cluster.max_learners = self.max_learners;
         for entry in self.entries.chunks(1) {
             let index = entry[0].index;
             if index == applier.applied + 1 && index <= self.index {
+                if entry[0].r#type() == EntryType::EntryConfChange {
+                    let limit = members.map_or(self.max_learners, |members| {
+                        learner_limit(&entry[0], members)
+                    });
+                    applier.parts.cluster.write().max_learners = limit;
+                    applier.log_cluster.max_learners = limit;
+                }
                 applier
                     .apply(entry, &mut NoRaft)
                     .map_err(|error| ReplayError::Entry { index, error })?;
@@ -80,7 +105,33 @@ impl Rebuild<'_> {
                 "the WAL no longer contains this entry",
             ));
         }
+        let roles = |cluster: &Cluster| -> Vec<_> {
+            cluster
+                .members()
+                .map(|member| (member.id, member.is_learner))
+                .collect()
+        };
+        if applier.applied == self.index
+            && members.is_some_and(|members| roles(members) != roles(&applier.parts.cluster.read()))
+        {
+            return Err(failed(
+                self.index,
+                "the replay does not reproduce the committed membership",
+            ));
+        }
         applier.parts.store.close().map_err(StartError::from)?;
         Ok(path)
+    }
+}
+
+/// A limit that accepts the conf change if its member was ever part of `members`.
+fn learner_limit(entry: &Entry, members: &Cluster) -> usize {
+    match ConfChange::decode(entry.data.clone().unwrap_or_default()) {
+        Ok(change)
+            if members.member(change.node_id).is_some() || members.is_removed(change.node_id) =>
+        {
+            usize::MAX
+        }
+        _ => 0,
     }
 }

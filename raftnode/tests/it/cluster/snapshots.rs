@@ -235,7 +235,7 @@ fn a_follower_that_does_not_apply_falls_behind_instead_of_keeping_every_entry() 
     for _ in 0..170 {
         let (name, _) = world.name();
         world.node(leader).propose(name, data.clone()).unwrap();
-        world.round_without(&[(slow, varve_raftnode::Role::Apply)]);
+        world.round_without(&[(slow, Role::Apply)]);
     }
     let kept = world.node(slow).published().log_bytes() >> 20;
     assert!((128..150).contains(&kept), "{kept} MiB");

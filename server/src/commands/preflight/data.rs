@@ -18,19 +18,38 @@ use crate::start::dry_run::{self, DryRun};
 const RETRIES: usize = 3;
 const RETRY_DELAY: Duration = Duration::from_millis(150);
 
-pub(super) fn check(config: &mut Config, report: &mut Report) -> Option<DryRun> {
-    inspect(config, report)
-        .map_err(|error| match error.advice() {
-            Some(advice) => report.error(format!("{error}; {advice}")),
-            None => report.error(error),
-        })
-        .ok()
+pub(super) fn check(config: &mut Config, offline: bool, report: &mut Report) -> Option<DryRun> {
+    let configured = config.clone();
+    let (found, failure) = match inspect(config, report) {
+        Ok(found) => (Some(found), None),
+        Err(error) if error.is_database_damage() || error.is_log_damage() => (None, Some(error)),
+        Err(error) => {
+            report.error(with_advice(&error));
+            return None;
+        }
+    };
+    let cause = failure.as_ref().map(ToString::to_string);
+    match (dry_run::recovery(&configured, failure, offline), cause) {
+        (Err(error), _) => report.error(with_advice(&error)),
+        (Ok(Some(plan)), Some(cause)) => report.error(format!("{cause}; a start would {plan}")),
+        (Ok(Some(plan)), None) => report.warning(format!("a start would {plan}")),
+        (Ok(None), Some(cause)) => report.error(cause),
+        (Ok(None), None) => {}
+    }
+    found
+}
+
+fn with_advice(error: &StartError) -> String {
+    match error.advice() {
+        Some(advice) => format!("{error}; {advice}"),
+        None => error.to_string(),
+    }
 }
 
 fn inspect(config: &mut Config, report: &mut Report) -> Result<DryRun, StartError> {
     let dir = DataDir::new(&config.data_dir, config.wal_dir.as_deref());
     if !varve_raftnode::has_wal(&RealFs::shared(), &dir.wal)? {
-        return Err(StartError::Other(format!(
+        return Err(StartError::LogLost(format!(
             "no WAL found in {}, so there is no member to replace; check --data-dir, --wal-dir, --name and the working directory",
             dir.wal.display()
         )));

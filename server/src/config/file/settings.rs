@@ -109,6 +109,7 @@ const NAMED_AS_FLAGS: &[(Kind, &[&str])] = &[
         Texts,
         &[
             "cipher-suites",
+            "disable-actions",
             "log-output",
             "log-outputs",
             "prefix-quota",

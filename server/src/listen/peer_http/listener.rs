@@ -12,6 +12,7 @@ use varve_raftnode::DirectIo;
 use varve_rpc::{ConnOptions, Endpoint, Port, Serving, Stream};
 
 use super::{NoServices, NothingYet, PeerHttp};
+use crate::peers::routes::Early;
 
 /// How long connections may go on once the server stops.
 const DRAIN: Duration = Duration::from_millis(100);
@@ -26,22 +27,22 @@ pub(crate) struct PeerListener {
 
 /// Tells members that ask that there is nothing to tell yet, for as long as it is polled. Those that start
 /// together ask each other who they are, and would all wait.
-pub(crate) async fn answer_early(listeners: &[PeerListener], has_no_data: bool) -> Infallible {
+pub(crate) async fn answer_early(listeners: &[PeerListener], early: Early) -> Infallible {
     join_all(
         listeners
             .iter()
-            .map(|listener| listener.answer_early(has_no_data)),
+            .map(|listener| listener.answer_early(early)),
     )
     .await;
     pending().await
 }
 
 impl PeerListener {
-    async fn answer_early(&self, has_no_data: bool) {
+    async fn answer_early(&self, early: Early) {
         let options = ConnOptions::default();
         let endpoint = Endpoint::new(
             Arc::new(NoServices),
-            Arc::new(NothingYet { has_no_data }),
+            Arc::new(NothingYet { early }),
             options,
         );
         let (_open, stop) = watch::channel(false);

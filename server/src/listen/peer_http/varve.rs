@@ -1,5 +1,6 @@
 //! The handlers of the routes in `peers::routes`.
 use std::io::{self, Read as _};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -7,16 +8,20 @@ use http::{Method, Request, Response, StatusCode};
 use http_body::Frame;
 use http_body_util::{BodyExt as _, StreamBody};
 use serde::de::DeserializeOwned;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc, oneshot};
 use varve_proto::prost::Message as _;
 use varve_raftnode::StateExport;
 use varve_raftnode::membership::to_json;
 use varve_rpc::HttpBody;
 
 use super::{PeerHttp, json, read_body, text, wrong_method};
+use crate::duties::comparison;
 use crate::duties::corruption::{HashAnswer, HashRequest, hash};
+use crate::member::history;
 use crate::member::replace::is_replacement;
-use crate::peers::routes::{self, LeasesRequest, MemberRequest, RejoinRequest};
+use crate::peers::routes::{
+    self, History, HistoryRequest, LeasesRequest, MemberRequest, RejoinRequest,
+};
 
 const CHUNK_BYTES: u64 = 256 << 10;
 const CHUNKS_AHEAD: usize = 4;
@@ -66,6 +71,15 @@ impl PeerHttp {
             return Err(text(StatusCode::PRECONDITION_FAILED, "cluster ID mismatch"));
         }
         let body = match path {
+            routes::CONFIRM => {
+                let MemberRequest { id } = parse(request).await?;
+                to_json(&comparison::confirm(&self.core, id).await)
+            }
+            routes::HISTORY => to_json(&self.history(parse(request).await?).await?),
+            routes::STATE => {
+                let response = comparison::respond(&self.core, parse(request).await?).await;
+                to_json(&response.map_err(unavailable)?)
+            }
             routes::HASH => {
                 let HashRequest { revision } = parse(request).await?;
                 soon(|| (self.core.store().revision() >= revision).then_some(())).await;
@@ -95,6 +109,27 @@ impl PeerHttp {
             _ => return Err(text(StatusCode::NOT_FOUND, "404 page not found")),
         };
         Ok(json(StatusCode::OK, body))
+    }
+
+    async fn history(&self, request: HistoryRequest) -> Result<History, Response<HttpBody>> {
+        /// Each request reads the whole WAL.
+        static READERS: Semaphore = Semaphore::const_new(2);
+        let core = Arc::clone(&self.core);
+        let is_current = core.has_leader() && core.has_quorum().await;
+        let permit = READERS.acquire().await.map_err(unavailable)?;
+        let report = move || {
+            let (_permit, (fs, dir)) = (permit, core.files());
+            let cluster = core.cluster().read().clone();
+            history::report(
+                (fs, &dir.wal),
+                core.node(),
+                &cluster,
+                request.commit,
+                is_current,
+            )
+        };
+        let report = tokio::task::spawn_blocking(report).await;
+        report.map_err(unavailable)?.map_err(unavailable)
     }
 
     async fn remaining_leases(

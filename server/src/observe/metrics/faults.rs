@@ -45,7 +45,9 @@ pub(crate) struct Faults {
     actions: IntCounterVec,
     disk_state: IntGauge,
     pub(crate) scrub_passes: IntCounter,
+    pub(crate) scrub_deadline: IntGauge,
     pub(crate) hash_mismatch: IntGauge,
+    pub(crate) uncompared_peers: IntGauge,
 }
 
 impl Faults {
@@ -62,7 +64,9 @@ impl Faults {
             actions,
             disk_state: r.gauge("varve_disk_state", "The WAL disk compared with the peers': 0 healthy, 1 slow, 2 stuck and shedding clients."),
             scrub_passes: r.counter("varve_scrub_passes_total", "Completed passes of the background scrub."),
-            hash_mismatch: r.gauge("varve_hash_mismatch", "Whether the last background comparison found a peer with a different hash."),
+            scrub_deadline: r.gauge("varve_scrub_deadline_timestamp_seconds", "When the next scrub pass should have ended; 0 if the scrub is off."),
+            hash_mismatch: r.gauge("varve_hash_mismatch", "Whether a peer's data differed when it was last compared."),
+            uncompared_peers: r.gauge("varve_hash_uncompared_peers", "Voters that the last background comparison could not compare."),
         }
     }
 

@@ -13,10 +13,11 @@ use varve_state::data_dir::unusable;
 use varve_state::database::{Database, check_received};
 
 use super::Repair;
+use super::journal::Journal;
 
 /// A complete and durable database in bbolt's format.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Image {
+pub(super) struct Image {
     /// The index of its last entry.
     pub(super) index: u64,
     /// The Raft snapshot that came with it from a peer. Without one, it was built in the scratch directory.
@@ -25,7 +26,7 @@ pub(crate) struct Image {
 }
 
 impl Image {
-    pub(crate) fn received(snapshot: Snapshot) -> Self {
+    pub(super) fn received(snapshot: Snapshot) -> Self {
         Self {
             index: snapshot.metadata.index,
             snapshot: Some(snapshot),
@@ -41,6 +42,18 @@ impl Image {
 }
 
 impl Repair<'_> {
+    /// Opens and locks the WAL at its newest snapshot record, whether or not the `.snap` file exists.
+    pub(super) fn open_log(&self) -> Result<Bootstrapped, StartError> {
+        let (wal, snap) = (&self.dir.wal, &self.dir.snap);
+        Ok(varve_raftnode::open_with_durable_state(
+            &self.fs,
+            wal,
+            snap,
+            self.wal,
+            |_| true,
+        )?)
+    }
+
     pub(super) fn scratch(&self) -> PathBuf {
         self.dir.snap.join("tmp.repair")
     }
@@ -57,28 +70,33 @@ impl Repair<'_> {
     }
 
     /// Replaces the database. The WAL must cover the image's index before the image becomes the database.
-    pub(crate) fn install(
+    pub(super) fn install(
         &self,
         database: &Database,
         boot: Bootstrapped,
         image: &Image,
+        journal: &mut Journal,
     ) -> Result<(), StartError> {
+        let old_files = self.plan_quarantine(&database.files())?;
+        let has_snap_file = boot.snapshot.as_ref().is_some_and(|own| own.data.is_some());
         if let Some(snapshot) = &image.snapshot
-            && image.index > boot.snapshot_index
+            && (image.index > boot.snapshot_index || !has_snap_file)
         {
             boot.install_snapshot(snapshot)?;
         }
-        self.quarantine(&database.files())?;
+        self.quarantine(&old_files, journal)?;
         database.receive(&self.image_path(image))?;
+        self.note_database();
         self.remove_scratch()
     }
 
     /// Completes an [`install`](Self::install) that stopped at any step. Returns false if the image is no longer usable.
-    pub(crate) fn reinstall(
+    pub(super) fn reinstall(
         &self,
         database: &Database,
         boot: Bootstrapped,
         image: &Image,
+        journal: &mut Journal,
     ) -> Result<bool, StartError> {
         let exists = |path: &PathBuf| self.fs.exists(path).map_err(unusable(path));
         let path = self.image_path(image);
@@ -86,10 +104,10 @@ impl Repair<'_> {
             if image.index < boot.snapshot_index || check_received(&self.fs, &path).is_err() {
                 return Ok(false);
             }
-            return self.install(database, boot, image).map(|()| true);
+            return self.install(database, boot, image, journal).map(|()| true);
         }
         // The image disappears only by becoming the database.
-        if image.index != boot.snapshot_index || !exists(&database.path())? {
+        if image.index < boot.snapshot_index || database.current_path()?.is_none() {
             return Ok(false);
         }
         let snap = &self.dir.snap;

@@ -114,7 +114,9 @@ fn two_wiped_members_do_not_found_a_cluster() {
 #[test]
 fn peer_routes_require_the_cluster_id() {
     let group = cluster(1, &[]);
-    for route in ["hash", "leases", "promote", "rejoin", "snapshot"] {
+    for route in [
+        "confirm", "hash", "history", "leases", "promote", "rejoin", "snapshot", "state",
+    ] {
         let mut stream =
             TcpStream::connect((group.seats[0].address, crate::harness::PEER_PORT)).unwrap();
         write!(stream, "POST /varve/{route} HTTP/1.1\r\nHost: peer\r\nX-Etcd-Cluster-ID: 1\r\nConnection: close\r\n\r\n").unwrap();

@@ -54,20 +54,20 @@ pub(super) fn assert_serves_the_value(group: &Group, seat: usize) {
     assert_eq!(value.trim_end(), VALUE);
 }
 
-fn stop_and_corrupt(group: &mut Group, seat: usize) {
+pub(super) fn stop_and_corrupt(group: &mut Group, seat: usize) {
     group.seats[seat].stop();
     assert!(flip(&group.seats[seat].data_dir.join("member/snap")) > 0);
 }
 
 /// Starts a member that must exit with an error, and returns the output of that run.
-fn failed_start(group: &mut Group, seat: usize) -> String {
+pub(super) fn failed_start(group: &mut Group, seat: usize) -> String {
     std::fs::write(group.seats[seat].log(), "").unwrap();
     group.start(seat, &[seat], "existing");
     assert!(!group.seats[seat].wait_end().success());
     group.seats[seat].output()
 }
 
-fn utl(args: &[&str], data_dir: &Path) -> bool {
+pub(super) fn utl(args: &[&str], data_dir: &Path) -> bool {
     let mut command = Command::new(varve_testkit::program("varveutl"));
     command
         .args(args)
@@ -150,34 +150,20 @@ fn a_single_member_rebuilds_from_its_wal() {
 }
 
 #[test]
-fn a_failed_repair_stays_pending_and_the_next_start_completes_it_without_peers() {
+fn a_repair_that_cannot_move_the_old_files_changes_nothing() {
     let mut group = cluster(3, &["--backend=btree"]);
     stop_and_corrupt(&mut group, 2);
-    // The repair fails after the download, when it moves the damaged files into this directory.
     let obstacle = group.seats[2].data_dir.join("member/corrupt");
     std::fs::write(&obstacle, "").unwrap();
-    let output = failed_start(&mut group, 2);
-    assert!(
-        output.contains("failed to repair the data directory"),
-        "{output}"
-    );
-    let output = failed_start(&mut group, 2);
-    assert!(
-        output.contains("member/corrupt") && !output.contains(RUNNING),
-        "{output}"
-    );
-
-    group.seats[0].kill();
-    group.seats[1].kill();
+    for _ in 0..2 {
+        let output = failed_start(&mut group, 2);
+        assert!(
+            output.contains("member/corrupt") && !output.contains("moved the damaged files"),
+            "{output}"
+        );
+    }
     std::fs::remove_file(&obstacle).unwrap();
-    group.start(2, &[2], "existing");
-    wait_for("the repair", || {
-        let output = group.seats[2].output();
-        output
-            .contains("completed an interrupted repair")
-            .then_some(())
-    });
-    group.restart(0);
+    group.restart(2);
     assert_serves_the_value(&group, 2);
     assert_eq!(group.seats[2].actions("repair_from_peer"), 1);
     assert!(obstacle.join("1/db").exists());

@@ -1,155 +1,172 @@
-//! A member that has found corruption rebuilds its database from a peer or its WAL, and may crash while it does.
+//! Runs the server's recovery before each start, and carries its requests to the other members.
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use varve_proto::raftpb::Snapshot;
 use varve_raftnode::StateExport;
-use varve_server::stepped::{Member, RepairProgress};
+use varve_server::stepped::{Member, Peers, Recovery};
 use varve_vfs::{CrashRule, Fault};
 
+use super::start::peer;
 use super::{Event, REPAIRS, World, at, failure};
 use crate::check::{Checked, Violation};
 use crate::cluster::TICK;
-use crate::cluster::carry::receive;
-use crate::rng::Rng;
+use crate::cluster::slot::Slot;
+use crate::rng::{Rng, draw};
 
 type Exported = Arc<Mutex<Option<(Snapshot, StateExport)>>>;
 
-/// Attempts after which the member stops waiting for a peer and tries its WAL. After twice as many, a repair is abandoned
-/// if it has changed nothing and the WAL lacks the history.
-const PEER_ATTEMPTS: u64 = 5;
-/// The same while a peer responds but is too far behind, which can last if the cluster has no quorum.
-const STALE_PEER_ATTEMPTS: u64 = 25;
+/// What one round counts as, so that the server's limit for waiting is reached in ten.
+const ROUND: Duration = Duration::from_secs(3);
 
+/// A member that has stopped because of corrupt data.
 #[derive(Default)]
 pub(super) struct Repair {
-    attempts: u64,
-    /// The peer that was asked, and its response.
-    request: Option<(u64, Exported)>,
-    progress: RepairProgress,
+    rounds: u32,
+    /// A peer's export takes time, so each is requested a round ahead.
+    exports: BTreeMap<u64, Exported>,
+}
+
+struct Reachable<'a> {
+    slots: Vec<&'a Slot>,
+    exports: BTreeMap<u64, Exported>,
+}
+
+impl Reachable<'_> {
+    fn slot(&self, url: &str) -> Option<&Slot> {
+        let has_url = |slot: &&Slot| peer(slot.id).peer_urls == [url];
+        self.slots.iter().copied().find(has_url)
+    }
+}
+
+impl Peers for Reachable<'_> {
+    fn member(&self, url: &str) -> Option<&Member> {
+        Some(&self.slot(url)?.running.as_ref()?.member)
+    }
+
+    fn export(&mut self, url: &str) -> Option<(Snapshot, StateExport)> {
+        self.exports.get(&self.slot(url)?.id)?.lock().take()
+    }
 }
 
 impl World<'_> {
     /// An export keeps its member's files open, so it must end with that process.
     pub(super) fn drop_exports_of(&mut self, id: u64) {
         for repair in self.repairs.values_mut() {
-            repair.request.take_if(|(donor, _)| *donor == id);
+            repair.exports.remove(&id);
         }
     }
 
-    /// Advances the repair of `id`, if it has one. Returns whether the member may start now.
-    pub(super) fn repair(&mut self, id: u64) -> Result<bool, Violation> {
-        let Some(repair) = self.repairs.get_mut(&id) else {
-            return Ok(true);
-        };
-        repair.attempts += 1;
-        let request = repair.request.as_ref();
-        let response =
-            request.and_then(|(donor, exported)| Some((*donor, exported.lock().take()?)));
-        let progress = &repair.progress;
-        let (peer_attempts, max_attempts) = match response {
-            Some(_) => (STALE_PEER_ATTEMPTS, 2 * STALE_PEER_ATTEMPTS),
-            None => (PEER_ATTEMPTS, 2 * PEER_ATTEMPTS),
-        };
-        let is_local = progress.is_installing()
-            || repair.attempts > peer_attempts && !progress.lacks_history();
-        let (donor, export) = response.filter(|_| !is_local).unzip();
-        if !is_local && repair.attempts > max_attempts {
-            // The server exits here. Simulated corruption ends with the process, so `--auto-repair=false` can start it.
-            self.repairs.remove(&id);
-            return Ok(true);
+    /// Stops a member that has read corrupt data. One time in four, the next read returns the right bytes.
+    pub(super) fn stop_for_repair(&mut self, id: u64, cause: &str) -> Checked {
+        let is_transient = self.repair_rng(id).chance(250);
+        self.slots[at(id)].spoiled = is_transient;
+        self.stop(id);
+        self.stats.met_bad_pages += 1;
+        self.repairs.entry(id).or_default();
+        self.queue.after(TICK, Event::Start(id));
+        let slot = &self.slots[at(id)];
+        match Member::record_corruption(&slot.fs.shared(), &self.settings_of(id), cause) {
+            Err(error) if !slot.has_failed() => Err(failure(id, error)),
+            _ => Ok(()),
         }
-        let mut rng = Rng::new(crate::rng::draw(
-            self.plan.seed,
-            REPAIRS + id,
-            self.queue.now(),
-        ));
-        if export.is_some() || is_local {
-            if self.healing.is_none() && rng.chance(400) {
-                self.arm(
-                    id,
-                    rng.between(1, 60),
-                    Fault::Crash,
-                    rng.pick(&CrashRule::ALL),
-                    TICK,
-                );
-            }
-            let installed = self.install(id, export);
-            if let Some(donor) = donor {
-                self.settle(donor)?;
-            }
-            if installed? {
-                self.repairs.remove(&id);
-                self.stats.repairs += 1;
-                return Ok(true);
+    }
+
+    fn repair_rng(&self, id: u64) -> Rng {
+        Rng::new(draw(self.plan.seed, REPAIRS + id, self.queue.now()))
+    }
+
+    /// One round of the recovery of `id`. Returns whether the member may start now.
+    pub(super) fn recover(&mut self, id: u64) -> Result<bool, Violation> {
+        let (now, mut rng) = (self.queue.now(), self.repair_rng(id));
+        let rounds = self.repairs.get_mut(&id).map(|repair| {
+            repair.rounds += 1;
+            repair.rounds
+        });
+        if rounds == Some(1) && rng.chance(750) {
+            return self.wait_for_peers(id);
+        }
+        if rounds.is_some() && self.healing.is_none() && rng.chance(400) {
+            let rule = rng.pick(&CrashRule::ALL);
+            self.arm(id, rng.between(1, 120), Fault::Crash, rule, TICK);
+        }
+        let exports = self
+            .repairs
+            .get_mut(&id)
+            .map(|repair| std::mem::take(&mut repair.exports));
+        let mut reachable = Reachable {
+            slots: self
+                .slots
+                .iter()
+                .filter(|slot| slot.paused_until <= now)
+                .collect(),
+            exports: exports.unwrap_or_default(),
+        };
+        let (fs, settings) = (self.slots[at(id)].fs.shared(), self.settings_of(id));
+        let result = Member::recover(
+            &fs,
+            &settings,
+            None,
+            &mut reachable,
+            ROUND * rounds.unwrap_or(0),
+        );
+        drop(reachable);
+        if rounds.is_some() {
+            self.trace
+                .line(now, format_args!("{id} recovers: {result:?}"));
+            // Their disks were read, and may have failed.
+            for peer in self.awake_peers() {
+                self.settle(peer)?;
             }
         }
-        if self.slots[at(id)].has_failed() {
+        if self.slots[at(id)].has_failed()
+            && (result.is_err() || self.slots[at(id)].fs.is_crashed())
+        {
             self.crash_again(id);
-        } else {
-            self.request_export(id, &mut rng)?;
-            self.queue.after(3 * TICK, Event::Start(id));
-        }
-        Ok(false)
-    }
-
-    /// Repairs from a peer's export, or else from the member's own disk.
-    fn install(
-        &mut self,
-        id: u64,
-        export: Option<(Snapshot, StateExport)>,
-    ) -> Result<bool, Violation> {
-        let (slot, settings) = (&self.slots[at(id)], self.settings_of(id));
-        let fs = slot.fs.shared();
-        let (snapshot, state) = export.unzip();
-        let index = snapshot.as_ref().map(|snapshot| snapshot.metadata.index);
-        if index
-            .zip(state)
-            .is_some_and(|(index, state)| !receive(&fs, index, state))
-        {
             return Ok(false);
         }
-        let progress = &mut self.repairs.entry(id).or_default().progress;
-        let result = Member::repair_database(&fs, &settings, progress, snapshot);
-        let source = index.map_or_else(
-            || "its own disk".to_owned(),
-            |index| format!("a peer at index {index}"),
-        );
-        self.trace.line(
-            self.queue.now(),
-            format_args!("{id} repairs its database from {source}: {result:?}"),
-        );
-        if slot.has_failed() {
-            return Ok(false);
+        match result {
+            Ok(Recovery::Waiting) => return self.wait_for_peers(id),
+            Ok(recovery) => self.stats.repairs += u64::from(recovery == Recovery::Repaired),
+            // The server exits. The operator fixes the disk, and the files must be as they were.
+            Err(error) if rounds.is_some() && error.advice().is_some() => {
+                self.repairs.remove(&id);
+                self.slots[at(id)].fs.repair();
+                self.queue.after(TICK, Event::Start(id));
+                return Ok(false);
+            }
+            Err(error) => return Err(failure(id, format_args!("failed to recover: {error}"))),
         }
-        result.map_err(|error| failure(id, format_args!("failed to repair: {error}")))
+        self.repairs.remove(&id);
+        self.slots[at(id)].fs.repair();
+        Ok(true)
     }
 
-    fn request_export(&mut self, id: u64, rng: &mut Rng) -> Checked {
+    fn awake_peers(&mut self) -> Vec<u64> {
         let now = self.queue.now();
-        let awake = self
-            .slots
-            .iter()
-            .filter(|slot| slot.paused_until <= now)
-            .map(|slot| slot.id);
-        let donors: Vec<u64> = awake
-            .filter(|peer| self.members_of(*peer).any(|(member, _)| member == id))
-            .collect();
-        if donors.is_empty() {
-            return Ok(());
+        let awake = self.slots.iter().filter(|slot| slot.paused_until <= now);
+        let starts: Vec<_> = awake.map(|slot| (slot.id, slot.start)).collect();
+        let running = starts
+            .into_iter()
+            .filter(|(id, start)| self.wake(*id, *start));
+        running.map(|(id, _)| id).collect()
+    }
+
+    fn wait_for_peers(&mut self, id: u64) -> Result<bool, Violation> {
+        for donor in self.awake_peers() {
+            if let Some(running) = &self.slots[at(donor)].running {
+                let exported = Exported::default();
+                let repair = self.repairs.entry(id).or_default();
+                repair.exports.insert(donor, Arc::clone(&exported));
+                let done = Box::new(move |export: Result<_, _>| *exported.lock() = export.ok());
+                // If the peer refuses, the next round asks again.
+                let _refused = running.member.node().export(done);
+            }
+            self.settle(donor)?;
         }
-        let donor = rng.pick(&donors);
-        if self.wake(donor, self.slots[at(donor)].start)
-            && let Some(running) = &self.slots[at(donor)].running
-        {
-            let exported = Exported::default();
-            self.repairs.entry(id).or_default().request = Some((donor, Arc::clone(&exported)));
-            // If the peer refuses, the next attempt asks again.
-            let _refused = running
-                .member
-                .node()
-                .export(Box::new(move |export| *exported.lock() = export.ok()));
-        }
-        self.settle(donor)
+        self.queue.after(3 * TICK, Event::Start(id));
+        Ok(false)
     }
 }

@@ -38,15 +38,19 @@ impl World<'_> {
         if slot.standing != Standing::Taken || slot.running.is_some() {
             return Ok(());
         }
-        if !self.repair(id)? {
+        if !self.recover(id)? {
             return Ok(());
         }
         let slot = &mut self.slots[at(id)];
         slot.start += 1;
         let fs = slot.fs.clone();
-        let (started_ms, opened) = (self.settings_of(id).started_unix_ms, self.open(id));
+        let (settings, opened) = (self.settings_of(id), self.open(id));
+        if opened.is_ok() {
+            // A journal that stays is verified at the next start.
+            let _stays = Member::finish_recovery(&fs.shared(), &settings);
+        }
         let slot = &mut self.slots[at(id)];
-        slot.started_ms.push(started_ms);
+        slot.started_ms.push(settings.started_unix_ms);
         match opened {
             // The disk failed while the member started.
             _ if fs.is_crashed() => self.crash_again(id),
@@ -173,7 +177,7 @@ impl World<'_> {
     }
 
     /// The process is no more: by its own end, by force, or with its machine.
-    fn stop(&mut self, id: u64) {
+    pub(super) fn stop(&mut self, id: u64) {
         let slot = &mut self.slots[at(id)];
         let start = slot.start;
         slot.paused_until = 0;
@@ -296,13 +300,7 @@ impl World<'_> {
                 self.stats.removals += 1;
                 Ok(())
             }
-            Some(_) if spoiled => {
-                self.stop(id);
-                self.stats.met_bad_pages += 1;
-                self.repairs.entry(id).or_default();
-                self.queue.after(TICK, Event::Start(id));
-                Ok(())
-            }
+            Some(cause) if spoiled => self.stop_for_repair(id, &cause),
             // The cluster was raised while the server was on its way into it, or the operator acted on a downgrade that
             // had already ended. The operator then starts a newer server.
             Some(why)

@@ -17,7 +17,7 @@ async fn a_member_that_is_starting_says_so_at_once() {
     let client = PeerClient::new(varve_raftnode::PeerClient::new(None, timings));
     let answer = tokio::select! {
         answer = client.get(&url, "/members", Duration::from_mins(1)) => answer.unwrap(),
-        never = answer_early(&listeners, false) => match never {},
+        never = answer_early(&listeners, Early::Unknown) => match never {},
     };
     assert_eq!(answer.status, http::StatusCode::SERVICE_UNAVAILABLE);
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use varve_vfs::{DynFs, File, Fs, LockKind, Metadata, OpenOptions, RealFs};
+use varve_vfs::{DynFs, File, Fs, LockKind, Metadata, OpenOptions};
 
 #[derive(Debug)]
 pub(super) struct DryRunFs {
@@ -24,10 +24,13 @@ pub(super) struct DryRunFs {
 
 impl DryRunFs {
     /// Files added to `frozen_dir` after this call are not listed.
-    pub(super) fn shared(frozen_dir: &Path) -> io::Result<DynFs> {
-        let real = RealFs::shared();
+    pub(super) fn shared(real: DynFs, frozen_dir: &Path) -> io::Result<DynFs> {
+        let frozen_names = match real.read_dir(frozen_dir) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            names => names?,
+        };
         Ok(Arc::new(Self {
-            frozen_names: real.read_dir(frozen_dir)?,
+            frozen_names,
             frozen_dir: frozen_dir.to_owned(),
             real,
             renamed: Mutex::default(),

@@ -1,0 +1,74 @@
+//! `--disable-actions`: the automatic responses to faults that have no flag of their own.
+use super::error::ConfigError;
+
+/// The fields are named after the labels of `varve_automatic_actions_total`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Automation {
+    pub(crate) client_shedding: bool,
+    pub(crate) early_election: bool,
+    pub(crate) leadership_transfer: bool,
+    pub(crate) lease_handover: bool,
+    pub(crate) proposal_retry: bool,
+}
+
+const NAMES: [&str; 5] = [
+    "client_shedding",
+    "early_election",
+    "leadership_transfer",
+    "lease_handover",
+    "proposal_retry",
+];
+
+impl Automation {
+    pub(super) fn without(list: &str) -> Result<Self, ConfigError> {
+        let disabled: Vec<_> = list
+            .split(',')
+            .map(str::trim)
+            .filter(|name| !name.is_empty())
+            .collect();
+        if let Some(unknown) = disabled.iter().find(|name| !NAMES.contains(name)) {
+            return Err(ConfigError::Invalid(format!(
+                "unknown action {unknown:?} in --disable-actions: expected {}, separated by commas. Repairs and rejoins \
+                 are controlled by --auto-repair and --auto-rejoin",
+                NAMES.join(", ")
+            )));
+        }
+        let [
+            client_shedding,
+            early_election,
+            leadership_transfer,
+            lease_handover,
+            proposal_retry,
+        ] = NAMES.map(|name| !disabled.contains(&name));
+        Ok(Self {
+            client_shedding,
+            early_election,
+            leadership_transfer,
+            lease_handover,
+            proposal_retry,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_named_actions_are_disabled() {
+        let automation = Automation::without("early_election, proposal_retry").unwrap();
+        assert!(!automation.early_election && !automation.proposal_retry);
+        assert!(
+            automation.client_shedding
+                && automation.leadership_transfer
+                && automation.lease_handover
+        );
+        let error = Automation::without("early_election rejoin")
+            .unwrap_err()
+            .to_string();
+        assert!(
+            error.contains("\"early_election rejoin\"") && error.contains("commas"),
+            "{error}"
+        );
+    }
+}

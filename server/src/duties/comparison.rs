@@ -1,0 +1,234 @@
+//! Compares the members' states at one applied index. A member that cannot be compared neither agrees nor differs.
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use varve_raftnode::membership::Member;
+
+use super::corruption::peer_hash;
+use crate::member::core::Core;
+use crate::member::digest::{Missed, Pinned, REACH_TIMEOUT};
+use crate::peers::routes::{self, Digest, Standing, StateRequest, StateResponse};
+
+/// Attempts to find an index that no member has passed and all of them reach.
+const ATTEMPTS: u32 = 8;
+const PIN_TIMEOUT: Duration = REACH_TIMEOUT.saturating_add(Duration::from_secs(2));
+/// A peer has to read its whole database to respond.
+const HASH_TIMEOUT: Duration = Duration::from_mins(10);
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct State {
+    pub(crate) digest: Digest,
+    /// See [`crate::member::copy`].
+    pub(crate) is_copy: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct Comparison {
+    pub(crate) index: u64,
+    pub(crate) own: State,
+    /// The other voters by ID, with their states if they could be compared.
+    pub(crate) peers: Vec<(u64, Option<State>)>,
+}
+
+impl Comparison {
+    fn states(&self) -> impl Iterator<Item = State> {
+        self.peers.iter().filter_map(|(_, state)| *state)
+    }
+
+    /// The peers with this digest, not counting copies.
+    fn votes_for(&self, digest: Digest) -> usize {
+        let is_vote = |state: &State| state.digest == digest && !state.is_copy;
+        self.states().filter(is_vote).count()
+    }
+
+    pub(crate) fn different(&self) -> impl Iterator<Item = (u64, Digest)> {
+        let digests = self
+            .peers
+            .iter()
+            .filter_map(|(id, state)| Some((*id, (*state)?.digest)));
+        digests.filter(|(_, digest)| *digest != self.own.digest)
+    }
+
+    pub(crate) fn uncompared(&self) -> usize {
+        self.peers.len() - self.states().count()
+    }
+
+    fn is_unanimous(&self) -> bool {
+        self.uncompared() == 0 && self.different().next().is_none()
+    }
+
+    /// The digest on which `quorum` voters agree, if it is not this member's.
+    pub(crate) fn outvoted_by(&self, quorum: usize) -> Option<Digest> {
+        let mut digests = self.different().map(|(_, digest)| digest);
+        digests.find(|digest| self.votes_for(*digest) >= quorum)
+    }
+
+    pub(crate) fn standing(&self) -> Standing {
+        let votes = self.votes_for(self.own.digest) + usize::from(!self.own.is_copy);
+        let different = self.different().count();
+        if self.is_unanimous() || votes >= 2 && votes > different {
+            Standing::Confirmed
+        } else if different > 0 {
+            Standing::Disputed
+        } else {
+            Standing::Unconfirmed
+        }
+    }
+}
+
+/// The names of the parts in which two digests differ.
+pub(crate) fn differences(a: Digest, b: Digest) -> String {
+    let parts = [
+        ("revision", a.revision != b.revision),
+        ("compaction", a.compact_revision != b.compact_revision),
+        ("keys", a.keys != b.keys),
+        ("auth", a.auth != b.auth),
+        ("leases", a.leases != b.leases),
+        ("membership", a.members != b.members),
+    ];
+    let different = parts.iter().filter(|(_, differs)| *differs);
+    different
+        .map(|(name, _)| *name)
+        .collect::<Vec<_>>()
+        .join(", ")
+}
+
+/// This member's response to [`routes::STATE`].
+pub(crate) async fn respond(
+    core: &Arc<Core>,
+    request: StateRequest,
+) -> Result<StateResponse, String> {
+    Ok(match core.pins().pin(request.index).await {
+        Err(Missed::Passed(applied)) => StateResponse::Passed(applied),
+        Err(Missed::NotReached) => StateResponse::NotReached,
+        Ok(_) if !request.hash_keys => StateResponse::Pinned,
+        Ok(pinned) => {
+            let State { digest, is_copy } = state_of(core, pinned).await?;
+            StateResponse::State { digest, is_copy }
+        }
+    })
+}
+
+async fn state_of(core: &Arc<Core>, pinned: Arc<Pinned>) -> Result<State, String> {
+    let core = Arc::clone(core);
+    let read = move || {
+        Ok(State {
+            digest: pinned.digest()?,
+            is_copy: core.database_is_copy(),
+        })
+    };
+    let state = tokio::task::spawn_blocking(read).await;
+    state.map_err(|error| error.to_string())?
+}
+
+async fn ask(core: &Core, member: &Member, index: u64, hash_keys: bool) -> Option<StateResponse> {
+    let body = StateRequest { index, hash_keys };
+    let request = routes::request(routes::STATE, core.header().cluster_id, &body);
+    let timeout = if hash_keys { HASH_TIMEOUT } else { PIN_TIMEOUT };
+    let response = core.peer_client().call_member(member, request, timeout);
+    response.await.ok()?
+}
+
+/// Pins one index here and on as many of `peers` as possible, and returns those.
+async fn pin_together<'a>(
+    core: &Core,
+    mut peers: Vec<&'a Member>,
+) -> Option<(Arc<Pinned>, Vec<&'a Member>)> {
+    let mut best: Option<(Arc<Pinned>, Vec<&Member>)> = None;
+    // Under load, the index has to be far enough ahead for the request to arrive in time.
+    let mut lead = 0;
+    for _ in 0..ATTEMPTS {
+        let current = core.pins().current()?;
+        let index = current.index + lead;
+        let own = async {
+            match lead {
+                0 => Some(current),
+                _ => core.pins().pin(index).await.ok(),
+            }
+        };
+        let theirs = join_all(peers.iter().map(|peer| ask(core, peer, index, false)));
+        let (own, responses) = tokio::join!(own, theirs);
+        let (mut pinned, mut passed) = (Vec::new(), None);
+        for (peer, response) in std::mem::take(&mut peers).into_iter().zip(responses) {
+            match response {
+                Some(StateResponse::Pinned) => pinned.push(peer),
+                Some(StateResponse::Passed(applied)) => passed = passed.max(Some(applied)),
+                Some(_) => {}
+                None => continue,
+            }
+            peers.push(peer);
+        }
+        lead = match (own, passed) {
+            (Some(own), None) => return Some((own, pinned)),
+            (Some(own), Some(passed)) => {
+                best = Some((own, pinned));
+                (lead + passed.saturating_sub(index)).saturating_mul(2)
+            }
+            // The load has stopped.
+            (None, _) => 0,
+        };
+    }
+    best
+}
+
+/// Compares this member with the other voters, except `excluded`. Returns `None` if none of them can be compared.
+pub(crate) async fn compare(core: &Arc<Core>, excluded: Option<u64>) -> Option<Comparison> {
+    let voters = other_voters(core, excluded);
+    let (own, pinned) = pin_together(core, voters.iter().collect()).await?;
+    if pinned.is_empty() {
+        return None;
+    }
+    let index = own.index;
+    let theirs = voters.iter().map(async |voter| {
+        let response = if pinned.contains(&voter) {
+            ask(core, voter, index, true).await
+        } else {
+            None
+        };
+        match response {
+            Some(StateResponse::State { digest, is_copy }) => {
+                (voter.id, Some(State { digest, is_copy }))
+            }
+            _ => (voter.id, None),
+        }
+    });
+    let (own, peers) = tokio::join!(state_of(core, own), join_all(theirs));
+    Some(Comparison {
+        index,
+        own: own.ok()?,
+        peers,
+    })
+}
+
+pub(crate) fn other_voters(core: &Core, excluded: Option<u64>) -> Vec<Member> {
+    let mut voters = core.other_members();
+    voters.retain(|member| !member.is_learner && Some(member.id) != excluded);
+    voters
+}
+
+/// This member's response to [`routes::CONFIRM`].
+pub(crate) async fn confirm(core: &Arc<Core>, recipient: u64) -> Standing {
+    let voters = other_voters(core, Some(recipient));
+    if voters.is_empty() {
+        return Standing::Confirmed;
+    }
+    if let Some(compared) = compare(core, Some(recipient)).await {
+        return compared.standing();
+    }
+    // etcd can confirm the keys. Its releases hash differently, so a mismatch proves nothing.
+    let revision = core.store().revision();
+    let hashes = join_all(voters.iter().map(|voter| peer_hash(core, voter, revision))).await;
+    if hashes.iter().any(Option::is_some)
+        && let Ok(own) = super::corruption::hash(core, revision).await
+        && hashes.iter().flatten().any(|theirs| {
+            (theirs.hash, theirs.compact_revision) == (own.hash, own.compact_revision)
+        })
+    {
+        return Standing::Confirmed;
+    }
+    Standing::Unconfirmed
+}
+
+#[cfg(test)]
+mod tests;

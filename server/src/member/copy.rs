@@ -1,0 +1,22 @@
+//! The file `member/snap/db.copied`. It exists while the database is another member's copy that no third member has
+//! confirmed. Such a database would repeat its source's errors, so it has no vote in a comparison.
+use std::io;
+use std::path::Path;
+
+use varve_vfs::{DynFs, durable};
+
+const FILE: &str = "db.copied";
+
+/// Call this before the copy becomes the database.
+pub(crate) fn mark(fs: &DynFs, snap_dir: &Path) -> io::Result<()> {
+    durable::write_file(&**fs, &snap_dir.join(FILE), &[], 0o600)
+}
+
+pub(crate) fn is_marked(fs: &DynFs, snap_dir: &Path) -> bool {
+    fs.exists(&snap_dir.join(FILE)).unwrap_or(true)
+}
+
+/// A failure leaves the mark for the next comparison.
+pub(crate) fn confirm(fs: &DynFs, snap_dir: &Path) {
+    drop(fs.remove_file(&snap_dir.join(FILE)));
+}

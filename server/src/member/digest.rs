@@ -1,0 +1,199 @@
+//! Pins the state at an exact applied index, so that members can compare it while writes continue.
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use varve_backend::{Bucket, Direction, KeyRange};
+use varve_mvcc::{ReadView, Store, schema};
+use varve_proto::authpb::User;
+use varve_proto::leasepb::Lease;
+use varve_proto::prost::Message as _;
+use varve_raftnode::membership::Cluster;
+use varve_state::apply::ClusterView;
+
+use crate::peers::routes::Digest;
+
+/// How long to wait for an index that has not been applied yet.
+pub(crate) const REACH_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a pin lasts. It keeps the database from reusing the pages of its view.
+const PIN_LIFETIME: Duration = Duration::from_secs(10);
+/// Each member requests one pin at a time.
+const MAX_PINS: usize = 64;
+/// A member raises shorter TTLs to a minimum that follows from its election timeout, and is at most this.
+const HIGHEST_MINIMUM_TTL: i64 = 75;
+
+/// The state after one entry.
+pub(crate) struct Pinned {
+    pub(crate) index: u64,
+    view: ReadView,
+    cluster: Cluster,
+    digest: OnceLock<Result<Digest, String>>,
+}
+
+impl Pinned {
+    pub(crate) fn capture(store: &Store, cluster: &ClusterView) -> varve_mvcc::Result<Self> {
+        let view = store.read();
+        Ok(Self {
+            index: schema::consistent_index(view.backend_view())?.unwrap_or_default(),
+            view,
+            cluster: cluster.read().clone(),
+            digest: OnceLock::new(),
+        })
+    }
+
+    /// Reads the whole database on the first call.
+    pub(crate) fn digest(&self) -> Result<Digest, String> {
+        let compute = || self.compute().map_err(|error| error.to_string());
+        self.digest.get_or_init(compute).clone()
+    }
+
+    fn compute(&self) -> varve_mvcc::Result<Digest> {
+        let unchanged = |value: &[u8]| Some(value.to_vec());
+        // etcd 3.4 hashes a password on each member, with a random salt.
+        let without_password = |value: &[u8]| {
+            let user = User::decode(value).ok()?;
+            Some(
+                User {
+                    password: bytes::Bytes::new(),
+                    ..user
+                }
+                .encode_to_vec(),
+            )
+        };
+        // Whether checkpoints are stored depends on a member's flags.
+        let granted_ttl = |value: &[u8]| {
+            Some(
+                Lease::decode(value)
+                    .ok()?
+                    .ttl
+                    .max(HIGHEST_MINIMUM_TTL)
+                    .to_be_bytes()
+                    .to_vec(),
+            )
+        };
+        let auth = self.hash_bucket(0, schema::AUTH, unchanged)?;
+        let auth = self.hash_bucket(auth, schema::AUTH_ROLES, unchanged)?;
+        let members = self.cluster.members().fold(0, |hash, member| {
+            let mut urls = member.peer_urls.clone();
+            urls.sort_unstable();
+            let text = format!("{} {} {urls:?}", member.id, member.is_learner);
+            crc32c::crc32c_append(hash, text.as_bytes())
+        });
+        Ok(Digest {
+            revision: self.view.revision(),
+            compact_revision: self.view.compact_revision(),
+            keys: self.view.hash_kv()?.hash,
+            auth: self.hash_bucket(auth, schema::AUTH_USERS, without_password)?,
+            leases: self.hash_bucket(0, schema::LEASE, granted_ttl)?,
+            members,
+        })
+    }
+
+    /// Hashes the part of each value that all members must agree on, or the whole value if it does not decode.
+    fn hash_bucket(
+        &self,
+        mut hash: u32,
+        bucket: Bucket,
+        replicated: impl Fn(&[u8]) -> Option<Vec<u8>>,
+    ) -> varve_mvcc::Result<u32> {
+        let view = self.view.backend_view();
+        let mut rows = view.scan(bucket, &KeyRange::all(), Direction::Forward)?;
+        while let Some((key, value)) = rows.next()? {
+            // etcd writes this row only once authentication has been enabled.
+            if bucket == schema::AUTH && key == "authEnabled" && value[..] == [0] {
+                continue;
+            }
+            hash = crc32c::crc32c_append(hash, &key);
+            hash = crc32c::crc32c_append(hash, replicated(&value).as_deref().unwrap_or(&value));
+        }
+        Ok(hash)
+    }
+}
+
+/// Why an index was not pinned.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Missed {
+    /// The member has applied up to this later index.
+    Passed(u64),
+    NotReached,
+}
+
+type Slot = watch::Sender<Option<Arc<Pinned>>>;
+
+pub(crate) struct Pins {
+    store: Store,
+    cluster: ClusterView,
+    slots: Mutex<BTreeMap<u64, Slot>>,
+    /// The highest index that was ever requested. It keeps the lock off the apply path.
+    highest: AtomicU64,
+}
+
+impl std::fmt::Debug for Pins {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Pins").finish_non_exhaustive()
+    }
+}
+
+impl Pins {
+    pub(crate) fn new(store: Store, cluster: ClusterView) -> Arc<Self> {
+        Arc::new(Self {
+            store,
+            cluster,
+            slots: Mutex::default(),
+            highest: AtomicU64::new(0),
+        })
+    }
+
+    pub(crate) fn current(&self) -> Option<Arc<Pinned>> {
+        Pinned::capture(&self.store, &self.cluster)
+            .ok()
+            .map(Arc::new)
+    }
+
+    /// Called by the applier after each entry.
+    pub(crate) fn reached(&self, index: u64) {
+        if index <= self.highest.load(SeqCst)
+            && let Some(slot) = self.slots.lock().get(&index)
+            && let Some(pinned) = self.current().filter(|pinned| pinned.index == index)
+        {
+            slot.send_replace(Some(pinned));
+        }
+    }
+
+    pub(crate) async fn pin(self: &Arc<Self>, index: u64) -> Result<Arc<Pinned>, Missed> {
+        let mut slot = self.subscribe(index).ok_or(Missed::NotReached)?;
+        // After the subscription, so that the applier cannot pass the index unseen.
+        self.reached(index);
+        let applied = self.current().map_or(0, |current| current.index);
+        if applied > index && slot.borrow().is_none() {
+            return Err(Missed::Passed(applied));
+        }
+        match tokio::time::timeout(REACH_TIMEOUT, slot.wait_for(Option::is_some)).await {
+            Ok(Ok(pinned)) => pinned.clone().ok_or(Missed::NotReached),
+            _ => Err(Missed::NotReached),
+        }
+    }
+
+    fn subscribe(self: &Arc<Self>, index: u64) -> Option<watch::Receiver<Option<Arc<Pinned>>>> {
+        let mut slots = self.slots.lock();
+        if slots.len() >= MAX_PINS {
+            return None;
+        }
+        let slot = slots.entry(index).or_insert_with(|| {
+            let pins = Arc::downgrade(self);
+            drop(tokio::spawn(async move {
+                tokio::time::sleep(PIN_LIFETIME).await;
+                drop(
+                    pins.upgrade()
+                        .and_then(|pins| pins.slots.lock().remove(&index)),
+                );
+            }));
+            watch::Sender::new(None)
+        });
+        self.highest.fetch_max(index, SeqCst);
+        Some(slot.subscribe())
+    }
+}

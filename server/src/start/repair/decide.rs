@@ -1,0 +1,277 @@
+//! The decision: a pure function from evidence to a plan. ADR 19 has the rules that it follows.
+use std::time::Duration;
+
+use super::evidence::{Db, Evidence, Finding, Listing, Log, Match, Peer, Restore, Running, Source};
+use crate::peers::routes::Standing;
+
+/// How long to wait for a peer that could be a source, or could confirm a finding.
+pub(crate) const PEER_WAIT: Duration = Duration::from_secs(30);
+/// How long a member without a WAL waits for its cluster.
+pub(crate) const REJOIN_WAIT: Duration = Duration::from_mins(10);
+
+/// A peer is identified by its position in [`Evidence::peers`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Plan {
+    /// Start as etcd would.
+    Start,
+    /// Start without the saved index, so that every row is read.
+    Reindex,
+    /// Start with a swapped database file, and compute its checksums again.
+    Adopt,
+    /// Start with an empty log, and get the restored database from the leader.
+    Join(usize),
+    /// Replace the database with a peer's.
+    Copy(usize),
+    Rebuild(Source),
+    /// Have the cluster replace this member, then move its files aside.
+    Rejoin(usize),
+    Wait,
+    /// Exit and leave the files as they are.
+    Stop(Reason),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reason {
+    /// The database is unusable, and there is no proven source or repair is off.
+    Database,
+    /// The WAL is unusable, and a rejoin is off or impossible.
+    Log,
+    /// The member has no data, and its cluster is not known to be new.
+    NoData,
+    Removed,
+    OtherHistory,
+    /// The member was restored, but its peers run the cluster from before the restore.
+    RestoreBesideCluster,
+    /// A quorum has other contents than the restored database.
+    RestoreOutvoted,
+}
+
+pub(crate) fn decide(evidence: &Evidence) -> Plan {
+    let (flags, local) = (evidence.flags, evidence.local);
+    let is_intact = local.database == Db::Intact;
+    match (local.log, local.finding) {
+        (Log::Missing, _) if local.database == Db::Empty => evidence.without_data(),
+        // The only voter, or one that is about to be, continues from its database.
+        (Log::Shortened, _)
+            if is_intact && (flags.force_new_cluster || evidence.peers.is_empty()) =>
+        {
+            evidence.with_log()
+        }
+        (Log::Missing | Log::Corrupt | Log::Shortened, _) => evidence.without_log(),
+        (Log::Intact, _) if flags.force_new_cluster => evidence.with_log(),
+        (Log::Intact, _) if local.restore == Restore::Fresh => evidence.after_restore(),
+        (Log::Intact, Finding::LostEntries) => evidence.after_lost_entries(),
+        (Log::Intact, Finding::Replaced) => evidence.without_log(),
+        (Log::Intact, _) => evidence.with_log(),
+    }
+}
+
+impl Evidence {
+    fn find(&self, test: impl Fn(Running) -> bool) -> Option<usize> {
+        let is_match = |peer: &Peer| matches!(peer, Peer::Running(running) if test(*running));
+        self.peers.iter().position(is_match)
+    }
+
+    fn any(&self, test: impl Fn(Running) -> bool) -> bool {
+        self.find(test).is_some()
+    }
+
+    /// Whether a peer may yet start running.
+    fn awaits_peer(&self) -> bool {
+        let is_awaited = |peer: &Peer| matches!(peer, Peer::Silent | Peer::Starting { .. });
+        self.peers.iter().any(is_awaited)
+    }
+
+    fn wait_or(&self, limit: Duration, plan: Plan) -> Plan {
+        if self.waited < limit {
+            Plan::Wait
+        } else {
+            plan
+        }
+    }
+
+    /// An empty directory is a first start, a wiped volume or one that is not mounted yet.
+    fn without_data(&self) -> Plan {
+        let flags = self.flags;
+        if flags.force_new_cluster {
+            return Plan::Start;
+        }
+        let is_known =
+            |peer: Running| matches!(peer.listing, Listing::Started | Listing::Replacement);
+        if self.any(is_known) {
+            return if flags.auto_rejoin {
+                self.rejoin(is_known, Reason::NoData)
+            } else {
+                Plan::Start
+            };
+        }
+        let is_unstarted = |peer: Running| peer.listing == Listing::Unstarted;
+        if flags.founds_cluster {
+            // An empty database under the same log would be served as if it were the restored one.
+            if let Some(peer) = self.find(|peer| peer.is_restored && is_unstarted(peer)) {
+                return Plan::Join(peer);
+            }
+            let is_restored =
+                |peer: &Peer| matches!(peer, Peer::Starting { is_restored, .. } if *is_restored);
+            if self.peers.iter().any(is_restored) && self.waited < PEER_WAIT {
+                return Plan::Wait;
+            }
+        }
+        if !flags.auto_rejoin
+            || self.any(|peer| is_unstarted(peer) && (peer.is_current || !flags.founds_cluster))
+        {
+            return Plan::Start;
+        }
+        let is_absent = |peer: Running| peer.listing == Listing::Absent;
+        if flags.founds_cluster && self.any(|peer| is_absent(peer) && peer.is_current) {
+            return Plan::Stop(Reason::Removed);
+        }
+        // A peer that does not respond could hold the data.
+        if self.awaits_peer() || flags.founds_cluster && self.any(is_absent) {
+            return self.wait_or(REJOIN_WAIT, Plan::Stop(Reason::NoData));
+        }
+        Plan::Start
+    }
+
+    /// A member that has lost entries must not vote under its ID again.
+    fn without_log(&self) -> Plan {
+        if self.flags.force_new_cluster || self.local.restore == Restore::Fresh {
+            return Plan::Stop(Reason::Log);
+        }
+        if self.any(|peer| peer.log == Match::Different) && !self.any(|p| p.log == Match::Same) {
+            return Plan::Stop(Reason::OtherHistory);
+        }
+        let is_gone = |peer: Running| matches!(peer.listing, Listing::Absent | Listing::Other);
+        if self.any(|peer| is_gone(peer) && peer.is_current) {
+            return Plan::Stop(Reason::Removed);
+        }
+        if !self.flags.auto_rejoin {
+            return Plan::Stop(Reason::Log);
+        }
+        let has_everything = |peer: Running| matches!(peer.log, Match::Same | Match::Purged);
+        self.rejoin(|peer| has_everything(peer) && !is_gone(peer), Reason::Log)
+    }
+
+    fn rejoin(&self, is_host: impl Fn(Running) -> bool, reason: Reason) -> Plan {
+        if let Some(peer) = self.find(|peer| is_host(peer) && !peer.has_failed) {
+            return Plan::Rejoin(peer);
+        }
+        if self.awaits_peer() || self.any(|peer| peer.log != Match::Unreported) {
+            return self.wait_or(REJOIN_WAIT, Plan::Stop(reason));
+        }
+        Plan::Stop(reason)
+    }
+
+    /// A restored member has the IDs of the cluster that it replaces, whose leader would overwrite it.
+    fn after_restore(&self) -> Plan {
+        if self.any(|peer| matches!(peer.listing, Listing::Started | Listing::Replacement)) {
+            return Plan::Stop(Reason::RestoreBesideCluster);
+        }
+        self.with_log()
+    }
+
+    /// The finding holds only while a peer can have the entries. All members may have been rolled back since.
+    fn after_lost_entries(&self) -> Plan {
+        if self.any(|peer| peer.log == Match::Different && peer.is_current) {
+            return Plan::Stop(Reason::OtherHistory);
+        }
+        if self.any(|peer| {
+            peer.log == Match::Unreported || peer.has_lost_entries && peer.log != Match::Different
+        }) {
+            return self.without_log();
+        }
+        let may_have_them = |peer: &Peer| match peer {
+            Peer::Starting {
+                has_lost_entries, ..
+            } => *has_lost_entries,
+            other => *other == Peer::Silent,
+        };
+        if self.peers.iter().any(may_have_them) {
+            return self.wait_or(PEER_WAIT, self.without_log());
+        }
+        self.with_log()
+    }
+
+    fn with_log(&self) -> Plan {
+        let local = self.local;
+        let is_unusable = matches!(local.database, Db::Corrupt | Db::Swapped)
+            || local.finding == Finding::StartFails;
+        if !is_unusable {
+            return match local.finding {
+                Finding::Corruption => Plan::Reindex,
+                Finding::Outvoted if self.flags.auto_repair => self.after_outvote(),
+                _ => Plan::Start,
+            };
+        }
+        let without_source = if local.database == Db::Swapped {
+            Plan::Adopt
+        } else {
+            Plan::Stop(Reason::Database)
+        };
+        if !self.flags.auto_repair {
+            return without_source;
+        }
+        if let Some(peer) = self.find(|peer| self.is_confirmed_donor(peer)) {
+            return Plan::Copy(peer);
+        }
+        if let Some(source) = local.source.filter(|_| local.knows_extent) {
+            return Plan::Rebuild(source);
+        }
+        let may_improve = |peer: Running| {
+            peer.has_failed
+                || peer.log == Match::Unknown
+                || !local.knows_extent && !peer.is_current && peer.log == Match::Same
+        };
+        if !self.flags.force_new_cluster
+            && (self.awaits_peer() || self.any(may_improve))
+            && self.waited < PEER_WAIT
+        {
+            return Plan::Wait;
+        }
+        let is_undisputed = |peer: Running| {
+            matches!(
+                peer.standing,
+                Some(Standing::Confirmed | Standing::Unconfirmed)
+            )
+        };
+        self.find(|peer| self.is_donor(peer) && is_undisputed(peer))
+            .map_or(without_source, Plan::Copy)
+    }
+
+    /// The database passes its checksums, so only a confirmed copy is better.
+    fn after_outvote(&self) -> Plan {
+        if self.flags.force_new_cluster {
+            return Plan::Start;
+        }
+        if self.local.restore != Restore::None {
+            return if self.any(|peer| peer.is_current) {
+                Plan::Stop(Reason::RestoreOutvoted)
+            } else {
+                Plan::Start
+            };
+        }
+        match self.find(|peer| self.is_confirmed_donor(peer)) {
+            Some(peer) => Plan::Copy(peer),
+            None if self.awaits_peer() || self.any(|peer| peer.has_failed) => {
+                self.wait_or(PEER_WAIT, Plan::Start)
+            }
+            None => Plan::Start,
+        }
+    }
+
+    /// Whether the peer's database, followed by this member's WAL, has everything that this member acknowledged.
+    fn is_donor(&self, peer: Running) -> bool {
+        !self.flags.force_new_cluster
+            && matches!(peer.log, Match::Same | Match::Behind)
+            && matches!(peer.listing, Listing::Started | Listing::Unstarted)
+            && (self.local.knows_extent || peer.is_current)
+            && !peer.has_failed
+    }
+
+    fn is_confirmed_donor(&self, peer: Running) -> bool {
+        self.is_donor(peer) && peer.log == Match::Same && peer.standing == Some(Standing::Confirmed)
+    }
+}
+
+#[cfg(test)]
+mod tests;

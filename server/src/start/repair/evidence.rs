@@ -1,0 +1,147 @@
+//! Everything that the decision depends on, reduced to values that a test can enumerate.
+use std::time::Duration;
+
+use crate::peers::routes::Standing;
+
+#[derive(Clone, Debug)]
+pub(crate) struct Evidence {
+    pub(crate) flags: Flags,
+    pub(crate) local: Local,
+    /// The other members that this member's files list, or else its flags.
+    pub(crate) peers: Vec<Peer>,
+    /// How long this start has been waiting for them.
+    pub(crate) waited: Duration,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Flags {
+    pub(crate) auto_repair: bool,
+    pub(crate) auto_rejoin: bool,
+    pub(crate) force_new_cluster: bool,
+    /// `--initial-cluster-state=new`.
+    pub(crate) founds_cluster: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Local {
+    pub(crate) finding: Finding,
+    pub(crate) log: Log,
+    pub(crate) database: Db,
+    pub(crate) restore: Restore,
+    /// Whether it is known how far the database had come. If not, it could have entries that the WAL has lost.
+    pub(crate) knows_extent: bool,
+    /// The next source for a rebuild that has not failed yet.
+    pub(crate) source: Option<Source>,
+}
+
+/// Why the files are examined. It is a suspicion, which the other evidence has to confirm.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Finding {
+    None,
+    /// The last run, or one attempt to start, read corrupt data.
+    Corruption,
+    /// The start has failed again without the saved index.
+    StartFails,
+    /// A quorum agreed on other contents.
+    Outvoted,
+    /// A leader had this member's acknowledgement of entries that the WAL lacks.
+    LostEntries,
+    /// The cluster has replaced this member with a new ID.
+    Replaced,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Log {
+    /// There is no WAL, or nothing was ever written to it.
+    Missing,
+    Corrupt,
+    /// The database has applied entries past its end.
+    Shortened,
+    Intact,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Db {
+    /// It is missing, or has applied no entry.
+    Empty,
+    Intact,
+    Corrupt,
+    /// Another file has taken its place, and does not match the old file's checksums.
+    Swapped,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Restore {
+    /// The files show no restore.
+    None,
+    /// The member was restored and has not had a leader since.
+    Fresh,
+    Earlier,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Source {
+    Wal,
+    Archive,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Peer {
+    /// It is unreachable, or its response is unusable.
+    Silent,
+    /// It is starting and has no data.
+    Empty,
+    /// It is examining its own WAL.
+    Starting {
+        is_restored: bool,
+        has_lost_entries: bool,
+    },
+    /// It belongs to a cluster with another ID or token.
+    Foreign,
+    Running(Running),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Running {
+    pub(crate) log: Match,
+    pub(crate) listing: Listing,
+    pub(crate) is_restored: bool,
+    /// Whether it has a quorum and all committed entries.
+    pub(crate) is_current: bool,
+    /// Whether its log reaches the index of [`Finding::LostEntries`].
+    pub(crate) has_lost_entries: bool,
+    /// `None` if it was not asked.
+    pub(crate) standing: Option<Standing>,
+    /// Whether a download or a rejoin through it has just failed.
+    pub(crate) has_failed: bool,
+}
+
+/// A peer's log compared with this member's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Match {
+    /// It has the same entries, and everything that this member knows to be committed.
+    Same,
+    /// It has the same entries, but fewer.
+    Behind,
+    /// It is at least as far, but the logs have no entries in common to compare.
+    Purged,
+    Different,
+    /// It is behind, and the logs have no entries in common.
+    Unknown,
+    /// The peer is etcd or an older release, which does not report its log.
+    Unreported,
+}
+
+/// What a peer's member list has at this member's URLs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Listing {
+    Absent,
+    /// A member that has never run.
+    Unstarted,
+    /// A member that has run. If this member has a WAL, it has the same ID.
+    Started,
+    /// A member that a rejoin added, under an ID other than this member's.
+    Replacement,
+    /// A member that an operator added, under an ID other than this member's.
+    Other,
+}

@@ -1,0 +1,238 @@
+//! Reaches the peers over HTTP before the member runs.
+use std::cell::Cell;
+use std::error::Error;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use bytes::BytesMut;
+use futures_util::future::join_all;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::runtime::Handle;
+use varve_proto::prost::Message as _;
+use varve_proto::raftpb::Snapshot;
+use varve_snap::Snapshotter;
+use varve_state::StartError;
+use varve_state::database::check_received;
+use varve_vfs::DynFs;
+
+use super::Repair;
+use super::case::Case;
+use super::execute::Recovered;
+use super::survey::{Network, Reached, Response, listed_at};
+use crate::member::remote;
+use crate::member::replace::{is_replacement, placeholder};
+use crate::peers::client::{PeerClient, PeerError};
+use crate::peers::routes::{
+    self, Early, HistoryRequest, MemberRequest, RejoinRequest, RejoinResponse, Standing,
+};
+use crate::start::Meanwhile;
+use crate::start::join::same_urls;
+
+/// The pause between two rounds of requests doubles from the first value to the second.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Covers a read of the peer's WAL, or three membership changes.
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// The peers read their whole databases.
+const CONFIRM_TIMEOUT: Duration = Duration::from_mins(11);
+/// How long a download may stall. The peer verifies its whole database before it sends the last bytes.
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_mins(1);
+
+pub(crate) struct HttpNetwork<'a, 'm> {
+    pub(crate) client: PeerClient,
+    pub(crate) runtime: &'a Handle,
+    /// Responds to the peers while this member waits for them.
+    meanwhile: &'a dyn Fn(Early) -> Meanwhile<'m>,
+    early: Cell<Early>,
+    own_urls: Vec<String>,
+    fs: DynFs,
+    snap_dir: PathBuf,
+}
+
+impl<'a, 'm> HttpNetwork<'a, 'm> {
+    pub(crate) fn new(
+        repair: &Repair<'_>,
+        client: PeerClient,
+        runtime: &'a Handle,
+        meanwhile: &'a dyn Fn(Early) -> Meanwhile<'m>,
+    ) -> Self {
+        Self {
+            client,
+            runtime,
+            meanwhile,
+            early: Cell::new(Early::Unknown),
+            own_urls: repair.own_urls(),
+            fs: repair.fs.clone(),
+            snap_dir: repair.dir.snap.clone(),
+        }
+    }
+
+    pub(crate) fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
+        self.runtime.block_on(async {
+            tokio::select! {
+                output = future => output,
+                never = (self.meanwhile)(self.early.get()) => match never {},
+            }
+        })
+    }
+
+    /// Repeats [`Repair::attempt`] until the member can start.
+    pub(crate) fn recover(
+        &self,
+        repair: &Repair<'_>,
+        mut case: Case,
+    ) -> Result<Recovered, StartError> {
+        let (began, mut pause) = (Instant::now(), PAUSES.0);
+        loop {
+            if let Some(recovered) = repair.attempt(&mut case, self, began.elapsed())? {
+                return Ok(recovered);
+            }
+            self.block_on(async { tokio::time::sleep(pause).await });
+            pause = (pause * 2).min(PAUSES.1);
+        }
+    }
+
+    /// Whether a rejoin, and not an operator, has removed this member from the cluster of `peers`.
+    pub(crate) fn was_replaced(&self, cluster_id: u64, peers: &[Vec<String>]) -> bool {
+        let placeholder = placeholder(&self.own_urls);
+        self.ask(peers, 0).iter().any(|response| match response {
+            Response::Running(peer) if peer.cluster_id == cluster_id => {
+                peer.listed
+                    .as_ref()
+                    .is_some_and(|member| is_replacement(member.id))
+                    || peer
+                        .members
+                        .iter()
+                        .any(|m| m.peer_urls.contains(&placeholder))
+            }
+            _ => false,
+        })
+    }
+
+    async fn ask_at(&self, url: &str, commit: u64) -> Result<Response, PeerError> {
+        let response = self.client.get(url, "/members", PROBE_TIMEOUT).await?;
+        if response.header(routes::NO_DATA).is_some() {
+            return Ok(Response::Early(Early::NoData));
+        }
+        let starting = response.header(routes::STARTING);
+        if let Some(starting) = starting.and_then(|json| serde_json::from_str(json).ok()) {
+            return Ok(Response::Early(Early::HasLog(starting)));
+        }
+        let cluster = remote::parse_cluster(url, &response)?;
+        let request = routes::request(
+            routes::HISTORY,
+            cluster.cluster_id,
+            &HistoryRequest { commit },
+        );
+        let history: Option<routes::History> = self.client.call(url, request, CALL_TIMEOUT).await?;
+        let members = match &history {
+            Some(history) => history.members.clone(),
+            None => cluster.members().cloned().collect(),
+        };
+        let mut listed = listed_at(&members, &self.own_urls);
+        if listed.is_none() {
+            // As in etcd, a host name and its address are the same URL.
+            let lookups = members.iter().map(async |member| {
+                let same = same_urls(&member.peer_urls, &self.own_urls);
+                tokio::time::timeout(PROBE_TIMEOUT, same)
+                    .await
+                    .unwrap_or(false)
+            });
+            let position = join_all(lookups).await.into_iter().position(|same| same);
+            listed = position.map(|position| members[position].clone());
+        }
+        Ok(Response::Running(Box::new(Reached {
+            url: url.to_owned(),
+            cluster_id: cluster.cluster_id,
+            members,
+            listed,
+            history,
+        })))
+    }
+
+    fn call<T: DeserializeOwned>(
+        &self,
+        peer: &Reached,
+        (route, timeout): (&'static str, Duration),
+        body: &impl Serialize,
+    ) -> Result<T, String> {
+        let request = routes::request(route, peer.cluster_id, body);
+        match self.block_on(self.client.call(&peer.url, request, timeout)) {
+            Ok(response) => response.ok_or_else(|| "it is not a Varve member".to_owned()),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
+    async fn receive(&self, peer: &Reached, id: u64) -> Result<Snapshot, Box<dyn Error>> {
+        const TRUNCATED: &str = "the response is truncated";
+        let request = routes::request(routes::SNAPSHOT, peer.cluster_id, &MemberRequest { id });
+        let transport = self.client.transport();
+        let mut download = transport
+            .download(&peer.url, request, DOWNLOAD_TIMEOUT)
+            .await?;
+        let length = |name| {
+            download
+                .headers()
+                .get(name)
+                .and_then(|value| value.to_str().ok()?.parse::<u64>().ok())
+                .ok_or_else(|| format!("the response has no {name} header"))
+        };
+        let snapshot_bytes = usize::try_from(length(routes::SNAPSHOT_BYTES)?)?;
+        let database_bytes = length(routes::DATABASE_BYTES)?;
+
+        let mut head = BytesMut::new();
+        while head.len() < snapshot_bytes {
+            head.extend_from_slice(&download.chunk().await?.ok_or(TRUNCATED)?);
+        }
+        let snapshot = Snapshot::decode(head.split_to(snapshot_bytes))?;
+        let mut file = Snapshotter::new(self.fs.clone(), &self.snap_dir)
+            .receive_db(snapshot.metadata.index)?;
+        file.write(&head)?;
+        while let Some(chunk) = download.chunk().await? {
+            file.write(&chunk)?;
+        }
+        if file.len_bytes() != database_bytes {
+            return Err(TRUNCATED.into());
+        }
+        check_received(&self.fs, file.temporary())?;
+        file.commit()?;
+        Ok(snapshot)
+    }
+}
+
+impl Network for HttpNetwork<'_, '_> {
+    fn announce(&self, early: Early) {
+        self.early.set(early);
+    }
+
+    fn ask(&self, peers: &[Vec<String>], commit: u64) -> Vec<Response> {
+        self.block_on(join_all(peers.iter().map(async |urls| {
+            let mut failure = String::new();
+            for url in urls {
+                match self.ask_at(url, commit).await {
+                    Ok(response) => return response,
+                    Err(error) => failure = error.to_string(),
+                }
+            }
+            Response::Failed(failure)
+        })))
+    }
+
+    fn confirm(&self, peer: &Reached, id: u64) -> Result<Standing, String> {
+        self.call(
+            peer,
+            (routes::CONFIRM, CONFIRM_TIMEOUT),
+            &MemberRequest { id },
+        )
+    }
+
+    fn download(&self, peer: &Reached, id: u64) -> Result<Snapshot, String> {
+        self.block_on(self.receive(peer, id))
+            .map_err(|error| error.to_string())
+    }
+
+    fn rejoin(&self, peer: &Reached, request: &RejoinRequest) -> Result<RejoinResponse, String> {
+        self.call(peer, (routes::REJOIN, CALL_TIMEOUT), request)
+    }
+}

@@ -1,0 +1,134 @@
+//! Prepares the replacement of a database: from a peer, from the WAL, or from the archive. The old one is not touched.
+use std::error::Error;
+
+use varve_archive::{Archive, Chain, Repository, Target};
+use varve_state::Rebuild;
+use varve_vfs::durable;
+
+use super::Repair;
+use super::case::Case;
+use super::evidence::Source;
+use super::image::Image;
+use super::survey::{Network, Reached, Response};
+use crate::member::copy;
+use crate::member::history::Overlap;
+use crate::start::lease_min_ttl_seconds;
+
+type Failure = Box<dyn Error + Send + Sync>;
+
+/// The state that the WAL's entries are applied to.
+enum Base<'a> {
+    Empty,
+    Peer(&'a Image),
+    Archive(&'a mut Chain),
+}
+
+impl Repair<'_> {
+    pub(super) fn copy(
+        &self,
+        case: &Case,
+        peer: &Reached,
+        network: &dyn Network,
+    ) -> Result<Image, String> {
+        let id = case.member_id().ok_or("the WAL has no member ID")?;
+        let image = Image::received(network.download(peer, id)?);
+        let path = self.image_path(&image);
+        // The peer may have applied more entries since it was asked, and those could be another history's.
+        let common = image.index.min(case.commit);
+        let responses = network.ask(&[vec![peer.url.clone()]], common);
+        let anchor = match responses.first() {
+            Some(Response::Running(peer)) => {
+                peer.history.as_ref().and_then(|history| history.anchor)
+            }
+            _ => None,
+        };
+        let result =
+            if anchor.map(|anchor| case.scan.compare(anchor)) == Some(Overlap::EqualTo(common)) {
+                self.catch_up(case, image)
+            } else {
+                Err("the downloaded database is not proven to match this member's WAL".to_owned())
+            };
+        if result.is_err() {
+            // A start would take it for a snapshot from the leader.
+            drop(self.fs.remove_file(&path));
+        }
+        result
+    }
+
+    /// Applies the WAL to a peer's database that is older than this member's was.
+    pub(super) fn catch_up(&self, case: &Case, image: Image) -> Result<Image, String> {
+        copy::mark(&self.fs, &self.dir.snap).map_err(|error| error.to_string())?;
+        if image.index >= case.target.0 {
+            return Ok(image);
+        }
+        self.replay(case, Base::Peer(&image))
+            .map_err(|error| format!("failed to apply the WAL to its database: {error}"))
+    }
+
+    pub(super) fn rebuild(&self, case: &Case, source: Source) -> Result<Image, String> {
+        match source {
+            Source::Wal => self
+                .replay(case, Base::Empty)
+                .map_err(|error| format!("WAL: {error}")),
+            Source::Archive => self
+                .plan_archive(case)
+                .and_then(|mut chain| self.replay(case, Base::Archive(&mut chain)))
+                .map_err(|error| format!("archive: {error}")),
+        }
+    }
+
+    fn replay(&self, case: &Case, base: Base<'_>) -> Result<Image, Failure> {
+        let scratch = self.scratch();
+        self.remove_scratch()?;
+        durable::create_dir_all(&*self.fs, &scratch, 0o700)?;
+        let chain = match base {
+            Base::Empty => None,
+            Base::Peer(image) => {
+                self.fs
+                    .rename(&self.image_path(image), &self.scratch_database())?;
+                None
+            }
+            Base::Archive(chain) => Some(chain),
+        };
+        let (entries, (index, members)) = (&case.scan.entries, &case.target);
+        let rebuild = Rebuild {
+            fs: &self.fs,
+            dir: &scratch,
+            entries: &entries[..entries.partition_point(|entry| entry.index <= case.commit)],
+            index: *index,
+            max_learners: self.config.max_learners,
+            lease_min_ttl_seconds: lease_min_ttl_seconds(self.config),
+        };
+        rebuild.run_to_members(chain, members)?;
+        self.fs.sync_dir(&scratch)?;
+        Ok(Image::rebuilt(*index))
+    }
+
+    /// The newest point of this member's own history that its WAL knows to be committed.
+    fn plan_archive(&self, case: &Case) -> Result<Chain, Failure> {
+        let url = &self
+            .config
+            .archive
+            .as_ref()
+            .ok_or("--archive is not set")?
+            .url;
+        let archive =
+            Archive::read(Repository::for_reading(url)?.with_keys(self.config.archive_keys()?))?;
+        let mut histories = archive.histories();
+        let cluster_id = format!("{:x}", case.cluster_id().unwrap_or_default());
+        histories.retain(|history| {
+            history.superseded_by.is_none() && history.cluster_id.as_ref() == Some(&cluster_id)
+        });
+        let [history] = &histories[..] else {
+            let found = histories.len();
+            return Err(format!(
+                "expected one current history of cluster {cluster_id}, found {found}"
+            )
+            .into());
+        };
+        Ok(archive.plan(
+            Target::Index(history.latest.index.min(case.commit)),
+            Some(&history.name),
+        )?)
+    }
+}

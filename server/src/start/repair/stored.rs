@@ -1,0 +1,117 @@
+//! Reads the evidence in a database that may be corrupt, without changing it.
+use std::convert::Infallible;
+use std::path::Path;
+
+use bytes::Bytes;
+use varve_backend::{Engine, Error};
+use varve_backend_btree::BtreeSalvage;
+use varve_backend_lsm::LsmSalvage;
+use varve_mvcc::{hash_snapshot, schema};
+use varve_raftnode::membership::Cluster;
+use varve_state::StartError;
+use varve_state::apply::stored_cluster;
+use varve_state::database::{Database, consistent_index};
+use varve_vfs::{DynFs, OpenOptions};
+
+use crate::config::EngineKind;
+use crate::member::history::FIRST_TERM;
+
+#[derive(Debug, Default)]
+pub(super) struct StoredState {
+    /// The first corruption that a read of every row found.
+    pub(super) corruption: Option<StartError>,
+    /// The applied index. Unless `members` is set, it was read past corruption and is only a lower bound.
+    pub(super) index: Option<u64>,
+    /// The membership at that index, if both passed their checksums.
+    pub(super) members: Option<Cluster>,
+    /// Whether it was restored and has applied nothing since.
+    pub(super) is_fresh_restore: bool,
+}
+
+impl StoredState {
+    /// With `every_row`, it reads the whole database from the disk.
+    ///
+    /// # Errors
+    /// The database is locked, or an I/O error leaves its state unknown.
+    pub(super) fn read(database: &Database, every_row: bool) -> Result<Self, StartError> {
+        let mut state = Self::default();
+        let Some(path) = database.current_path()? else {
+            state.index = Some(0);
+            return Ok(state);
+        };
+        if every_row {
+            drop_cached_pages(&database.fs, &path);
+        }
+        let verified = database
+            .inspect()
+            .and_then(|engine| engine.map_or(Ok(()), |engine| state.verify(&*engine, every_row)));
+        match verified {
+            Err(error) if error.is_database_damage() => state.corruption = Some(error),
+            other => other?,
+        }
+        if state.index.is_none() {
+            state.index = salvage_index(database, &path);
+        }
+        Ok(state)
+    }
+
+    fn verify(&mut self, engine: &dyn Engine, every_row: bool) -> Result<(), StartError> {
+        let snapshot = engine.snapshot()?;
+        self.index = Some(consistent_index(engine)?);
+        let term = snapshot.get(schema::META, schema::META_TERM.as_bytes())?;
+        self.is_fresh_restore = term.as_ref().and_then(number) == Some(FIRST_TERM);
+        self.members = Some(stored_cluster::read_snapshot(&*snapshot)?);
+        if every_row {
+            hash_snapshot(&*snapshot)?;
+        }
+        Ok(())
+    }
+}
+
+fn number(value: &Bytes) -> Option<u64> {
+    value[..].try_into().ok().map(u64::from_be_bytes)
+}
+
+/// The scrub bypasses the page cache, which can hold an intact copy of a corrupt page.
+fn drop_cached_pages(fs: &DynFs, path: &Path) {
+    let names = fs.read_dir(path).unwrap_or_default();
+    let paths = names.iter().map(|name| path.join(name));
+    for path in paths.chain([path.to_owned()]) {
+        if let Ok(file) = fs.open(&path, OpenOptions::read_only()) {
+            varve_vfs::drop_cached_pages(&*file);
+        }
+    }
+}
+
+fn salvage_index(database: &Database, path: &Path) -> Option<u64> {
+    let mut index = None;
+    let mut visit = |pair: Result<(Bytes, Bytes), Error>| {
+        if let Ok((key, value)) = pair
+            && key == schema::META_CONSISTENT_INDEX
+        {
+            index = index.max(number(&value));
+        }
+        Ok::<(), Infallible>(())
+    };
+    let meta = schema::META.as_bytes();
+    let Ok(()) = match database.kind {
+        EngineKind::Btree => {
+            let mut salvage = BtreeSalvage::open(&database.fs, path).ok()?;
+            // Without a meta page, one of the roots is the newest.
+            let roots = match salvage.metas().first() {
+                Some(newest) => vec![newest.root],
+                None => salvage.scan_roots(),
+            };
+            let mut roots = roots.into_iter();
+            roots.try_for_each(|root| salvage.read_bucket(root, meta, &mut visit))
+        }
+        EngineKind::Lsm => {
+            let salvage = LsmSalvage::open(&database.fs, path).ok()?;
+            let mut buckets = salvage.buckets().into_iter();
+            let (id, _) = buckets.find(|(_, name)| name.as_deref() == Some(meta))?;
+            salvage.read_bucket(id, &mut visit)
+        }
+        _ => Ok(()),
+    };
+    index
+}

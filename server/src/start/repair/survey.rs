@@ -1,0 +1,245 @@
+//! Collects the peers' evidence, and compares it with this member's.
+use std::time::Duration;
+
+use varve_proto::raftpb::Snapshot;
+use varve_raftnode::membership::{Member, cluster_id};
+
+use super::Repair;
+use super::case::Case;
+use super::evidence::{Db, Evidence, Finding, Listing, Log, Match, Peer, Restore, Running};
+use crate::member::history::Overlap;
+use crate::member::replace::{is_replacement, placeholder};
+use crate::peers::routes::{Early, History, Origin, RejoinRequest, RejoinResponse, Standing};
+
+const DEFAULT_TOKEN: &str = "etcd-cluster";
+
+/// How a member that is not running reaches its peers: over HTTP, or through the simulator. All calls block.
+pub(crate) trait Network {
+    /// Sets what this member tells its peers during the following calls.
+    fn announce(&self, _early: Early) {}
+
+    /// Asks each peer, at the first of its URLs that responds, for its history up to `commit`.
+    fn ask(&self, peers: &[Vec<String>], commit: u64) -> Vec<Response>;
+
+    /// Has the peer compare its database with those of the members other than `id`.
+    fn confirm(&self, peer: &Reached, id: u64) -> Result<Standing, String>;
+
+    /// Stores the peer's database as a received one. Returns the Raft snapshot that goes with it.
+    fn download(&self, peer: &Reached, id: u64) -> Result<Snapshot, String>;
+
+    fn rejoin(&self, peer: &Reached, request: &RejoinRequest) -> Result<RejoinResponse, String>;
+}
+
+/// Reaches no peer.
+pub(crate) struct Offline;
+
+const NOT_ASKED: &str = "not asked";
+
+impl Network for Offline {
+    fn ask(&self, peers: &[Vec<String>], _: u64) -> Vec<Response> {
+        let unasked = |_| Response::Failed(NOT_ASKED.to_owned());
+        peers.iter().map(unasked).collect()
+    }
+
+    fn confirm(&self, _: &Reached, _: u64) -> Result<Standing, String> {
+        Err(NOT_ASKED.to_owned())
+    }
+
+    fn download(&self, _: &Reached, _: u64) -> Result<Snapshot, String> {
+        Err(NOT_ASKED.to_owned())
+    }
+
+    fn rejoin(&self, _: &Reached, _: &RejoinRequest) -> Result<RejoinResponse, String> {
+        Err(NOT_ASKED.to_owned())
+    }
+}
+
+#[derive(Debug)]
+pub(crate) enum Response {
+    Failed(String),
+    Early(Early),
+    Running(Box<Reached>),
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Reached {
+    pub(crate) url: String,
+    pub(crate) cluster_id: u64,
+    pub(crate) members: Vec<Member>,
+    /// The member that it lists at this member's URLs.
+    pub(crate) listed: Option<Member>,
+    /// `None` for etcd and older releases.
+    pub(crate) history: Option<History>,
+}
+
+/// One round of responses, in the order of [`Evidence::peers`].
+#[derive(Debug)]
+pub(crate) struct Survey {
+    pub(super) evidence: Evidence,
+    pub(super) responses: Vec<Response>,
+    pub(super) urls: Vec<String>,
+}
+
+impl Survey {
+    pub(super) fn reached(&self, peer: usize) -> &Reached {
+        match &self.responses[peer] {
+            Response::Running(reached) => reached,
+            other => unreachable!("a plan names only running peers, not {other:?}"),
+        }
+    }
+
+    /// Whether the peers can commit a membership change without this member.
+    pub(super) fn peers_have_quorum(&self) -> bool {
+        let running = self.evidence.peers.iter().zip(&self.responses);
+        let running: Vec<_> = running
+            .filter_map(|pair| match pair {
+                (Peer::Running(peer), Response::Running(reached)) => Some((peer, reached)),
+                _ => None,
+            })
+            .collect();
+        running.iter().any(|(peer, reached)| {
+            let voters = reached.members.iter().filter(|m| !m.is_learner).count();
+            peer.is_current || peer.log == Match::Unreported && running.len() > voters / 2
+        })
+    }
+}
+
+impl Repair<'_> {
+    pub(super) fn survey(&self, case: &Case, network: &dyn Network, waited: Duration) -> Survey {
+        network.announce(case.early());
+        let local = case.local;
+        let is_irrelevant = case.flags.force_new_cluster
+            || case.has_no_data() && !case.flags.auto_rejoin && !case.flags.founds_cluster;
+        let network = if is_irrelevant { &Offline } else { network };
+        let responses = network.ask(&case.peers, case.commit);
+        let classify = |response| self.classify(case, response);
+        let mut peers: Vec<Peer> = responses.iter().map(classify).collect();
+
+        // A confirmation makes the peers read their whole databases.
+        let may_copy = case.flags.auto_repair
+            && local.log == Log::Intact
+            && (matches!(local.database, Db::Corrupt | Db::Swapped)
+                || matches!(local.finding, Finding::StartFails | Finding::Outvoted));
+        for pair in peers.iter_mut().zip(&responses).filter(|_| may_copy) {
+            if let ((Peer::Running(peer), Response::Running(reached)), Some(id)) =
+                (pair, case.member_id())
+                && matches!(peer.log, Match::Same | Match::Behind)
+            {
+                peer.standing = network.confirm(reached, id).ok();
+                peer.has_failed = peer.standing.is_none();
+                if (peer.log, peer.standing) == (Match::Same, Some(Standing::Confirmed)) {
+                    break;
+                }
+            }
+        }
+        let evidence = Evidence {
+            flags: case.flags,
+            local,
+            peers,
+            waited,
+        };
+        Survey {
+            evidence,
+            responses,
+            urls: case.peers.iter().map(|urls| urls.join(",")).collect(),
+        }
+    }
+
+    fn classify(&self, case: &Case, response: &Response) -> Peer {
+        let lost_index = case.journal.lost_index.max(case.scan.last_index() + 1);
+        let reached = match response {
+            Response::Failed(_) | Response::Early(Early::Unknown) => return Peer::Silent,
+            Response::Early(Early::NoData) => return Peer::Empty,
+            Response::Early(Early::HasLog(starting)) => {
+                return match case.cluster_id() {
+                    Some(id) if id != starting.cluster_id => Peer::Foreign,
+                    _ => Peer::Starting {
+                        is_restored: starting.origin == Origin::Restored,
+                        has_lost_entries: starting.last_index >= lost_index,
+                    },
+                };
+            }
+            Response::Running(reached) => reached,
+        };
+        if !self.is_own_cluster(case, reached) {
+            return Peer::Foreign;
+        }
+        let history = reached.history.as_ref();
+        Peer::Running(Running {
+            log: history.map_or(Match::Unreported, |history| case.compare(history)),
+            listing: self.listing(case, reached),
+            is_restored: history.is_some_and(|history| history.origin == Origin::Restored),
+            is_current: history.is_some_and(|history| history.is_current),
+            has_lost_entries: history.is_some_and(|history| history.last_index >= lost_index),
+            standing: None,
+            has_failed: false,
+        })
+    }
+
+    /// Without a WAL, the token has to show it: the IDs of a cluster's first members are derived from it.
+    fn is_own_cluster(&self, case: &Case, peer: &Reached) -> bool {
+        if let Some(id) = case.cluster_id() {
+            return id == peer.cluster_id;
+        }
+        let config = self.config;
+        // `member add` does not print the token, so members that were added usually run without one.
+        if !config.initial_cluster_is_new && config.initial_cluster_token == DEFAULT_TOKEN {
+            return true;
+        }
+        let described = config
+            .initial_cluster
+            .members(&config.initial_cluster_token);
+        let ids: Vec<u64> = described.iter().flatten().map(|member| member.id).collect();
+        let removed = peer.history.iter().flat_map(|history| &history.removed);
+        let mut known = peer.members.iter().map(|member| &member.id).chain(removed);
+        known.any(|id| ids.contains(id)) || cluster_id(ids) == peer.cluster_id
+    }
+
+    fn listing(&self, case: &Case, peer: &Reached) -> Listing {
+        let own_id = case.member_id();
+        let under_own_id = peer.members.iter().find(|m| Some(m.id) == own_id);
+        let placeholder = placeholder(&self.own_urls());
+        let is_staged = |member: &Member| member.peer_urls.contains(&placeholder);
+        match under_own_id.or(peer.listed.as_ref()) {
+            None if peer.members.iter().any(is_staged) => Listing::Replacement,
+            None => Listing::Absent,
+            Some(member) if Some(member.id) != own_id && is_replacement(member.id) => {
+                Listing::Replacement
+            }
+            Some(member) if own_id.is_some_and(|id| id != member.id) => Listing::Other,
+            Some(member) if member.client_urls.is_empty() => Listing::Unstarted,
+            Some(_) => Listing::Started,
+        }
+    }
+}
+
+impl Case {
+    pub(super) fn compare(&self, history: &History) -> Match {
+        // One log can be applied to different databases: a restored member accepts the old leader's entries.
+        let origins = [self.scan.origin(), history.origin];
+        if origins.contains(&Origin::Restored) && origins.contains(&Origin::Empty) {
+            return Match::Different;
+        }
+        let has_everything = history.committed >= self.acknowledged;
+        let overlap = history.anchor.map(|anchor| self.scan.compare(anchor));
+        match overlap.unwrap_or(Overlap::None) {
+            Overlap::Different => Match::Different,
+            Overlap::EqualTo(index) if index >= self.commit && has_everything => Match::Same,
+            Overlap::EqualTo(_) => Match::Behind,
+            Overlap::None
+                if has_everything
+                    && (self.local.restore == Restore::None
+                        || history.origin == Origin::Restored) =>
+            {
+                Match::Purged
+            }
+            Overlap::None => Match::Unknown,
+        }
+    }
+}
+
+/// The member that has one of `urls`.
+pub(crate) fn listed_at(members: &[Member], urls: &[String]) -> Option<Member> {
+    let is_own = |member: &&Member| member.peer_urls.iter().any(|url| urls.contains(url));
+    members.iter().find(is_own).cloned()
+}
