@@ -1,11 +1,12 @@
 //! Clients that write, read, watch and hold leases in the background, and pass every response to the model.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Context, Result, ensure};
 use parking_lot::{Mutex, RwLock};
 use serde_json::json;
 
@@ -51,10 +52,10 @@ impl Clients {
     /// Starts the background threads, which run until the process exits.
     pub(crate) fn start(self: &Arc<Self>) {
         self.every(100, |clients, endpoint| {
-            drop(clients.write(endpoint, TIMEOUT))
+            drop(clients.write(endpoint, TIMEOUT));
         });
         self.every(500, |clients, endpoint| {
-            drop(clients.read(endpoint, TIMEOUT))
+            drop(clients.read(endpoint, TIMEOUT));
         });
         let (mut tick, mut held) = (0, None);
         self.every(400, move |clients, endpoint| {
@@ -114,6 +115,27 @@ impl Clients {
             .check_read(endpoint.source, during, &pairs))
     }
 
+    /// Sends one request of each kind. The background clients ignore errors, so only this notices a broken API.
+    pub(crate) fn exercise(&self, endpoint: &Endpoint, timeout: Duration) -> Result<()> {
+        let api = &endpoint.api;
+        self.write(endpoint, timeout).context("a put failed")?;
+        let revision = endpoint.revision.load(Ordering::Relaxed);
+        api.watch(revision, Some(timeout), |_, _| ControlFlow::Break(()))
+            .context("a watch failed")?;
+        self.read(endpoint, timeout).context("a range failed")?;
+        let lease = api
+            .call("lease/grant", &json!({"TTL": LEASE_TTL}), timeout)
+            .context("a lease grant failed")?;
+        let renewal = api
+            .call("lease/keepalive", &json!({"ID": lease["ID"]}), timeout)
+            .context("a keep-alive failed")?;
+        ensure!(
+            number(&renewal["result"]["TTL"]) > 0,
+            "a new lease has expired"
+        );
+        Ok(())
+    }
+
     /// Watches the endpoint from a recent revision on, unless it has a watch already.
     pub(crate) fn watch(self: &Arc<Self>, endpoint: &Arc<Endpoint>) {
         if endpoint.is_watched.swap(true, Ordering::Relaxed) {
@@ -122,12 +144,13 @@ impl Clients {
         let (clients, endpoint) = (self.clone(), endpoint.clone());
         thread::spawn(move || {
             let mut after = endpoint.revision.load(Ordering::Relaxed).saturating_sub(3);
-            drop(endpoint.api.watch(after + 1, |pair, is_delete| {
+            drop(endpoint.api.watch(after + 1, None, |pair, is_delete| {
                 clients
                     .model
                     .lock()
                     .check_event(endpoint.source, after, pair, is_delete);
                 after = pair.revision;
+                ControlFlow::Continue(())
             }));
             endpoint.is_watched.store(false, Ordering::Relaxed);
         });

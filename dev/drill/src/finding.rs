@@ -21,6 +21,8 @@ pub(crate) enum Symptom {
     LeaseEndedEarly,
     Unavailable,
     NoFatalMessage,
+    /// The server panicked, or ended on a signal that the drill did not send.
+    Crash,
     AdviceFailed,
 }
 

@@ -99,9 +99,12 @@ fn run(options: &Options) -> Result<ExitCode> {
     if let Some(dir) = &options.worker {
         return sandbox::work(dir).map(|()| ExitCode::SUCCESS);
     }
-    let saved = (1..)
+    // An earlier replay's directory may hold the plan.
+    let labels = (1..usize::MAX).map(|number| format!("replay-{number}"));
+    let saved = labels
+        .filter(|label| !options.output.join(label).exists())
         .zip(&options.replay)
-        .map(|(number, path)| Ok((format!("replay-{number}"), load(path)?)));
+        .map(|(label, path)| Ok((label, load(path)?)));
     let count = options.seeds.unwrap_or(if options.time_limit.is_some() {
         usize::MAX
     } else {
@@ -187,6 +190,9 @@ fn find_programs(options: &Options) -> Result<Programs> {
         .map(Server::utl)
     {
         ensure!(utl.is_file(), "{} does not exist", utl.display());
+    }
+    if let Some(etcd) = &programs.etcd {
+        ensure!(etcd.is_etcd, "--etcd {} is not etcd", etcd.path.display());
     }
     if programs.server.is_etcd && programs.previous.is_some() {
         programs.previous = Some(programs.server.clone());

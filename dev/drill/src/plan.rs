@@ -19,7 +19,7 @@ pub(crate) struct Plan {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(default, deny_unknown_fields)]
 pub(crate) struct Settings {
     pub(crate) size: usize,
     pub(crate) origin: Origin,
@@ -63,6 +63,7 @@ pub(crate) enum Layout {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(crate) enum Step {
     Stop {
         members: Vec<Name>,

@@ -1,6 +1,7 @@
 //! Starts, stops and swaps processes.
 
 use std::fs;
+use std::os::unix::process::ExitStatusExt as _;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,6 +14,7 @@ use crate::advice;
 use crate::api::Api;
 use crate::clients::Endpoint;
 use crate::finding::Case;
+use crate::finding::Symptom;
 use crate::member::{Harms, Program, Running};
 use crate::model::Source;
 use crate::plan::{File, Name, Shutdown};
@@ -162,8 +164,8 @@ impl World {
         let files = self.dir.join("mnt");
         let files = files.display();
         let tls = format!(
-            "--peer-client-cert-auth --peer-trusted-ca-file={files}/ca.pem \
-             --peer-cert-file={files}/peer.pem --peer-key-file={files}/peer.key"
+            "--peer-client-cert-auth\0--peer-trusted-ca-file={files}/ca.pem\0\
+             --peer-cert-file={files}/peer.pem\0--peer-key-file={files}/peer.key"
         );
         let is_varve = !server.is_etcd;
         for (enabled, flags) in [
@@ -176,7 +178,7 @@ impl World {
             (settings.peer_tls, &tls),
             (
                 settings.frequent_snapshots,
-                "--snapshot-count=10 --snapshot-catchup-entries=5",
+                "--snapshot-count=10\0--snapshot-catchup-entries=5",
             ),
             (
                 settings.lease_checkpoints,
@@ -190,13 +192,14 @@ impl World {
             (
                 is_varve && settings.archive,
                 &format!(
-                    "--archive=file://{} --archive-lag=1s",
+                    "--archive=file://{}\0--archive-lag=1s",
                     config.archive.display()
                 ),
             ),
         ] {
             if enabled {
-                command.args(flags.split(' '));
+                // Paths can contain spaces.
+                command.args(flags.split('\0'));
             }
         }
         command
@@ -235,7 +238,22 @@ impl World {
             {
                 let output = running.process.output();
                 let message = advice::fatal_message(&output).unwrap_or_default();
+                // SIGBUS is how the server reports a mapped file that was truncated or cannot be read.
+                let has_crashed = output.contains("panicked at")
+                    || status
+                        .signal()
+                        .is_some_and(|signal| signal != Signal::BUS.as_raw());
+                let (is_server, history) =
+                    (member.config.program == Program::Server, member.history());
                 member.last_exit = Some((status, output));
+                if has_crashed && is_server && !self.programs.server.is_etcd {
+                    self.report(
+                        5,
+                        Symptom::Crash,
+                        history,
+                        format!("{name} crashed ({status})"),
+                    );
+                }
                 self.forget_process(name, false);
                 self.log(format_args!("   {name} exited ({status}): {message}"));
             }

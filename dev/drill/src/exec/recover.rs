@@ -129,14 +129,17 @@ impl World {
         Ok(())
     }
 
-    /// Waits until all of the members accept a write, and restarts those that exit.
+    /// Waits until all of the members serve every kind of request, and restarts those that exit.
     fn first_unavailable(&mut self, names: &[Name], timeout: Duration) -> Result<Option<Name>> {
         let deadline = Instant::now() + timeout;
         let mut starts = BTreeMap::new();
         let mut waiting = names.to_vec();
         while let Some(&name) = waiting.first() {
             if self.await_service(name, deadline.min(Instant::now() + REQUEST / 4))?
-                && self.clients.write(&*self.endpoint(name)?, REQUEST).is_ok()
+                && self
+                    .clients
+                    .exercise(&*self.endpoint(name)?, REQUEST)
+                    .is_ok()
             {
                 waiting.remove(0);
                 continue;
@@ -180,7 +183,10 @@ impl World {
         let is_entangled = history.diverged
             || history.membership_unknown
             || history.cases.contains(&Case::SharedIdentity);
-        if is_entangled || !self.settle(&[name])?.is_empty() {
+        if is_entangled
+            || !self.settle(&[name])?.is_empty()
+                && self.first_unavailable(&[name], SHORT_DEADLINE)?.is_none()
+        {
             return Ok(());
         }
         let (condition, message) = (self.condition(name), self.message(name));
