@@ -276,11 +276,13 @@ fn clients_can_do_without_any_authority(ctl: PathBuf) {
 }
 test_both_clients!(clients_can_do_without_any_authority);
 
-/// More connections than handshakes are waited for.
-const HALF_OPEN: usize = 1500;
+/// With 250 file descriptors, a port accepts 100 connections.
+const HALF_OPEN: usize = 120;
 
 fn connections_that_never_become_secure_keep_nobody_out(ctl: PathBuf) {
-    let secure = Secure::new(ctl);
+    let mut secure = Secure::new(ctl);
+    let script = r#"ulimit -n 250 && exec "$0" "$@""#;
+    secure.member.wrapper = ["sh", "-c", script].map(str::to_owned).into();
     let server = secure.member.start();
     let address = (secure.member.address, SECURE_PORT);
     let connect = |begin: &[u8]| {

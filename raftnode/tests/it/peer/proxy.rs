@@ -98,7 +98,7 @@ struct State {
     stopped: bool,
     recording: bool,
     conversations: Vec<Conversation>,
-    open: Vec<TcpStream>,
+    open: Vec<Arc<TcpStream>>,
     accepted: usize,
 }
 
@@ -234,10 +234,12 @@ fn accept(listener: &TcpListener, shared: &Arc<Shared>) {
         state.conversations.push(Conversation::default());
         let number = state.conversations.len() - 1;
         state.open.retain(|stream| stream.peer_addr().is_ok());
-        state.open.push(near.try_clone().unwrap());
+        // Both directions share the socket, because a cluster needs hundreds of them.
+        let near = Arc::new(near);
+        state.open.push(Arc::clone(&near));
         drop(state);
         let shared = Arc::clone(shared);
-        thread::spawn(move || connect(near, number, &shared));
+        thread::spawn(move || connect(&near, number, &shared));
     }
 }
 
@@ -249,9 +251,9 @@ fn sender(head: &[u8]) -> Option<u64> {
 }
 
 /// Neither end hears of the other while one direction is cut: a handshake needs both.
-fn connect(mut near: TcpStream, number: usize, shared: &Arc<Shared>) {
+fn connect(near: &Arc<TcpStream>, number: usize, shared: &Arc<Shared>) {
     let mut head = vec![0; PIECE_BYTES];
-    let Ok(len @ 1..) = near.read(&mut head) else {
+    let Ok(len @ 1..) = near.as_ref().read(&mut head) else {
         return;
     };
     head.truncate(len);
@@ -265,18 +267,17 @@ fn connect(mut near: TcpStream, number: usize, shared: &Arc<Shared>) {
         drop(near.shutdown(Shutdown::Both));
         return;
     };
-    for stream in [&near, &far] {
+    let far = Arc::new(far);
+    for stream in [near, &far] {
         drop(stream.set_nodelay(true));
     }
     let ways = [
-        (Direction::ToTarget, near.try_clone(), far.try_clone(), head),
-        (Direction::FromTarget, far.try_clone(), Ok(near), vec![]),
+        (Direction::ToTarget, near, &far, head),
+        (Direction::FromTarget, &far, near, vec![]),
     ];
-    shared.lock().open.push(far);
+    shared.lock().open.push(Arc::clone(&far));
     for (direction, source, to, first) in ways {
-        let (Ok(source), Ok(to)) = (source, to) else {
-            return;
-        };
+        let (source, to) = (Arc::clone(source), Arc::clone(to));
         let (sender, pieces) = sync_channel(PIECES);
         let way = Way {
             direction,
@@ -284,9 +285,9 @@ fn connect(mut near: TcpStream, number: usize, shared: &Arc<Shared>) {
             number,
         };
         let reading = Arc::clone(shared);
-        thread::spawn(move || read(source, first, way, &sender, &reading));
+        thread::spawn(move || read(&source, first, way, &sender, &reading));
         let writing = Arc::clone(shared);
-        thread::spawn(move || write(to, way, &pieces, &writing));
+        thread::spawn(move || write(&to, way, &pieces, &writing));
     }
 }
 
@@ -304,7 +305,7 @@ struct Piece {
 }
 
 fn read(
-    mut source: TcpStream,
+    mut source: &TcpStream,
     first: Vec<u8>,
     way: Way,
     pieces: &SyncSender<Piece>,
@@ -338,7 +339,7 @@ fn read(
     }
 }
 
-fn write(mut to: TcpStream, way: Way, pieces: &Receiver<Piece>, shared: &Shared) {
+fn write(mut to: &TcpStream, way: Way, pieces: &Receiver<Piece>, shared: &Shared) {
     // Those behind it wait for a piece that is late: they come in order.
     let mut due = Instant::now();
     while let Ok(piece) = pieces.recv() {

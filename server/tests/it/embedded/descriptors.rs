@@ -30,8 +30,9 @@ fn visit(server: &Server) {
 #[test]
 fn neither_connections_nor_restarts_leak_descriptors() {
     in_separate_process(|| {
-        // The first runtime creates the process-wide signal pipe.
+        // The signal pipe and the address reservation last as long as the process.
         block_on(async {});
+        drop(builder());
         let idle = open_descriptors();
         for engine in [EngineKind::Btree, EngineKind::Lsm].repeat(2) {
             let server = ready(builder().engine(engine));
