@@ -9,7 +9,7 @@ use varve_proto::prost::Message as _;
 use varve_proto::raftpb::{Entry, HardState};
 use varve_proto::walpb;
 use varve_raftnode::Node;
-use varve_raftnode::membership::Cluster;
+use varve_raftnode::membership::{Cluster, member_id};
 use varve_vfs::DynFs;
 use varve_wal::{Record, RecordKind, Wal};
 
@@ -160,11 +160,15 @@ impl LogScan {
     }
 }
 
+pub(crate) fn token_hash(token: &str) -> u64 {
+    member_id(&[], token, None)
+}
+
 /// A running member's response to a member whose log is committed up to `commit`. Reads the WAL.
 pub(crate) fn report(
     (fs, wal): (&DynFs, &Path),
     node: &Node,
-    cluster: &Cluster,
+    (cluster, token): (&Cluster, &str),
     commit: u64,
     is_current: bool,
 ) -> Result<History, varve_wal::Error> {
@@ -182,6 +186,7 @@ pub(crate) fn report(
         last_index: scan.last_index().max(committed),
         origin: scan.origin(),
         is_current,
+        token: token_hash(token),
         members: cluster.members().cloned().collect(),
         removed: cluster.removed().collect(),
     })

@@ -217,7 +217,7 @@ impl Core {
         let hold = self.config().election_timeout * HOLD_TIMEOUTS;
         let is_recent = |id| self.links().listed_for(id) < hold;
         if matches!(step, Step::AddLearner { .. })
-            && !request.had_log
+            && (!request.had_log || request.log_may_return)
             && !may_replace_empty(cluster, old, is_recent)
         {
             return Err(format!(

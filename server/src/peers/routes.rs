@@ -53,6 +53,9 @@ pub(crate) struct RejoinRequest {
     pub(crate) had_log: bool,
     /// The ID in that WAL, if it was readable.
     pub(crate) lost_id: Option<u64>,
+    /// Whether the WAL is absent, as on a volume that is not mounted yet.
+    #[serde(default)]
+    pub(crate) log_may_return: bool,
     /// Other spellings of `peer_urls` under which the member may be listed.
     #[serde(default)]
     pub(crate) aliases: Vec<String>,
@@ -112,6 +115,8 @@ pub(crate) struct History {
     pub(crate) origin: Origin,
     /// Whether a quorum has just confirmed that this member has all committed entries.
     pub(crate) is_current: bool,
+    /// A hash of its `--initial-cluster-token`.
+    pub(crate) token: u64,
     pub(crate) members: Vec<Member>,
     pub(crate) removed: Vec<u64>,
 }

@@ -225,8 +225,14 @@ impl Direct<'_> {
         let (cluster, wal) = (peer.cluster(), data_dir().wal);
         // A ReadIndex round would need time to pass.
         let is_current = peer.node().published().reads_are_linearizable();
-        let history =
-            history::report((&peer.fs, &wal), peer.node(), &cluster, commit, is_current).ok()?;
+        let history = history::report(
+            (&peer.fs, &wal),
+            peer.node(),
+            (&cluster, &self.repair.config.initial_cluster_token),
+            commit,
+            is_current,
+        )
+        .ok()?;
         Some(Reached {
             url: url.to_owned(),
             cluster_id: cluster.cluster_id,

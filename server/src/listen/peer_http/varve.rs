@@ -123,7 +123,7 @@ impl PeerHttp {
             history::report(
                 (fs, &dir.wal),
                 core.node(),
-                &cluster,
+                (&cluster, &core.config().initial_cluster_token),
                 request.commit,
                 is_current,
             )

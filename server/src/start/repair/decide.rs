@@ -39,6 +39,8 @@ pub(crate) enum Reason {
     /// The member has no data, and its cluster is not known to be new.
     NoData,
     Removed,
+    /// The member has no data, and cannot tell whether the cluster at its peers' URLs is its own.
+    OtherToken,
     OtherHistory,
     /// The member was restored, but its peers run the cluster from before the restore.
     RestoreBesideCluster,
@@ -105,6 +107,15 @@ impl Evidence {
                 Plan::Start
             };
         }
+        // If it is this member's cluster after all, a first start would vote under the old ID or found a second one.
+        if flags.auto_rejoin && self.peers.contains(&Peer::OtherToken) {
+            let stop = Plan::Stop(Reason::OtherToken);
+            return if flags.founds_cluster {
+                self.wait_or(REJOIN_WAIT, stop)
+            } else {
+                stop
+            };
+        }
         let is_unstarted = |peer: Running| peer.listing == Listing::Unstarted;
         if flags.founds_cluster {
             // An empty database under the same log would be served as if it were the restored one.
@@ -166,6 +177,19 @@ impl Evidence {
     fn after_restore(&self) -> Plan {
         if self.any(|peer| matches!(peer.listing, Listing::Started | Listing::Replacement)) {
             return Plan::Stop(Reason::RestoreBesideCluster);
+        }
+        let may_be_old = |peer: &Peer| {
+            matches!(
+                peer,
+                Peer::Silent
+                    | Peer::Starting {
+                        is_restored: false,
+                        ..
+                    }
+            )
+        };
+        if self.flags.auto_rejoin && self.peers.iter().any(may_be_old) {
+            return self.wait_or(PEER_WAIT, self.with_log());
         }
         self.with_log()
     }

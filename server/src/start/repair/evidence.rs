@@ -96,8 +96,10 @@ pub(crate) enum Peer {
         is_restored: bool,
         has_lost_entries: bool,
     },
-    /// It belongs to a cluster with another ID or token.
+    /// It belongs to a cluster with another ID, or to one that has no member at this member's URLs.
     Foreign,
+    /// Its cluster has had a member at this member's URLs, but nothing shows that it has this member's token.
+    OtherToken,
     Running(Running),
 }
 

@@ -67,6 +67,16 @@ const FINISH_RESTORE: &str = concat!(
      --initial-cluster-token keeps restored members apart from old ones. To keep the running cluster's data instead, ",
     replace!()
 );
+const RESTORE_DIFFERS: &str = concat!(
+    "keep the data directory, and compare it with a peer's (etcd-dump-db diff). If the other members have the right data, ",
+    replace!(),
+    ". Only if they were meant to be restored and were not, repeat the restore on all members, which discards their writes"
+);
+const OTHER_TOKEN: &str = concat!(
+    "if this member belongs to the running cluster, start it with that cluster's --initial-cluster-token. If it starts a \
+     new cluster, stop the old members first. To join the running cluster under a new ID regardless, ",
+    replace!()
+);
 const CHECK_DISK: &str = "check the disk with dmesg and smartctl, and then start the member again. The files from before \
     the first repair are in member/corrupt";
 
@@ -126,6 +136,10 @@ impl Case {
                 "no member has the peer URLs and the ID of this one",
                 REMOVED,
             ),
+            Reason::OtherToken => (
+                "the data directory is empty, and a cluster with another --initial-cluster-token has a member at these URLs",
+                OTHER_TOKEN,
+            ),
             Reason::OtherHistory => (
                 "the other members have the same cluster ID, but another history",
                 by_quorum(OTHER_HISTORY),
@@ -140,7 +154,7 @@ impl Case {
             ),
             Reason::RestoreOutvoted => (
                 "this member was restored from a snapshot, and a quorum has other data",
-                FINISH_RESTORE,
+                RESTORE_DIFFERS,
             ),
         };
         let details = self.details(survey);
@@ -186,6 +200,7 @@ fn describe(peer: Peer, response: &Response) -> Option<&str> {
         (_, Response::Failed(error)) => return Some(error),
         (Peer::Running(running), _) => running,
         (Peer::Empty, _) => return Some("it has no data"),
+        (Peer::OtherToken, _) => return Some("its cluster has another token"),
         (Peer::Foreign, _) => return Some("it belongs to another cluster"),
         _ => return Some("it is starting"),
     };

@@ -13,7 +13,7 @@ use varve_vfs::{durable, parent_dir};
 use super::Repair;
 use super::evidence::Finding;
 use super::image::Image;
-use crate::member::history::LogScan;
+use crate::member::history::{LogScan, token_hash};
 use crate::observe::metrics::Action;
 
 pub(super) const FILE: &str = "repair";
@@ -131,7 +131,7 @@ impl Repair<'_> {
     }
 
     pub(super) fn token_hash(&self) -> u64 {
-        varve_raftnode::membership::member_id(&[], &self.config.initial_cluster_token, None)
+        token_hash(&self.config.initial_cluster_token)
     }
 
     /// A corrupt journal counts as empty, so the member runs until it detects the damage again.

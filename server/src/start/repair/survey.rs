@@ -162,7 +162,15 @@ impl Repair<'_> {
             Response::Running(reached) => reached,
         };
         if !self.is_own_cluster(case, reached) {
-            return Peer::Foreign;
+            let has_run = matches!(
+                self.listing(case, reached),
+                Listing::Started | Listing::Replacement
+            );
+            return if has_run && case.cluster_id().is_none() {
+                Peer::OtherToken
+            } else {
+                Peer::Foreign
+            };
         }
         let history = reached.history.as_ref();
         Peer::Running(Running {
@@ -176,7 +184,7 @@ impl Repair<'_> {
         })
     }
 
-    /// Without a WAL, the token has to show it: the IDs of a cluster's first members are derived from it.
+    /// Without a WAL, the token has to show it. The peer runs with the same one, or has an ID that is derived from it.
     fn is_own_cluster(&self, case: &Case, peer: &Reached) -> bool {
         if let Some(id) = case.cluster_id() {
             return id == peer.cluster_id;
@@ -184,6 +192,14 @@ impl Repair<'_> {
         let config = self.config;
         // `member add` does not print the token, so members that were added usually run without one.
         if !config.initial_cluster_is_new && config.initial_cluster_token == DEFAULT_TOKEN {
+            return true;
+        }
+        // A restore or a change of all URLs leaves no ID that the flags reproduce.
+        if peer
+            .history
+            .as_ref()
+            .is_some_and(|history| history.token == self.token_hash())
+        {
             return true;
         }
         let described = config

@@ -286,10 +286,40 @@ fn a_process_with_another_token_does_not_replace_a_member() {
     let members = group.ctl(&[1], &["member", "list"]);
     wipe(&mut group, 0);
     group.seats[0].flags = vec!["--initial-cluster-token=other".into()];
-    std::fs::write(group.seats[0].log(), "").unwrap();
     group.start(0, &ALL, "new");
-    wait_logged(&group, 0, "bootstrapped a new cluster");
+    wait_logged(&group, 0, "its cluster has another token");
+    group.seats[0].kill();
+    group.start(0, &ALL, "existing");
+    assert!(!group.seats[0].wait_end().success());
+    assert!(!group.seats[0].data_dir.join("member/wal").exists());
     assert_eq!(group.ctl_at_last(&[1], &["member", "list"]), members);
+}
+
+#[test]
+fn a_wiped_member_rejoins_although_its_flags_reproduce_no_id() {
+    let mut group = cluster(3, &["--auto-rejoin"]);
+    group.flags.push("--initial-cluster-token=renamed".into());
+    for seat in [1, 2] {
+        group.seats[seat].stop();
+        group.restart(seat);
+    }
+    wipe(&mut group, 0);
+    group.start(0, &ALL, "existing");
+    wait_logged(&group, 0, "rejoined the cluster as a voter");
+}
+
+#[test]
+fn a_second_member_without_its_wal_volume_waits() {
+    let mut group = cluster(3, &["--auto-rejoin"]);
+    for (seat, outcome) in [
+        (0, "rejoined the cluster as a voter"),
+        (1, "may only be mounted late"),
+    ] {
+        group.seats[seat].stop();
+        std::fs::remove_dir_all(group.seats[seat].data_dir.join("member/wal")).unwrap();
+        group.start(seat, &ALL, "new");
+        wait_logged(&group, seat, outcome);
+    }
 }
 
 #[test]
@@ -319,6 +349,8 @@ fn a_forced_cluster_continues_from_a_database_that_is_ahead_of_its_wal() {
 #[test]
 fn a_rebuild_keeps_a_rejected_learner_out_when_the_limit_is_raised() {
     let mut group = cluster(1, &[]);
+    // This moves the keys out of the page that holds the membership, which must stay readable.
+    group.ctl_at_last(&[0], &["put", "padding", &"x".repeat(8192)]);
     let add = |name, url| ["member", "add", name, "--learner", "--peer-urls", url];
     group.ctl_at_last(&[0], &add("first", "unix://first:0"));
     group.ctl_fails(&[0], &add("second", "unix://second:0"));

@@ -85,7 +85,7 @@ fn peers() -> Vec<Peer> {
         is_restored: d.pick(&BOOLS),
         has_lost_entries: d.pick(&BOOLS),
     }));
-    peers.extend([Peer::Silent, Peer::Empty, Peer::Foreign]);
+    peers.extend([Peer::Silent, Peer::Empty, Peer::Foreign, Peer::OtherToken]);
     peers
 }
 
@@ -143,6 +143,15 @@ fn follows_the_rules(e: &Evidence, plan: Plan) -> bool {
             has_no_data && running(at).is_restored && running(at).listing == Listing::Unstarted
         }
         Plan::Adopt => has_log && local.database == Db::Swapped,
+        Plan::Start if has_no_data && flags.auto_rejoin && !flags.force_new_cluster => {
+            let has_run = |peer: &Peer| match peer {
+                Peer::Running(peer) => {
+                    matches!(peer.listing, Listing::Started | Listing::Replacement)
+                }
+                other => *other == Peer::OtherToken,
+            };
+            !e.peers.iter().any(has_run)
+        }
         Plan::Start | Plan::Reindex => has_no_data || has_log && !is_unusable,
         Plan::Wait => e.waited < REJOIN_WAIT && !flags.force_new_cluster,
         // Where etcd starts and nothing is known to be wrong, so does Varve.
@@ -191,7 +200,7 @@ fn every_plan_follows_the_rules() {
         }
         for _ in 0..100 {
             // The last few are the peers that are not running.
-            let from = rng.choice([0, peers.len() - 7]).unwrap();
+            let from = rng.choice([0, peers.len() - 8]).unwrap();
             evidence.peers.truncate(rng.usize(1..4));
             evidence
                 .peers
