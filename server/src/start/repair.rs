@@ -14,6 +14,7 @@ mod execute;
 mod explain;
 mod identity;
 mod image;
+mod install;
 mod journal;
 mod network;
 mod quarantine;
