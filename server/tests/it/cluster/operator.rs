@@ -348,7 +348,8 @@ fn a_forced_cluster_continues_from_a_database_that_is_ahead_of_its_wal() {
 
 #[test]
 fn a_rebuild_keeps_a_rejected_learner_out_when_the_limit_is_raised() {
-    let mut group = cluster(1, &[]);
+    // As 3.5, every restart derives the membership from the log.
+    let mut group = cluster(1, &["--compat-version=3.7"]);
     // This moves the keys out of the page that holds the membership, which must stay readable.
     group.ctl_at_last(&[0], &["put", "padding", &"x".repeat(8192)]);
     let add = |name, url| ["member", "add", name, "--learner", "--peer-urls", url];
