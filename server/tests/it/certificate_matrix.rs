@@ -126,8 +126,13 @@ fn chain_verdict(program: &Path, dir: &Path, address: Ipv4Addr, recipe: &str) ->
         return "failed to start";
     };
     let server = accepted_as_server(dir, socket);
-    // The first connection was the bootstrap check. The second shows that startup has finished.
-    wait(&mut process, accept).unwrap();
+    // The peer port can drop a connection until the bootstrap checks have finished.
+    let has_started = || {
+        drop(accept());
+        let log = fs::read_to_string(dir.join("log")).unwrap();
+        log.contains("added remote peer").then_some(())
+    };
+    wait(&mut process, has_started).unwrap();
     let client = [&TLS12, &TLS13].map(|version| {
         assert!(
             !accepted_as_client(dir, "own.key", address, version),
