@@ -45,13 +45,35 @@ fn note_database(fs: &DynFs, snap: &Path) {
     }
 }
 
+/// Whether the timestamps that a copy preserved show a write to `db` between a clean stop and the copy.
+fn was_edited_before_copy(fs: &DynFs, db: &Path) -> Option<bool> {
+    let metadata = |path: &Path| {
+        let file = fs.open(path, OpenOptions::read_only()).ok()?;
+        file.as_real()?.metadata().ok()
+    };
+    let modified = |metadata: &std::fs::Metadata| (metadata.mtime(), metadata.mtime_nsec());
+    let sidecar = |extension| {
+        metadata(&db.with_extension(extension))
+            .as_ref()
+            .map(modified)
+    };
+    // A clean stop writes these files last. Media errors change no timestamp.
+    let (stopped, file) = (sidecar("hint").max(sidecar("freelist"))?, metadata(db)?);
+    let (edited, copied) = (modified(&file), (file.ctime(), file.ctime_nsec()));
+    Some(sidecar("sums") <= Some(stopped) && stopped < edited && edited < copied)
+}
+
 impl Repair<'_> {
-    /// Whether the directory is the same, and its `db` is another file. A copied directory keeps its checksums.
+    /// Whether `db` is another file than the one that the member wrote. A plain copy of the directory keeps its checksums.
     pub(super) fn is_swapped(&self, database: &Database) -> bool {
         let (fs, snap) = (&self.fs, &self.dir.snap);
         let inodes = stored_inodes(fs, snap).zip(current_inodes(fs, snap));
         database.kind == EngineKind::Btree
-            && inodes.is_some_and(|(stored, found)| stored[0] == found[0] && stored[1] != found[1])
+            && inodes.is_some_and(|(stored, found)| {
+                stored[1] != found[1]
+                    && (stored[0] == found[0]
+                        || was_edited_before_copy(fs, &snap.join("db")) == Some(true))
+            })
     }
 
     /// Records the file that the member uses. A defragmentation or a received snapshot changes it.

@@ -211,6 +211,31 @@ fn a_database_file_that_an_operator_swapped_in_gets_new_checksums() {
 }
 
 #[test]
+fn a_copied_directory_keeps_its_checksums_unless_it_was_edited_before() {
+    let mut group = cluster(1, &["--backend=btree"]);
+    let backup = save(&group);
+    restore(&mut group, 0, &backup);
+    group.restart(0);
+    group.seats[0].stop();
+    let (dir, original) = (
+        group.seats[0].data_dir.clone(),
+        group.dir.path().join("original"),
+    );
+    std::fs::rename(&dir, &original).unwrap();
+    copy_dir(&original, &dir);
+    alter(&database(&group, 0), VALUE, "balance=2000");
+    assert!(failed_start(&mut group, 0).contains("page checksum"));
+
+    std::fs::rename(&dir, group.dir.path().join("corrupt")).unwrap();
+    alter(&original.join("member/snap/db"), VALUE, "balance=2000");
+    // File timestamps advance only at a kernel tick.
+    std::thread::sleep(std::time::Duration::from_millis(50));
+    copy_dir(&original, &dir);
+    group.restart(0);
+    assert_eq!(value(&group, 0, "account"), "balance=2000");
+}
+
+#[test]
 fn a_restored_member_that_lost_its_database_gets_the_restored_keys_back() {
     let mut group = cluster(3, &["--backend=btree"]);
     let backup = save(&group);
