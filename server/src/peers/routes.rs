@@ -53,7 +53,7 @@ pub(crate) struct RejoinRequest {
     pub(crate) had_log: bool,
     /// The ID in that WAL, if it was readable.
     pub(crate) lost_id: Option<u64>,
-    /// Whether the WAL is absent, as on a volume that is not mounted yet.
+    /// Whether the WAL is absent or out of date, as under a mount point whose volume is not mounted yet.
     #[serde(default)]
     pub(crate) log_may_return: bool,
     /// Other spellings of `peer_urls` under which the member may be listed.

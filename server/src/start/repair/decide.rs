@@ -117,9 +117,13 @@ impl Evidence {
             };
         }
         let is_unstarted = |peer: Running| peer.listing == Listing::Unstarted;
+        // A peer without a quorum may have missed this member's first start.
+        let is_credible = |peer: Running| peer.is_current || !self.awaits_peer();
         if flags.founds_cluster {
             // An empty database under the same log would be served as if it were the restored one.
-            if let Some(peer) = self.find(|peer| peer.is_restored && is_unstarted(peer)) {
+            if let Some(peer) = self.find(|peer| {
+                peer.is_restored && is_unstarted(peer) && (!flags.auto_rejoin || is_credible(peer))
+            }) {
                 return Plan::Join(peer);
             }
             let is_restored =
@@ -128,8 +132,12 @@ impl Evidence {
                 return Plan::Wait;
             }
         }
+        // An added member may be needed for the quorum, so its wait is short. etcd does not report whether it has one.
+        let is_added = |peer: Running| {
+            !flags.founds_cluster && (peer.log == Match::Unreported || self.waited >= PEER_WAIT)
+        };
         if !flags.auto_rejoin
-            || self.any(|peer| is_unstarted(peer) && (peer.is_current || !flags.founds_cluster))
+            || self.any(|peer| is_unstarted(peer) && (peer.is_current || is_added(peer)))
         {
             return Plan::Start;
         }

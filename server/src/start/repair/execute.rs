@@ -232,7 +232,7 @@ impl Repair<'_> {
             peer_urls: self.own_urls(),
             had_log: !case.has_no_data() || case.journal.lost_id.is_some(),
             lost_id: case.member_id(),
-            log_may_return: case.local.log == Log::Missing,
+            log_may_return: case.local.log != Log::Corrupt,
             aliases: peer
                 .listed
                 .iter()

@@ -48,7 +48,8 @@ const SOLE_LOG: &str = "this member's WAL is corrupt or incomplete, and no other
     DATA_DIR/member/snap/db --skip-hash-check --bump-revision 1000000000 --mark-compacted --data-dir NEW_DIR. If the \
     database is corrupt too, recover its readable keys with varveutl salvage";
 const RESTORE_AGAIN: &str = "this member was restored, but its files are incomplete. If a volume is not mounted, mount it \
-    and start again. Otherwise, move its data directory aside and repeat the restore (varveutl snapshot restore)";
+    and start again. Otherwise, move its data directory aside and repeat the restore (varveutl snapshot restore), with the \
+    same --wal-dir as the server";
 const NO_DATA: &str = concat!(
     "if this member's volume is not mounted, mount it and start again. If its data is lost, ",
     replace!()

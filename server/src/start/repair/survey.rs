@@ -194,11 +194,12 @@ impl Repair<'_> {
         if !config.initial_cluster_is_new && config.initial_cluster_token == DEFAULT_TOKEN {
             return true;
         }
-        // A restore or a change of all URLs leaves no ID that the flags reproduce.
-        if peer
-            .history
-            .as_ref()
-            .is_some_and(|history| history.token == self.token_hash())
+        let is_listed = self.listing(case, peer) != Listing::Absent;
+        // A restore or a change of all URLs leaves no ID that the flags reproduce. The default token proves nothing.
+        let has_token = |history: &History| history.token == self.token_hash();
+        if config.initial_cluster_token != DEFAULT_TOKEN
+            && peer.history.as_ref().is_some_and(has_token)
+            && is_listed
         {
             return true;
         }
@@ -207,7 +208,9 @@ impl Repair<'_> {
             .members(&config.initial_cluster_token);
         let ids: Vec<u64> = described.iter().flatten().map(|member| member.id).collect();
         let removed = peer.history.iter().flat_map(|history| &history.removed);
-        let mut known = peer.members.iter().map(|member| &member.id).chain(removed);
+        // An unrelated cluster at a peer's URL can have that peer's ID.
+        let members = peer.members.iter().filter(|_| is_listed);
+        let mut known = members.map(|member| &member.id).chain(removed);
         known.any(|id| ids.contains(id)) || cluster_id(ids) == peer.cluster_id
     }
 

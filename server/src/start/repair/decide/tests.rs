@@ -103,6 +103,17 @@ fn follows_the_rules(e: &Evidence, plan: Plan) -> bool {
         || local.log == Log::Shortened
             && local.database == Db::Intact
             && (flags.force_new_cluster || e.peers.is_empty());
+    // A silent peer may know that this member has run, unless a quorum says otherwise.
+    if matches!(plan, Plan::Start | Plan::Join(_))
+        && has_no_data
+        && flags.auto_rejoin
+        && !flags.force_new_cluster
+        && (flags.founds_cluster || e.waited < PEER_WAIT)
+        && e.peers.contains(&Peer::Silent)
+        && !e.any(|peer| peer.is_current || peer.log == Match::Unreported)
+    {
+        return false;
+    }
     match plan {
         Plan::Copy(at) => {
             let peer = running(at);
