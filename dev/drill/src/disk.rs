@@ -123,7 +123,7 @@ impl Disk {
     }
 
     /// Ends all faults. The member must be stopped if a volume is hidden.
-    pub(crate) fn mend(&mut self) -> Result<()> {
+    pub(crate) fn clear_faults(&mut self) -> Result<()> {
         if let Some(path) = self.hidden.take() {
             run(Command::new("umount").arg(path))?;
         }

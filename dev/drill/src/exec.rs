@@ -267,7 +267,7 @@ impl World {
             } => self.each(members, |world, name| world.mount_late(name, all_volumes)),
             Step::Fill { ref members } => self.each(members, Self::fill),
             Step::ReadOnly { ref members } => self.each(members, Self::make_read_only),
-            Step::Mend { ref members } => self.each(members, Self::mend_and_start),
+            Step::ClearFaults { ref members } => self.each(members, Self::clear_faults_and_start),
             Step::Damage { ref harms, stop } => self.damage(harms, stop),
             Step::IoErrors {
                 ref members,

@@ -165,7 +165,7 @@ pub(crate) enum Step {
         members: Vec<Name>,
     },
     /// Ends a late mount, a full disk or a read-only disk.
-    Mend {
+    ClearFaults {
         members: Vec<Name>,
     },
 
@@ -260,7 +260,7 @@ impl Step {
             | Self::MountLate { members, .. }
             | Self::Fill { members }
             | Self::ReadOnly { members }
-            | Self::Mend { members }
+            | Self::ClearFaults { members }
             | Self::IoErrors { members, .. } => Some(members),
             _ => None,
         }

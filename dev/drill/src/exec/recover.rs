@@ -32,7 +32,7 @@ impl World {
             if self.members[&name].has_deleted_files || self.members[&name].disk.has_fault() {
                 self.stop(name)?;
             }
-            self.mend(name)?;
+            self.clear_faults(name)?;
             let member = self.member(name);
             member.config.force &= member.forcing.is_some();
         }

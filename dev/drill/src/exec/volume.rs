@@ -13,7 +13,7 @@ impl World {
     /// Prepares for changes to a member's files. From then on it runs the server under test, because the drill is not
     /// looking for etcd's bugs.
     pub(super) fn take_over_disk(&mut self, name: Name) -> Result<()> {
-        self.mend(name)?;
+        self.clear_faults(name)?;
         self.member(name).config.program = Program::Server;
         self.copies = None;
         Ok(())
@@ -138,7 +138,7 @@ impl World {
     }
 
     /// Ends the faults of a member's disk. Stops the member if it runs without its volume.
-    pub(super) fn mend(&mut self, name: Name) -> Result<()> {
+    pub(super) fn clear_faults(&mut self, name: Name) -> Result<()> {
         if let Some(contents) = self.member(name).hidden.take() {
             self.stop(name)?;
             let member = self.member(name);
@@ -155,13 +155,13 @@ impl World {
             }
             self.copies = None;
         }
-        self.member(name).disk.mend()
+        self.member(name).disk.clear_faults()
     }
 
-    pub(super) fn mend_and_start(&mut self, name: Name) -> Result<()> {
+    pub(super) fn clear_faults_and_start(&mut self, name: Name) -> Result<()> {
         require(self.active(name)?.disk.has_fault(), "the disk has no fault")?;
         self.stop(name)?;
-        self.mend(name)?;
+        self.clear_faults(name)?;
         self.start(name)
     }
 }

@@ -190,7 +190,7 @@ impl Display for Step {
             ),
             Self::Fill { members } => format!("Fill the disks of {}", list(members)),
             Self::ReadOnly { members } => format!("Restart {} on read-only disks", list(members)),
-            Self::Mend { members } => {
+            Self::ClearFaults { members } => {
                 format!(
                     "Restart {} with all volumes mounted and writable",
                     list(members)

@@ -358,16 +358,16 @@ impl Generator {
         }
     }
 
-    fn mend_later(&mut self) -> Vec<Name> {
+    fn clear_faults_later(&mut self) -> Vec<Name> {
         let members = self.members(10);
-        self.pending.push(Step::Mend {
+        self.pending.push(Step::ClearFaults {
             members: members.clone(),
         });
         members
     }
 
     fn mount_late(&mut self) {
-        let (members, all_volumes) = (self.mend_later(), self.chance(60));
+        let (members, all_volumes) = (self.clear_faults_later(), self.chance(60));
         self.steps.push(Step::MountLate {
             members,
             all_volumes,
@@ -375,7 +375,7 @@ impl Generator {
     }
 
     fn restrict_disk(&mut self) {
-        let members = self.mend_later();
+        let members = self.clear_faults_later();
         let step = if self.chance(50) {
             Step::Fill { members }
         } else {
