@@ -176,7 +176,7 @@ impl Case {
             });
         let failures = self.peer_failures.iter().chain(&self.source_failures);
         peers
-            .chain(failures.cloned())
+            .chain(survey.failures.iter().chain(failures).cloned())
             .collect::<Vec<_>>()
             .join("; ")
     }

@@ -78,6 +78,8 @@ pub(crate) struct Survey {
     pub(super) evidence: Evidence,
     pub(super) responses: Vec<Response>,
     pub(super) urls: Vec<String>,
+    /// Why peers failed to confirm their databases.
+    pub(super) failures: Vec<String>,
 }
 
 impl Survey {
@@ -120,12 +122,16 @@ impl Repair<'_> {
             && local.log == Log::Intact
             && (matches!(local.database, Db::Corrupt | Db::Swapped)
                 || matches!(local.finding, Finding::StartFails | Finding::Outvoted));
+        let mut failures = Vec::new();
         for pair in peers.iter_mut().zip(&responses).filter(|_| may_copy) {
             if let ((Peer::Running(peer), Response::Running(reached)), Some(id)) =
                 (pair, case.member_id())
                 && matches!(peer.log, Match::Same | Match::Behind)
             {
-                peer.standing = network.confirm(reached, id).ok();
+                match network.confirm(reached, id) {
+                    Ok(standing) => peer.standing = Some(standing),
+                    Err(error) => failures.push(format!("{}: {error}", reached.url)),
+                }
                 peer.has_failed = peer.standing.is_none();
                 if (peer.log, peer.standing) == (Match::Same, Some(Standing::Confirmed)) {
                     break;
@@ -141,6 +147,7 @@ impl Repair<'_> {
         Survey {
             evidence,
             responses,
+            failures,
             urls: case.peers.iter().map(|urls| urls.join(",")).collect(),
         }
     }
