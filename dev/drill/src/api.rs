@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use varve_testkit::HttpRequest;
 
 use crate::model::KeyValue;
+use crate::record::{self, Write};
 
 pub(crate) const ROOT: &str = "root";
 pub(crate) const PASSWORD: &str = "drill";
@@ -72,6 +73,28 @@ impl Api {
         Ok(number(
             &self.call("kv/put", &request, timeout)?["header"]["revision"],
         ))
+    }
+
+    /// Deletes the keys of all writes before `end`. Returns the revision.
+    pub(crate) fn delete_before(&self, end: Write, timeout: Duration) -> Result<u64> {
+        let request =
+            json!({"key": encode(&record::key(0)), "range_end": encode(&record::key(end))});
+        let response = self.call("kv/deleterange", &request, timeout)?;
+        Ok(number(&response["header"]["revision"]))
+    }
+
+    /// Appends `bytes` to the WAL without changing any data, by deleting a long key that does not exist.
+    pub(crate) fn pad_log(&self, bytes: usize, timeout: Duration) -> Result<()> {
+        let request = json!({"key": encode(&"x".repeat(bytes))});
+        self.call("kv/deleterange", &request, timeout).map(drop)
+    }
+
+    /// Also succeeds if an earlier attempt has taken effect.
+    pub(crate) fn compact(&self, revision: u64, timeout: Duration) -> Result<()> {
+        match self.call("kv/compaction", &json!({"revision": revision}), timeout) {
+            Err(error) if !error.to_string().contains("has been compacted") => Err(error),
+            _ => Ok(()),
+        }
     }
 
     /// Whether a linearizable read succeeds.

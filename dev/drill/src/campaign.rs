@@ -86,6 +86,7 @@ impl Campaign {
         plan.steps.truncate(finding.step);
         let mut failure = (save(&plan, &dir.join("plan.json"))?, plan, finding);
         if self.shrink
+            && failure.1.soak_time().is_zero()
             && let Some((plan, finding)) = self.shorten(&mut runner, &failure.1, &failure.2)
         {
             failure = (save(&plan, &dir.join("shortened.json"))?, plan, finding);

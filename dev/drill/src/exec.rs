@@ -6,6 +6,7 @@ mod observe;
 mod operator;
 mod process;
 mod recover;
+mod soak;
 mod volume;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,6 +41,8 @@ const LONG_WAIT: Duration = Duration::from_secs(13);
 const COMMIT_WAIT: Duration = Duration::from_millis(300);
 const INITIAL_WRITES: usize = 20;
 const LAYERS: &str = "layers";
+/// The file with the lines that are shown while the plan runs.
+pub(crate) const PROGRESS: &str = "progress.txt";
 
 /// The error for a step whose precondition does not hold.
 #[derive(Debug)]
@@ -73,6 +76,8 @@ struct World {
     dir: PathBuf,
     /// Holds the members' files, unless the plan fills a disk.
     layers: Option<PathBuf>,
+    /// A soak has only faults that the server must survive, so no listed case applies.
+    is_soak: bool,
     began: Instant,
     network: Network,
     clients: Arc<Clients>,
@@ -106,6 +111,7 @@ fn run_steps(plan: &Plan, programs: &Programs, dir: &Path) -> Result<Outcome> {
         programs: programs.clone(),
         dir: dir.to_owned(),
         layers: (!fills).then(|| dir.join(LAYERS)),
+        is_soak: !plan.soak_time().is_zero(),
         began: Instant::now(),
         clients: Arc::default(),
         members: BTreeMap::new(),
@@ -222,6 +228,7 @@ impl World {
                 self.wait(LONG_WAIT);
                 Ok(())
             }
+            Step::Soak { seed, seconds } => self.soak(seed, Duration::from_secs(seconds.into())),
             Step::Add {
                 member,
                 via,

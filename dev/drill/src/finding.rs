@@ -24,6 +24,8 @@ pub(crate) enum Symptom {
     /// The server panicked, or ended on a signal that the drill did not send.
     Crash,
     AdviceFailed,
+    /// Memory, descriptors or disk use grew during a soak.
+    Leak,
 }
 
 impl Symptom {

@@ -24,6 +24,7 @@ mod record;
 mod report;
 mod sandbox;
 mod shrink;
+mod usage;
 
 use std::fs;
 use std::num::NonZero;
@@ -43,7 +44,7 @@ use crate::programs::{Programs, Server};
 #[command(bin_name = "cargo xtask drill")]
 struct Options {
     /// First seed
-    #[arg(long, value_name = "N", required_unless_present_any = ["replay", "worker"])]
+    #[arg(long, value_name = "N", required_unless_present_any = ["replay", "soak", "worker"])]
     seed: Option<u64>,
     /// Number of consecutive seeds (default: 1, or unlimited with --time-limit)
     #[arg(long, value_name = "COUNT")]
@@ -51,6 +52,9 @@ struct Options {
     /// Run saved plans instead of seeds
     #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with_all = ["seed", "seeds"])]
     replay: Vec<PathBuf>,
+    /// Apply recoverable faults to one cluster for this long, and check that its resource use is level
+    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(180..=43_200), conflicts_with_all = ["replay", "time_limit"])]
+    soak: Option<u32>,
     /// Number of plans to run concurrently
     #[arg(long, value_name = "N", default_value = "4")]
     jobs: NonZero<usize>,
@@ -112,9 +116,13 @@ fn run(options: &Options) -> Result<ExitCode> {
     });
     let seeds = options
         .seed
+        .or(options.soak.map(|_| 0))
         .into_iter()
         .flat_map(|first| (first..=u64::MAX).take(count));
-    let generated = seeds.map(|seed| (format!("seed-{seed}"), generate(seed)));
+    let generated = seeds.map(|seed| match options.soak {
+        Some(seconds) => (format!("soak-{seed}"), plan::soak::plan(seed, seconds)),
+        None => (format!("seed-{seed}"), generate(seed)),
+    });
     let plans = saved
         .collect::<Result<Vec<_>>>()?
         .into_iter()
@@ -161,6 +169,9 @@ fn load(path: &Path) -> Result<Plan> {
 
 fn find_programs(options: &Options) -> Result<Programs> {
     let optional = |path: &Option<PathBuf>, is_off: bool, flag: &str, variable: &str| {
+        if options.soak.is_some() {
+            return Ok(None);
+        }
         if is_off {
             println!("Running with --no-{flag}, which skips some steps and checks.");
             return Ok(None);

@@ -86,7 +86,7 @@ impl Contents {
             if at.elapsed() < SYNC_DELAY {
                 return;
             }
-            if writes.len() > earlier.len() {
+            if writes.last() > earlier.last() {
                 self.extent.at_least.clone_from(earlier);
             }
         }

@@ -8,11 +8,14 @@ mod checks;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use crate::finding::{Case, Finding, Symptom};
 use crate::plan::Name;
 use crate::record::{Write, Writes};
+
+/// For how long a soak remembers a lease after its TTL.
+const LEASE_MEMORY: Duration = Duration::from_mins(10);
 
 /// An index into the run's peer addresses.
 pub(crate) type Address = usize;
@@ -67,6 +70,8 @@ pub(crate) struct History {
     /// Includes writes with an unknown outcome.
     possible: Writes,
     restored: Writes,
+    /// The keys of earlier writes are being deleted.
+    floor: Write,
 }
 
 impl History {
@@ -180,6 +185,18 @@ impl Model {
         self.next_write += 1;
         self.histories[history].possible.insert(write);
         write
+    }
+
+    /// Forgets all but the last `count` writes, which bounds the model. Returns the first write that remains. The
+    /// caller must delete the keys before it, which become errors at the next call.
+    pub(crate) fn discard_all_but(&mut self, id: HistoryId, count: Write) -> Write {
+        let history = &mut self.histories[id];
+        history.possible = history.possible.split_off(&history.floor);
+        history.floor = self.next_write.saturating_sub(count);
+        history.committed = history.committed.split_off(&history.floor);
+        self.leases
+            .retain(|_, lease| lease.valid_until.elapsed() < LEASE_MEMORY);
+        history.floor
     }
 
     /// Records that the lease of `key` was granted or renewed. The key must be stored already.

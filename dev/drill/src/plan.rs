@@ -4,6 +4,9 @@
 
 mod describe;
 mod generate;
+pub(crate) mod soak;
+
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -16,6 +19,16 @@ pub(crate) type Name = char;
 pub(crate) struct Plan {
     pub(crate) settings: Settings,
     pub(crate) steps: Vec<Step>,
+}
+
+impl Plan {
+    pub(crate) fn soak_time(&self) -> Duration {
+        let time = |step: &Step| match step {
+            Step::Soak { seconds, .. } => Duration::from_secs((*seconds).into()),
+            _ => Duration::ZERO,
+        };
+        self.steps.iter().map(time).sum()
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -90,6 +103,11 @@ pub(crate) enum Step {
     },
     /// Long enough for background tasks such as the first scrub.
     Wait,
+    /// One recoverable fault after another.
+    Soak {
+        seed: u64,
+        seconds: u32,
+    },
 
     Add {
         member: Name,

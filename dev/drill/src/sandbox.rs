@@ -2,9 +2,10 @@
 //! kernel removes its servers, mounts and addresses.
 
 use std::fs;
+use std::io::ErrorKind;
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use varve_testkit::Process;
@@ -48,7 +49,18 @@ pub(crate) fn run_plan(plan: &Plan, programs: &Programs, dir: &Path) -> Result<O
         .arg("--worker")
         .arg(dir);
     let mut worker = Process::spawn(&mut command, dir.join("drill.log"))?;
-    let status = worker.wait(TIMEOUT)?;
+    let (deadline, mut shown) = (Instant::now() + TIMEOUT + plan.soak_time(), 0);
+    let status = loop {
+        let result = worker.wait(Duration::from_secs(1));
+        let progress = fs::read_to_string(dir.join(exec::PROGRESS)).unwrap_or_default();
+        let end = progress.rfind('\n').map_or(0, |last| last + 1);
+        print!("{}", progress.get(shown..end).unwrap_or_default());
+        shown = end;
+        match result {
+            Err(error) if error.kind() == ErrorKind::TimedOut && Instant::now() < deadline => {}
+            result => break result?,
+        }
+    };
     let output = worker.output();
     let last_line = output.lines().next_back().unwrap_or_default();
     ensure!(

@@ -78,10 +78,9 @@ impl World {
             }
             Harm::FlipBit(kind, at) => {
                 let (path, bytes) = self.choose_file(name, kind, at)?;
-                let used: Vec<_> = (0..bytes.len())
-                    .filter(|offset| bytes[*offset] != 0)
-                    .collect();
-                let offset = used[percent(used.len(), at)];
+                let mut used = (0..bytes.len()).filter(|offset| bytes[*offset] != 0);
+                let index = percent(used.clone().count(), at);
+                let offset = used.nth(index).unwrap_or_default();
                 files::overwrite(&path, offset, &[bytes[offset] ^ (1 << (at % 8))])?;
             }
             Harm::Truncate(kind, at) => {

@@ -176,6 +176,7 @@ impl World {
                 &format!("--wal-dir={}", disk.wal.display()),
             ),
             (settings.peer_tls, &tls),
+            (self.is_soak, "--max-wals=2"),
             (
                 settings.frequent_snapshots,
                 "--snapshot-count=10\0--snapshot-catchup-entries=5",

@@ -130,7 +130,11 @@ impl World {
     }
 
     /// Waits until all of the members serve every kind of request, and restarts those that exit.
-    fn first_unavailable(&mut self, names: &[Name], timeout: Duration) -> Result<Option<Name>> {
+    pub(super) fn first_unavailable(
+        &mut self,
+        names: &[Name],
+        timeout: Duration,
+    ) -> Result<Option<Name>> {
         let deadline = Instant::now() + timeout;
         let mut starts = BTreeMap::new();
         let mut waiting = names.to_vec();
@@ -166,7 +170,7 @@ impl World {
         fatal_message(&self.members[&name].last_exit.as_ref()?.1)
     }
 
-    fn condition(&self, name: Name) -> String {
+    pub(super) fn condition(&self, name: Name) -> String {
         match (&self.members[&name].last_exit, self.message(name)) {
             (None, _) => format!("{name} does not serve"),
             (Some(_), Some(message)) => format!("{name} exits at every start: {message}"),

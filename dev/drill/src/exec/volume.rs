@@ -37,7 +37,7 @@ impl World {
         } = member.contents.harm;
         let mut history = self.history(member.history());
         history.harmed.insert(name);
-        history.cases.extend(case);
+        history.cases.extend(case.filter(|_| !self.is_soak));
         if self.programs.server.is_etcd && (database || database_lost || auxiliary) {
             history.cases.insert(Case::EtcdTrustsDatabase);
         }

@@ -11,7 +11,11 @@ use crate::record::{self, Write, Writes};
 impl Model {
     /// Records that a write is committed at `revision`.
     pub(crate) fn acknowledge(&mut self, source: Source, write: Write, revision: u64) {
-        let committed = &mut self.histories[source.history].committed;
+        let history = &mut self.histories[source.history];
+        if write < history.floor {
+            return;
+        }
+        let committed = &mut history.committed;
         let clash = committed
             .iter()
             .find(|(other, known)| (**other == write) != (known.revision == revision));
@@ -95,14 +99,19 @@ impl Model {
         is_delete: bool,
     ) {
         let (name, revision) = (source.name, pair.revision);
-        let mut committed = self.histories[source.history].committed.iter();
+        let history = &self.histories[source.history];
+        let write = record::parse_key(&pair.key);
+        if is_delete && revision >= after && write.is_some_and(|write| write < history.floor) {
+            return;
+        }
+        let mut committed = history.committed.iter();
         let skipped =
             committed.find(|(_, known)| after < known.revision && known.revision < revision);
         let problem = if revision <= after {
             format!("a watch on {name} returned revision {revision} after {after}")
         } else if let Some((write, _)) = skipped {
             format!("a watch on {name} skipped {}", record::key(*write))
-        } else if is_delete && record::parse_key(&pair.key).is_some() {
+        } else if is_delete && write.is_some() {
             format!("a watch on {name} reported that {} was deleted", pair.key)
         } else if is_delete {
             return self.check_lease_end(source, &pair.key, Instant::now());

@@ -71,6 +71,20 @@ fn a_write_with_an_unknown_outcome_is_optional_until_it_is_read() {
 }
 
 #[test]
+fn discarded_writes_are_optional_and_then_errors() {
+    let (mut model, source) = model();
+    assert_eq!(model.discard_all_but(source.history, 1), 2);
+    read(&mut model, source, &[0, 1, 2].map(pair));
+    read(&mut model, source, &[pair(2)]);
+    assert_eq!(symptoms(&model), []);
+    model.discard_all_but(source.history, 1);
+    let history = &model.histories[source.history];
+    assert_eq!((history.committed.len(), history.possible.len()), (1, 1));
+    read(&mut model, source, &[1, 2].map(pair));
+    assert_eq!(symptoms(&model), CONTRADICTION);
+}
+
+#[test]
 fn two_writes_cannot_share_a_revision() {
     assert_eq!(
         after(|model, source| model.acknowledge(source, 3, 4)),

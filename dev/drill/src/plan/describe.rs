@@ -90,6 +90,9 @@ impl Display for Step {
             Self::Swap { members } => format!("Swap {} to etcd, or back", list(members)),
             Self::Upgrade { members } => format!("Upgrade {}", list(members)),
             Self::Wait => "Wait 13 s".to_owned(),
+            Self::Soak { seed, seconds } => format!(
+                "For {seconds} s, apply the recoverable faults of seed {seed} to b and c, one at a time"
+            ),
             Self::Add {
                 member,
                 via,
