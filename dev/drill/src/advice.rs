@@ -1,14 +1,37 @@
-//! Extracts the steps that an operator would take from a fatal log record.
+//! Interprets a server's exit, and extracts the steps that an operator would take from its fatal log record.
 
+use std::os::unix::process::ExitStatusExt as _;
 use std::path::PathBuf;
+use std::process::ExitStatus;
 
 use serde_json::Value;
+use varve_testkit::Signal;
 
-/// Returns the `error` and `advice` fields of the last record in `log`, if it has an error.
+use crate::finding::Symptom;
+
+/// Returns the `error` and `advice` fields of the last fatal record in `log`.
 pub(crate) fn fatal_message(log: &str) -> Option<String> {
-    let record: Value = serde_json::from_str(log.lines().next_back()?).ok()?;
+    let records = log
+        .lines()
+        .filter_map(|line| serde_json::from_str(line).ok());
+    let record: Value = records
+        .rev()
+        .find(|record: &Value| record["level"] == "fatal")?;
     let (error, advice) = (record["error"].as_str()?, record["advice"].as_str());
     Some(advice.map_or_else(|| error.to_owned(), |advice| format!("{error}. {advice}")))
+}
+
+/// What is wrong with the way in which a server ended by itself, given its output.
+pub(crate) fn exit_symptom(status: ExitStatus, log: &str) -> Option<Symptom> {
+    let is_explained = match status.signal() {
+        _ if log.contains("panicked at") => return Some(Symptom::Crash),
+        // The kernel reports a mapped file that was truncated or cannot be read with SIGBUS.
+        Some(signal) => return (signal != Signal::BUS.as_raw()).then_some(Symptom::Crash),
+        // As in etcd, a member that was removed exits with status 0.
+        None if status.success() => log.contains("permanently removed"),
+        None => fatal_message(log).is_some(),
+    };
+    (!is_explained).then_some(Symptom::NoFatalMessage)
 }
 
 #[derive(Debug, Default, PartialEq)]
@@ -88,14 +111,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_final_record_with_an_error_is_a_fatal_message() {
-        let record = r#"{"level":"fatal","error":"broken","advice":"fix it"}"#;
-        assert_eq!(fatal_message(record).unwrap(), "broken. fix it");
-        assert_eq!(
-            fatal_message(&format!("{record}\nthread 'main' panicked")),
-            None
-        );
-        assert_eq!(fatal_message(r#"{"level":"info"}"#), None);
+    fn an_exit_needs_a_fatal_record_or_a_removal() {
+        let fatal = r#"{"level":"fatal","error":"broken","advice":"fix it"}"#;
+        let warning = r#"{"level":"warn","error":"slow"}"#;
+        let log = format!("{fatal}\n{warning}");
+        assert_eq!(fatal_message(&log).unwrap(), "broken. fix it");
+        let (silent, crash) = (Some(Symptom::NoFatalMessage), Some(Symptom::Crash));
+        for (raw, log, expected) in [
+            (1 << 8, log.as_str(), None),
+            (1 << 8, warning, silent),
+            (0, warning, silent),
+            (0, "the member has been permanently removed", None),
+            (
+                1 << 8,
+                &format!("{fatal}\nthread 'main' panicked at"),
+                crash,
+            ),
+            (Signal::ABORT.as_raw(), fatal, crash),
+            (Signal::BUS.as_raw(), "", None),
+        ] {
+            assert_eq!(
+                exit_symptom(ExitStatus::from_raw(raw), log),
+                expected,
+                "{raw} {log}"
+            );
+        }
     }
 
     #[test]

@@ -2,7 +2,6 @@
 
 use std::io::{BufRead, BufReader, Write as _};
 use std::net::{SocketAddr, TcpStream};
-use std::ops::ControlFlow;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
@@ -119,12 +118,11 @@ impl Api {
         Ok(snapshot)
     }
 
-    /// Watches all keys from `revision` on, until `on_event` breaks or the server ends the watch.
+    /// Watches all keys from `revision` on, until the server ends the watch.
     pub(crate) fn watch(
         &self,
         revision: u64,
-        timeout: Option<Duration>,
-        mut on_event: impl FnMut(&KeyValue, bool) -> ControlFlow<()>,
+        mut on_event: impl FnMut(&KeyValue, bool),
     ) -> Result<()> {
         let mut request = all_keys();
         request["start_revision"] = revision.into();
@@ -132,7 +130,6 @@ impl Api {
         let token = self.token.lock().clone();
         let login = token.map_or(String::new(), |token| format!("Authorization: {token}\r\n"));
         let mut stream = TcpStream::connect(self.address)?;
-        stream.set_read_timeout(timeout)?;
         // HTTP/1.0 has no chunked encoding, so each message is one line.
         let (host, length) = (self.address, body.len());
         let head =
@@ -144,12 +141,10 @@ impl Api {
                 break;
             }
             for event in items(&message["result"]["events"]) {
-                if on_event(&key_value(&event["kv"]), event["type"] == "DELETE").is_break() {
-                    return Ok(());
-                }
+                on_event(&key_value(&event["kv"]), event["type"] == "DELETE");
             }
         }
-        bail!("the server ended the watch")
+        Ok(())
     }
 }
 

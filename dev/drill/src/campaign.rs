@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use parking_lot::Mutex;
 
 use crate::finding::{Finding, Outcome};
@@ -22,6 +22,8 @@ pub(crate) struct Campaign {
     pub(crate) jobs: usize,
     pub(crate) time_limit: Option<Duration>,
     pub(crate) shrink: bool,
+    /// The plans were saved or written by a person, so one that has no effect is an error.
+    pub(crate) is_replay: bool,
     pub(crate) keep_logs: bool,
     pub(crate) began: Instant,
 }
@@ -71,6 +73,7 @@ impl Campaign {
             programs: &self.programs,
             dir: &dir,
             runs: 0,
+            is_replay: self.is_replay,
         };
         let verdict = judge(&mut runner, &plan, ROUNDS, None)?;
         println!(
@@ -131,6 +134,7 @@ struct Sandboxed<'a> {
     programs: &'a Programs,
     dir: &'a Path,
     runs: usize,
+    is_replay: bool,
 }
 
 impl Sandboxed<'_> {
@@ -146,7 +150,13 @@ impl Sandboxed<'_> {
 
 impl Runner for Sandboxed<'_> {
     fn run_server(&mut self, plan: &Plan) -> Result<Outcome> {
-        self.run(plan, self.programs, "server")
+        let outcome = self.run(plan, self.programs, "server")?;
+        ensure!(
+            !(self.is_replay && self.runs == 1 && outcome.is_vacuous(plan.steps.len())),
+            "every step was skipped, at least in part; see {}",
+            self.dir.display()
+        );
+        Ok(outcome)
     }
 
     fn run_etcd(&mut self, plan: &Plan) -> Result<Option<Outcome>> {

@@ -1,23 +1,28 @@
 //! Clients that write, read, watch and hold leases in the background, and pass every response to the model.
 
-use std::ops::ControlFlow;
+#[cfg(test)]
+mod tests;
+
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use parking_lot::{Mutex, RwLock};
 use serde_json::json;
+use varve_testkit::try_wait_for;
 
-use crate::api::{Api, number};
-use crate::model::{Model, Source};
-use crate::record::{self, Writes};
+use crate::api::{Api, items, number};
+use crate::finding::Symptom;
+use crate::model::{Cursor, KeyValue, Model, Source, leased_writes};
+use crate::record::{self, Write, Writes};
 
 const TIMEOUT: Duration = Duration::from_millis(700);
 const LEASE_TTL: u64 = 3;
 /// A lease is renewed on this many ticks, and then left to expire.
 const LEASE_TICKS: u32 = 10;
+const EXPIRY_POLL: Duration = Duration::from_millis(250);
 
 /// One server process. Each gets a separate client port, so a request never reaches its successor.
 #[derive(Debug)]
@@ -26,7 +31,8 @@ pub(crate) struct Endpoint {
     pub(crate) api: Api,
     /// The revision of the last acknowledged write.
     revision: AtomicU64,
-    is_watched: AtomicBool,
+    /// The revision that the open watch has reached.
+    watched: Mutex<Option<u64>>,
 }
 
 impl Endpoint {
@@ -35,8 +41,23 @@ impl Endpoint {
             source,
             api,
             revision: AtomicU64::new(0),
-            is_watched: AtomicBool::new(false),
+            watched: Mutex::new(None),
         })
+    }
+
+    /// Waits until the watch has delivered the last write that this process acknowledged.
+    fn await_watch(&self, timeout: Duration) -> Result<()> {
+        let (target, position) = (self.revision.load(Ordering::Relaxed), || {
+            *self.watched.lock()
+        });
+        let is_done = || position().is_none_or(|reached| reached >= target);
+        try_wait_for(timeout, || is_done().then_some(()));
+        let reached = position().context("the server ended a watch")?;
+        ensure!(
+            reached >= target,
+            "a watch is at revision {reached} after {timeout:?}, but {target} was acknowledged"
+        );
+        Ok(())
     }
 }
 
@@ -46,6 +67,8 @@ pub(crate) struct Clients {
     pub(crate) endpoints: Mutex<Vec<Arc<Endpoint>>>,
     /// Holding the write lock pauses the background clients.
     pub(crate) pause: RwLock<()>,
+    /// The lease that a background client is renewing.
+    held: Mutex<Option<Write>>,
 }
 
 impl Clients {
@@ -57,21 +80,21 @@ impl Clients {
         self.every(500, |clients, endpoint| {
             drop(clients.read(endpoint, TIMEOUT));
         });
-        let (mut tick, mut held) = (0, None);
+        let (mut ticks, mut history) = (0, 0);
         self.every(400, move |clients, endpoint| {
-            tick += 1;
-            held = match held {
-                Some((id, history)) if tick < id + LEASE_TICKS => {
-                    if history == endpoint.source.history {
-                        drop(clients.renew(endpoint, id));
-                    }
-                    held
+            ticks += 1;
+            let held = clients.held.lock().filter(|_| ticks < LEASE_TICKS);
+            match held {
+                Some(write) if history == endpoint.source.history => {
+                    drop(clients.renew(endpoint, write, TIMEOUT));
                 }
-                _ => clients
-                    .grant(endpoint, tick)
-                    .ok()
-                    .map(|()| (tick, endpoint.source.history)),
-            };
+                Some(_) => {}
+                None => {
+                    (ticks, history) = (0, endpoint.source.history);
+                    let granted = clients.grant(endpoint, LEASE_TTL, TIMEOUT);
+                    *clients.held.lock() = granted.ok();
+                }
+            }
         });
     }
 
@@ -105,7 +128,7 @@ impl Clients {
         let write = self.model.lock().begin_write(endpoint.source.history);
         let (key, value) = (record::key(write), record::value(write));
         let revision = endpoint.api.put(&key, &value, 0, timeout)?;
-        endpoint.revision.store(revision, Ordering::Relaxed);
+        endpoint.revision.fetch_max(revision, Ordering::Relaxed);
         self.model
             .lock()
             .acknowledge(endpoint.source, write, revision);
@@ -113,84 +136,146 @@ impl Clients {
     }
 
     pub(crate) fn read(&self, endpoint: &Endpoint, timeout: Duration) -> Result<Writes> {
+        Ok(self.read_pairs(endpoint, timeout)?.0)
+    }
+
+    fn read_pairs(
+        &self,
+        endpoint: &Endpoint,
+        timeout: Duration,
+    ) -> Result<(Writes, Vec<KeyValue>)> {
         let began = Instant::now();
         let pairs = endpoint.api.read_all(timeout)?;
         let during = began..Instant::now();
-        Ok(self
+        let writes = self
             .model
             .lock()
-            .check_read(endpoint.source, during, &pairs))
+            .check_read(endpoint.source, during, &pairs);
+        Ok((writes, pairs))
     }
 
     /// Sends one request of each kind. The background clients ignore errors, so only this notices a broken API.
-    pub(crate) fn exercise(&self, endpoint: &Endpoint, timeout: Duration) -> Result<()> {
-        let api = &endpoint.api;
+    pub(crate) fn exercise(
+        self: &Arc<Self>,
+        endpoint: &Arc<Endpoint>,
+        timeout: Duration,
+    ) -> Result<()> {
         self.write(endpoint, timeout).context("a put failed")?;
-        let revision = endpoint.revision.load(Ordering::Relaxed);
-        api.watch(revision, Some(timeout), |_, _| ControlFlow::Break(()))
-            .context("a watch failed")?;
+        self.watch(endpoint);
+        let write = self.grant(endpoint, LEASE_TTL, timeout)?;
+        let ttl = self.renew(endpoint, write, timeout)?;
+        ensure!(ttl > 0, "a new lease has expired");
         self.read(endpoint, timeout).context("a range failed")?;
-        let lease = api
-            .call("lease/grant", &json!({"TTL": LEASE_TTL}), timeout)
-            .context("a lease grant failed")?;
-        let renewal = api
-            .call("lease/keepalive", &json!({"ID": lease["ID"]}), timeout)
-            .context("a keep-alive failed")?;
+        self.revoke(endpoint, write, timeout)?;
+        self.read(endpoint, timeout).context("a range failed")?;
+        let request = json!({"linearizable": true});
+        let response = endpoint.api.call("cluster/member/list", &request, timeout);
+        let response = response.context("a member list failed")?;
         ensure!(
-            number(&renewal["result"]["TTL"]) > 0,
-            "a new lease has expired"
+            !items(&response["members"]).is_empty(),
+            "the member list is empty"
         );
-        Ok(())
+        self.write(endpoint, timeout).context("a put failed")?;
+        endpoint.await_watch(timeout)
     }
 
     /// Watches the endpoint from a recent revision on, unless it has a watch already.
     pub(crate) fn watch(self: &Arc<Self>, endpoint: &Arc<Endpoint>) {
-        if endpoint.is_watched.swap(true, Ordering::Relaxed) {
+        let after = endpoint.revision.load(Ordering::Relaxed).saturating_sub(3);
+        let mut watched = endpoint.watched.lock();
+        if watched.is_some() {
             return;
         }
+        *watched = Some(after);
         let (clients, endpoint) = (self.clone(), endpoint.clone());
         thread::spawn(move || {
-            let mut after = endpoint.revision.load(Ordering::Relaxed).saturating_sub(3);
-            drop(endpoint.api.watch(after + 1, None, |pair, is_delete| {
-                clients
-                    .model
-                    .lock()
-                    .check_event(endpoint.source, after, pair, is_delete);
-                after = pair.revision;
-                ControlFlow::Continue(())
+            let mut cursor = Cursor::after(after);
+            drop(endpoint.api.watch(after + 1, |pair, is_delete| {
+                let mut model = clients.model.lock();
+                model.check_event(endpoint.source, &mut cursor, pair, is_delete);
+                *endpoint.watched.lock() = Some(cursor.revision);
             }));
-            endpoint.is_watched.store(false, Ordering::Relaxed);
+            *endpoint.watched.lock() = None;
         });
     }
 
-    fn grant(&self, endpoint: &Endpoint, id: u32) -> Result<()> {
-        let sent = Instant::now();
-        let response =
-            endpoint
-                .api
-                .call("lease/grant", &json!({"ID": id, "TTL": LEASE_TTL}), TIMEOUT)?;
-        endpoint
-            .api
-            .put(&record::lease_key(id), "held", id, TIMEOUT)?;
-        self.hold(endpoint, id, sent, number(&response["TTL"]));
-        Ok(())
-    }
-
-    fn renew(&self, endpoint: &Endpoint, id: u32) -> Result<()> {
-        let sent = Instant::now();
-        let response = endpoint
-            .api
-            .call("lease/keepalive", &json!({"ID": id}), TIMEOUT)?;
-        self.hold(endpoint, id, sent, number(&response["result"]["TTL"]));
-        Ok(())
-    }
-
-    fn hold(&self, endpoint: &Endpoint, id: u32, sent: Instant, ttl: u64) {
-        if ttl > 0 {
-            let (key, valid_until) = (record::lease_key(id), sent + Duration::from_secs(ttl));
+    /// Checks that an open watch reaches the last write that its own member acknowledged. A watch may end instead.
+    pub(crate) fn check_watch(&self, endpoint: &Endpoint, timeout: Duration) {
+        if let Err(error) = endpoint.await_watch(timeout)
+            && endpoint.watched.lock().is_some()
+        {
+            let Source { name, history, .. } = endpoint.source;
+            let text = format!("on {name}, {error}");
             self.model
                 .lock()
-                .hold_lease(endpoint.source.history, &key, valid_until);
+                .report(1, Symptom::WatchStalled, history, text);
         }
+    }
+
+    /// Checks that a new short lease expires, and so does every other lease that is no longer renewed. Fails if the
+    /// member stops serving.
+    pub(crate) fn check_expiry(
+        &self,
+        endpoint: &Endpoint,
+        request: Duration,
+        timeout: Duration,
+    ) -> Result<()> {
+        self.grant(endpoint, 1, request)?;
+        let present = || Ok(leased_writes(&self.read_pairs(endpoint, request)?.1));
+        let mut remaining: Writes = present()?;
+        let held = *self.held.lock();
+        remaining.retain(|write| Some(*write) != held);
+        let began = Instant::now();
+        while !remaining.is_empty() && began.elapsed() < timeout {
+            thread::sleep(EXPIRY_POLL);
+            let now: Result<Writes> = present();
+            remaining = &remaining & &now?;
+        }
+        let reason = format!("its lease has not been renewed for {timeout:?}");
+        self.model
+            .lock()
+            .check_leases_gone(endpoint.source, &remaining, &reason);
+        Ok(())
+    }
+
+    /// Stores a key with a new lease.
+    fn grant(&self, endpoint: &Endpoint, ttl: u64, timeout: Duration) -> Result<Write> {
+        let write = self.model.lock().begin_write(endpoint.source.history);
+        let (api, id, sent) = (&endpoint.api, record::lease_id(write), Instant::now());
+        let response = api
+            .call("lease/grant", &json!({"ID": id, "TTL": ttl}), timeout)
+            .context("a lease grant failed")?;
+        let (key, value) = (record::lease_key(write), record::lease_value(write));
+        api.put(&key, &value, id, timeout)
+            .context("a put with a lease failed")?;
+        self.hold(endpoint, write, sent, number(&response["TTL"]));
+        Ok(write)
+    }
+
+    /// Returns the TTL, which is 0 if the lease has expired.
+    fn renew(&self, endpoint: &Endpoint, write: Write, timeout: Duration) -> Result<u64> {
+        let (request, sent) = (json!({"ID": record::lease_id(write)}), Instant::now());
+        let response = endpoint.api.call("lease/keepalive", &request, timeout);
+        let ttl = number(&response.context("a keep-alive failed")?["result"]["TTL"]);
+        if ttl > 0 {
+            self.hold(endpoint, write, sent, ttl);
+        }
+        Ok(ttl)
+    }
+
+    fn revoke(&self, endpoint: &Endpoint, write: Write, timeout: Duration) -> Result<()> {
+        self.hold(endpoint, write, Instant::now(), 0);
+        let request = json!({"ID": record::lease_id(write)});
+        let response = endpoint.api.call("lease/revoke", &request, timeout);
+        response.context("a lease revocation failed")?;
+        self.model.lock().revoke_lease(write);
+        Ok(())
+    }
+
+    fn hold(&self, endpoint: &Endpoint, write: Write, sent: Instant, ttl: u64) {
+        let valid_until = sent + Duration::from_secs(ttl);
+        self.model
+            .lock()
+            .hold_lease(endpoint.source.history, write, valid_until);
     }
 }

@@ -33,6 +33,8 @@ use crate::record::Writes;
 
 /// The deadline for anything that must happen. It is long because the machine may be overloaded.
 const DEADLINE: Duration = Duration::from_mins(1);
+/// Replaces [`DEADLINE`] for a member that has just served, and where a listed case can keep a cluster from serving.
+const SHORT_DEADLINE: Duration = Duration::from_secs(15);
 /// The timeout of the operator's requests to a serving member.
 const REQUEST: Duration = Duration::from_secs(4);
 /// Longer than the time from a start to the end of the first scrub.
@@ -122,7 +124,12 @@ fn run_steps(plan: &Plan, programs: &Programs, dir: &Path) -> Result<Outcome> {
         counter: 0,
     };
     world.log(format_args!("0. {}", plan.settings));
-    world.set_up()?;
+    // A finding says more than the error that it causes.
+    if let Err(error) = world.set_up()
+        && !world.has_failed()
+    {
+        return Err(error);
+    }
     for (number, step) in (1..).zip(&plan.steps) {
         if world.has_failed() {
             break;
@@ -184,6 +191,7 @@ impl World {
             self.restore(&names, Pace::AtOnce, false, false)?;
             self.await_initial_cluster(&names)?;
         }
+        self.require_service(&names, DEADLINE, "the cluster is new")?;
         self.clients.start();
         // Two reads with a write between them establish what each directory holds.
         self.observe()?;

@@ -11,6 +11,9 @@ pub(crate) enum Symptom {
     Contradiction,
     /// Usually the first sign of a contradiction, which then replaces it.
     WrongRevision,
+    /// A watch stayed open without delivering an acknowledged write.
+    WatchStalled,
+    /// A response has a key or a value that no client wrote.
     CorruptValue,
     ForgedValue,
     /// An intact member exchanged a correct value for a forged one.
@@ -19,6 +22,7 @@ pub(crate) enum Symptom {
     RestoreLost,
     LastCopyDeleted,
     LeaseEndedEarly,
+    LeaseNeverEnded,
     Unavailable,
     NoFatalMessage,
     /// The server panicked, or ended on a signal that the drill did not send.
@@ -63,8 +67,8 @@ pub(crate) enum Case {
 impl Case {
     pub(crate) fn explains(self, symptom: Symptom) -> bool {
         use Symptom::{
-            AdviceFailed, Contradiction, ForgedValue, LastCopyDeleted, RestoreLost, Unavailable,
-            WrongMembership, WrongRevision,
+            AdviceFailed, Contradiction, ForgedValue, LastCopyDeleted, LeaseNeverEnded,
+            RestoreLost, Unavailable, WatchStalled, WrongMembership, WrongRevision,
         };
         match self {
             Self::EtcdTrustsDatabase => true,
@@ -75,6 +79,8 @@ impl Case {
                     | WrongMembership
                     | RestoreLost
                     | LastCopyDeleted
+                    | WatchStalled
+                    | LeaseNeverEnded
                     | Unavailable
                     | AdviceFailed
             ),
@@ -114,6 +120,13 @@ impl Outcome {
     /// The first finding that no listed case explains.
     pub(crate) fn unexplained(&self) -> Option<&Finding> {
         self.findings.iter().find(|found| found.case.is_none())
+    }
+
+    /// Whether the run found nothing, and carried out none of its steps in full.
+    pub(crate) fn is_vacuous(&self, steps: usize) -> bool {
+        steps > 0
+            && self.findings.is_empty()
+            && (1..=steps).all(|step| self.skipped.contains(&step))
     }
 
     pub(crate) fn shows(&self, symptom: Symptom) -> bool {

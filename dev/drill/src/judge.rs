@@ -153,6 +153,18 @@ mod tests {
     }
 
     #[test]
+    fn a_run_is_vacuous_only_if_every_step_was_skipped() {
+        let skipped = Outcome {
+            skipped: [0, 1].into(),
+            ..Outcome::default()
+        };
+        assert_eq!(
+            [0, 1, 2].map(|steps| skipped.is_vacuous(steps)),
+            [false, true, false]
+        );
+    }
+
+    #[test]
     fn another_symptom_in_etcd_does_not_excuse_data_loss() {
         let lost = &outcome(Symptom::Contradiction, Some(Case::LostLog));
         let corrupt = &outcome(Symptom::CorruptValue, Some(Case::EtcdTrustsDatabase));

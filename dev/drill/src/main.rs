@@ -138,6 +138,7 @@ fn run(options: &Options) -> Result<ExitCode> {
         jobs: options.jobs.get(),
         time_limit: options.time_limit.map(Duration::from_secs),
         shrink: !options.no_shrink,
+        is_replay: !options.replay.is_empty(),
         keep_logs: options.keep_logs,
         began: Instant::now(),
     };
@@ -156,14 +157,7 @@ fn run(options: &Options) -> Result<ExitCode> {
 }
 
 fn load(path: &Path) -> Result<Plan> {
-    let read = || -> Result<Plan> {
-        let plan: Plan = serde_json::from_slice(&fs::read(path)?)?;
-        ensure!(
-            (1..=7).contains(&plan.settings.size),
-            "the size must be between 1 and 7"
-        );
-        Ok(plan)
-    };
+    let read = || Plan::parse(&fs::read(path)?);
     read().with_context(|| format!("failed to read the plan {}", path.display()))
 }
 

@@ -10,6 +10,8 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+pub(crate) use checks::leased_writes;
+
 use crate::finding::{Case, Finding, Symptom};
 use crate::plan::Name;
 use crate::record::{Write, Writes};
@@ -113,6 +115,24 @@ struct Lease {
     history: HistoryId,
     stored: Instant,
     valid_until: Instant,
+    /// When a revocation was acknowledged.
+    revoked: Option<Instant>,
+}
+
+/// The position of a watch on all keys.
+#[derive(Debug, Default)]
+pub(crate) struct Cursor {
+    /// The revision of the last event, or the one before the start of the watch.
+    pub(crate) revision: u64,
+    /// The keys of the events at that revision.
+    keys: BTreeSet<String>,
+}
+
+impl Cursor {
+    pub(crate) fn after(revision: u64) -> Self {
+        let keys = BTreeSet::new();
+        Self { revision, keys }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -121,7 +141,7 @@ pub(crate) struct Model {
     pub(crate) findings: Vec<Finding>,
     pub(crate) step: usize,
     next_write: Write,
-    leases: BTreeMap<String, Lease>,
+    leases: BTreeMap<Write, Lease>,
 }
 
 impl Model {
@@ -199,14 +219,22 @@ impl Model {
         history.floor
     }
 
-    /// Records that the lease of `key` was granted or renewed. The key must be stored already.
-    pub(crate) fn hold_lease(&mut self, history: HistoryId, key: &str, valid_until: Instant) {
-        let lease = self.leases.entry(key.to_owned()).or_insert(Lease {
+    /// Records that the lease of a write was granted or renewed. Its key must be stored already.
+    pub(crate) fn hold_lease(&mut self, history: HistoryId, write: Write, valid_until: Instant) {
+        let lease = self.leases.entry(write).or_insert(Lease {
             history,
             stored: Instant::now(),
             valid_until,
+            revoked: None,
         });
         lease.valid_until = valid_until;
+    }
+
+    /// Records an acknowledged revocation. [`Self::hold_lease`] must have ended the TTL before it was sent.
+    pub(crate) fn revoke_lease(&mut self, write: Write) {
+        if let Some(lease) = self.leases.get_mut(&write) {
+            lease.revoked = Some(Instant::now());
+        }
     }
 
     /// Records the first occurrence of each symptom in each history.

@@ -1,6 +1,6 @@
 //! A plan: the settings of a cluster, and the steps that are applied to it.
 //!
-//! Any subsequence of a plan is also a plan, because the executor skips a step whose precondition does not hold.
+//! Steps can be removed from a plan, because the executor skips a step whose precondition does not hold.
 
 mod describe;
 mod generate;
@@ -8,6 +8,7 @@ pub(crate) mod soak;
 
 use std::time::Duration;
 
+use anyhow::{Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use generate::generate;
@@ -16,12 +17,40 @@ pub(crate) use generate::generate;
 pub(crate) type Name = char;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(crate) struct Plan {
     pub(crate) settings: Settings,
     pub(crate) steps: Vec<Step>,
 }
 
 impl Plan {
+    /// Parses a saved plan, which a person may have edited.
+    pub(crate) fn parse(json: &[u8]) -> Result<Self> {
+        let plan: Self = serde_json::from_slice(json)?;
+        ensure!(
+            (1..=7).contains(&plan.settings.size),
+            "the size must be between 1 and 7"
+        );
+        if let Some((index, name)) = plan.unknown_member() {
+            bail!(
+                "step {} names {name}, which no earlier step creates",
+                index + 1
+            );
+        }
+        Ok(plan)
+    }
+
+    /// The first name that is used before it is created, with the index of its step.
+    pub(crate) fn unknown_member(&self) -> Option<(usize, Name)> {
+        let mut known = self.settings.members();
+        self.steps.iter().enumerate().find_map(|(index, step)| {
+            let (used, created) = step.names();
+            let unknown = used.into_iter().find(|name| !known.contains(name));
+            known.extend(created);
+            Some((index, unknown?))
+        })
+    }
+
     pub(crate) fn soak_time(&self) -> Duration {
         let time = |step: &Step| match step {
             Step::Soak { seconds, .. } => Duration::from_secs((*seconds).into()),
@@ -263,6 +292,25 @@ pub(crate) enum File {
 }
 
 impl Step {
+    /// The members that the step uses, and those that it creates.
+    pub(crate) fn names(&self) -> (Vec<Name>, Vec<Name>) {
+        let used = match self {
+            Self::Add { via, member, .. } => return (vec![*via], vec![*member]),
+            Self::Clone { member, to, .. } => return (vec![*member], vec![*to]),
+            Self::Twin { of, members } => return (vec![*of], members.clone()),
+            Self::Promote { member }
+            | Self::Remove { member }
+            | Self::Move { member, .. }
+            | Self::Respell { member }
+            | Self::Force { member, .. }
+            | Self::Backup { member, .. }
+            | Self::Rollback { member, .. } => vec![*member],
+            Self::Damage { harms, .. } => harms.iter().map(|(name, _)| *name).collect(),
+            step => step.clone().members_mut().cloned().unwrap_or_default(),
+        };
+        (used, Vec::new())
+    }
+
     /// The members of a step that still makes sense with fewer of them.
     pub(crate) fn members_mut(&mut self) -> Option<&mut Vec<Name>> {
         match self {
@@ -282,5 +330,25 @@ impl Step {
             | Self::IoErrors { members, .. } => Some(members),
             _ => None,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_saved_plan_has_only_known_fields_and_members() {
+        let parse = |rest: &str| {
+            let json = format!(r#"{{"settings":{{"size":1}},{rest}}}"#);
+            Plan::parse(json.as_bytes()).map_err(|error| error.to_string())
+        };
+        let add = r#"{"Add":{"member":"b","via":"a","learner":true,"reuse_address":false}}"#;
+        let promote = r#"{"Promote":{"member":"b"}}"#;
+        parse(&format!(r#""steps":[{add},{promote}]"#)).unwrap();
+        let error = parse(&format!(r#""steps":[{promote},{add}]"#)).unwrap_err();
+        assert!(error.starts_with("step 1 names b"), "{error}");
+        let error = parse(r#""steps":[],"x":1"#).unwrap_err();
+        assert!(error.contains("unknown field"), "{error}");
     }
 }

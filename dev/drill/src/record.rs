@@ -14,12 +14,31 @@ pub(crate) fn key(write: Write) -> String {
     format!("key/{write:0DIGITS$}")
 }
 
-pub(crate) fn lease_key(lease: u32) -> String {
-    format!("lease/{lease}")
+/// A leased key is a numbered write too, but it can disappear.
+pub(crate) fn lease_key(write: Write) -> String {
+    format!("lease/{write}")
 }
 
-pub(crate) fn parse_key(key: &str) -> Option<Write> {
-    key.strip_prefix("key/")?.parse().ok()
+pub(crate) fn lease_value(write: Write) -> String {
+    format!("held-{write}")
+}
+
+/// The ID 0 means that there is no lease.
+pub(crate) fn lease_id(write: Write) -> u32 {
+    write + 1
+}
+
+pub(crate) fn parse_key(text: &str) -> Option<Write> {
+    parse(text, key)
+}
+
+pub(crate) fn parse_lease_key(text: &str) -> Option<Write> {
+    parse(text, lease_key)
+}
+
+fn parse(text: &str, format: fn(Write) -> String) -> Option<Write> {
+    let write = text.split_once('/')?.1.parse().ok()?;
+    (format(write) == text).then_some(write)
 }
 
 /// The filler is random so that compression usually leaves the value searchable.

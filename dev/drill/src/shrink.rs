@@ -7,6 +7,14 @@ pub(crate) fn shrink(mut plan: Plan, mut fails: impl FnMut(&Plan) -> bool) -> Pl
     let mut attempt = |plan: &mut Plan, change: &dyn Fn(&mut Plan)| {
         let mut candidate = plan.clone();
         change(&mut candidate);
+        while let Some((index, name)) = candidate.unknown_member() {
+            let step = &mut candidate.steps[index];
+            let part = step.names().0.iter().position(|used| *used == name);
+            match part.filter(|_| parts(step) > 1) {
+                Some(part) => remove_part(step, part),
+                None => drop(candidate.steps.remove(index)),
+            }
+        }
         if candidate != *plan && fails(&candidate) {
             *plan = candidate;
         }
@@ -78,6 +86,24 @@ fn remove_part(step: &mut Step, index: usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_smaller_cluster_has_no_steps_for_its_former_members() {
+        let plan = |size, members: &[char]| Plan {
+            settings: Settings {
+                size,
+                ..Settings::default()
+            },
+            steps: vec![Step::Fill {
+                members: members.to_vec(),
+            }],
+        };
+        let shrunk = shrink(plan(5, &['e', 'a']), |plan| {
+            assert_eq!(plan.unknown_member(), None);
+            !plan.steps.is_empty()
+        });
+        assert_eq!(shrunk, plan(3, &['a']));
+    }
 
     #[test]
     fn only_what_the_failure_needs_remains() {

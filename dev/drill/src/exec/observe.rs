@@ -7,7 +7,7 @@ use anyhow::Result;
 use serde_json::{Value, json};
 use varve_testkit::try_wait_for;
 
-use super::{REQUEST, World};
+use super::{REQUEST, SHORT_DEADLINE, World};
 use crate::files;
 use crate::finding::Symptom;
 use crate::member::{Harms, Member, Program};
@@ -124,7 +124,9 @@ impl World {
                 .check_members(endpoint.source, &roles);
         }
         // A full disk can reject the write while reads still work.
-        drop(self.clients.write(&endpoint, PROBE));
+        if self.clients.write(&endpoint, PROBE).is_ok() && !self.has_failed() {
+            self.clients.check_watch(&endpoint, SHORT_DEADLINE);
+        }
         self.clients.watch(&endpoint);
 
         let member = self.member(name);

@@ -1,7 +1,6 @@
 //! Starts, stops and swaps processes.
 
 use std::fs;
-use std::os::unix::process::ExitStatusExt as _;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,7 +13,6 @@ use crate::advice;
 use crate::api::Api;
 use crate::clients::Endpoint;
 use crate::finding::Case;
-use crate::finding::Symptom;
 use crate::member::{Harms, Program, Running};
 use crate::model::Source;
 use crate::plan::{File, Name, Shutdown};
@@ -239,21 +237,16 @@ impl World {
             {
                 let output = running.process.output();
                 let message = advice::fatal_message(&output).unwrap_or_default();
-                // SIGBUS is how the server reports a mapped file that was truncated or cannot be read.
-                let has_crashed = output.contains("panicked at")
-                    || status
-                        .signal()
-                        .is_some_and(|signal| signal != Signal::BUS.as_raw());
+                let symptom = advice::exit_symptom(status, &output);
                 let (is_server, history) =
                     (member.config.program == Program::Server, member.history());
                 member.last_exit = Some((status, output));
-                if has_crashed && is_server && !self.programs.server.is_etcd {
-                    self.report(
-                        5,
-                        Symptom::Crash,
-                        history,
-                        format!("{name} crashed ({status})"),
-                    );
+                if let Some(symptom) = symptom
+                    && is_server
+                    && !self.programs.server.is_etcd
+                {
+                    let text = format!("{name} crashed or exited without a message ({status})");
+                    self.report(5, symptom, history, text);
                 }
                 self.forget_process(name, false);
                 self.log(format_args!("   {name} exited ({status}): {message}"));

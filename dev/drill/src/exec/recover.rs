@@ -8,19 +8,17 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use super::{DEADLINE, LONG_WAIT, REQUEST, Skip, World, require, skip};
+use super::{DEADLINE, LONG_WAIT, REQUEST, SHORT_DEADLINE, Skip, World, require, skip};
 use crate::advice::{Advice, fatal_message};
 use crate::files;
 use crate::finding::{Case, Symptom};
 use crate::member::{Contents, Member};
-use crate::model::{Extent, HistoryId};
+use crate::model::{Extent, HistoryId, Source};
 use crate::plan::{Name, Others, Shutdown};
 use crate::programs::run;
 
 /// How often the drill, as a service manager, starts a member that keeps exiting.
 const STARTS: usize = 3;
-/// Replaces [`DEADLINE`] where a listed case can keep a cluster from serving. The judge repeats such runs.
-const SHORT_DEADLINE: Duration = Duration::from_secs(15);
 
 impl World {
     /// Returns whether all members served without help.
@@ -65,7 +63,7 @@ impl World {
         for history in self.current_histories() {
             self.expect_service(history)?;
         }
-        let serving = self.observe()?;
+        let mut serving = self.observe()?;
         let failed = self.select(|member| !member.is_retired && self.is_voter(member));
         let failed: Vec<_> = failed
             .into_iter()
@@ -77,9 +75,28 @@ impl World {
             }
         }
         if !failed.is_empty() && !self.has_failed() {
-            self.observe()?;
+            serving = self.observe()?;
         }
+        self.check_expiry(&serving);
+        self.reap()?;
         Ok(failed.is_empty())
+    }
+
+    /// Checks that leases expire in the history of each of these members.
+    pub(super) fn check_expiry(&self, serving: &[Name]) {
+        let mut checked = BTreeSet::new();
+        for endpoint in serving.iter().filter_map(|name| self.endpoint(*name).ok()) {
+            let Source { name, history, .. } = endpoint.source;
+            if checked.contains(&history) || self.history(history).diverged || self.has_failed() {
+                continue;
+            }
+            match self.clients.check_expiry(&endpoint, REQUEST, DEADLINE / 2) {
+                Ok(()) => drop(checked.insert(history)),
+                Err(error) => self.log(format_args!(
+                    "   failed to check lease expiry on {name}: {error:#}"
+                )),
+            }
+        }
     }
 
     fn current_histories(&self) -> BTreeSet<HistoryId> {
@@ -112,56 +129,68 @@ impl World {
             .cases
             .iter()
             .any(|case| case.explains(Symptom::Unavailable));
-        if let Some(name) = self.first_unavailable(
+        let timeout = if is_doubtful {
+            SHORT_DEADLINE
+        } else {
+            DEADLINE
+        };
+        self.require_service(
             &sound,
-            if is_doubtful {
-                SHORT_DEADLINE
-            } else {
-                DEADLINE
-            },
-        )? {
-            let text = format!(
-                "all faults have ended and a quorum has its data, but {}",
-                self.condition(name)
+            timeout,
+            "all faults have ended and a quorum has its data",
+        )
+    }
+
+    /// Reports the members' history as unavailable unless all of them serve in time.
+    pub(super) fn require_service(
+        &mut self,
+        names: &[Name],
+        timeout: Duration,
+        situation: &str,
+    ) -> Result<()> {
+        if let Some(problem) = self.first_unavailable(names, timeout)? {
+            let history = self.members[&names[0]].history();
+            self.report(
+                5,
+                Symptom::Unavailable,
+                history,
+                format!("{situation}, but {problem}"),
             );
-            self.report(5, Symptom::Unavailable, id, text);
         }
         Ok(())
     }
 
-    /// Waits until all of the members serve every kind of request, and restarts those that exit.
-    pub(super) fn first_unavailable(
-        &mut self,
-        names: &[Name],
-        timeout: Duration,
-    ) -> Result<Option<Name>> {
+    /// Waits until all of the members serve every kind of request, and restarts those that exit. Describes the first
+    /// that does not.
+    fn first_unavailable(&mut self, names: &[Name], timeout: Duration) -> Result<Option<String>> {
         let deadline = Instant::now() + timeout;
         let mut starts = BTreeMap::new();
         let mut waiting = names.to_vec();
-        while let Some(&name) = waiting.first() {
-            if self.await_service(name, deadline.min(Instant::now() + REQUEST / 4))?
-                && self
-                    .clients
-                    .exercise(&*self.endpoint(name)?, REQUEST)
-                    .is_ok()
-            {
+        while let Some(&name) = waiting.first().filter(|_| !self.has_failed()) {
+            let result = if self.await_service(name, deadline.min(Instant::now() + REQUEST / 4))? {
+                let result = self.clients.exercise(&self.endpoint(name)?, REQUEST);
+                result.map_err(|error| format!("on {name}, {error:#}"))
+            } else {
+                Err(self.condition(name))
+            };
+            let Err(problem) = result else {
                 waiting.remove(0);
                 continue;
-            }
+            };
             if Instant::now() > deadline {
-                return Ok(Some(name));
+                return Ok(Some(problem));
             }
             for &other in names {
                 if self.members[&other].running.is_none() {
                     let count = starts.entry(other).or_insert(0);
                     *count += 1;
                     if *count > STARTS {
-                        return Ok(Some(other));
+                        return Ok(Some(self.condition(other)));
                     }
                     self.launch(other)?;
                 }
             }
-            self.wait(Duration::from_millis(50));
+            self.wait(Duration::from_millis(200));
         }
         Ok(None)
     }
@@ -170,7 +199,7 @@ impl World {
         fatal_message(&self.members[&name].last_exit.as_ref()?.1)
     }
 
-    pub(super) fn condition(&self, name: Name) -> String {
+    fn condition(&self, name: Name) -> String {
         match (&self.members[&name].last_exit, self.message(name)) {
             (None, _) => format!("{name} does not serve"),
             (Some(_), Some(message)) => format!("{name} exits at every start: {message}"),
@@ -194,7 +223,7 @@ impl World {
             return Ok(());
         }
         let (condition, message) = (self.condition(name), self.message(name));
-        // As in etcd, a member that was removed exits with status 0.
+        // This includes SIGBUS, which is acceptable only if a restart helps.
         let exit = self.members[&name].last_exit.as_ref();
         if message.is_none()
             && exit.is_some_and(|(status, _)| !status.success())
@@ -215,11 +244,8 @@ impl World {
             }
         };
         self.log(format_args!("   remedy: {remedy}"));
-        if self.first_unavailable(&[name], DEADLINE)?.is_some() {
-            let text = format!(
-                "{condition}\nAfter the operator {remedy}, {}",
-                self.condition(name)
-            );
+        if let Some(problem) = self.first_unavailable(&[name], DEADLINE)? {
+            let text = format!("{condition}\nAfter the operator {remedy}, {problem}");
             self.report(
                 5,
                 Symptom::AdviceFailed,

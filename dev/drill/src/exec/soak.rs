@@ -64,7 +64,9 @@ impl World {
             skipped += self.skipped.len();
             rejoins += usize::from(self.member_ids() != ids);
             compact_at = Some(self.discard_old_data(compact_at)?);
-            self.wait(QUIET);
+            let quiet = Instant::now();
+            self.check_expiry(&[SURVIVOR]);
+            self.wait(QUIET.saturating_sub(quiet.elapsed()));
             // Damage to a running member can take effect late.
             self.await_recovery()?;
             if self.has_failed() {
@@ -124,11 +126,7 @@ impl World {
     }
 
     fn await_recovery(&mut self) -> Result<()> {
-        if let Some(name) = self.first_unavailable(&self.settings.members(), RECOVERY)? {
-            let text = format!("the fault has ended, but {}", self.condition(name));
-            self.report(5, Symptom::Unavailable, 0, text);
-        }
-        Ok(())
+        self.require_service(&self.settings.members(), RECOVERY, "the fault has ended")
     }
 
     /// Deletes the oldest keys and compacts at `revision`. Returns the revision for the next compaction.

@@ -4,9 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Instant;
 
-use super::{Address, Committed, HistoryId, KeyValue, Model, Role, Source};
+use super::{Address, Committed, Cursor, HistoryId, KeyValue, Model, Role, Source};
 use crate::finding::Symptom;
 use crate::record::{self, Write, Writes};
+
+pub(crate) fn leased_writes(pairs: &[KeyValue]) -> Writes {
+    let keys = pairs.iter().map(|pair| pair.key.as_str());
+    keys.filter_map(record::parse_lease_key).collect()
+}
 
 impl Model {
     /// Records that a write is committed at `revision`.
@@ -73,61 +78,90 @@ impl Model {
             );
             self.report(1, Symptom::Contradiction, id, text);
         }
+        if let Some([_, pair]) = pairs.array_windows().find(|[a, b]| a.key >= b.key) {
+            let text = format!("a range on {name} has {} twice or out of order", pair.key);
+            self.report(1, Symptom::Contradiction, id, text);
+        }
         for pair in pairs {
             self.check_pair(source, pair);
         }
-        let held = self
-            .leases
-            .iter()
-            .filter(|(_, lease)| lease.stored < during.start);
-        let ended: Vec<_> = held
-            .map(|(key, _)| key.clone())
-            .filter(|key| pairs.iter().all(|pair| pair.key != *key))
-            .collect();
-        for key in ended {
-            self.check_lease_end(source, &key, during.end);
-        }
+        self.check_leases(source, during, &leased_writes(pairs));
         present
     }
 
-    /// Checks a watch event. The previous event, or the start of the watch, was at revision `after`.
+    fn check_leases(&mut self, source: Source, during: Range<Instant>, present: &Writes) {
+        let stored = self.leases.iter();
+        let stored = stored.filter(|(_, lease)| lease.stored < during.start);
+        let ended = &stored.map(|(write, _)| *write).collect() - present;
+        for write in ended {
+            self.check_lease_end(source, write, during.end);
+        }
+        let mut revoked = present.clone();
+        revoked.retain(|write| {
+            self.leases.get(write).is_some_and(|lease| {
+                lease.history == source.history && lease.revoked.is_some_and(|at| at < during.start)
+            })
+        });
+        self.check_leases_gone(source, &revoked, "its lease was revoked");
+    }
+
+    /// Checks that no key remains of leases that must have ended.
+    pub(crate) fn check_leases_gone(&mut self, source: Source, remaining: &Writes, reason: &str) {
+        if let Some(write) = remaining.first() {
+            let (name, key) = (source.name, record::lease_key(*write));
+            let text = format!("{name} serves {key} although {reason}");
+            self.report(4, Symptom::LeaseNeverEnded, source.history, text);
+        }
+    }
+
+    /// Checks a watch event, and advances the cursor.
     pub(crate) fn check_event(
         &mut self,
         source: Source,
-        after: u64,
+        cursor: &mut Cursor,
         pair: &KeyValue,
         is_delete: bool,
     ) {
-        let (name, revision) = (source.name, pair.revision);
-        let history = &self.histories[source.history];
-        let write = record::parse_key(&pair.key);
-        if is_delete && revision >= after && write.is_some_and(|write| write < history.floor) {
-            return;
+        let KeyValue { key, revision, .. } = pair;
+        let (after, history) = (cursor.revision, &self.histories[source.history]);
+        let has_started = !cursor.keys.is_empty();
+        if *revision != after {
+            *cursor = Cursor::after(*revision);
         }
-        let mut committed = history.committed.iter();
-        let skipped =
-            committed.find(|(_, known)| after < known.revision && known.revision < revision);
-        let problem = if revision <= after {
-            format!("a watch on {name} returned revision {revision} after {after}")
-        } else if let Some((write, _)) = skipped {
-            format!("a watch on {name} skipped {}", record::key(*write))
-        } else if is_delete && write.is_some() {
-            format!("a watch on {name} reported that {} was deleted", pair.key)
-        } else if is_delete {
-            return self.check_lease_end(source, &pair.key, Instant::now());
-        } else {
+        // Only a deletion has several keys in one revision.
+        let is_sibling = cursor.keys.insert(key.clone()) && is_delete && has_started;
+        // Every revision has an event. The exceptions, an empty or a bumped store, precede the first event.
+        let skips = |known: &Committed| after < known.revision && known.revision < *revision;
+        let has_gap =
+            *revision > after + 1 && (has_started || history.committed.values().any(skips));
+        let problem = if *revision < after || *revision == after && !is_sibling {
+            format!("returned revision {revision} after {after}")
+        } else if has_gap {
+            format!("skipped the events between revisions {after} and {revision}")
+        } else if !is_delete {
             return self.check_pair(source, pair);
+        } else if record::parse_key(key).is_some_and(|write| write < history.floor) {
+            return;
+        } else if let Some(write) = record::parse_lease_key(key)
+            && history.possible.contains(&write)
+        {
+            return self.check_lease_end(source, write, Instant::now());
+        } else {
+            format!("reported that {key} was deleted")
         };
-        self.report(1, Symptom::Contradiction, source.history, problem);
+        let text = format!("a watch on {} {problem}", source.name);
+        self.report(1, Symptom::Contradiction, source.history, text);
     }
 
     fn check_pair(&mut self, source: Source, pair: &KeyValue) {
-        let Some(write) = record::parse_key(&pair.key) else {
-            return;
-        };
         let Source {
             name, history: id, ..
         } = source;
+        let leased = record::parse_lease_key(&pair.key);
+        let Some(write) = leased.or_else(|| record::parse_key(&pair.key)) else {
+            let text = format!("{name} serves {:?}, which no client wrote", pair.key);
+            return self.report(1, Symptom::CorruptValue, id, text);
+        };
         let history = &self.histories[id];
         if !history.possible.contains(&write) {
             let text = format!(
@@ -136,6 +170,13 @@ impl Model {
             );
             let check = if source.restored { 2 } else { 1 };
             return self.report(check, Symptom::Contradiction, id, text);
+        }
+        if leased.is_some() {
+            if pair.value != record::lease_value(write) {
+                let text = format!("for {}, {name} serves a corrupt value", pair.key);
+                self.report(1, Symptom::CorruptValue, id, text);
+            }
+            return;
         }
         let is_known = history
             .committed
@@ -164,13 +205,13 @@ impl Model {
         }
     }
 
-    fn check_lease_end(&mut self, source: Source, key: &str, ended_by: Instant) {
-        if let Some(lease) = self.leases.get(key)
+    fn check_lease_end(&mut self, source: Source, write: Write, ended_by: Instant) {
+        if let Some(lease) = self.leases.get(&write)
             && lease.history == source.history
             && ended_by < lease.valid_until
             && !self.histories[source.history].is_at_risk()
         {
-            let early = lease.valid_until - ended_by;
+            let (key, early) = (record::lease_key(write), lease.valid_until - ended_by);
             let text = format!(
                 "on {}, {key} ended {early:.1?} before its acknowledged TTL",
                 source.name

@@ -118,14 +118,80 @@ fn wrong_values_are_told_apart() {
     );
 }
 
+fn leased(write: Write, revision: u64) -> KeyValue {
+    let (key, value) = (record::lease_key(write), record::lease_value(write));
+    KeyValue {
+        key,
+        value,
+        revision,
+    }
+}
+
 #[test]
-fn a_watch_must_not_skip_or_repeat_events() {
-    let event = |previous, write| {
-        after(|model, source| model.check_event(source, previous, &pair(write), false))
+fn a_range_has_each_written_key_once_with_its_value() {
+    let with = |extra: KeyValue| {
+        after(|model, source| {
+            model.begin_write(source.history);
+            read(model, source, &[pair(0), pair(1), pair(2), extra]);
+        })
     };
-    assert_eq!(event(2, 1), []);
-    assert_eq!(event(2, 2), CONTRADICTION);
-    assert_eq!(event(3, 1), CONTRADICTION);
+    let corrupt = [(1, Symptom::CorruptValue)];
+    assert_eq!(with(leased(3, 5)), []);
+    assert_eq!(with(leased(4, 5)), CONTRADICTION);
+    assert_eq!(with(pair(2)), CONTRADICTION);
+    assert_eq!(
+        with(KeyValue {
+            value: "junk".into(),
+            ..leased(3, 5)
+        }),
+        corrupt
+    );
+    for key in ["never-written", "key/3"] {
+        assert_eq!(
+            with(KeyValue {
+                key: key.into(),
+                ..pair(3)
+            }),
+            corrupt
+        );
+    }
+}
+
+#[test]
+fn a_watch_must_not_skip_repeat_or_invent_events() {
+    let watching = |start, events: &[(KeyValue, bool)]| {
+        after(|model, source| {
+            model.begin_write(source.history);
+            model.begin_write(source.history);
+            let mut cursor = Cursor::after(start);
+            for (pair, is_delete) in events {
+                model.check_event(source, &mut cursor, pair, *is_delete);
+            }
+        })
+    };
+    assert_eq!(watching(2, &[(pair(1), false)]), []);
+    assert_eq!(watching(0, &[(pair(0), false)]), []);
+    assert_eq!(watching(2, &[(pair(2), false)]), CONTRADICTION);
+    assert_eq!(watching(3, &[(pair(1), false)]), CONTRADICTION);
+    assert_eq!(watching(2, &[(pair(1), true)]), CONTRADICTION);
+    assert_eq!(watching(4, &[(leased(9, 5), true)]), CONTRADICTION);
+    let events = [
+        (pair(2), false),
+        (leased(3, 5), false),
+        (leased(3, 6), true),
+        (leased(4, 7), false),
+    ];
+    assert_eq!(watching(3, &events), []);
+    for index in [1, 2] {
+        let (mut fewer, mut more) = (events.to_vec(), events.to_vec());
+        more.insert(index, fewer.remove(index));
+        assert_eq!(watching(3, &fewer), CONTRADICTION);
+        assert_eq!(watching(3, &more), CONTRADICTION);
+    }
+    assert_eq!(
+        watching(4, &[(leased(3, 5), true), (leased(4, 5), true)]),
+        []
+    );
 }
 
 #[test]
@@ -174,7 +240,7 @@ fn a_lease_may_end_only_after_its_ttl() {
         after(|model, source| {
             model.hold_lease(
                 source.history,
-                "lease/1",
+                3,
                 Instant::now() + Duration::from_secs(seconds),
             );
             read(model, source, &[0, 1, 2].map(pair));

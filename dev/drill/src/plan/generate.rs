@@ -435,7 +435,7 @@ mod tests {
     fn a_plan_depends_only_on_its_seed_and_survives_saving() {
         for seed in 0..200 {
             let saved = serde_json::to_string(&generate(seed)).unwrap();
-            assert_eq!(generate(seed), serde_json::from_str(&saved).unwrap());
+            assert_eq!(generate(seed), Plan::parse(saved.as_bytes()).unwrap());
             assert_ne!(generate(seed), generate(seed + 1));
         }
     }
