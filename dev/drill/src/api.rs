@@ -82,12 +82,6 @@ impl Api {
         Ok(number(&response["header"]["revision"]))
     }
 
-    /// Appends `bytes` to the WAL without changing any data, by deleting a long key that does not exist.
-    pub(crate) fn pad_log(&self, bytes: usize, timeout: Duration) -> Result<()> {
-        let request = json!({"key": encode(&"x".repeat(bytes))});
-        self.call("kv/deleterange", &request, timeout).map(drop)
-    }
-
     /// Also succeeds if an earlier attempt has taken effect.
     pub(crate) fn compact(&self, revision: u64, timeout: Duration) -> Result<()> {
         match self.call("kv/compaction", &json!({"revision": revision}), timeout) {

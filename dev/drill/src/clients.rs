@@ -98,13 +98,6 @@ impl Clients {
         });
     }
 
-    /// Fills a WAL segment in about a quarter of an hour, so that a soak rotates and purges segments.
-    pub(crate) fn pad_log(self: &Arc<Self>) {
-        self.every(1000, |_, endpoint| {
-            drop(endpoint.api.pad_log(64 << 10, TIMEOUT));
-        });
-    }
-
     /// Runs `action` periodically, on each endpoint in turn.
     fn every(
         self: &Arc<Self>,

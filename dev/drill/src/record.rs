@@ -9,6 +9,12 @@ pub(crate) type Writes = BTreeSet<Write>;
 
 const MARKER: &str = "drill-value-";
 const DIGITS: usize = 6;
+/// The only key that is overwritten. A soak uses it to fill files.
+pub(crate) const PADDING_KEY: &str = "padding";
+
+pub(crate) fn padding() -> String {
+    "x".repeat(64 << 10)
+}
 
 pub(crate) fn key(write: Write) -> String {
     format!("key/{write:0DIGITS$}")

@@ -14,6 +14,7 @@ use crate::finding::Symptom;
 use crate::member::Harms;
 use crate::plan::soak::{SURVIVOR, faults};
 use crate::plan::{Name, Step};
+use crate::record;
 use crate::usage::{self, Usage};
 
 /// The time between the steps of a fault.
@@ -24,6 +25,8 @@ const QUIET: Duration = Duration::from_secs(10);
 const RECOVERY: Duration = DEADLINE.saturating_mul(3);
 /// The number of keys that survive each deletion.
 const KEYS: u32 = 500;
+/// The large puts after each fault. They fill a segment of the WAL and of the `lsm` engine in about ten minutes.
+const PADDINGS: usize = 24;
 /// The number of rows in the table.
 const PERIODS: u32 = 12;
 
@@ -37,7 +40,6 @@ impl World {
             .map(|name| format!(" | {name}: {}", usage::HEADING));
         let headings: String = headings.collect();
         writeln!(table, "seed seconds faults skipped rejoins{headings}")?;
-        self.clients.pad_log();
 
         let (began, survivor) = (Instant::now(), self.process_id(SURVIVOR));
         let mut samples: BTreeMap<Name, Vec<Usage>> = BTreeMap::new();
@@ -63,7 +65,7 @@ impl World {
             count += 1;
             skipped += self.skipped.len();
             rejoins += usize::from(self.member_ids() != ids);
-            compact_at = Some(self.discard_old_data(compact_at)?);
+            compact_at = Some(self.churn(compact_at)?);
             let quiet = Instant::now();
             self.check_expiry(&[SURVIVOR]);
             self.wait(QUIET.saturating_sub(quiet.elapsed()));
@@ -129,9 +131,12 @@ impl World {
         self.require_service(&self.settings.members(), RECOVERY, "the fault has ended")
     }
 
-    /// Deletes the oldest keys and compacts at `revision`. Returns the revision for the next compaction.
-    fn discard_old_data(&self, revision: Option<u64>) -> Result<u64> {
-        let endpoint = self.endpoint(SURVIVOR)?;
+    /// Writes padding, deletes the oldest keys and compacts at `revision`. Returns the revision for the next compaction.
+    fn churn(&self, revision: Option<u64>) -> Result<u64> {
+        let (endpoint, padding) = (self.endpoint(SURVIVOR)?, record::padding());
+        for _ in 0..PADDINGS {
+            drop(endpoint.api.put(record::PADDING_KEY, &padding, 0, REQUEST));
+        }
         let end = self.clients.model.lock().discard_all_but(0, KEYS);
         let attempt = || {
             let now = endpoint.api.delete_before(end, REQUEST).ok()?;

@@ -157,6 +157,9 @@ impl Model {
         let Source {
             name, history: id, ..
         } = source;
+        if pair.key == record::PADDING_KEY && pair.value == record::padding() {
+            return;
+        }
         let leased = record::parse_lease_key(&pair.key);
         let Some(write) = leased.or_else(|| record::parse_key(&pair.key)) else {
             let text = format!("{name} serves {:?}, which no client wrote", pair.key);
