@@ -79,6 +79,7 @@ pub(crate) fn open(
     let mut loaded = match Loaded::read(fs, dir)? {
         Some(loaded) => loaded,
         None if options.read_only => {
+            opening.reject_lost_manifest(&present)?;
             let missing = std::io::ErrorKind::NotFound.into();
             return Err(Error::io("open", dir.join(NAME), missing));
         }
@@ -164,8 +165,8 @@ fn lock(fs: &DynFs, dir: &Path, options: &LsmOptions) -> Result<Option<Box<dyn F
 }
 
 impl Opening<'_> {
-    /// A new store. Its first log may be there from an attempt that was interrupted; anything more is none.
-    fn create(&self, present: &BTreeMap<u64, bool>) -> Result<Loaded> {
+    /// Without a manifest, only the empty first log of an interrupted creation may be present.
+    fn reject_lost_manifest(&self, present: &BTreeMap<u64, bool>) -> Result<()> {
         for (number, is_log) in present {
             let path = file_path(self.dir, *number, *is_log);
             let opened = self.open_file(&path, *number, OpenOptions::read_only())?;
@@ -182,6 +183,15 @@ impl Opening<'_> {
                     &missing, 0, "manifest", "a file", found,
                 ));
             }
+        }
+        Ok(())
+    }
+
+    /// A new store.
+    fn create(&self, present: &BTreeMap<u64, bool>) -> Result<Loaded> {
+        self.reject_lost_manifest(present)?;
+        for (number, is_log) in present {
+            let path = file_path(self.dir, *number, *is_log);
             let removed = self.fs.remove_file(&path);
             removed.map_err(|e| Error::io("remove", &path, e))?;
         }
@@ -204,8 +214,12 @@ impl Opening<'_> {
     }
 
     fn open_file(&self, path: &Path, number: u64, how: OpenOptions) -> Result<Opened> {
-        let handle = self.fs.open(path, how);
-        let handle: Arc<dyn File> = handle.map_err(|e| Error::io("open", path, e))?.into();
+        let handle: Arc<dyn File> = match self.fs.open(path, how) {
+            Err(e) if e.kind() == std::io::ErrorKind::NotFound => {
+                return Err(crate::file::corrupt(path, 0, "store", "a file", "none"));
+            }
+            opened => opened.map_err(|e| Error::io("open", path, e))?.into(),
+        };
         let len = handle.len().map_err(|e| Error::io("stat", path, e))?;
         // A log may grow up to its capacity.
         let bytes = if how.write {

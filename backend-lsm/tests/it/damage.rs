@@ -133,6 +133,15 @@ fn a_file_that_is_missing_is_named() {
         copy.remove_file(&Path::new(DB).join(&name)).unwrap();
         let opened = look(&copy, &now, &before, &name);
         assert_eq!(opened, name == "lock", "{name}");
+        // A member repairs corruption, but not an I/O error.
+        for read_only in [false, true].into_iter().filter(|_| !opened) {
+            let options = LsmOptions {
+                read_only,
+                ..options()
+            };
+            let error = LsmEngine::open(copy.shared(), DB, options).unwrap_err();
+            assert!(error.is_corruption(), "{name}: {error}");
+        }
     }
 }
 
