@@ -26,6 +26,7 @@ mod peers;
 mod config;
 mod notify;
 pub mod rpc;
+mod seeded;
 /// What the targets in `dev/fuzz/` call: parts that read what strangers send, without a member behind them.
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing {

@@ -145,10 +145,12 @@ impl Bound {
                 ))
             });
         let mut ended = running.ended();
-        if outcome.is_ok() && was_replaced(&running, &repair, peers.handle()) {
-            ended.is_replaced = true;
-            let cause = "the cluster has replaced this member with a new ID";
-            outcome = Err(StartError::LogLost(cause.to_owned()));
+        if outcome.is_ok() && *running.ending.borrow() == Some(Ending::Removed) {
+            let idle = |_| Box::pin(std::future::pending()) as _;
+            let client = running.core.peer_client().clone();
+            let network = HttpNetwork::new(&repair, client, peers.handle(), &idle);
+            let cluster = running.core.cluster().read().clone();
+            outcome = repair.after_removal(&cluster, &network, &mut ended);
         }
         clients.shutdown_timeout(RUNTIME_END);
         peers.shutdown_timeout(RUNTIME_END);
@@ -165,25 +167,6 @@ impl Bound {
         }
         outcome.and(stopped)
     }
-}
-
-/// Whether the cluster has removed this member for a rejoin that ran without its data, as before a volume is mounted.
-fn was_replaced(running: &Running, repair: &Repair<'_>, runtime: &Handle) -> bool {
-    let core = &running.core;
-    if !core.config().auto_rejoin
-        || *running.ending.borrow() != Some(Ending::Removed)
-        || core.cluster().read().is_removed(core.member_id())
-    {
-        return false;
-    }
-    let peers: Vec<_> = core
-        .other_members()
-        .into_iter()
-        .map(|m| m.peer_urls)
-        .collect();
-    let idle = |_| Box::pin(std::future::pending()) as _;
-    let network = HttpNetwork::new(repair, core.peer_client().clone(), runtime, &idle);
-    network.was_replaced(core.header().cluster_id, &peers)
 }
 
 async fn serve(
@@ -458,14 +441,9 @@ fn announce(core: &Core) {
 fn ended_with(
     ending: Option<watch::Ref<'_, Option<Ending>>>,
 ) -> Result<Option<&'static str>, StartError> {
-    match ending.and_then(|e| e.clone()) {
-        Some(Ending::Removed) => {
-            tracing::error!("the member has been permanently removed from the cluster");
-            Ok(Some("removed"))
-        }
-        Some(Ending::Failed(text)) => Err(StartError::Other(text)),
-        Some(Ending::Damaged(text)) => Err(StartError::Damaged(text)),
-        Some(Ending::LogLost(text, _)) => Err(StartError::LogLost(text)),
-        None => Err(StartError::Other("the member stopped".to_owned())),
-    }
+    let stopped = || StartError::Other("the member stopped".to_owned());
+    let ending = ending.and_then(|e| e.clone()).ok_or_else(stopped)?;
+    ending.into_result()?;
+    tracing::error!("the member has been permanently removed from the cluster");
+    Ok(Some("removed"))
 }

@@ -46,13 +46,13 @@ use self::bootstrap::{Opened, Opening, wal_options};
 use self::host::MemberHost;
 use self::join::FirstStart;
 use self::reclaim::give_back_unused;
-use self::repair::{Ended, HttpNetwork, Recovered, Repair};
+use self::repair::{Ended, HttpNetwork, Repair, Startup};
 use self::replica::{Replica, Stored, refuse_removed};
 use self::store_failure::StoreFailure;
 use crate::config::Config;
 use crate::duties::archive::ArchiveTap;
 use crate::member::core::{Core, CoreParts};
-use crate::member::events::{Ending, EndingWatch, LeaderElected, MemberObserver};
+use crate::member::events::{EndingWatch, LeaderElected, MemberObserver};
 use crate::member::remote;
 use crate::observe::metrics::Metrics;
 use crate::peers::client::PeerClient;
@@ -70,9 +70,6 @@ const COMMIT_DELAY: Duration = Duration::from_millis(1);
 const FINAL_SYNC: Duration = Duration::from_secs(2);
 /// Requests that may wait for the raft thread.
 const MAX_WAITING_REQUESTS: usize = 20_000;
-
-/// Attempts to start on the same files. The second one rebuilds the key index, and the third follows a refuted finding.
-const MAX_FAILURES: u32 = 3;
 
 /// What goes on beside something else, and ends with it.
 pub(crate) type Meanwhile<'a> = Pin<Box<dyn Future<Output = Infallible> + 'a>>;
@@ -120,15 +117,8 @@ impl Running {
 
     /// What a restart needs to know about this run's failure.
     pub(crate) fn ended(&self) -> Ended {
-        Ended {
-            durable_index: self.node.published().durable().get(),
-            lost_index: match *self.ending.borrow() {
-                Some(Ending::LogLost(_, index)) => index,
-                _ => 0,
-            },
-            is_outvoted: self.core.is_outvoted.load(Ordering::SeqCst),
-            is_replaced: false,
-        }
+        let is_outvoted = self.core.is_outvoted.load(Ordering::SeqCst);
+        Ended::new(&self.node, self.ending.borrow().as_ref(), is_outvoted)
     }
 
     /// Lets the database commit everything that was applied. Otherwise the next start fetches those entries again.
@@ -175,33 +165,18 @@ pub(crate) fn start<'a>(
     // A member that may rejoin consults the archive only after it has asked its cluster.
     let asks_first = config.auto_rejoin && config.initial_cluster.len() > 1;
     let restore = || lost::restore_if_empty(config, &repair.fs, &repair.dir, &repair.options);
-    let (mut cause, mut failures) = (None, 0);
+    let mut startup = Startup::default();
     loop {
         if !asks_first {
             restore()?;
         }
         lost::reject_unfinished_restore(&repair.fs, &repair.dir)?;
-        repair.dir.prepare(&repair.fs)?;
-        let recovered = match repair.examine(cause.take(), failures)? {
-            Some(case) => network.recover(&repair, case)?,
-            None => Recovered::default(),
-        };
+        let recovered = network.recover(&repair, &mut startup)?;
         if asks_first && recovered.first.is_none() {
             restore()?;
         }
-        if recovered.is_repaired {
-            failures = 0;
-        }
         match start_once(&repair, &network, recovered.first, (tls.clone(), timings)) {
-            Err(error)
-                if (error.is_database_damage() || error.is_log_damage())
-                    && failures < MAX_FAILURES =>
-            {
-                if matches!(error, StartError::LogLost(_)) {
-                    repair.record(&error, Ended::default());
-                }
-                (cause, failures) = (Some(error), failures + 1);
-            }
+            Err(error) => startup.failed(&repair, error)?,
             started => return started,
         }
     }
@@ -483,13 +458,9 @@ fn wait_replayed(node: &Node, index: u64, ending: &EndingWatch) -> Result<(), St
         if replayed.recv_timeout(Duration::from_millis(20)).is_ok() {
             return Ok(());
         }
-        match ending.borrow().clone() {
-            Some(Ending::Failed(error)) => return Err(StartError::Other(error)),
-            Some(Ending::Damaged(error)) => return Err(StartError::Damaged(error)),
-            Some(Ending::LogLost(error, _)) => return Err(StartError::LogLost(error)),
-            // What follows says so.
-            Some(Ending::Removed) => return Ok(()),
-            None => {}
+        // After a removal, the caller reports it.
+        if let Some(ending) = ending.borrow().clone() {
+            return ending.into_result();
         }
     }
 }

@@ -26,26 +26,35 @@ use varve_state::apply::ClusterView;
 use varve_state::apply::v2_store::WallClock;
 use varve_state::apply::waiters::Waiters;
 use varve_state::auth::AuthStore;
+use varve_state::data_dir::DataDir;
 use varve_vfs::DynFs;
 
 use crate::config::CompatVersion;
 use crate::duties::lease_expiry::Duty;
 use crate::duties::v2_expiry;
+use crate::member::checkpoints::Checkpoints;
+use crate::member::events::Ending;
 use crate::member::handover::Handover;
 
 mod archive;
 mod auth;
 mod call;
+mod direct;
 mod open;
+mod process;
 mod publish;
 mod recovery;
 mod versions;
 
+#[cfg(feature = "seeded-bugs")]
+pub use crate::seeded::RecoveryBug;
 pub use auth::{AuthRequest, ROOT};
 pub use call::{Call, Reply, Request, Response};
+pub use direct::{Announcement, Peers};
 pub use open::{Numbers, Settings};
+pub use process::{Exit, Flags, Process};
 use publish::Publishing;
-pub use recovery::{Peers, Recovery, RepairProgress};
+pub use recovery::{Recovery, RepairProgress};
 #[cfg(feature = "seeded-bugs")]
 pub use varve_backend_lsm::SeededBug as EngineBug;
 pub use varve_state::Seeded;
@@ -77,6 +86,7 @@ pub(crate) struct Shared {
     auth: AuthStore,
     waiters: Arc<Waiters>,
     request_ids: RequestIds,
+    checkpoints: Checkpoints,
     seeded: Seeded,
     compat: CompatVersion,
 }
@@ -84,6 +94,9 @@ pub(crate) struct Shared {
 /// A member. Dropping it is what `kill -9` is to a process.
 pub struct Member {
     fs: DynFs,
+    dir: DataDir,
+    /// `--initial-cluster-token`.
+    token: String,
     stepper: Stepper,
     shared: Arc<Shared>,
     clock: Arc<ManualClock>,
@@ -96,7 +109,7 @@ pub struct Member {
     comparing: Option<call::Look>,
     publishing: Publishing,
     extend: Duration,
-    checkpoints: bool,
+    ending: Arc<Mutex<Option<Ending>>>,
     /// Configuration at the snapshot that the log started from.
     first_conf_state: ConfState,
 }
@@ -192,7 +205,7 @@ impl Member {
                 ),
                 self.extend,
             );
-            self.looking = kept.map(|term| call::look(&self.shared, term, self.checkpoints));
+            self.looking = kept.map(|term| call::look(&self.shared, term));
         }
         self.go_on_looking();
     }
@@ -279,6 +292,21 @@ impl Member {
         self.shared.cluster.read().clone()
     }
 
+    /// Its cluster ID and its member ID.
+    pub fn ids(&self) -> (u64, u64) {
+        (self.shared.cluster.read().cluster_id, self.shared.id)
+    }
+
+    /// The IDs in its membership.
+    pub fn member_ids(&self) -> Vec<u64> {
+        self.shared.cluster.read().members().map(|m| m.id).collect()
+    }
+
+    /// The peer URLs of a member that it lists.
+    pub fn peer_urls(&self, id: u64) -> Option<Vec<String>> {
+        Some(self.shared.cluster.read().member(id)?.peer_urls.clone())
+    }
+
     /// Whether this member knows that another was removed: it talks to that one no more.
     pub fn has_removed(&self, id: u64) -> bool {
         self.shared.cluster.read().is_removed(id)
@@ -318,6 +346,7 @@ pub fn poll<T>(call: &mut Pin<Box<dyn Future<Output = T> + Send>>) -> Option<T> 
 
 /// Passes on what a server's observer passes on, and remembers the rest.
 struct Ear {
+    ending: Arc<Mutex<Option<Ending>>>,
     told: Arc<Mutex<Told>>,
     waiters: Arc<Waiters>,
 }
@@ -346,9 +375,11 @@ impl Observer for Ear {
 
     fn removed(&self) {
         self.told.lock().removed = true;
+        self.ending.lock().get_or_insert(Ending::Removed);
     }
 
-    fn failed(&self, error: &(dyn std::error::Error + Send + Sync)) {
+    fn failed(&self, error: &(dyn std::error::Error + Send + Sync + 'static)) {
+        *self.ending.lock() = Some(Ending::of(error));
         self.waiters.fail_all(RpcError::Stopped);
         self.told.lock().failure = Some(error.to_string());
     }

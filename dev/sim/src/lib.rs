@@ -13,7 +13,7 @@
 //! key-value store saw, of simulated members and of real processes alike.
 //!
 //! # Running it
-//! `cargo run --release -p varve-sim -- raft --seeds 0..100000`, or `cluster` or `archive`. A failing seed prints the violation, a
+//! `cargo run --release -p varve-sim -- raft --seeds 0..100000`, or `cluster`, `recovery` or `archive`. A failing seed prints the violation, a
 //! shrunk plan and the end of its trace; `--seeds N` alone runs and explains one.
 #![forbid(unsafe_code)]
 
@@ -25,6 +25,7 @@ pub mod history;
 mod net;
 mod queue;
 pub mod raft;
+pub mod recovery;
 mod rng;
 mod schedule;
 mod shrink;

@@ -14,7 +14,7 @@ use std::time::Instant;
 use clap::{Parser, Subcommand, ValueEnum};
 use varve_sim::cluster::{self, Seeded};
 use varve_sim::raft::{self, StoreKind};
-use varve_sim::{Bugs, Violation, archive};
+use varve_sim::{Bugs, Violation, archive, recovery};
 
 /// Deterministic simulation.
 #[derive(Debug, Parser)]
@@ -29,6 +29,8 @@ enum Level {
     Raft(RaftArgs),
     /// Simulate complete servers and their clients.
     Cluster(ClusterArgs),
+    /// Simulate automatic recovery with restores, clones and forced clusters.
+    Recovery(RecoveryArgs),
     /// Simulate archiving and point-in-time recovery.
     Archive(ArchiveArgs),
 }
@@ -106,6 +108,30 @@ impl ArchiveArgs {
                 IndexIdentifiesEntry,
             ];
             return all[usize::from(number) - 1].enabled_during(work);
+        }
+        work()
+    }
+}
+
+#[derive(Debug, clap::Args)]
+struct RecoveryArgs {
+    #[command(flatten)]
+    sweep: Sweep,
+    /// Seeded bug to enable.
+    #[cfg(feature = "seeded-bugs")]
+    #[arg(long, value_enum)]
+    bug: Option<recovery::RecoveryBug>,
+}
+
+impl RecoveryArgs {
+    #[cfg_attr(
+        not(feature = "seeded-bugs"),
+        expect(clippy::unused_self, reason = "there is no bug to enable")
+    )]
+    fn with_bug<T>(&self, work: impl FnOnce() -> T) -> T {
+        #[cfg(feature = "seeded-bugs")]
+        if let Some(bug) = self.bug {
+            return bug.enabled_during(work);
         }
         work()
     }
@@ -214,6 +240,11 @@ fn main() -> ExitCode {
             archive::Stats::add,
             |seed| args.with_bug(|| archive::explain(seed)),
         ),
+        Level::Recovery(args) => args.sweep.run(
+            |seed| args.with_bug(|| recovery::run_seed(seed)),
+            recovery::Stats::add,
+            |seed| args.with_bug(|| recovery::explain(seed)),
+        ),
         Level::Cluster(args) => {
             let (seeded, sweep) = (args.seeded(), &args.sweep);
             sweep.run(
@@ -276,7 +307,7 @@ impl Sweep {
                     add(&mut total, &stats);
                     failed.extend(seeds);
                 }
-                Err(_) => println!("a worker thread panicked"),
+                Err(panic) => std::panic::resume_unwind(panic),
             }
         }
         println!("{total}");

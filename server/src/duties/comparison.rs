@@ -9,6 +9,7 @@ use super::corruption::peer_hash;
 use crate::member::core::Core;
 use crate::member::digest::{Missed, Pinned, REACH_TIMEOUT};
 use crate::peers::routes::{self, Digest, Standing, StateRequest, StateResponse};
+use crate::seeded::RecoveryBug;
 
 /// Attempts to find an index that no member has passed and all of them reach.
 const ATTEMPTS: u32 = 8;
@@ -55,13 +56,28 @@ impl Comparison {
     }
 
     fn is_unanimous(&self) -> bool {
-        self.uncompared() == 0 && self.different().next().is_none()
+        (self.uncompared() == 0 || RecoveryBug::UncomparedAgrees.is_enabled())
+            && self.different().next().is_none()
     }
 
     /// The digest on which `quorum` voters agree, if it is not this member's.
     pub(crate) fn outvoted_by(&self, quorum: usize) -> Option<Digest> {
         let mut digests = self.different().map(|(_, digest)| digest);
         digests.find(|digest| self.votes_for(*digest) >= quorum)
+    }
+
+    /// Whether this member's database is a copy that now counts as its own.
+    pub(crate) fn confirms_copy(&self) -> bool {
+        self.own.is_copy && self.standing() == Standing::Confirmed
+    }
+
+    /// Describes the difference if a quorum of `voters` agrees on a state other than this member's.
+    pub(crate) fn verdict(&self, voters: usize) -> Option<String> {
+        let parts = differences(self.own.digest, self.outvoted_by(voters / 2 + 1)?);
+        Some(format!(
+            "at index {}, this member differs from a quorum in: {parts}",
+            self.index
+        ))
     }
 
     pub(crate) fn standing(&self) -> Standing {

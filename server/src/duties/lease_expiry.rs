@@ -6,16 +6,14 @@
 //!    the log in its own term only: its successor may have renewed what ran out here.
 //!
 //! Source of the figures: etcd `server/lease/lessor.go` and `server/etcdserver/server.go`.
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::Fuse;
 use tokio::task::JoinSet;
 use varve_mvcc::Lessor;
-use varve_proto::etcdserverpb::{LeaseCheckpoint, LeaseCheckpointRequest, LeaseRevokeRequest};
+use varve_proto::etcdserverpb::LeaseRevokeRequest;
 use varve_proto::prost::Message as _;
 use varve_raftnode::Node;
 use varve_rpc::Code;
@@ -34,9 +32,6 @@ pub(crate) const INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) const BATCH: usize = 500;
 /// Revokes under way at once.
 const CONCURRENT: usize = 16;
-
-/// Remaining times told with one entry.
-const CHECKPOINTS: usize = 1000;
 
 /// Whose duty the leases are.
 #[derive(Debug, Default)]
@@ -83,48 +78,13 @@ impl Duty {
     }
 }
 
-/// The entry that tells what long leases have left, if there is anything to tell.
-#[cfg(feature = "stepped")]
-pub(crate) fn checkpoint_request(lessor: &Lessor) -> Option<Bytes> {
-    encode_checkpoints(lessor.due_checkpoints(CHECKPOINTS))
-}
-
-fn encode_checkpoints(due: Vec<varve_mvcc::LeaseCheckpoint>) -> Option<Bytes> {
-    if due.is_empty() {
-        return None;
-    }
-    let checkpoints = due
-        .into_iter()
-        .map(|lease| LeaseCheckpoint {
-            id: lease.id,
-            remaining_ttl: lease.remaining_ttl,
-        })
-        .collect();
-    Some(
-        LeaseCheckpointRequest { checkpoints }
-            .encode_to_vec()
-            .into(),
-    )
-}
-
 /// Tells what long leases have left, so that the next leader does not begin them anew.
 async fn checkpoint(core: &Core, term: u64) {
-    let mut due = Vec::new();
-    core.checkpointing.send_if_modified(|in_flight| {
-        due = core.store().lessor().due_checkpoints(CHECKPOINTS);
-        in_flight.extend(due.iter().map(|lease| lease.id));
-        false
-    });
-    let Some(request) = encode_checkpoints(due) else {
-        return;
-    };
-    if let Err(error) = core
-        .process_in_term(RequestKind::LeaseCheckpoint, request, term)
-        .await
-    {
+    let commit = |request| core.process_in_term(RequestKind::LeaseCheckpoint, request, term);
+    let committed = core.checkpoints.commit_due(core.store().lessor(), commit);
+    if let Err(error) = committed.await {
         tracing::warn!(%error, "failed to checkpoint leases");
     }
-    core.checkpointing.send_modify(BTreeSet::clear);
 }
 
 /// Revokes a lease that ran out.

@@ -10,8 +10,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use varve_mvcc::Error as StoreError;
 use varve_proto::etcdserverpb::{
-    LeaseCheckpoint, LeaseCheckpointRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
-    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
+    LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
 use varve_proto::leasepb::{LeaseInternalRequest, LeaseInternalResponse};
 use varve_proto::prost::Message;
@@ -44,7 +43,11 @@ impl Core {
                     return Err(Status::unknown(NOT_PRIMARY));
                 }
             }
-            match self.renew_past_checkpoints(id).await? {
+            let commit = |request| {
+                let term = self.raft_status().term;
+                self.process_in_term(RequestKind::LeaseCheckpoint, request, term)
+            };
+            match self.checkpoints.renew(lessor, id, commit).await? {
                 Err(StoreError::NotPrimary) => {}
                 Err(StoreError::LeaseNotFound) => return Err(RpcError::LeaseNotFound.into()),
                 outcome => return Ok(outcome?),
@@ -53,37 +56,6 @@ impl Core {
         let request = LeaseKeepAliveRequest { id }.encode_to_vec();
         let response: LeaseKeepAliveResponse = self.ask_leader("/leases", request.into()).await?;
         Ok(response.ttl)
-    }
-
-    /// Renews a lease, and returns once no checkpoint in the log can shorten it under the next leader.
-    async fn renew_past_checkpoints(&self, id: i64) -> Result<varve_mvcc::Result<i64>, Status> {
-        let lessor = self.store().lessor();
-        loop {
-            if lessor.has_checkpoint(id) && lessor.is_primary() {
-                let checkpoints = vec![LeaseCheckpoint {
-                    id,
-                    remaining_ttl: 0,
-                }];
-                let clear = LeaseCheckpointRequest { checkpoints }.encode_to_vec();
-                self.process_in_term(
-                    RequestKind::LeaseCheckpoint,
-                    clear.into(),
-                    self.raft_status().term,
-                )
-                .await?;
-            }
-            let renewed = lessor.renew(id);
-            let is_in_flight = self.checkpointing.borrow().contains(&id);
-            if renewed.is_err() || !is_in_flight && !lessor.has_checkpoint(id) {
-                return Ok(renewed);
-            }
-            drop(
-                self.checkpointing
-                    .subscribe()
-                    .wait_for(|ids| !ids.contains(&id))
-                    .await,
-            );
-        }
     }
 
     /// What a lease has left.

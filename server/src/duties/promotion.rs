@@ -2,6 +2,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::config::Config;
 use crate::member::core::Core;
 use crate::member::replace::is_replacement;
 use crate::observe::metrics::Action;
@@ -11,11 +12,13 @@ const RETRY: Duration = Duration::from_millis(200);
 /// Failures are logged once per this many attempts.
 const LOG_EVERY: u32 = 50;
 
+/// Whether the learner `id` needs no operator for its promotion.
+pub(crate) fn promotes_itself(config: &Config, id: u64) -> bool {
+    config.auto_rejoin && is_replacement(id)
+}
+
 pub(crate) async fn run(core: Arc<Core>) {
-    if !core.config().auto_rejoin
-        || !is_replacement(core.member_id())
-        || !core.raft_status().is_learner
-    {
+    if !promotes_itself(core.config(), core.member_id()) || !core.raft_status().is_learner {
         return;
     }
     let mut attempts = 0_u32;

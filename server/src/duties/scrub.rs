@@ -12,7 +12,6 @@ use varve_backend::ScrubPosition;
 
 use super::comparison::{compare, differences, other_voters};
 use crate::member::core::Core;
-use crate::peers::routes::Standing;
 
 const STEP_BYTES: u64 = 1 << 20;
 const FIRST_PASS_AFTER: Duration = Duration::from_secs(10);
@@ -109,12 +108,8 @@ async fn outvoted(core: &Arc<Core>, differing: &mut BTreeSet<u64>) -> Option<Str
     });
     differing.extend(compared.different().map(|(id, _)| id));
     faults.hash_mismatch.set(i64::from(!differing.is_empty()));
-    if compared.own.is_copy && compared.standing() == Standing::Confirmed {
+    if compared.confirms_copy() {
         core.confirm_database();
     }
-    let quorum = core.cluster().read().voters().count() / 2 + 1;
-    let parts = differences(own, compared.outvoted_by(quorum)?);
-    Some(format!(
-        "at index {index}, this member differs from a quorum in: {parts}"
-    ))
+    compared.verdict(core.cluster().read().voters().count())
 }

@@ -3,13 +3,20 @@
 use std::io;
 use std::path::Path;
 
-use varve_vfs::{DynFs, durable};
+use varve_state::database::check_received;
+use varve_vfs::{DynFs, durable, parent_dir};
 
 const FILE: &str = "db.copied";
 
 /// Call this before the copy becomes the database.
 pub(crate) fn mark(fs: &DynFs, snap_dir: &Path) -> io::Result<()> {
     durable::write_file(&**fs, &snap_dir.join(FILE), &[], 0o600)
+}
+
+/// Verifies a database that the leader has sent to `path`, and marks it.
+pub(crate) fn accept(fs: &DynFs, path: &Path) -> Result<(), String> {
+    check_received(fs, path)?;
+    mark(fs, &parent_dir(path)).map_err(|error| error.to_string())
 }
 
 pub(crate) fn is_marked(fs: &DynFs, snap_dir: &Path) -> bool {

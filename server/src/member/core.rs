@@ -1,7 +1,6 @@
 //! The member as its services see it: propose and wait, read, ask for facts.
 //!
 //! Shared by every connection (`Arc<Core>`); nothing here blocks a runtime thread.
-use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
@@ -29,6 +28,7 @@ use varve_vfs::DynFs;
 use crate::admission::Admission;
 use crate::config::Config;
 use crate::member::backlog::BacklogLimit;
+use crate::member::checkpoints::Checkpoints;
 use crate::member::copy;
 use crate::member::digest::Pins;
 use crate::member::events::{LeaderElected, LeaderWatch};
@@ -104,8 +104,7 @@ pub(crate) struct Core {
     pauses: watch::Sender<u32>,
     times: Times,
     handover: Handover,
-    /// The leases whose checkpoints are being proposed.
-    pub(crate) checkpointing: watch::Sender<BTreeSet<i64>>,
+    pub(crate) checkpoints: Checkpoints,
     /// Whether the store was failed because a quorum has other contents.
     pub(crate) is_outvoted: AtomicBool,
     /// Passwords that may be hashed at once. Hashing is slow by design; requests keep the other cores.
@@ -139,7 +138,7 @@ impl Core {
             pauses: watch::Sender::new(0),
             times: Times::default(),
             handover: Handover::default(),
-            checkpointing: watch::Sender::default(),
+            checkpoints: Checkpoints::default(),
             is_outvoted: AtomicBool::new(false),
             hashing: Semaphore::new(hashing_threads()),
             parts,

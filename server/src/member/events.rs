@@ -7,6 +7,7 @@ use tokio::sync::watch;
 use varve_proto::rpc::RpcError;
 use varve_raftnode::membership::Cluster;
 use varve_raftnode::{DiskState, Mitigation, Observer, SnapshotWrite, WalWrite};
+use varve_state::StartError;
 use varve_state::apply::ApplyObserver;
 use varve_state::apply::waiters::Waiters;
 
@@ -64,6 +65,29 @@ pub(crate) enum Ending {
     LogLost(String, u64),
     /// The cluster goes on without it, for good: a clean end.
     Removed,
+}
+
+impl Ending {
+    pub(crate) fn of(error: &(dyn std::error::Error + 'static)) -> Self {
+        let why = error.to_string();
+        if is_damage(error) {
+            Self::Damaged(why)
+        } else if let Some(index) = varve_raftnode::lost_index(error) {
+            Self::LogLost(why, index)
+        } else {
+            Self::Failed(why)
+        }
+    }
+
+    /// A removal is a clean end.
+    pub(crate) fn into_result(self) -> Result<(), StartError> {
+        match self {
+            Self::Failed(why) => Err(StartError::Other(why)),
+            Self::Damaged(why) => Err(StartError::Damaged(why)),
+            Self::LogLost(why, _) => Err(StartError::LogLost(why)),
+            Self::Removed => Ok(()),
+        }
+    }
 }
 
 /// Told when a member ends by itself; `None` until then.
@@ -186,14 +210,7 @@ impl Observer for MemberObserver {
     fn failed(&self, error: &(dyn std::error::Error + Send + Sync + 'static)) {
         tracing::error!(error = %error, "stopping after a fatal error");
         self.waiters.fail_all(RpcError::Stopped);
-        let why = error.to_string();
-        self.ending.send_replace(Some(if is_damage(error) {
-            Ending::Damaged(why)
-        } else if let Some(index) = varve_raftnode::lost_index(error) {
-            Ending::LogLost(why, index)
-        } else {
-            Ending::Failed(why)
-        }));
+        self.ending.send_replace(Some(Ending::of(error)));
     }
 }
 

@@ -131,6 +131,102 @@ fn may_replace_empty(cluster: &Cluster, old: u64, is_recent: impl Fn(u64) -> boo
     at_risk == 0 || 2 * (at_risk + 1) < cluster.voters().count()
 }
 
+/// What the member that hosts a rejoin knows besides the membership.
+pub(crate) trait Host {
+    fn is_connected(&self, id: u64) -> bool;
+    /// How long this process has known the member.
+    fn listed_for(&self, id: u64) -> Duration;
+    fn election_timeout(&self) -> Duration;
+}
+
+/// The conf changes to commit next, in order, or else the response to the request.
+pub(crate) fn next_changes(
+    cluster: &Cluster,
+    request: &RejoinRequest,
+    has_quorum: bool,
+    host: &impl Host,
+) -> Result<Vec<(ConfChangeType, u64, String)>, RejoinResponse> {
+    let step = next_step(cluster, request);
+    let mut changes = Vec::new();
+    match step {
+        Step::Unstarted(id) if !is_replacement(id) => {
+            return Err(RejoinResponse::Unstarted { has_quorum });
+        }
+        _ if !has_quorum => {
+            return Err(RejoinResponse::Wait("the cluster has no quorum".to_owned()));
+        }
+        Step::Unstarted(id) => {
+            let members = cluster.members().cloned().collect();
+            return Err(RejoinResponse::Joined { id, members });
+        }
+        Step::NotListed => return Err(RejoinResponse::NotListed),
+        Step::AddLearner { old, .. } | Step::Remove(old) => {
+            may_replace(cluster, old, &step, request, host).map_err(RejoinResponse::Wait)?;
+            // A lost learner may hold the only learner slot, so it is removed first. If this member fails before it has
+            // added the replacement, an operator has to do that.
+            if step != Step::Remove(old) && cluster.member(old).is_some_and(|m| m.is_learner) {
+                changes.push((ConfChangeType::ConfChangeRemoveNode, old, String::new()));
+            }
+        }
+        Step::SetUrls(_) => {}
+    }
+    changes.extend(step.change(request, |old| replacement_id(cluster, old)));
+    Ok(changes)
+}
+
+fn may_replace(
+    cluster: &Cluster,
+    old: u64,
+    step: &Step,
+    request: &RejoinRequest,
+    host: &impl Host,
+) -> Result<(), String> {
+    if host.is_connected(old) {
+        return Err(format!("member {old:x} is still running at these URLs"));
+    }
+    if !is_replacement(old) && cluster.member(old).is_some_and(|member| member.is_learner) {
+        return Err(format!(
+            "member {old:x} is a learner, and its replacement would become a voter; remove it and add it again"
+        ));
+    }
+    let other_repair = cluster
+        .members()
+        .find(|member| member.is_learner && member.id != old && is_replacement(member.id));
+    if let (Step::AddLearner { .. }, Some(other)) = (step, other_repair) {
+        return Err(format!("member {:x} is being repaired", other.id));
+    }
+    let hold = host.election_timeout() * HOLD_TIMEOUTS;
+    if matches!(step, Step::AddLearner { .. })
+        && (!request.had_log || request.log_may_return)
+        && !may_replace_empty(cluster, old, |id| host.listed_for(id) < hold)
+    {
+        return Err(format!(
+            "another member was replaced less than {} s ago, and this member's volume may only be mounted late",
+            hold.as_secs()
+        ));
+    }
+    let remaining = || cluster.voters().filter(|voter| voter.id != old);
+    let connected = remaining().filter(|voter| host.is_connected(voter.id));
+    if connected.count() <= remaining().count() / 2 {
+        return Err("too few of the other voters are connected".to_owned());
+    }
+    Ok(())
+}
+
+impl Host for Core {
+    fn is_connected(&self, id: u64) -> bool {
+        self.links().is_connected(id)
+    }
+
+    fn listed_for(&self, id: u64) -> Duration {
+        self.links().listed_for(id)
+    }
+
+    fn election_timeout(&self) -> Duration {
+        self.config().election_timeout
+    }
+}
+
 impl Core {
     /// Whether a quorum confirms that this member has applied all committed entries.
     pub(crate) async fn has_quorum(&self) -> bool {
@@ -142,98 +238,20 @@ impl Core {
         let has_quorum = self.has_quorum().await;
         loop {
             let cluster = self.cluster().read().clone();
-            let step = next_step(&cluster, request);
-            match step {
-                Step::Unstarted(id) if !is_replacement(id) => {
-                    return RejoinResponse::Unstarted { has_quorum };
-                }
-                _ if !has_quorum => {
-                    return RejoinResponse::Wait("the cluster has no quorum".to_owned());
-                }
-                Step::Unstarted(id) => {
-                    return RejoinResponse::Joined {
-                        id,
-                        members: cluster.members().cloned().collect(),
-                    };
-                }
-                Step::AddLearner { old, .. } | Step::Remove(old) => {
-                    if let Err(reason) = self.may_replace(&cluster, old, &step, request) {
-                        return RejoinResponse::Wait(reason);
-                    }
-                }
-                Step::NotListed | Step::SetUrls(_) => {}
-            }
-            let Some((kind, id, context)) =
-                step.change(request, |old| replacement_id(&cluster, old))
-            else {
-                return RejoinResponse::NotListed;
+            let changes = match next_changes(&cluster, request, has_quorum, self) {
+                Ok(changes) => changes,
+                Err(response) => return response,
             };
-            tracing::warn!(peer_urls = request.peer_urls.join(","), change = kind.as_str_name(), member_id = %format_args!("{id:x}"), "replacing a member that lost its WAL");
-            // A lost learner may hold the only learner slot, so it is removed first. If this member fails before it has added
-            // the replacement, an operator has to do that.
-            if let Step::AddLearner { old, .. } = step
-                && cluster.member(old).is_some_and(|member| member.is_learner)
-                && let Err(error) = self
-                    .configure(
-                        ConfChangeType::ConfChangeRemoveNode,
-                        old,
-                        String::new(),
-                        || Ok(()),
-                    )
-                    .await
-            {
-                return RejoinResponse::Wait(error.message().to_owned());
-            }
-            if let Err(error) = self.configure(kind, id, context, || Ok(())).await {
-                return RejoinResponse::Wait(error.message().to_owned());
-            }
-            if matches!(step, Step::SetUrls(_)) {
-                self.metrics().faults().count(Action::MemberReplacement);
+            for (kind, id, context) in changes {
+                tracing::warn!(peer_urls = request.peer_urls.join(","), change = kind.as_str_name(), member_id = %format_args!("{id:x}"), "replacing a member that lost its WAL");
+                if let Err(error) = self.configure(kind, id, context, || Ok(())).await {
+                    return RejoinResponse::Wait(error.message().to_owned());
+                }
+                if kind == ConfChangeType::ConfChangeUpdateNode {
+                    self.metrics().faults().count(Action::MemberReplacement);
+                }
             }
         }
-    }
-
-    fn may_replace(
-        &self,
-        cluster: &Cluster,
-        old: u64,
-        step: &Step,
-        request: &RejoinRequest,
-    ) -> Result<(), String> {
-        if self.links().is_connected(old) {
-            return Err(format!("member {old:x} is still running at these URLs"));
-        }
-        if !is_replacement(old) && cluster.member(old).is_some_and(|member| member.is_learner) {
-            return Err(format!(
-                "member {old:x} is a learner, and its replacement would become a voter; remove it and add it again"
-            ));
-        }
-        let other_repair = cluster
-            .members()
-            .find(|member| member.is_learner && member.id != old && is_replacement(member.id));
-        if let (Step::AddLearner { .. }, Some(other)) = (step, other_repair) {
-            return Err(format!("member {:x} is being repaired", other.id));
-        }
-        let hold = self.config().election_timeout * HOLD_TIMEOUTS;
-        let is_recent = |id| self.links().listed_for(id) < hold;
-        if matches!(step, Step::AddLearner { .. })
-            && (!request.had_log || request.log_may_return)
-            && !may_replace_empty(cluster, old, is_recent)
-        {
-            return Err(format!(
-                "another member was replaced less than {} s ago, and this member's volume may only be mounted late",
-                hold.as_secs()
-            ));
-        }
-        let remaining = || cluster.voters().filter(|voter| voter.id != old);
-        if remaining()
-            .filter(|voter| self.links().is_connected(voter.id))
-            .count()
-            <= remaining().count() / 2
-        {
-            return Err("too few of the other voters are connected".to_owned());
-        }
-        Ok(())
     }
 }
 

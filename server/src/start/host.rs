@@ -9,8 +9,7 @@ use tokio::sync::watch;
 use varve_proto::raftpb::Message;
 use varve_raftnode::{Node, PeerHost, ReceiveError, RequestError};
 use varve_state::apply::ClusterView;
-use varve_state::database::check_received;
-use varve_vfs::{DynFs, parent_dir};
+use varve_vfs::DynFs;
 
 use crate::member::copy;
 use crate::member::events::Ending;
@@ -94,8 +93,7 @@ impl PeerHost for MemberHost {
     }
 
     fn check_database(&self, path: &Path) -> Result<(), String> {
-        check_received(&self.fs, path)?;
-        copy::mark(&self.fs, &parent_dir(path)).map_err(|error| error.to_string())
+        copy::accept(&self.fs, path)
     }
 
     fn database_received(&self, took: Duration, sync: Duration) {

@@ -36,13 +36,32 @@ pub(crate) struct FirstStart {
     pub(crate) remotes: Vec<Member>,
 }
 
+/// What a first start asks the other members: over HTTP, or through the simulator.
+pub(crate) trait Remote {
+    /// See [`remote::fetch_cluster`].
+    async fn cluster(&self, url: &str, timeout: Duration, warn: bool) -> Option<Cluster>;
+
+    /// Whether the member `own` may join `running` with this release.
+    async fn accepts_release(&self, config: &Config, running: &Cluster, own: u64) -> bool;
+}
+
+impl Remote for PeerClient {
+    async fn cluster(&self, url: &str, timeout: Duration, warn: bool) -> Option<Cluster> {
+        remote::fetch_cluster(self, url, timeout, warn).await
+    }
+
+    async fn accepts_release(&self, config: &Config, running: &Cluster, own: u64) -> bool {
+        is_compatible(config, self, running, own, config.request_timeout()).await
+    }
+}
+
 /// What the flags describe, checked against whoever answers.
 ///
 /// # Errors
 /// A sentence for the operator.
 pub(crate) async fn first_start(
     config: &Config,
-    client: &PeerClient,
+    client: &impl Remote,
 ) -> Result<FirstStart, String> {
     if config.initial_cluster_is_new {
         new_cluster(config, client).await
@@ -69,7 +88,7 @@ fn others(members: &[Member], own_name: &str) -> Vec<String> {
     urls
 }
 
-async fn new_cluster(config: &Config, client: &PeerClient) -> Result<FirstStart, String> {
+async fn new_cluster(config: &Config, client: &impl Remote) -> Result<FirstStart, String> {
     config.initial_cluster.verify_join(&config.name)?;
     let advertised: Vec<String> = config
         .initial_advertise_peer_urls
@@ -91,7 +110,7 @@ async fn new_cluster(config: &Config, client: &PeerClient) -> Result<FirstStart,
     // Nobody knows when the whole cluster starts.
     let asked = others
         .iter()
-        .map(|url| remote::fetch_cluster(client, url, BOOTSTRAPPED_TIMEOUT, false));
+        .map(|url| client.cluster(url, BOOTSTRAPPED_TIMEOUT, false));
     if let Some(running) = remote::first(asked).await
         && running
             .member(own)
@@ -107,13 +126,12 @@ async fn new_cluster(config: &Config, client: &PeerClient) -> Result<FirstStart,
     })
 }
 
-async fn join(config: &Config, client: &PeerClient) -> Result<FirstStart, String> {
+async fn join(config: &Config, client: &impl Remote) -> Result<FirstStart, String> {
     config.initial_cluster.verify_join(&config.name)?;
     let local = described(config)?;
     let (running, local) = running(local, config, client).await?;
     let own = own(&local, &config.name)?;
-    let timeout = config.request_timeout();
-    if !is_compatible(config, client, &running, own, timeout).await {
+    if !client.accepts_release(config, &running, own).await {
         return Err("incompatible with current running cluster".to_owned());
     }
     let learners = running.members().filter(|m| m.is_learner).count();
@@ -133,7 +151,7 @@ async fn join(config: &Config, client: &PeerClient) -> Result<FirstStart, String
 async fn running(
     local: Vec<Member>,
     config: &Config,
-    client: &PeerClient,
+    client: &impl Remote,
 ) -> Result<(Cluster, Vec<Member>), String> {
     let others = others(&local, &config.name);
     let refusal = Mutex::new(
@@ -142,7 +160,7 @@ async fn running(
             .to_owned(),
     );
     let fitting = remote::first(others.iter().map(async |url| {
-        let running = remote::fetch_cluster(client, url, MEMBERS_TIMEOUT, true).await?;
+        let running = client.cluster(url, MEMBERS_TIMEOUT, true).await?;
         let mut members = local.clone();
         match assign_ids(&mut members, &running).await {
             Ok(()) => Some((running, members)),

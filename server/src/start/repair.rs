@@ -18,7 +18,9 @@ mod install;
 mod journal;
 mod network;
 mod quarantine;
+mod restored_wal;
 mod sources;
+mod startup;
 mod stored;
 pub(crate) mod survey;
 
@@ -28,8 +30,9 @@ use varve_state::database::{Database, EngineOptions};
 use varve_vfs::DynFs;
 use varve_wal::WalOptions;
 
-pub(crate) use self::execute::{Ended, Recovered};
+pub(crate) use self::execute::Ended;
 pub(crate) use self::network::HttpNetwork;
+pub(crate) use self::startup::Startup;
 use super::Storage;
 use super::bootstrap::{engine_options, wal_options};
 use super::unsynced::unsynced;

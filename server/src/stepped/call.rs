@@ -2,6 +2,7 @@
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::vec;
 
 use bytes::Bytes;
@@ -24,7 +25,7 @@ use varve_state::auth::Identity;
 
 use super::Shared;
 use super::auth::{AuthRequest, ROOT};
-use crate::duties::lease_expiry::{BATCH, checkpoint_request};
+use crate::duties::lease_expiry::BATCH;
 use crate::duties::lease_keeper::NOT_PRIMARY;
 use crate::member::reads;
 use crate::member::reconfigure::promotion;
@@ -92,7 +93,7 @@ pub(super) fn begin(shared: &Arc<Shared>, user: &str, request: Request) -> Call 
 }
 
 /// Revokes what ran out, and tells what is left of the rest.
-pub(super) fn look(shared: &Arc<Shared>, term: u64, checkpoints: bool) -> Look {
+pub(super) fn look(shared: &Arc<Shared>, term: u64) -> Look {
     let shared = Arc::clone(shared);
     Box::pin(async move {
         let careless = shared.seeded.revokes_in_any_term();
@@ -100,9 +101,9 @@ pub(super) fn look(shared: &Arc<Shared>, term: u64, checkpoints: bool) -> Look {
             return;
         }
         let lessor = shared.store.lessor();
-        if checkpoints && let Some(request) = checkpoint_request(lessor) {
-            shared.propose_in_term(RequestKind::LeaseCheckpoint, &request, term);
-        }
+        let commit = |request| shared.checkpoint(request, term);
+        // What fails is due again after the next interval.
+        let _failed = shared.checkpoints.commit_due(lessor, commit).await;
         for id in lessor.expired(BATCH) {
             let request = LeaseRevokeRequest { id }.encode_to_vec();
             if careless {
@@ -271,6 +272,24 @@ impl Shared {
         let _refused = self.node.propose_in_term(id, data, term);
     }
 
+    /// Commits lease checkpoints. In place of a timeout, it fails when this member stops leading in `term`.
+    async fn checkpoint(&self, request: Bytes, term: u64) -> Result<Applied, Status> {
+        let (id, who) = (self.request_ids.next_id(), self.auth.own_identity());
+        let data = encode_request_of(&who, RequestKind::LeaseCheckpoint, id, &request);
+        let outcome = self.waiters.register(id);
+        let proposed = self.node.propose_in_term(id, data, term);
+        proposed.map_err(request_error)?;
+        let deposed = std::future::poll_fn(|_| match self.node.status() {
+            status if status.is_leader && status.term == term => Poll::Pending,
+            _ => Poll::Ready(()),
+        });
+        tokio::select! {
+            biased;
+            outcome = outcome => outcome.map_err(|_| RpcError::Stopped)?,
+            () = deposed => Err(RpcError::Timeout.into()),
+        }
+    }
+
     async fn put(&self, user: &str, request: PutRequest) -> Reply {
         let request: Bytes = request.encode_to_vec().into();
         if self.seeded.answers_early() && self.node.status().is_leader {
@@ -334,7 +353,12 @@ impl Shared {
         }
         let revision = self.store.revision();
         reads::wait_applied(&self.node, self.node.status().commit).await?;
-        match self.store.lessor().renew(id) {
+        if !self.ensure_leadership().await {
+            return Err(not_primary());
+        }
+        let commit = |request| self.checkpoint(request, self.node.status().term);
+        let renewed = self.checkpoints.renew(self.store.lessor(), id, commit);
+        match renewed.await? {
             Ok(ttl) => Ok(Response::LeaseKeepAlive(LeaseKeepAliveResponse {
                 header: Some(header(revision)),
                 id,

@@ -14,7 +14,6 @@ use varve_state::Seeded;
 use varve_state::StartError;
 use varve_state::apply::v2_store::WallClock;
 use varve_state::data_dir::DataDir;
-use varve_state::database::Database;
 use varve_state::database::EngineOptions;
 use varve_v2store::Time;
 use varve_vfs::DynFs;
@@ -25,12 +24,14 @@ use super::{Ear, Member, Shared, Told, V2Store};
 use crate::config::{CompatVersion, Config, EngineKind};
 use crate::config::{Environment, Parsed};
 use crate::duties::lease_expiry::Duty;
+use crate::member::checkpoints::Checkpoints;
 use crate::member::handover::Handover;
 use crate::observe::metrics::Metrics;
 use crate::peers::links::MemberLinks;
 use crate::start::bootstrap::engine_options;
 use crate::start::bootstrap::{self, Opening, wal_options};
 use crate::start::join::FirstStart;
+use crate::start::repair::Repair;
 use crate::start::replica::{self, Replica, Stored, refuse_removed};
 use crate::start::store_failure::StoreFailure;
 use crate::start::{backend_options, node_config, store_options};
@@ -130,26 +131,38 @@ pub(super) fn open(
     transport: Arc<dyn Transport>,
     wrap: impl FnOnce(Box<dyn StateMachine>, &Store, &V2Store) -> Box<dyn StateMachine>,
 ) -> Result<Member, StartError> {
-    let (numbers, config) = (settings.numbers, config(settings)?);
-    let metrics = &defaults()?.1;
-    let dir = DataDir::new(Path::new(DATA_DIR), None);
+    let first = || {
+        Ok(FirstStart {
+            id: settings.id,
+            cluster_id: settings.cluster_id,
+            initial: settings.initial.clone(),
+            remotes: Vec::new(),
+        })
+    };
+    open_with(fs, (settings, config(settings)?), &first, transport, wrap)
+}
+
+/// `first` determines the identity of a member that has no WAL.
+pub(super) fn open_with(
+    fs: &DynFs,
+    (settings, config): (&Settings, Config),
+    first: &dyn Fn() -> Result<FirstStart, StartError>,
+    transport: Arc<dyn Transport>,
+    wrap: impl FnOnce(Box<dyn StateMachine>, &Store, &V2Store) -> Box<dyn StateMachine>,
+) -> Result<Member, StartError> {
+    let (numbers, metrics) = (settings.numbers, metrics()?);
+    let repair = repair(fs, settings, &config);
+    let (dir, database) = (repair.dir.clone(), repair.database()?);
     dir.prepare(fs)?;
-    let database = database(fs, &dir, settings, &config)?;
     let opened = bootstrap::open(&Opening {
         fs,
         dir: &dir,
         config: &config,
         database: &database,
-        wal: small_wal_options(settings, &config),
-        first: &|| {
-            Ok(FirstStart {
-                id: settings.id,
-                cluster_id: settings.cluster_id,
-                initial: settings.initial.clone(),
-                remotes: Vec::new(),
-            })
-        },
+        wal: repair.wal,
+        first,
     })?;
+    let id = opened.boot.node_id;
     let clock = Arc::new(ManualClock::new());
     let store_failure = StoreFailure::default();
     let backend = BackendOptions {
@@ -179,13 +192,14 @@ pub(super) fn open(
         stored,
         &config,
         metrics,
-        MemberLinks::none(settings.id),
+        MemberLinks::none(id),
         database,
         Arc::clone(&wall_clock),
         settings.seeded,
     )?;
     refuse_removed(&cluster.read())?;
     let told = Arc::new(Mutex::new(Told::default()));
+    let ending = Arc::default();
     let stepper = Stepper::new(
         boot,
         &NodeConfig {
@@ -195,6 +209,7 @@ pub(super) fn open(
         wrap(Box::new(applier), &store, &v2),
         transport,
         Arc::new(Ear {
+            ending: Arc::clone(&ending),
             told: Arc::clone(&told),
             waiters: Arc::clone(&waiters),
         }),
@@ -202,8 +217,10 @@ pub(super) fn open(
     store_failure.connect(stepper.node(), &store);
     Ok(Member {
         fs: fs.clone(),
+        dir,
+        token: config.initial_cluster_token.clone(),
         shared: Arc::new(Shared {
-            id: settings.id,
+            id,
             node: stepper.node().clone(),
             store,
             v2,
@@ -211,7 +228,8 @@ pub(super) fn open(
             cluster,
             auth,
             waiters,
-            request_ids: RequestIds::new(settings.id, settings.started_unix_ms),
+            request_ids: RequestIds::new(id, settings.started_unix_ms),
+            checkpoints: Checkpoints::default(),
             seeded: settings.seeded,
             compat: config.compat,
         }),
@@ -223,18 +241,14 @@ pub(super) fn open(
         looking: None,
         comparing: None,
         extend: config.election_timeout,
-        checkpoints: config.lease_checkpoints.enabled,
+        ending,
         publishing: Publishing::new(config),
         first_conf_state,
     })
 }
 
-pub(super) fn database(
-    fs: &DynFs,
-    dir: &DataDir,
-    settings: &Settings,
-    config: &Config,
-) -> Result<Database, StartError> {
+/// The member's files, with the small pages and segments of a simulation.
+pub(super) fn repair<'a>(fs: &DynFs, settings: &Settings, config: &'a Config) -> Repair<'a> {
     let numbers = settings.numbers;
     let options = engine_options(config);
     let options = EngineOptions {
@@ -251,10 +265,16 @@ pub(super) fn database(
         },
         custom: None,
     };
-    Database::find(fs, &dir.snap, Some(numbers.engine), options)
+    Repair {
+        config,
+        fs: fs.clone(),
+        dir: DataDir::new(Path::new(DATA_DIR), config.wal_dir.as_deref()),
+        options,
+        wal: small_wal_options(settings, config),
+    }
 }
 
-pub(super) fn small_wal_options(settings: &Settings, config: &Config) -> WalOptions {
+fn small_wal_options(settings: &Settings, config: &Config) -> WalOptions {
     WalOptions {
         segment_size_bytes: settings.numbers.segment_bytes,
         prefill: false,
@@ -292,6 +312,10 @@ fn store_options_of(
     };
     options.watch.queue_bytes = numbers.watch_queue_bytes;
     options
+}
+
+pub(super) fn metrics() -> Result<&'static Arc<Metrics>, StartError> {
+    Ok(&defaults()?.1)
 }
 
 /// The configuration and metrics of a server without flags.

@@ -28,6 +28,7 @@ mod refusals;
 mod rejoin;
 mod repair;
 mod replicated;
+mod restored_wal;
 mod secure;
 mod slow_disk;
 mod snapshots;

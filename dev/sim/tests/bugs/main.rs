@@ -6,3 +6,4 @@ mod archive;
 mod cluster;
 mod faults;
 mod raft;
+mod recovery;

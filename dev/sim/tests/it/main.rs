@@ -3,4 +3,5 @@
 mod archive;
 mod cluster;
 mod cluster_users;
+mod recovery;
 mod schedules;

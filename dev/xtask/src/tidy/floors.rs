@@ -5,7 +5,7 @@ use super::Breach;
 const ROOT: &str = "server/src/";
 
 /// The rooms of `server/src`, from the top floor down. Each may use those after it.
-const ROOMS: [&str; 18] = [
+const ROOMS: [&str; 19] = [
     "commands",
     "run",
     "v2_proxy",
@@ -24,6 +24,7 @@ const ROOMS: [&str; 18] = [
     "rpc",
     "config",
     "notify",
+    "seeded",
 ];
 
 pub(super) fn check(file: &str, text: &str) -> Vec<Breach> {

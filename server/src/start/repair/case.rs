@@ -11,10 +11,12 @@ use varve_wal::WalOptions;
 
 use super::Repair;
 use super::evidence::{Db, Finding, Flags, Local, Log, Restore, Source};
+use super::identity::Volumes;
 use super::journal::Journal;
 use super::stored::StoredState;
 use crate::member::history::{Depth, LogScan};
 use crate::peers::routes::{Early, Origin, Starting};
+use crate::seeded::RecoveryBug;
 use crate::start::dry_run_fs::DryRunFs;
 
 /// A data directory that needs more than an ordinary start.
@@ -22,6 +24,8 @@ use crate::start::dry_run_fs::DryRunFs;
 pub(crate) struct Case {
     pub(super) flags: Flags,
     pub(super) local: Local,
+    /// What was mounted when the files were read.
+    pub(super) volumes: Volumes,
     pub(super) journal: Journal,
     pub(super) database: Database,
     pub(super) scan: LogScan,
@@ -90,14 +94,22 @@ impl Repair<'_> {
         cause: Option<StartError>,
         failures: u32,
     ) -> Result<Option<Case>, StartError> {
+        let volumes = self.volumes();
         let has_wal = varve_raftnode::has_wal(&self.fs, &self.dir.wal)?;
         let journal = self.journal()?;
         let database = self.database()?;
         let is_swapped = self.is_swapped(&database);
         let is_suspect = cause.is_some() || journal.pending.is_some() || is_swapped;
+        let has_restore_snapshot = self.has_restore_snapshot()?;
+        let is_fresh_restore = |stored: &StoredState| {
+            stored.is_in_first_term && (stored.has_keys || has_restore_snapshot)
+        };
         if !is_suspect {
             let scan = self.scan(Depth::Beginning)?;
-            if scan.has_run || scan.origin() == Origin::Empty {
+            if (scan.has_run || scan.origin() == Origin::Empty)
+                && !(has_restore_snapshot
+                    && is_fresh_restore(&StoredState::read(&database, false)?))
+            {
                 return Ok(None);
             }
         }
@@ -118,8 +130,23 @@ impl Repair<'_> {
             _ if failures == 1 || is_swapped => Finding::Corruption,
             recorded => recorded,
         };
-        let applied = stored.index.unwrap_or_default();
+        if finding == Finding::Corruption && RecoveryBug::FindingIsPermanent.is_enabled() {
+            stored.corruption = journal.error();
+        }
+        let mut applied = stored.index.unwrap_or_default();
+        if stored.corruption.is_some() && RecoveryBug::RebuildIgnoresExtent.is_enabled() {
+            (applied, stored.members) = (0, None);
+        }
+        let is_fresh_restore = is_fresh_restore(&stored);
+        let stray = is_fresh_restore.then(|| self.stray_wal()).transpose()?;
+        let is_before_restore = match stray {
+            Some(Some(ids)) => has_wal && (scan.has_run || scan.metadata != Some(ids)),
+            Some(None) => scan.has_run && scan.origin() != Origin::Restored,
+            None => false,
+        };
         let log = match &opened {
+            _ if is_before_restore => Log::BeforeRestore,
+            _ if stray.flatten().is_some() => Log::Misplaced,
             None if has_wal => Log::Corrupt,
             None => Log::Missing,
             Some(opened) if opened.is_unfinished && applied == 0 => Log::Missing,
@@ -128,8 +155,8 @@ impl Repair<'_> {
             }
             Some(_) => Log::Intact,
         };
-        let is_restored = scan.origin() == Origin::Restored || !has_wal && stored.is_fresh_restore;
-        let has_run = scan.has_run || has_wal && applied > scan.last_index();
+        let is_restored = scan.origin() == Origin::Restored || is_fresh_restore;
+        let has_run = scan.has_run || has_wal && applied > scan.last_index() && !is_fresh_restore;
         let snapshot = opened.as_ref().and_then(|opened| opened.snapshot.as_ref());
         let target = rebuild_target(snapshot, &stored, &scan);
         let commit = opened.as_ref().map_or(scan.hard_state.commit, |o| o.commit);
@@ -169,6 +196,7 @@ impl Repair<'_> {
                 .or_else(recorded),
             peers: self.peers_of(&target, &scan, commit, &journal),
             acknowledged: commit.max(applied),
+            volumes,
             local,
             journal,
             database,

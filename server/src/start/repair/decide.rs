@@ -3,6 +3,7 @@ use std::time::Duration;
 
 use super::evidence::{Db, Evidence, Finding, Listing, Log, Match, Peer, Restore, Running, Source};
 use crate::peers::routes::Standing;
+use crate::seeded::RecoveryBug;
 
 /// How long to wait for a peer that could be a source, or could confirm a finding.
 pub(crate) const PEER_WAIT: Duration = Duration::from_secs(30);
@@ -20,6 +21,8 @@ pub(crate) enum Plan {
     Adopt,
     /// Start with an empty log, and get the restored database from the leader.
     Join(usize),
+    /// Move a restored WAL to `--wal-dir`, and examine the files again.
+    MoveLog,
     /// Replace the database with a peer's.
     Copy(usize),
     Rebuild(Source),
@@ -44,6 +47,8 @@ pub(crate) enum Reason {
     OtherHistory,
     /// The member was restored, but its peers run the cluster from before the restore.
     RestoreBesideCluster,
+    /// The database was restored, but the WAL was not.
+    RestoreBesideLog,
     /// A quorum has other contents than the restored database.
     RestoreOutvoted,
 }
@@ -52,6 +57,8 @@ pub(crate) fn decide(evidence: &Evidence) -> Plan {
     let (flags, local) = (evidence.flags, evidence.local);
     let is_intact = local.database == Db::Intact;
     match (local.log, local.finding) {
+        (Log::BeforeRestore, _) => Plan::Stop(Reason::RestoreBesideLog),
+        (Log::Misplaced, _) => Plan::MoveLog,
         (Log::Missing, _) if local.database == Db::Empty => evidence.without_data(),
         // The only voter, or one that is about to be, continues from its database.
         (Log::Shortened, _)
@@ -98,8 +105,11 @@ impl Evidence {
         if flags.force_new_cluster {
             return Plan::Start;
         }
-        let is_known =
-            |peer: Running| matches!(peer.listing, Listing::Started | Listing::Replacement);
+        let is_known = |peer: Running| match peer.listing {
+            Listing::Started | Listing::Replacement => true,
+            Listing::Unstarted => self.local.finding == Finding::LostEntries,
+            Listing::Absent | Listing::Other => false,
+        };
         if self.any(is_known) {
             return if flags.auto_rejoin {
                 self.rejoin(is_known, Reason::NoData)
@@ -183,7 +193,9 @@ impl Evidence {
 
     /// A restored member has the IDs of the cluster that it replaces, whose leader would overwrite it.
     fn after_restore(&self) -> Plan {
-        if self.any(|peer| matches!(peer.listing, Listing::Started | Listing::Replacement)) {
+        if self.any(|peer| matches!(peer.listing, Listing::Started | Listing::Replacement))
+            && !RecoveryBug::RestoreBesideCluster.is_enabled()
+        {
             return Plan::Stop(Reason::RestoreBesideCluster);
         }
         let may_be_old = |peer: &Peer| {

@@ -57,6 +57,10 @@ pub(crate) enum Log {
     Corrupt,
     /// The database has applied entries past its end.
     Shortened,
+    /// The database was just restored, and the WAL is from before that.
+    BeforeRestore,
+    /// The database was just restored, and its WAL is in `member/wal` instead of `--wal-dir`.
+    Misplaced,
     Intact,
 }
 

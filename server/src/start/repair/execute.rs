@@ -1,20 +1,24 @@
 //! Carries out a plan, and records what a running member has found.
 use std::time::Duration;
 
-use varve_raftnode::membership::Member;
+use varve_raftnode::Node;
+use varve_raftnode::membership::{Cluster, Member};
 use varve_state::StartError;
 
 use super::Repair;
 use super::case::Case;
 use super::decide::{Plan, decide};
-use super::evidence::{Log, Peer, Source};
+use super::evidence::{Finding, Log, Peer, Source};
 use super::image::Image;
 use super::journal::{Damage, Journal, Owner};
-use super::survey::{Network, Reached, Survey};
+use super::survey::{Network, Reached, Response, Survey};
 use crate::config::EngineKind;
+use crate::member::events::Ending;
 use crate::member::history::{Depth, LogScan};
+use crate::member::replace::{is_replacement, placeholder};
 use crate::observe::metrics::{Action, Metrics};
 use crate::peers::routes::{Origin, RejoinRequest, RejoinResponse};
+use crate::seeded::RecoveryBug;
 use crate::start::join::FirstStart;
 
 /// Restarts and repairs in a row after which a member that never became ready exits.
@@ -39,12 +43,26 @@ pub(crate) struct Ended {
     pub(crate) is_replaced: bool,
 }
 
+impl Ended {
+    pub(crate) fn new(node: &Node, ending: Option<&Ending>, is_outvoted: bool) -> Self {
+        Self {
+            durable_index: node.published().durable().get(),
+            lost_index: match ending {
+                Some(Ending::LogLost(_, index)) => *index,
+                _ => 0,
+            },
+            is_outvoted,
+            is_replaced: false,
+        }
+    }
+}
+
 impl Repair<'_> {
     /// Asks the peers once and acts on the evidence. Returns `None` if the member has to wait and try again.
     ///
     /// # Errors
     /// The member cannot start.
-    pub(crate) fn attempt(
+    pub(super) fn attempt(
         &self,
         case: &mut Case,
         network: &dyn Network,
@@ -60,6 +78,10 @@ impl Repair<'_> {
                     return Ok(None);
                 }
                 Plan::Stop(reason) => return Err(case.refusal(reason, &survey)),
+                Plan::MoveLog => {
+                    self.move_stray_wal()?;
+                    return Ok(None);
+                }
                 _ => match self.execute(plan, case, &survey, network)? {
                     Ok(recovered) => return Ok(Some(recovered)),
                     Err(failure) => failure,
@@ -92,7 +114,7 @@ impl Repair<'_> {
     ) -> Result<Result<Recovered, String>, StartError> {
         let mut recovered = Recovered::default();
         match plan {
-            Plan::Start | Plan::Wait | Plan::Stop(_) => {}
+            Plan::Start | Plan::Wait | Plan::MoveLog | Plan::Stop(_) => {}
             Plan::Reindex => self.remove_saved_index(&case.database)?,
             Plan::Adopt => {
                 tracing::warn!(
@@ -225,13 +247,16 @@ impl Repair<'_> {
     ) -> Result<Result<Recovered, String>, StartError> {
         self.begin_repair(case)?;
         let old_id = case.scan.metadata.as_ref().map(|metadata| metadata.node_id);
-        if !case.has_no_data() {
+        if !case.has_no_data() && !RecoveryBug::ReplaceBeforeCheck.is_enabled() {
             self.plan_abandonment()?;
         }
         let request = RejoinRequest {
             peer_urls: self.own_urls(),
-            had_log: !case.has_no_data() || case.journal.lost_id.is_some(),
-            lost_id: case.member_id(),
+            had_log: !case.has_no_data() || case.journal.had_log,
+            // A leader remembers the acknowledgements of a member that lost everything before it was published.
+            lost_id: case
+                .member_id()
+                .or(old_id.filter(|_| case.local.finding == Finding::LostEntries)),
             log_may_return: case.local.log != Log::Corrupt,
             aliases: peer
                 .listed
@@ -251,7 +276,7 @@ impl Repair<'_> {
             let journal = &mut case.journal;
             journal.close_finding();
             journal.attempts += 1;
-            journal.abandoning = true;
+            (journal.abandoning, journal.had_log) = (true, true);
             journal.uses_lsm = case.database.kind == EngineKind::Lsm;
             (journal.lost_id, journal.cluster_id) = (old_id, Some(peer.cluster_id));
             journal.token = Some(self.token_hash());
@@ -306,6 +331,37 @@ impl Repair<'_> {
         self.save(&journal).map(|()| false)
     }
 
+    /// Called when a peer says that this member was removed from `cluster`, its last known membership.
+    ///
+    /// # Errors
+    /// A rejoin has removed it, and not an operator. That happens if it ran before its volume was mounted.
+    pub(crate) fn after_removal(
+        &self,
+        cluster: &Cluster,
+        network: &dyn Network,
+        ended: &mut Ended,
+    ) -> Result<(), StartError> {
+        if !self.config.auto_rejoin || cluster.is_removed(cluster.local_id) {
+            return Ok(());
+        }
+        let others = cluster.members().filter(|m| m.id != cluster.local_id);
+        let urls: Vec<_> = others.map(|member| member.peer_urls.clone()).collect();
+        let placeholder = placeholder(&self.own_urls());
+        let lists_replacement = |peer: &Reached| {
+            let is_staged = |member: &Member| member.peer_urls.contains(&placeholder);
+            peer.listed.as_ref().is_some_and(|m| is_replacement(m.id))
+                || peer.members.iter().any(is_staged)
+        };
+        ended.is_replaced = network.ask(&urls, 0).iter().any(|response| {
+            matches!(response, Response::Running(peer) if peer.cluster_id == cluster.cluster_id && lists_replacement(peer))
+        });
+        if ended.is_replaced {
+            let cause = "the cluster has replaced this member with a new ID";
+            return Err(StartError::LogLost(cause.to_owned()));
+        }
+        Ok(())
+    }
+
     /// Records the failure of a member that has stopped. Returns whether it should restart to recover.
     pub(crate) fn record(&self, error: &StartError, ended: Ended) -> bool {
         let (damage, is_enabled) = match error {
@@ -344,8 +400,8 @@ impl Repair<'_> {
     /// Whether this start forces a new cluster. The restart after a failure does not repeat that, because the cluster
     /// may have grown since.
     pub(crate) fn forces_new_cluster(&self) -> Result<bool, StartError> {
-        if !self.config.force_new_cluster {
-            return Ok(false);
+        if !self.config.force_new_cluster || RecoveryBug::ForceRepeated.is_enabled() {
+            return Ok(self.config.force_new_cluster);
         }
         let journal = self.journal()?;
         Ok(!journal.was_forced || !journal.is_for_member(&self.scan(Depth::Beginning)?))

@@ -50,6 +50,8 @@ const SOLE_LOG: &str = "this member's WAL is corrupt or incomplete, and no other
 const RESTORE_AGAIN: &str = "this member was restored, but its files are incomplete. If a volume is not mounted, mount it \
     and start again. Otherwise, move its data directory aside and repeat the restore (varveutl snapshot restore), with the \
     same --wal-dir as the server";
+const CLEAR_WAL: &str = "move the contents of the WAL directory aside, and start again. If the restore wrote no WAL to \
+    member/wal, move the data directory aside too, and repeat the restore (varveutl snapshot restore)";
 const NO_DATA: &str = concat!(
     "if this member's volume is not mounted, mount it and start again. If its data is lost, ",
     replace!()
@@ -153,13 +155,17 @@ impl Case {
                     STOP_OLD_MEMBERS
                 },
             ),
+            Reason::RestoreBesideLog => (
+                "the database was restored from a snapshot, but the WAL is from before the restore",
+                CLEAR_WAL,
+            ),
             Reason::RestoreOutvoted => (
                 "this member was restored from a snapshot, and a quorum has other data",
                 RESTORE_DIFFERS,
             ),
         };
         let details = self.details(survey);
-        let text = if details.is_empty() {
+        let text = if details.is_empty() || reason == Reason::RestoreBesideLog {
             what.to_owned()
         } else {
             format!("{what} ({details})")
@@ -239,6 +245,7 @@ impl Repair<'_> {
                 "use the replaced database file as it is, and compute its checksums again"
                     .to_owned()
             }
+            Plan::MoveLog => "move the restored WAL from member/wal to --wal-dir".to_owned(),
             Plan::Join(peer) => format!(
                 "join the restored cluster of {} and get its database",
                 url(peer)

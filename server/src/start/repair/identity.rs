@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use varve_state::StartError;
-use varve_state::data_dir::unusable;
+use varve_state::data_dir::{DataDir, unusable};
 use varve_state::database::Database;
 use varve_vfs::{DynFs, OpenOptions, durable};
 
@@ -21,6 +21,20 @@ fn identify(fs: &DynFs, path: &Path) -> std::io::Result<Option<(u64, u64)>> {
     let file = fs.open(path, OpenOptions::read_only())?;
     let metadata = file.as_real().map(std::fs::File::metadata).transpose()?;
     Ok(metadata.map(|metadata| (metadata.dev(), metadata.ino())))
+}
+
+/// Whether two paths name one directory, also through a symbolic link or a bind mount. If in doubt, they do.
+pub(super) fn is_same_directory(fs: &DynFs, a: &Path, b: &Path) -> bool {
+    match (identify(fs, a), identify(fs, b)) {
+        (Ok(Some(a)), Ok(Some(b))) => a == b,
+        (Ok(None), _) | (_, Ok(None)) => a == b,
+        (Err(error), _) | (_, Err(error)) => match error.kind() {
+            NotFound => false,
+            // A simulated disk has no links, and cannot open a directory.
+            std::io::ErrorKind::IsADirectory => a == b,
+            _ => true,
+        },
+    }
 }
 
 /// Device numbers can change at a reboot, so only inodes are stored.
@@ -63,7 +77,24 @@ fn was_edited_before_copy(fs: &DynFs, db: &Path) -> Option<bool> {
     Some(sidecar("sums") <= Some(stopped) && stopped < edited && edited < copied)
 }
 
+/// Changes when a volume is mounted over the WAL or the database, or when a WAL appears.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Volumes {
+    directories: [Option<(u64, u64)>; 2],
+    has_wal: [bool; 2],
+}
+
 impl Repair<'_> {
+    pub(super) fn volumes(&self) -> Volumes {
+        let (fs, dir) = (&self.fs, &self.dir);
+        let default_wal = DataDir::new(&dir.root, None).wal;
+        Volumes {
+            directories: [&dir.wal, &dir.snap].map(|dir| identify(fs, dir).ok().flatten()),
+            has_wal: [&dir.wal, &default_wal]
+                .map(|wal| varve_raftnode::has_wal(fs, wal).unwrap_or(false)),
+        }
+    }
+
     /// Whether `db` is another file than the one that the member wrote. A plain copy of the directory keeps its checksums.
     pub(super) fn is_swapped(&self, database: &Database) -> bool {
         let (fs, snap) = (&self.fs, &self.dir.snap);

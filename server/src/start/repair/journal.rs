@@ -74,9 +74,10 @@ pub(super) struct Journal {
 
     /// What a member that has given up its WAL needs to finish its rejoin.
     pub(super) peer_urls: BTreeSet<String>,
+    pub(super) had_log: bool,
     pub(super) lost_id: Option<u64>,
     pub(super) cluster_id: Option<u64>,
-    /// A hash of `--initial-cluster-token`. With another token, these three fields are void.
+    /// A hash of `--initial-cluster-token`. With another token, `peer_urls` and `cluster_id` are void.
     pub(super) token: Option<u64>,
 }
 

@@ -17,11 +17,10 @@ use varve_state::database::check_received;
 use varve_vfs::DynFs;
 
 use super::Repair;
-use super::case::Case;
 use super::execute::Recovered;
+use super::startup::Startup;
 use super::survey::{Network, Reached, Response, listed_at};
 use crate::member::remote;
-use crate::member::replace::{is_replacement, placeholder};
 use crate::peers::client::{PeerClient, PeerError};
 use crate::peers::routes::{
     self, Early, HistoryRequest, MemberRequest, RejoinRequest, RejoinResponse, Standing,
@@ -77,15 +76,15 @@ impl<'a, 'm> HttpNetwork<'a, 'm> {
         })
     }
 
-    /// Repeats [`Repair::attempt`] until the member can start.
+    /// Repeats [`Startup::recover`] until the member can start.
     pub(crate) fn recover(
         &self,
         repair: &Repair<'_>,
-        mut case: Case,
+        startup: &mut Startup,
     ) -> Result<Recovered, StartError> {
         let (began, mut pause) = (Instant::now(), PAUSES.0);
         loop {
-            if let Some(recovered) = repair.attempt(&mut case, self, began.elapsed())? {
+            if let Some(recovered) = startup.recover(repair, self, began.elapsed())? {
                 return Ok(recovered);
             }
             self.block_on(async { tokio::time::sleep(pause).await });
@@ -93,26 +92,11 @@ impl<'a, 'm> HttpNetwork<'a, 'm> {
         }
     }
 
-    /// Whether a rejoin, and not an operator, has removed this member from the cluster of `peers`.
-    pub(crate) fn was_replaced(&self, cluster_id: u64, peers: &[Vec<String>]) -> bool {
-        let placeholder = placeholder(&self.own_urls);
-        self.ask(peers, 0).iter().any(|response| match response {
-            Response::Running(peer) if peer.cluster_id == cluster_id => {
-                peer.listed
-                    .as_ref()
-                    .is_some_and(|member| is_replacement(member.id))
-                    || peer
-                        .members
-                        .iter()
-                        .any(|m| m.peer_urls.contains(&placeholder))
-            }
-            _ => false,
-        })
-    }
-
     async fn ask_at(&self, url: &str, commit: u64) -> Result<Response, PeerError> {
         let response = self.client.get(url, "/members", PROBE_TIMEOUT).await?;
-        if response.header(routes::NO_DATA).is_some() {
+        // A member that has joined lists nobody until the leader has sent it the membership.
+        let lists_nobody = remote::parse_members(url, &response).is_ok_and(|list| list.is_empty());
+        if lists_nobody || response.header(routes::NO_DATA).is_some() {
             return Ok(Response::Early(Early::NoData));
         }
         let starting = response.header(routes::STARTING);

@@ -3,7 +3,7 @@ use std::convert::Infallible;
 use std::path::Path;
 
 use bytes::Bytes;
-use varve_backend::{Engine, Error};
+use varve_backend::{Direction, Engine, Error, KeyRange};
 use varve_backend_btree::BtreeSalvage;
 use varve_backend_lsm::LsmSalvage;
 use varve_mvcc::{hash_snapshot, schema};
@@ -24,8 +24,9 @@ pub(super) struct StoredState {
     pub(super) index: Option<u64>,
     /// The membership at that index, if both passed their checksums.
     pub(super) members: Option<Cluster>,
-    /// Whether it was restored and has applied nothing since.
-    pub(super) is_fresh_restore: bool,
+    /// Whether it has applied only the initial membership, like a restored database or a new one.
+    pub(super) is_in_first_term: bool,
+    pub(super) has_keys: bool,
 }
 
 impl StoredState {
@@ -59,8 +60,15 @@ impl StoredState {
         let snapshot = engine.snapshot()?;
         self.index = Some(consistent_index(engine)?);
         let term = snapshot.get(schema::META, schema::META_TERM.as_bytes())?;
-        self.is_fresh_restore = term.as_ref().and_then(number) == Some(FIRST_TERM);
-        self.members = Some(stored_cluster::read_snapshot(&*snapshot)?);
+        let members = stored_cluster::read_snapshot(&*snapshot)?;
+        // etcd 3.4 does not update the term.
+        self.is_in_first_term = term.as_ref().and_then(number) == Some(FIRST_TERM)
+            && self.index <= Some(members.members().count() as u64);
+        self.members = Some(members);
+        if self.is_in_first_term {
+            let mut rows = snapshot.scan(schema::KEY, &KeyRange::all(), Direction::Forward)?;
+            self.has_keys = rows.next()?.is_some();
+        }
         if every_row {
             hash_snapshot(&*snapshot)?;
         }

@@ -111,6 +111,7 @@ impl Repair<'_> {
         network.announce(case.early());
         let local = case.local;
         let is_irrelevant = case.flags.force_new_cluster
+            || matches!(local.log, Log::BeforeRestore | Log::Misplaced)
             || case.has_no_data() && !case.flags.auto_rejoin && !case.flags.founds_cluster;
         let network = if is_irrelevant { &Offline } else { network };
         let responses = network.ask(&case.peers, case.commit);

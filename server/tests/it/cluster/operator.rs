@@ -10,24 +10,24 @@ use super::repair::{
 
 const ALL: [usize; 3] = [0, 1, 2];
 
-fn copy_dir(from: &Path, to: &Path) {
+pub(super) fn copy_dir(from: &Path, to: &Path) {
     let status = Command::new("cp").arg("-a").arg(from).arg(to).status();
     assert!(status.unwrap().success());
 }
 
-fn wipe(group: &mut Group, seat: usize) {
+pub(super) fn wipe(group: &mut Group, seat: usize) {
     group.seats[seat].kill();
     std::fs::remove_dir_all(&group.seats[seat].data_dir).unwrap();
 }
 
-fn save(group: &Group) -> PathBuf {
+pub(super) fn save(group: &Group) -> PathBuf {
     let backup = group.dir.path().join("backup");
     group.ctl(&[0], &["snapshot", "save", backup.to_str().unwrap()]);
     backup
 }
 
 /// Restores with the token and the addresses of the running cluster, so with the same IDs.
-fn restore(group: &mut Group, seat: usize, backup: &Path) {
+pub(super) fn restore(group: &mut Group, seat: usize, backup: &Path) {
     wipe(group, seat);
     let members: Vec<_> = (0..group.seats.len()).collect();
     let seat = &group.seats[seat];
@@ -43,12 +43,12 @@ fn restore(group: &mut Group, seat: usize, backup: &Path) {
     assert!(utl(&args, &seat.data_dir));
 }
 
-fn value(group: &Group, seat: usize, key: &str) -> String {
+pub(super) fn value(group: &Group, seat: usize, key: &str) -> String {
     let value = group.ctl_at_last(&[seat], &["get", key, "--print-value-only"]);
     value.trim_end().to_owned()
 }
 
-fn wait_logged(group: &Group, seat: usize, text: &str) {
+pub(super) fn wait_logged(group: &Group, seat: usize, text: &str) {
     wait_for(text, || {
         group.seats[seat].output().contains(text).then_some(())
     });
@@ -119,12 +119,13 @@ fn a_peer_with_the_same_ids_and_another_history_is_not_a_source() {
     assert!(preflight.contains("rebuild it from the WAL"), "{preflight}");
 }
 
-fn preflight(group: &Group, seat: usize) -> String {
+pub(super) fn preflight(group: &Group, seat: usize) -> String {
     let seat = &group.seats[seat];
     let output = Command::new(varve_testkit::program("varve"))
         .args(["preflight", "--name", &seat.name, "--data-dir"])
         .arg(&seat.data_dir)
         .args(["--initial-advertise-peer-urls", &seat.peer_url()])
+        .args(&seat.flags)
         .output();
     String::from_utf8(output.unwrap().stdout).unwrap()
 }

@@ -2,15 +2,13 @@
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
+use rustix::process::Signal;
+
 use super::group::{Group, wait_for};
-use super::repair::{assert_serves_the_value, cluster, flip};
+use super::operator::{copy_dir, restore, save, value, wait_logged, wipe};
+use super::repair::{VALUE, assert_serves_the_value, cluster, flip};
 
 const ALL: [usize; 3] = [0, 1, 2];
-
-fn wipe(group: &mut Group, seat: usize) {
-    group.seats[seat].kill();
-    std::fs::remove_dir_all(&group.seats[seat].data_dir).unwrap();
-}
 
 fn assert_rejoins(group: &mut Group, seat: usize, old_id: &str) {
     wait_for("the promotion", || {
@@ -223,4 +221,124 @@ fn a_learner_that_an_operator_added_stays_a_learner() {
             .count(),
         1
     );
+}
+
+#[test]
+fn a_member_that_waits_finds_its_volume_without_a_restart() {
+    let mut group = cluster(3, &["--auto-rejoin"]);
+    let (id, volume) = (group.id(0, 2), group.dir.path().join("volume"));
+    for seat in ALL {
+        group.seats[seat].stop();
+    }
+    let dir = group.seats[2].data_dir.clone();
+    std::fs::rename(&dir, &volume).unwrap();
+    group.start(2, &ALL, "new");
+    wait_logged(&group, 2, "is waiting for its peers");
+    // The member must not see the state between the two renames.
+    group.seats[2].signal(Signal::STOP);
+    std::fs::rename(&dir, group.dir.path().join("mount-point")).unwrap();
+    std::fs::rename(&volume, &dir).unwrap();
+    group.seats[2].signal(Signal::CONT);
+    wait_logged(&group, 2, "became follower");
+    group.restart(0);
+    assert_eq!(group.id(0, 2), id);
+}
+
+#[test]
+fn a_second_member_on_files_from_under_its_mount_point_waits() {
+    let mut group = cluster(3, &["--auto-rejoin"]);
+    let leader = group.leader();
+    let followers = [(leader + 1) % 3, (leader + 2) % 3];
+    let old_files = |group: &Group, seat: usize| group.dir.path().join(format!("old-{seat}"));
+    for seat in followers {
+        group.seats[seat].stop();
+        copy_dir(&group.seats[seat].data_dir, &old_files(&group, seat));
+        group.restart(seat);
+    }
+    group.ctl(&[leader], &["put", "later", "x"]);
+    group.equal_hashes();
+    let outcomes = [
+        "rejoined the cluster as a voter",
+        "may only be mounted late",
+    ];
+    for (seat, outcome) in followers.into_iter().zip(outcomes) {
+        wipe(&mut group, seat);
+        std::fs::rename(old_files(&group, seat), &group.seats[seat].data_dir).unwrap();
+        group.start(seat, &ALL, "new");
+        wait_logged(&group, seat, outcome);
+    }
+}
+
+#[test]
+fn a_peer_that_runs_without_a_token_does_not_vouch_for_the_default_one() {
+    let mut group = cluster(3, &["--auto-rejoin"]);
+    let default_token = || vec!["--initial-cluster-token=etcd-cluster".to_owned()];
+    group.seats[1].stop();
+    group.seats[1].flags = default_token();
+    group.restart(1);
+    let members = group.ctl_at_last(&[1], &["member", "list"]);
+    wipe(&mut group, 0);
+    group.seats[0].flags = default_token();
+    group.start(0, &ALL, "new");
+    wait_logged(&group, 0, "its cluster has another token");
+    assert_eq!(group.ctl_at_last(&[1], &["member", "list"]), members);
+}
+
+#[test]
+fn an_unrelated_cluster_at_a_peers_url_does_not_stop_a_bootstrap() {
+    let mut group = Group::new(vec![crate::harness::binary(); 3]).unwrap();
+    group.flags = vec!["--auto-rejoin".into()];
+    group.start(0, &[0], "new");
+    group.wait_healthy(0);
+    for seat in [1, 2] {
+        group.start(seat, &ALL, "new");
+    }
+    group.ctl_at_last(&[1], &["put", "key", "x"]);
+    assert_eq!(group.ctl(&[0], &["get", "key"]), "");
+}
+
+/// Each of them lists no members until a leader exists, which takes three.
+#[test]
+fn four_empty_members_join_the_only_restored_one() {
+    let mut group = cluster(5, &["--backend=btree", "--auto-rejoin"]);
+    let backup = save(&group);
+    for seat in 1..5 {
+        wipe(&mut group, seat);
+    }
+    restore(&mut group, 0, &backup);
+    group.start_all();
+    assert_eq!(value(&group, 4, "account"), VALUE);
+}
+
+/// The journal is as release e2ecc3d leaves it when it is killed while it moves the files aside.
+#[test]
+fn a_rejoin_that_an_older_release_began_is_completed() {
+    let mut group = cluster(3, &["--auto-rejoin"]);
+    for moved in [&["snap"][..], &["snap", "wal"]] {
+        let (id, member) = (group.id(0, 2), group.seats[2].data_dir.join("member"));
+        let status = group.ctl(&[0], &["endpoint", "status", "-w", "json"]);
+        let status: serde_json::Value = serde_json::from_str(&status).unwrap();
+        let journal = serde_json::json!({
+            "pending": "log",
+            "cause": "the WAL is corrupt",
+            "installing": null,
+            "attempts": 0,
+            "completed": null,
+            "uses_lsm": false,
+            "peer_urls": [group.seats[0].peer_url(), group.seats[1].peer_url()],
+            "had_log": true,
+            "lost_id": u64::from_str_radix(&id, 16).unwrap(),
+            "cluster_id": status[0]["Status"]["header"]["cluster_id"],
+        });
+        group.ctl(&[2], &["put", "account", VALUE]);
+        group.seats[2].stop();
+        assert!(flip(&member.join("wal")) > 0);
+        std::fs::write(member.join("repair"), journal.to_string()).unwrap();
+        for name in moved {
+            std::fs::remove_dir_all(member.join(name)).unwrap();
+        }
+        group.start(2, &[2], "new");
+        assert_rejoins(&mut group, 2, &id);
+        assert!(!member.join("repair").exists());
+    }
 }

@@ -41,7 +41,9 @@ impl Plan {
     /// The plan of a seed.
     pub fn draw(seed: u64) -> Self {
         let mut rng = Rng::new(seed);
-        let settings = Settings::draw(&mut rng);
+        let mut settings = Settings::draw(&mut rng);
+        // Leases last a few seconds, so only the short intervals make checkpoints due.
+        settings.numbers.checkpoint_interval_ms = Rng::new(!seed << 3).pick(&[300, 700, 300_000]);
         let flavour = rng.pick(&[
             Flavour::Mixed,
             Flavour::Mixed,

@@ -105,13 +105,7 @@ impl World<'_> {
             exports: exports.unwrap_or_default(),
         };
         let (fs, settings) = (self.slots[at(id)].fs.shared(), self.settings_of(id));
-        let result = Member::recover(
-            &fs,
-            &settings,
-            None,
-            &mut reachable,
-            ROUND * rounds.unwrap_or(0),
-        );
+        let result = Member::recover(&fs, &settings, &mut reachable, ROUND * rounds.unwrap_or(0));
         drop(reachable);
         if rounds.is_some() {
             self.trace

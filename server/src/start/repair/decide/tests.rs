@@ -41,7 +41,14 @@ fn members() -> Vec<(Flags, Local)> {
                 Finding::LostEntries,
                 Finding::Replaced,
             ]),
-            log: d.pick(&[Log::Missing, Log::Corrupt, Log::Shortened, Log::Intact]),
+            log: d.pick(&[
+                Log::Missing,
+                Log::Corrupt,
+                Log::Shortened,
+                Log::BeforeRestore,
+                Log::Misplaced,
+                Log::Intact,
+            ]),
             database: d.pick(&[Db::Empty, Db::Intact, Db::Corrupt, Db::Swapped]),
             restore: d.pick(&[Restore::None, Restore::Fresh, Restore::Earlier]),
             knows_extent: d.pick(&BOOLS),
@@ -98,6 +105,11 @@ fn follows_the_rules(e: &Evidence, plan: Plan) -> bool {
     let has_no_data = (local.log, local.database) == (Log::Missing, Db::Empty);
     let is_unusable =
         matches!(local.database, Db::Corrupt | Db::Swapped) || local.finding == Finding::StartFails;
+    match local.log {
+        Log::BeforeRestore => return matches!(plan, Plan::Stop(_)),
+        Log::Misplaced => return plan == Plan::MoveLog,
+        _ => {}
+    }
     // The only voter continues from its database.
     let has_log = local.log == Log::Intact
         || local.log == Log::Shortened
@@ -153,6 +165,7 @@ fn follows_the_rules(e: &Evidence, plan: Plan) -> bool {
         Plan::Join(at) => {
             has_no_data && running(at).is_restored && running(at).listing == Listing::Unstarted
         }
+        Plan::MoveLog => false,
         Plan::Adopt => has_log && local.database == Db::Swapped,
         Plan::Start if has_no_data && flags.auto_rejoin && !flags.force_new_cluster => {
             let has_run = |peer: &Peer| match peer {

@@ -1,0 +1,53 @@
+//! Deliberate bugs, one or more for each rule of ADR 19, which prove that the simulator's checks work.
+
+/// A deliberate bug in automatic recovery.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+#[non_exhaustive]
+#[cfg_attr(
+    not(feature = "seeded-bugs"),
+    expect(unreachable_pub, reason = "exported only with the feature")
+)]
+pub enum RecoveryBug {
+    /// Rule 1: a corrupt database is rebuilt although it had entries that the WAL has lost.
+    RebuildIgnoresExtent,
+    /// Rule 2: the restart for a repair repeats `--force-new-cluster`.
+    ForceRepeated,
+    /// Rule 2: a restored member starts beside the cluster that it replaces.
+    RestoreBesideCluster,
+    /// Rule 3: a finding of corruption is not verified again.
+    FindingIsPermanent,
+    /// Rule 4: a voter is replaced before its files are known to be movable.
+    ReplaceBeforeCheck,
+    /// Rule 5: a member that cannot be compared counts as agreeing.
+    UncomparedAgrees,
+    /// Rule 6: a renewal is acknowledged while a checkpoint of the lease is still in the log.
+    RenewalKeepsCheckpoint,
+}
+
+#[cfg(feature = "seeded-bugs")]
+thread_local! {
+    static ENABLED: std::cell::Cell<Option<RecoveryBug>> = const { std::cell::Cell::new(None) };
+}
+
+#[cfg(feature = "seeded-bugs")]
+impl RecoveryBug {
+    /// Runs `work` with this bug enabled on the current thread.
+    pub fn enabled_during<T>(self, work: impl FnOnce() -> T) -> T {
+        ENABLED.set(Some(self));
+        let result = work();
+        ENABLED.set(None);
+        result
+    }
+
+    pub(crate) fn is_enabled(self) -> bool {
+        ENABLED.get() == Some(self)
+    }
+}
+
+#[cfg(not(feature = "seeded-bugs"))]
+impl RecoveryBug {
+    #[expect(clippy::unused_self, reason = "same signature as with the feature")]
+    pub(crate) fn is_enabled(self) -> bool {
+        false
+    }
+}

@@ -1,0 +1,78 @@
+//! One start of a process: recover, try to open the files, and recover again if that finds damage.
+use std::time::Duration;
+
+use varve_state::StartError;
+
+use super::Repair;
+use super::case::Case;
+use super::execute::{Ended, Recovered};
+use super::survey::Network;
+
+/// Attempts to open the same files. The second one rebuilds the key index, and the third follows a refuted finding.
+const MAX_FAILURES: u32 = 3;
+
+#[derive(Debug, Default)]
+pub(crate) struct Startup {
+    /// The error of the last attempt to open the files.
+    cause: Option<StartError>,
+    failures: u32,
+    /// The evidence from the files while the member waits for its peers.
+    case: Option<Case>,
+}
+
+impl Startup {
+    /// Asks the peers once and acts on the evidence. Returns `None` if the member has to wait and try again.
+    ///
+    /// # Errors
+    /// The member cannot start.
+    pub(crate) fn recover(
+        &mut self,
+        repair: &Repair<'_>,
+        network: &dyn Network,
+        waited: Duration,
+    ) -> Result<Option<Recovered>, StartError> {
+        let mut case = match self.case.take() {
+            // A volume may have been mounted during the wait.
+            Some(case) if case.volumes == repair.volumes() => case,
+            stale => {
+                if stale.is_some() {
+                    tracing::info!("the data directory has changed; examining it again");
+                    self.failures = 0;
+                    repair.resume()?;
+                }
+                repair.dir.prepare(&repair.fs)?;
+                match repair.examine(self.cause.take(), self.failures)? {
+                    Some(case) => case,
+                    None => return Ok(Some(Recovered::default())),
+                }
+            }
+        };
+        let recovered = repair.attempt(&mut case, network, waited)?;
+        match &recovered {
+            None => self.case = Some(case),
+            Some(recovered) if recovered.is_repaired => self.failures = 0,
+            Some(_) => {}
+        }
+        Ok(recovered)
+    }
+
+    /// Takes the error of an attempt to open the files.
+    ///
+    /// # Errors
+    /// The same error, unless another recovery could help.
+    pub(crate) fn failed(
+        &mut self,
+        repair: &Repair<'_>,
+        error: StartError,
+    ) -> Result<(), StartError> {
+        let is_damage = error.is_database_damage() || error.is_log_damage();
+        if !is_damage || self.failures >= MAX_FAILURES {
+            return Err(error);
+        }
+        if matches!(error, StartError::LogLost(_)) {
+            repair.record(&error, Ended::default());
+        }
+        (self.cause, self.failures) = (Some(error), self.failures + 1);
+        Ok(())
+    }
+}
