@@ -57,6 +57,7 @@ impl Symptom {
 pub(crate) enum Case {
     /// Applies only if the server is etcd.
     EtcdTrustsDatabase,
+    SoleRollback,
     TornLog,
     SharedIdentity,
     LostLog,
@@ -84,14 +85,15 @@ impl Case {
                     | Unavailable
                     | AdviceFailed
             ),
+            Self::SoleRollback => matches!(symptom, Contradiction | WrongRevision),
             Self::LostDatabase => symptom == Unavailable,
             Self::Forgery => symptom == ForgedValue,
         }
     }
 
-    /// Whether the same plan has the same effect on etcd's files.
+    /// Whether it counts against the server if etcd does not show the symptom.
     pub(crate) fn applies_to_etcd(self) -> bool {
-        self != Self::TornLog
+        !matches!(self, Self::TornLog | Self::SoleRollback)
     }
 }
 

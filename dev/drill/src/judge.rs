@@ -58,7 +58,7 @@ fn compare(
 ) -> Result<ControlFlow<Finding, &'static str>> {
     let accept = |reason| Ok(ControlFlow::Continue(reason));
     if !finding.case.is_some_and(Case::applies_to_etcd) {
-        return accept("the damage cannot be reproduced on etcd");
+        return accept("this case has no comparison with etcd");
     }
     // What etcd does in later steps is no excuse.
     let mut plan = plan.clone();
@@ -150,6 +150,13 @@ mod tests {
         assert!(fails(&[lost, lost], &[clean, clean]));
         assert!(!fails(&[lost, lost], &[clean, lost]));
         assert!(!fails(&[lost, clean], &[clean]));
+    }
+
+    #[test]
+    fn a_rollback_of_the_only_member_excuses_lost_writes_but_not_a_failed_start() {
+        let lost = &outcome(Symptom::Contradiction, Some(Case::SoleRollback));
+        assert!(!fails(&[lost], &[]));
+        assert!(!Case::SoleRollback.explains(Symptom::Unavailable));
     }
 
     #[test]

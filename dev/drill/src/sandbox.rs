@@ -1,7 +1,7 @@
 //! Runs a plan in a child process with separate mount, network and PID namespaces. When that process exits, the
 //! kernel removes its servers, mounts and addresses.
 
-use std::fs;
+use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::path::Path;
 use std::process::Command;
@@ -43,6 +43,8 @@ pub(crate) fn check_prerequisites() -> Result<()> {
 pub(crate) fn run_plan(plan: &Plan, programs: &Programs, dir: &Path) -> Result<Outcome> {
     fs::create_dir_all(dir)?;
     fs::write(dir.join(JOB), serde_json::to_vec(&(plan, programs))?)?;
+    let job = File::open(dir.join(JOB))?;
+    job.lock()?;
     let mut command = unshare();
     command
         .arg(std::env::current_exe()?)
@@ -77,6 +79,16 @@ pub(crate) fn work(dir: &Path) -> Result<()> {
         std::process::id() == 1,
         "--worker must run in a separate PID namespace"
     );
+    // Otherwise a frozen member gets SIGHUP when the shell that started the drill exits.
+    rustix::process::setsid()?;
+    // The drill holds the lock for as long as it runs.
+    let job = File::open(dir.join(JOB))?;
+    #[expect(clippy::exit, reason = "the main thread is busy with the plan")]
+    std::thread::spawn(move || {
+        if job.lock().is_ok() {
+            std::process::exit(2);
+        }
+    });
     let (plan, programs) = serde_json::from_slice(&fs::read(dir.join(JOB))?)?;
     let outcome = exec::run(&plan, &programs, dir)?;
     Ok(fs::write(dir.join(OUTCOME), serde_json::to_vec(&outcome)?)?)

@@ -101,6 +101,9 @@ impl World {
             };
         }
         self.note_lost_log(name, Case::LostLog);
+        if self.history(self.members[&name].history()).members.len() == 1 {
+            self.note_harm(name, Some(Case::SoleRollback));
+        }
         self.start(name)
     }
 
