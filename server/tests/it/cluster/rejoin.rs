@@ -239,7 +239,7 @@ fn a_member_that_waits_finds_its_volume_without_a_restart() {
     std::fs::rename(&dir, group.dir.path().join("mount-point")).unwrap();
     std::fs::rename(&volume, &dir).unwrap();
     group.seats[2].signal(Signal::CONT);
-    wait_logged(&group, 2, "became follower");
+    wait_logged(&group, 2, "examining it again");
     group.restart(0);
     assert_eq!(group.id(0, 2), id);
 }
