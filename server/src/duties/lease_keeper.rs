@@ -43,11 +43,7 @@ impl Core {
                     return Err(Status::unknown(NOT_PRIMARY));
                 }
             }
-            let commit = |request| {
-                let term = self.raft_status().term;
-                self.process_in_term(RequestKind::LeaseCheckpoint, request, term)
-            };
-            match self.checkpoints.renew(lessor, id, commit).await? {
+            match self.renew_here(id).await? {
                 Err(StoreError::NotPrimary) => {}
                 Err(StoreError::LeaseNotFound) => return Err(RpcError::LeaseNotFound.into()),
                 outcome => return Ok(outcome?),
@@ -56,6 +52,17 @@ impl Core {
         let request = LeaseKeepAliveRequest { id }.encode_to_vec();
         let response: LeaseKeepAliveResponse = self.ask_leader("/leases", request.into()).await?;
         Ok(response.ttl)
+    }
+
+    /// Renews a lease on the leader, for its own client or for a follower's.
+    pub(crate) async fn renew_here(&self, id: i64) -> Result<varve_mvcc::Result<i64>, Status> {
+        let commit = |request| {
+            let term = self.raft_status().term;
+            self.process_in_term(RequestKind::LeaseCheckpoint, request, term)
+        };
+        self.checkpoints
+            .renew(self.store().lessor(), id, commit)
+            .await
     }
 
     /// What a lease has left.

@@ -8,6 +8,7 @@
 //!
 //! A running member only records what it found. The next start verifies that finding before it acts on it.
 mod case;
+mod cross_check;
 mod decide;
 mod evidence;
 mod execute;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use parking_lot::RwLock;
 use varve_backend::{Backend, BackendOptions};
-use varve_mvcc::{Store, StoreOptions};
+use varve_mvcc::{Store, StoreOptions, schema};
 use varve_raftnode::membership::{Cluster, Member};
 use varve_raftnode::{Bootstrapped, Fatal};
 use varve_state::Seeded;
@@ -70,6 +70,14 @@ impl Stored {
         let mut durable_index = consistent_index(&*engine)?;
         let store = Store::open(Backend::open(engine, backend)?, options)?;
         varve_state::database::init_auth_revision(&store)?;
+        if database.kind == EngineKind::Btree && durable_index > 0 {
+            // Checksums that this start computed are stored only by a commit. Without one, a restart would compute them
+            // again, over whatever has become corrupt since.
+            let (key, index) = (schema::META_CONSISTENT_INDEX, durable_index.to_be_bytes());
+            let mut txn = store.write();
+            txn.put_raw(schema::META, key.into(), index.to_vec().into());
+            txn.end();
+        }
         // As in etcd, a running member's file has every bucket, which tools that read it rely on.
         store.backend().force_commit()?;
         if durable_index < boot.snapshot_index {

@@ -290,3 +290,48 @@ fn a_lease_keeps_the_time_that_was_left_when_it_was_checkpointed() {
     });
     server.stop();
 }
+
+#[test]
+#[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]
+fn a_renewal_that_a_follower_forwards_clears_the_checkpoint_first() {
+    use std::io::{Read as _, Write as _};
+    use varve_proto::etcdserverpb::LeaseKeepAliveRequest;
+    use varve_proto::prost::Message as _;
+
+    require_varve();
+    let dir = scratch();
+    let mut member = Member::new(dir.path());
+    member.program.flags = vec!["--compat-version=3.6".to_owned()];
+    member.data_dir = golden::unpack("leasecp-3.6.14", dir.path()).unwrap();
+    let lease = |server: &crate::harness::Server| {
+        block_on(async {
+            let mut leases = Client::connect(server).await.lease;
+            let listed = leases.lease_leases(LeaseLeasesRequest {}).await.unwrap();
+            let id = listed.into_inner().leases[0].id;
+            let request = LeaseTimeToLiveRequest { id, keys: false };
+            leases
+                .lease_time_to_live(request)
+                .await
+                .unwrap()
+                .into_inner()
+        })
+    };
+    let server = member.start();
+    let body = LeaseKeepAliveRequest {
+        id: lease(&server).id,
+    }
+    .encode_to_vec();
+    let mut peer =
+        std::net::TcpStream::connect((member.address, crate::harness::PEER_PORT)).unwrap();
+    let head = "POST /leases HTTP/1.1\r\nHost: peer\r\nConnection: close\r\nContent-Length";
+    write!(peer, "{head}: {}\r\n\r\n", body.len()).unwrap();
+    peer.write_all(&body).unwrap();
+    let mut status = [0; 12];
+    peer.read_exact(&mut status).unwrap();
+    server.kill();
+    assert_eq!(&status, b"HTTP/1.1 200");
+
+    let server = member.start();
+    assert!(lease(&server).ttl > 700);
+    server.stop();
+}

@@ -145,6 +145,10 @@ impl World {
         let mut drawn = Vec::new();
         for &at in &victims {
             let mut kinds = self.rng.pick(&COMBINATIONS);
+            // A member that needs a donor beside one that is wrong.
+            if drawn == [Forge] && self.rng.chance(700) {
+                kinds = &[FlipValue];
+            }
             // Without the flag, or without a member that remembers it, an empty directory is a new member, as in etcd.
             if kinds == [Wipe] && (!auto_rejoin || at == first && victims.len() == self.size) {
                 kinds = &[FlipValue];
@@ -155,8 +159,8 @@ impl World {
             drawn.extend_from_slice(kinds);
         }
         // A member that is down when the others compare their data.
-        if drawn.contains(&Forge) && self.rng.chance(500) {
-            let at = self.pick_member();
+        if drawn.contains(&Forge) && self.rng.chance(600) {
+            let at = (first + victims.len()) % self.size;
             self.machine(at).is_isolated = true;
         }
         let ticks = self.rng.between(5, 50);

@@ -26,7 +26,11 @@ fn a_rebuild_from_a_shortened_wal_loses_a_write() {
 
 #[test]
 fn a_repeated_force_splits_the_cluster() {
-    assert_detected(RecoveryBug::ForceRepeated, recovery, "is missing");
+    assert_detected(
+        RecoveryBug::ForceRepeated,
+        recovery,
+        "intact files: Removed",
+    );
 }
 
 #[test]

@@ -34,23 +34,24 @@ impl Generations {
         let Some(newest) = self.newest()? else {
             return self.replace(|_| Ok(()));
         };
-        // A store gets its number only when it is complete. Opening an empty directory, such as one from an
-        // interrupted copy, would create an empty store that replaces the older ones.
-        let path = self.dir.join(name(newest));
-        if self
-            .fs
-            .read_dir(&path)
-            .map_err(|e| self.unusable(e))?
-            .iter()
-            .all(|file| file == "lock")
-        {
-            let what = "the database directory is empty; restore its files or remove it".to_owned();
-            return Err(StartError::Mismatch { path, what });
-        }
         // Whoever holds it may be about to replace it: nothing is removed before it is ours.
-        let engine = self.open_store(&name(newest))?;
+        let engine = self.open_existing(newest)?;
         self.discard_replaced()?;
         Ok(engine)
+    }
+
+    /// A store gets its number only when it is complete. Opening an empty directory, such as one from an interrupted
+    /// copy, would create an empty store that replaces the older ones.
+    fn open_existing(&self, number: u64) -> Result<Arc<dyn Engine>, StartError> {
+        let path = self.dir.join(name(number));
+        let files = self.fs.read_dir(&path).map_err(|e| self.unusable(e))?;
+        if files.iter().all(|file| file == "lock") {
+            return Err(StartError::Damaged(format!(
+                "{}: the database directory is empty; restore its files or remove it",
+                path.display()
+            )));
+        }
+        self.open_store(&name(number))
     }
 
     pub(crate) fn newest_path(&self) -> Result<Option<PathBuf>, StartError> {
@@ -60,9 +61,7 @@ impl Generations {
     /// Opens the current store without creating or removing any.
     pub(crate) fn open_newest(&self) -> Result<Option<Arc<dyn Engine>>, StartError> {
         let newest = self.newest()?;
-        newest
-            .map(|newest| self.open_store(&name(newest)))
-            .transpose()
+        newest.map(|newest| self.open_existing(newest)).transpose()
     }
 
     /// Has `fill` write a new store, puts that in the place of the old one and opens it.

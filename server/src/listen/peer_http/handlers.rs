@@ -137,7 +137,11 @@ impl PeerHttp {
         if self.core.raft_status().is_leader && !self.core.ensure_leadership().await {
             return text(StatusCode::BAD_REQUEST, NOT_PRIMARY);
         }
-        match self.core.store().lessor().renew(id) {
+        let renewed = match self.core.renew_here(id).await {
+            Ok(renewed) => renewed,
+            Err(status) => return text(StatusCode::REQUEST_TIMEOUT, status.message()),
+        };
+        match renewed {
             Ok(ttl) => protobuf(
                 LeaseKeepAliveResponse {
                     header: None,

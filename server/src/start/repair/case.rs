@@ -37,6 +37,8 @@ pub(crate) struct Case {
     pub(super) acknowledged: u64,
     /// The index and the membership that a rebuild must reproduce.
     pub(super) target: (u64, Cluster),
+    /// Whether that index is known to be at least the old database's.
+    pub(super) is_target_current: bool,
     /// The peer URLs of each other member.
     pub(super) peers: Vec<Vec<String>>,
     /// Why the WAL and the archive have failed as sources, and why peers have in the latest round.
@@ -100,14 +102,15 @@ impl Repair<'_> {
         let database = self.database()?;
         let is_swapped = self.is_swapped(&database);
         let is_suspect = cause.is_some() || journal.pending.is_some() || is_swapped;
-        let has_restore_snapshot = self.has_restore_snapshot()?;
+        let restored_at = self.restore_snapshot()?;
         let is_fresh_restore = |stored: &StoredState| {
-            stored.is_in_first_term && (stored.has_keys || has_restore_snapshot)
+            stored.is_in_first_term && stored.has_keys
+                || restored_at.is_some() && stored.index == restored_at
         };
         if !is_suspect {
             let scan = self.scan(Depth::Beginning)?;
             if (scan.has_run || scan.origin() == Origin::Empty)
-                && !(has_restore_snapshot
+                && !(restored_at.is_some()
                     && is_fresh_restore(&StoredState::read(&database, false)?))
             {
                 return Ok(None);
@@ -138,15 +141,21 @@ impl Repair<'_> {
             (applied, stored.members) = (0, None);
         }
         let is_fresh_restore = is_fresh_restore(&stored);
-        let stray = is_fresh_restore.then(|| self.stray_wal()).transpose()?;
-        let is_before_restore = match stray {
-            Some(Some(ids)) => has_wal && (scan.has_run || scan.metadata != Some(ids)),
-            Some(None) => scan.has_run && scan.origin() != Origin::Restored,
-            None => false,
+        let has_stray_wal = is_fresh_restore && self.stray_wal()?.is_some();
+        let snapshot = opened.as_ref().and_then(|opened| opened.snapshot.as_ref());
+        // The WAL of an earlier restore looks like this one's, until it records a snapshot.
+        let is_past_database = |snapshot: &Snapshot| {
+            let received = self.dir.received_db(snapshot.metadata.index);
+            snapshot.metadata.index > applied && !self.fs.exists(&received).unwrap_or(true)
         };
+        let is_before_restore = is_fresh_restore
+            && scan.has_run
+            && (has_stray_wal
+                || scan.origin() != Origin::Restored
+                || snapshot.is_some_and(is_past_database));
         let log = match &opened {
             _ if is_before_restore => Log::BeforeRestore,
-            _ if stray.flatten().is_some() => Log::Misplaced,
+            _ if has_stray_wal => Log::Misplaced,
             None if has_wal => Log::Corrupt,
             None => Log::Missing,
             Some(opened) if opened.is_unfinished && applied == 0 => Log::Missing,
@@ -157,7 +166,6 @@ impl Repair<'_> {
         };
         let is_restored = scan.origin() == Origin::Restored || is_fresh_restore;
         let has_run = scan.has_run || has_wal && applied > scan.last_index() && !is_fresh_restore;
-        let snapshot = opened.as_ref().and_then(|opened| opened.snapshot.as_ref());
         let target = rebuild_target(snapshot, &stored, &scan);
         let commit = opened.as_ref().map_or(scan.hard_state.commit, |o| o.commit);
         let commit = commit.max(target.0).min(scan.last_index().max(commit));
@@ -171,12 +179,14 @@ impl Repair<'_> {
                 (None, _) => Db::Intact,
             },
             restore: match (is_restored, has_run) {
+                // etcd begins a new WAL for a restored database that has none.
+                (false, _) if restored_at.is_some() => Restore::Earlier,
                 (false, _) => Restore::None,
                 (true, false) => Restore::Fresh,
                 (true, true) => Restore::Earlier,
             },
             knows_extent: stored.index.is_some() || journal.applied(&scan) > 0,
-            source: if !is_restored && scan.covers(0, target.0) {
+            source: if !is_restored && restored_at.is_none() && scan.covers(0, target.0) {
                 Some(Source::Wal)
             } else {
                 self.archive_source()
@@ -196,6 +206,7 @@ impl Repair<'_> {
                 .or_else(recorded),
             peers: self.peers_of(&target, &scan, commit, &journal),
             acknowledged: commit.max(applied),
+            is_target_current: stored.index.is_some_and(|index| index <= target.0),
             volumes,
             local,
             journal,

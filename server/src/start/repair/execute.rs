@@ -79,7 +79,7 @@ impl Repair<'_> {
                 }
                 Plan::Stop(reason) => return Err(case.refusal(reason, &survey)),
                 Plan::MoveLog => {
-                    self.move_stray_wal()?;
+                    self.move_stray_wal(case)?;
                     return Ok(None);
                 }
                 _ => match self.execute(plan, case, &survey, network)? {

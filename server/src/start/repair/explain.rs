@@ -40,8 +40,8 @@ const AWAIT_QUORUM: &str = "the other members have no quorum. Keep the data dire
     is intact, restore a backup on all of them (varveutl snapshot restore)";
 const SOLE_DATABASE: &str = "this member's database is unusable, and there is no other member. Copy the data directory \
     first. If --auto-repair is off, restart with --auto-repair=true. Otherwise, restore a recent backup (varveutl snapshot \
-    restore), or recover the readable keys with varveutl salvage. To start with the corrupt database anyway, set \
-    --auto-repair=false";
+    restore), or recover the readable keys with varveutl salvage. If the database still opens, \
+    --auto-repair=false starts with it as it is";
 const SOLE_LOG: &str = "this member's WAL is corrupt or incomplete, and no other member can replace it. Keep the data \
     directory. If the WAL is on another volume, mount it and start again. Otherwise, the database has all but the last \
     moments of data. With the lsm engine, first run: varve convert --to btree DATA_DIR. Then run: varveutl snapshot restore \

@@ -7,19 +7,28 @@ use varve_state::data_dir::{DataDir, unusable};
 use varve_vfs::durable;
 
 use super::Repair;
+use super::case::Case;
 use super::identity::is_same_directory;
 use crate::member::history::{Depth, FIRST_TERM, LogScan};
 use crate::peers::routes::Origin;
 
 impl Repair<'_> {
-    /// Whether the `.snap` file of a restore is still there.
-    pub(super) fn has_restore_snapshot(&self) -> Result<bool, StartError> {
+    /// The index of the `.snap` file that a restore wrote, until later snapshots replace it.
+    pub(super) fn restore_snapshot(&self) -> Result<Option<u64>, StartError> {
         let (snap, prefix) = (&self.dir.snap, format!("{FIRST_TERM:016x}-"));
         if !self.fs.exists(snap).map_err(unusable(snap))? {
-            return Ok(false);
+            return Ok(None);
         }
-        let names = self.fs.read_dir(snap).map_err(unusable(snap))?;
-        Ok(names.iter().any(|name| name.starts_with(&prefix)))
+        let index = |name: &String| {
+            let digits = name.strip_prefix(&prefix)?.strip_suffix(".snap")?;
+            u64::from_str_radix(digits, 16).ok()
+        };
+        Ok(self
+            .fs
+            .read_dir(snap)
+            .map_err(unusable(snap))?
+            .iter()
+            .find_map(index))
     }
 
     fn default_wal(&self) -> PathBuf {
@@ -42,10 +51,16 @@ impl Repair<'_> {
     }
 
     /// Moves the stray WAL to the configured directory. It has one segment, so it appears there atomically.
-    pub(super) fn move_stray_wal(&self) -> Result<(), StartError> {
+    ///
+    /// A WAL that is already there has never had a leader. It is moved aside, unless it is the copy of an interrupted move.
+    pub(super) fn move_stray_wal(&self, case: &mut Case) -> Result<(), StartError> {
         let (fs, stray, target) = (&*self.fs, self.default_wal(), &self.dir.wal);
-        // After an interrupted move, only the removal is left.
-        let is_copied = varve_raftnode::has_wal(&self.fs, target)?;
+        let is_copied =
+            case.scan.origin() == Origin::Restored && case.scan.metadata == self.stray_wal()?;
+        if !is_copied && varve_raftnode::has_wal(&self.fs, target)? {
+            let unused = self.plan_quarantine(std::slice::from_ref(target))?;
+            self.quarantine(&unused, &mut case.journal)?;
+        }
         durable::create_dir_all(fs, target, 0o700).map_err(unusable(target))?;
         for name in fs.read_dir(&stray).map_err(unusable(&stray))? {
             let (from, to) = (stray.join(&name), target.join(&name));

@@ -1,12 +1,15 @@
 //! Prepares the replacement of a database: from a peer, from the WAL, or from the archive. The old one is not touched.
 use std::error::Error;
+use std::path::{Path, PathBuf};
 
 use varve_archive::{Archive, Chain, Repository, Target};
+use varve_proto::raftpb::Entry;
 use varve_state::Rebuild;
 use varve_vfs::durable;
 
 use super::Repair;
 use super::case::Case;
+use super::cross_check::has_same_history;
 use super::evidence::Source;
 use super::image::Image;
 use super::survey::{Network, Reached, Response};
@@ -68,7 +71,7 @@ impl Repair<'_> {
     pub(super) fn rebuild(&self, case: &Case, source: Source) -> Result<Image, String> {
         match source {
             Source::Wal => self
-                .replay(case, Base::Empty)
+                .replay_checked(case)
                 .map_err(|error| format!("WAL: {error}")),
             Source::Archive => self
                 .plan_archive(case)
@@ -77,10 +80,47 @@ impl Repair<'_> {
         }
     }
 
-    fn replay(&self, case: &Case, base: Base<'_>) -> Result<Image, Failure> {
-        let scratch = self.scratch();
+    fn replay_checked(&self, case: &Case) -> Result<Image, Failure> {
+        let check = || {
+            if has_same_history(&case.database, &self.scratch_database())? {
+                return Ok(());
+            }
+            Err(Failure::from(
+                "the database has data from before the WAL's first entry",
+            ))
+        };
+        if case.is_target_current {
+            let image = self.replay(case, Base::Empty)?;
+            return check().map(|()| image);
+        }
+        // The image ends before the old database does, so the comparison needs a longer replay.
+        let scratch = self.empty_scratch()?;
+        let last = case.scan.entries.last().map_or(0, |entry| entry.index);
+        self.rebuild_to(&scratch, &case.scan.entries, last)
+            .run(None)?;
+        check()?;
+        self.replay(case, Base::Empty)
+    }
+
+    fn empty_scratch(&self) -> Result<PathBuf, Failure> {
         self.remove_scratch()?;
-        durable::create_dir_all(&*self.fs, &scratch, 0o700)?;
+        durable::create_dir_all(&*self.fs, &self.scratch(), 0o700)?;
+        Ok(self.scratch())
+    }
+
+    fn rebuild_to<'a>(&'a self, dir: &'a Path, entries: &'a [Entry], index: u64) -> Rebuild<'a> {
+        Rebuild {
+            fs: &self.fs,
+            dir,
+            entries,
+            index,
+            max_learners: self.config.max_learners,
+            lease_min_ttl_seconds: lease_min_ttl_seconds(self.config),
+        }
+    }
+
+    fn replay(&self, case: &Case, base: Base<'_>) -> Result<Image, Failure> {
+        let scratch = self.empty_scratch()?;
         let chain = match base {
             Base::Empty => None,
             Base::Peer(image) => {
@@ -91,14 +131,8 @@ impl Repair<'_> {
             Base::Archive(chain) => Some(chain),
         };
         let (entries, (index, members)) = (&case.scan.entries, &case.target);
-        let rebuild = Rebuild {
-            fs: &self.fs,
-            dir: &scratch,
-            entries: &entries[..entries.partition_point(|entry| entry.index <= case.commit)],
-            index: *index,
-            max_learners: self.config.max_learners,
-            lease_min_ttl_seconds: lease_min_ttl_seconds(self.config),
-        };
+        let entries = &entries[..entries.partition_point(|entry| entry.index <= case.commit)];
+        let rebuild = self.rebuild_to(&scratch, entries, *index);
         rebuild.run_to_members(chain, members)?;
         self.fs.sync_dir(&scratch)?;
         Ok(Image::rebuilt(*index))

@@ -3,7 +3,7 @@ use std::convert::Infallible;
 use std::path::Path;
 
 use bytes::Bytes;
-use varve_backend::{Direction, Engine, Error, KeyRange};
+use varve_backend::{Bucket, Direction, Engine, Error, KeyRange};
 use varve_backend_btree::BtreeSalvage;
 use varve_backend_lsm::LsmSalvage;
 use varve_mvcc::{hash_snapshot, schema};
@@ -93,15 +93,28 @@ fn drop_cached_pages(fs: &DynFs, path: &Path) {
 
 fn salvage_index(database: &Database, path: &Path) -> Option<u64> {
     let mut index = None;
-    let mut visit = |pair: Result<(Bytes, Bytes), Error>| {
-        if let Ok((key, value)) = pair
-            && key == schema::META_CONSISTENT_INDEX
-        {
+    salvage(database, path, schema::META, &mut |key, value| {
+        if key == schema::META_CONSISTENT_INDEX {
             index = index.max(number(&value));
+        }
+    });
+    index
+}
+
+/// Passes the rows of a bucket that can be read past corruption to `visit`. Returns `None` if there is no such bucket.
+pub(super) fn salvage(
+    database: &Database,
+    path: &Path,
+    bucket: Bucket,
+    visit: &mut dyn FnMut(Bytes, Bytes),
+) -> Option<()> {
+    let mut visit = |pair: Result<(Bytes, Bytes), Error>| {
+        if let Ok((key, value)) = pair {
+            visit(key, value);
         }
         Ok::<(), Infallible>(())
     };
-    let meta = schema::META.as_bytes();
+    let bucket = bucket.as_bytes();
     let Ok(()) = match database.kind {
         EngineKind::Btree => {
             let mut salvage = BtreeSalvage::open(&database.fs, path).ok()?;
@@ -111,15 +124,15 @@ fn salvage_index(database: &Database, path: &Path) -> Option<u64> {
                 None => salvage.scan_roots(),
             };
             let mut roots = roots.into_iter();
-            roots.try_for_each(|root| salvage.read_bucket(root, meta, &mut visit))
+            roots.try_for_each(|root| salvage.read_bucket(root, bucket, &mut visit))
         }
         EngineKind::Lsm => {
             let salvage = LsmSalvage::open(&database.fs, path).ok()?;
             let mut buckets = salvage.buckets().into_iter();
-            let (id, _) = buckets.find(|(_, name)| name.as_deref() == Some(meta))?;
+            let (id, _) = buckets.find(|(_, name)| name.as_deref() == Some(bucket))?;
             salvage.read_bucket(id, &mut visit)
         }
         _ => Ok(()),
     };
-    index
+    Some(())
 }

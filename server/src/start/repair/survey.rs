@@ -6,7 +6,7 @@ use varve_raftnode::membership::{Member, cluster_id};
 
 use super::Repair;
 use super::case::Case;
-use super::evidence::{Db, Evidence, Finding, Listing, Log, Match, Peer, Restore, Running};
+use super::evidence::{Db, Evidence, Finding, Listing, Log, Match, Peer, Running};
 use crate::member::history::Overlap;
 use crate::member::replace::{is_replacement, placeholder};
 use crate::peers::routes::{Early, History, Origin, RejoinRequest, RejoinResponse, Standing};
@@ -255,8 +255,7 @@ impl Case {
             Overlap::EqualTo(_) => Match::Behind,
             Overlap::None
                 if has_everything
-                    && (self.local.restore == Restore::None
-                        || history.origin == Origin::Restored) =>
+                    && (origins[0] != Origin::Restored || origins[1] == Origin::Restored) =>
             {
                 Match::Purged
             }

@@ -265,3 +265,16 @@ fn a_restore_from_a_members_database_verifies_its_checksums() {
     assert!(flip(&database) > 0);
     assert!(!utl(&restore, &group.dir.path().join("corrupt")));
 }
+
+#[test]
+fn an_lsm_store_without_any_file_is_repaired() {
+    let mut group = cluster(3, &["--backend=lsm"]);
+    group.seats[2].stop();
+    let store = group.seats[2]
+        .data_dir
+        .join("member/snap/lsm/0000000000000001");
+    std::fs::remove_dir_all(&store).unwrap();
+    std::fs::create_dir(&store).unwrap();
+    group.restart(2);
+    assert_serves_the_value(&group, 2);
+}

@@ -1,9 +1,9 @@
-//! A restore on members that keep their WAL in `--wal-dir`.
+//! A restored database beside a WAL that is in `--wal-dir`, or that belongs to another history.
 use std::path::PathBuf;
 
-use super::group::Group;
-use super::operator::{preflight, restore, save, value};
-use super::repair::{VALUE, failed_start};
+use super::group::{Group, etcd_37};
+use super::operator::{preflight, restore, save, value, wait_logged, wipe};
+use super::repair::{VALUE, cluster, failed_start, flip};
 
 /// A member with `--wal-dir`, restored without that flag after `restores - 1` earlier restores. Returns the directory.
 fn restored_beside_its_wal(restores: usize) -> (Group, PathBuf) {
@@ -67,5 +67,88 @@ fn a_wal_directory_that_links_to_the_restored_wal_is_left_alone() {
     std::fs::remove_dir_all(&wal).unwrap();
     std::os::unix::fs::symlink(group.seats[0].data_dir.join("member/wal"), &wal).unwrap();
     group.restart(0);
+    assert_eq!(value(&group, 0, "account"), VALUE);
+}
+
+#[test]
+fn a_wal_that_never_had_a_leader_gives_way_to_the_restored_one() {
+    let mut group = cluster(3, &["--backend=btree", "--auto-rejoin"]);
+    let (backup, wal) = (save(&group), group.dir.path().join("wal-volume"));
+    for seat in 0..3 {
+        wipe(&mut group, seat);
+    }
+    group.seats[0].flags = vec![
+        format!("--wal-dir={}", wal.display()),
+        "--auto-rejoin=false".into(),
+    ];
+    std::fs::write(group.seats[0].log(), "").unwrap();
+    group.start(0, &[0, 1, 2], "new");
+    wait_logged(&group, 0, "became pre-candidate");
+    restore(&mut group, 0, &backup);
+    group.start_all();
+    for seat in 0..3 {
+        assert_eq!(value(&group, seat, "account"), VALUE);
+    }
+}
+
+#[test]
+fn the_wal_of_an_earlier_restore_is_rejected_once_it_has_a_snapshot() {
+    let (mut group, wal) = restored_beside_its_wal(1);
+    std::fs::remove_dir_all(&wal).unwrap();
+    group.flags = vec!["--snapshot-count=5".into()];
+    group.restart(0);
+    let backup = save(&group);
+    for _ in 0..10 {
+        group.ctl(&[0], &["put", "account", "mistake"]);
+    }
+    wait_logged(&group, 0, "saved snapshot");
+    restore(&mut group, 0, &backup);
+    std::fs::remove_dir_all(group.seats[0].data_dir.join("member/wal")).unwrap();
+    let output = failed_start(&mut group, 0);
+    assert!(
+        output.contains("the WAL is from before the restore"),
+        "{output}"
+    );
+}
+
+#[test]
+#[ignore = "needs etcd 3.7 (VARVE_ETCD37)"]
+fn a_wal_that_etcd_began_over_existing_keys_is_not_a_source() {
+    let mut group = cluster(1, &["--compat-version=3.7", "--backend=btree"]);
+    let backup = save(&group);
+    restore(&mut group, 0, &backup);
+    let member = group.seats[0].data_dir.join("member");
+    std::fs::remove_dir_all(member.join("wal")).unwrap();
+    std::fs::remove_file(member.join("snap/0000000000000001-0000000000000001.snap")).unwrap();
+    group.flags.clear();
+    let varve = std::mem::replace(&mut group.seats[0].program, etcd_37().unwrap());
+    group.start_all();
+    group.ctl(&[0], &["put", "later", "x"]);
+    group.seats[0].stop();
+    group.seats[0].program = varve;
+    group.restart(0);
+    group.seats[0].stop();
+    assert!(flip(&member.join("snap")) > 0);
+    let output = failed_start(&mut group, 0);
+    assert!(
+        output.contains("data from before the WAL's first entry"),
+        "{output}"
+    );
+}
+
+/// Without a leader, the member applies nothing that would cause a commit.
+#[test]
+fn a_restored_database_keeps_the_checksums_of_its_first_start() {
+    let mut group = cluster(3, &["--backend=btree"]);
+    let backup = save(&group);
+    for seat in 0..3 {
+        restore(&mut group, seat, &backup);
+    }
+    std::fs::write(group.seats[0].log(), "").unwrap();
+    group.start(0, &[0, 1, 2], "new");
+    wait_logged(&group, 0, "became pre-candidate");
+    group.seats[0].kill();
+    assert!(flip(&group.seats[0].data_dir.join("member/snap")) > 0);
+    group.start_all();
     assert_eq!(value(&group, 0, "account"), VALUE);
 }

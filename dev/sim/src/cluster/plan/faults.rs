@@ -1,7 +1,7 @@
 //! Combinations of faults that independent draws would rarely produce.
 use varve_vfs::CrashRule;
 
-use super::{Action, Plan, Timed, Who};
+use super::{Action, Op, Plan, Timed, Who};
 use crate::cluster::TICK;
 use crate::cluster::settings::Settings;
 use crate::rng::Rng;
@@ -22,6 +22,32 @@ pub(super) fn draw(seed: u64, settings: &Settings, end: u64, actions: &mut Vec<T
         actions.retain(|timed| !matches!(timed.action, Action::Leave { .. }));
     }
     let mut push = |time, action| actions.push(Timed { time, action });
+    // The leader fails just after it has renewed a lease that has a checkpoint. Reads follow shortly before its end.
+    if settings.numbers.checkpoint_interval_ms < 1000 && end > 100 * TICK {
+        let (at, granted) = (Who::Leader(1), 15 * TICK);
+        let client = |op| Action::Client { at, op };
+        push(granted, client(Op::Grant { ttl: 5 }));
+        for lease in 0..3 {
+            push(granted + 42 * TICK, client(Op::KeepAlive { lease }));
+        }
+        push(
+            granted + 42 * TICK + TICK / 2,
+            Action::Kill {
+                at,
+                down: 10 * TICK,
+            },
+        );
+        let (key, all, serializable, back) = (0, true, false, 0);
+        push(
+            granted + 84 * TICK,
+            client(Op::Read {
+                key,
+                all,
+                serializable,
+                back,
+            }),
+        );
+    }
     if wipes {
         let time = rng.between(20 * TICK, end);
         let victim = rng.between(1, settings.members);
