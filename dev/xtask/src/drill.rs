@@ -16,10 +16,13 @@ pub(crate) fn exec(root: &Path, options: &[&str]) -> Error {
 
 fn build(root: &Path, options: &[&str]) -> Result<Command> {
     let mut cargo = Command::new(env!("CARGO"));
-    // With the whole workspace selected, dependencies have the same features as in other builds.
-    cargo
-        .current_dir(root)
-        .args(["build", "--workspace", "--bin=varve-drill"]);
+    // With the whole workspace and an example selected, dependencies have the same features as in other builds.
+    cargo.current_dir(root).args([
+        "build",
+        "--workspace",
+        "--example=embed",
+        "--bin=varve-drill",
+    ]);
     if !options.iter().any(|option| option.starts_with("--server")) {
         cargo.args(["--bin=varve", "--bin=varveutl"]);
     }
