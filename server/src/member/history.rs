@@ -37,6 +37,8 @@ pub(crate) struct LogScan {
     /// The same run, with [`Depth::Entries`].
     pub(crate) entries: Vec<Entry>,
     is_restored: bool,
+    /// Whether it has a snapshot without voters, which etcd writes if the database already had the initial members.
+    pub(crate) began_over_data: bool,
     /// Whether it has an entry or a snapshot from an elected leader.
     pub(crate) has_run: bool,
 }
@@ -140,6 +142,9 @@ impl LogScan {
                 let snapshot = walpb::Snapshot::decode(record.data).ok()?;
                 self.is_restored |= snapshot.term == FIRST_TERM;
                 self.has_run |= snapshot.term > FIRST_TERM;
+                let state = snapshot.conf_state.as_ref();
+                self.began_over_data |=
+                    snapshot.index > 0 && state.is_some_and(|state| state.voters.is_empty());
                 // A snapshot from the leader supersedes entries that were never committed.
                 let covered = self.marks.partition_point(|m| m.index <= snapshot.index);
                 if self.marks[..covered]

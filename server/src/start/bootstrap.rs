@@ -155,17 +155,19 @@ fn recoverable_index(
     })
 }
 
-/// If the snapshot has no v2 store, starts the replay at the database's index with the database's membership.
+/// If the snapshot has no v2 store or no voters, starts the replay at the database's index with the database's membership.
 ///
 /// The membership at the snapshot's index is unknown in that case, so replaying conf changes from there could not
-/// distinguish the accepted ones from the rejected ones.
+/// distinguish the accepted ones from the rejected ones. etcd records no voters if it began the WAL over a restored database.
 pub(crate) fn recover_membership(
     boot: &mut Bootstrapped,
     store: &Store,
     durable_index: u64,
 ) -> Result<(), StartError> {
-    let lacks_v2_store = |s: &Snapshot| s.data.as_deref().is_none_or(<[u8]>::is_empty);
-    if !boot.snapshot.as_ref().is_some_and(lacks_v2_store) {
+    let lacks_members = |s: &Snapshot| {
+        s.data.as_deref().is_none_or(<[u8]>::is_empty) || s.metadata.conf_state.voters.is_empty()
+    };
+    if !boot.snapshot.as_ref().is_some_and(lacks_members) {
         return Ok(());
     }
     let cluster = stored_cluster::read(store, boot.cluster_id, boot.node_id)?;

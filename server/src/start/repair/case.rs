@@ -186,7 +186,11 @@ impl Repair<'_> {
                 (true, true) => Restore::Earlier,
             },
             knows_extent: stored.index.is_some() || journal.applied(&scan) > 0,
-            source: if !is_restored && restored_at.is_none() && scan.covers(0, target.0) {
+            source: if !is_restored
+                && restored_at.is_none()
+                && !scan.began_over_data
+                && scan.covers(0, target.0)
+            {
                 Some(Source::Wal)
             } else {
                 self.archive_source()

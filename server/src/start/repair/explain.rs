@@ -45,8 +45,8 @@ const SOLE_DATABASE: &str = "this member's database is unusable, and there is no
 const SOLE_LOG: &str = "this member's WAL is corrupt or incomplete, and no other member can replace it. Keep the data \
     directory. If the WAL is on another volume, mount it and start again. Otherwise, the database has all but the last \
     moments of data. With the lsm engine, first run: varve convert --to btree DATA_DIR. Then run: varveutl snapshot restore \
-    DATA_DIR/member/snap/db --skip-hash-check --bump-revision 1000000000 --mark-compacted --data-dir NEW_DIR. If the \
-    database is corrupt too, recover its readable keys with varveutl salvage";
+    DATA_DIR/member/snap/db --skip-hash-check --bump-revision 1000000000 --mark-compacted --data-dir NEW_DIR. That also \
+    needs this member's name and peer URL flags, and it writes a btree database. If the database is corrupt too, recover its readable keys with varveutl salvage";
 const RESTORE_AGAIN: &str = "this member was restored, but its files are incomplete. If a volume is not mounted, mount it \
     and start again. Otherwise, move its data directory aside and repeat the restore (varveutl snapshot restore), with the \
     same --wal-dir as the server";
@@ -89,6 +89,15 @@ impl Case {
         StartError::unrecovered(self.cause.take(), why, advice)
     }
 
+    /// A missing database is rebuilt without a comparison, which lets an operator supply the proof.
+    pub(super) fn override_advice(&self) -> String {
+        format!(
+            "if you know that the WAL is complete and that the member was not started from a backup, move {} aside to \
+             rebuild it",
+            self.database.path().display()
+        )
+    }
+
     pub(super) fn exhausted(&mut self) -> StartError {
         let why = "the member was repaired repeatedly without becoming ready".to_owned();
         StartError::unrecovered(self.cause.take(), why, CHECK_DISK)
@@ -110,8 +119,7 @@ impl Case {
                     (false, _) => "--auto-repair is off",
                     (true, true) => "no source for the database",
                     (true, false) => {
-                        "no source for the database, which may have entries that the WAL has lost (to rebuild it from the \
-                         WAL anyway, move it out of member/snap)"
+                        "no source for the database, which may have entries that the WAL has lost"
                     }
                 },
                 match (is_fresh, is_alone) {
@@ -165,11 +173,14 @@ impl Case {
             ),
         };
         let details = self.details(survey);
-        let text = if details.is_empty() || reason == Reason::RestoreBesideLog {
+        let mut text = if details.is_empty() || reason == Reason::RestoreBesideLog {
             what.to_owned()
         } else {
             format!("{what} ({details})")
         };
+        if reason == Reason::Database && self.flags.auto_repair && self.local.source.is_some() {
+            text = format!("{text}; {}", self.override_advice());
+        }
         (text, advice)
     }
 

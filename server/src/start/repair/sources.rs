@@ -9,7 +9,7 @@ use varve_vfs::durable;
 
 use super::Repair;
 use super::case::Case;
-use super::cross_check::has_same_history;
+use super::cross_check::{self, Verdict};
 use super::evidence::Source;
 use super::image::Image;
 use super::survey::{Network, Reached, Response};
@@ -82,12 +82,19 @@ impl Repair<'_> {
 
     fn replay_checked(&self, case: &Case) -> Result<Image, Failure> {
         let check = || {
-            if has_same_history(&case.database, &self.scratch_database())? {
-                return Ok(());
-            }
-            Err(Failure::from(
-                "the database has data from before the WAL's first entry",
-            ))
+            let reason = match cross_check::compare(&case.database, &self.scratch_database())? {
+                Verdict::Same => return Ok(()),
+                Verdict::Unproven => {
+                    "too little of the database is readable to compare it with the WAL"
+                }
+                Verdict::Different => {
+                    "the database is corrupt in several places, or has data from before the WAL's first entry"
+                }
+            };
+            Err(Failure::from(format!(
+                "{reason}; {}",
+                case.override_advice()
+            )))
         };
         if case.is_target_current {
             let image = self.replay(case, Base::Empty)?;

@@ -76,7 +76,7 @@ impl StoredState {
     }
 }
 
-fn number(value: &Bytes) -> Option<u64> {
+pub(super) fn number(value: &Bytes) -> Option<u64> {
     value[..].try_into().ok().map(u64::from_be_bytes)
 }
 
@@ -91,7 +91,7 @@ fn drop_cached_pages(fs: &DynFs, path: &Path) {
     }
 }
 
-fn salvage_index(database: &Database, path: &Path) -> Option<u64> {
+pub(super) fn salvage_index(database: &Database, path: &Path) -> Option<u64> {
     let mut index = None;
     salvage(database, path, schema::META, &mut |key, value| {
         if key == schema::META_CONSISTENT_INDEX {
@@ -101,21 +101,23 @@ fn salvage_index(database: &Database, path: &Path) -> Option<u64> {
     index
 }
 
-/// Passes the rows of a bucket that can be read past corruption to `visit`. Returns `None` if there is no such bucket.
+/// Passes the rows of a bucket that can be read past corruption to `visit`. Returns whether that was all of them.
 pub(super) fn salvage(
     database: &Database,
     path: &Path,
     bucket: Bucket,
     visit: &mut dyn FnMut(Bytes, Bytes),
-) -> Option<()> {
+) -> bool {
+    let mut has_gap = false;
     let mut visit = |pair: Result<(Bytes, Bytes), Error>| {
-        if let Ok((key, value)) = pair {
-            visit(key, value);
+        match pair {
+            Ok((key, value)) => visit(key, value),
+            Err(_) => has_gap = true,
         }
         Ok::<(), Infallible>(())
     };
     let bucket = bucket.as_bytes();
-    let Ok(()) = match database.kind {
+    let mut read = || match database.kind {
         EngineKind::Btree => {
             let mut salvage = BtreeSalvage::open(&database.fs, path).ok()?;
             // Without a meta page, one of the roots is the newest.
@@ -123,16 +125,35 @@ pub(super) fn salvage(
                 Some(newest) => vec![newest.root],
                 None => salvage.scan_roots(),
             };
-            let mut roots = roots.into_iter();
-            roots.try_for_each(|root| salvage.read_bucket(root, bucket, &mut visit))
+            for &root in &roots {
+                let Ok(()) = salvage.read_bucket(root, bucket, &mut visit);
+            }
+            Some(roots.len() == 1)
         }
         EngineKind::Lsm => {
             let salvage = LsmSalvage::open(&database.fs, path).ok()?;
             let mut buckets = salvage.buckets().into_iter();
             let (id, _) = buckets.find(|(_, name)| name.as_deref() == Some(bucket))?;
-            salvage.read_bucket(id, &mut visit)
+            let Ok(()) = salvage.read_bucket(id, &mut visit);
+            Some(true)
         }
-        _ => Ok(()),
+        _ => None,
     };
-    Some(())
+    read() == Some(true) && !has_gap
+}
+
+/// Passes the rows of all intact leaf pages to `visit`. They can be outdated, repeated, or from any bucket.
+pub(super) fn salvage_unreferenced(
+    database: &Database,
+    path: &Path,
+    visit: &mut dyn FnMut(Bytes, Bytes),
+) {
+    if database.kind == EngineKind::Btree
+        && let Ok(salvage) = BtreeSalvage::open(&database.fs, path)
+    {
+        let Ok(()) = salvage.read_unreferenced(&mut |key, value| {
+            visit(key, value);
+            Ok::<(), Infallible>(())
+        });
+    }
 }

@@ -1,6 +1,6 @@
 //! A member with a corrupt database rebuilds it and keeps its ID.
 use std::os::unix::fs::FileExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::group::{Group, wait_for};
@@ -94,6 +94,59 @@ fn a_flipped_bit_is_repaired_from_a_peer() {
         assert!(group.seats[2].data_dir.join("member/corrupt/1").exists());
         group.equal_hashes();
     }
+}
+
+/// A stopped single member with enough keys for several leaf pages, and the path and contents of its database.
+fn stopped_with_many_keys() -> (Group, PathBuf, Vec<u8>) {
+    let mut group = cluster(1, &["--backend=btree"]);
+    for n in 0..8 {
+        group.ctl(&[0], &["put", &format!("filler{n}"), &"x".repeat(1500)]);
+    }
+    group.seats[0].stop();
+    let path = group.seats[0].data_dir.join("member/snap/db");
+    let bytes = std::fs::read(&path).unwrap();
+    (group, path, bytes)
+}
+
+#[test]
+fn the_wal_is_a_source_only_if_some_keys_can_be_compared_with_it() {
+    let is_branch = |page: &[u8]| page[8] == 1;
+    let has_keys = |page: &[u8]| page.windows(6).any(|window| window == b"filler");
+    for spares_leaves in [true, false] {
+        let (mut group, path, mut bytes) = stopped_with_many_keys();
+        for page in bytes.chunks_mut(4096) {
+            let has_index = page.windows(16).any(|name| name == b"consistent_index");
+            if is_branch(page) || !spares_leaves && !has_index && page[8] == 2 && has_keys(page) {
+                page.fill(0);
+            }
+        }
+        std::fs::write(&path, bytes).unwrap();
+        if !spares_leaves {
+            let output = failed_start(&mut group, 0);
+            let advice = format!("move {} aside", path.display());
+            assert!(output.contains("too little of the database"), "{output}");
+            assert!(output.contains(&advice), "{output}");
+            std::fs::rename(&path, group.dir.path().join("aside")).unwrap();
+        }
+        group.restart(0);
+        assert_serves_the_value(&group, 0);
+    }
+}
+
+#[test]
+fn a_flipped_revision_does_not_disqualify_the_wal() {
+    let (mut group, path, mut bytes) = stopped_with_many_keys();
+    let newest = [&12_u64.to_be_bytes()[..], b"_", &[0; 8]].concat();
+    let copies = (0..bytes.len() - newest.len()).filter(|&at| bytes[at..].starts_with(&newest));
+    let copies: Vec<_> = copies.collect();
+    assert!(!copies.is_empty());
+    for at in copies {
+        bytes[at + 6] ^= 1;
+    }
+    std::fs::write(&path, bytes).unwrap();
+    group.restart(0);
+    group.ctl_at_last(&[0], &["get", "filler7"]);
+    assert_eq!(group.seats[0].actions("repair_from_wal"), 1);
 }
 
 #[test]

@@ -1,9 +1,9 @@
 //! A restored database beside a WAL that is in `--wal-dir`, or that belongs to another history.
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use super::group::{Group, etcd_37};
 use super::operator::{preflight, restore, save, value, wait_logged, wipe};
-use super::repair::{VALUE, cluster, failed_start, flip};
+use super::repair::{VALUE, cluster, failed_start, flip, stop_and_corrupt};
 
 /// A member with `--wal-dir`, restored without that flag after `restores - 1` earlier restores. Returns the directory.
 fn restored_beside_its_wal(restores: usize) -> (Group, PathBuf) {
@@ -111,29 +111,83 @@ fn the_wal_of_an_earlier_restore_is_rejected_once_it_has_a_snapshot() {
     );
 }
 
+/// Restores the database without its WAL and its snapshot file, lets etcd begin a WAL and write, and returns to Varve.
+fn let_etcd_begin_a_wal(group: &mut Group, backup: &Path, etcd_flag: &str, puts: &[&[&str]]) {
+    restore(group, 0, backup);
+    let member = group.seats[0].data_dir.join("member");
+    std::fs::remove_dir_all(member.join("wal")).unwrap();
+    std::fs::remove_file(member.join("snap/0000000000000001-0000000000000001.snap")).unwrap();
+    group.flags = vec![etcd_flag.into()];
+    let varve = std::mem::replace(&mut group.seats[0].program, etcd_37().unwrap());
+    group.start_all();
+    for put in puts {
+        group.ctl(&[0], put);
+    }
+    group.seats[0].stop();
+    group.seats[0].program = varve;
+    group.flags.clear();
+    group.restart(0);
+}
+
+const NO_SNAPSHOT: &str = "--snapshot-count=1000";
+const OTHER_DATA: &str = "data from before the WAL's first entry";
+
 #[test]
 #[ignore = "needs etcd 3.7 (VARVE_ETCD37)"]
 fn a_wal_that_etcd_began_over_existing_keys_is_not_a_source() {
     let mut group = cluster(1, &["--compat-version=3.7", "--backend=btree"]);
     let backup = save(&group);
-    restore(&mut group, 0, &backup);
-    let member = group.seats[0].data_dir.join("member");
-    std::fs::remove_dir_all(member.join("wal")).unwrap();
-    std::fs::remove_file(member.join("snap/0000000000000001-0000000000000001.snap")).unwrap();
-    group.flags.clear();
-    let varve = std::mem::replace(&mut group.seats[0].program, etcd_37().unwrap());
-    group.start_all();
-    group.ctl(&[0], &["put", "later", "x"]);
-    group.seats[0].stop();
-    group.seats[0].program = varve;
-    group.restart(0);
-    group.seats[0].stop();
-    assert!(flip(&member.join("snap")) > 0);
+    let_etcd_begin_a_wal(&mut group, &backup, NO_SNAPSHOT, &[&["put", "later", "x"]]);
+    stop_and_corrupt(&mut group, 0);
     let output = failed_start(&mut group, 0);
-    assert!(
-        output.contains("data from before the WAL's first entry"),
-        "{output}"
-    );
+    assert!(output.contains(OTHER_DATA), "{output}");
+}
+
+#[test]
+#[ignore = "needs etcd 3.7 (VARVE_ETCD37)"]
+fn a_wal_that_etcd_began_over_existing_users_or_leases_is_not_a_source() {
+    for command in [["user", "add", "root:pw"], ["lease", "grant", "3600"]] {
+        let mut group = Group::new(vec![crate::harness::binary()]).unwrap();
+        group.flags = vec!["--compat-version=3.7".into(), "--backend=btree".into()];
+        group.start_all();
+        group.ctl(&[0], &command);
+        let backup = save(&group);
+        let put = ["put", "account", VALUE];
+        let_etcd_begin_a_wal(&mut group, &backup, NO_SNAPSHOT, &[&put]);
+        stop_and_corrupt(&mut group, 0);
+        let output = failed_start(&mut group, 0);
+        assert!(output.contains(OTHER_DATA), "{output}");
+    }
+}
+
+/// The backup has the key at the revision at which the WAL creates it, so only values and the last revision differ.
+#[test]
+#[ignore = "needs etcd 3.7 (VARVE_ETCD37)"]
+fn a_wal_that_overwrites_the_backups_only_key_is_not_a_source() {
+    let mut group = Group::new(vec![crate::harness::binary()]).unwrap();
+    group.flags = vec!["--compat-version=3.7".into(), "--backend=btree".into()];
+    group.start_all();
+    group.ctl(&[0], &["put", "account", "first"]);
+    let backup = save(&group);
+    let puts = [&["put", "account", VALUE][..], &["put", "account", "last"]];
+    let_etcd_begin_a_wal(&mut group, &backup, NO_SNAPSHOT, &puts);
+    stop_and_corrupt(&mut group, 0);
+    let output = failed_start(&mut group, 0);
+    assert!(output.contains(OTHER_DATA), "{output}");
+}
+
+#[test]
+#[ignore = "needs etcd 3.7 (VARVE_ETCD37)"]
+fn a_snapshot_without_voters_starts_and_disqualifies_its_wal() {
+    let mut group = cluster(1, &["--compat-version=3.7", "--backend=btree"]);
+    let backup = save(&group);
+    let puts = [&["put", "later", "x"][..]; 8];
+    let_etcd_begin_a_wal(&mut group, &backup, "--snapshot-count=4", &puts);
+    assert_eq!(value(&group, 0, "account"), VALUE);
+    group.seats[0].stop();
+    std::fs::remove_file(group.seats[0].data_dir.join("member/snap/db")).unwrap();
+    let output = failed_start(&mut group, 0);
+    assert!(output.contains("no source for the database"), "{output}");
 }
 
 /// Without a leader, the member applies nothing that would cause a commit.
