@@ -9,6 +9,8 @@ use varve_testkit::Signal;
 
 use crate::finding::Symptom;
 
+const PANIC: &str = "panicked at";
+
 /// Returns the `error` and `advice` fields of the last fatal record in `log`.
 pub(crate) fn fatal_message(log: &str) -> Option<String> {
     let records = log
@@ -24,7 +26,7 @@ pub(crate) fn fatal_message(log: &str) -> Option<String> {
 /// What is wrong with the way in which a server ended by itself, given its output.
 pub(crate) fn exit_symptom(status: ExitStatus, log: &str) -> Option<Symptom> {
     let is_explained = match status.signal() {
-        _ if log.contains("panicked at") => return Some(Symptom::Crash),
+        _ if log.contains(PANIC) => return Some(Symptom::Crash),
         // The kernel reports a mapped file that was truncated or cannot be read with SIGBUS.
         Some(signal) => return (signal != Signal::BUS.as_raw()).then_some(Symptom::Crash),
         // As in etcd, a member that was removed exits with status 0.
@@ -34,6 +36,18 @@ pub(crate) fn exit_symptom(status: ExitStatus, log: &str) -> Option<Symptom> {
     (!is_explained).then_some(Symptom::NoFatalMessage)
 }
 
+/// What is wrong with the way in which a server ended after the drill sent SIGTERM or SIGKILL.
+pub(crate) fn stop_symptom(status: ExitStatus, log: &str) -> Option<Symptom> {
+    let is_requested = |signal: Signal| {
+        status.signal() == Some(signal.as_raw()) || status.code() == Some(128 + signal.as_raw())
+    };
+    if status.success() || is_requested(Signal::TERM) || is_requested(Signal::KILL) {
+        log.contains(PANIC).then_some(Symptom::Crash)
+    } else {
+        exit_symptom(status, log)
+    }
+}
+
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Advice {
     /// Paths from "move PATH aside".
@@ -41,6 +55,9 @@ pub(crate) struct Advice {
     /// The message recommends `member add`.
     pub(crate) replace: bool,
     pub(crate) force: bool,
+    /// The message recommends `snapshot restore` without naming a file.
+    pub(crate) backup: bool,
+    pub(crate) salvage: bool,
     /// Complete `varve` and `varveutl` commands, in order. They can contain placeholders such as `DATA_DIR`.
     pub(crate) commands: Vec<Vec<String>>,
 }
@@ -51,6 +68,7 @@ impl Advice {
         let mut advice = Self {
             replace: message.contains("member add"),
             force: message.contains("--force-new-cluster"),
+            salvage: message.contains("varveutl salvage"),
             ..Self::default()
         };
         for (index, word) in words.iter().enumerate() {
@@ -65,7 +83,12 @@ impl Advice {
                         advice.move_aside.extend(paths.map(PathBuf::from));
                     }
                 }
-                "varve" | "varveutl" => advice.commands.extend(command(rest)),
+                "varve" | "varveutl" => {
+                    let command = command(rest);
+                    let subcommand = rest.iter().skip(1).take(2).map(|word| bare(word));
+                    advice.backup |= command.is_none() && subcommand.eq(["snapshot", "restore"]);
+                    advice.commands.extend(command);
+                }
                 _ => {}
             }
         }
@@ -139,6 +162,17 @@ mod tests {
     }
 
     #[test]
+    fn a_requested_stop_does_not_excuse_a_crash() {
+        let symptom = |raw, log| stop_symptom(ExitStatus::from_raw(raw), log);
+        for raw in [0, Signal::TERM.as_raw(), Signal::KILL.as_raw()] {
+            assert_eq!(symptom(raw, ""), None);
+            assert_eq!(symptom(raw, PANIC), Some(Symptom::Crash));
+        }
+        assert_eq!(symptom(Signal::ABORT.as_raw(), ""), Some(Symptom::Crash));
+        assert_eq!(symptom(1 << 8, ""), Some(Symptom::NoFatalMessage));
+    }
+
+    #[test]
     fn commands_are_separated_from_prose() {
         let advice = Advice::parse(
             "Move /d/wal and /d/snap aside, or use varveutl salvage. First run: varve convert --to btree DATA_DIR. \
@@ -152,6 +186,11 @@ mod tests {
         let restore = "varveutl snapshot restore /d/db --data-dir NEW_DIR --mark-compacted";
         assert_eq!(commands, ["varve convert --to btree DATA_DIR", restore]);
         assert_eq!(advice.move_aside, ["/d/wal", "/d/snap"].map(PathBuf::from));
-        assert!(!advice.replace && !advice.force);
+        assert!(advice.salvage && !advice.replace && !advice.force && !advice.backup);
+        let advice = Advice::parse(
+            "no source (move /d/db aside). Restore a backup (varveutl snapshot restore).",
+        );
+        assert_eq!(advice.move_aside, [PathBuf::from("/d/db")]);
+        assert!(advice.backup && advice.commands.is_empty());
     }
 }

@@ -20,6 +20,8 @@ use crate::record::{self, Write, Writes};
 
 const TIMEOUT: Duration = Duration::from_millis(700);
 const LEASE_TTL: u64 = 3;
+/// Longer than any plan other than a soak.
+const LONG_TTL: u64 = 3600;
 /// A lease is renewed on this many ticks, and then left to expire.
 const LEASE_TICKS: u32 = 10;
 const EXPIRY_POLL: Duration = Duration::from_millis(250);
@@ -218,6 +220,7 @@ impl Clients {
         let mut remaining: Writes = present()?;
         let held = *self.held.lock();
         remaining.retain(|write| Some(*write) != held);
+        remaining = &remaining - &self.model.lock().long_leases;
         let began = Instant::now();
         while !remaining.is_empty() && began.elapsed() < timeout {
             thread::sleep(EXPIRY_POLL);
@@ -231,9 +234,20 @@ impl Clients {
         Ok(())
     }
 
+    /// Gives the endpoint's history a lease that outlasts the run, so that detecting its loss does not depend on timing.
+    pub(crate) fn ensure_long_lease(&self, endpoint: &Endpoint, timeout: Duration) -> Result<()> {
+        if !self.model.lock().has_long_lease(endpoint.source.history) {
+            self.grant(endpoint, LONG_TTL, timeout)?;
+        }
+        Ok(())
+    }
+
     /// Stores a key with a new lease.
     fn grant(&self, endpoint: &Endpoint, ttl: u64, timeout: Duration) -> Result<Write> {
         let write = self.model.lock().begin_write(endpoint.source.history);
+        if ttl == LONG_TTL {
+            self.model.lock().long_leases.insert(write);
+        }
         let (api, id, sent) = (&endpoint.api, record::lease_id(write), Instant::now());
         let response = api
             .call("lease/grant", &json!({"ID": id, "TTL": ttl}), timeout)
@@ -261,7 +275,9 @@ impl Clients {
         let request = json!({"ID": record::lease_id(write)});
         let response = endpoint.api.call("lease/revoke", &request, timeout);
         response.context("a lease revocation failed")?;
-        self.model.lock().revoke_lease(write);
+        self.model
+            .lock()
+            .revoke_lease(endpoint.source.history, write);
         Ok(())
     }
 

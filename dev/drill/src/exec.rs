@@ -27,7 +27,7 @@ use crate::finding::{Outcome, Symptom};
 use crate::member::{Config, Member, Program};
 use crate::model::{Address, Extent, History, HistoryId};
 use crate::network::Network;
-use crate::plan::{Name, Origin, Pace, Plan, Settings, Step};
+use crate::plan::{Name, Origin, Pace, Plan, Settings, Shutdown, Step};
 use crate::programs::Programs;
 use crate::record::Writes;
 
@@ -145,6 +145,8 @@ fn run_steps(plan: &Plan, programs: &Programs, dir: &Path) -> Result<Outcome> {
         world.clients.model.lock().step = plan.steps.len() + 1;
         all_served = world.recover()?;
     }
+    // This finds a panic that the process has survived.
+    world.stop_all(&world.select(|_| true), Shutdown::Kill)?;
     let findings = world.clients.model.lock().findings.clone();
     for finding in &findings {
         world.log(format_args!("{finding:?}"));

@@ -59,17 +59,20 @@ pub(crate) enum Case {
     EtcdTrustsDatabase,
     SoleRollback,
     TornLog,
+    TornDatabase,
     SharedIdentity,
     LostLog,
     LostDatabase,
+    NoIntactQuorum,
     Forgery,
 }
 
 impl Case {
     pub(crate) fn explains(self, symptom: Symptom) -> bool {
         use Symptom::{
-            AdviceFailed, Contradiction, ForgedValue, LastCopyDeleted, LeaseNeverEnded,
-            RestoreLost, Unavailable, WatchStalled, WrongMembership, WrongRevision,
+            AdviceFailed, Contradiction, ForgedValue, LastCopyDeleted, LeaseEndedEarly,
+            LeaseNeverEnded, RestoreLost, Unavailable, WatchStalled, WrongMembership,
+            WrongRevision,
         };
         match self {
             Self::EtcdTrustsDatabase => true,
@@ -81,19 +84,27 @@ impl Case {
                     | RestoreLost
                     | LastCopyDeleted
                     | WatchStalled
+                    | LeaseEndedEarly
                     | LeaseNeverEnded
                     | Unavailable
                     | AdviceFailed
             ),
-            Self::SoleRollback => matches!(symptom, Contradiction | WrongRevision),
-            Self::LostDatabase => symptom == Unavailable,
+            Self::SoleRollback => {
+                matches!(symptom, Contradiction | WrongRevision | LeaseEndedEarly)
+            }
+            Self::TornDatabase | Self::LostDatabase | Self::NoIntactQuorum => {
+                symptom == Unavailable
+            }
             Self::Forgery => symptom == ForgedValue,
         }
     }
 
     /// Whether it counts against the server if etcd does not show the symptom.
     pub(crate) fn applies_to_etcd(self) -> bool {
-        !matches!(self, Self::TornLog | Self::SoleRollback)
+        !matches!(
+            self,
+            Self::TornLog | Self::TornDatabase | Self::SoleRollback
+        )
     }
 }
 

@@ -90,6 +90,8 @@ fn fails_too(etcd: &Outcome, symptom: Symptom) -> bool {
     match symptom {
         // Serving is no better than refusing if it serves the wrong data.
         Symptom::Unavailable | Symptom::AdviceFailed => !etcd.findings.is_empty(),
+        // A history that has diverged is not checked for leases.
+        Symptom::LeaseEndedEarly => etcd.shows(symptom) || etcd.shows(Symptom::Contradiction),
         // A member that does not serve cannot show the forged value.
         Symptom::ForgedValue => !etcd.findings.is_empty() || !etcd.all_served,
         _ => etcd.shows(symptom),

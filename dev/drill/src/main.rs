@@ -52,8 +52,8 @@ struct Options {
     /// Run saved plans instead of seeds
     #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with_all = ["seed", "seeds"])]
     replay: Vec<PathBuf>,
-    /// Apply recoverable faults to one cluster for this long, and check that its resource use is level
-    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(180..=43_200), conflicts_with_all = ["replay", "time_limit"])]
+    /// Apply recoverable faults to one cluster for this long (180 to 43200), and check that its resource use is level
+    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(plan::soak::SECONDS), conflicts_with_all = ["replay", "time_limit"])]
     soak: Option<u32>,
     /// Number of plans to run concurrently
     #[arg(long, value_name = "N", default_value = "4")]

@@ -58,6 +58,8 @@ pub(crate) struct Contents {
 pub(crate) struct Harms {
     pub(crate) log: bool,
     pub(crate) database: bool,
+    /// The database was damaged at an offset whose meaning depends on the file layout.
+    pub(crate) database_torn: bool,
     /// The database was deleted, which cannot lead to wrong values.
     pub(crate) database_lost: bool,
     pub(crate) auxiliary: bool,

@@ -72,6 +72,7 @@ pub(crate) struct History {
     /// Includes writes with an unknown outcome.
     possible: Writes,
     restored: Writes,
+    leases: BTreeMap<Write, Lease>,
     /// The keys of earlier writes are being deleted.
     floor: Write,
 }
@@ -93,12 +94,6 @@ impl History {
         self.members.insert(address, role);
         self.contacts.insert(address);
     }
-
-    /// Whether the members may disagree about the log without being able to tell.
-    pub(crate) fn is_at_risk(&self) -> bool {
-        let explains = |case: &Case| case.explains(Symptom::Contradiction);
-        self.diverged || self.cases.iter().any(explains)
-    }
 }
 
 /// Bounds on the writes in a snapshot or a stopped member's directory.
@@ -110,10 +105,13 @@ pub(crate) struct Extent {
     pub(crate) horizon: Write,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 struct Lease {
-    history: HistoryId,
     stored: Instant,
+    /// Every write from this number on follows the lease's key in the log.
+    horizon: Write,
+    /// The end of the TTL without renewals.
+    granted_until: Instant,
     valid_until: Instant,
     /// When a revocation was acknowledged.
     revoked: Option<Instant>,
@@ -140,8 +138,9 @@ pub(crate) struct Model {
     pub(crate) histories: Vec<History>,
     pub(crate) findings: Vec<Finding>,
     pub(crate) step: usize,
+    /// The keys of leases that outlast the run, including those with an unknown outcome.
+    pub(crate) long_leases: Writes,
     next_write: Write,
-    leases: BTreeMap<Write, Lease>,
 }
 
 impl Model {
@@ -188,6 +187,15 @@ impl Model {
         history
             .committed
             .retain(|write, _| from.at_least.contains(write));
+        history.leases = parent.leases;
+        history.leases.retain(|_, lease| {
+            // The copy may be older than a renewal or a revocation.
+            lease.valid_until = lease.valid_until.min(lease.granted_until);
+            lease.revoked = None;
+            from.at_least
+                .last()
+                .is_some_and(|last| *last >= lease.horizon)
+        });
         history.diverged = parent.diverged;
         history.may_send_snapshots = !parent.forgeries.is_empty();
         history.forgeries = parent.forgeries;
@@ -214,25 +222,37 @@ impl Model {
         history.possible = history.possible.split_off(&history.floor);
         history.floor = self.next_write.saturating_sub(count);
         history.committed = history.committed.split_off(&history.floor);
-        self.leases
+        history
+            .leases
             .retain(|_, lease| lease.valid_until.elapsed() < LEASE_MEMORY);
         history.floor
     }
 
     /// Records that the lease of a write was granted or renewed. Its key must be stored already.
     pub(crate) fn hold_lease(&mut self, history: HistoryId, write: Write, valid_until: Instant) {
-        let lease = self.leases.entry(write).or_insert(Lease {
-            history,
-            stored: Instant::now(),
-            valid_until,
-            revoked: None,
-        });
+        let lease = self.histories[history]
+            .leases
+            .entry(write)
+            .or_insert(Lease {
+                stored: Instant::now(),
+                horizon: self.next_write,
+                granted_until: valid_until,
+                valid_until,
+                revoked: None,
+            });
         lease.valid_until = valid_until;
     }
 
+    pub(crate) fn has_long_lease(&self, history: HistoryId) -> bool {
+        let leases = &self.histories[history].leases;
+        self.long_leases
+            .iter()
+            .any(|write| leases.contains_key(write))
+    }
+
     /// Records an acknowledged revocation. [`Self::hold_lease`] must have ended the TTL before it was sent.
-    pub(crate) fn revoke_lease(&mut self, write: Write) {
-        if let Some(lease) = self.leases.get_mut(&write) {
+    pub(crate) fn revoke_lease(&mut self, history: HistoryId, write: Write) {
+        if let Some(lease) = self.histories[history].leases.get_mut(&write) {
             lease.revoked = Some(Instant::now());
         }
     }

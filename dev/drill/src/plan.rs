@@ -8,7 +8,7 @@ pub(crate) mod soak;
 
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use generate::generate;
@@ -31,6 +31,10 @@ impl Plan {
             (1..=7).contains(&plan.settings.size),
             "the size must be between 1 and 7"
         );
+        for (number, step) in (1..).zip(&plan.steps) {
+            step.validate(&plan.settings)
+                .with_context(|| format!("step {number} is invalid"))?;
+        }
         if let Some((index, name)) = plan.unknown_member() {
             bail!(
                 "step {} names {name}, which no earlier step creates",
@@ -292,6 +296,37 @@ pub(crate) enum File {
 }
 
 impl Step {
+    fn validate(&self, settings: &Settings) -> Result<()> {
+        match self {
+            Self::Wait => return Ok(()),
+            Self::Soak { seconds, .. } => {
+                let (min, max) = soak::SECONDS.into_inner();
+                ensure!(
+                    soak::SECONDS.contains(&i64::from(*seconds)),
+                    "a soak must last between {min} and {max} seconds"
+                );
+                ensure!(settings.size >= 3, "a soak needs at least three members");
+                return Ok(());
+            }
+            Self::Damage { harms, .. } => {
+                for (_, harm) in harms {
+                    let (Harm::FlipValue(at)
+                    | Harm::ForgeValue(at)
+                    | Harm::CutWal(at)
+                    | Harm::FlipBit(_, at)
+                    | Harm::Truncate(_, at)) = harm;
+                    ensure!(*at < 100, "the position {at} is not between 0 and 99");
+                }
+            }
+            _ => {}
+        }
+        let (used, created) = self.names();
+        let is_twin = matches!(self, Self::Twin { .. });
+        let listed = if is_twin { created } else { used };
+        ensure!(!listed.is_empty(), "it names no member");
+        Ok(())
+    }
+
     /// The members that the step uses, and those that it creates.
     pub(crate) fn names(&self) -> (Vec<Name>, Vec<Name>) {
         let used = match self {
@@ -350,5 +385,15 @@ mod tests {
         assert!(error.starts_with("step 1 names b"), "{error}");
         let error = parse(r#""steps":[],"x":1"#).unwrap_err();
         assert!(error.contains("unknown field"), "{error}");
+        for step in [
+            r#"{"Start":{"members":[]}}"#,
+            r#"{"Twin":{"of":"a","members":[]}}"#,
+            r#"{"Damage":{"harms":[]}}"#,
+            r#"{"Damage":{"harms":[["a",{"FlipValue":250}]]}}"#,
+            r#"{"Soak":{"seed":0,"seconds":1}}"#,
+        ] {
+            let error = parse(&format!(r#""steps":[{step}]"#)).unwrap_err();
+            assert_eq!(error, "step 1 is invalid");
+        }
     }
 }

@@ -78,6 +78,7 @@ impl World {
             }
             Harm::FlipBit(kind, at) => {
                 let (path, bytes) = self.choose_file(name, kind, at)?;
+                self.member(name).contents.harm.database_torn |= kind == File::Database;
                 let mut used = (0..bytes.len()).filter(|offset| bytes[*offset] != 0);
                 let index = percent(used.clone().count(), at);
                 let offset = used.nth(index).unwrap_or_default();
@@ -85,6 +86,7 @@ impl World {
             }
             Harm::Truncate(kind, at) => {
                 let (path, bytes) = self.choose_file(name, kind, at)?;
+                self.member(name).contents.harm.database_torn |= kind == File::Database && at > 0;
                 fs::File::options()
                     .write(true)
                     .open(path)?

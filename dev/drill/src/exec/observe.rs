@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use memchr::memmem;
 use serde_json::{Value, json};
 use varve_testkit::try_wait_for;
 
@@ -18,7 +19,10 @@ use crate::record::{self, Writes};
 // These waits only pace the plan. No check fails because one of them expires.
 const WITH_QUORUM: Duration = Duration::from_secs(5);
 const WITHOUT_QUORUM: Duration = Duration::from_millis(600);
-const PROBE: Duration = Duration::from_millis(800);
+pub(super) const PROBE: Duration = Duration::from_millis(800);
+
+/// The first bytes of a zstd frame.
+const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 
 impl World {
     /// Returns false once the member has exited or the deadline has passed.
@@ -66,7 +70,7 @@ impl World {
     }
 
     /// Whether the member is a voter, and processes run at a quorum of its voters' addresses.
-    fn can_serve(&self, member: &Member) -> bool {
+    pub(super) fn can_serve(&self, member: &Member) -> bool {
         let history = self.history(member.history());
         let is_up = |address: &_| {
             self.members
@@ -126,6 +130,10 @@ impl World {
         // A full disk can reject the write while reads still work.
         if self.clients.write(&endpoint, PROBE).is_ok() && !self.has_failed() {
             self.clients.check_watch(&endpoint, SHORT_DEADLINE);
+            // A soak deletes old keys.
+            if !self.is_soak {
+                drop(self.clients.ensure_long_lease(&endpoint, PROBE));
+            }
         }
         self.clients.watch(&endpoint);
 
@@ -224,8 +232,6 @@ impl World {
     fn check_copies(&mut self, served: &BTreeMap<HistoryId, Writes>) {
         let now = self.intact_copies();
         let mut before = self.copies.replace(now.clone()).unwrap_or_default();
-        // The lsm engine may have compressed a value, so only a response shows that it is gone.
-        before.retain(|history, _| !self.settings.lsm || served.contains_key(history));
         let mut remaining: Writes = now
             .values()
             .chain(served.values())
@@ -248,7 +254,15 @@ impl World {
                 .values()
                 .flat_map(|member| files::list(&member.disk.root))
             {
-                remaining.extend(record::writes_in(&files::read(&path)));
+                let bytes = files::read(&path);
+                remaining.extend(record::writes_in(&bytes));
+                // A compressed block can hide a value, so the check waits until a member of the history serves.
+                if self.settings.lsm && memmem::find(&bytes, &ZSTD_MAGIC).is_some() {
+                    let copies = self.copies.get_or_insert_default();
+                    for (id, writes) in before.extract_if(.., |id, _| !served.contains_key(id)) {
+                        copies.entry(id).or_default().extend(writes);
+                    }
+                }
             }
         }
         if let Some((history, writes)) = deleted {

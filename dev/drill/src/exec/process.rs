@@ -1,7 +1,7 @@
 //! Starts, stops and swaps processes.
 
 use std::fs;
-use std::process::Command;
+use std::process::{Command, ExitStatus};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,7 @@ use super::{World, require, skip};
 use crate::advice;
 use crate::api::Api;
 use crate::clients::Endpoint;
-use crate::finding::Case;
+use crate::finding::{Case, Symptom};
 use crate::member::{Harms, Program, Running};
 use crate::model::Source;
 use crate::plan::{File, Name, Shutdown};
@@ -222,7 +222,9 @@ impl World {
             let is_clean = how == Shutdown::Term
                 && !running.is_frozen
                 && running.process.stop(STOP_TIMEOUT).is_ok();
-            running.process.kill()?;
+            let status = running.process.kill()?;
+            let symptom = advice::stop_symptom(status, &running.process.output());
+            self.report_exit(name, status, symptom);
             self.forget_process(name, is_clean);
         }
         Ok(())
@@ -238,21 +240,24 @@ impl World {
                 let output = running.process.output();
                 let message = advice::fatal_message(&output).unwrap_or_default();
                 let symptom = advice::exit_symptom(status, &output);
-                let (is_server, history) =
-                    (member.config.program == Program::Server, member.history());
                 member.last_exit = Some((status, output));
-                if let Some(symptom) = symptom
-                    && is_server
-                    && !self.programs.server.is_etcd
-                {
-                    let text = format!("{name} crashed or exited without a message ({status})");
-                    self.report(5, symptom, history, text);
-                }
+                self.report_exit(name, status, symptom);
                 self.forget_process(name, false);
                 self.log(format_args!("   {name} exited ({status}): {message}"));
             }
         }
         Ok(())
+    }
+
+    fn report_exit(&self, name: Name, status: ExitStatus, symptom: Option<Symptom>) {
+        let member = &self.members[&name];
+        if let Some(symptom) = symptom
+            && member.config.program == Program::Server
+            && !self.programs.server.is_etcd
+        {
+            let text = format!("{name} panicked, crashed or exited without a message ({status})");
+            self.report(5, symptom, member.history(), text);
+        }
     }
 
     fn forget_process(&mut self, name: Name, is_clean: bool) {

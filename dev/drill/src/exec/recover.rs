@@ -8,17 +8,19 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use super::{DEADLINE, LONG_WAIT, REQUEST, SHORT_DEADLINE, Skip, World, require, skip};
+use super::observe::PROBE;
+use super::{DEADLINE, LONG_WAIT, REQUEST, SHORT_DEADLINE, Skip, World, require};
 use crate::advice::{Advice, fatal_message};
 use crate::files;
 use crate::finding::{Case, Symptom};
-use crate::member::{Contents, Member};
+use crate::member::{Contents, Harms, Member};
 use crate::model::{Extent, HistoryId, Source};
-use crate::plan::{Name, Others, Shutdown};
+use crate::plan::{Name, Others, Pace, Shutdown};
 use crate::programs::run;
 
 /// How often the drill, as a service manager, starts a member that keeps exiting.
 const STARTS: usize = 3;
+const POLL: Duration = Duration::from_millis(200);
 
 impl World {
     /// Returns whether all members served without help.
@@ -107,23 +109,26 @@ impl World {
             .collect()
     }
 
-    /// If a quorum of voters has an intact WAL and no corrupt database, each of those must serve.
+    fn voters_of(&self, id: HistoryId) -> Vec<Name> {
+        self.select(|member| member.history() == id && !member.is_retired && self.is_voter(member))
+    }
+
+    /// If a quorum of voters has an intact WAL and no corrupt database, each of those must serve, and the other voters
+    /// must serve or exit.
     fn expect_service(&mut self, id: HistoryId) -> Result<()> {
         let history = self.history(id).clone();
-        let sound = self.select(|member| {
+        let voters = self.voters_of(id);
+        if voters.len() < history.quorum() || history.membership_unknown || history.diverged {
+            return Ok(());
+        }
+        let (sound, mut damaged): (Vec<_>, Vec<_>) = voters.iter().partition(|name| {
             let Contents {
                 established, harm, ..
-            } = member.contents;
-            let is_current = member.history() == id && !member.is_retired && self.is_voter(member);
-            is_current
-                && established
-                && !harm.log
-                && !harm.database
-                && !harm.auxiliary
-                && !harm.forged
+            } = self.members[*name].contents;
+            established && !harm.log && !harm.database && !harm.forged
         });
-        if sound.len() < history.quorum() || history.membership_unknown || history.diverged {
-            return Ok(());
+        if sound.len() < history.quorum() {
+            return self.expect_any_service(&voters);
         }
         let is_doubtful = history
             .cases
@@ -134,11 +139,74 @@ impl World {
         } else {
             DEADLINE
         };
-        self.require_service(
-            &sound,
-            timeout,
-            "all faults have ended and a quorum has its data",
-        )
+        let situation = "all faults have ended and a quorum has its data";
+        self.require_service(&sound, timeout, situation)?;
+        // A corruption alarm keeps a member running without serving.
+        damaged.retain(|name| !self.members[name].contents.harm.forged);
+        if self.settle(&sound)?.len() == sound.len() {
+            let serving = self.await_outcomes(&damaged, timeout)?;
+            damaged.retain(|name| !serving.contains(name) && self.members[name].is_awake());
+            if let Some(name) = damaged.first().filter(|_| !self.has_failed()) {
+                let text = format!("{situation}, but {name} neither serves nor exits");
+                self.report(5, Symptom::Unavailable, id, text);
+            }
+        }
+        Ok(())
+    }
+
+    /// Without an intact quorum, a cluster that stays down is a finding in a listed case. The operator may move files
+    /// aside first.
+    fn expect_any_service(&mut self, voters: &[Name]) -> Result<()> {
+        if !self.await_outcomes(voters, SHORT_DEADLINE)?.is_empty() || self.has_failed() {
+            return Ok(());
+        }
+        let mut has_moved = false;
+        for &name in voters {
+            let advice = Advice::parse(&self.message(name).unwrap_or_default());
+            has_moved |= self.move_aside(name, &advice.move_aside)?;
+        }
+        if has_moved && !self.await_outcomes(voters, DEADLINE)?.is_empty() || self.has_failed() {
+            return Ok(());
+        }
+        let is_torn = |name: &Name| self.members[name].contents.harm.database_torn;
+        let case = if voters.iter().any(is_torn) {
+            Case::TornDatabase
+        } else {
+            Case::NoIntactQuorum
+        };
+        let id = self.members[&voters[0]].history();
+        self.history(id).cases.insert(case);
+        let conditions: Vec<_> = voters.iter().map(|name| self.condition(*name)).collect();
+        let text = format!("all faults have ended, but {}", conditions.join("; "));
+        self.report(5, Symptom::Unavailable, id, text);
+        Ok(())
+    }
+
+    /// Waits until each member serves, has exited again after a restart, or lacks a running quorum. Returns those that
+    /// serve.
+    fn await_outcomes(&mut self, names: &[Name], timeout: Duration) -> Result<Vec<Name>> {
+        let (deadline, mut restarted) = (Instant::now() + timeout, BTreeSet::new());
+        loop {
+            self.reap()?;
+            let is_late = Instant::now() > deadline || self.has_failed();
+            for &name in names {
+                if !is_late && self.members[&name].running.is_none() && restarted.insert(name) {
+                    self.launch(name)?;
+                }
+            }
+            let (serving, waiting): (Vec<_>, Vec<_>) = names.iter().partition(|name| {
+                self.endpoint(**name)
+                    .is_ok_and(|endpoint| endpoint.api.responds(PROBE))
+            });
+            let is_pending = |name: &Name| {
+                let member = &self.members[name];
+                member.is_awake() && self.can_serve(member)
+            };
+            if is_late || !waiting.iter().any(is_pending) {
+                return Ok(serving);
+            }
+            self.wait(POLL);
+        }
     }
 
     /// Reports the members' history as unavailable unless all of them serve in time.
@@ -190,7 +258,7 @@ impl World {
                     self.launch(other)?;
                 }
             }
-            self.wait(Duration::from_millis(200));
+            self.wait(POLL);
         }
         Ok(None)
     }
@@ -234,10 +302,11 @@ impl World {
         }
         let advice = Advice::parse(&message.unwrap_or_default());
         let (remedy, name) = match self.follow(name, &advice) {
-            Ok(done) => done,
+            Ok(Some(done)) => done,
+            Ok(None) => return self.report_no_remedy(name),
             Err(error) => {
                 self.log(format_args!(
-                    "   no remedy for {name}: {}",
+                    "   failed to apply a remedy for {name}: {}",
                     error.downcast::<Skip>()?
                 ));
                 return Ok(());
@@ -256,39 +325,93 @@ impl World {
         Ok(())
     }
 
-    /// Returns what was done, and the member that must serve as a result.
-    fn follow(&mut self, name: Name, advice: &Advice) -> Result<(String, Name)> {
-        let history = self.members[&name].history();
-        let peers = self.select(|member| {
-            member.history() == history && !member.is_retired && self.is_voter(member)
-        });
-        let is_only_step = !advice.replace && !advice.force && advice.commands.is_empty();
-        if !advice.move_aside.is_empty() && is_only_step {
-            self.move_aside(name, &advice.move_aside)?;
-            if !self.settle(&[name])?.is_empty() {
-                return Ok((format!("moved files of {name} aside"), name));
+    fn report_no_remedy(&mut self, name: Name) -> Result<()> {
+        let member = &self.members[&name];
+        let id = member.history();
+        if member.is_awake() {
+            // A member may wait for a quorum, or for the operator to clear a corruption alarm.
+            if !self.can_serve(member) || !self.history(id).forgeries.is_empty() {
+                return Ok(());
             }
+            self.await_outcomes(&[name], DEADLINE)?;
+            if !self.members[&name].is_awake() {
+                return self.help(name);
+            }
+            if !self.can_serve(&self.members[&name])
+                || self.first_unavailable(&[name], SHORT_DEADLINE)?.is_none()
+            {
+                return Ok(());
+            }
+        }
+        if !self.programs.server.is_etcd {
+            let text = format!("{}\nNo remedy applies", self.condition(name));
+            self.report(5, Symptom::AdviceFailed, id, text);
+        }
+        Ok(())
+    }
+
+    /// Returns what was done and the member that must serve as a result, or `None` if there is no remedy. Fails with
+    /// [`Skip`] if the drill cannot apply the remedy.
+    fn follow(&mut self, name: Name, advice: &Advice) -> Result<Option<(String, Name)>> {
+        let peers = self.voters_of(self.members[&name].history());
+        let is_only_step = !advice.replace && !advice.force && advice.commands.is_empty();
+        if is_only_step
+            && self.move_aside(name, &advice.move_aside)?
+            && !self.await_outcomes(&[name], SHORT_DEADLINE)?.is_empty()
+        {
+            return Ok(Some((format!("moved files of {name} aside"), name)));
         }
         if !self.settle(&peers)?.is_empty() {
             self.replace(name)?;
-            return Ok((
+            return Ok(Some((
                 format!("removed {name} and added it again with an empty directory"),
                 name,
-            ));
+            )));
         }
-        let is_intact = |peer: &&Name| self.members[*peer].contents.is_intact();
+        let is_intact = |peer: &&Name| {
+            let Contents {
+                established, harm, ..
+            } = self.members[*peer].contents;
+            established
+                && Harms {
+                    auxiliary: false,
+                    ..harm
+                } == Harms::default()
+        };
         // In advice that lists alternatives, the flag may be meant for another member.
         let advised =
             (advice.force && advice.commands.is_empty() && peers.len() == 1).then_some(&name);
         if let Some(&survivor) = peers.iter().find(is_intact).or(advised) {
             self.force(survivor, true, Others::Stopped)?;
-            return Ok((
+            return Ok(Some((
                 format!("started {survivor} with --force-new-cluster"),
                 survivor,
-            ));
+            )));
         }
-        self.run_commands(name, &peers, &advice.commands)?;
-        Ok(("ran the commands in that message".to_owned(), name))
+        let ran = Some(("ran the commands in that message".to_owned(), name));
+        if !advice.commands.is_empty() && self.run_commands(name, &peers, &advice.commands)? {
+            return Ok(ran);
+        }
+        let cluster = self.cluster_of(name)?;
+        if advice.backup {
+            self.restore(&cluster, Pace::AtOnce, true, false)?;
+            return Ok(Some(("restored a backup on all members".to_owned(), name)));
+        }
+        let Contents {
+            established, harm, ..
+        } = self.members[&name].contents;
+        let is_corrupt = harm.database || harm.database_lost || !established;
+        require(!(advice.salvage && is_corrupt), "only a salvage is left")?;
+        if !advice.commands.is_empty() {
+            self.launch_all(&peers)?;
+            return Ok(ran);
+        }
+        let needs_peer = advice.replace || advice.force;
+        require(
+            !(needs_peer && cluster.len() > 1),
+            "the advice needs a serving or intact member",
+        )?;
+        Ok(None)
     }
 
     fn expand(&self, name: Name, word: &str) -> String {
@@ -297,24 +420,34 @@ impl World {
             .replace("WAL_DIR", &disk.wal.to_string_lossy())
     }
 
-    fn move_aside(&mut self, name: Name, paths: &[PathBuf]) -> Result<()> {
-        self.take_over_disk(name)?;
-        for path in paths {
-            let path = PathBuf::from(self.expand(name, &path.to_string_lossy()));
-            require(
-                path.starts_with(&self.members[&name].disk.root),
-                "the advice names a path on another disk",
-            )?;
-            files::delete(&path)?;
+    /// Moves files aside and restarts the member. Returns false if the advice does not apply.
+    fn move_aside(&mut self, name: Name, paths: &[PathBuf]) -> Result<bool> {
+        let Member { contents, disk, .. } = &self.members[&name];
+        let expand = |path: &PathBuf| PathBuf::from(self.expand(name, &path.to_string_lossy()));
+        let paths: Vec<_> = paths.iter().map(expand).collect();
+        // If the WAL is incomplete too, the operator would be the one who discards writes.
+        let is_lossy = contents.harm.log && (contents.harm.database || contents.harm.database_lost);
+        if paths.is_empty() || is_lossy || !paths.iter().all(|path| path.starts_with(&disk.root)) {
+            return Ok(false);
         }
-        self.launch(name)
+        self.log(format_args!("   moving aside: {paths:?}"));
+        self.take_over_disk(name)?;
+        paths.iter().try_for_each(|path| files::delete(path))?;
+        self.launch(name)?;
+        Ok(true)
     }
 
-    /// Runs offline commands. If one of them restores a directory, the member starts on it as a cluster of one.
-    fn run_commands(&mut self, name: Name, peers: &[Name], commands: &[Vec<String>]) -> Result<()> {
+    /// Runs offline commands. Returns whether one of them restored a directory, on which the member then starts as a
+    /// cluster of one.
+    fn run_commands(
+        &mut self,
+        name: Name,
+        peers: &[Name],
+        commands: &[Vec<String>],
+    ) -> Result<bool> {
         self.stop_all(peers, Shutdown::Kill)?;
         self.take_over_disk(name)?;
-        self.member(name).config.peers.clear();
+        let configured = std::mem::take(&mut self.member(name).config.peers);
         let (staged, work) = (self.scratch("restored"), self.scratch("advice"));
         fs::create_dir(&work)?;
         for words in commands {
@@ -339,9 +472,8 @@ impl World {
             }
         }
         if !staged.join("member/wal").exists() {
-            return Err(skip(
-                "no intact member is left, and no command in the message restores one",
-            ));
+            self.member(name).config.peers = configured;
+            return Ok(false);
         }
         for peer in peers {
             self.member(*peer).is_retired = *peer != name;
@@ -365,7 +497,8 @@ impl World {
         (member.config.joins, member.config.force, member.forcing) = (false, false, None);
         self.history(history).diverged |= is_salvaged;
         self.install_restored(name, &staged)?;
-        self.launch(name)
+        self.launch(name)?;
+        Ok(true)
     }
 }
 

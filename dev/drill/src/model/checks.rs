@@ -90,7 +90,7 @@ impl Model {
     }
 
     fn check_leases(&mut self, source: Source, during: Range<Instant>, present: &Writes) {
-        let stored = self.leases.iter();
+        let stored = self.histories[source.history].leases.iter();
         let stored = stored.filter(|(_, lease)| lease.stored < during.start);
         let ended = &stored.map(|(write, _)| *write).collect() - present;
         for write in ended {
@@ -98,9 +98,8 @@ impl Model {
         }
         let mut revoked = present.clone();
         revoked.retain(|write| {
-            self.leases.get(write).is_some_and(|lease| {
-                lease.history == source.history && lease.revoked.is_some_and(|at| at < during.start)
-            })
+            let lease = self.histories[source.history].leases.get(write);
+            lease.is_some_and(|lease| lease.revoked.is_some_and(|at| at < during.start))
         });
         self.check_leases_gone(source, &revoked, "its lease was revoked");
     }
@@ -209,12 +208,13 @@ impl Model {
     }
 
     fn check_lease_end(&mut self, source: Source, write: Write, ended_by: Instant) {
-        if let Some(lease) = self.leases.get(&write)
-            && lease.history == source.history
+        let leases = &mut self.histories[source.history].leases;
+        if let Some(lease) = leases.get(&write)
             && ended_by < lease.valid_until
-            && !self.histories[source.history].is_at_risk()
         {
             let (key, early) = (record::lease_key(write), lease.valid_until - ended_by);
+            // A later history must not inherit the lease.
+            leases.remove(&write);
             let text = format!(
                 "on {}, {key} ended {early:.1?} before its acknowledged TTL",
                 source.name

@@ -251,6 +251,38 @@ fn a_lease_may_end_only_after_its_ttl() {
 }
 
 #[test]
+fn a_new_history_inherits_the_leases_that_precede_its_last_write() {
+    let restoring = |writes: &[Write]| {
+        after(|model, source| {
+            let leased = model.begin_write(source.history);
+            model.hold_lease(source.history, leased, Instant::now() + LEASE_MEMORY);
+            let later = model.begin_write(source.history);
+            model.acknowledge(source, later, 6);
+            let snapshot = Extent {
+                history: source.history,
+                at_least: writes.iter().copied().collect(),
+                horizon: model.horizon(),
+            };
+            let history = model.restore(&snapshot, "token", &[0]);
+            let pairs: Vec<_> = writes.iter().copied().map(pair).collect();
+            read(model, Source { history, ..source }, &pairs);
+        })
+    };
+    assert_eq!(restoring(&[0, 1, 2]), []);
+    assert_eq!(restoring(&[0, 1, 2, 4]), [(4, Symptom::LeaseEndedEarly)]);
+}
+
+#[test]
+fn an_early_lease_end_after_a_lost_log_is_left_to_the_comparison() {
+    let (mut model, source) = model();
+    model.histories[0].cases.insert(Case::LostLog);
+    model.hold_lease(source.history, 3, Instant::now() + LEASE_MEMORY);
+    read(&mut model, source, &[0, 1, 2].map(pair));
+    assert_eq!(symptoms(&model), [(4, Symptom::LeaseEndedEarly)]);
+    assert!(!model.has_failed());
+}
+
+#[test]
 fn the_member_list_has_the_voters_or_their_replacements() {
     let listing = |others: &[(Option<Address>, Role)]| {
         let listed = [&[(Some(0), Role::Voter), (Some(1), Role::Voter)], others].concat();

@@ -1,11 +1,16 @@
 //! The plan and the faults of a soak.
 
+use std::ops::RangeInclusive;
+
 use fastrand::Rng;
 
 use super::{File, Harm, Name, Part, Plan, Settings, Shutdown, Step};
 
 /// The member that gets no faults, so that a leak can accumulate in its process.
 pub(crate) const SURVIVOR: Name = 'a';
+
+/// The valid durations of a soak.
+pub(crate) const SECONDS: RangeInclusive<i64> = 180..=43_200;
 
 pub(crate) fn plan(seed: u64, seconds: u32) -> Plan {
     Plan {
