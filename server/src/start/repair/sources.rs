@@ -10,7 +10,7 @@ use varve_vfs::durable;
 use super::Repair;
 use super::case::Case;
 use super::cross_check::{self, Verdict};
-use super::evidence::Source;
+use super::evidence::{Db, Source};
 use super::image::Image;
 use super::survey::{Network, Reached, Response};
 use crate::member::copy;
@@ -81,6 +81,10 @@ impl Repair<'_> {
     }
 
     fn replay_checked(&self, case: &Case) -> Result<Image, Failure> {
+        // A failed start leaves an empty database in place of a missing one.
+        if case.local.database == Db::Empty {
+            return self.replay(case, Base::Empty);
+        }
         let check = || {
             let reason = match cross_check::compare(&case.database, &self.scratch_database())? {
                 Verdict::Same => return Ok(()),

@@ -98,7 +98,7 @@ fn a_flipped_bit_is_repaired_from_a_peer() {
 
 /// A stopped single member with enough keys for several leaf pages, and the path and contents of its database.
 fn stopped_with_many_keys() -> (Group, PathBuf, Vec<u8>) {
-    let mut group = cluster(1, &["--backend=btree"]);
+    let mut group = cluster(1, &["--backend=btree", "--snapshot-count=5"]);
     for n in 0..8 {
         group.ctl(&[0], &["put", &format!("filler{n}"), &"x".repeat(1500)]);
     }
