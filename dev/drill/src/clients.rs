@@ -94,6 +94,7 @@ impl Clients {
                 None => {
                     (ticks, history) = (0, endpoint.source.history);
                     let granted = clients.grant(endpoint, LEASE_TTL, TIMEOUT);
+                    // Grants fail during faults, so the next tick retries. `check_expiry` requires one to succeed.
                     *clients.held.lock() = granted.ok();
                 }
             }

@@ -6,7 +6,7 @@ use std::path::Path;
 use varve_archive::Position;
 use varve_proto::etcdserverpb::Metadata;
 use varve_proto::prost::Message as _;
-use varve_proto::raftpb::{Entry, HardState};
+use varve_proto::raftpb::{ConfChange, ConfChangeType, Entry, EntryType, HardState};
 use varve_proto::walpb;
 use varve_raftnode::Node;
 use varve_raftnode::membership::{Cluster, member_id};
@@ -163,6 +163,29 @@ impl LogScan {
         self.marks.truncate(len);
         self.entries.truncate(len);
     }
+}
+
+/// Applies the conf changes after `indexes.start`, up to and including `indexes.end`.
+pub(crate) fn follow(
+    mut members: Cluster,
+    entries: &[Entry],
+    indexes: std::ops::Range<u64>,
+) -> Cluster {
+    members.max_learners = usize::MAX;
+    let changes = entries
+        .iter()
+        .filter(|entry| indexes.start < entry.index && entry.index <= indexes.end)
+        .filter(|entry| entry.r#type() == EntryType::EntryConfChange)
+        .filter_map(|entry| ConfChange::decode(entry.data.clone()?).ok());
+    for change in changes {
+        // The entry that added a removed member may have been purged.
+        if members.apply(&change).is_err()
+            && change.r#type() == ConfChangeType::ConfChangeRemoveNode
+        {
+            members.restore_removed(change.node_id);
+        }
+    }
+    members
 }
 
 pub(crate) fn token_hash(token: &str) -> u64 {

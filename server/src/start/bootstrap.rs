@@ -21,7 +21,7 @@ use varve_vfs::DynFs;
 use varve_wal::WalOptions;
 
 use crate::config::{Config, FreelistKind};
-use crate::member::history::{Depth, LogScan};
+use crate::member::history::{Depth, FIRST_TERM, LogScan, follow};
 use crate::peers::routes::Origin;
 use crate::start::join::FirstStart;
 pub(crate) use varve_state::database::consistent_index;
@@ -65,8 +65,8 @@ pub(super) fn open_with(
     } = *opening;
     let has_wal = varve_raftnode::has_wal(fs, &dir.wal)?;
     let (mut boot, remotes) = if has_wal {
-        let boot = open_wal(opening, &*engine)?;
-        reject_lost_restore(opening, &*engine, &boot)?;
+        let mut boot = open_wal(opening, &*engine)?;
+        recover_restore_snapshot(opening, &*engine, &mut boot)?;
         database.check_unused_file(&*engine, recoverable_index(opening, &*engine, &boot)?)?;
         (finish_first_start(boot, opening)?, Vec::new())
     } else {
@@ -120,23 +120,43 @@ fn open_wal(opening: &Opening<'_>, engine: &dyn Engine) -> Result<Bootstrapped, 
     )?)
 }
 
-/// The restored keys are not in the WAL, so replaying it into an empty database would lose them.
-fn reject_lost_restore(
+/// Starts the log at a restore's snapshot, even if its file is gone.
+///
+/// The restored keys are not in the WAL. Any database that replays it from index 1, here or on a new member, would lack them.
+fn recover_restore_snapshot(
     opening: &Opening<'_>,
     engine: &dyn Engine,
-    boot: &Bootstrapped,
+    boot: &mut Bootstrapped,
 ) -> Result<(), StartError> {
-    if boot.snapshot_index > 0 || consistent_index(engine)? > 0 {
+    let scan = |depth| {
+        LogScan::read(opening.fs, &opening.dir.wal, depth).map_err(varve_raftnode::Error::from)
+    };
+    if boot.snapshot_index > 0 || scan(Depth::Beginning)?.origin() != Origin::Restored {
         return Ok(());
     }
-    let scan = LogScan::read(opening.fs, &opening.dir.wal, Depth::Beginning);
-    if scan.map_err(varve_raftnode::Error::from)?.origin() != Origin::Restored {
-        return Ok(());
+    if consistent_index(engine)? == 0 {
+        return Err(StartError::DatabaseBehind {
+            path: opening.database.path(),
+            what: "the database is empty, but the WAL continues a restored database".to_owned(),
+        });
     }
-    Err(StartError::DatabaseBehind {
-        path: opening.database.path(),
-        what: "the database is empty, but the WAL continues a restored database".to_owned(),
-    })
+    // The snapshot held only the initial members, which the entries of the first term add.
+    let entries = scan(Depth::Entries)?.entries;
+    let initial = entries.iter().take_while(|entry| entry.term == FIRST_TERM);
+    let Some(index) = initial.last().map(|entry| entry.index) else {
+        return Ok(());
+    };
+    let cluster = Cluster::new(boot.cluster_id, boot.node_id);
+    start_log_at(boot, index, &follow(cluster, &entries, 0..index))
+}
+
+/// Starts the replay after `index`, with a v2 store that has only the members.
+fn start_log_at(boot: &mut Bootstrapped, index: u64, cluster: &Cluster) -> Result<(), StartError> {
+    let mut v2 = V2Store::new();
+    cluster
+        .complete_v2(&mut v2)
+        .map_err(|e| StartError::Other(e.to_string()))?;
+    Ok(boot.skip_applied(index, conf_state(cluster), v2.to_json().into())?)
 }
 
 /// The index that the database can reach from the WAL and from a received snapshot.
@@ -171,11 +191,7 @@ pub(crate) fn recover_membership(
         return Ok(());
     }
     let cluster = stored_cluster::read(store, boot.cluster_id, boot.node_id)?;
-    let mut v2 = V2Store::new();
-    cluster
-        .complete_v2(&mut v2)
-        .map_err(|e| StartError::Other(e.to_string()))?;
-    Ok(boot.skip_applied(durable_index, conf_state(&cluster), v2.to_json().into())?)
+    start_log_at(boot, durable_index, &cluster)
 }
 
 fn conf_state(cluster: &Cluster) -> ConfState {

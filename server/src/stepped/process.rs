@@ -93,7 +93,7 @@ impl Process {
         let cluster = InitialCluster::parse(&flags.initial_cluster);
         let config = Config {
             name: flags.name.clone(),
-            initial_advertise_peer_urls: vec![url.map_err(|e| StartError::Other(e.to_string()))?],
+            initial_advertise_peer_urls: vec![url.map_err(StartError::Other)?],
             initial_cluster: cluster.map_err(StartError::Other)?,
             initial_cluster_token: flags.initial_cluster_token.clone(),
             initial_cluster_is_new: flags.initial_cluster_is_new,

@@ -332,6 +332,7 @@ fn a_renewal_that_a_follower_forwards_clears_the_checkpoint_first() {
     assert_eq!(&status, b"HTTP/1.1 200");
 
     let server = member.start();
-    assert!(lease(&server).ttl > 700);
+    let lease = lease(&server);
+    assert!(lease.ttl > 700, "{lease:?}");
     server.stop();
 }

@@ -204,7 +204,7 @@ impl World {
         let kept: Vec<_> = intact.iter().filter_map(id).collect();
         let listed = self.network.machines[intact[0]]
             .member()
-            .map(|member| member.member_ids());
+            .map(varve_server::stepped::Member::member_ids);
         for id in listed.into_iter().flatten().filter(|id| !kept.contains(id)) {
             self.administer(&Request::Remove(id))?;
         }

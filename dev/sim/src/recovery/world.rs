@@ -101,7 +101,7 @@ impl World {
         let size = rng.pick(&[1, 3, 3, 3, 3, 5]);
         let mut flags = Flags::default();
         flags.initial_cluster = initial_cluster(0..size);
-        flags.initial_cluster_token = rng.pick(&["etcd-cluster", "first"]).to_owned();
+        flags.initial_cluster_token = rng.pick(&["etcd-cluster", "first"]).into();
         flags.initial_cluster_is_new = true;
         flags.auto_rejoin = rng.chance(750);
         flags.wal_dir = rng.chance(300).then(|| "/wal".into());
@@ -200,7 +200,7 @@ impl World {
         self.advance_start(at)
     }
 
-    /// Whoever starts it again removes `--force-new-cluster`, which etcd would apply again too.
+    /// Also removes `--force-new-cluster`, as an operator must: etcd applies the flag at every start too.
     pub(super) fn kill(&mut self, at: usize) {
         self.pending.retain(|pending| pending.at != at);
         let machine = self.machine(at);

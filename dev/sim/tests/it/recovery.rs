@@ -21,6 +21,14 @@ fn no_history_loses_a_write_or_gets_anothers() {
     assert!(counts.iter().all(|count| *count >= 5), "{total}");
 }
 
+/// In each, a restored member loses a file, and a replacement then gets its log.
+#[test]
+fn a_lost_restore_snapshot_does_not_cost_new_members_the_restored_keys() {
+    for seed in [5429, 10641, 16920, 24662, 27214, 28294, 40121, 49881] {
+        run_seed(seed).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
+    }
+}
+
 #[test]
 fn a_seed_is_repeatable() {
     for seed in 0..5 {

@@ -2,8 +2,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use varve_proto::prost::Message as _;
-use varve_proto::raftpb::{ConfChange, ConfChangeType, Entry, EntryType, Snapshot};
+use varve_proto::raftpb::Snapshot;
 use varve_raftnode::membership::{Cluster, Member};
 use varve_state::StartError;
 use varve_state::database::Database;
@@ -14,7 +13,7 @@ use super::evidence::{Db, Finding, Flags, Local, Log, Restore, Source};
 use super::identity::Volumes;
 use super::journal::Journal;
 use super::stored::StoredState;
-use crate::member::history::{Depth, LogScan};
+use crate::member::history::{Depth, LogScan, follow};
 use crate::peers::routes::{Early, Origin, Starting};
 use crate::seeded::RecoveryBug;
 use crate::start::dry_run_fs::DryRunFs;
@@ -316,23 +315,4 @@ fn rebuild_target(
         members
     });
     (snapshot_index, members)
-}
-
-/// Applies the conf changes after `indexes.start`, up to and including `indexes.end`.
-fn follow(mut members: Cluster, entries: &[Entry], indexes: std::ops::Range<u64>) -> Cluster {
-    members.max_learners = usize::MAX;
-    let changes = entries
-        .iter()
-        .filter(|entry| indexes.start < entry.index && entry.index <= indexes.end)
-        .filter(|entry| entry.r#type() == EntryType::EntryConfChange)
-        .filter_map(|entry| ConfChange::decode(entry.data.clone()?).ok());
-    for change in changes {
-        // The entry that added a removed member may have been purged.
-        if members.apply(&change).is_err()
-            && change.r#type() == ConfChangeType::ConfChangeRemoveNode
-        {
-            members.restore_removed(change.node_id);
-        }
-    }
-    members
 }

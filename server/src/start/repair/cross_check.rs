@@ -53,17 +53,24 @@ pub(super) fn compare(old: &Database, rebuilt: &Path) -> Result<Verdict, StartEr
         return Err(error.into());
     }
     // A single difference is taken for the corruption itself, unless that row passes its checksum.
-    let is_intact = |row: &Bytes| {
-        let engine = old.inspect().ok().flatten();
-        let value = engine.and_then(|engine| engine.snapshot().ok()?.get(schema::KEY, row).ok()?);
-        value.is_some()
-    };
     Ok(match tally.differences.first() {
         _ if tally.is_ahead || tally.differences.len() > 1 => Verdict::Different,
-        Some(row) if is_intact(row) => Verdict::Different,
+        Some(row) if is_intact(old, row)? => Verdict::Different,
         _ if tally.matches == 0 => Verdict::Unproven,
         _ => Verdict::Same,
     })
+}
+
+/// Whether the row can be read with its checksum. An I/O error is not a failed checksum.
+fn is_intact(old: &Database, row: &[u8]) -> Result<bool, StartError> {
+    let read = || match old.inspect()? {
+        Some(engine) => Ok::<_, StartError>(engine.snapshot()?.get(schema::KEY, row)?.is_some()),
+        None => Ok(false),
+    };
+    match read() {
+        Err(error) if error.is_database_damage() => Ok(false),
+        result => result,
+    }
 }
 
 fn lacks_auth(old: &Database, path: &Path, rebuilt: &dyn Snapshot) -> Result<bool, StartError> {

@@ -252,7 +252,8 @@ impl Repair<'_> {
         }
         let request = RejoinRequest {
             peer_urls: self.own_urls(),
-            had_log: !case.has_no_data() || case.journal.had_log,
+            // Earlier releases record only `lost_id`.
+            had_log: !case.has_no_data() || case.journal.had_log || case.journal.lost_id.is_some(),
             // A leader remembers the acknowledgements of a member that lost everything before it was published.
             lost_id: case
                 .member_id()

@@ -94,9 +94,9 @@ impl<'a, 'm> HttpNetwork<'a, 'm> {
 
     async fn ask_at(&self, url: &str, commit: u64) -> Result<Response, PeerError> {
         let response = self.client.get(url, "/members", PROBE_TIMEOUT).await?;
-        // A member that has joined lists nobody until the leader has sent it the membership.
-        let lists_nobody = remote::parse_members(url, &response).is_ok_and(|list| list.is_empty());
-        if lists_nobody || response.header(routes::NO_DATA).is_some() {
+        // A new member returns an empty member list until the leader has sent it the membership.
+        let is_empty = remote::parse_members(url, &response).is_ok_and(|list| list.is_empty());
+        if is_empty || response.header(routes::NO_DATA).is_some() {
             return Ok(Response::Early(Early::NoData));
         }
         let starting = response.header(routes::STARTING);

@@ -117,7 +117,7 @@ fn let_etcd_begin_a_wal(group: &mut Group, backup: &Path, etcd_flag: &str, puts:
     let member = group.seats[0].data_dir.join("member");
     std::fs::remove_dir_all(member.join("wal")).unwrap();
     std::fs::remove_file(member.join("snap/0000000000000001-0000000000000001.snap")).unwrap();
-    group.flags = vec![etcd_flag.into()];
+    let flags = std::mem::replace(&mut group.flags, vec![etcd_flag.into()]);
     let varve = std::mem::replace(&mut group.seats[0].program, etcd_37().unwrap());
     group.start_all();
     for put in puts {
@@ -125,8 +125,15 @@ fn let_etcd_begin_a_wal(group: &mut Group, backup: &Path, etcd_flag: &str, puts:
     }
     group.seats[0].stop();
     group.seats[0].program = varve;
-    group.flags.clear();
+    group.flags = flags;
     group.restart(0);
+}
+
+fn empty_member() -> Group {
+    let mut group = Group::new(vec![crate::harness::binary()]).unwrap();
+    group.flags = vec!["--compat-version=3.7".into(), "--backend=btree".into()];
+    group.start_all();
+    group
 }
 
 const NO_SNAPSHOT: &str = "--snapshot-count=1000";
@@ -147,9 +154,7 @@ fn a_wal_that_etcd_began_over_existing_keys_is_not_a_source() {
 #[ignore = "needs etcd 3.7 (VARVE_ETCD37)"]
 fn a_wal_that_etcd_began_over_existing_users_or_leases_is_not_a_source() {
     for command in [["user", "add", "root:pw"], ["lease", "grant", "3600"]] {
-        let mut group = Group::new(vec![crate::harness::binary()]).unwrap();
-        group.flags = vec!["--compat-version=3.7".into(), "--backend=btree".into()];
-        group.start_all();
+        let mut group = empty_member();
         group.ctl(&[0], &command);
         let backup = save(&group);
         let put = ["put", "account", VALUE];
@@ -164,9 +169,7 @@ fn a_wal_that_etcd_began_over_existing_users_or_leases_is_not_a_source() {
 #[test]
 #[ignore = "needs etcd 3.7 (VARVE_ETCD37)"]
 fn a_wal_that_overwrites_the_backups_only_key_is_not_a_source() {
-    let mut group = Group::new(vec![crate::harness::binary()]).unwrap();
-    group.flags = vec!["--compat-version=3.7".into(), "--backend=btree".into()];
-    group.start_all();
+    let mut group = empty_member();
     group.ctl(&[0], &["put", "account", "first"]);
     let backup = save(&group);
     let puts = [&["put", "account", VALUE][..], &["put", "account", "last"]];
@@ -190,6 +193,25 @@ fn a_snapshot_without_voters_starts_and_disqualifies_its_wal() {
     assert!(output.contains("no source for the database"), "{output}");
 }
 
+/// Before storage version 3.6, the database does not stand in for a missing `.snap` file.
+#[test]
+fn a_new_member_gets_the_restored_keys_although_the_restores_snapshot_file_is_gone() {
+    let mut group = cluster(1, &["--compat-version=3.5", "--backend=btree"]);
+    let backup = save(&group);
+    restore(&mut group, 0, &backup);
+    group.restart(0);
+    group.seats[0].stop();
+    let snap = group.seats[0].data_dir.join("member/snap");
+    std::fs::remove_file(snap.join("0000000000000001-0000000000000001.snap")).unwrap();
+    group.restart(0);
+    let new = group.add_seat(crate::harness::binary());
+    let url = format!("--peer-urls={}", group.seats[new].peer_url());
+    group.ctl_at_last(&[0], &["member", "add", "new", &url]);
+    group.start(new, &[0, new], "existing");
+    group.wait_healthy(new);
+    assert_eq!(value(&group, new, "account"), VALUE);
+}
+
 /// Without a leader, the member applies nothing that would cause a commit.
 #[test]
 fn a_restored_database_keeps_the_checksums_of_its_first_start() {
@@ -203,6 +225,19 @@ fn a_restored_database_keeps_the_checksums_of_its_first_start() {
     wait_logged(&group, 0, "became pre-candidate");
     group.seats[0].kill();
     assert!(flip(&group.seats[0].data_dir.join("member/snap")) > 0);
+    for seat in [1, 2] {
+        group.start(seat, &[0, 1, 2], "new");
+    }
+    // Its WAL has no entry that could prove a peer to be a source.
+    let output = failed_start(&mut group, 0);
+    assert!(output.contains("page checksum"), "{output}");
+    assert!(output.contains("repeat the restore"), "{output}");
+    for seat in [1, 2] {
+        group.seats[seat].stop();
+    }
+    for seat in 0..3 {
+        restore(&mut group, seat, &backup);
+    }
     group.start_all();
     assert_eq!(value(&group, 0, "account"), VALUE);
 }
