@@ -475,7 +475,16 @@ impl Lessor {
 
     /// Notes a checkpoint. Returns the lease's granted time if the lease must be stored again.
     pub(crate) fn checkpoint(&self, id: i64, remaining: i64) -> Option<i64> {
+        let now = self.clock.now_ms();
         let state = &mut *self.state.lock();
+        // Only a renewal clears a checkpoint. A new leader can apply that after it has started the timer from the checkpoint.
+        if let (0, Some(term), Some(lease)) =
+            (remaining, &mut state.term, state.leases.get_mut(&id))
+            && lease.remaining > 0
+            && !term.has_expired(lease, now)
+        {
+            term.renew(id, lease, now.saturating_add(ms(lease.ttl)));
+        }
         let ttl = state.set_remaining(id, remaining)?;
         if remaining == 0 {
             state.cleared.remove(&id);

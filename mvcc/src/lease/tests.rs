@@ -190,6 +190,19 @@ fn a_renewal_makes_a_checkpoint_void() {
 }
 
 #[test]
+fn a_checkpoint_that_is_cleared_after_the_promotion_does_not_end_the_lease() {
+    let Bench { clock, lessor } = bench();
+    lessor.grant(1, 1000);
+    lessor.checkpoint(1, 700);
+    lessor.promote(Duration::ZERO);
+    lessor.checkpoint(1, 0);
+    clock.advance_ms(999_000);
+    assert!(lessor.expired(1).is_empty());
+    clock.advance_ms(1001);
+    assert_eq!(lessor.expired(1), [1]);
+}
+
+#[test]
 fn a_promotion_looks_at_no_lease_and_time_only_at_those_that_are_due() {
     let Bench { clock, lessor } = bench();
     for id in 1..=10_000 {
@@ -457,6 +470,10 @@ proptest! {
                     let stored = lessor.checkpoint(id, left);
                     prop_assert_eq!(stored, lease.as_ref().map(|lease| lease.ttl));
                     if let Some(lease) = lease {
+                        if primary && left == 0 && lease.remaining > 0 && lease.expiry > now {
+                            lease.expiry = now + ms(lease.ttl);
+                            lease.offer = lease.expiry;
+                        }
                         lease.remaining = left;
                     }
                 }
