@@ -52,6 +52,7 @@ impl LsmEngine {
     /// what they should be, [`ErrorKind::Invalid`] for options that make no sense. Nothing is written to a store that
     /// is refused.
     pub fn open(fs: DynFs, dir: impl AsRef<Path>, options: LsmOptions) -> Result<Self> {
+        let fs = varve_vfs::anchor(&fs, dir.as_ref());
         let (store, keeper) = open(&fs, dir.as_ref(), &options)?;
         let store = Arc::new(store);
         let keeper = keeper.map(|keeper| Arc::new(Mutex::new(keeper)));

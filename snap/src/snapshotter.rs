@@ -65,10 +65,9 @@ impl EncodedSnapshot {
 impl Snapshotter {
     /// Looks after the snapshots in `dir`, which exists.
     pub fn new(fs: DynFs, dir: impl Into<PathBuf>) -> Self {
-        Self {
-            fs,
-            dir: dir.into(),
-        }
+        let dir = dir.into();
+        let fs = varve_vfs::anchor(&fs, &dir);
+        Self { fs, dir }
     }
 
     /// The directory.

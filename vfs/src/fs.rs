@@ -241,6 +241,11 @@ pub trait Fs: Send + Sync + Debug {
         }
     }
 
+    /// The directory that relative paths start at, if that can change. See [`anchor`](crate::anchor).
+    fn working_dir(&self) -> Option<PathBuf> {
+        None
+    }
+
     /// Reads a whole file.
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         let file = self.open(path, OpenOptions::read_only())?;

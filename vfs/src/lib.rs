@@ -36,6 +36,7 @@
 #![warn(unnameable_types)]
 
 mod ahead;
+mod anchored;
 pub mod durable;
 mod fs;
 mod hint;
@@ -47,6 +48,7 @@ mod sim;
 mod uncached;
 
 pub use ahead::SyncAhead;
+pub use anchored::anchor;
 pub use fs::{DynFs, File, Fs, LockKind, Metadata, OpenOptions, parent_dir};
 pub use hint::{Hint, HintFile, open_hint, replace_hint};
 pub use hooked::{FileHooks, FsHooks, Hooked};

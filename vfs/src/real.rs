@@ -136,6 +136,10 @@ impl File for RealFile {
 }
 
 impl Fs for RealFs {
+    fn working_dir(&self) -> Option<std::path::PathBuf> {
+        std::env::current_dir().ok()
+    }
+
     fn open(&self, path: &Path, options: OpenOptions) -> io::Result<Box<dyn File>> {
         let file = fs::OpenOptions::new()
             .read(options.read)

@@ -3,7 +3,7 @@ use std::path::Path;
 
 use varve_proto::raftpb::HardState;
 use varve_proto::walpb::Snapshot;
-use varve_vfs::DynFs;
+use varve_vfs::{DynFs, anchor};
 
 use crate::appender::Appender;
 use crate::error::Result;
@@ -47,7 +47,7 @@ impl Wal {
         metadata: &[u8],
         options: WalOptions,
     ) -> Result<Appender> {
-        create::create(fs, dir, metadata, options)
+        create::create(&anchor(fs, dir), dir, metadata, options)
     }
 
     /// Opens a log for reading from the snapshot `start` on, then for append. Index 0 and term 0 read
@@ -76,7 +76,7 @@ impl Wal {
     /// # Ok::<(), varve_wal::Error>(())
     /// ```
     pub fn open(fs: &DynFs, dir: &Path, start: &Snapshot, options: WalOptions) -> Result<Reader> {
-        Reader::open(fs, dir.to_path_buf(), start, options)
+        Reader::open(&anchor(fs, dir), dir.to_path_buf(), start, options)
     }
 
     /// Opens a log for reading only: nothing is locked or written, another process may be appending.
