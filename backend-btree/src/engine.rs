@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use varve_backend::bbolt::{Meta, NO_FREELIST};
+use varve_backend::bbolt::{META_LEN, Meta, NO_FREELIST};
 use varve_backend::{
     Batch, Checkpoint, Engine, Error, ErrorKind, Export, Hint, Reclaimed, Result, ScrubPosition,
     Sizes, Snapshot,
@@ -104,6 +104,7 @@ impl BtreeEngine {
         options: BtreeOptions,
         with_checksums: bool,
     ) -> Result<Self> {
+        let fs = varve_vfs::anchor(&fs, path);
         let opened = open(&fs, path, &options)?;
         let meta = opened.meta;
         let file: Arc<dyn File> = Arc::from(opened.file);
@@ -211,6 +212,32 @@ impl BtreeEngine {
         writer
             .failure
             .get_or_insert_with(|| ErrorKind::Closed.into());
+        Ok(())
+    }
+
+    /// Makes both meta pages name the newest commit and its checksums.
+    ///
+    /// A corrupt meta page looks like an interrupted commit, so opening falls back to the other one. After this call, that
+    /// loses nothing.
+    pub fn mirror_meta(&self) -> Result<()> {
+        let mut writer = self.writer.lock();
+        self.refuse_if_unusable(&writer)?;
+        let meta = self.registry.newest().meta;
+        let has_checksums = writer.checksums.is_some();
+        let is_mirror = |slot| {
+            // The checksum token follows the meta.
+            let mut page = [0; META_LEN + 8];
+            let read = self.file.read_exact_at(&mut page, slot * self.page_size);
+            read.map_err(|error| Error::io("read", &self.path, error))?;
+            let has_root =
+                Meta::decode(&page[..META_LEN]).is_ok_and(|other| other.root == meta.root);
+            Ok::<_, Error>(has_root && has_checksums == (page[META_LEN..] != [0; 8]))
+        };
+        for _ in 0..2 {
+            if !is_mirror(0)? || !is_mirror(1)? {
+                self.commit_with(&mut writer, &Batch::new(), Vec::new(), Write::Always)?;
+            }
+        }
         Ok(())
     }
 
@@ -380,6 +407,19 @@ impl Engine for BtreeEngine {
 
     fn reclaim(&self) -> Result<Reclaimed> {
         self.reclaim_space()
+    }
+
+    fn reclaimable_bytes(&self) -> u64 {
+        let writer = self.writer.lock();
+        let unused = writer.free.free_pages() + writer.free.pending_pages();
+        let used = self
+            .registry
+            .newest()
+            .meta
+            .high_water
+            .saturating_sub(unused);
+        let len = self.file_len.load(Ordering::Relaxed);
+        len.saturating_sub(used * self.page_size)
     }
 
     fn trim(&self) -> bool {

@@ -143,6 +143,31 @@ impl Snapshot for BtreeSnapshot {
         Ok(values)
     }
 
+    fn visit_many(
+        &self,
+        bucket: Bucket,
+        keys: &[&[u8]],
+        look: &mut dyn FnMut(usize, &[u8]),
+    ) -> Result<()> {
+        let mut is_found = vec![false; keys.len()];
+        self.state.lookup(bucket, |pages, root| {
+            let mut missing = Vec::with_capacity(keys.len());
+            let indices = (0..keys.len()).filter(|at| !is_found[*at]);
+            missing.extend(indices.map(|at| (at, Wanted::new(keys[at]))));
+            pages.find_each(&root, missing, |at, leaf, place| {
+                if let Some(index) = place
+                    && let Some(value) = read_value(leaf, index, |leaf, value| leaf.slice(&value))?
+                {
+                    is_found[at] = true;
+                    look(at, &value);
+                }
+                Ok(())
+            })?;
+            Ok(is_found.iter().all(|found| *found).then_some(()))
+        })?;
+        Ok(())
+    }
+
     fn scan_bucket_name(
         &self,
         name: &[u8],

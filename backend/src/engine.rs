@@ -84,6 +84,12 @@ pub trait Engine: Send + Sync + Debug + 'static {
     /// Gives space back to the file system as far as it can without stopping readers or writers.
     fn reclaim(&self) -> Result<Reclaimed>;
 
+    /// An estimate of the bytes that [`reclaim`](Self::reclaim) can return once no snapshot reads them.
+    fn reclaimable_bytes(&self) -> u64 {
+        let sizes = self.sizes();
+        sizes.total_bytes.saturating_sub(sizes.in_use_bytes)
+    }
+
     /// Returns a bounded amount of space that commits have freed to the file system, and whether there is more.
     ///
     /// [`Backend`](crate::Backend) calls it between commits until it returns `false`. The default does nothing.
@@ -163,6 +169,22 @@ pub trait Snapshot: Send + Sync + Debug {
     /// look up neighbours together.
     fn get_many(&self, bucket: Bucket, keys: &[&[u8]]) -> Result<Vec<Option<Bytes>>> {
         keys.iter().map(|key| self.get(bucket, key)).collect()
+    }
+
+    /// Like [`get_many`](Self::get_many), but lends the values: calls `look` once for each key that exists, with its
+    /// position in `keys`, in any order.
+    fn visit_many(
+        &self,
+        bucket: Bucket,
+        keys: &[&[u8]],
+        look: &mut dyn FnMut(usize, &[u8]),
+    ) -> Result<()> {
+        for (at, value) in self.get_many(bucket, keys)?.iter().enumerate() {
+            if let Some(value) = value {
+                look(at, value);
+            }
+        }
+        Ok(())
     }
 
     /// The pairs of a range in order; none when the bucket is missing.

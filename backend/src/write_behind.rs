@@ -502,6 +502,11 @@ impl Backend {
         self.owner().report_damage(what);
     }
 
+    /// Fails the backend with an error from storage that it does not manage, such as a log in front of it.
+    pub fn report_failure(&self, error: &Error) {
+        self.owner().tell(error);
+    }
+
     /// Commits what is pending, stops the committer and refuses further commits with
     /// [`ErrorKind::Closed`]. Closing again is an error only if there were writes after the first close.
     pub fn close(&self) -> Result<()> {

@@ -90,6 +90,34 @@ impl View {
         Ok(values.collect())
     }
 
+    /// Like [`get_many`](Self::get_many), but lends the values. See [`Snapshot::visit_many`](crate::Snapshot::visit_many).
+    pub fn visit_many<K: AsRef<[u8]>>(
+        &self,
+        bucket: Bucket,
+        keys: &[K],
+        look: &mut dyn FnMut(usize, &[u8]),
+    ) -> Result<()> {
+        let mut answers: Vec<Option<Op>> = vec![None; keys.len()];
+        for layer in &self.published.layers {
+            layer.get_many(bucket, keys, self.seq, &mut answers);
+        }
+        let mut positions = Vec::with_capacity(keys.len());
+        for (at, answer) in answers.iter().enumerate() {
+            match answer {
+                Some(Op::Put(value)) => look(at, value),
+                Some(Op::Delete) => {}
+                None => positions.push(at),
+            }
+        }
+        let unanswered: Vec<&[u8]> = positions.iter().map(|at| keys[*at].as_ref()).collect();
+        let mut look = |at: usize, value: &[u8]| look(positions[at], value);
+        let visited = self
+            .published
+            .snapshot
+            .visit_many(bucket, &unanswered, &mut look);
+        self.published.owner.heard(visited)
+    }
+
     /// The pairs of a range in order. No lock is held between two calls of
     /// [`ViewScan::next`].
     pub fn scan(
