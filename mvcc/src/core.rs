@@ -260,6 +260,15 @@ impl Core {
         }
     }
 
+    /// Like [`read_view`](Self::read_view), for a caller that excludes all writers until it drops the view. It does not
+    /// count as a reader, so the next transaction need not copy what it changes.
+    pub(crate) fn view_for_writer(&self) -> ReadView {
+        let writer = self.writer.lock();
+        let published = writer.latest(true).picture.expect("it was requested");
+        let view = self.backend.view();
+        ReadView { published, view }
+    }
+
     /// Whether no row that `published` names can have been deleted so far.
     fn still_stands(&self, published: &Published) -> bool {
         self.standing.compacted.load(Ordering::Acquire) == published.compacted

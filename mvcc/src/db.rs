@@ -6,16 +6,23 @@
 //! 1. Every change goes through `commit` under the write lock. A transaction buffers its writes until then, so
 //!    rolling back means dropping the buffer.
 //! 2. Readers and watchers see only revisions up to the visible one. A durable commit advances it after the
-//!    sync, and waits for that sync without the write lock, so that concurrent writers share it.
+//!    sync, and waits for that sync without the write lock, so that concurrent writers share it. A writer reads
+//!    past the visible revision, and does not finish before what it read is visible.
 //! 3. The compaction revision never exceeds the visible revision.
 //! 4. Locks nest in this order: write lock, store handle, then the store's own locks. Nothing acquires the store
 //!    handle twice.
+//! 5. A revision is durable once the engine and the log together have it and all earlier ones.
 
+mod batch;
 mod bounds;
 mod commit;
+mod files;
+mod gaps;
 mod handle;
 mod history;
 mod iter;
+mod keyspace;
+mod log;
 mod maintenance;
 mod merge;
 #[cfg(any(feature = "btree", feature = "lsm"))]
@@ -33,10 +40,12 @@ mod watcher;
 mod write_set;
 mod writes;
 
+pub use batch::{Commit, WriteBatch};
 pub use bounds::KeyBounds;
 pub use handle::Db;
 pub use history::History;
 pub use iter::{Iter, Keys};
+pub use keyspace::Keyspace;
 pub use merge::TransactionIter;
 pub use options::DbOptions;
 pub use snapshot::Snapshot;

@@ -112,6 +112,9 @@ pub enum Error {
          write through it, or commit or drop it first"
     )]
     TransactionOpen,
+    /// The database was opened with [`DbOptions::read_only`](crate::DbOptions::read_only).
+    #[error("the database is read-only")]
+    ReadOnly,
     /// A time to live is zero.
     #[error("failed to set the TTL: it must be greater than zero")]
     ZeroTtl,

@@ -18,7 +18,8 @@
 //! use varve_mvcc::{Db, Error};
 //!
 //! fn main() -> Result<(), Error> {
-//!     let db = Db::open("colors")?;
+//!     // Without a retention setting, history grows with every write.
+//!     let db = Db::options().retain_revisions(1000).open("colors")?;
 //!     let watcher = db.watch_prefix("color/")?;
 //!
 //!     let day = db.put("color/sky", "blue")?; // on disk when this returns
@@ -110,8 +111,8 @@ pub use bytes::Bytes;
 pub use clock::{Clock, ManualClock, SystemClock};
 pub use compare::{Comparison, KeyField};
 pub use db::{
-    Db, DbOptions, EventStream, History, Iter, KeyBounds, Keys, Snapshot, Transaction,
-    TransactionIter, Watcher,
+    Commit, Db, DbOptions, EventStream, History, Iter, KeyBounds, Keys, Keyspace, Snapshot,
+    Transaction, TransactionIter, Watcher, WriteBatch,
 };
 pub use engine_kind::EngineKind;
 pub use error::{Error, Result};

@@ -134,7 +134,7 @@ impl Record {
 const MAX_OVERHEAD: usize = 6 + 4 * 10 + 2 * 10;
 
 /// Whether an engine stores a pair of this key and value. [`Error::EmptyKey`], [`Error::TooLarge`].
-pub(crate) fn check_size(key: &Bytes, value: &Bytes) -> Result<()> {
+pub(crate) fn check_size(key: &[u8], value: &[u8]) -> Result<()> {
     if key.is_empty() {
         return Err(Error::EmptyKey);
     }

@@ -117,6 +117,11 @@ impl Store {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn open(backend: Backend, options: StoreOptions) -> Result<Self> {
+        Self::open_as(backend, options, true)
+    }
+
+    /// A store on a read-only engine must not resume a compaction.
+    pub(crate) fn open_as(backend: Backend, options: StoreOptions, resumes: bool) -> Result<Self> {
         let Restored {
             writer,
             lessor,
@@ -124,7 +129,7 @@ impl Store {
             resume,
             hinted,
         } = restore(&backend, backend.engine().hint(), &options)?;
-        let manual = options.manual;
+        let (manual, resume) = (options.manual, resume.filter(|_| resumes));
         let core = Arc::new(Core::new(backend, options, writer, lessor));
         core.compactor.pause().restored(finished, resume).call();
         if let Some(revision) = hinted {

@@ -37,7 +37,13 @@ const MANY_KEYS: usize = 64;
 /// Deleting more keys than this, none of them watched, packs the tombstones and creates no events.
 const BULK_KEYS: usize = 1024;
 
-/// Tombstones per packed run.
+/// From this many single writes on, none of them watched, rows are packed and create no events.
+const PACKED_WRITES: usize = 16;
+
+/// From this many single writes on, readers get a view from before instead of waiting for the transaction.
+const SLOW_WRITES: usize = 4096;
+
+/// Rows per packed run.
 const RUN_ROWS: usize = 4096;
 
 /// The exclusive writer of a store. Its changes share one revision and become visible together when it ends.
@@ -72,6 +78,8 @@ pub struct WriteTxn<'a> {
     changes: Vec<Change>,
     /// The key and end of each bulk deletion.
     unlisted: Vec<(Bytes, Bytes)>,
+    /// The rows of single writes that the backend does not have yet, and a buffer for one row. See `expect_writes`.
+    packed: Option<(Run, Vec<u8>)>,
     /// The number of keys that were put or deleted.
     written: usize,
     operations: u32,
@@ -100,6 +108,7 @@ impl<'a> WriteTxn<'a> {
             writer,
             changes: Vec::new(),
             unlisted: Vec::new(),
+            packed: None,
             written: 0,
             operations: 0,
             compaction: None,
@@ -168,8 +177,18 @@ impl<'a> WriteTxn<'a> {
         self.core.lessor.attach(&key, lease)?;
         let mut stored = Bytes::new();
         self.writer.index.put(&key, revision, lease == 0, |found| {
-            stored = record::put(&key, &value, revision, found.created, found.version, lease);
-            record::weight(&stored)
+            let (created, version) = (found.created, found.version);
+            match &mut self.packed {
+                Some((_, row)) => {
+                    row.clear();
+                    record::append_put([&key, &[]], &value, revision, created, version, lease, row);
+                    record::weight(row)
+                }
+                None => {
+                    stored = record::put(&key, &value, revision, created, version, lease);
+                    record::weight(&stored)
+                }
+            }
         });
         Counters::add(&self.core.counters.puts, 1);
         let bytes = (key.len() + value.len()) as u64;
@@ -180,9 +199,44 @@ impl<'a> WriteTxn<'a> {
     }
 
     fn change(&mut self, row: RowKey, key: Bytes, stored: Bytes) {
-        self.guard().put(KEY, row.encode(), stored.clone());
-        self.changes.push(Change { row, key, stored });
         self.written += 1;
+        let Some((run, buffer)) = &mut self.packed else {
+            self.guard().put(KEY, row.encode(), stored.clone());
+            self.changes.push(Change { row, key, stored });
+            return;
+        };
+        // A put leaves its row in the buffer.
+        run.push(
+            row.to_array().as_ref(),
+            if stored.is_empty() { buffer } else { &stored },
+        );
+        if run.len() == RUN_ROWS {
+            let run = std::mem::take(run);
+            self.guard().put_run(KEY, run);
+        }
+    }
+
+    /// Announces `count` puts and single deletions of keys from `first` to `last`, as the transaction's first operation.
+    /// It must not read its own writes afterwards.
+    pub(crate) fn expect_writes(&mut self, count: usize, first: &[u8], last: &[u8]) {
+        if count >= SLOW_WRITES {
+            self.core.publish_ahead(&self.writer);
+        }
+        if count >= PACKED_WRITES && !first.is_empty() {
+            let (key, end) = (
+                Bytes::copy_from_slice(first),
+                Bytes::from([last, &[0]].concat()),
+            );
+            if self.core.hub.watchers_of(&key, &end) == 0 {
+                self.packed = Some(Default::default());
+                self.unlisted.push((key, end));
+            }
+        }
+    }
+
+    /// Sets the number that [`Backend::durable_tag`](varve_backend::Backend::durable_tag) reports after the commit.
+    pub(crate) fn set_tag(&mut self, tag: u64) {
+        self.guard().set_tag(tag);
     }
 
     /// Deletes one key. Returns whether it existed; the revision moves only if it did.
@@ -449,9 +503,12 @@ impl<'a> WriteTxn<'a> {
     }
 
     fn finish(&mut self) -> i64 {
-        let Some(guard) = self.guard.take() else {
+        let Some(mut guard) = self.guard.take() else {
             return self.writer.revision;
         };
+        if let Some((run, _)) = self.packed.take() {
+            guard.put_run(KEY, run);
+        }
         guard.end();
         if self.operations > 1 {
             Counters::add(&self.core.counters.multi_txns, 1);

@@ -4,6 +4,8 @@ use std::ops::{
     Bound, Range, RangeBounds, RangeFrom, RangeFull, RangeInclusive, RangeTo, RangeToInclusive,
 };
 
+use varve_backend::Direction;
+
 use crate::index::Bounds;
 use crate::range::prefix_end;
 
@@ -87,6 +89,30 @@ impl Interval {
     pub(super) fn of_prefix(prefix: &[u8]) -> Self {
         let end = prefix_end(prefix);
         Self::new(prefix.to_vec(), (end[..] != [0]).then(|| end.into()))
+    }
+
+    /// The same keys, each behind `prefix`.
+    pub(super) fn under(self, prefix: &[u8]) -> Self {
+        let end = self.end.map(|end| [prefix, &end].concat());
+        let end = end.or_else(|| Self::of_prefix(prefix).end);
+        Self::new([prefix, &self.start].concat(), end)
+    }
+
+    /// Removes the keys up to and including `key`, from the front or from the back.
+    pub(super) fn skip_through(&mut self, key: &[u8], direction: Direction) {
+        *self = match direction {
+            Direction::Forward => Self::new(
+                [key, &[0]].concat().max(self.start.clone()),
+                self.end.take(),
+            ),
+            Direction::Backward => {
+                let end = self.end.take().filter(|end| &end[..] < key);
+                Self::new(
+                    self.start.clone(),
+                    Some(end.unwrap_or_else(|| key.to_vec())),
+                )
+            }
+        };
     }
 
     pub(super) fn bounds(&self) -> Bounds<'_> {

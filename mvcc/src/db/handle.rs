@@ -10,9 +10,12 @@ use std::thread::JoinHandle;
 use parking_lot::Mutex;
 use varve_backend::{Engine, MemoryEngine};
 
+use super::batch::{AsyncWriter, Commit};
+use super::log::Log;
 use super::maintenance;
 use super::options::DbOptions;
 use super::shared::Shared;
+use super::write_set::WriteSet;
 use crate::error::Result;
 
 /// An embedded key-value database with transactions, history, watches and TTLs.
@@ -41,6 +44,7 @@ impl RefUnwindSafe for Db {}
 
 struct Handle {
     shared: Arc<Shared>,
+    writer: Arc<AsyncWriter>,
     /// Locked during all of `close`, so that a concurrent call also returns only once the files are released.
     maintenance: Mutex<Option<JoinHandle<()>>>,
 }
@@ -48,6 +52,11 @@ struct Handle {
 impl Handle {
     fn close(&self) -> Result<()> {
         let mut thread = self.maintenance.lock();
+        // Queued batches cannot get the write lock while this thread holds it.
+        if self.shared.has_transaction_on_this_thread() {
+            self.shared.maintenance.stop();
+        }
+        self.writer.stop(&self.shared);
         self.shared.maintenance.stop();
         if let Some(thread) = thread.take() {
             // The panic hook has already reported any panic, and the store must still be closed.
@@ -75,9 +84,10 @@ impl DbOptions {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     #[cfg(any(feature = "btree", feature = "lsm"))]
-    pub fn open(self, path: impl AsRef<Path>) -> Result<Db> {
-        let engine = super::open::engine(&self.fs, path.as_ref(), self.engine)?;
-        self.open_engine(engine)
+    pub fn open(mut self, path: impl AsRef<Path>) -> Result<Db> {
+        let opened = super::open::engine(&self, path.as_ref())?;
+        self.engine = Some(opened.kind);
+        self.start(opened.engine, opened.log)
     }
 
     /// Like [`Db::in_memory`], with these settings.
@@ -103,13 +113,30 @@ impl DbOptions {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn open_engine(self, engine: Arc<dyn Engine>) -> Result<Db> {
-        let shared = Arc::new(Shared::open(engine, self)?);
-        // Keys that expired while the database was closed must never be read.
-        shared.run_maintenance()?;
-        let thread = maintenance::spawn(Arc::clone(&shared))?;
+        #[cfg(any(feature = "btree", feature = "lsm"))]
+        let options = Self {
+            engine: None,
+            ..self
+        };
+        #[cfg(not(any(feature = "btree", feature = "lsm")))]
+        let options = self;
+        options.start(engine, None)
+    }
+
+    fn start(self, engine: Arc<dyn Engine>, log: Option<Box<dyn Log>>) -> Result<Db> {
+        let records = log.as_ref().map(|log| log.read()).transpose()?;
+        let shared = Arc::new(Shared::open(engine, log, self)?);
+        shared.replay(records.unwrap_or_default())?;
+        let mut thread = None;
+        if !shared.is_read_only {
+            shared.remove_log(&*shared.store()?)?;
+            shared.run_maintenance()?;
+            thread = Some(maintenance::spawn(Arc::clone(&shared))?);
+        }
         let handle = Arc::new(Handle {
             shared,
-            maintenance: Mutex::new(Some(thread)),
+            writer: Arc::default(),
+            maintenance: Mutex::new(thread),
         });
         Ok(Db { handle })
     }
@@ -119,7 +146,7 @@ impl Db {
     /// Opens the database in the directory `path`, creating both if necessary.
     ///
     /// `path` can also be an existing file in bbolt's format, such as a copy of an etcd snapshot, which is then
-    /// modified in place. Returns [`Error::Locked`](crate::Error::Locked) if the database is already open.
+    /// modified in place. A server's data directory opens only [read-only](DbOptions::read_only). Returns [`Error::Locked`](crate::Error::Locked) if the database is already open.
     ///
     /// ```
     /// use varve_mvcc::{Db, Error};
@@ -164,6 +191,10 @@ impl Db {
         &self.handle.shared
     }
 
+    pub(super) fn submit(&self, writes: WriteSet) -> Commit {
+        self.handle.writer.submit(&self.handle.shared, writes)
+    }
+
     /// Waits until all earlier commits are on disk. Only [`Durability::Batch`](crate::Durability::Batch) needs it.
     ///
     /// ```
@@ -174,12 +205,16 @@ impl Db {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn flush(&self) -> Result<()> {
-        Ok(self.shared().store()?.backend().force_commit()?)
+        let store = self.shared().store()?;
+        if !self.shared().is_read_only {
+            store.backend().force_commit()?;
+        }
+        Ok(())
     }
 
     /// Discards the history before `revision`. The state at `revision` and all later ones stay readable.
     ///
-    /// Space is freed in the background. Existing snapshots and iterators are unaffected, and a watcher that
+    /// Space is reused at once, and returned to the file system when the database is idle. Existing snapshots and iterators are unaffected, and a watcher that
     /// loses changes gets [`Error::Compacted`](crate::Error::Compacted). An already compacted revision is a
     /// no-op, and a future one is an error. See also [`DbOptions::retain_revisions`].
     ///

@@ -12,23 +12,24 @@ use bytes::Bytes;
 use varve_backend::Direction;
 
 use super::bounds::Interval;
-use super::rows;
 use super::shared::PinnedView;
 use crate::error::{Error, Result};
-use crate::revision::RowKey;
+use crate::record::Record;
+use crate::revision::{Revision, RowKey};
 use crate::schema::KEY;
 
 /// Chunks start small, so that reading only the first or last pair is cheap.
-const FIRST_CHUNK_PAIRS: usize = 2;
-const CHUNK_GROWTH: usize = 4;
+const FIRST_CHUNK_PAIRS: usize = 3;
 const MAX_CHUNK_PAIRS: usize = 256;
-/// A chunk ends early once its estimated size reaches this.
-const MAX_CHUNK_BYTES: u64 = 256 << 10;
+/// A chunk ends early once its estimated size reaches this. A key or value that is kept holds on to its chunk.
+const MAX_CHUNK_BYTES: u64 = 32 << 10;
 
 /// A lazy, double-ended iterator over `(key, value)` pairs in key order.
 ///
 /// It reads one revision, and later writes, compactions and [`Db::close`](crate::Db::close) do not affect it.
 /// Each end buffers at most 256 pairs. It ends after the first error.
+///
+/// Neighboring pairs share an allocation of about 32 KiB. Copy a key or value if you keep only a few of many.
 ///
 /// ```
 /// # let db = varve_mvcc::Db::in_memory()?;
@@ -49,6 +50,8 @@ pub struct Iter {
     back: VecDeque<(Bytes, Bytes)>,
     chunk_pairs: usize,
     keys_only: bool,
+    /// The bytes to remove from the front of each key.
+    prefix_len: usize,
 }
 
 impl Iter {
@@ -60,7 +63,12 @@ impl Iter {
             back: VecDeque::new(),
             chunk_pairs: FIRST_CHUNK_PAIRS,
             keys_only: false,
+            prefix_len: 0,
         }
+    }
+
+    pub(super) fn without_prefix(self, prefix_len: usize) -> Self {
+        Self { prefix_len, ..self }
     }
 
     /// Iterates over the remaining keys only. Keys come from the in-memory index, so this reads no values.
@@ -79,7 +87,15 @@ impl Iter {
 
     /// Buffers the next chunk at one end. On an error, ends the iteration.
     fn fill(&mut self, direction: Direction) -> Result<()> {
-        let filled = self.read_chunk(direction);
+        let is_empty = |iter: &Self| match direction {
+            Direction::Forward => iter.front.is_empty(),
+            Direction::Backward => iter.back.is_empty(),
+        };
+        let mut filled = Ok(());
+        // A chunk can consist of overdue keys.
+        while filled.is_ok() && self.unread.is_some() && is_empty(self) {
+            filled = self.read_chunk(direction);
+        }
         if filled.is_err() {
             self.unread = None;
             self.front.clear();
@@ -92,26 +108,27 @@ impl Iter {
         let Some(unread) = &mut self.unread else {
             return Ok(());
         };
-        let buffer = match direction {
-            Direction::Forward => &mut self.front,
-            Direction::Backward => &mut self.back,
-        };
-        let (limit, keys_only) = (self.chunk_pairs, self.keys_only);
-        self.chunk_pairs = MAX_CHUNK_PAIRS.min(limit * CHUNK_GROWTH);
+        let limit = self.chunk_pairs;
+        self.chunk_pairs = MAX_CHUNK_PAIRS.min(2 * limit + 1);
+        // Only a key's row has its lease.
+        let reads_rows = !self.keys_only || self.view.overdue.is_some();
 
-        let mut revisions = Vec::with_capacity(limit);
-        let mut bytes = 0;
-        let mut stopped_at = None;
-        let (view, at) = (&self.view.view, self.view.revision);
-        let index = &view.published.index;
+        let mut chunk = Chunk::default();
+        let mut rows = Vec::with_capacity(if reads_rows { limit } else { 0 });
+        let (mut count, mut bytes, mut stopped_at) = (0, 0, None);
+        let (index, at) = (&self.view.view.published.index, self.view.revision);
+        let mut key_buffer = Vec::new();
         index.scan(unread.bounds(), at, direction, |key, revision, size| {
-            revisions.push(revision);
-            if keys_only {
-                buffer.push_back((key.to_vec().into(), Bytes::new()));
-            } else {
+            if self.keys_only {
+                key.copy_to(&mut key_buffer);
+                chunk.set(count, &key_buffer[self.prefix_len..], &[]);
+            }
+            if reads_rows {
+                rows.push(revision);
                 bytes += u64::from(size);
             }
-            if revisions.len() < limit && bytes < MAX_CHUNK_BYTES {
+            count += 1;
+            if count < limit && bytes < MAX_CHUNK_BYTES {
                 return ControlFlow::Continue(());
             }
             stopped_at = Some(key);
@@ -125,22 +142,74 @@ impl Iter {
             }
             (Some(key), Direction::Backward) => key.copy_to(unread.end.get_or_insert_default()),
         }
-        if keys_only || revisions.is_empty() {
-            return Ok(());
+        if !rows.is_empty() {
+            let loaded = self.load(&rows, bytes, &mut chunk);
+            // A key whose row is unreadable still exists, and the failure is reported to the backend.
+            if !self.keys_only {
+                loaded?;
+            }
         }
-
-        let view = &view.view;
-        let row_keys = revisions.iter().map(|r| RowKey::put(*r).to_array());
-        let loaded = view.get_many(KEY, &row_keys.collect::<Vec<_>>())?;
-        buffer.reserve(loaded.len());
-        for (row, revision) in loaded.into_iter().zip(revisions) {
-            let Some(row) = row else {
-                return Error::heard(view, Err(Error::MissingRow { revision }));
-            };
-            let pair = rows::decode(view, &row)?;
-            buffer.push_back((pair.key, pair.value));
-        }
+        let buffer = match direction {
+            Direction::Forward => &mut self.front,
+            Direction::Backward => &mut self.back,
+        };
+        chunk.move_to(buffer);
         Ok(())
+    }
+
+    /// Copies the pairs of `rows` into `chunk`, except for overdue ones.
+    fn load(&self, rows: &[Revision], bytes: u64, chunk: &mut Chunk) -> Result<()> {
+        let view = &self.view.view.view;
+        let keys: Vec<_> = rows
+            .iter()
+            .map(|row| RowKey::put(*row).to_array())
+            .collect();
+        chunk.bytes.reserve(usize::try_from(bytes).unwrap_or(0));
+        chunk.pairs.resize(rows.len(), None);
+        let (mut is_found, mut result) = (vec![false; rows.len()], Ok(()));
+        view.visit_many(KEY, &keys, &mut |at, row| {
+            is_found[at] = true;
+            match Record::of_row(RowKey::put(rows[at]), row) {
+                Ok(record) if self.view.hides(record.lease) => chunk.pairs[at] = None,
+                Ok(_) if self.keys_only => {}
+                Ok(record) => {
+                    let key = row[record.key].get(self.prefix_len..).unwrap_or_default();
+                    chunk.set(at, key, &row[record.value]);
+                }
+                Err(error) => result = Err(error),
+            }
+        })?;
+        if let Some(at) = is_found.iter().position(|found| !found) {
+            result = Err(Error::MissingRow { revision: rows[at] });
+        }
+        Error::heard(view, result)
+    }
+}
+
+/// Pairs that share one allocation.
+#[derive(Default)]
+struct Chunk {
+    bytes: Vec<u8>,
+    /// Where each key starts, where its value starts, and where that ends.
+    pairs: Vec<Option<[usize; 3]>>,
+}
+
+impl Chunk {
+    fn set(&mut self, at: usize, key: &[u8], value: &[u8]) {
+        let start = self.bytes.len();
+        self.bytes.extend_from_slice(key);
+        self.bytes.extend_from_slice(value);
+        self.pairs.resize(self.pairs.len().max(at + 1), None);
+        self.pairs[at] = Some([start, start + key.len(), self.bytes.len()]);
+    }
+
+    fn move_to(self, buffer: &mut VecDeque<(Bytes, Bytes)>) {
+        let bytes = Bytes::from(self.bytes);
+        let pair = |[start, middle, end]: [usize; 3]| {
+            (bytes.slice(start..middle), bytes.slice(middle..end))
+        };
+        buffer.reserve(self.pairs.len());
+        buffer.extend(self.pairs.into_iter().flatten().map(pair));
     }
 }
 
@@ -200,6 +269,25 @@ impl Iterator for Keys {
 
     fn next(&mut self) -> Option<Bytes> {
         self.0.next().map(key_of)
+    }
+
+    /// Uses the index's subtree counts.
+    fn count(self) -> usize {
+        let Iter {
+            view,
+            unread,
+            front,
+            back,
+            ..
+        } = &self.0;
+        if view.overdue.is_some() {
+            return self.fold(0, |count, _| count + 1);
+        }
+        let index = &view.view.published.index;
+        let unread = unread
+            .as_ref()
+            .map(|unread| index.count_at(unread.bounds(), view.revision));
+        front.len() + back.len() + unread.unwrap_or(0)
     }
 
     fn last(mut self) -> Option<Bytes> {

@@ -1,4 +1,4 @@
-//! TTL expiry and automatic compaction, and the `mvcc-maintenance` thread that runs them.
+//! TTL expiry, automatic compaction and shrinking, and the `mvcc-maintenance` thread that runs them.
 
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -6,9 +6,15 @@ use std::time::{Duration, Instant};
 
 use super::shared::{Shared, WriteGuard};
 use crate::error::{Error, Result};
+use crate::store::Store;
 
 /// The interval of automatic compaction. It also bounds the delay of an expiry after a clock step or a suspend.
 const TICK: Duration = Duration::from_secs(1);
+
+/// Less free space is not worth another attempt to return it.
+const MIN_FREE_BYTES: u64 = 1 << 20;
+/// Attempts to return space are at most 2^6 ticks apart.
+const MAX_BACKOFF_EXPONENT: u32 = 6;
 
 /// Limits the size of one expiry transaction.
 const LEASES_PER_COMMIT: usize = 1000;
@@ -23,48 +29,110 @@ pub(super) fn spawn(shared: Arc<Shared>) -> Result<JoinHandle<()>> {
 
 fn run(shared: &Shared) -> Result<()> {
     let compacts = shared.retention.lock().is_enabled();
-    let mut next_compaction = compacts.then(|| Instant::now() + TICK);
+    let (mut shrinker, mut next_tick) = (Shrinker::default(), Instant::now() + TICK);
     loop {
-        let next_expiry = shared.time_to_next_expiry()?;
+        let next_expiry = shared.time_to_next_expiry();
         let next_expiry = next_expiry.map(|left| Instant::now() + left.min(TICK));
-        let until = next_expiry.into_iter().chain(next_compaction).min();
+        let ticks = compacts || shrinker.is_pending(&*shared.store()?);
+        let until = next_expiry
+            .into_iter()
+            .chain(ticks.then_some(next_tick))
+            .min();
         if !shared.maintenance.wait(until) {
             return Ok(());
         }
         shared.expire()?;
-        if next_compaction.is_some_and(|due| due <= Instant::now()) {
+        if next_tick <= Instant::now() {
             shared.apply_retention()?;
-            next_compaction = Some(Instant::now() + TICK);
+            shrinker.tick(&*shared.store()?)?;
+            next_tick = Instant::now() + TICK;
         }
     }
 }
 
+/// Returns the space that compactions have freed. Commits do that bit by bit, so this is for an idle database.
+#[derive(Default)]
+struct Shrinker {
+    /// The compaction after which little enough space was free.
+    settled: Option<i64>,
+    /// The revision at the last tick.
+    revision: i64,
+    /// Attempts that left too much free space, as they do while a snapshot reads it.
+    failures: u32,
+    ticks_to_skip: u32,
+}
+
+impl Shrinker {
+    fn is_pending(&self, store: &Store) -> bool {
+        self.settled != Some(store.compact_revision())
+    }
+
+    fn tick(&mut self, store: &Store) -> Result<()> {
+        let is_idle = std::mem::replace(&mut self.revision, store.revision()) == self.revision;
+        let compacted = store.compact_revision();
+        self.ticks_to_skip = self.ticks_to_skip.saturating_sub(1);
+        if !is_idle
+            || self.ticks_to_skip > 0
+            || !self.is_pending(store)
+            || !store.compaction_done(compacted)
+        {
+            return Ok(());
+        }
+        let is_wasteful = || {
+            let engine = store.backend().engine();
+            engine.reclaimable_bytes() > MIN_FREE_BYTES.max(engine.sizes().total_bytes / 4)
+        };
+        if is_wasteful() {
+            store.backend().reclaim()?;
+        }
+        if is_wasteful() {
+            self.ticks_to_skip = 1 << self.failures.min(MAX_BACKOFF_EXPONENT);
+            self.failures += 1;
+        } else {
+            (self.settled, self.failures) = (Some(compacted), 0);
+        }
+        Ok(())
+    }
+}
+
 impl Shared {
-    fn time_to_next_expiry(&self) -> Result<Option<Duration>> {
-        let first = self.deadlines.first(self.store()?.lessor());
-        let left_ms = first.map(|(deadline, _)| deadline.saturating_sub(self.clock.now_ms()));
-        Ok(left_ms.map(Duration::from_millis))
+    fn time_to_next_expiry(&self) -> Option<Duration> {
+        let left_ms = self
+            .deadlines
+            .earliest()?
+            .saturating_sub(self.clock.now_ms());
+        Some(Duration::from_millis(left_ms))
     }
 
     /// Expires keys and compacts. On return, work that another thread started is visible too.
     pub(super) fn run_maintenance(&self) -> Result<()> {
+        self.check_writable()?;
         self.expire()?;
-        let lock = self.lock_writes()?;
-        self.await_pending(&lock, &*self.store()?)?;
-        drop(lock);
+        self.await_pending(&self.lock_writes()?)?;
         self.apply_retention()
+    }
+
+    fn await_pending(&self, _lock: &WriteGuard<'_>) -> Result<()> {
+        let revision = self.store()?.revision();
+        self.await_visible(revision)
     }
 
     /// Deletes the keys whose deadlines have passed.
     fn expire(&self) -> Result<()> {
         let now_ms = self.clock.now_ms();
+        if self
+            .deadlines
+            .earliest()
+            .is_none_or(|earliest| earliest > now_ms)
+        {
+            return Ok(());
+        }
         let next_due = |lessor: &_| {
             let first = self.deadlines.first(lessor);
             first.filter(|(deadline, _)| *deadline <= now_ms)
         };
         while next_due(self.store()?.lessor()).is_some() {
-            let lock = self.lock_writes_until_closed()?;
-            self.commit(lock, self.durability, |txn, lessor| {
+            self.commit(self.lock_writes_until_closed()?, |txn, lessor| {
                 for _ in 0..LEASES_PER_COMMIT {
                     let Some((_, id)) = next_due(lessor) else {
                         break;
@@ -74,6 +142,9 @@ impl Shared {
                 Ok(())
             })?;
         }
+        let lock = self.lock_writes_until_closed()?;
+        self.await_pending(&lock)?;
+        self.deadlines.refresh(self.store()?.lessor());
         Ok(())
     }
 
@@ -94,7 +165,7 @@ impl Shared {
     }
 
     pub(super) fn compact(&self, lock: WriteGuard<'_>, revision: i64) -> Result<()> {
-        let compacted = self.commit(lock, self.durability, |txn, _| {
+        self.commit(lock, |txn, _| {
             if revision > self.visible() {
                 return Err(Error::FutureRevision);
             }
@@ -102,7 +173,8 @@ impl Shared {
                 txn.compact(revision)?;
             }
             Ok(())
-        });
-        compacted.map(drop)
+        })?;
+        self.maintenance.notify();
+        Ok(())
     }
 }

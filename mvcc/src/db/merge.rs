@@ -6,8 +6,10 @@ use std::iter::FusedIterator;
 use bytes::Bytes;
 use varve_backend::Direction;
 
+use super::bounds::Interval;
 use super::iter::Iter;
-use super::write_set::WriteRange;
+use super::shared::PinnedView;
+use super::write_set::{WriteRange, WriteSet};
 use crate::error::Result;
 
 /// A double-ended iterator that can peek at both ends.
@@ -53,45 +55,108 @@ pub struct TransactionIter<'a> {
     committed: Peeking<Iter>,
     writes: Peeking<WriteRange<'a>>,
     failed: bool,
+    base: &'a PinnedView,
+    write_set: &'a WriteSet,
+    interval: Interval,
+    /// The last key that each end has returned or skipped.
+    passed: [Option<Bytes>; 2],
+}
+
+/// The next key at one end.
+enum Step {
+    Pair(Result<(Bytes, Bytes)>),
+    Deleted(Bytes),
 }
 
 impl<'a> TransactionIter<'a> {
-    pub(super) fn new(committed: Iter, writes: WriteRange<'a>) -> Self {
+    pub(super) fn new(base: &'a PinnedView, write_set: &'a WriteSet, interval: Interval) -> Self {
         Self {
-            committed: Peeking::new(committed),
-            writes: Peeking::new(writes),
+            committed: Peeking::new(Iter::new(base.clone(), interval.clone())),
+            writes: Peeking::new(write_set.range(&interval)),
             failed: false,
+            base,
+            write_set,
+            interval,
+            passed: [None, None],
         }
     }
 
     fn advance(&mut self, direction: Direction) -> Option<Result<(Bytes, Bytes)>> {
-        while !self.failed {
-            let committed = self.committed.slot(direction);
-            let written = self.writes.slot(direction);
-            // `Less` means that the committed pair comes first.
-            let order = match (&*committed, &*written) {
-                (Some(Err(_)), _) => {
-                    self.failed = true;
-                    Ordering::Less
-                }
-                (_, None) => Ordering::Less,
-                (None, Some(_)) => Ordering::Greater,
-                (Some(Ok((old, _))), Some((new, _))) => match direction {
-                    Direction::Forward => old.cmp(new),
-                    Direction::Backward => old.cmp(new).reverse(),
-                },
+        let (gaps, end) = (
+            &self.write_set.gaps,
+            usize::from(direction == Direction::Backward),
+        );
+        // The first and the latest of the deleted keys that this call has passed.
+        let mut skipped: Option<(Bytes, Bytes)> = None;
+        let pair = loop {
+            let key = match self.step(direction) {
+                Some(Step::Deleted(key)) => key,
+                Some(Step::Pair(pair)) => break Some(pair),
+                None => break None,
             };
-            match order {
-                Ordering::Less => return committed.take(),
-                Ordering::Equal => *committed = None,
-                Ordering::Greater => {}
+            let far = gaps
+                .containing(&key)
+                .map(|gap| <[_; 2]>::from(gap)[1 - end].clone());
+            let far = far.unwrap_or_else(|| key.clone());
+            self.passed[end] = Some(far.clone());
+            if far != key {
+                self.seek();
             }
-            let (key, write) = written.take()?;
-            if let Some(value) = write.value() {
-                return Some(Ok((key.clone(), value.clone())));
+            skipped = Some((skipped.map_or(key, |(first, _)| first), far));
+        };
+        if let Some((a, b)) = skipped {
+            gaps.add(a.clone().min(b.clone()), a.max(b));
+        }
+        if let Some(Ok((key, _))) = &pair {
+            self.passed[end] = Some(key.clone());
+        }
+        pair
+    }
+
+    /// Starts again between the keys that the two ends have passed.
+    fn seek(&mut self) {
+        let mut interval = self.interval.clone();
+        for (key, direction) in self
+            .passed
+            .iter()
+            .zip([Direction::Forward, Direction::Backward])
+        {
+            if let Some(key) = key {
+                interval.skip_through(key, direction);
             }
         }
-        None
+        *self = Self::new(self.base, self.write_set, interval);
+    }
+
+    fn step(&mut self, direction: Direction) -> Option<Step> {
+        if self.failed {
+            return None;
+        }
+        let committed = self.committed.slot(direction);
+        let written = self.writes.slot(direction);
+        // `Less` means that the committed pair comes first.
+        let order = match (&*committed, &*written) {
+            (Some(Err(_)), _) => {
+                self.failed = true;
+                Ordering::Less
+            }
+            (_, None) => Ordering::Less,
+            (None, Some(_)) => Ordering::Greater,
+            (Some(Ok((old, _))), Some((new, _))) => match direction {
+                Direction::Forward => old.cmp(new),
+                Direction::Backward => old.cmp(new).reverse(),
+            },
+        };
+        match order {
+            Ordering::Less => return committed.take().map(Step::Pair),
+            Ordering::Equal => *committed = None,
+            Ordering::Greater => {}
+        }
+        let (key, write) = written.take()?;
+        Some(match write.value() {
+            Some(value) => Step::Pair(Ok((key.clone(), value.clone()))),
+            None => Step::Deleted(key.clone()),
+        })
     }
 }
 

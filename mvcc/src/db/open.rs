@@ -12,12 +12,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use varve_backend::{Engine, ErrorKind};
-use varve_vfs::{DynFs, durable, parent_dir};
+use varve_vfs::{DynFs, OpenOptions, anchor, durable, parent_dir};
 
+use super::log::Log;
+use super::options::DbOptions;
 use crate::engine_kind::EngineKind;
 use crate::error::{Error, Result};
 
 const BTREE_FILE: &str = "db";
+/// The extensions of the files that a B+tree database has beside it.
+const BTREE_SIDECARS: [&str; 4] = ["sums", "wal", "hint", "freelist"];
+const COPY_BYTES: usize = 256 << 10;
 const LSM_MANIFEST: &str = "manifest";
 /// Subdirectories of a server's data directory and of its `member/snap`.
 const SERVER_DIRS: [&str; 2] = ["member", "lsm"];
@@ -31,14 +36,20 @@ const DEFAULT_ENGINE: EngineKind = if cfg!(feature = "btree") {
     EngineKind::Lsm
 };
 
+pub(super) struct Opened {
+    pub engine: Arc<dyn Engine>,
+    pub log: Option<Box<dyn Log>>,
+    pub kind: EngineKind,
+}
+
 /// Opens the database at `path`, or creates a directory with a new one.
-pub(super) fn engine(
-    fs: &DynFs,
-    path: &Path,
-    requested: Option<EngineKind>,
-) -> Result<Arc<dyn Engine>> {
+pub(super) fn engine(options: &DbOptions, path: &Path) -> Result<Opened> {
+    let (fs, requested) = (&anchor(&options.fs, path), options.engine);
     if path.as_os_str().is_empty() {
         return Err(open_error(Path::new("the database"), "the path is empty"));
+    }
+    if !options.is_read_only {
+        reject_member(fs, path)?;
     }
     let is_file = is_dir(fs, path)? == Some(false);
     let found = if is_file {
@@ -60,54 +71,190 @@ pub(super) fn engine(
         let reason = format!("the {kind} engine needs the `{kind}` feature of varve-mvcc");
         return Err(open_error(path, reason));
     };
-    if found.is_none() {
-        create_dir(fs, path)?;
-    }
     let target = match kind {
         EngineKind::Btree if !is_file => path.join(BTREE_FILE),
         _ => path.to_owned(),
     };
-    let engine = open(fs, &target).map_err(|error| match error.kind() {
-        ErrorKind::Locked { .. } => Error::Locked {
-            path: path.to_owned(),
-        },
-        _ => error.into(),
-    })?;
-    if !is_file {
+    let file = if is_file {
+        path.to_owned()
+    } else {
+        path.join(BTREE_FILE)
+    };
+    reject_lost_file(fs, &file)?;
+    if found.is_none() {
+        if options.is_read_only {
+            return Err(open_error(path, "there is no database"));
+        }
+        create_dir(fs, path)?;
+    }
+    let (engine, log) =
+        open(fs, &target, options.is_read_only, is_file).map_err(|error| match error.kind() {
+            ErrorKind::Locked { .. } => Error::Locked {
+                path: path.to_owned(),
+            },
+            _ => error.into(),
+        })?;
+    if !is_file && !options.is_read_only {
         // Fails if another process created a database of the other engine at the same time.
         detect(fs, path)?;
         // An earlier attempt may have created the database and failed before its name was durable.
         fs.sync_dir(path).map_err(io_error("sync", path))?;
     }
-    Ok(engine)
+    Ok(Opened { engine, log, kind })
 }
 
-type Opener = fn(&DynFs, &Path) -> varve_backend::Result<Arc<dyn Engine>>;
+type EngineAndLog = (Arc<dyn Engine>, Option<Box<dyn Log>>);
+/// The flags say whether to open it read-only, and whether the user named a single file.
+type Opener = fn(&DynFs, &Path, bool, bool) -> varve_backend::Result<EngineAndLog>;
 
 /// `None` if the engine's feature is disabled.
 fn opener(kind: EngineKind) -> Option<Opener> {
     match kind {
         #[cfg(feature = "btree")]
-        EngineKind::Btree => Some(|fs, path| {
+        EngineKind::Btree => Some(|fs, path, read_only, is_file| {
             use varve_backend_btree::{BtreeEngine, BtreeOptions};
             let options = BtreeOptions {
                 sidecars: true,
+                read_only,
                 lock_wait: LOCK_WAIT,
                 ..BtreeOptions::default()
             };
-            Ok(Arc::new(BtreeEngine::open(Arc::clone(fs), path, options)?))
+            let engine = Arc::new(BtreeEngine::open_with_checksums(
+                Arc::clone(fs),
+                path,
+                options,
+            )?);
+            // A single file stays complete by itself, because it may be meant for etcd.
+            let log = super::log::wal::WalLog::new(Arc::clone(fs), &engine, !is_file);
+            Ok((engine, Some(Box::new(log))))
         }),
         #[cfg(feature = "lsm")]
-        EngineKind::Lsm => Some(|fs, path| {
+        EngineKind::Lsm => Some(|fs, path, read_only, _| {
             use varve_backend_lsm::{LsmEngine, LsmOptions};
             let options = LsmOptions {
+                read_only,
                 lock_wait: LOCK_WAIT,
                 ..LsmOptions::default()
             };
-            Ok(Arc::new(LsmEngine::open(Arc::clone(fs), path, options)?))
+            Ok((
+                Arc::new(LsmEngine::open(Arc::clone(fs), path, options)?),
+                None,
+            ))
         }),
         #[cfg(not(all(feature = "btree", feature = "lsm")))]
         _ => None,
+    }
+}
+
+/// A write outside Raft would make the member differ from its cluster.
+fn reject_member(fs: &DynFs, path: &Path) -> Result<()> {
+    // Only the real file system has symbolic links.
+    let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    let resolve = |dir: &Path| std::fs::canonicalize(dir).ok();
+    let resolved = absolute.ancestors().find_map(resolve).unwrap_or_default();
+    let has = |dir: &Path, name| is_dir(fs, &dir.join(name)).is_ok_and(|found| found == Some(true));
+    let is_member = |dir: &&Path| dir.ends_with("member") && has(dir, "snap");
+    let dirs = path.ancestors().chain(resolved.ancestors());
+    // `member/snap` may be mounted elsewhere.
+    let snap = if path.ends_with(BTREE_FILE) {
+        parent_dir(path)
+    } else {
+        path.to_owned()
+    };
+    let is_raft_snapshot = |name: &String| {
+        let numbers = name
+            .strip_suffix(".snap")
+            .and_then(|name| name.split_once('-'));
+        numbers.is_some_and(|(term, index)| {
+            [term, index]
+                .iter()
+                .all(|n| n.len() == 16 && u64::from_str_radix(n, 16).is_ok())
+        })
+    };
+    let names = fs.read_dir(&snap).unwrap_or_default();
+    if dirs.clone().any(|dir| is_member(&dir))
+        || names
+            .iter()
+            .any(|name| name == "db.inode" || is_raft_snapshot(name))
+    {
+        let reason = "it belongs to an etcd or Varve server; open it read-only, or open a snapshot file instead";
+        return Err(open_error(path, reason));
+    }
+    Ok(())
+}
+
+/// Without this check, a database whose file was emptied or deleted would open as a new one.
+fn reject_lost_file(fs: &DynFs, file: &Path) -> Result<()> {
+    match fs.metadata(file) {
+        Ok(found) if found.len_bytes > 0 => return Ok(()),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            return Err(io_error("stat", file)(error));
+        }
+        _ => {}
+    }
+    for sidecar in BTREE_SIDECARS.map(|extension| file.with_added_extension(extension)) {
+        if is_dir(fs, &sidecar)?.is_some() {
+            let reason = format!(
+                "the file is empty or missing, but {} shows that it had data; restore it, or delete the files beside it \
+                 to start a new database",
+                sidecar.display()
+            );
+            return Err(open_error(file, reason));
+        }
+    }
+    Ok(())
+}
+
+/// What a backup needs to know about the files.
+pub(super) struct Location {
+    fs: DynFs,
+    is_lsm: bool,
+}
+
+impl Location {
+    pub(super) fn new(options: &DbOptions) -> Self {
+        Self {
+            fs: Arc::clone(&options.fs),
+            is_lsm: options.engine == Some(EngineKind::Lsm),
+        }
+    }
+
+    /// Copies the engine's newest commit. Any engine but LSM becomes a B+tree.
+    pub(super) fn backup(&self, engine: &dyn Engine, to: &Path) -> Result<()> {
+        // The engine resolves relative paths against the directory in which it was opened.
+        let to = &self.fs.working_dir().unwrap_or_default().join(to);
+        if self.is_lsm {
+            return Ok(engine.checkpoint(to).map(drop)?);
+        }
+        let fs = &*self.fs;
+        let staged = durable::stage_dir(fs, to, 0o700).map_err(io_error("create", to))?;
+        let copied = self
+            .write_image(engine, &staged.join(BTREE_FILE))
+            .and_then(|()| durable::place_dir(fs, &staged, to).map_err(io_error("create", to)));
+        if copied.is_err() {
+            drop(fs.remove_dir_all(&staged));
+        }
+        copied
+    }
+
+    fn write_image(&self, engine: &dyn Engine, path: &Path) -> Result<()> {
+        let file = self.fs.open(path, OpenOptions::create_new());
+        let (file, mut image) = (file.map_err(io_error("create", path))?, engine.export()?);
+        let (mut buffer, mut offset) = (vec![0; COPY_BYTES], 0);
+        while let len @ 1.. = image.read(&mut buffer)? {
+            file.write_all_at(&buffer[..len], offset)
+                .map_err(io_error("write", path))?;
+            offset += len as u64;
+        }
+        file.sync_data().map_err(io_error("sync", path))?;
+        // This gives the copy checksums.
+        #[cfg(feature = "btree")]
+        {
+            use varve_backend_btree::{BtreeEngine, BtreeOptions};
+            BtreeEngine::open_with_checksums(Arc::clone(&self.fs), path, BtreeOptions::default())?
+                .mirror_meta()?;
+        }
+        Ok(())
     }
 }
 

@@ -20,6 +20,7 @@ pub struct DbOptions {
     pub(super) engine: Option<EngineKind>,
     #[cfg(any(feature = "btree", feature = "lsm"))]
     pub(super) fs: varve_vfs::DynFs,
+    pub(super) is_read_only: bool,
     pub(super) durability: Durability,
     pub(super) retention: Retention,
     pub(super) clock: Arc<dyn Clock>,
@@ -32,6 +33,7 @@ impl Default for DbOptions {
             engine: None,
             #[cfg(any(feature = "btree", feature = "lsm"))]
             fs: varve_vfs::RealFs::shared(),
+            is_read_only: false,
             durability: Durability::Immediate,
             retention: Retention::default(),
             clock: Arc::new(WallClock),
@@ -79,6 +81,27 @@ impl DbOptions {
     #[cfg(any(feature = "btree", feature = "lsm"))]
     pub fn file_system(mut self, fs: varve_vfs::DynFs) -> Self {
         self.fs = fs;
+        self
+    }
+
+    /// Opens an existing database without changing its files. Writes return [`Error::ReadOnly`](crate::Error::ReadOnly).
+    ///
+    /// Expired keys are hidden instead of deleted, and the retention settings have no effect. The database is locked as
+    /// usual. This also opens the database of a stopped server.
+    ///
+    /// ```
+    /// use varve_mvcc::{Db, Error};
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// # let path = dir.path();
+    ///
+    /// Db::open(path)?.put("color", "red")?;
+    /// let db = Db::options().read_only(true).open(path)?;
+    /// assert_eq!(db.get("color")?, Some("red".into()));
+    /// assert!(matches!(db.put("color", "blue"), Err(Error::ReadOnly)));
+    /// # Ok::<(), Error>(())
+    /// ```
+    pub fn read_only(mut self, read_only: bool) -> Self {
+        self.is_read_only = read_only;
         self
     }
 

@@ -8,7 +8,7 @@ use super::bounds::{Interval, KeyBounds};
 use super::handle::Db;
 use super::history::History;
 use super::iter::Iter;
-use super::rows;
+use super::shared::Reader;
 use super::snapshot::Snapshot;
 use super::subscriptions::Subscription;
 use super::watcher::Watcher;
@@ -28,7 +28,7 @@ impl Db {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>> {
-        Ok(self.get_pair(key)?.map(|pair| pair.value))
+        self.read(|reader| reader.get(key.as_ref()))
     }
 
     /// Returns the value of a key with its revisions and version.
@@ -42,10 +42,54 @@ impl Db {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn get_pair(&self, key: impl AsRef<[u8]>) -> Result<Option<Pair>> {
-        let (key, shared) = (key.as_ref(), self.shared());
-        let store = shared.store()?;
-        let (view, revision) = shared.read(&store);
-        rows::get(&view, key, revision)
+        self.read(|reader| reader.get_pair(key.as_ref()))
+    }
+
+    /// Returns whether a key exists, usually without reading from the disk.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// db.put("color", "red")?;
+    /// assert!(db.contains_key("color")?);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn contains_key(&self, key: impl AsRef<[u8]>) -> Result<bool> {
+        self.read(|reader| reader.contains_key(key.as_ref()))
+    }
+
+    fn read<T>(&self, read: impl FnOnce(&Reader) -> Result<T>) -> Result<T> {
+        let store = self.shared().store()?;
+        read(&self.shared().read(&store))
+    }
+
+    /// The number of keys, from the index's counts. `range(..)?.keys().count()` does the same for any range.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// db.put("b", "2")?;
+    /// db.put("a", "1")?;
+    /// assert_eq!(db.len()?, 2);
+    /// assert_eq!(db.first()?, Some(("a".into(), "1".into())));
+    /// assert_eq!(db.last()?, Some(("b".into(), "2".into())));
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn len(&self) -> Result<usize> {
+        Ok(self.range(..)?.keys().count())
+    }
+
+    /// Whether the database has no keys.
+    pub fn is_empty(&self) -> Result<bool> {
+        Ok(self.range(..)?.keys().next().is_none())
+    }
+
+    /// The pair with the lowest key.
+    pub fn first(&self) -> Result<Option<(Bytes, Bytes)>> {
+        self.range(..)?.next().transpose()
+    }
+
+    /// The pair with the highest key.
+    pub fn last(&self) -> Result<Option<(Bytes, Bytes)>> {
+        self.range(..)?.next_back().transpose()
     }
 
     /// Returns the time until a key expires, or `None` if it does not exist or has no TTL.
@@ -127,7 +171,7 @@ impl Db {
     }
 
     /// Returns a view of an earlier revision: [`Error::Compacted`] below the [oldest](Self::oldest_revision) one,
-    /// and [`Error::FutureRevision`] above the current one.
+    /// and [`Error::FutureRevision`] above the current one. It includes the keys that have expired since.
     ///
     /// ```
     /// # let db = varve_mvcc::Db::in_memory()?;
@@ -144,7 +188,7 @@ impl Db {
         if revision < pinned.view.compact_revision().max(1) {
             return Err(Error::Compacted);
         }
-        pinned.revision = revision;
+        (pinned.revision, pinned.overdue) = (revision, None);
         Ok(Snapshot(pinned))
     }
 

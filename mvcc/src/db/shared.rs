@@ -1,6 +1,8 @@
 //! The state shared by all clones of a `Db` and its maintenance thread.
 
+use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use parking_lot::{
@@ -8,13 +10,14 @@ use parking_lot::{
 };
 use varve_backend::{Backend, BackendOptions, Engine};
 
+use super::log::Log;
 use super::options::DbOptions;
 use super::retention::Retention;
 use super::subscriptions::Subscriptions;
-use super::ttl::Deadlines;
+use super::ttl::{Deadlines, Overdue};
 use crate::clock::Clock;
 use crate::error::{Error, Result};
-use crate::options::{Durability, StoreOptions};
+use crate::options::{Durability, Publish, StoreOptions};
 use crate::read::ReadView;
 use crate::signal::Signal;
 use crate::store::Store;
@@ -23,12 +26,34 @@ use crate::store::Store;
 pub(super) type WriteGuard<'a> = ReentrantMutexGuard<'a, ()>;
 
 /// A store view and the revision to read in it.
-#[derive(Clone)]
-pub(super) struct PinnedView {
+#[derive(Clone, Debug)]
+pub(super) struct Reader {
     pub view: ReadView,
     pub revision: i64,
+    /// The keys to hide, if there can be any.
+    pub overdue: Option<Overdue>,
+}
+
+/// A [`Reader`] that can outlive the database.
+#[derive(Clone, Debug)]
+pub(super) struct PinnedView {
+    reader: Reader,
     /// Keeps the database locked, so that no other instance changes files that the view reads.
     _engine: Arc<dyn Engine>,
+}
+
+impl Deref for PinnedView {
+    type Target = Reader;
+
+    fn deref(&self) -> &Reader {
+        &self.reader
+    }
+}
+
+impl DerefMut for PinnedView {
+    fn deref_mut(&mut self) -> &mut Reader {
+        &mut self.reader
+    }
 }
 
 pub(super) struct Shared {
@@ -36,20 +61,30 @@ pub(super) struct Shared {
     store: RwLock<Option<Store>>,
     /// Reentrant only to detect its owner. It is never acquired twice.
     write_lock: ReentrantMutex<()>,
+    pub log: Option<Box<dyn Log>>,
+    /// The newest revision that is not in the log.
+    pub unlogged: AtomicU64,
+    #[cfg(any(feature = "btree", feature = "lsm"))]
+    pub location: super::open::Location,
+    pub is_read_only: bool,
     pub subscriptions: Arc<Subscriptions>,
     pub durability: Durability,
     pub clock: Arc<dyn Clock>,
-    pub deadlines: Deadlines,
+    pub deadlines: Arc<Deadlines>,
     pub retention: Mutex<Retention>,
     /// Wakes or stops the maintenance thread.
     pub maintenance: Signal,
 }
 
 impl Shared {
-    pub(super) fn open(engine: Arc<dyn Engine>, options: DbOptions) -> Result<Self> {
+    pub(super) fn open(
+        engine: Arc<dyn Engine>,
+        log: Option<Box<dyn Log>>,
+        options: DbOptions,
+    ) -> Result<Self> {
         let subscriptions = Arc::new(Subscriptions::default());
         let observer = Arc::downgrade(&subscriptions);
-        let backend_options = BackendOptions {
+        let mut backend_options = BackendOptions {
             on_failure: Some(Arc::new(move |error| {
                 if let Some(subscriptions) = observer.upgrade() {
                     subscriptions.fail(error);
@@ -60,18 +95,30 @@ impl Shared {
         let mut store_options = StoreOptions {
             compaction_hash: false,
             lease_min_ttl_seconds: 1,
+            publish: Publish::WhenRead,
             ..StoreOptions::default()
         };
-        if options.retention.is_enabled() {
+        if options.retention.is_enabled() || options.is_read_only {
             // The index is saved after each compaction, which would now be continuous. Closing still saves it.
             store_options.hint_from_keys = usize::MAX;
         }
-        let store = Store::open(Backend::open(engine, backend_options)?, store_options)?;
+        if options.is_read_only {
+            // What the log adds stays in memory.
+            backend_options.manual = true;
+            (backend_options.batch_limit, backend_options.batch_bytes) = (usize::MAX, usize::MAX);
+        }
+        let backend = Backend::open(engine, backend_options)?;
+        let store = Store::open_as(backend, store_options, !options.is_read_only)?;
         subscriptions.advance(store.revision());
         Ok(Self {
-            deadlines: Deadlines::new(store.lessor(), options.clock.now_ms()),
+            deadlines: Arc::new(Deadlines::new(store.lessor(), options.clock.now_ms())),
             store: RwLock::new(Some(store)),
             write_lock: ReentrantMutex::new(()),
+            log,
+            unlogged: AtomicU64::new(0),
+            #[cfg(any(feature = "btree", feature = "lsm"))]
+            location: super::open::Location::new(&options),
+            is_read_only: options.is_read_only,
             subscriptions,
             durability: options.durability,
             clock: options.clock,
@@ -90,26 +137,61 @@ impl Shared {
         self.subscriptions.visible()
     }
 
-    /// A view and the newest visible revision in it.
-    pub(super) fn read(&self, store: &Store) -> (ReadView, i64) {
+    /// A view of the newest visible revision.
+    pub(super) fn read(&self, store: &Store) -> Reader {
+        let overdue = self.deadlines.overdue(&*self.clock);
         // In this order, the revision cannot be below the view's compaction revision.
         let view = store.core().read_view();
         let revision = self.visible().min(view.revision());
-        (view, revision)
+        Reader {
+            view,
+            revision,
+            overdue,
+        }
     }
 
     pub(super) fn pin(&self) -> Result<PinnedView> {
         let store = self.store()?;
-        let (view, revision) = self.read(&store);
         Ok(PinnedView {
-            view,
-            revision,
+            reader: self.read(&store),
             _engine: store.backend().engine(),
         })
     }
 
+    /// A view of the newest revision, which may not be visible yet. Drop it before the commit.
+    pub(super) fn pin_for_writer(&self, _lock: &WriteGuard<'_>) -> Result<PinnedView> {
+        let (store, overdue) = (self.store()?, self.deadlines.overdue(&*self.clock));
+        // After a failure, the newest revision may be one that was reported as failed.
+        if let Some(failure) = store.failure() {
+            return Err(failure.into());
+        }
+        let view = store.core().view_for_writer();
+        let revision = view.revision();
+        Ok(PinnedView {
+            reader: Reader {
+                view,
+                revision,
+                overdue,
+            },
+            _engine: store.backend().engine(),
+        })
+    }
+
+    pub(super) fn check_writable(&self) -> Result<()> {
+        if self.is_read_only {
+            Err(Error::ReadOnly)
+        } else {
+            Ok(())
+        }
+    }
+
+    pub(super) fn has_transaction_on_this_thread(&self) -> bool {
+        self.write_lock.is_owned_by_current_thread()
+    }
+
     pub(super) fn lock_writes(&self) -> Result<WriteGuard<'_>> {
-        if self.write_lock.is_owned_by_current_thread() {
+        self.check_writable()?;
+        if self.has_transaction_on_this_thread() {
             return Err(Error::TransactionOpen);
         }
         Ok(self.write_lock.lock())
@@ -129,12 +211,28 @@ impl Shared {
         Err(Error::Closed)
     }
 
+    /// Commits everything to the engine, after which the log is obsolete.
+    pub(super) fn remove_log(&self, store: &Store) -> Result<()> {
+        if let Some(log) = &self.log {
+            store.backend().force_commit()?;
+            log.remove()?;
+        }
+        Ok(())
+    }
+
     /// Waits for in-flight operations, ends all watchers and closes the store.
     pub(super) fn close(&self) -> Result<()> {
         let Some(store) = self.store.write().take() else {
             return Ok(());
         };
-        let closed = store.close();
+        let closed = if self.is_read_only {
+            Ok(())
+        } else {
+            self.remove_log(&store).and(store.close())
+        };
+        if let Some(log) = &self.log {
+            log.close();
+        }
         self.subscriptions.close();
         closed
     }

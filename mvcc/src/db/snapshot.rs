@@ -7,7 +7,6 @@ use bytes::Bytes;
 use super::bounds::{Interval, KeyBounds};
 use super::history::History;
 use super::iter::Iter;
-use super::rows;
 use super::shared::PinnedView;
 use crate::error::Result;
 use crate::pair::Pair;
@@ -45,7 +44,7 @@ impl Snapshot {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>> {
-        Ok(self.get_pair(key)?.map(|pair| pair.value))
+        self.0.get(key.as_ref())
     }
 
     /// Returns the value of a key with its revisions and version.
@@ -58,7 +57,12 @@ impl Snapshot {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn get_pair(&self, key: impl AsRef<[u8]>) -> Result<Option<Pair>> {
-        rows::get(&self.0.view, key.as_ref(), self.0.revision)
+        self.0.get_pair(key.as_ref())
+    }
+
+    /// Returns whether a key exists.
+    pub fn contains_key(&self, key: impl AsRef<[u8]>) -> Result<bool> {
+        self.0.contains_key(key.as_ref())
     }
 
     /// Iterates over a range of keys.

@@ -7,12 +7,12 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::bounds::{Interval, KeyBounds};
+use super::commit::ReadFence;
 use super::iter::Iter;
 use super::merge::TransactionIter;
-use super::rows;
 use super::shared::{PinnedView, Shared, WriteGuard};
 use super::ttl;
-use super::write_set::{Write, WriteSet};
+use super::write_set::WriteSet;
 use crate::error::Result;
 use crate::options::Durability;
 
@@ -23,6 +23,9 @@ use crate::options::Durability;
 /// expiry wait for it, but readers do not. It reads its own writes, and buffers them in memory until the commit.
 /// Only the last write of each key is stored, and all of them share one revision.
 ///
+/// A transaction can read commits whose sync is still in progress, which lets concurrent transactions share one. Its
+/// commit or rollback waits for them, so act on what it has read only afterwards.
+///
 /// A transaction stays on the thread that began it. While it is open, other writes from that thread return
 /// [`Error::TransactionOpen`](crate::Error::TransactionOpen) instead of deadlocking.
 ///
@@ -31,11 +34,12 @@ use crate::options::Durability;
 pub struct Transaction<'db> {
     shared: &'db Shared,
     writes: WriteSet,
-    has_ttl: bool,
     durability: Durability,
     /// The committed state, captured by the first read.
     base: OnceCell<PinnedView>,
     lock: WriteGuard<'db>,
+    /// Declared after the lock, so that a rollback waits without it.
+    fence: ReadFence<'db>,
 }
 
 impl<'db> Transaction<'db> {
@@ -45,10 +49,10 @@ impl<'db> Transaction<'db> {
         Ok(Self {
             shared,
             writes: WriteSet::default(),
-            has_ttl: false,
             durability: shared.durability,
             base: OnceCell::new(),
             lock,
+            fence: ReadFence::new(shared),
         })
     }
 
@@ -56,9 +60,8 @@ impl<'db> Transaction<'db> {
         if let Some(base) = self.base.get() {
             return Ok(base);
         }
-        let shared = self.shared;
-        shared.await_pending(&self.lock, &*shared.store()?)?;
-        let base = shared.pin()?;
+        let base = self.shared.pin_for_writer(&self.lock)?;
+        self.fence.has_read(base.revision);
         Ok(self.base.get_or_init(|| base))
     }
 
@@ -77,8 +80,15 @@ impl<'db> Transaction<'db> {
         if let Some(write) = self.writes.get(key) {
             return Ok(write.value().cloned());
         }
-        let base = self.base()?;
-        Ok(rows::get(&base.view, key, base.revision)?.map(|pair| pair.value))
+        self.base()?.get(key)
+    }
+
+    /// Returns whether a key exists, including this transaction's writes.
+    pub fn contains_key(&self, key: impl AsRef<[u8]>) -> Result<bool> {
+        match self.writes.get(key.as_ref()) {
+            Some(write) => Ok(write.value().is_some()),
+            None => self.base()?.contains_key(key.as_ref()),
+        }
     }
 
     /// Iterates over a range of keys, including this transaction's writes.
@@ -114,9 +124,31 @@ impl<'db> Transaction<'db> {
     }
 
     fn scan(&self, interval: Interval) -> Result<TransactionIter<'_>> {
-        let writes = self.writes.range(&interval);
-        let committed = Iter::new(self.base()?.clone(), interval);
-        Ok(TransactionIter::new(committed, writes))
+        Ok(TransactionIter::new(self.base()?, &self.writes, interval))
+    }
+
+    pub(super) fn pop_first_in(&mut self, interval: Interval) -> Result<Option<(Bytes, Bytes)>> {
+        let first = self.scan(interval)?.next().transpose()?;
+        if let Some((key, _)) = &first {
+            self.writes.delete(key);
+        }
+        Ok(first)
+    }
+
+    pub(super) fn retain_in(
+        &mut self,
+        interval: Interval,
+        mut keep: impl FnMut(&[u8], &[u8]) -> bool,
+    ) -> Result<usize> {
+        let mut rejected = Vec::new();
+        for pair in self.scan(interval)? {
+            let (key, value) = pair?;
+            rejected.extend((!keep(&key, &value)).then(|| key.to_vec()));
+        }
+        for key in &rejected {
+            self.writes.delete(key);
+        }
+        Ok(rejected.len())
     }
 
     /// Sets the value of a key and removes any TTL. An empty key or a pair of 2 GiB is an error, which leaves
@@ -131,9 +163,7 @@ impl<'db> Transaction<'db> {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn put(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
-        let (key, write) = Write::put(key.as_ref(), value.as_ref(), 0)?;
-        self.writes.insert(key, write);
-        Ok(())
+        self.writes.put(key.as_ref(), value.as_ref(), 0)
     }
 
     /// Sets the value of a key that expires `ttl` after the commit. See
@@ -156,10 +186,8 @@ impl<'db> Transaction<'db> {
         value: impl AsRef<[u8]>,
         ttl: Duration,
     ) -> Result<()> {
-        let (key, write) = Write::put(key.as_ref(), value.as_ref(), ttl::checked_ms(ttl)?)?;
-        self.writes.insert(key, write);
-        self.has_ttl = true;
-        Ok(())
+        self.writes
+            .put(key.as_ref(), value.as_ref(), ttl::checked_ms(ttl)?)
     }
 
     /// Deletes a key. Returns whether it existed.
@@ -174,16 +202,9 @@ impl<'db> Transaction<'db> {
     /// ```
     pub fn delete(&mut self, key: impl AsRef<[u8]>) -> Result<bool> {
         let key = key.as_ref();
-        let existed = match self.writes.get(key) {
-            Some(write) => write.value().is_some(),
-            None => {
-                let base = self.base()?;
-                !key.is_empty() && base.view.published.index.get(key, base.revision).is_some()
-            }
-        };
+        let existed = self.contains_key(key)?;
         if existed {
-            let key = Bytes::copy_from_slice(key);
-            self.writes.insert(key, Write::Delete);
+            self.writes.delete(key);
         }
         Ok(existed)
     }
@@ -223,11 +244,10 @@ impl<'db> Transaction<'db> {
         let committed = Iter::new(self.base()?.clone(), interval).keys();
         let untouched = committed.filter(|key| self.writes.get(key).is_none());
         let keys: Vec<Bytes> = untouched.chain(own).collect();
-        let count = keys.len();
-        for key in keys {
-            self.writes.insert(key, Write::Delete);
+        for key in &keys {
+            self.writes.delete(key);
         }
-        Ok(count)
+        Ok(keys.len())
     }
 
     /// Overrides the database's [default durability](crate::DbOptions::durability) for this transaction.
@@ -261,10 +281,8 @@ impl<'db> Transaction<'db> {
     pub fn commit(self) -> Result<i64> {
         // The view would prevent this commit from reusing disk space.
         drop(self.base);
-        let (shared, writes) = (self.shared, self.writes.into_sorted());
-        let (_, revision) =
-            shared.commit_writes(self.lock, self.durability, writes, self.has_ttl)?;
-        Ok(revision)
+        self.shared
+            .commit_writes(self.lock, self.durability, self.writes)
     }
 
     /// Discards all writes. This is the same as dropping the transaction.
@@ -278,6 +296,12 @@ impl<'db> Transaction<'db> {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn rollback(self) {}
+
+    /// Rolls back. Fails if what the transaction has read did not become durable.
+    pub(super) fn abort(self) -> Result<()> {
+        drop((self.base, self.lock));
+        self.fence.wait()
+    }
 }
 
 impl fmt::Debug for Transaction<'_> {

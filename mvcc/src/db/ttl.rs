@@ -7,6 +7,8 @@
 //! A lease without the tag was granted by etcd or through `Store`. As in etcd, its time restarts on opening.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
@@ -64,6 +66,23 @@ pub(super) struct Deadlines {
     untagged: BTreeMap<i64, u64>,
     /// The same leases as `(deadline, ID)`, until they are revoked.
     untagged_queue: Mutex<BTreeSet<(u64, i64)>>,
+    /// No key in the visible revision or a later one expires before this time. It changes under the write lock.
+    earliest_ms: AtomicU64,
+}
+
+/// The keys that are past their deadline at one time, and whose deletion may still be waiting for the write lock.
+#[derive(Clone, Debug)]
+pub(super) struct Overdue {
+    now_ms: u64,
+    deadlines: Arc<Deadlines>,
+}
+
+impl Overdue {
+    pub(super) fn contains(&self, lease: i64) -> bool {
+        self.deadlines
+            .of(lease)
+            .is_some_and(|deadline| deadline <= self.now_ms)
+    }
 }
 
 impl Deadlines {
@@ -78,10 +97,39 @@ impl Deadlines {
             })
             .collect();
         let queue = untagged.iter().map(|(id, deadline)| (*deadline, *id));
-        Self {
+        let deadlines = Self {
             untagged_queue: Mutex::new(queue.collect()),
             untagged,
-        }
+            earliest_ms: AtomicU64::new(u64::MAX),
+        };
+        deadlines.refresh(lessor);
+        deadlines
+    }
+
+    pub(super) fn earliest(&self) -> Option<u64> {
+        Some(self.earliest_ms.load(Ordering::Acquire)).filter(|earliest| *earliest != u64::MAX)
+    }
+
+    /// Records a new lease. Returns whether it is the first to expire.
+    pub(super) fn add(&self, deadline_ms: u64) -> bool {
+        deadline_ms < self.earliest_ms.fetch_min(deadline_ms, Ordering::AcqRel)
+    }
+
+    /// Call this only while all revocations are visible.
+    pub(super) fn refresh(&self, lessor: &Lessor) {
+        let earliest = self
+            .first(lessor)
+            .map_or(u64::MAX, |(deadline, _)| deadline);
+        self.earliest_ms.store(earliest, Ordering::Release);
+    }
+
+    /// `None` if no key can be overdue, which is the usual case. Call this before taking the view that it applies to.
+    pub(super) fn overdue(self: &Arc<Self>, clock: &dyn Clock) -> Option<Overdue> {
+        let (earliest, now_ms) = (self.earliest()?, clock.now_ms());
+        (earliest <= now_ms).then(|| Overdue {
+            now_ms,
+            deadlines: Arc::clone(self),
+        })
     }
 
     pub(super) fn of(&self, id: i64) -> Option<u64> {

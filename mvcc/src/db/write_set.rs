@@ -1,15 +1,21 @@
 //! The uncommitted writes of a transaction: the last write of each key, in key order.
 
+use std::borrow::Borrow;
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, btree_map};
 use std::iter::{Chain, Map};
 use std::ops::Bound;
 use std::slice;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 
 use super::bounds::Interval;
+use super::gaps::Gaps;
 use crate::error::Result;
 use crate::record;
+
+/// Keys and values are copied into shared buffers, which double up to this size.
+const MAX_BUFFER_BYTES: usize = 64 << 10;
 
 /// A validated write of one key.
 #[derive(Debug)]
@@ -23,13 +29,6 @@ pub(super) enum Write {
 }
 
 impl Write {
-    /// Validates a put, so that it cannot fail halfway through a commit.
-    pub(super) fn put(key: &[u8], value: &[u8], ttl_ms: u64) -> Result<(Bytes, Self)> {
-        let (key, value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
-        record::check_size(&key, &value)?;
-        Ok((key, Self::Put { value, ttl_ms }))
-    }
-
     pub(super) fn value(&self) -> Option<&Bytes> {
         match self {
             Self::Put { value, .. } => Some(value),
@@ -38,26 +37,97 @@ impl Write {
     }
 }
 
-type Entry = (Bytes, Write);
+/// A key that carries its first eight bytes, which decide most comparisons without a cache miss.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Key {
+    head: u64,
+    bytes: Bytes,
+}
+
+impl Key {
+    fn new(bytes: Bytes) -> Self {
+        let mut head = [0; 8];
+        let len = bytes.len().min(head.len());
+        head[..len].copy_from_slice(&bytes[..len]);
+        let head = u64::from_be_bytes(head);
+        Self { head, bytes }
+    }
+}
+
+impl Ord for Key {
+    fn cmp(&self, other: &Self) -> Ordering {
+        let heads = self.head.cmp(&other.head);
+        heads.then_with(|| self.bytes.cmp(&other.bytes))
+    }
+}
+
+impl PartialOrd for Key {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Borrow<[u8]> for Key {
+    fn borrow(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+type Entry = (Key, Write);
 type EntryRef<'a> = (&'a Bytes, &'a Write);
 
 pub(super) type WriteRange<'a> = Chain<
-    btree_map::Range<'a, Bytes, Write>,
+    Map<btree_map::Range<'a, Key, Write>, fn((&'a Key, &'a Write)) -> EntryRef<'a>>,
     Map<slice::Iter<'a, Entry>, fn(&'a Entry) -> EntryRef<'a>>,
 >;
 
 #[derive(Debug, Default)]
 pub(super) struct WriteSet {
-    map: BTreeMap<Bytes, Write>,
+    map: BTreeMap<Key, Write>,
     /// Ascending keys that exceed every key in `map`. Sorted and single-key transactions never touch the map.
     tail: Vec<Entry>,
+    buffer: BytesMut,
+    /// The size of all keys and values that were written, including replaced ones.
+    bytes: usize,
+    has_ttl: bool,
+    pub gaps: Gaps,
 }
 
 impl WriteSet {
-    pub(super) fn insert(&mut self, key: Bytes, write: Write) {
-        let last = self.tail.last().map(|(last, _)| last);
-        let last = last.or_else(|| self.map.last_key_value().map(|(last, _)| last));
-        if last.is_none_or(|last| *last < key) {
+    /// Validates the put, so that it cannot fail halfway through a commit. `ttl_ms` is 0 for no TTL.
+    pub(super) fn put(&mut self, key: &[u8], value: &[u8], ttl_ms: u64) -> Result<()> {
+        record::check_size(key, value)?;
+        self.reserve(key.len() + value.len());
+        let (key, value) = (self.copy(key), self.copy(value));
+        self.has_ttl |= ttl_ms > 0;
+        let mut gaps = std::mem::take(&mut self.gaps);
+        gaps.remove_key(&key, || self.neighbors(&key));
+        self.gaps = gaps;
+        self.insert(key, Write::Put { value, ttl_ms });
+        Ok(())
+    }
+
+    pub(super) fn delete(&mut self, key: &[u8]) {
+        self.reserve(key.len());
+        let key = self.copy(key);
+        self.insert(key, Write::Delete);
+    }
+
+    fn reserve(&mut self, len: usize) {
+        if self.buffer.capacity() < len {
+            self.buffer = BytesMut::with_capacity(len.max(self.bytes.min(MAX_BUFFER_BYTES)));
+        }
+        self.bytes += len;
+    }
+
+    fn copy(&mut self, bytes: &[u8]) -> Bytes {
+        self.buffer.extend_from_slice(bytes);
+        self.buffer.split().freeze()
+    }
+
+    fn insert(&mut self, key: Bytes, write: Write) {
+        let key = Key::new(key);
+        if self.last().is_none_or(|last| *last < key) {
             self.tail.push((key, write));
         } else {
             self.map.extend(self.tail.drain(..));
@@ -65,9 +135,21 @@ impl WriteSet {
         }
     }
 
+    /// The nearest written keys before and after `key`.
+    fn neighbors(&self, key: &[u8]) -> [Option<Bytes>; 2] {
+        let before = self.range(&Interval::of(&(..key))).next_back();
+        let after = Interval::of(&(Bound::Excluded(key), Bound::Unbounded));
+        [before, self.range(&after).next()].map(|entry| entry.map(|(key, _)| key.clone()))
+    }
+
+    fn last(&self) -> Option<&Key> {
+        let last = self.tail.last().map(|(last, _)| last);
+        last.or_else(|| self.map.last_key_value().map(|(last, _)| last))
+    }
+
     pub(super) fn get(&self, key: &[u8]) -> Option<&Write> {
         match self.tail.get(self.tail_position(key)) {
-            Some((found, write)) if found == key => Some(write),
+            Some((found, write)) if found.bytes == key => Some(write),
             _ => self.map.get(key),
         }
     }
@@ -80,20 +162,41 @@ impl WriteSet {
         );
         let tail_end = end.map_or(self.tail.len(), |end| self.tail_position(end));
         let tail = &self.tail[self.tail_position(start)..tail_end];
-        let as_refs: fn(&'a Entry) -> EntryRef<'a> = |(key, write)| (key, write);
-        let map = self.map.range::<[u8], _>(bounds);
-        map.chain(tail.iter().map(as_refs))
+        let of_map: fn((&'a Key, &'a Write)) -> EntryRef<'a> = |(key, write)| (&key.bytes, write);
+        let of_tail: fn(&'a Entry) -> EntryRef<'a> = |(key, write)| (&key.bytes, write);
+        let map = self.map.range::<[u8], _>(bounds).map(of_map);
+        map.chain(tail.iter().map(of_tail))
+    }
+
+    /// The first and the last key.
+    pub(super) fn span(&self) -> Option<(&[u8], &[u8])> {
+        let first = self
+            .map
+            .keys()
+            .chain(self.tail.iter().map(|(key, _)| key))
+            .next()?;
+        Some((&first.bytes, &self.last()?.bytes))
     }
 
     pub(super) fn len(&self) -> usize {
         self.map.len() + self.tail.len()
     }
 
-    pub(super) fn into_sorted(self) -> impl Iterator<Item = Entry> {
-        self.map.into_iter().chain(self.tail)
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn has_ttl(&self) -> bool {
+        self.has_ttl
+    }
+
+    pub(super) fn into_sorted(self) -> impl Iterator<Item = (Bytes, Write)> {
+        let entries = self.map.into_iter().chain(self.tail);
+        entries.map(|(key, write)| (key.bytes, write))
     }
 
     fn tail_position(&self, key: &[u8]) -> usize {
-        self.tail.partition_point(|(other, _)| &other[..] < key)
+        self.tail
+            .partition_point(|(other, _)| &other.bytes[..] < key)
     }
 }

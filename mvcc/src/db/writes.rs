@@ -4,11 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::bounds::KeyBounds;
+use super::batch::{Commit, WriteBatch};
+use super::bounds::{Interval, KeyBounds};
 use super::handle::Db;
 use super::transaction::Transaction;
-use super::ttl;
-use super::write_set::Write;
 use crate::error::{Error, Result};
 
 /// # Writing
@@ -26,14 +25,15 @@ impl Db {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<i64> {
-        let write = Write::put(key.as_ref(), value.as_ref(), 0)?;
-        Ok(self.write_one(write, false)?.1)
+        let mut batch = WriteBatch::new();
+        batch.put(key, value)?;
+        self.write(batch)
     }
 
     /// Sets the value of a key that expires after `ttl`. Returns the new revision.
     ///
-    /// A background thread deletes the key at its deadline, or after any open transaction, and watchers see an
-    /// ordinary deletion. The deadline is in system time and survives reopening, which deletes overdue keys.
+    /// Reads stop returning the key at its deadline. A background thread deletes it then, or after any open
+    /// transaction, and watchers see an ordinary deletion. The deadline is in system time and survives reopening, which deletes overdue keys.
     /// Writing the key again replaces or removes its TTL.
     ///
     /// ```
@@ -52,8 +52,9 @@ impl Db {
         value: impl AsRef<[u8]>,
         ttl: Duration,
     ) -> Result<i64> {
-        let write = Write::put(key.as_ref(), value.as_ref(), ttl::checked_ms(ttl)?)?;
-        Ok(self.write_one(write, true)?.1)
+        let mut batch = WriteBatch::new();
+        batch.put_with_ttl(key, value, ttl)?;
+        self.write(batch)
     }
 
     /// Deletes a key. Returns whether it existed.
@@ -66,13 +67,53 @@ impl Db {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn delete(&self, key: impl AsRef<[u8]>) -> Result<bool> {
-        let write = (Bytes::copy_from_slice(key.as_ref()), Write::Delete);
-        Ok(self.write_one(write, false)?.0 > 0)
+        self.transaction(|tx| tx.delete(key))
     }
 
-    fn write_one(&self, write: (Bytes, Write), has_ttl: bool) -> Result<(usize, i64)> {
+    /// Commits a batch as one revision. Returns that, or the current one if no key changed.
+    pub fn write(&self, batch: WriteBatch) -> Result<i64> {
         let shared = self.shared();
-        shared.commit_writes(shared.lock_writes()?, shared.durability, [write], has_ttl)
+        shared.commit_writes(shared.lock_writes()?, shared.durability, batch.0)
+    }
+
+    /// Like [`write`](Self::write), but does not block. A background thread commits batches in the order of these calls,
+    /// with one sync for all that are waiting. The queue has no limit, so await the results.
+    ///
+    /// ```
+    /// async fn save(db: &varve_mvcc::Db) -> varve_mvcc::Result<i64> {
+    ///     let mut batch = varve_mvcc::WriteBatch::new();
+    ///     batch.put("color", "red")?;
+    ///     db.write_async(batch).await
+    /// }
+    /// ```
+    pub fn write_async(&self, batch: WriteBatch) -> Commit {
+        self.submit(batch.0)
+    }
+
+    /// Deletes the pair with the lowest key, and returns it.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// db.put("job/1", "build")?;
+    /// assert_eq!(db.pop_first()?, Some(("job/1".into(), "build".into())));
+    /// assert_eq!(db.pop_first()?, None);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn pop_first(&self) -> Result<Option<(Bytes, Bytes)>> {
+        self.transaction(|tx| tx.pop_first_in(Interval::of(&..)))
+    }
+
+    /// Deletes the pairs for whose key and value `keep` returns false. Returns how many there were.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// db.put("job/1", "done")?;
+    /// db.put("job/2", "queued")?;
+    /// assert_eq!(db.retain(|_key, value| value != b"done")?, 1);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn retain(&self, keep: impl FnMut(&[u8], &[u8]) -> bool) -> Result<usize> {
+        self.transaction(|tx| tx.retain_in(Interval::of(&..), keep))
     }
 
     /// Deletes a range of keys. Returns how many existed.
@@ -150,18 +191,16 @@ impl Db {
     }
 
     fn write_if(&self, key: &[u8], expected: Option<&[u8]>, new: Option<&[u8]>) -> Result<bool> {
-        let write = match new {
-            Some(value) => Write::put(key, value, 0)?,
-            None => (Bytes::copy_from_slice(key), Write::Delete),
-        };
-        let shared = self.shared();
-        let lock = shared.lock_writes()?;
-        shared.await_pending(&lock, &*shared.store()?)?;
-        if self.get(key)?.as_deref() != expected {
-            return Ok(false);
+        new.map_or(Ok(()), |value| crate::record::check_size(key, value))?;
+        let mut tx = self.begin()?;
+        if tx.get(key)?.as_deref() != expected {
+            return tx.abort().map(|()| false);
         }
-        shared.commit_writes(lock, shared.durability, [write], false)?;
-        Ok(true)
+        match new {
+            Some(value) => tx.put(key, value)?,
+            None => drop(tx.delete(key)?),
+        }
+        tx.commit().map(|_| true)
     }
 
     /// Begins a transaction, after any other one has ended. It rolls back unless it is committed.
@@ -216,8 +255,11 @@ impl Db {
         f: impl FnOnce(&mut Transaction<'_>) -> Result<T, E>,
     ) -> Result<T, E> {
         let mut tx = self.begin()?;
-        let output = f(&mut tx)?;
-        tx.commit()?;
-        Ok(output)
+        let output = f(&mut tx);
+        match output {
+            Ok(_) => tx.commit().map(drop)?,
+            Err(_) => tx.abort()?,
+        }
+        output
     }
 }

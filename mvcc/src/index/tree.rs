@@ -162,6 +162,7 @@ impl<'a> KeyParts<'a> {
         [self.prefix, self.suffix]
     }
 
+    #[cfg(test)]
     pub(crate) fn to_vec(self) -> Vec<u8> {
         [self.prefix, self.suffix].concat()
     }

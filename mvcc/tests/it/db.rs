@@ -1,8 +1,11 @@
 //! The embedding API, `Db`.
 
+mod collections;
 mod crash;
+mod files;
 mod iterators;
 mod lifecycle;
+mod log;
 mod model;
 mod retention;
 mod support;

@@ -18,7 +18,14 @@ const EDGES: [(&str, Option<&[&str]>); 30] = [
     ("backend-lsm", Some(&["backend", "vfs"])),
     (
         "mvcc",
-        Some(&["backend", "backend-btree", "backend-lsm", "proto", "vfs"]),
+        Some(&[
+            "backend",
+            "backend-btree",
+            "backend-lsm",
+            "proto",
+            "vfs",
+            "wal",
+        ]),
     ),
     ("raft", Some(&["proto"])),
     ("tls", Some(&[])),

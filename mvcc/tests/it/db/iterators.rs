@@ -142,14 +142,14 @@ fn read_ahead_is_bounded() {
         ahead.max().unwrap()
     };
     fill(&db, "v");
-    assert_eq!(max_ahead(&mut db.range(..).unwrap().take(1)), 2);
+    assert_eq!(max_ahead(&mut db.range(..).unwrap().take(1)), 3);
     assert_eq!(max_ahead(&mut db.range(..).unwrap()), 256);
     assert_eq!(max_ahead(&mut db.range(..).unwrap().rev()), 256);
 
     for n in 0..40 {
         db.put(format!("large/{n}"), vec![0; 100_000]).unwrap();
     }
-    assert_eq!(max_ahead(&mut db.prefix("large/").unwrap()), 3);
+    assert_eq!(max_ahead(&mut db.prefix("large/").unwrap()), 1);
 
     reads.store(0, Ordering::Relaxed);
     assert_eq!(db.range(..).unwrap().keys().count(), KEYS + 40);

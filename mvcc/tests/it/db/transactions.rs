@@ -82,8 +82,9 @@ fn concurrent_increments_are_serializable() {
 fn a_durable_commit_is_invisible_until_it_is_synced() {
     for engine in ENGINES {
         let fixture = Fixture::new(engine);
+        fixture.open().put("old", "1").unwrap();
+        // After reopening, no background work can be the operation that stalls.
         let db = fixture.open();
-        db.put("old", "1").unwrap();
         let mut early = db.watch_prefix("").unwrap();
         let (began, resume) = fixture.stall_disk();
         thread::scope(|scope| {

@@ -1,0 +1,110 @@
+//! The methods of `Db` that concern its files: verification, backups and disk space.
+
+use varve_backend::ScrubPosition;
+
+use super::handle::Db;
+use crate::error::{Error, Result};
+use crate::hash::hash_snapshot;
+
+/// Closing waits for one step of a verification at most.
+const SCRUB_BYTES: u64 = 4 << 20;
+
+/// # Files
+impl Db {
+    /// Reads all stored data, including history, and verifies its checksums. Reads and writes continue meanwhile.
+    ///
+    /// An error for which [`Error::is_corruption`] is true means that the files are damaged. The database then rejects
+    /// writes, as it does when a read finds the damage.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// let db = varve_mvcc::Db::open(dir.path())?;
+    /// db.put("color", "red")?;
+    /// db.verify()?;
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn verify(&self) -> Result<()> {
+        let shared = self.shared();
+        self.flush()?;
+        let mut position = Some(ScrubPosition::default());
+        while let Some(from) = position {
+            position = shared.store()?.backend().scrub(from, SCRUB_BYTES)?;
+        }
+        // The scrub checks what is on the disk, and this checks the structure.
+        let store = shared.store()?;
+        let hashed = hash_snapshot(&*store.backend().engine().snapshot()?);
+        if let Err(Error::Backend(error)) = &hashed {
+            store.backend().report_failure(error);
+        }
+        hashed.map(drop)
+    }
+
+    /// The bytes that the engine's data takes, including history and free space, but not preallocated space or the log.
+    /// Recent writes count after their commit to the engine, which [`flush`](Self::flush) forces.
+    pub fn size_on_disk(&self) -> Result<u64> {
+        Ok(self.shared().store()?.backend().sizes().total_bytes)
+    }
+
+    /// Waits for the last [compaction](Self::compact), and returns free space to the file system. Returns the number
+    /// of bytes freed. Reads and writes continue meanwhile.
+    ///
+    /// An idle database does this by itself. Space that a snapshot or an iterator still reads stays in use.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// let db = varve_mvcc::Db::open(dir.path())?;
+    /// db.put("large", vec![7; 1 << 20])?;
+    /// db.compact(db.put("large", "")?)?;
+    /// db.reclaim()?;
+    /// assert!(db.size_on_disk()? < 1 << 20);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn reclaim(&self) -> Result<u64> {
+        let shared = self.shared();
+        shared.check_writable()?;
+        self.flush()?;
+        let before = self.size_on_disk()?;
+        let target = shared.store()?.compact_revision();
+        while !shared.store()?.compaction_done(target) {
+            shared.store()?.step_compaction()?;
+        }
+        shared.store()?.backend().reclaim()?;
+        Ok(before.saturating_sub(self.size_on_disk()?))
+    }
+
+    /// Copies the database to the new directory `path`, which [`Db::open`] opens. Reads and writes continue meanwhile.
+    ///
+    /// The copy has every commit from before the call, with its history and TTLs, and never part of a transaction. The
+    /// directory appears only when it is complete and durable. An LSM database shares files with its copy through hard
+    /// links where it can, so put a backup on another file system.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// # let (path, copy) = (dir.path().join("data"), dir.path().join("copy"));
+    /// let db = varve_mvcc::Db::open(path)?;
+    /// db.put("color", "red")?;
+    /// db.backup(&copy)?;
+    /// assert_eq!(varve_mvcc::Db::open(&copy)?.get("color")?, Some("red".into()));
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    #[cfg(any(feature = "btree", feature = "lsm"))]
+    pub fn backup(&self, path: impl AsRef<std::path::Path>) -> Result<()> {
+        let shared = self.shared();
+        self.flush()?;
+        let store = shared.store()?;
+        if shared.is_read_only
+            && store.backend().durable_tag()
+                < shared.unlogged.load(std::sync::atomic::Ordering::Acquire)
+        {
+            return Err(Error::Open {
+                path: path.as_ref().to_owned(),
+                reason:
+                    "the source was not closed cleanly; open it for writing once before a backup"
+                        .to_owned(),
+            });
+        }
+        let engine = store.backend().engine();
+        drop(store);
+        shared.location.backup(&*engine, path.as_ref())
+    }
+}

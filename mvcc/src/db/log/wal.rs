@@ -1,0 +1,255 @@
+//! The log of a B+tree database: a `varve-wal` directory with one etcd transaction request per revision.
+
+use std::collections::VecDeque;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+use prost::Message as _;
+use varve_backend::{Error, ErrorKind, Result};
+use varve_backend_btree::BtreeEngine;
+use varve_proto::etcdserverpb::request_op::Request;
+use varve_proto::etcdserverpb::{
+    DeleteRangeRequest, InternalRaftRequest, PutRequest, RequestOp, TxnRequest,
+};
+use varve_proto::raftpb::Entry;
+use varve_vfs::{DynFs, parent_dir};
+use varve_wal::{Appender, RecordKind, Wal, WalOptions};
+
+use super::{Log, Operation, Record};
+
+/// The WAL's metadata record, which holds the format's version.
+const FORMAT: &[u8] = b"varve-db-log 1";
+
+const OPTIONS: WalOptions = WalOptions {
+    segment_size_bytes: 2 << 20,
+    prefill: true,
+    unsafe_no_fsync: false,
+    inline_pipeline: false,
+};
+
+pub(in crate::db) struct WalLog {
+    fs: DynFs,
+    dir: PathBuf,
+    /// Weak, because a closed database must not stay locked.
+    engine: Weak<BtreeEngine>,
+    accepts_records: bool,
+    queue: Mutex<Vec<Record>>,
+    /// Held during a sync. Whoever gets it next writes everything that was queued meanwhile.
+    writer: Mutex<Writer>,
+}
+
+#[derive(Default)]
+struct Writer {
+    /// Created by the first sync.
+    appender: Option<Appender>,
+    synced: i64,
+    /// The last revision and index of each closed segment.
+    closed: VecDeque<(i64, u64)>,
+    failure: Option<Error>,
+}
+
+/// The log of the database file `file`.
+pub(in crate::db) fn dir_of(file: &Path) -> PathBuf {
+    file.with_added_extension("wal")
+}
+
+impl WalLog {
+    pub(in crate::db) fn new(fs: DynFs, engine: &Arc<BtreeEngine>, accepts_records: bool) -> Self {
+        Self {
+            fs,
+            dir: dir_of(engine.path()),
+            engine: Arc::downgrade(engine),
+            accepts_records,
+            queue: Mutex::default(),
+            writer: Mutex::default(),
+        }
+    }
+
+    fn is_present(&self) -> Result<bool> {
+        match self.fs.metadata(&self.dir) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(false),
+            Err(error) => Err(Error::io("stat", &self.dir, error)),
+            Ok(found) => Ok(found.is_dir),
+        }
+    }
+
+    fn append(&self, writer: &mut Writer, in_engine: i64) -> varve_wal::Result<()> {
+        let mut records = std::mem::take(&mut *self.queue.lock());
+        records.retain(|record| record.revision > in_engine);
+        let Some(revision) = records.last().map(|record| record.revision) else {
+            return Ok(());
+        };
+        let appender = match &mut writer.appender {
+            Some(appender) => appender,
+            none => none.insert(Wal::create(&self.fs, &self.dir, FORMAT, OPTIONS)?),
+        };
+        let indexes = appender.last_index() + 1..;
+        let entries: Vec<_> = indexes.zip(records).map(encode).collect();
+        let saved = appender.save(None, &entries, true)?;
+        writer.synced = revision;
+        if saved.cut {
+            writer.closed.push_back((revision, appender.last_index()));
+        }
+        while let Some((_, index)) = writer.closed.pop_front_if(|(last, _)| *last <= in_engine) {
+            appender.release_to(index + 2)?;
+            varve_wal::purge(&self.fs, &self.dir, 1)?;
+        }
+        Ok(())
+    }
+
+    fn corrupt(&self, what: impl std::fmt::Display) -> Error {
+        let what = format!("{}: {what}", self.dir.display());
+        ErrorKind::Content { what }.into()
+    }
+
+    fn convert(&self, error: varve_wal::Error) -> Error {
+        match error {
+            varve_wal::Error::Io { op, path, source }
+            | varve_wal::Error::IoAt {
+                op, path, source, ..
+            } => Error::io(op, path, source),
+            error if error.is_corruption() => self.corrupt(error),
+            error => ErrorKind::Engine(error.into()).into(),
+        }
+    }
+}
+
+impl Log for WalLog {
+    fn read(&self) -> Result<Vec<Record>> {
+        let (fs, dir, convert) = (&self.fs, &self.dir, |error| self.convert(error));
+        if !self.is_present()? || !Wal::exists(fs, dir).map_err(convert)? {
+            return Ok(Vec::new());
+        }
+        let wal = Wal::open_all_read_only(fs, dir).map_err(convert)?;
+        let mut records = Vec::new();
+        for record in wal.records().map_err(convert)? {
+            let record = match record {
+                // A torn write was never acknowledged.
+                Err(error) if error.is_repairable() => break,
+                record => record.map_err(convert)?,
+            };
+            match record.kind {
+                RecordKind::Metadata if record.data != FORMAT => {
+                    let found = record.data.escape_ascii();
+                    let what = format!("{}: unknown log format \"{found}\"", dir.display());
+                    return Err(Error::invalid(what));
+                }
+                RecordKind::Entry => {
+                    let malformed = || {
+                        self.corrupt(format_args!(
+                            "the entry at offset {} is not a transaction",
+                            record.offset
+                        ))
+                    };
+                    records.push(decode(record.data.clone()).ok_or_else(malformed)?);
+                }
+                _ => {}
+            }
+        }
+        Ok(records)
+    }
+
+    fn accepts_records(&self) -> bool {
+        self.accepts_records
+    }
+
+    fn push(&self, record: Record) {
+        self.queue.lock().push(record);
+    }
+
+    fn sync(&self, revision: i64, in_engine: i64) -> Result<()> {
+        let mut writer = self.writer.lock();
+        if revision > writer.synced.max(in_engine)
+            && writer.failure.is_none()
+            && let Err(error) = self.append(&mut writer, in_engine)
+        {
+            writer.failure = Some(self.convert(error));
+        }
+        match &writer.failure {
+            Some(error) if revision > writer.synced.max(in_engine) => Err(error.clone()),
+            _ => Ok(()),
+        }
+    }
+
+    fn remove(&self) -> Result<()> {
+        self.close();
+        self.engine
+            .upgrade()
+            .ok_or(ErrorKind::Closed)?
+            .mirror_meta()?;
+        // A partly deleted log would look corrupt.
+        let (fs, old) = (&self.fs, self.dir.with_added_extension("old"));
+        let remove_old = || match fs.remove_dir_all(&old) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+            removed => removed,
+        };
+        if self.is_present()? {
+            let removed = remove_old()
+                .and_then(|()| fs.rename(&self.dir, &old))
+                .and_then(|()| fs.sync_dir(&parent_dir(&old)))
+                .and_then(|()| remove_old());
+            removed.map_err(|error| Error::io("remove", &self.dir, error))?;
+        }
+        Ok(())
+    }
+
+    fn close(&self) {
+        self.writer.lock().appender = None;
+    }
+}
+
+fn encode((index, record): (u64, Record)) -> Entry {
+    let operation = |Operation { key, value, lease }| RequestOp {
+        request: Some(match value {
+            Some(value) => Request::RequestPut(PutRequest {
+                key,
+                value,
+                lease,
+                ..PutRequest::default()
+            }),
+            None => Request::RequestDeleteRange(DeleteRangeRequest {
+                key,
+                ..DeleteRangeRequest::default()
+            }),
+        }),
+    };
+    let request = InternalRaftRequest {
+        txn: Some(TxnRequest {
+            success: record.operations.into_iter().map(operation).collect(),
+            ..TxnRequest::default()
+        }),
+        ..InternalRaftRequest::default()
+    };
+    Entry {
+        index,
+        term: record.revision.cast_unsigned(),
+        data: Some(request.encode_to_vec().into()),
+        ..Entry::default()
+    }
+}
+
+fn decode(entry: bytes::Bytes) -> Option<Record> {
+    let entry = Entry::decode(entry).ok()?;
+    let operation = |operation: RequestOp| match operation.request? {
+        Request::RequestPut(put) => Some(Operation {
+            key: put.key,
+            value: Some(put.value),
+            lease: put.lease,
+        }),
+        Request::RequestDeleteRange(delete) => Some(Operation {
+            key: delete.key,
+            value: None,
+            lease: 0,
+        }),
+        _ => None,
+    };
+    let operations = InternalRaftRequest::decode(entry.data?).ok()?.txn?.success;
+    Some(Record {
+        revision: i64::try_from(entry.term).ok()?,
+        operations: operations
+            .into_iter()
+            .map(operation)
+            .collect::<Option<_>>()?,
+    })
+}

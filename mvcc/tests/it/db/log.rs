@@ -1,0 +1,261 @@
+//! The log in front of the B+tree, and group commit.
+
+use std::path::Path;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, Barrier};
+use std::task::{Context, Poll, Wake, Waker};
+
+use fastrand::Rng;
+use varve_mvcc::{Db, Durability, EngineKind, Error, WriteBatch};
+use varve_vfs::{CrashRule, Fault, Fs as _, OpenOptions};
+
+use super::support::{ENGINES, Fixture, PATH};
+
+fn after_crash(fixture: &Fixture, rule: CrashRule, seed: u64) -> Db {
+    let disk = fixture.disk.crash_image(rule, seed);
+    Db::options().file_system(disk.shared()).open(PATH).unwrap()
+}
+
+#[test]
+fn a_durable_put_needs_one_sync() {
+    let fixture = Fixture::new(EngineKind::Btree);
+    let db = fixture.open();
+    // The tree also commits now and then, however long this takes.
+    let syncs = (0..200_u8).map(|n| {
+        let before = fixture.disk.counts().file_syncs;
+        db.put([n], "").unwrap();
+        fixture.disk.counts().file_syncs - before
+    });
+    assert_eq!(syncs.min(), Some(1));
+}
+
+#[test]
+fn the_log_stays_small_and_a_clean_close_removes_it() {
+    let fixture = Fixture::new(EngineKind::Btree);
+    let (db, log) = (fixture.open(), Path::new(PATH).join("db.wal"));
+    for n in 0..200_u8 {
+        db.put([n], vec![n; 100_000]).unwrap();
+        if n % 10 == 0 {
+            db.flush().unwrap();
+        }
+    }
+    assert!(fixture.disk.read_dir(&log).unwrap().len() <= 4);
+    assert_eq!(
+        after_crash(&fixture, CrashRule::LoseUnsynced, 0)
+            .len()
+            .unwrap(),
+        200
+    );
+    db.close().unwrap();
+    assert!(!fixture.disk.exists(&log).unwrap());
+}
+
+#[test]
+fn a_log_that_continues_a_newer_database_is_rejected() {
+    let (old, new) = (
+        Fixture::new(EngineKind::Btree),
+        Fixture::new(EngineKind::Btree),
+    );
+    old.open().put("a", "1").unwrap();
+    for value in ["1", "2", "3"] {
+        new.open().put("a", value).unwrap();
+    }
+    let db = new.open();
+    db.put("a", "4").unwrap();
+    let (crashed, log) = (
+        new.disk.crash_image(CrashRule::LoseUnsynced, 0),
+        Path::new(PATH).join("db.wal"),
+    );
+    varve_vfs::durable::create_dir_all(&old.disk, &log, 0o700).unwrap();
+    for name in crashed.read_dir(&log).unwrap() {
+        let path = log.join(name);
+        let mut bytes =
+            vec![0; usize::try_from(crashed.metadata(&path).unwrap().len_bytes).unwrap()];
+        let file = crashed.open(&path, OpenOptions::read_only()).unwrap();
+        file.read_exact_at(&mut bytes, 0).unwrap();
+        let copy = old.disk.open(&path, OpenOptions::create_new()).unwrap();
+        copy.write_all_at(&bytes, 0).unwrap();
+    }
+    let error = Db::options()
+        .file_system(old.disk.shared())
+        .open(PATH)
+        .unwrap_err();
+    assert!(error.is_corruption(), "{error}");
+    assert!(
+        error.to_string().contains("the log starts at revision 5"),
+        "{error}"
+    );
+}
+
+/// Each transaction increments a counter, so the counter and the revision must agree after any crash.
+#[test]
+fn concurrent_commits_of_all_kinds_survive_a_crash() {
+    for (engine, seed) in ENGINES
+        .into_iter()
+        .flat_map(|engine| (0..40).map(move |seed| (engine, seed)))
+    {
+        let fixture = Fixture::new(engine);
+        let (db, durable) = (fixture.open(), AtomicI64::new(1));
+        let fault = if seed % 4 == 0 {
+            Fault::Eio
+        } else {
+            Fault::Crash
+        };
+        fixture
+            .disk
+            .fail_at(fixture.disk.op_count() + seed * 5, fault);
+        let write = |thread: u64| -> Result<(), Error> {
+            let mut rng = Rng::with_seed(seed * 4 + thread);
+            for _ in 0..25 {
+                let (mut tx, is_durable) = (db.begin()?, rng.u8(..5) > 0);
+                tx.set_durability(if is_durable {
+                    Durability::Immediate
+                } else {
+                    Durability::Batch
+                });
+                let count = tx.get("count")?.map_or(0, |count| count.len());
+                tx.put("count", vec![0; count + 1])?;
+                // Too large for the log, large enough to fill its segments, or small.
+                tx.put(
+                    "padding",
+                    vec![1; [1_100_000, 500_000, 10][rng.usize(..40).min(8) / 4]],
+                )?;
+                let revision = tx.commit()?;
+                durable.fetch_max(if is_durable { revision } else { 0 }, Ordering::Relaxed);
+            }
+            Ok(())
+        };
+        std::thread::scope(|scope| {
+            (0..4).for_each(|thread| drop(scope.spawn(move || write(thread))))
+        });
+        let rule = CrashRule::ALL[usize::try_from(seed / 4 % 4).unwrap()];
+        let db = after_crash(&fixture, rule, seed);
+        let count = db.get("count").unwrap().map_or(0, |count| count.len());
+        assert!(
+            db.revision() >= durable.into_inner(),
+            "{engine}, seed {seed}"
+        );
+        assert_eq!(
+            i64::try_from(count).unwrap() + 1,
+            db.revision(),
+            "{engine}, seed {seed}"
+        );
+    }
+}
+
+#[test]
+fn a_transaction_reads_a_pending_commit_and_its_rollback_waits_for_it() {
+    for engine in ENGINES {
+        let fixture = Fixture::new(engine);
+        let db = fixture.open();
+        let (has_begun, resume) = fixture.stall_disk();
+        let has_read = Barrier::new(2);
+        std::thread::scope(|scope| {
+            scope.spawn(|| db.put("key", "pending").unwrap());
+            has_begun.recv().unwrap();
+            scope.spawn(|| {
+                let tx = db.begin().unwrap();
+                let read = tx.get("key").unwrap();
+                has_read.wait();
+                tx.rollback();
+                assert_eq!(read.unwrap(), "pending");
+                assert_eq!(db.get("key").unwrap().unwrap(), "pending");
+            });
+            has_read.wait();
+            // The write lock is free again while the rollback waits.
+            drop(db.begin().unwrap());
+            assert_eq!(db.get("key").unwrap(), None);
+            drop(resume);
+        });
+    }
+}
+
+#[test]
+fn a_failed_comparison_does_not_reveal_a_commit_that_then_fails() {
+    for engine in ENGINES {
+        let fixture = Fixture::new(engine);
+        let db = fixture.open();
+        db.put("first", "").unwrap();
+        db.flush().unwrap();
+        let (has_begun, resume) = fixture.stall_disk();
+        std::thread::scope(|scope| {
+            let writer = scope.spawn(|| db.put("owner", "ada"));
+            has_begun.recv().unwrap();
+            fixture.disk.fail_at(fixture.disk.op_count(), Fault::Crash);
+            let loser = scope.spawn(|| db.put_if_absent("owner", "bob"));
+            drop(resume);
+            let (written, lost) = (writer.join().unwrap(), loser.join().unwrap());
+            assert_eq!(lost.ok(), written.ok().map(|_| false), "{engine}");
+        });
+    }
+}
+
+struct Unpark(std::thread::Thread);
+
+impl Wake for Unpark {
+    fn wake(self: Arc<Self>) {
+        self.0.unpark();
+    }
+}
+
+fn block_on<T>(future: impl Future<Output = T> + Send) -> T {
+    let (mut future, waker) = (
+        std::pin::pin!(future),
+        Waker::from(Arc::new(Unpark(std::thread::current()))),
+    );
+    loop {
+        match future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            Poll::Ready(output) => return output,
+            Poll::Pending => std::thread::park(),
+        }
+    }
+}
+
+fn batch(key: u8) -> WriteBatch {
+    let mut batch = WriteBatch::new();
+    batch.put([key], "").unwrap();
+    batch.delete([key.wrapping_sub(1)]);
+    batch
+}
+
+#[test]
+fn awaited_batches_commit_in_order_and_share_syncs() {
+    for engine in ENGINES {
+        let fixture = Fixture::new(engine);
+        let db = fixture.open();
+        let tx = db.begin().unwrap();
+        let commits: Vec<_> = (0..100).map(|key| db.write_async(batch(key))).collect();
+        let before = fixture.disk.counts().file_syncs;
+        drop(tx);
+        let revisions: Vec<_> = commits
+            .into_iter()
+            .map(|commit| block_on(commit).unwrap())
+            .collect();
+        assert!(fixture.disk.counts().file_syncs - before < 30, "{engine}");
+        assert_eq!(revisions, (2..102).collect::<Vec<_>>());
+        let recovered = after_crash(&fixture, CrashRule::LoseUnsynced, 0);
+        assert_eq!(
+            recovered.range(..).unwrap().keys().collect::<Vec<_>>(),
+            [&[99][..]]
+        );
+    }
+}
+
+#[test]
+fn closing_commits_queued_batches_and_rejects_later_ones() {
+    let fixture = Fixture::new(EngineKind::Btree);
+    let db = fixture.open();
+    drop(db.write_async(batch(1)));
+    db.close().unwrap();
+    assert!(matches!(
+        block_on(db.write_async(batch(2))),
+        Err(Error::Closed)
+    ));
+
+    let db = fixture.open();
+    assert!(db.contains_key([1]).unwrap());
+    let _tx = db.begin().unwrap();
+    let blocked = db.write_async(batch(3));
+    db.close().unwrap();
+    assert!(matches!(block_on(blocked), Err(Error::Closed)));
+}
