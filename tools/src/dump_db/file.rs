@@ -4,6 +4,7 @@
 //! 1. What [`DbFile::consistent`] gives was read from one commit. A commit writes only to pages that the
 //!    commit before it does not use, and its meta last; as long as a commit is the newest in the file,
 //!    nothing it uses has been written to. bbolt and `varve-backend-btree` both keep to this.
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -69,6 +70,18 @@ impl Reading<'_> {
     }
 }
 
+/// An embedded `Db` that is open or has crashed keeps its newest commits in a log beside the file.
+fn warn_of_log(file: &Path) {
+    let log = file.with_added_extension("wal");
+    if log.is_dir() {
+        let _ = writeln!(
+            std::io::stderr(),
+            "warning: {} may have newer commits, which this tool does not read; open and close the database to apply them",
+            log.display()
+        );
+    }
+}
+
 impl DbFile {
     /// Finds the database of a data directory or snapshot directory; a file is one itself.
     pub(crate) fn locate(path: &Path, timeout: Duration, watched: bool) -> Result<Self> {
@@ -91,6 +104,9 @@ impl DbFile {
             Ok(meta) => meta.is_file(),
             Err(_) => false,
         });
+        if let Some(path) = &found {
+            warn_of_log(path);
+        }
         match found {
             Some(path) => Ok(Self {
                 path,
