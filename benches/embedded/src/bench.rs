@@ -1,41 +1,55 @@
-//! Compares `Db` with the low-level `Store`, redb and fjall at equal durability, and prints a Markdown table.
+//! Compares `Db` with redb, fjall and LMDB at equal durability, and prints a Markdown table (`benches/README.md`).
 //!
 //! Each round runs a workload on every database in a shuffled order, so background load affects them equally.
-//! Times are medians over the rounds. A `Db / Store` column is the median of the ratios within each round.
-//!
-//! An argument selects the workloads whose names contain it. `VARVE_BENCH_DIR` sets the directory for the
-//! databases, and `VARVE_BENCH_ROUNDS` the number of rounds.
+//! Times are medians over the rounds. An argument selects the workloads whose names contain it.
 
 mod contender;
+mod data;
 mod fjall;
+mod lmdb;
 mod redb;
 mod varve;
 mod workloads;
 
 use std::env;
 use std::path::Path;
+use std::process::{Command, Stdio};
 use std::time::Instant;
 
 use varve_mvcc::EngineKind::{Btree, Lsm};
 
 use contender::{Contender, Result};
-use workloads::{LOADED_KEYS, VALUE_BYTES, Workload};
+use data::{Data, Order};
+use workloads::Workload;
 
 type Open = fn(&Path) -> Result<Box<dyn Contender>>;
 
-const CONTENDERS: [(&str, Open); 6] = [
-    ("Db btree", |dir| varve::open_db(dir, Btree)),
-    ("Store btree", |dir| varve::open_store(dir, Btree)),
-    ("Db lsm", |dir| varve::open_db(dir, Lsm)),
-    ("Store lsm", |dir| varve::open_store(dir, Lsm)),
+const CONTENDERS: [(&str, Open); 5] = [
+    ("Db btree", |dir| varve::open(dir, Btree)),
+    ("Db lsm", |dir| varve::open(dir, Lsm)),
     ("redb", redb::open),
     ("fjall", fjall::open),
+    ("LMDB", lmdb::open),
 ];
 
-/// Column name, and the positions of a `Db` and its `Store` in `CONTENDERS`.
-const RATIOS: [(&str, usize, usize); 2] = [("Db / Store, btree", 0, 1), ("Db / Store, lsm", 2, 3)];
+/// Makes this process load the given directory, which is named after its contender.
+const LOAD: &str = "VARVE_BENCH_LOAD";
 
 fn main() -> Result<()> {
+    let data = Data {
+        keys: positive("VARVE_BENCH_KEYS", 1_000_000)?,
+        order: match env::var("VARVE_BENCH_ORDER").as_deref() {
+            Ok("random") | Err(_) => Order::Random,
+            Ok("sequential") => Order::Sequential,
+            Ok("zipfian") => Order::Zipfian,
+            Ok(_) => {
+                Err("failed to parse VARVE_BENCH_ORDER: expected random, sequential or zipfian")?
+            }
+        },
+    };
+    if let Some(dir) = env::var_os(LOAD) {
+        return load(Path::new(&dir), data);
+    }
     let filter = env::args().skip(1).find(|arg| !arg.starts_with('-'));
     let filter = filter.unwrap_or_default();
     let selected = workloads::ALL.iter().filter(|w| w.name.contains(&filter));
@@ -43,46 +57,83 @@ fn main() -> Result<()> {
     if selected.is_empty() {
         return Err(format!("failed to select a workload: no name contains {filter:?}").into());
     }
-    let rounds = env::var("VARVE_BENCH_ROUNDS").map_or(Some(21), |n| n.parse().ok());
-    let rounds = rounds.filter(|rounds| *rounds > 0);
-    let rounds = rounds.ok_or("failed to parse VARVE_BENCH_ROUNDS: expected a positive integer")?;
+    let rounds = positive("VARVE_BENCH_ROUNDS", 5)?;
 
     let parent = env::var_os("VARVE_BENCH_DIR").map_or_else(env::temp_dir, Into::into);
     let root = tempfile::tempdir_in(parent)?;
-    let mut databases = Vec::new();
+    let (mut databases, mut setups) = (Vec::new(), Vec::new());
     for (name, open) in CONTENDERS {
         let dir = root.path().join(name);
-        std::fs::create_dir(&dir)?;
-        let db = open(&dir)?;
-        workloads::load(&*db)?;
-        databases.push(db);
+        let [micros, memory] = load_in_child(&dir)?;
+        let start = Instant::now();
+        databases.push(open(&dir)?);
+        setups.push([micros, memory, start.elapsed().as_secs_f64() * 1e3]);
     }
 
     println!(
-        "Microseconds per operation: {LOADED_KEYS} keys of 16 B, values of {VALUE_BYTES} B, \
-         one thread, median of {rounds} rounds\n"
+        "{} keys, {:?} order, median of {rounds} rounds\n",
+        data.keys, data.order
     );
-    let names = CONTENDERS.iter().map(|c| c.0).chain(RATIOS.map(|r| r.0));
-    let names: Vec<_> = names.collect();
-    println!("| Workload | {} |", names.join(" | "));
-    println!("|---{}|", "|---:".repeat(names.len()));
+    println!("| Workload | {} |", CONTENDERS.map(|c| c.0).join(" | "));
+    println!("|---{}|", "|---:".repeat(CONTENDERS.len()));
+    let names = [
+        "Bulk load, µs per key",
+        "Peak memory of that load, MiB",
+        "Open after a close, ms",
+    ];
+    for (row, name) in names.into_iter().enumerate() {
+        print_row(name, |i| setups[i][row]);
+    }
     for workload in selected {
-        let samples = measure(workload, &databases, rounds)?;
-        let column = |f: &dyn Fn(&Vec<f64>) -> f64| median(samples.iter().map(f).collect());
-        let times = (0..databases.len()).map(|i| column(&|round| round[i]));
-        let ratios = RATIOS.map(|(_, db, store)| column(&|round| round[db] / round[store]));
-        let cells: Vec<_> = times.chain(ratios).map(format_number).collect();
-        println!("| {} | {} |", workload.name, cells.join(" | "));
+        let samples = measure(workload, &databases, data, rounds)?;
+        print_row(workload.name, |i| {
+            median(samples.iter().map(|round| round[i]).collect())
+        });
     }
     Ok(())
+}
+
+fn positive(variable: &str, default: u64) -> Result<u64> {
+    let number = env::var(variable).map_or(Some(default), |n| n.parse().ok());
+    let number = number.filter(|number| *number > 0);
+    Ok(number.ok_or_else(|| format!("failed to parse {variable}: expected a positive integer"))?)
+}
+
+/// Prints the microseconds per key and the peak resident MiB, which only Linux reports.
+fn load(dir: &Path, data: Data) -> Result<()> {
+    let contender = CONTENDERS.iter().find(|(name, _)| dir.ends_with(name));
+    let (_, open) = contender.ok_or("the directory is not named after a database")?;
+    std::fs::create_dir(dir)?;
+    let (db, start) = (open(dir)?, Instant::now());
+    workloads::load(&*db, data)?;
+    let micros = start.elapsed().as_secs_f64() * 1e6 / data.keys as f64;
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
+    let kib = peak.and_then(|peak| peak.trim().strip_suffix(" kB")?.parse().ok());
+    println!("{micros} {}", kib.unwrap_or(f64::NAN) / 1024.0);
+    Ok(())
+}
+
+fn load_in_child(dir: &Path) -> Result<[f64; 2]> {
+    let mut command = Command::new(env::current_exe()?);
+    let output = command.env(LOAD, dir).stderr(Stdio::inherit()).output()?;
+    let text = String::from_utf8(output.stdout)?;
+    let figures = text
+        .trim()
+        .split_once(' ')
+        .filter(|_| output.status.success());
+    let (micros, memory) = figures.ok_or_else(|| format!("failed to load {}", dir.display()))?;
+    Ok([micros.parse()?, memory.parse()?])
 }
 
 /// Microseconds per operation, by round and database.
 fn measure(
     workload: &Workload,
     databases: &[Box<dyn Contender>],
+    data: Data,
     rounds: u64,
 ) -> Result<Vec<Vec<f64>>> {
+    let operations = workload.operations.unwrap_or(data.keys);
     let mut order: Vec<usize> = (0..databases.len()).collect();
     let mut samples = Vec::new();
     for round in 0..rounds {
@@ -91,8 +142,8 @@ fn measure(
         let mut expected = None;
         for &i in &order {
             let start = Instant::now();
-            let checksum = (workload.run)(&*databases[i], workload.operations, round)?;
-            times[i] = start.elapsed().as_secs_f64() * 1e6 / workload.operations as f64;
+            let checksum = (workload.run)(&*databases[i], data, operations, round)?;
+            times[i] = start.elapsed().as_secs_f64() * 1e6 / operations as f64;
             if *expected.get_or_insert(checksum) != checksum {
                 let (workload, name) = (workload.name, CONTENDERS[i].0);
                 return Err(format!("failed to run {workload:?}: {name} read other data").into());
@@ -101,6 +152,13 @@ fn measure(
         samples.push(times);
     }
     Ok(samples)
+}
+
+fn print_row(name: &str, cell: impl Fn(usize) -> f64) {
+    let cells: Vec<_> = (0..CONTENDERS.len())
+        .map(|i| format_number(cell(i)))
+        .collect();
+    println!("| {name} | {} |", cells.join(" | "));
 }
 
 fn median(mut values: Vec<f64>) -> f64 {

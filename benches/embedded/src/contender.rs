@@ -1,25 +1,28 @@
 //! The operations that every database implements.
 
-pub type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
-pub type Key = [u8; 16];
+pub type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
+pub type Key = [u8; 24];
 
-/// A durable write has been synced when it returns. A buffered write is atomic, but only in memory until `flush`.
+/// A durable write has been synced when it returns. A buffered write is atomic, but not synced until `flush`.
 ///
-/// Reads return a checksum of the data, which must be equal for all databases.
-pub trait Contender {
-    fn put(&self, key: &Key, value: &[u8], durable: bool) -> Result<()>;
-    /// One durable transaction.
-    fn put_many(&self, keys: &[Key], value: &[u8]) -> Result<()>;
-    /// One buffered transaction that reads two keys and exchanges their values.
-    fn swap(&self, a: &Key, b: &Key) -> Result<()>;
+/// Reads return a checksum of the data, which must be equal for all databases. Dropping a database closes it.
+pub trait Contender: Sync {
+    /// One transaction.
+    fn put(&self, keys: &[Key], value: &[u8], durable: bool) -> Result<()>;
+    /// One durable, serializable transaction that reads a value and writes it back with its first byte incremented.
+    fn increment(&self, key: &Key) -> Result<()>;
     fn flush(&self) -> Result<()>;
-    /// Reads the latest state, without reusing a snapshot.
+    /// Reads the latest state, without reusing a snapshot. A missing key has the checksum 0.
     fn get(&self, key: &Key) -> Result<u64>;
-    fn scan(&self, start: &Key, end: &Key) -> Result<u64>;
+    fn scan(&self, start: &Key, limit: usize) -> Result<u64>;
 }
-
-pub const MISSING: &str = "a key is missing";
 
 pub fn checksum(value: &[u8]) -> u64 {
     value.len() as u64 + u64::from(value[0]) + u64::from(value[value.len() - 1])
+}
+
+pub fn incremented(value: Option<&[u8]>) -> Result<Vec<u8>> {
+    let mut value = value.ok_or("a key is missing")?.to_vec();
+    value[0] = value[0].wrapping_add(1);
+    Ok(value)
 }

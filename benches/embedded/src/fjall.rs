@@ -1,53 +1,41 @@
 //! fjall with default settings: `PersistMode::SyncData` for durable writes and no persist for buffered ones.
 //!
-//! Transactions are atomic batches without isolation, which is its fastest form and sufficient for one thread.
+//! Writes that read nothing are atomic batches, which is its fastest form. A read-modify-write holds a lock, as its
+//! single-writer transactions do.
 
 use std::path::Path;
+use std::sync::{Mutex, PoisonError};
 
-use fjall::{Database, Keyspace, KeyspaceCreateOptions, OwnedWriteBatch, PersistMode};
+use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
 
-use crate::contender::{Contender, Key, MISSING, Result, checksum};
+use crate::contender::{Contender, Key, Result, checksum, incremented};
 
 struct Fjall {
     db: Database,
     data: Keyspace,
+    writer: Mutex<()>,
 }
 
 pub fn open(dir: &Path) -> Result<Box<dyn Contender>> {
     let db = Database::builder(dir).open()?;
     let data = db.keyspace("data", KeyspaceCreateOptions::default)?;
-    Ok(Box::new(Fjall { db, data }))
-}
-
-impl Fjall {
-    fn batch(&self, durable: bool) -> OwnedWriteBatch {
-        let mode = durable.then_some(PersistMode::SyncData);
-        self.db.batch().durability(mode)
-    }
+    let writer = Mutex::default();
+    Ok(Box::new(Fjall { db, data, writer }))
 }
 
 impl Contender for Fjall {
-    fn put(&self, key: &Key, value: &[u8], durable: bool) -> Result<()> {
-        let mut batch = self.batch(durable);
-        batch.insert(&self.data, &key[..], value);
-        Ok(batch.commit()?)
-    }
-
-    fn put_many(&self, keys: &[Key], value: &[u8]) -> Result<()> {
-        let mut batch = self.batch(true);
+    fn put(&self, keys: &[Key], value: &[u8], durable: bool) -> Result<()> {
+        let mode = durable.then_some(PersistMode::SyncData);
+        let mut batch = self.db.batch().durability(mode);
         for key in keys {
             batch.insert(&self.data, &key[..], value);
         }
         Ok(batch.commit()?)
     }
 
-    fn swap(&self, a: &Key, b: &Key) -> Result<()> {
-        let first = self.data.get(a)?.ok_or(MISSING)?;
-        let second = self.data.get(b)?.ok_or(MISSING)?;
-        let mut batch = self.batch(false);
-        batch.insert(&self.data, &a[..], second);
-        batch.insert(&self.data, &b[..], first);
-        Ok(batch.commit()?)
+    fn increment(&self, key: &Key) -> Result<()> {
+        let _writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        self.put(&[*key], &incremented(self.data.get(key)?.as_deref())?, true)
     }
 
     fn flush(&self) -> Result<()> {
@@ -55,11 +43,11 @@ impl Contender for Fjall {
     }
 
     fn get(&self, key: &Key) -> Result<u64> {
-        Ok(checksum(&self.data.get(key)?.ok_or(MISSING)?))
+        Ok(self.data.get(key)?.map_or(0, |value| checksum(&value)))
     }
 
-    fn scan(&self, start: &Key, end: &Key) -> Result<u64> {
-        let mut pairs = self.data.range(*start..*end);
+    fn scan(&self, start: &Key, limit: usize) -> Result<u64> {
+        let mut pairs = self.data.range(*start..).take(limit);
         pairs.try_fold(0, |sum, pair| Ok(sum + checksum(&pair.value()?)))
     }
 }

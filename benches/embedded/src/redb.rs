@@ -4,7 +4,7 @@ use std::path::Path;
 
 use redb::{Database, Durability, ReadableDatabase, ReadableTable, Table, TableDefinition};
 
-use crate::contender::{Contender, Key, MISSING, Result, checksum};
+use crate::contender::{Contender, Key, Result, checksum, incremented};
 
 const TABLE: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("data");
 
@@ -32,14 +32,8 @@ impl Redb {
 }
 
 impl Contender for Redb {
-    fn put(&self, key: &Key, value: &[u8], durable: bool) -> Result<()> {
+    fn put(&self, keys: &[Key], value: &[u8], durable: bool) -> Result<()> {
         self.write(durable, |table| {
-            Ok(table.insert(&key[..], value).map(drop)?)
-        })
-    }
-
-    fn put_many(&self, keys: &[Key], value: &[u8]) -> Result<()> {
-        self.write(true, |table| {
             for key in keys {
                 table.insert(&key[..], value)?;
             }
@@ -47,13 +41,10 @@ impl Contender for Redb {
         })
     }
 
-    fn swap(&self, a: &Key, b: &Key) -> Result<()> {
-        self.write(false, |table| {
-            let first = table.get(&a[..])?.ok_or(MISSING)?.value().to_vec();
-            let second = table.get(&b[..])?.ok_or(MISSING)?.value().to_vec();
-            table.insert(&a[..], &second[..])?;
-            table.insert(&b[..], &first[..])?;
-            Ok(())
+    fn increment(&self, key: &Key) -> Result<()> {
+        self.write(true, |table| {
+            let value = incremented(table.get(&key[..])?.as_ref().map(|value| value.value()))?;
+            Ok(table.insert(&key[..], &value[..]).map(drop)?)
         })
     }
 
@@ -63,12 +54,14 @@ impl Contender for Redb {
 
     fn get(&self, key: &Key) -> Result<u64> {
         let table = self.0.begin_read()?.open_table(TABLE)?;
-        Ok(checksum(table.get(&key[..])?.ok_or(MISSING)?.value()))
+        Ok(table
+            .get(&key[..])?
+            .map_or(0, |value| checksum(value.value())))
     }
 
-    fn scan(&self, start: &Key, end: &Key) -> Result<u64> {
+    fn scan(&self, start: &Key, limit: usize) -> Result<u64> {
         let table = self.0.begin_read()?.open_table(TABLE)?;
-        let mut pairs = table.range(&start[..]..&end[..])?;
+        let mut pairs = table.range(&start[..]..)?.take(limit);
         pairs.try_fold(0, |sum, pair| Ok(sum + checksum(pair?.1.value())))
     }
 }

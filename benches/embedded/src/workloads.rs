@@ -1,25 +1,23 @@
 //! The workloads. Each is a function of the round number, so every database gets the same operations.
 
-use fastrand::Rng;
-
 use crate::contender::{Contender, Key, Result};
+use crate::data::{Data, value};
 
-/// Keys written before the first measurement, in ascending order.
-pub const LOADED_KEYS: u64 = 200_000;
-pub const VALUE_BYTES: usize = 100;
-const TRANSACTION_KEYS: usize = 1000;
+const THREADS: u64 = 8;
+const BATCH_KEYS: u64 = 1000;
+const LOAD_KEYS: u64 = 100_000;
 
-/// Arguments: the database, the number of operations and the round. Returns a checksum of the data it read.
-type Run = fn(&dyn Contender, u64, u64) -> Result<u64>;
+/// Arguments: the database, the keys, the number of operations and the round. Returns a checksum of the data it read.
+type Run = fn(&dyn Contender, Data, u64, u64) -> Result<u64>;
 
 pub struct Workload {
     pub name: &'static str,
-    /// Operations per round. Results are per operation.
-    pub operations: u64,
+    /// Operations per round, or `None` for one per loaded key. Results are per operation.
+    pub operations: Option<u64>,
     pub run: Run,
 }
 
-const fn workload(name: &'static str, operations: u64, run: Run) -> Workload {
+const fn workload(name: &'static str, operations: Option<u64>, run: Run) -> Workload {
     Workload {
         name,
         operations,
@@ -28,93 +26,79 @@ const fn workload(name: &'static str, operations: u64, run: Run) -> Workload {
 }
 
 pub const ALL: [Workload; 8] = [
-    workload("Get", 20_000, gets),
-    workload("Scan of 100 keys", 500, |db, n, round| {
-        scans(db, n, round, 100)
+    workload("Get, µs", Some(50_000), |db, data, count, round| {
+        data.loaded(round, count).map(|key| db.get(&key)).sum()
     }),
-    workload("Scan of 100,000 keys", 1, |db, n, round| {
-        scans(db, n, round, 100_000)
+    workload("Get of a missing key, µs", Some(50_000), missing),
+    workload("Range of 10, µs", Some(5000), |db, data, count, round| {
+        data.loaded(round, count).map(|key| db.scan(&key, 10)).sum()
     }),
-    workload("Durable put", 30, |db, n, round| puts(db, n, round, true)),
-    workload("Durable transaction, 1,000 ascending keys", 5, ascending),
-    workload("Durable transaction, 1,000 random keys", 5, random),
-    workload("Buffered put", 5000, |db, n, round| {
-        puts(db, n, round, false)
+    workload("Full scan, µs per key", None, |db, _, _, _| {
+        db.scan(&[0; 24], usize::MAX)
     }),
-    workload("Buffered transaction, 2 gets and 2 puts", 2500, swaps),
+    workload("Durable put, µs", Some(300), |db, data, count, round| {
+        overwrite(db, data.loaded(round, count), 1, true)
+    }),
+    workload(
+        "Durable read-modify-write, 8 threads, µs",
+        Some(800),
+        increments,
+    ),
+    workload(
+        "Durable batches of 1,000, µs per key",
+        Some(20_000),
+        |db, data, count, round| overwrite(db, data.loaded(round, count), BATCH_KEYS, true),
+    ),
+    workload(
+        "Buffered put, µs",
+        Some(10_000),
+        |db, data, count, round| overwrite(db, data.loaded(round, count), 1, false),
+    ),
 ];
 
-/// Each kind of insert has its own table, so that reads cover only the loaded keys.
-fn key(table: u8, number: u64) -> Key {
-    let mut key = *b"table/?/........";
-    key[6] = table;
-    key[8..].copy_from_slice(&number.to_be_bytes());
-    key
-}
-
-fn value(rng: &mut Rng) -> [u8; VALUE_BYTES] {
-    let mut value = [0; VALUE_BYTES];
-    rng.fill(&mut value);
-    value
-}
-
-fn write_all(db: &dyn Contender, keys: impl Iterator<Item = Key>, seed: u64) -> Result<u64> {
-    let mut rng = Rng::with_seed(seed);
-    for keys in keys.collect::<Vec<_>>().chunks(TRANSACTION_KEYS) {
-        db.put_many(keys, &value(&mut rng))?;
+/// Writes all keys in durable transactions of 100,000.
+pub fn load(db: &dyn Contender, data: Data) -> Result<()> {
+    for first in (0..data.keys).step_by(LOAD_KEYS as usize) {
+        let numbers = first..data.keys.min(first + LOAD_KEYS);
+        let keys: Vec<_> = numbers.map(|number| data.key(number)).collect();
+        db.put(&keys, &value(first), true)?;
     }
-    Ok(0)
+    Ok(())
 }
 
-pub fn load(db: &dyn Contender) -> Result<()> {
-    write_all(db, (0..LOADED_KEYS).map(|n| key(b'a', n)), 0).map(drop)
-}
-
-fn gets(db: &dyn Contender, count: u64, round: u64) -> Result<u64> {
-    let mut rng = Rng::with_seed(round);
-    let get = |_| db.get(&key(b'a', rng.u64(..LOADED_KEYS)));
-    (0..count).map(get).sum()
-}
-
-fn scans(db: &dyn Contender, count: u64, round: u64, len: u64) -> Result<u64> {
-    let mut rng = Rng::with_seed(round);
-    let scan = |_| {
-        let start = rng.u64(..LOADED_KEYS - len);
-        db.scan(&key(b'a', start), &key(b'a', start + len))
+/// Each key sorts next to a loaded one.
+fn missing(db: &dyn Contender, data: Data, count: u64, round: u64) -> Result<u64> {
+    let get = |mut key: Key| {
+        key[23] ^= 1;
+        db.get(&key)
     };
-    (0..count).map(scan).sum()
+    data.loaded(round, count).map(get).sum()
 }
 
-fn puts(db: &dyn Contender, count: u64, round: u64, durable: bool) -> Result<u64> {
-    let mut rng = Rng::with_seed(round);
-    let table = if durable { b'b' } else { b'c' };
-    for _ in 0..count {
-        db.put(&key(table, rng.u64(..)), &value(&mut rng), durable)?;
+fn overwrite(
+    db: &dyn Contender,
+    keys: impl Iterator<Item = Key>,
+    batch: u64,
+    durable: bool,
+) -> Result<u64> {
+    let keys: Vec<_> = keys.collect();
+    for (seed, keys) in (0..).zip(keys.chunks(batch as usize)) {
+        db.put(keys, &value(seed), durable)?;
     }
     if !durable {
         db.flush()?;
     }
-    Ok(0)
+    db.get(&keys[0])
 }
 
-fn ascending(db: &dyn Contender, count: u64, round: u64) -> Result<u64> {
-    let keys = count * TRANSACTION_KEYS as u64;
-    write_all(db, (0..keys).map(|n| key(b'z', round * keys + n)), round)
-}
-
-fn random(db: &dyn Contender, count: u64, round: u64) -> Result<u64> {
-    let mut rng = Rng::with_seed(round);
-    let keys = (0..count * TRANSACTION_KEYS as u64).map(|_| key(b'd', rng.u64(..)));
-    write_all(db, keys, round)
-}
-
-fn swaps(db: &dyn Contender, count: u64, round: u64) -> Result<u64> {
-    let mut rng = Rng::with_seed(round);
-    let mut last = key(b'a', 0);
-    for _ in 0..count {
-        last = key(b'a', rng.u64(..LOADED_KEYS));
-        db.swap(&last, &key(b'a', rng.u64(..LOADED_KEYS)))?;
-    }
-    db.flush()?;
-    db.get(&last)
+fn increments(db: &dyn Contender, data: Data, count: u64, round: u64) -> Result<u64> {
+    let keys = move |thread| data.loaded(round * THREADS + thread, count / THREADS);
+    std::thread::scope(|scope| {
+        let spawn =
+            |thread| scope.spawn(move || keys(thread).try_for_each(|key| db.increment(&key)));
+        let threads: Vec<_> = (0..THREADS).map(spawn).collect();
+        let mut results = threads.into_iter().map(|thread| thread.join());
+        results.try_for_each(|result| result.expect("a writer panicked"))
+    })?;
+    keys(0).map(|key| db.get(&key)).sum()
 }
