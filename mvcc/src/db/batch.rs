@@ -138,7 +138,7 @@ impl AsyncWriter {
         let slot = Arc::default();
         let mut promise = Promise(Arc::clone(&slot), None);
         let mut state = self.state.lock();
-        promise.1 = shared.check_writable().err().map(Err);
+        promise.1 = shared.check_may_lock().err().map(Err);
         if state.thread.is_none() && !state.is_stopped && promise.1.is_none() {
             let (writer, shared) = (Arc::clone(self), Arc::clone(shared));
             let thread = std::thread::Builder::new().name("mvcc-writer".into());
@@ -147,7 +147,7 @@ impl AsyncWriter {
                 Err(error) => promise.1 = Some(Err(Error::Thread(error))),
             }
         }
-        if state.thread.is_some() {
+        if state.thread.is_some() && promise.1.is_none() {
             state.queue.push((writes, promise));
             self.signal.notify();
         }
@@ -164,7 +164,7 @@ impl AsyncWriter {
         match thread {
             // A waker has dropped the last `Db`.
             Some(thread) if thread.thread().id() == std::thread::current().id() => {
-                self.commit_queued(shared)
+                self.commit_queued(shared);
             }
             // The panic hook has already reported any panic.
             Some(thread) => drop(thread.join()),
@@ -196,11 +196,11 @@ impl AsyncWriter {
         for (writes, promise) in batches.into_iter().zip(&mut promises) {
             match shared.apply(&lock, &store, durability, writes) {
                 Ok(commit) if durability == Durability::Immediate => {
-                    applied.push((commit, promise))
+                    applied.push((commit, promise));
                 }
                 commit => {
                     promise.1 =
-                        Some(commit.and_then(|c| shared.expose(&store, &c).map(|()| c.revision)))
+                        Some(commit.and_then(|c| shared.expose(&store, &c).map(|()| c.revision)));
                 }
             }
         }

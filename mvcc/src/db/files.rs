@@ -76,7 +76,7 @@ impl Db {
     ///
     /// The copy has every commit from before the call, with its history and TTLs, and never part of a transaction. The
     /// directory appears only when it is complete and durable. An LSM database shares files with its copy through hard
-    /// links where it can, so put a backup on another file system.
+    /// links where it can, so put a backup on another file system. It must be open for writing.
     ///
     /// ```
     /// # let dir = tempfile::tempdir().unwrap();
@@ -90,6 +90,10 @@ impl Db {
     #[cfg(any(feature = "btree", feature = "lsm"))]
     pub fn backup(&self, path: impl AsRef<std::path::Path>) -> Result<()> {
         let shared = self.shared();
+        // An LSM backup links files without reading them.
+        if shared.location.is_lsm {
+            self.verify()?;
+        }
         self.flush()?;
         let store = shared.store()?;
         if shared.is_read_only

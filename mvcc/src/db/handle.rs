@@ -51,11 +51,11 @@ struct Handle {
 
 impl Handle {
     fn close(&self) -> Result<()> {
-        let mut thread = self.maintenance.lock();
-        // Queued batches cannot get the write lock while this thread holds it.
+        // Queued batches cannot get the write lock while this thread holds it, and another `close` may be waiting for them.
         if self.shared.has_transaction_on_this_thread() {
             self.shared.maintenance.stop();
         }
+        let mut thread = self.maintenance.lock();
         self.writer.stop(&self.shared);
         self.shared.maintenance.stop();
         if let Some(thread) = thread.take() {
@@ -146,7 +146,8 @@ impl Db {
     /// Opens the database in the directory `path`, creating both if necessary.
     ///
     /// `path` can also be an existing file in bbolt's format, such as a copy of an etcd snapshot, which is then
-    /// modified in place. A server's data directory opens only [read-only](DbOptions::read_only). Returns [`Error::Locked`](crate::Error::Locked) if the database is already open.
+    /// modified in place. A server's database opens only [read-only](DbOptions::read_only).
+    /// Returns [`Error::Locked`](crate::Error::Locked) if the database is already open.
     ///
     /// ```
     /// use varve_mvcc::{Db, Error};

@@ -82,8 +82,10 @@ pub(super) fn engine(options: &DbOptions, path: &Path) -> Result<Opened> {
     };
     reject_lost_file(fs, &file)?;
     if found.is_none() {
+        reject_lost_manifest(fs, path, kind)?;
         if options.is_read_only {
-            return Err(open_error(path, "there is no database"));
+            let reason = "there is no database; a server keeps its own in `member/snap`";
+            return Err(open_error(path, reason));
         }
         create_dir(fs, path)?;
     }
@@ -205,10 +207,25 @@ fn reject_lost_file(fs: &DynFs, file: &Path) -> Result<()> {
     Ok(())
 }
 
+/// The LSM engine checks its own directory, but a B+tree would be created beside its files.
+fn reject_lost_manifest(fs: &DynFs, dir: &Path, kind: EngineKind) -> Result<()> {
+    let is_lsm_log = |name: &String| {
+        let number = name.strip_suffix(".log");
+        number.is_some_and(|n| n.len() == 16 && u64::from_str_radix(n, 16).is_ok())
+    };
+    if kind == EngineKind::Btree && fs.read_dir(dir).unwrap_or_default().iter().any(is_lsm_log) {
+        return Err(open_error(
+            dir,
+            "it has the files of an lsm database, but no `manifest`",
+        ));
+    }
+    Ok(())
+}
+
 /// What a backup needs to know about the files.
 pub(super) struct Location {
     fs: DynFs,
-    is_lsm: bool,
+    pub is_lsm: bool,
 }
 
 impl Location {
@@ -223,6 +240,7 @@ impl Location {
     pub(super) fn backup(&self, engine: &dyn Engine, to: &Path) -> Result<()> {
         // The engine resolves relative paths against the directory in which it was opened.
         let to = &self.fs.working_dir().unwrap_or_default().join(to);
+        reject_member(&self.fs, to)?;
         if self.is_lsm {
             return Ok(engine.checkpoint(to).map(drop)?);
         }

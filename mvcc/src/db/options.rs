@@ -87,7 +87,7 @@ impl DbOptions {
     /// Opens an existing database without changing its files. Writes return [`Error::ReadOnly`](crate::Error::ReadOnly).
     ///
     /// Expired keys are hidden instead of deleted, and the retention settings have no effect. The database is locked as
-    /// usual. This also opens the database of a stopped server.
+    /// usual. This also opens the database of a stopped server, given the path of its file or LSM directory.
     ///
     /// ```
     /// use varve_mvcc::{Db, Error};

@@ -189,11 +189,17 @@ impl Shared {
         self.write_lock.is_owned_by_current_thread()
     }
 
-    pub(super) fn lock_writes(&self) -> Result<WriteGuard<'_>> {
+    /// Fails if this thread must not wait for a write.
+    pub(super) fn check_may_lock(&self) -> Result<()> {
         self.check_writable()?;
         if self.has_transaction_on_this_thread() {
             return Err(Error::TransactionOpen);
         }
+        Ok(())
+    }
+
+    pub(super) fn lock_writes(&self) -> Result<WriteGuard<'_>> {
+        self.check_may_lock()?;
         Ok(self.write_lock.lock())
     }
 

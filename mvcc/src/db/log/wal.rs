@@ -14,7 +14,7 @@ use varve_proto::etcdserverpb::{
 };
 use varve_proto::raftpb::Entry;
 use varve_vfs::{DynFs, parent_dir};
-use varve_wal::{Appender, RecordKind, Wal, WalOptions};
+use varve_wal::{Appender, RecordKind, SegmentSalvage, Wal, WalOptions};
 
 use super::{Log, Operation, Record};
 
@@ -84,8 +84,9 @@ impl WalLog {
             Some(appender) => appender,
             none => none.insert(Wal::create(&self.fs, &self.dir, FORMAT, OPTIONS)?),
         };
-        let indexes = appender.last_index() + 1..;
-        let entries: Vec<_> = indexes.zip(records).map(encode).collect();
+        let synced = appender.last_index();
+        let entry = |(index, record)| encode(index, synced, record);
+        let entries: Vec<_> = (synced + 1..).zip(records).map(entry).collect();
         let saved = appender.save(None, &entries, true)?;
         writer.synced = revision;
         if saved.cut {
@@ -94,6 +95,26 @@ impl WalLog {
         while let Some((_, index)) = writer.closed.pop_front_if(|(last, _)| *last <= in_engine) {
             appender.release_to(index + 2)?;
             varve_wal::purge(&self.fs, &self.dir, 1)?;
+        }
+        Ok(())
+    }
+
+    /// A corrupt record can look like a torn one. It is not if a later entry says that it was synced.
+    fn reject_synced_after(&self, last_read: u64) -> Result<()> {
+        let names = self.fs.read_dir(&self.dir);
+        let names = names.map_err(|error| Error::io("list", &self.dir, error))?;
+        let paths = names.iter().map(|name| self.dir.join(name));
+        for path in paths.filter(|path| path.extension() == Some("wal".as_ref())) {
+            let segment = SegmentSalvage::open(&self.fs, &path).map_err(|e| self.convert(e))?;
+            let entries = segment
+                .flatten()
+                .filter(|record| record.kind == RecordKind::Entry);
+            let mut entries = entries.filter_map(|record| decode(record.data));
+            if entries.any(|entry| entry.synced > last_read) {
+                return Err(self.corrupt(format_args!(
+                    "the entry after index {last_read} was synced, but is unreadable"
+                )));
+            }
         }
         Ok(())
     }
@@ -122,10 +143,9 @@ impl Log for WalLog {
             return Ok(Vec::new());
         }
         let wal = Wal::open_all_read_only(fs, dir).map_err(convert)?;
-        let mut records = Vec::new();
+        let (mut records, mut last_read) = (Vec::new(), 0);
         for record in wal.records().map_err(convert)? {
             let record = match record {
-                // A torn write was never acknowledged.
                 Err(error) if error.is_repairable() => break,
                 record => record.map_err(convert)?,
             };
@@ -142,11 +162,14 @@ impl Log for WalLog {
                             record.offset
                         ))
                     };
-                    records.push(decode(record.data.clone()).ok_or_else(malformed)?);
+                    let entry = decode(record.data.clone()).ok_or_else(malformed)?;
+                    records.push(entry.record);
+                    last_read = entry.index;
                 }
                 _ => {}
             }
         }
+        self.reject_synced_after(last_read)?;
         Ok(records)
     }
 
@@ -199,7 +222,7 @@ impl Log for WalLog {
     }
 }
 
-fn encode((index, record): (u64, Record)) -> Entry {
+fn encode(index: u64, synced: u64, record: Record) -> Entry {
     let operation = |Operation { key, value, lease }| RequestOp {
         request: Some(match value {
             Some(value) => Request::RequestPut(PutRequest {
@@ -215,6 +238,7 @@ fn encode((index, record): (u64, Record)) -> Entry {
         }),
     };
     let request = InternalRaftRequest {
+        id: synced,
         txn: Some(TxnRequest {
             success: record.operations.into_iter().map(operation).collect(),
             ..TxnRequest::default()
@@ -229,7 +253,14 @@ fn encode((index, record): (u64, Record)) -> Entry {
     }
 }
 
-fn decode(entry: bytes::Bytes) -> Option<Record> {
+struct Decoded {
+    index: u64,
+    /// The last index that was durable when this entry was written.
+    synced: u64,
+    record: Record,
+}
+
+fn decode(entry: bytes::Bytes) -> Option<Decoded> {
     let entry = Entry::decode(entry).ok()?;
     let operation = |operation: RequestOp| match operation.request? {
         Request::RequestPut(put) => Some(Operation {
@@ -244,12 +275,14 @@ fn decode(entry: bytes::Bytes) -> Option<Record> {
         }),
         _ => None,
     };
-    let operations = InternalRaftRequest::decode(entry.data?).ok()?.txn?.success;
-    Some(Record {
-        revision: i64::try_from(entry.term).ok()?,
-        operations: operations
-            .into_iter()
-            .map(operation)
-            .collect::<Option<_>>()?,
+    let request = InternalRaftRequest::decode(entry.data?).ok()?;
+    let operations = request.txn?.success.into_iter().map(operation);
+    Some(Decoded {
+        index: entry.index,
+        synced: request.id,
+        record: Record {
+            revision: i64::try_from(entry.term).ok()?,
+            operations: operations.collect::<Option<_>>()?,
+        },
     })
 }

@@ -216,14 +216,14 @@ fn a_backup_under_load_has_whole_transactions_and_all_earlier_ones() {
         let stop = AtomicBool::new(false);
         let write = |n: u64| {
             db.transaction(|tx| (0..20).try_for_each(|key| tx.put([key], n.to_be_bytes())))
-                .unwrap()
+                .unwrap();
         };
         write(0);
         let copies: Vec<_> = std::thread::scope(|scope| {
             scope.spawn(|| {
-                (1..)
+                (1..u64::MAX)
                     .take_while(|_| !stop.load(Ordering::Relaxed))
-                    .for_each(write)
+                    .for_each(write);
             });
             let backup = |n: u8| {
                 let (before, path) = (db.revision(), dir.path().join(n.to_string()));

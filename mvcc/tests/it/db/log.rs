@@ -87,6 +87,75 @@ fn a_log_that_continues_a_newer_database_is_rejected() {
     );
 }
 
+/// A sector of zeros makes a corrupt record look torn.
+#[test]
+fn a_corrupt_record_before_synced_ones_is_not_taken_for_a_torn_one() {
+    let fixture = Fixture::new(EngineKind::Btree);
+    let db = fixture.open();
+    db.put("padded", [&b"NEEDLE"[..], &[0; 1100]].concat())
+        .unwrap();
+    for n in 0..3_u8 {
+        db.put([n], "").unwrap();
+    }
+    let disk = fixture.disk.crash_image(CrashRule::LoseUnsynced, 0);
+    let path = Path::new(PATH).join("db.wal/0000000000000000-0000000000000000.wal");
+    let (file, mut head) = (
+        disk.open(&path, OpenOptions::read_write()).unwrap(),
+        [0; 512],
+    );
+    file.read_exact_at(&mut head, 0).unwrap();
+    let at = head
+        .windows(6)
+        .position(|bytes| bytes == b"NEEDLE")
+        .unwrap();
+    file.write_all_at(b"O", at as u64).unwrap();
+    let error = Db::options()
+        .file_system(disk.shared())
+        .open(PATH)
+        .unwrap_err();
+    assert!(error.is_corruption(), "{error}");
+}
+
+#[test]
+fn an_awaited_batch_does_not_wait_for_its_own_threads_transaction() {
+    let db = Db::in_memory().unwrap();
+    let batch = || {
+        let mut batch = WriteBatch::new();
+        batch.put("key", "").unwrap();
+        batch
+    };
+    let _tx = db.begin().unwrap();
+    let commit = std::pin::pin!(db.write_async(batch()));
+    let result = commit.poll(&mut Context::from_waker(Waker::noop()));
+    assert!(matches!(result, Poll::Ready(Err(Error::TransactionOpen))));
+
+    let queued = Barrier::new(2);
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            drop(db.write_async(batch()));
+            queued.wait();
+            db.close().unwrap();
+        });
+        queued.wait();
+        db.close().unwrap();
+    });
+}
+
+#[test]
+fn an_lsm_database_without_its_manifest_is_not_replaced_by_a_new_one() {
+    let fixture = Fixture::new(EngineKind::Lsm);
+    fixture.open().put("key", "").unwrap();
+    fixture
+        .disk
+        .remove_file(&Path::new(PATH).join("manifest"))
+        .unwrap();
+    let error = Db::options()
+        .file_system(fixture.disk.shared())
+        .open(PATH)
+        .unwrap_err();
+    assert!(error.to_string().contains("no `manifest`"), "{error}");
+}
+
 /// Each transaction increments a counter, so the counter and the revision must agree after any crash.
 #[test]
 fn concurrent_commits_of_all_kinds_survive_a_crash() {
@@ -126,7 +195,7 @@ fn concurrent_commits_of_all_kinds_survive_a_crash() {
             Ok(())
         };
         std::thread::scope(|scope| {
-            (0..4).for_each(|thread| drop(scope.spawn(move || write(thread))))
+            (0..4).for_each(|thread| drop(scope.spawn(move || write(thread))));
         });
         let rule = CrashRule::ALL[usize::try_from(seed / 4 % 4).unwrap()];
         let db = after_crash(&fixture, rule, seed);
@@ -255,7 +324,8 @@ fn closing_commits_queued_batches_and_rejects_later_ones() {
     let db = fixture.open();
     assert!(db.contains_key([1]).unwrap());
     let _tx = db.begin().unwrap();
-    let blocked = db.write_async(batch(3));
+    let blocked =
+        std::thread::scope(|scope| scope.spawn(|| db.write_async(batch(3))).join().unwrap());
     db.close().unwrap();
     assert!(matches!(block_on(blocked), Err(Error::Closed)));
 }
