@@ -91,6 +91,16 @@ impl Evidence {
         self.peers.iter().any(is_awaited)
     }
 
+    /// Whether this member is one of two voters, so that no quorum could replace it.
+    fn is_one_of_two(&self) -> bool {
+        let is_pair = |peer: Running| {
+            peer.lists_pair
+                && peer.log != Match::Different
+                && matches!(peer.listing, Listing::Started | Listing::Unstarted)
+        };
+        self.any(is_pair) && !self.any(|peer| !is_pair(peer))
+    }
+
     fn wait_or(&self, limit: Duration, plan: Plan) -> Plan {
         if self.waited < limit {
             Plan::Wait
@@ -111,7 +121,8 @@ impl Evidence {
             Listing::Absent | Listing::Other => false,
         };
         if self.any(is_known) {
-            return if flags.auto_rejoin {
+            let joins_pair = !flags.founds_cluster && self.peers.len() == 1 && self.is_one_of_two();
+            return if flags.auto_rejoin && !joins_pair {
                 self.rejoin(is_known, Reason::NoData)
             } else {
                 Plan::Start
@@ -218,6 +229,9 @@ impl Evidence {
     fn after_lost_entries(&self) -> Plan {
         if self.any(|peer| peer.log == Match::Different && peer.is_current) {
             return Plan::Stop(Reason::OtherHistory);
+        }
+        if self.is_one_of_two() {
+            return self.with_log();
         }
         if self.any(|peer| {
             peer.log == Match::Unreported || peer.has_lost_entries && peer.log != Match::Different

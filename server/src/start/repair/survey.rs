@@ -72,6 +72,13 @@ pub(crate) struct Reached {
     pub(crate) history: Option<History>,
 }
 
+impl Reached {
+    fn lists_pair(&self) -> bool {
+        let voters = self.members.iter().filter(|member| !member.is_learner);
+        voters.count() == 2 && self.listed.as_ref().is_some_and(|own| !own.is_learner)
+    }
+}
+
 /// One round of responses, in the order of [`Evidence::peers`].
 #[derive(Debug)]
 pub(crate) struct Survey {
@@ -187,6 +194,7 @@ impl Repair<'_> {
             is_restored: history.is_some_and(|history| history.origin == Origin::Restored),
             is_current: history.is_some_and(|history| history.is_current),
             has_lost_entries: history.is_some_and(|history| history.last_index >= lost_index),
+            lists_pair: reached.lists_pair(),
             standing: None,
             has_failed: false,
         })

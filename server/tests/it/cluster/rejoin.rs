@@ -164,6 +164,39 @@ fn a_member_that_has_noticed_lost_entries_does_not_start_under_its_id_again() {
     assert_rejoins(&mut group, seat, &id);
 }
 
+/// No quorum could replace the member, and the other one has every entry.
+#[test]
+fn one_of_two_voters_keeps_its_id_after_losing_entries() {
+    let mut group = cluster(2, &[]);
+    let seat = 1 - group.leader();
+    let (id, copy) = (group.id(seat, seat), group.dir.path().join("copy"));
+    let data_dir = group.seats[seat].data_dir.clone();
+    group.seats[seat].stop();
+    copy_dir(&data_dir, &copy);
+    group.restart(seat);
+    group.ctl_at_last(&[seat], &["put", "acknowledged", "x"]);
+    let leader = 1 - seat;
+    group.seats[seat].kill();
+    std::fs::remove_dir_all(&data_dir).unwrap();
+    std::fs::rename(copy, &data_dir).unwrap();
+    // What the member records when a leader's heartbeat shows the loss.
+    std::fs::write(data_dir.join("member/repair"), r#"{"pending":"log"}"#).unwrap();
+    group.seats[leader].kill();
+    group.start(leader, &[0, 1], "new");
+    group.start(seat, &[0, 1], "new");
+    group.wait_healthy(seat);
+    assert_eq!(value(&group, seat, "acknowledged"), "x");
+
+    group.seats[leader].kill();
+    wipe(&mut group, seat);
+    group.start(leader, &[0, 1], "new");
+    group.seats[seat].flags = vec!["--auto-rejoin".into()];
+    group.start(seat, &[0, 1], "existing");
+    group.wait_healthy(seat);
+    assert_eq!(value(&group, seat, "acknowledged"), "x");
+    assert_eq!(group.id(leader, seat), id);
+}
+
 /// Kills the member each time its log shows the next step of its repair, and starts it again.
 fn kill_at_each_step(group: &mut Group, seat: usize, steps: &[&str]) {
     for step in steps {

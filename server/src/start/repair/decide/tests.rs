@@ -79,6 +79,7 @@ fn peers() -> Vec<Peer> {
             is_restored: d.pick(&BOOLS),
             is_current: d.pick(&BOOLS),
             has_lost_entries: d.pick(&BOOLS),
+            lists_pair: d.pick(&BOOLS),
             standing: d.pick(&[
                 None,
                 Some(Standing::Confirmed),
@@ -170,7 +171,9 @@ fn follows_the_rules(e: &Evidence, plan: Plan) -> bool {
         Plan::Start if has_no_data && flags.auto_rejoin && !flags.force_new_cluster => {
             let has_run = |peer: &Peer| match peer {
                 Peer::Running(peer) => {
-                    matches!(peer.listing, Listing::Started | Listing::Replacement)
+                    let is_only_partner = peer.lists_pair && e.peers.len() == 1;
+                    peer.listing == Listing::Replacement
+                        || peer.listing == Listing::Started && !is_only_partner
                 }
                 other => *other == Peer::OtherToken,
             };
@@ -242,6 +245,7 @@ fn damage_is_repaired_when_a_healthy_peer_proves_the_history() {
         is_restored: false,
         is_current: true,
         has_lost_entries: true,
+        lists_pair: false,
         standing: Some(Standing::Confirmed),
         has_failed: false,
     });
