@@ -341,6 +341,8 @@ impl World {
             let what = format!("m{at} has the right data, and was outvoted");
             return Err(Violation::new(Property::StateMachineSafety, what));
         }
+        // A forged leader's snapshot spreads the forgery to members whose files nobody has changed.
+        self.machine(at).is_touched |= is_outvoted;
         Ok(())
     }
 

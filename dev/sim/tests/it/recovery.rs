@@ -30,6 +30,11 @@ fn a_lost_restore_snapshot_does_not_cost_new_members_the_restored_keys() {
 }
 
 #[test]
+fn a_restored_member_may_exit_after_a_forged_leader_has_sent_it_a_snapshot() {
+    assert!(run_seed(44656).unwrap().refusals > 0);
+}
+
+#[test]
 fn a_seed_is_repeatable() {
     for seed in 0..5 {
         assert_eq!(run_seed(seed), run_seed(seed));
