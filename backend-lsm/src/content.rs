@@ -14,15 +14,17 @@ use bytes::Bytes;
 use varve_backend::Result;
 
 use crate::file::DataFile;
+use crate::format::cells::head;
 use crate::format::packed::Cache;
 use memory::{Change, Memory};
-use part::{Added, Hit, Part};
-use run::{LastBlock, Run};
+use part::{Access, Added, Hit, Part, Probe};
+use run::{LastBlock, Run, Slot};
 
 pub(crate) mod cursor;
 pub(crate) mod dead;
 pub(crate) mod memory;
 pub(crate) mod part;
+mod rows;
 pub(crate) mod run;
 pub(crate) mod scan;
 
@@ -50,7 +52,7 @@ pub(crate) struct Edit {
 /// A value that was looked for.
 #[derive(Debug)]
 pub(crate) enum Found<'a> {
-    Stored(Hit<'a>, &'a Arc<DataFile>),
+    Stored(Hit<'a>, &'a Slot),
     InMemory(&'a Bytes),
 }
 
@@ -64,7 +66,7 @@ impl Found<'_> {
 
     pub(crate) fn keep(self) -> Bytes {
         match self {
-            Self::Stored(hit, file) => hit.keep(file),
+            Self::Stored(hit, slot) => hit.keep(&slot.part.file),
             Self::InMemory(value) => value.clone(),
         }
     }
@@ -96,21 +98,46 @@ impl Content {
             return Ok(value.as_ref().map(Found::InMemory));
         }
         for run in self.runs() {
-            if let Some((place, hit)) = run.find(key)?
+            if let Some((place, hit)) = run.find(key, Access::Row)?
                 && let Some(slot) = run.slot(place)
             {
-                return Ok(Some(Found::Stored(hit, &slot.part.file)));
+                return Ok(Some(Found::Stored(hit, slot)));
             }
         }
         Ok(None)
     }
 
+    /// Calls `found` with the position and the value of each key that exists, in any order.
+    pub(crate) fn get_each<'a>(
+        &'a self,
+        keys: &[&[u8]],
+        mut found: impl FnMut(usize, Found<'a>),
+    ) -> Result<()> {
+        let mut order: Vec<_> = keys.iter().map(|key| head(key, 0)).zip(0..).collect();
+        order.sort_unstable();
+        let mut last: Option<(&Slot, usize)> = None;
+        for (_, at) in order {
+            // A live pair in the last key's cell is the only live one (invariant 1).
+            let nearby = last.and_then(|(slot, cell)| match slot.part.probe(cell, keys[at]) {
+                Probe::Found(hit) if !slot.dead.has(hit.ordinal) => Some(Found::Stored(hit, slot)),
+                _ => None,
+            });
+            if let Some(value) = nearby.map_or_else(|| self.get(keys[at]), |hit| Ok(Some(hit)))? {
+                if let Found::Stored(hit, slot) = &value {
+                    last = Some((slot, hit.cell));
+                }
+                found(at, value);
+            }
+        }
+        Ok(())
+    }
+
     /// Takes a key out of the runs. Returns whether it was there.
-    fn kill(&mut self, key: &[u8], edit: &mut Edit) -> Result<bool> {
+    fn kill(&mut self, key: &[u8], access: Access, edit: &mut Edit) -> Result<bool> {
         edit.last
             .resize_with(1 + self.others.len(), LastBlock::default);
         for (run, last) in self.runs_mut().zip(&mut edit.last) {
-            if run.kill(key, last)? {
+            if run.kill(key, access, last)? {
                 return Ok(true);
             }
         }
@@ -128,19 +155,18 @@ impl Content {
                 edit.changes.push((Bytes::copy_from_slice(key), None));
                 Ok(true)
             }
-            None => self.kill(key, edit),
+            None => self.kill(key, Access::Block, edit),
         }
     }
 
     /// Puts a pair into memory, by way of `edit`.
     pub(crate) fn put_loose(&mut self, key: &[u8], value: &[u8], edit: &mut Edit) -> Result<()> {
         if self.memory.get(key).is_none() {
-            self.kill(key, edit)?;
+            self.kill(key, Access::Row, edit)?;
         }
         // Copies: the caller's bytes may be small parts of large messages.
-        let value = Bytes::copy_from_slice(value);
-        edit.changes
-            .push((Bytes::copy_from_slice(key), Some(value)));
+        let mut value = Bytes::from([key, value].concat());
+        edit.changes.push((value.split_to(key.len()), Some(value)));
         Ok(())
     }
 
@@ -168,6 +194,6 @@ impl Content {
     /// Bytes of files that hold living pairs.
     pub(crate) fn live_stored_bytes(&self) -> u64 {
         let slots = self.runs().flat_map(Run::slots);
-        slots.map(run::Slot::live_stored_bytes).sum()
+        slots.map(Slot::live_stored_bytes).sum()
     }
 }

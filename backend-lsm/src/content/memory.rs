@@ -12,6 +12,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use varve_backend::{Direction, KeyRange};
 
+use crate::format::cells::head;
+
 #[cfg(test)]
 mod tests;
 
@@ -25,13 +27,20 @@ pub(crate) type Change = (Bytes, Option<Bytes>);
 #[derive(Debug, Default)]
 pub(crate) struct Row {
     pub(crate) changes: Vec<Change>,
+    /// The first eight bytes of each key, which decide most comparisons without a cache miss.
+    heads: Vec<u64>,
     bytes: usize,
 }
 
 impl Row {
     fn new(changes: Vec<Change>) -> Self {
+        let heads = changes.iter().map(|(key, _)| head(key, 0)).collect();
         let bytes = changes.iter().map(Self::cost).sum();
-        Self { changes, bytes }
+        Self {
+            changes,
+            heads,
+            bytes,
+        }
     }
 
     fn cost((key, value): &Change) -> usize {
@@ -39,23 +48,30 @@ impl Row {
     }
 
     fn get(&self, key: &[u8]) -> Option<&Option<Bytes>> {
-        let at = self
-            .changes
-            .binary_search_by(|(k, _)| k[..].cmp(key))
-            .ok()?;
-        self.changes.get(at).map(|(_, value)| value)
+        let wanted = head(key, 0);
+        let start = self.heads.partition_point(|head| *head < wanted);
+        if self.heads.get(start) != Some(&wanted) {
+            return None;
+        }
+        let len = self.heads[start..].partition_point(|head| *head == wanted);
+        let equal = &self.changes[start..start + len];
+        let at = equal.binary_search_by(|(k, _)| k[..].cmp(key)).ok()?;
+        Some(&equal[at].1)
     }
 
     /// Both as one; of a key in both the newer change stays, and deletions only if something older lies below.
     fn merged(older: &Self, newer: &Self, keep_deletions: bool) -> Self {
-        let mut out = Vec::with_capacity(older.changes.len() + newer.changes.len());
-        let (mut a, mut b) = (
-            older.changes.iter().peekable(),
-            newer.changes.iter().peekable(),
-        );
+        let capacity = older.changes.len() + newer.changes.len();
+        let mut out = Self {
+            changes: Vec::with_capacity(capacity),
+            heads: Vec::with_capacity(capacity),
+            bytes: 0,
+        };
+        let mut a = older.heads.iter().zip(&older.changes).peekable();
+        let mut b = newer.heads.iter().zip(&newer.changes).peekable();
         loop {
             let next = match (a.peek(), b.peek()) {
-                (Some((x, _)), Some((y, _))) => match x.cmp(y) {
+                (Some(old), Some(new)) => match (old.0, &old.1.0).cmp(&(new.0, &new.1.0)) {
                     Ordering::Less => a.next(),
                     Ordering::Greater => b.next(),
                     Ordering::Equal => {
@@ -67,9 +83,13 @@ impl Row {
                 _ => b.next(),
             };
             match next {
-                Some(change) if change.1.is_some() || keep_deletions => out.push(change.clone()),
+                Some((head, change)) if change.1.is_some() || keep_deletions => {
+                    out.heads.push(*head);
+                    out.bytes += Self::cost(change);
+                    out.changes.push(change.clone());
+                }
                 Some(_) => {}
-                None => return Self::new(out),
+                None => return out,
             }
         }
     }
@@ -110,8 +130,9 @@ impl Memory {
             row = Row::merged(last, &row, self.rows.len() > 1);
             self.rows.pop();
         }
-        if self.rows.is_empty() {
+        if self.rows.is_empty() && row.changes.iter().any(|(_, value)| value.is_none()) {
             row.changes.retain(|(_, value)| value.is_some());
+            row = Row::new(row.changes);
         }
         if !row.changes.is_empty() {
             self.rows.push(Arc::new(row));

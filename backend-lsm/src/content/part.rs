@@ -5,7 +5,7 @@
 //!
 //! # Invariants
 //! 1. Keys ascend strictly, so a key stands in at most one place of a part.
-//! 2. A block's checksum is verified on every read from its file, because the kernel may reload a mapped page at any time.
+//! 2. A block or row is verified on every read from its file, because the kernel may reload a mapped page at any time.
 //!
 //! # Not here
 //! Which pairs are dead: `dead.rs`. Parts in a row: `run.rs`.
@@ -14,17 +14,19 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use varve_backend::Result;
 
+use crate::content::rows::RowCache;
 use crate::file::{Buf, DataFile};
 use crate::format::block::{HEADER_LEN, Header, Kind, Place, verify};
 use crate::format::cells::{Cells, Spot};
 use crate::format::packed::Cache;
 use crate::format::pairs::{Pair, Pairs};
 
+mod lookup;
+
+pub(crate) use lookup::{Access, Hit, Probe};
+
 /// Cells that were added lately stand apart until there are so many: a commit copies these only.
 const RECENT_CELLS: usize = 512;
-
-/// Values of this size and more are lent instead of copied.
-const LEND_FROM: usize = 2048;
 
 /// Where the index of a part lies in its file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,6 +57,7 @@ pub(crate) struct Part {
     pub(crate) stored_bytes: u64,
     index: OnceLock<Index>,
     extent: OnceLock<Extent>,
+    rows: Arc<RowCache>,
 }
 
 /// What is known of a part without a look into it.
@@ -89,16 +92,7 @@ pub(crate) struct Block<'a> {
     pub(crate) ordinal: u32,
     /// Where it begins in the file.
     pub(crate) offset: u64,
-}
-
-/// A pair that was looked for.
-#[derive(Debug)]
-pub(crate) struct Hit<'a> {
-    pub(crate) ordinal: u32,
-    /// Bytes of key and value.
-    pub(crate) raw_bytes: u64,
-    block: Block<'a>,
-    value: std::ops::Range<usize>,
+    is_packed: bool,
 }
 
 impl Part {
@@ -128,6 +122,7 @@ impl Part {
             stored_bytes: summary.stored_bytes,
             index: OnceLock::new(),
             extent: extent.map_or_else(OnceLock::new, OnceLock::from),
+            rows: Arc::new(RowCache::new(&cache.row_budget)),
         }
     }
 
@@ -235,37 +230,6 @@ impl Part {
         Ok(())
     }
 
-    /// The cell in which the key stands if this part has it.
-    pub(crate) fn cell_for(&self, key: &[u8]) -> Result<usize> {
-        let index = self.index()?;
-        let (cells, base) = index.cells_for(key);
-        let (mut low, mut high) = {
-            let candidates = cells.candidates(key);
-            (candidates.start, candidates.end)
-        };
-        // Several begin with the same eight bytes: their keys decide.
-        while high - low > 1 {
-            let middle = low + (high - low) / 2;
-            let spot = cells.spot(middle).unwrap_or(Spot {
-                offset: 0,
-                len: 0,
-                ordinal: 0,
-            });
-            let mut group = Group::new(self, spot)?;
-            let first = group.next()?;
-            let is_before = match &first {
-                Some(block) => self.key_in(block, 0)? <= key,
-                None => true,
-            };
-            if is_before {
-                low = middle;
-            } else {
-                high = middle;
-            }
-        }
-        Ok(base + low)
-    }
-
     fn key_in<'b>(&self, block: &'b Block<'_>, at: usize) -> Result<&'b [u8]> {
         let key = block.pairs().and_then(|pairs| pairs.key(at));
         key.ok_or_else(|| self.malformed(block))
@@ -276,39 +240,6 @@ impl Part {
         let found = "invalid offsets";
         self.file
             .corrupt(block.offset, "pairs", "keys and values in order", found)
-    }
-
-    /// The pair under a key, dead or alive.
-    pub(crate) fn find(&self, key: &[u8]) -> Result<Option<Hit<'_>>> {
-        if key < &self.first[..] || key > &self.last[..] {
-            return Ok(None);
-        }
-        let index = self.index()?;
-        let cell = self.cell_for(key)?;
-        let Some(spot) = index.spot(cell) else {
-            return Ok(None);
-        };
-        let mut group = Group::new(self, spot)?;
-        while let Some(block) = group.next()? {
-            let pairs = block.pairs().ok_or_else(|| self.malformed(&block))?;
-            let guess = index.guess(key, cell, pairs.len(), &self.last);
-            let place = pairs.search(key, guess);
-            match place.ok_or_else(|| self.malformed(&block))? {
-                Ok(at) => {
-                    let pair = pairs.get(at).ok_or_else(|| self.malformed(&block))?;
-                    return Ok(Some(Hit {
-                        ordinal: block.number(at),
-                        raw_bytes: pair.raw_bytes(),
-                        value: pair.at,
-                        block,
-                    }));
-                }
-                // In a later block of the cell, if anywhere.
-                Err(at) if at == pairs.len() => {}
-                Err(_) => return Ok(None),
-            }
-        }
-        Ok(None)
     }
 
     /// The key of a pair by its number.
@@ -397,6 +328,10 @@ impl<'a> Group<'a> {
         })
     }
 
+    fn rewind(&mut self, spot: Spot) {
+        (self.at, self.ordinal) = (0, spot.ordinal);
+    }
+
     /// The next block of the part; what belongs to others is passed over.
     fn next(&mut self) -> Result<Option<Block<'a>>> {
         while self.at < self.bytes.len() {
@@ -466,6 +401,7 @@ impl<'a> Group<'a> {
             count: header.count,
             ordinal,
             offset: place.offset,
+            is_packed: header.is_packed,
         })
     }
 }
@@ -497,37 +433,6 @@ impl Block<'_> {
         match &self.body {
             Buf::Lent(body) => file.lend(self.offset + HEADER_LEN as u64, body.len()),
             Buf::Kept(body) => body.clone(),
-        }
-    }
-}
-
-impl Hit<'_> {
-    /// The block that contains the pair.
-    pub(crate) fn keep_block(&self, file: &Arc<DataFile>) -> Block<'static> {
-        Block {
-            body: Buf::Kept(self.block.keep(file)),
-            count: self.block.count,
-            ordinal: self.block.ordinal,
-            offset: self.block.offset,
-        }
-    }
-
-    pub(crate) fn value(&self) -> &[u8] {
-        self.block.body.get(self.value.clone()).unwrap_or_default()
-    }
-
-    /// The value for as long as somebody wants it: short ones are copied, so that they keep nothing else.
-    pub(crate) fn keep(&self, file: &Arc<DataFile>) -> Bytes {
-        let value = self.value();
-        if value.len() < LEND_FROM {
-            return Bytes::copy_from_slice(value);
-        }
-        match &self.block.body {
-            Buf::Lent(_) => {
-                let at = self.block.offset + (HEADER_LEN + self.value.start) as u64;
-                file.lend(at, value.len())
-            }
-            Buf::Kept(body) => body.slice(self.value.clone()),
         }
     }
 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use varve_backend::Result;
 
 use crate::content::dead::Dead;
-use crate::content::part::{Added, Block, Hit, Part};
+use crate::content::part::{Access, Added, Block, Hit, Part};
 use crate::format::cells::head;
 
 /// A part as one version of the store sees it.
@@ -130,14 +130,14 @@ impl Run {
     }
 
     /// The living pair under a key, and the place of its part.
-    pub(crate) fn find(&self, key: &[u8]) -> Result<Option<(usize, Hit<'_>)>> {
+    pub(crate) fn find(&self, key: &[u8], access: Access) -> Result<Option<(usize, Hit<'_>)>> {
         let Some(place) = self.place(key) else {
             return Ok(None);
         };
         let Some(slot) = self.slot(place) else {
             return Ok(None);
         };
-        let hit = slot.part.find(key)?;
+        let hit = slot.part.find(key, access)?;
         Ok(hit
             .filter(|hit| !slot.dead.has(hit.ordinal))
             .map(|hit| (place, hit)))
@@ -146,14 +146,19 @@ impl Run {
     /// Marks the pair under a key dead. Returns whether there was one.
     ///
     /// `last` must have been used only with this run, whose parts must not have changed since.
-    pub(crate) fn kill(&mut self, key: &[u8], last: &mut LastBlock) -> Result<bool> {
+    pub(crate) fn kill(
+        &mut self,
+        key: &[u8],
+        access: Access,
+        last: &mut LastBlock,
+    ) -> Result<bool> {
         let (place, ordinal, bytes) = if let Some(found) = last.find(key) {
             found
-        } else if let Some((place, hit)) = self.find(key)?
+        } else if let Some((place, hit)) = self.find(key, access)?
             && let Some(slot) = self.slot(place)
         {
             *last = LastBlock {
-                block: Some(hit.keep_block(&slot.part.file)),
+                block: hit.keep_block(&slot.part.file),
                 place,
                 next: 0,
             };

@@ -4,7 +4,7 @@
 use varve_backend::Error;
 
 use crate::content::Content;
-use crate::content::part::{Block, Part};
+use crate::content::part::{Access, Block, Part};
 use crate::content::run::{Run, Slot};
 use crate::engine::LsmEngine;
 use crate::file::{corrupt, parse_name};
@@ -180,7 +180,7 @@ fn check_part(
         for block in &blocks {
             let pairs = block.pairs().ok_or_else(|| part.malformed(block))?;
             let first = pairs.key(0).ok_or_else(|| part.malformed(block))?;
-            let found = part.find(first)?.map(|hit| hit.ordinal);
+            let found = part.find(first, Access::Block)?.map(|hit| hit.ordinal);
             if found != Some(block.number(0)) || (count == 0 && *first != part.first[..]) {
                 report.add(fault(
                     part,
@@ -226,7 +226,7 @@ fn is_elsewhere(content: &Content, key: &[u8], here: &Slot) -> varve_backend::Re
         return Ok(true);
     }
     for run in content.runs() {
-        if let Some((place, _)) = run.find(key)?
+        if let Some((place, _)) = run.find(key, Access::Row)?
             && let Some(slot) = run.slot(place)
             && !std::sync::Arc::ptr_eq(&slot.part, &here.part)
         {

@@ -59,6 +59,26 @@ impl Snapshot for LsmSnapshot {
         Ok(found.is_some())
     }
 
+    fn get_many(&self, bucket: Bucket, keys: &[&[u8]]) -> Result<Vec<Option<Bytes>>> {
+        let mut values = vec![None; keys.len()];
+        if let Some(content) = self.version.buckets.get(bucket.as_bytes()) {
+            content.get_each(keys, |at, found| values[at] = Some(found.keep()))?;
+        }
+        Ok(values)
+    }
+
+    fn visit_many(
+        &self,
+        bucket: Bucket,
+        keys: &[&[u8]],
+        look: &mut dyn FnMut(usize, &[u8]),
+    ) -> Result<()> {
+        match self.version.buckets.get(bucket.as_bytes()) {
+            Some(content) => content.get_each(keys, |at, found| look(at, found.value())),
+            None => Ok(()),
+        }
+    }
+
     fn visit(
         &self,
         bucket: Bucket,

@@ -9,6 +9,8 @@
 //! 1. The cache holds at most as many bytes as it was told, and forgets first what was not asked for since it was
 //!    last looked at.
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -64,6 +66,8 @@ struct Entries {
 pub(crate) struct Cache {
     limit_bytes: usize,
     entries: Mutex<Entries>,
+    /// The bytes that the row caches of the same store use.
+    pub(crate) row_budget: Arc<AtomicUsize>,
 }
 
 impl Cache {
@@ -71,6 +75,7 @@ impl Cache {
         Self {
             limit_bytes,
             entries: Mutex::default(),
+            row_budget: Arc::default(),
         }
     }
 

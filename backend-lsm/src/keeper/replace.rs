@@ -9,7 +9,7 @@
 use varve_backend::Result;
 
 use crate::content::Content;
-use crate::content::part::Part;
+use crate::content::part::{Access, Part};
 use crate::content::run::{LastBlock, Run, Slot};
 use crate::version::Buckets;
 
@@ -44,7 +44,7 @@ impl Replacement {
             };
             for ordinal in slot.dead.newer(&old.dead) {
                 if let Some(key) = old.part.key_of(ordinal)? {
-                    new.kill(&key, &mut last)?;
+                    new.kill(&key, Access::Block, &mut last)?;
                     count += 1;
                 }
             }
@@ -99,7 +99,7 @@ pub(crate) fn move_out(content: &mut Content, written: &Content, new: Vec<Slot>)
     }
     let (mut run, mut last) = (Run::of(new), LastBlock::default());
     for (key, _) in content.memory.changes() {
-        run.kill(key, &mut last)?;
+        run.kill(key, Access::Row, &mut last)?;
     }
     if !run.is_empty() {
         content.others.push(run);

@@ -1,7 +1,7 @@
 //! Files that are not what they should be: an error that names the place, or right answers.
 use std::path::Path;
 
-use varve_backend::{Batch, Engine, ErrorKind};
+use varve_backend::{Batch, Engine, Error, ErrorKind};
 use varve_backend_lsm::{LsmEngine, LsmOptions};
 use varve_vfs::{Fs, OpenOptions, SimFs};
 
@@ -203,4 +203,57 @@ fn a_bit_that_flips_after_the_first_read_is_not_served_and_the_scrub_finds_it() 
         }
     }
     assert!(detected > 50, "{detected}");
+}
+
+/// Lookups cache row checksums, and the file changes afterwards.
+#[test]
+fn a_flip_after_the_first_lookup_never_gives_a_wrong_result() {
+    let fs = SimFs::new();
+    let db = LsmEngine::open(
+        fs.shared(),
+        DB,
+        LsmOptions {
+            segment_bytes: 1 << 20,
+            ..tiny()
+        },
+    )
+    .unwrap();
+    let mut batch = Batch::new();
+    (0..200).for_each(|n| batch.put(KEY, revision(2 * n), format!("{n:0100}").into()));
+    db.commit(&batch).unwrap();
+    let snapshot = db.snapshot().unwrap();
+    let keys: Vec<_> = (0..100).map(revision).collect();
+    let keys: Vec<&[u8]> = keys.iter().map(|key| &key[..]).collect();
+    let expected = snapshot.get_many(KEY, &keys).unwrap();
+    assert_eq!(expected.iter().flatten().count(), 50);
+
+    let log = Path::new(DB).join("0000000000000001.log");
+    let (bytes, file) = (
+        fs.read(&log).unwrap(),
+        fs.open(&log, OpenOptions::read_write()).unwrap(),
+    );
+    let mut errors = 0;
+    for at in (0..7000).step_by(7) {
+        file.write_all_at(&[bytes[at] ^ 4], at as u64).unwrap();
+        let failed = keys.iter().zip(&expected).filter(|(key, expected)| {
+            let found = snapshot.get(KEY, key);
+            assert!(
+                found
+                    .as_ref()
+                    .map_or_else(Error::is_corruption, |found| found == *expected)
+            );
+            found.is_err()
+        });
+        // Only the damaged row is read, and no row for a missing key.
+        let failed = failed.count();
+        assert!(failed <= 1, "{failed} at {at}");
+        errors += failed;
+        assert!(
+            snapshot
+                .get_many(KEY, &keys)
+                .map_or(failed == 1, |found| found == expected)
+        );
+        file.write_all_at(&bytes[at..=at], at as u64).unwrap();
+    }
+    assert!(errors > 800, "{errors}");
 }

@@ -1,0 +1,253 @@
+//! Finds a key in a part.
+use std::sync::Arc;
+
+use bytes::Bytes;
+use varve_backend::Result;
+
+use super::{Block, Group, Part};
+use crate::content::rows::{CellRows, Row, fingerprint};
+use crate::file::{Buf, DataFile};
+use crate::format::block::HEADER_LEN;
+use crate::format::cells::Spot;
+use crate::format::wire::u16_at;
+
+/// Values of this size and more are lent instead of copied.
+const LEND_FROM: usize = 2048;
+/// The size of the length that precedes a row's key.
+const KEY_LEN_BYTES: usize = 2;
+
+/// What a lookup reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Access {
+    /// Only the row, where [`CellRows`] allow it.
+    Row,
+    /// The whole block, because its other keys probably follow.
+    Block,
+}
+
+/// A verified pair.
+#[derive(Debug)]
+pub(crate) struct Hit<'a> {
+    pub(crate) cell: usize,
+    pub(crate) ordinal: u32,
+    /// Bytes of key and value.
+    pub(crate) raw_bytes: u64,
+    value: Buf<'a>,
+    /// The value's offset in the file, unless it is compressed.
+    offset: u64,
+    /// Its block, if that was verified in full.
+    block: Option<Block<'a>>,
+}
+
+/// The result of a lookup through [`CellRows`].
+pub(crate) enum Probe<'a> {
+    Found(Hit<'a>),
+    Missing,
+    /// The blocks have to be read, which also reports any corruption.
+    Unknown,
+}
+
+impl Part {
+    /// The cell that has the key, if this part does.
+    pub(crate) fn cell_for(&self, key: &[u8]) -> Result<usize> {
+        let (cells, base) = self.index()?.cells_for(key);
+        let candidates = cells.candidates(key);
+        let (mut low, mut high) = (base + candidates.start, base + candidates.end);
+        // Several begin with the same eight bytes, so their whole keys decide.
+        while high - low > 1 {
+            let middle = low.midpoint(high);
+            if self.starts_after(middle, key)? {
+                high = middle;
+            } else {
+                low = middle;
+            }
+        }
+        Ok(low)
+    }
+
+    fn starts_after(&self, cell: usize, key: &[u8]) -> Result<bool> {
+        if let Some(rows) = self.cell_rows(cell) {
+            return Ok(*rows.first_key > *key);
+        }
+        let Some(spot) = self.index()?.spot(cell) else {
+            return Ok(true);
+        };
+        match Group::new(self, spot)?.next()? {
+            Some(block) => Ok(self.key_in(&block, 0)? > key),
+            None => Ok(false),
+        }
+    }
+
+    /// The pair under a key, dead or alive.
+    pub(crate) fn find(&self, key: &[u8], access: Access) -> Result<Option<Hit<'_>>> {
+        if key < &self.first[..] || key > &self.last[..] {
+            return Ok(None);
+        }
+        let cell = self.cell_for(key)?;
+        let rows = match access {
+            Access::Row => self.cell_rows(cell),
+            Access::Block => self.rows.get(cell),
+        };
+        match rows.map(|rows| self.probe_rows(cell, rows, key)) {
+            Some(Probe::Found(hit)) => Ok(Some(hit)),
+            Some(Probe::Missing) => Ok(None),
+            Some(Probe::Unknown) | None => self.search_blocks(cell, key),
+        }
+    }
+
+    /// Looks for the key in one cell, without reading its blocks.
+    pub(crate) fn probe(&self, cell: usize, key: &[u8]) -> Probe<'_> {
+        match self.rows.get(cell) {
+            // A later version of the part may have added to the cell.
+            Some(rows) if key <= &self.last[..] => self.probe_rows(cell, rows, key),
+            _ => Probe::Unknown,
+        }
+    }
+
+    fn probe_rows(&self, cell: usize, rows: &CellRows, key: &[u8]) -> Probe<'_> {
+        for at in rows.candidates(key) {
+            match self.read_row(cell, rows, at, key) {
+                None => return Probe::Unknown,
+                Some(Some(hit)) => return Probe::Found(hit),
+                Some(None) => {}
+            }
+        }
+        Probe::Missing
+    }
+
+    /// `None` if the row cannot be verified, and `Some(None)` if it has another key.
+    #[expect(clippy::option_option, reason = "the outer one is for `?`")]
+    fn read_row(
+        &self,
+        cell: usize,
+        rows: &CellRows,
+        at: usize,
+        key: &[u8],
+    ) -> Option<Option<Hit<'_>>> {
+        let (row, spot) = (rows.rows.get(at)?, self.index.get()?.spot(cell)?);
+        let offset = spot.offset + u64::from(row.start);
+        let bytes = self.file.read(offset, row.len.into()).ok()?;
+        let value_start = KEY_LEN_BYTES + usize::from(u16_at(&bytes, 0)?);
+        let is_match = bytes.get(KEY_LEN_BYTES..value_start)? == key;
+        if crc32fast::hash(&bytes) != row.checksum {
+            return None;
+        }
+        let ordinal = spot.ordinal.checked_add(u32::try_from(at).ok()?)?;
+        Some(is_match.then(|| Hit {
+            cell,
+            ordinal,
+            raw_bytes: (bytes.len() - KEY_LEN_BYTES) as u64,
+            value: bytes.slice(value_start..bytes.len()),
+            offset: offset + value_start as u64,
+            block: None,
+        }))
+    }
+
+    fn search_blocks(&self, cell: usize, key: &[u8]) -> Result<Option<Hit<'_>>> {
+        let index = self.index()?;
+        let Some(spot) = index.spot(cell) else {
+            return Ok(None);
+        };
+        let mut group = Group::new(self, spot)?;
+        while let Some(block) = group.next()? {
+            let pairs = block.pairs().ok_or_else(|| self.malformed(&block))?;
+            let guess = index.guess(key, cell, pairs.len(), &self.last);
+            let place = pairs.search(key, guess);
+            match place.ok_or_else(|| self.malformed(&block))? {
+                Ok(at) => {
+                    let pair = pairs.get(at).ok_or_else(|| self.malformed(&block))?;
+                    return Ok(Some(Hit {
+                        cell,
+                        ordinal: block.number(at),
+                        raw_bytes: pair.raw_bytes(),
+                        offset: block.offset + (HEADER_LEN + pair.at.start) as u64,
+                        value: block.body.slice(pair.at),
+                        block: Some(block),
+                    }));
+                }
+                // In a later block of the cell, if anywhere.
+                Err(at) if at == pairs.len() => {}
+                Err(_) => return Ok(None),
+            }
+        }
+        Ok(None)
+    }
+
+    /// `None` if the cell can still grow or is corrupt, or if the cache is full.
+    fn cell_rows(&self, cell: usize) -> Option<&CellRows> {
+        self.rows.get(cell).or_else(|| {
+            let index = self.index.get()?;
+            let is_complete = self.extent().is_some() || index.spot(cell + 1).is_some();
+            let spot = index
+                .spot(cell)
+                .filter(|_| is_complete && self.rows.has_room())?;
+            self.rows.insert(cell, self.summarize(spot)?)
+        })
+    }
+
+    #[inline(never)]
+    fn summarize(&self, spot: Spot) -> Option<CellRows> {
+        let (mut first_key, mut fingerprints, mut rows) = (None, Vec::new(), Vec::new());
+        let mut group = Group::new(self, spot).ok()?;
+        while let Some(block) = group.next().ok()? {
+            let pairs = block.pairs()?;
+            let body_start = usize::try_from(block.offset - spot.offset).ok()? + HEADER_LEN;
+            fingerprints.reserve_exact(pairs.len());
+            rows.reserve_exact(pairs.len());
+            for at in 0..pairs.len() {
+                let pair = pairs.get(at)?;
+                first_key.get_or_insert_with(|| pair.key.into());
+                fingerprints.push(fingerprint(pair.key));
+                let start = pair.at.start - pair.key.len() - KEY_LEN_BYTES;
+                if !block.is_packed
+                    && let Ok(len) = u16::try_from(pair.at.end - start)
+                    && let Ok(start_in_cell) = u16::try_from(body_start + start)
+                {
+                    rows.push(Row {
+                        start: start_in_cell,
+                        len,
+                        checksum: crc32fast::hash(&block.body[start..pair.at.end]),
+                    });
+                }
+            }
+        }
+        // A bit that flipped in the map after the first verification would be cached as valid.
+        group.rewind(spot);
+        while group.next().ok()?.is_some() {}
+        if rows.len() < fingerprints.len() {
+            rows.clear();
+        }
+        Some(CellRows {
+            first_key: first_key?,
+            fingerprints: fingerprints.into(),
+            rows: rows.into(),
+        })
+    }
+}
+
+impl Hit<'_> {
+    /// The block that contains the pair, if it was read.
+    pub(crate) fn keep_block(&self, file: &Arc<DataFile>) -> Option<Block<'static>> {
+        let block = self.block.as_ref()?;
+        Some(Block {
+            body: Buf::Kept(block.keep(file)),
+            count: block.count,
+            ordinal: block.ordinal,
+            offset: block.offset,
+            is_packed: block.is_packed,
+        })
+    }
+
+    pub(crate) fn value(&self) -> &[u8] {
+        &self.value
+    }
+
+    /// Short values are copied, so that they keep nothing else in memory.
+    pub(crate) fn keep(&self, file: &Arc<DataFile>) -> Bytes {
+        match &self.value {
+            value if value.len() < LEND_FROM => Bytes::copy_from_slice(value),
+            Buf::Lent(value) => file.lend(self.offset, value.len()),
+            Buf::Kept(value) => value.clone(),
+        }
+    }
+}
