@@ -325,6 +325,7 @@ impl<'a> Node<'a> {
             .ok_or_else(|| self.bad_element(index))
     }
 
+    #[inline]
     fn leaf_entry(&self, index: usize) -> Option<LeafEntry> {
         let element = LeafElement::decode(self.element(index)?)?;
         let key = self.data(index, element.pos, element.key_len)?;
@@ -339,6 +340,7 @@ impl<'a> Node<'a> {
         })
     }
 
+    #[inline]
     pub(crate) fn leaf(&self, index: usize) -> Result<LeafEntry> {
         self.leaf_entry(index)
             .ok_or_else(|| self.bad_element(index))
@@ -375,7 +377,13 @@ impl<'a> Node<'a> {
         Ok(())
     }
 
+    /// The end of the elements that are verified together with this one.
+    pub(crate) fn group_end(&self, index: usize) -> usize {
+        ((index >> self.group_shift()) + 1) << self.group_shift()
+    }
+
     /// The base 2 logarithm of the number of elements per group.
+    #[inline]
     fn group_shift(&self) -> u32 {
         self.count()
             .div_ceil(GROUPS)
@@ -430,6 +438,7 @@ impl<'a> Node<'a> {
     }
 
     /// Key range and child of a branch element.
+    #[inline]
     pub(crate) fn branch(&self, index: usize) -> Result<(Range<usize>, u64)> {
         let place = |element: BranchElement| {
             Some((
@@ -454,6 +463,7 @@ impl<'a> Node<'a> {
         }
     }
 
+    #[inline]
     pub(crate) fn bytes(&self, range: &Range<usize>) -> &[u8] {
         self.page.get(range.clone()).unwrap_or(&[])
     }

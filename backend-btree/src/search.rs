@@ -11,13 +11,11 @@
 //! 1. Guesses choose where to look, comparisons alone decide: what is found does not depend on them.
 //! 2. A child pointer is verified before it is followed.
 #![deny(clippy::indexing_slicing, clippy::as_conversions)]
-use std::borrow::Cow;
 use std::cmp::Ordering;
 
 use varve_backend::Result;
-use varve_backend::bbolt::LEAF;
 
-use crate::page::{MAX_DEPTH, Node, Pages, SHARES};
+use crate::page::{LeafEntry, MAX_DEPTH, Node, Pages, SHARES};
 
 #[cfg(test)]
 mod tests;
@@ -26,7 +24,7 @@ mod tests;
 /// is at a page of its own.
 const GUESS_FROM: usize = 2;
 
-/// How many leaves are waited for together.
+/// How many pages are waited for together.
 const AT_ONCE: usize = 32;
 
 /// The part of a page before its keys, in parts of [`SHARES`].
@@ -51,9 +49,20 @@ impl<'k> Wanted<'k> {
         match (found.split_first_chunk(), self.key.split_at_checked(8)) {
             (Some((first, rest)), Some((_, mine))) => u64::from_be_bytes(*first)
                 .cmp(&self.head)
-                .then_with(|| rest.cmp(mine)),
+                .then_with(|| compare_words(rest, mine)),
             _ => found.cmp(self.key),
         }
+    }
+}
+
+/// Like `cmp`, without a call to `memcmp` for keys as short as revisions.
+#[inline]
+fn compare_words(a: &[u8], b: &[u8]) -> Ordering {
+    match (a.split_first_chunk(), b.split_first_chunk()) {
+        (Some((x, [a_last])), Some((y, [b_last]))) => {
+            (u64::from_be_bytes(*x), a_last).cmp(&(u64::from_be_bytes(*y), b_last))
+        }
+        _ => a.cmp(b),
     }
 }
 
@@ -72,18 +81,45 @@ fn head(key: &[u8]) -> u64 {
 pub(crate) struct Between {
     low: Option<u64>,
     high: Option<u64>,
+    /// The leading bytes that the separators share, and that the heads leave out.
+    skip: usize,
 }
 
 impl Between {
+    fn of(low: &[u8], high: &[u8]) -> Self {
+        // The revisions of one transaction differ only after their first eight bytes.
+        let skip = if head(low) == head(high) {
+            let shared = low.iter().zip(high).take_while(|(a, b)| a == b).count();
+            shared.min(low.len().saturating_sub(8))
+        } else {
+            0
+        };
+        let head = |key: &[u8]| Some(head(key.get(skip..).unwrap_or_default()));
+        Self {
+            low: head(low),
+            high: head(high),
+            skip,
+        }
+    }
+
+    fn head(&self, key: &[u8]) -> u64 {
+        head(key.get(self.skip..).unwrap_or_default())
+    }
+
+    /// Where `wanted` would be among `intervals` equal ones.
+    fn place(&self, wanted: &Wanted<'_>, intervals: usize) -> Option<usize> {
+        Some(place(
+            self.head(wanted.key),
+            self.low?,
+            self.high?,
+            intervals,
+        ))
+    }
+
     /// Where in its page a key is expected, in parts of [`SHARES`].
     pub(crate) fn share(&self, wanted: &Wanted<'_>) -> usize {
-        match (self.low, self.high) {
-            (Some(low), Some(high)) => {
-                // Elements take a sixteenth of a page whose pairs have 256 bytes.
-                ELEMENTS_SHARE + place(wanted.head, low, high, SHARES - ELEMENTS_SHARE)
-            }
-            _ => ELEMENTS_SHARE,
-        }
+        // Elements take a sixteenth of a page whose pairs have 256 bytes.
+        ELEMENTS_SHARE + self.place(wanted, SHARES - ELEMENTS_SHARE).unwrap_or(0)
     }
 }
 
@@ -143,76 +179,85 @@ impl Pages {
         Ok((child, id))
     }
 
-    /// Calls `found` for each of several keys: with the number that `keys` gives it, its leaf, and its place there if it has one.
+    /// Calls `found` with the number that `keys` gives each existing key, its leaf and its verified element.
     ///
-    /// Leaves are in no cache when a store is large. So the ways of many keys are gone down to their leaves first, and
-    /// all those leaves are waited for together.
+    /// The pages of a large store are in no CPU cache. The search therefore goes down level by level, and waits for
+    /// many pages together.
     pub(crate) fn find_each<'a>(
         &'a self,
         root: &Node<'a>,
         mut keys: Vec<(usize, Wanted<'_>)>,
-        mut found: impl FnMut(usize, &Node<'a>, Option<usize>) -> Result<()>,
+        mut found: impl FnMut(usize, &Node<'a>, LeafEntry),
     ) -> Result<()> {
-        // Keys of one leaf come behind each other: such as were written together and are read in another order.
-        keys.sort_unstable_by_key(|(at, wanted)| (wanted.head, *at));
-        let levels = self.levels(root)?;
-        let mut last: Option<Node<'a>> = None;
-        // The last verified page number on each level. Sorted keys share most of their paths.
-        let mut verified = vec![None; levels];
-        for group in keys.chunks(AT_ONCE) {
-            let mut ways = [(0, Between::default()); AT_ONCE];
-            for ((_, wanted), way) in group.iter().zip(&mut ways) {
-                let (page, between) = way;
-                let mut above = Cow::Borrowed(root);
-                for (level, verified) in (1..).zip(&mut verified) {
-                    let (index, child) = self.pick_child(&above, wanted, between)?;
-                    if verified.replace(child) != Some(child) {
-                        above.verify_element(index)?;
-                    }
-                    *page = child;
-                    if level == levels {
-                        break;
-                    }
-                    above = Cow::Owned(self.node(*page)?);
-                    // A tree that is not even: the search goes on from here.
-                    if !above.is_branch() {
-                        break;
-                    }
-                }
+        // Keys that were written together usually ascend already, so the second sort has little to do.
+        keys.sort_unstable_by_key(|(at, wanted)| {
+            u128::from(wanted.head) << 64 | u128::try_from(*at).unwrap_or(0)
+        });
+        keys.sort_by(|(_, a), (_, b)| b.compare(a.key));
+        let mut below = Vec::new();
+        self.search_node(root, &keys, Between::default(), &mut below, &mut found, 0)?;
+        self.search_pages(&mut below, &mut found, 1)
+    }
+
+    /// Searches and drains pages that were prefetched.
+    fn search_pages<'a>(
+        &'a self,
+        ways: &mut Vec<Way<'_, '_>>,
+        found: &mut impl FnMut(usize, &Node<'a>, LeafEntry),
+        depth: usize,
+    ) -> Result<()> {
+        if ways.is_empty() {
+            return Ok(());
+        }
+        for way in &*ways {
+            self.preload_checksums(way.page);
+        }
+        let mut below = Vec::new();
+        for way in ways.drain(..) {
+            let node = self.node(way.page)?;
+            self.search_node(&node, way.keys, way.between, &mut below, found, depth)?;
+        }
+        self.search_pages(&mut below, found, depth + 1)
+    }
+
+    /// Finds the keys in a leaf, or adds the children of a branch that cover them to `below`.
+    fn search_node<'a, 's, 'k>(
+        &'a self,
+        node: &Node<'a>,
+        mut keys: &'s [(usize, Wanted<'k>)],
+        between: Between,
+        below: &mut Vec<Way<'s, 'k>>,
+        found: &mut impl FnMut(usize, &Node<'a>, LeafEntry),
+        depth: usize,
+    ) -> Result<()> {
+        if !node.is_branch() {
+            return node.find_elements(keys, &between, found);
+        }
+        if depth >= MAX_DEPTH {
+            return Err(node.corrupt(0, "tree depth", format!("at most {MAX_DEPTH}"), "more"));
+        }
+        below.reserve(keys.len().min(AT_ONCE));
+        while let [(_, first), rest @ ..] = keys {
+            let mut between = between;
+            let (index, page) = self.pick_child(node, first, &mut between)?;
+            node.verify_element(index)?;
+            let mut count = keys.len();
+            if index + 1 < node.count() {
+                let end = node.key(index + 1)?;
+                count = 1 + count_while(rest, |(_, wanted)| wanted.compare(end).is_gt());
             }
-            for (page, _) in ways.iter().take(group.len()) {
-                self.preload_checksums(*page);
-            }
-            for ((at, wanted), (page, between)) in group.iter().zip(ways) {
-                let start = match last.take() {
-                    Some(leaf) if leaf.id() == page => leaf,
-                    _ if levels == 0 => root.clone(),
-                    _ => self.node(page)?,
-                };
-                let (leaf, place) = self.find_from(start, wanted, between)?;
-                found(*at, &leaf, place.ok())?;
-                last = Some(leaf);
+            let covered;
+            (covered, keys) = keys.split_at(count);
+            below.push(Way {
+                page,
+                between,
+                keys: covered,
+            });
+            if below.len() == AT_ONCE {
+                self.search_pages(below, found, depth + 1)?;
             }
         }
         Ok(())
-    }
-
-    /// How many branches stand above the first leaf, which in a sound tree is as many as above all others.
-    fn levels(&self, root: &Node<'_>) -> Result<usize> {
-        let mut node = Cow::Borrowed(root);
-        for levels in 0..MAX_DEPTH {
-            if !node.is_branch() {
-                return Ok(levels);
-            }
-            let (_, child) = node.branch(0)?;
-            node.verify_element(0)?;
-            // Reading the first leaf as a node would compute a checksum that no key needs.
-            if self.header(child)?.flags == LEAF {
-                return Ok(levels + 1);
-            }
-            node = Cow::Owned(self.node(child)?);
-        }
-        Err(node.corrupt(0, "tree depth", format!("at most {MAX_DEPTH}"), "more"))
     }
 
     /// The root node of a bucket in the bucket of buckets that starts at `root`.
@@ -227,7 +272,49 @@ impl Pages {
     }
 }
 
+/// A page, and the ascending keys that it covers.
+struct Way<'s, 'k> {
+    page: u64,
+    between: Between,
+    keys: &'s [(usize, Wanted<'k>)],
+}
+
+/// Like `partition_point`, but quick if the result is 0, as it is for scattered keys.
+fn count_while<T>(items: &[T], test: impl Fn(&T) -> bool) -> usize {
+    match items {
+        [first, rest @ ..] if test(first) => 1 + rest.partition_point(test),
+        _ => 0,
+    }
+}
+
 impl Node<'_> {
+    /// Calls `found` for those of the ascending keys that this leaf has.
+    fn find_elements(
+        &self,
+        keys: &[(usize, Wanted<'_>)],
+        between: &Between,
+        found: &mut impl FnMut(usize, &Self, LeafEntry),
+    ) -> Result<()> {
+        let (mut next, mut verified) = (None, 0..0);
+        for (at, wanted) in keys {
+            let index = match next.filter(|next| *next < self.count()) {
+                Some(next) if wanted.compare(self.key(next)?).is_eq() => next,
+                _ => match self.search_between(wanted, between)? {
+                    Ok(index) => index,
+                    Err(_) => continue,
+                },
+            };
+            let entry = self.leaf(index)?;
+            if !verified.contains(&index) {
+                self.verify_element(index)?;
+                verified = index..self.group_end(index);
+            }
+            found(*at, self, entry);
+            next = Some(index + 1);
+        }
+        Ok(())
+    }
+
     /// Place of a key among this node's keys.
     pub(crate) fn search(&self, key: &[u8]) -> Result<std::result::Result<usize, usize>> {
         self.halve(&Wanted::new(key), 0, self.count())
@@ -261,18 +348,11 @@ impl Node<'_> {
         if count < GUESS_FROM {
             return self.halve(wanted, 0, count);
         }
-        let (low, high, intervals) = match (between.low, between.high) {
-            (Some(low), Some(high)) => (low, high, count),
-            (low, _) => {
-                let low = match low {
-                    Some(low) => low,
-                    None => head(self.key(0)?),
-                };
-                (low, head(self.key(count - 1)?), count - 1)
-            }
+        let guess = match between.place(wanted, count) {
+            Some(guess) => Some(guess),
+            None => Between::of(self.key(0)?, self.key(count - 1)?).place(wanted, count - 1),
         };
-        let guess = place(wanted.head, low, high, intervals).min(count - 1);
-        self.gallop(wanted, guess)
+        self.gallop(wanted, guess.unwrap_or(0).min(count - 1))
     }
 
     /// Looks at `guess` and then, in doubling steps, where the key must be from there.
@@ -347,9 +427,10 @@ impl Node<'_> {
             Ok(index) => index,
             Err(index) => index.saturating_sub(1),
         };
-        between.low = Some(head(self.key(child)?));
         if child + 1 < self.count() {
-            between.high = Some(head(self.key(child + 1)?));
+            *between = Between::of(self.key(child)?, self.key(child + 1)?);
+        } else {
+            between.low = Some(between.head(self.key(child)?));
         }
         Ok(child)
     }

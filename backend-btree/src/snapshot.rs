@@ -52,6 +52,29 @@ impl BtreeSnapshot {
         })
     }
 
+    /// Passes the position and the verified value of each existing key to `read`, once.
+    fn find_values(
+        &self,
+        bucket: Bucket,
+        keys: &[&[u8]],
+        mut read: impl FnMut(usize, &Node<'_>, Range<usize>),
+    ) -> Result<()> {
+        let mut is_found = vec![false; keys.len()];
+        self.state.lookup(bucket, |pages, root| {
+            let mut missing = Vec::with_capacity(keys.len());
+            let indices = (0..keys.len()).filter(|at| !is_found[*at]);
+            missing.extend(indices.map(|at| (at, Wanted::new(keys[at]))));
+            pages.find_each(&root, missing, |at, leaf, entry| {
+                if !entry.is_bucket() {
+                    is_found[at] = true;
+                    read(at, leaf, entry.value);
+                }
+            })?;
+            Ok(is_found.iter().all(|found| *found).then_some(()))
+        })?;
+        Ok(())
+    }
+
     /// Number of the commit this snapshot shows.
     pub fn txid(&self) -> u64 {
         self.state.meta.txid
@@ -128,17 +151,8 @@ impl Snapshot for BtreeSnapshot {
 
     fn get_many(&self, bucket: Bucket, keys: &[&[u8]]) -> Result<Vec<Option<Bytes>>> {
         let mut values = vec![None; keys.len()];
-        self.state.lookup(bucket, |pages, root| {
-            let mut missing = Vec::with_capacity(keys.len());
-            let indices = (0..keys.len()).filter(|at| values[*at].is_none());
-            missing.extend(indices.map(|at| (at, Wanted::new(keys[at]))));
-            pages.find_each(&root, missing, |at, leaf, place| {
-                if let Some(index) = place {
-                    values[at] = read_value(leaf, index, |leaf, value| self.take(leaf, &value))?;
-                }
-                Ok(())
-            })?;
-            Ok(values.iter().all(Option::is_some).then_some(()))
+        self.find_values(bucket, keys, |at, leaf, value| {
+            values[at] = Some(self.take(leaf, &value));
         })?;
         Ok(values)
     }
@@ -149,23 +163,7 @@ impl Snapshot for BtreeSnapshot {
         keys: &[&[u8]],
         look: &mut dyn FnMut(usize, &[u8]),
     ) -> Result<()> {
-        let mut is_found = vec![false; keys.len()];
-        self.state.lookup(bucket, |pages, root| {
-            let mut missing = Vec::with_capacity(keys.len());
-            let indices = (0..keys.len()).filter(|at| !is_found[*at]);
-            missing.extend(indices.map(|at| (at, Wanted::new(keys[at]))));
-            pages.find_each(&root, missing, |at, leaf, place| {
-                if let Some(index) = place
-                    && let Some(value) = read_value(leaf, index, |leaf, value| leaf.slice(&value))?
-                {
-                    is_found[at] = true;
-                    look(at, &value);
-                }
-                Ok(())
-            })?;
-            Ok(is_found.iter().all(|found| *found).then_some(()))
-        })?;
-        Ok(())
+        self.find_values(bucket, keys, |at, leaf, value| look(at, leaf.bytes(&value)))
     }
 
     fn scan_bucket_name(

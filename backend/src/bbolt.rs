@@ -48,14 +48,17 @@ const VERSION: u32 = 2;
 
 const _: () = assert!(META_LEN == 80);
 
+#[inline]
 fn u16_at(buf: &[u8], at: usize) -> Option<u16> {
     Some(u16::from_le_bytes(buf.get(at..at + 2)?.try_into().ok()?))
 }
 
+#[inline]
 fn u32_at(buf: &[u8], at: usize) -> Option<u32> {
     Some(u32::from_le_bytes(buf.get(at..at + 4)?.try_into().ok()?))
 }
 
+#[inline]
 fn u64_at(buf: &[u8], at: usize) -> Option<u64> {
     Some(u64::from_le_bytes(buf.get(at..at + 8)?.try_into().ok()?))
 }
@@ -75,6 +78,7 @@ pub struct PageHeader {
 
 impl PageHeader {
     /// Reads a header; `None` when there are fewer than 16 bytes.
+    #[inline]
     pub fn decode(buf: &[u8]) -> Option<Self> {
         Some(Self {
             id: u64_at(buf, 0)?,
@@ -110,6 +114,7 @@ pub struct LeafElement {
 
 impl LeafElement {
     /// Reads an element; `None` when there are fewer than 16 bytes.
+    #[inline]
     pub fn decode(buf: &[u8]) -> Option<Self> {
         Some(Self {
             flags: u32_at(buf, 0)?,
@@ -143,6 +148,7 @@ pub struct BranchElement {
 
 impl BranchElement {
     /// Reads an element; `None` when there are fewer than 16 bytes.
+    #[inline]
     pub fn decode(buf: &[u8]) -> Option<Self> {
         Some(Self {
             pos: u32_at(buf, 0)?,
@@ -172,6 +178,7 @@ pub struct BucketHeader {
 
 impl BucketHeader {
     /// Reads a header; `None` when there are fewer than 16 bytes.
+    #[inline]
     pub fn decode(buf: &[u8]) -> Option<Self> {
         Some(Self {
             root: u64_at(buf, 0)?,

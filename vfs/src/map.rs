@@ -105,6 +105,7 @@ impl Map {
 
     /// Asks for the cache lines of a range, so that they come while something else is done. A hint: it
     /// reads nothing, waits for nothing, and does not fetch a page that is not in memory.
+    #[inline]
     pub fn prefetch(&self, offset: usize, len: usize) {
         #[cfg(target_arch = "x86_64")]
         for at in (offset & !(LINE - 1)..offset.saturating_add(len)).step_by(LINE) {
@@ -120,6 +121,7 @@ impl Map {
     }
 
     /// A range of the map; `None` when it is not inside.
+    #[inline]
     pub fn slice(&self, offset: usize, len: usize) -> Option<&[u8]> {
         let end = offset.checked_add(len)?;
         if end > self.raw.len() {

@@ -84,13 +84,13 @@ proptest! {
         low in proptest::option::of(any::<u64>()),
         high in proptest::option::of(0u64..6000),
     ) {
-        let between = Between { low: low.map(|n| n >> 50), high };
+        let between = Between { low: low.map(|n| n >> 50), high, skip: cut % 12 };
         let near = at.get(&keys);
         agrees(&keys, near, &between);
         agrees(&keys, &near[..cut.min(near.len())], &between);
         agrees(&keys, &[&near[..], &[0]].concat(), &between);
         agrees(&keys, &[], &Between::default());
-        agrees(&keys, &[0xFF; 9], &Between { low, high });
+        agrees(&keys, &[0xFF; 9], &Between { low, high, skip: 0 });
     }
 }
 
