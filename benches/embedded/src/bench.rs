@@ -5,6 +5,7 @@
 
 mod contender;
 mod data;
+mod engine;
 mod fjall;
 mod lmdb;
 mod redb;
@@ -24,9 +25,10 @@ use workloads::Workload;
 
 type Open = fn(&Path) -> Result<Box<dyn Contender>>;
 
-const CONTENDERS: [(&str, Open); 5] = [
+const CONTENDERS: [(&str, Open); 6] = [
     ("Db btree", |dir| varve::open(dir, Btree)),
     ("Db lsm", |dir| varve::open(dir, Lsm)),
+    ("lsm engine", engine::open),
     ("redb", redb::open),
     ("fjall", fjall::open),
     ("LMDB", lmdb::open),
@@ -62,33 +64,48 @@ fn main() -> Result<()> {
     let parent = env::var_os("VARVE_BENCH_DIR").map_or_else(env::temp_dir, Into::into);
     let root = tempfile::tempdir_in(parent)?;
     let (mut databases, mut setups) = (Vec::new(), Vec::new());
-    for (name, open) in CONTENDERS {
+    let only = env::var("VARVE_BENCH_ONLY").ok();
+    let is_selected = |name| {
+        only.as_ref()
+            .is_none_or(|only| only.split(',').any(|n| n == name))
+    };
+    let contenders: Vec<_> = CONTENDERS
+        .into_iter()
+        .filter(|c| is_selected(c.0))
+        .collect();
+    if contenders.len() < only.as_ref().map_or(0, |only| only.split(',').count()) {
+        Err("failed to parse VARVE_BENCH_ONLY: expected column names, separated by commas")?;
+    }
+    let columns: Vec<_> = contenders.iter().map(|c| c.0).collect();
+    for (name, open) in contenders {
         let dir = root.path().join(name);
         let [micros, memory] = load_in_child(&dir)?;
         let start = Instant::now();
-        databases.push(open(&dir)?);
+        let db = open(&dir)?;
         setups.push([micros, memory, start.elapsed().as_secs_f64() * 1e3]);
+        // Fills the caches and faults the mapped pages in.
+        db.scan(&[0; 24], usize::MAX)?;
+        databases.push((name, db));
     }
 
     println!(
         "{} keys, {:?} order, median of {rounds} rounds\n",
         data.keys, data.order
     );
-    println!("| Workload | {} |", CONTENDERS.map(|c| c.0).join(" | "));
-    println!("|---{}|", "|---:".repeat(CONTENDERS.len()));
+    println!("| Workload | {} |", columns.join(" | "));
+    println!("|---{}|", "|---:".repeat(columns.len()));
     let names = [
         "Bulk load, µs per key",
         "Peak memory of that load, MiB",
         "Open after a close, ms",
     ];
     for (row, name) in names.into_iter().enumerate() {
-        print_row(name, |i| setups[i][row]);
+        print_row(name, setups.iter().map(|setup| setup[row]));
     }
     for workload in selected {
         let samples = measure(workload, &databases, data, rounds)?;
-        print_row(workload.name, |i| {
-            median(samples.iter().map(|round| round[i]).collect())
-        });
+        let column = |i| median(samples.iter().map(|round: &Vec<f64>| round[i]).collect());
+        print_row(workload.name, (0..columns.len()).map(column));
     }
     Ok(())
 }
@@ -129,7 +146,7 @@ fn load_in_child(dir: &Path) -> Result<[f64; 2]> {
 /// Microseconds per operation, by round and database.
 fn measure(
     workload: &Workload,
-    databases: &[Box<dyn Contender>],
+    databases: &[(&str, Box<dyn Contender>)],
     data: Data,
     rounds: u64,
 ) -> Result<Vec<Vec<f64>>> {
@@ -142,10 +159,10 @@ fn measure(
         let mut expected = None;
         for &i in &order {
             let start = Instant::now();
-            let checksum = (workload.run)(&*databases[i], data, operations, round)?;
+            let checksum = (workload.run)(&*databases[i].1, data, operations, round)?;
             times[i] = start.elapsed().as_secs_f64() * 1e6 / operations as f64;
             if *expected.get_or_insert(checksum) != checksum {
-                let (workload, name) = (workload.name, CONTENDERS[i].0);
+                let (workload, name) = (workload.name, databases[i].0);
                 return Err(format!("failed to run {workload:?}: {name} read other data").into());
             }
         }
@@ -154,10 +171,8 @@ fn measure(
     Ok(samples)
 }
 
-fn print_row(name: &str, cell: impl Fn(usize) -> f64) {
-    let cells: Vec<_> = (0..CONTENDERS.len())
-        .map(|i| format_number(cell(i)))
-        .collect();
+fn print_row(name: &str, cells: impl Iterator<Item = f64>) {
+    let cells: Vec<_> = cells.map(format_number).collect();
     println!("| {name} | {} |", cells.join(" | "));
 }
 

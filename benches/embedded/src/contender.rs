@@ -2,13 +2,14 @@
 
 pub type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 pub type Key = [u8; 24];
+pub type Value = [u8; 150];
 
 /// A durable write has been synced when it returns. A buffered write is atomic, but not synced until `flush`.
 ///
 /// Reads return a checksum of the data, which must be equal for all databases. Dropping a database closes it.
 pub trait Contender: Sync {
     /// One transaction.
-    fn put(&self, keys: &[Key], value: &[u8], durable: bool) -> Result<()>;
+    fn put(&self, pairs: &[(Key, Value)], durable: bool) -> Result<()>;
     /// One durable, serializable transaction that reads a value and writes it back with its first byte incremented.
     fn increment(&self, key: &Key) -> Result<()>;
     fn flush(&self) -> Result<()>;
@@ -21,8 +22,8 @@ pub fn checksum(value: &[u8]) -> u64 {
     value.len() as u64 + u64::from(value[0]) + u64::from(value[value.len() - 1])
 }
 
-pub fn incremented(value: Option<&[u8]>) -> Result<Vec<u8>> {
-    let mut value = value.ok_or("a key is missing")?.to_vec();
+pub fn incremented(value: Option<&[u8]>) -> Result<Value> {
+    let mut value: Value = value.ok_or("a key is missing")?.try_into()?;
     value[0] = value[0].wrapping_add(1);
     Ok(value)
 }

@@ -2,7 +2,7 @@
 
 use fastrand::Rng;
 
-use crate::contender::Key;
+use crate::contender::{Key, Value};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Order {
@@ -46,8 +46,9 @@ impl Data {
     }
 }
 
-pub fn value(seed: u64) -> [u8; 150] {
+/// Incompressible.
+pub fn value(seed: u64) -> Value {
     let mut value = [0; 150];
-    Rng::with_seed(seed).fill(&mut value);
+    Rng::with_seed(!seed).fill(&mut value);
     value
 }

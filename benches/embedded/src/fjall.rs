@@ -8,7 +8,7 @@ use std::sync::{Mutex, PoisonError};
 
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
 
-use crate::contender::{Contender, Key, Result, checksum, incremented};
+use crate::contender::{Contender, Key, Result, Value, checksum, incremented};
 
 struct Fjall {
     db: Database,
@@ -24,18 +24,21 @@ pub fn open(dir: &Path) -> Result<Box<dyn Contender>> {
 }
 
 impl Contender for Fjall {
-    fn put(&self, keys: &[Key], value: &[u8], durable: bool) -> Result<()> {
+    fn put(&self, pairs: &[(Key, Value)], durable: bool) -> Result<()> {
         let mode = durable.then_some(PersistMode::SyncData);
         let mut batch = self.db.batch().durability(mode);
-        for key in keys {
-            batch.insert(&self.data, &key[..], value);
+        for (key, value) in pairs {
+            batch.insert(&self.data, &key[..], &value[..]);
         }
         Ok(batch.commit()?)
     }
 
     fn increment(&self, key: &Key) -> Result<()> {
         let _writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
-        self.put(&[*key], &incremented(self.data.get(key)?.as_deref())?, true)
+        self.put(
+            &[(*key, incremented(self.data.get(key)?.as_deref())?)],
+            true,
+        )
     }
 
     fn flush(&self) -> Result<()> {

@@ -6,7 +6,7 @@ use std::path::Path;
 use heed::types::Bytes;
 use heed::{Database, Env, EnvFlags, EnvOpenOptions, FlagSetMode};
 
-use crate::contender::{Contender, Key, Result, checksum, incremented};
+use crate::contender::{Contender, Key, Result, Value, checksum, incremented};
 
 const MAP_BYTES: usize = 64 << 30;
 
@@ -32,9 +32,9 @@ impl Lmdb {
 }
 
 impl Contender for Lmdb {
-    fn put(&self, keys: &[Key], value: &[u8], durable: bool) -> Result<()> {
+    fn put(&self, pairs: &[(Key, Value)], durable: bool) -> Result<()> {
         let mut tx = self.env.write_txn()?;
-        for key in keys {
+        for (key, value) in pairs {
             self.data.put(&mut tx, key, value)?;
         }
         if durable {

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use redb::{Database, Durability, ReadableDatabase, ReadableTable, Table, TableDefinition};
 
-use crate::contender::{Contender, Key, Result, checksum, incremented};
+use crate::contender::{Contender, Key, Result, Value, checksum, incremented};
 
 const TABLE: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("data");
 
@@ -32,10 +32,10 @@ impl Redb {
 }
 
 impl Contender for Redb {
-    fn put(&self, keys: &[Key], value: &[u8], durable: bool) -> Result<()> {
+    fn put(&self, pairs: &[(Key, Value)], durable: bool) -> Result<()> {
         self.write(durable, |table| {
-            for key in keys {
-                table.insert(&key[..], value)?;
+            for (key, value) in pairs {
+                table.insert(&key[..], &value[..])?;
             }
             Ok(())
         })

@@ -4,19 +4,19 @@ use std::path::Path;
 
 use varve_mvcc::{Db, Durability, EngineKind};
 
-use crate::contender::{Contender, Key, Result, checksum, incremented};
+use crate::contender::{Contender, Key, Result, Value, checksum, incremented};
 
 pub fn open(dir: &Path, engine: EngineKind) -> Result<Box<dyn Contender>> {
     Ok(Box::new(Db::options().engine(engine).open(dir)?))
 }
 
 impl Contender for Db {
-    fn put(&self, keys: &[Key], value: &[u8], durable: bool) -> Result<()> {
+    fn put(&self, pairs: &[(Key, Value)], durable: bool) -> Result<()> {
         Ok(self.transaction(|tx| {
             if !durable {
                 tx.set_durability(Durability::Batch);
             }
-            keys.iter().try_for_each(|key| tx.put(key, value))
+            pairs.iter().try_for_each(|(key, value)| tx.put(key, value))
         })?)
     }
 

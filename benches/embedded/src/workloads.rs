@@ -60,8 +60,8 @@ pub const ALL: [Workload; 8] = [
 pub fn load(db: &dyn Contender, data: Data) -> Result<()> {
     for first in (0..data.keys).step_by(LOAD_KEYS as usize) {
         let numbers = first..data.keys.min(first + LOAD_KEYS);
-        let keys: Vec<_> = numbers.map(|number| data.key(number)).collect();
-        db.put(&keys, &value(first), true)?;
+        let pairs: Vec<_> = numbers.map(|n| (data.key(n), value(n))).collect();
+        db.put(&pairs, true)?;
     }
     Ok(())
 }
@@ -81,14 +81,14 @@ fn overwrite(
     batch: u64,
     durable: bool,
 ) -> Result<u64> {
-    let keys: Vec<_> = keys.collect();
-    for (seed, keys) in (0..).zip(keys.chunks(batch as usize)) {
-        db.put(keys, &value(seed), durable)?;
+    let pairs: Vec<_> = keys.zip((0..).map(value)).collect();
+    for pairs in pairs.chunks(batch as usize) {
+        db.put(pairs, durable)?;
     }
     if !durable {
         db.flush()?;
     }
-    db.get(&keys[0])
+    db.get(&pairs[0].0)
 }
 
 fn increments(db: &dyn Contender, data: Data, count: u64, round: u64) -> Result<u64> {
