@@ -160,7 +160,7 @@ fn step_index(core: &Core, at: i64, dead: &mut DeadRows) -> (bool, Duration) {
         let mut writer = core.writer.lock();
         let start = Instant::now();
         let done = writer.index.compact_some(at, slice, buffer);
-        core.publish(&mut writer);
+        core.publish(&mut writer, 0);
         let held = start.elapsed();
         // Otherwise the next slice would take the lock again before a waiting writer has woken up.
         MutexGuard::unlock_fair(writer);

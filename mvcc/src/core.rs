@@ -85,8 +85,8 @@ impl Standing {
     }
 }
 
-/// Transactions after a reader that leave a picture for the next one, with [`Publish::WhenRead`].
-const EXPECT_READERS: u32 = 32;
+/// Writes after a reader whose transactions leave a picture for the next one, with [`Publish::WhenRead`].
+const EXPECT_READERS: usize = 32;
 
 /// What only the writer changes.
 #[derive(Debug)]
@@ -98,8 +98,8 @@ pub(crate) struct Writer {
     pub compacted: i64,
     /// How often the whole content was replaced.
     pub epoch: u64,
-    /// Transactions that still leave a picture although nobody asked since.
-    pub expecting: u32,
+    /// Writes whose transactions still leave a picture although nobody asked since.
+    pub expecting: usize,
 }
 
 /// Totals since the store was opened.
@@ -169,14 +169,16 @@ impl Core {
         }
     }
 
-    /// Makes the writer's state the one new readers get.
-    pub(crate) fn publish(&self, writer: &mut Writer) {
+    /// Makes the writer's state the one new readers get. A picture costs the next transaction a copy for each key that
+    /// it writes, so the number of `writes` counts against the expectation of a reader.
+    pub(crate) fn publish(&self, writer: &mut Writer, writes: usize) {
         let expected = self.options.publish == Publish::Always || {
             // A load first: a flag that is only read stays in both processors' caches.
             if self.asked.load(Ordering::Relaxed) && self.asked.swap(false, Ordering::Relaxed) {
-                writer.expecting = EXPECT_READERS;
+                writer.expecting = EXPECT_READERS - 1;
+            } else {
+                writer.expecting = writer.expecting.saturating_sub(writes.max(1));
             }
-            writer.expecting = writer.expecting.saturating_sub(1);
             writer.expecting > 0
         };
         self.publish_as(writer, expected);

@@ -97,7 +97,7 @@ pub enum Publish {
     /// Each transaction leaves one: readers wait for nobody.
     Always,
     /// Transactions leave one while there are readers, and before deleting many keys. A reader after many
-    /// unread transactions waits for the one that runs to end, or for a compaction's slice (a fraction
+    /// unread writes waits for the one that runs to end, or for a compaction's slice (a fraction
     /// of a millisecond). The thread that holds a [`WriteTxn`](crate::WriteTxn) must not take a
     /// [`ReadView`](crate::ReadView) or [`Stats`](crate::Stats): it would wait for itself.
     WhenRead,

@@ -46,7 +46,22 @@ struct Fields<'a> {
 }
 
 impl Fields<'_> {
+    #[inline]
     fn varint(&mut self) -> Result<u64, &'static str> {
+        match self.bytes[self.at..] {
+            [low @ ..0x80, ..] => {
+                self.at += 1;
+                Ok(low.into())
+            }
+            [low, high @ ..0x80, ..] => {
+                self.at += 2;
+                Ok(u64::from(high) << 7 | u64::from(low & 0x7f))
+            }
+            _ => self.long_varint(),
+        }
+    }
+
+    fn long_varint(&mut self) -> Result<u64, &'static str> {
         let mut rest = &self.bytes[self.at..];
         let before = rest.len();
         let number = decode_varint(&mut rest).map_err(|_| "expected a varint")?;
@@ -54,6 +69,7 @@ impl Fields<'_> {
         Ok(number)
     }
 
+    #[inline]
     fn skip(&mut self, len: u64) -> Result<Range<usize>, &'static str> {
         let left = self.bytes.len() - self.at;
         let len = usize::try_from(len).ok().filter(|len| *len <= left);
@@ -62,6 +78,7 @@ impl Fields<'_> {
         Ok(start..self.at)
     }
 
+    #[inline]
     fn message(&mut self) -> Result<Range<usize>, &'static str> {
         let len = self.varint()?;
         self.skip(len)
@@ -81,6 +98,7 @@ impl Fields<'_> {
 
 impl Record {
     /// Looks through an encoded record. On failure, the offset and what is wrong there.
+    #[inline]
     pub(crate) fn parse(bytes: &[u8]) -> Result<Self, (usize, &'static str)> {
         let mut record = Self::default();
         let mut fields = Fields { bytes, at: 0 };
@@ -119,6 +137,7 @@ impl Record {
     }
 
     /// Reads the record stored under `row`.
+    #[inline]
     pub(crate) fn of_row(row: RowKey, bytes: &[u8]) -> Result<Self> {
         Self::parse(bytes).map_err(|(offset, what)| Error::BadRecord {
             bucket: crate::schema::KEY.name(),

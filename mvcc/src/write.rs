@@ -516,7 +516,7 @@ impl<'a> WriteTxn<'a> {
         let changed = self.written > 0;
         self.writer.revision += i64::from(changed);
         if changed || self.compaction.is_some() {
-            self.core.publish(&mut self.writer);
+            self.core.publish(&mut self.writer, self.written);
         }
         let mut work = false;
         if changed {

@@ -17,10 +17,10 @@ fn a_picture_of_the_index_is_taken_again_when_rows_it_names_may_be_gone() {
     let taken = core.published();
     let mut writer = core.writer.lock();
     writer.revision += 1;
-    core.publish(&mut writer);
+    core.publish(&mut writer, 1);
     assert!(core.still_stands(&taken), "a write deletes nothing");
     writer.compacted = 2;
-    core.publish(&mut writer);
+    core.publish(&mut writer, 1);
     assert!(!core.still_stands(&taken), "a compaction does");
     let taken = core.published();
     let fresh = Writer {
@@ -33,4 +33,16 @@ fn a_picture_of_the_index_is_taken_again_when_rows_it_names_may_be_gone() {
     core.replace(&mut writer, fresh, || Ok(())).unwrap();
     assert!(!core.still_stands(&taken), "so does other content");
     assert!(core.still_stands(&core.published()));
+}
+
+#[test]
+fn one_read_makes_only_one_large_transaction_copy_the_index() {
+    let mut core = open();
+    core.options.publish = Publish::WhenRead;
+    drop(core.published());
+    let leaves_picture = |writes| {
+        core.publish(&mut core.writer.lock(), writes);
+        core.latest.read().picture.is_some()
+    };
+    assert_eq!([1000, 1, 1000].map(leaves_picture), [true, true, false]);
 }

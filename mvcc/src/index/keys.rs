@@ -1,7 +1,7 @@
 //! The sorted keys of one tree node, packed: the common prefix once, then the suffixes in a row.
 //!
 //! Used by `tree` alone. A node is copied whenever a transaction changes it while a snapshot holds it, so
-//! keys are plain bytes in three vectors: a copy is three `memcpy`s and touches no reference count.
+//! keys are plain bytes: a copy is three `memcpy`s and touches no reference count.
 //!
 //! A search first counts how many heads (first four bytes of a suffix) are smaller, over the whole dense
 //! array and without a branch. In a large index nothing of a node is in a cache, and this way its lines
@@ -16,16 +16,21 @@
 use std::cmp::Ordering;
 use std::ops::Range;
 
+use smallvec::SmallVec;
+
 /// Keys in ascending order.
 #[derive(Debug, Default)]
 pub(super) struct Keys {
     /// The prefix, then the suffixes.
     bytes: Vec<u8>,
     prefix_len: u32,
-    heads: Vec<u32>,
+    heads: PerKey,
     /// End of each suffix in `bytes`.
-    ends: Vec<u32>,
+    ends: PerKey,
 }
+
+/// Inline up to a full leaf, which saves a search two cache misses in a row, and a copy two allocations.
+type PerKey = SmallVec<[u32; 64]>;
 
 /// Keys a node that grows makes room for at once. Doubling would leave a third of all memory unused.
 const ROOM_KEYS: usize = 8;
@@ -40,16 +45,13 @@ pub(super) fn make_room<T>(vec: &mut Vec<T>, wanted: usize, at_once: usize) {
 impl Clone for Keys {
     /// Leaves room for one more key: a node is copied when something is about to be inserted.
     fn clone(&self) -> Self {
-        fn copy<T: Copy>(from: &[T], room: usize) -> Vec<T> {
-            let mut to = Vec::with_capacity(from.len() + room);
-            to.extend_from_slice(from);
-            to
-        }
+        let mut bytes = Vec::with_capacity(self.bytes.len() + 32);
+        bytes.extend_from_slice(&self.bytes);
         Self {
-            bytes: copy(&self.bytes, 32),
+            bytes,
             prefix_len: self.prefix_len,
-            heads: copy(&self.heads, 1),
-            ends: copy(&self.ends, 1),
+            heads: PerKey::from_slice(&self.heads),
+            ends: PerKey::from_slice(&self.ends),
         }
     }
 }
@@ -132,21 +134,24 @@ impl Keys {
 
     /// Bytes of memory behind this node's keys.
     pub(super) fn heap_bytes(&self) -> usize {
-        self.bytes.capacity() + (self.heads.capacity() + self.ends.capacity()) * size_of::<u32>()
+        let spilled = |numbers: &PerKey| usize::from(numbers.spilled()) * numbers.capacity();
+        self.bytes.capacity() + (spilled(&self.heads) + spilled(&self.ends)) * size_of::<u32>()
     }
 
     /// Where `key` is, or where it would be inserted.
     pub(super) fn search(&self, key: &[u8]) -> Result<usize, usize> {
         let prefix = self.prefix();
         let shared = prefix.len().min(key.len());
-        match key[..shared].cmp(&prefix[..shared]) {
-            Ordering::Less => return Err(0),
-            Ordering::Greater => return Err(self.len()),
-            Ordering::Equal if key.len() < prefix.len() => return Err(0),
-            Ordering::Equal => {}
-        }
-        let suffix = &key[prefix.len()..];
+        let suffix = &key[shared..];
+        // This comes first, so that its cache misses overlap with the prefix's.
         let equal = self.with_head(head(suffix));
+        if !prefix.is_empty() {
+            match key[..shared].cmp(prefix) {
+                Ordering::Less => return Err(0),
+                Ordering::Greater => return Err(self.len()),
+                Ordering::Equal => {}
+            }
+        }
         let (mut low, mut high) = (equal.start, equal.end);
         while low < high {
             let middle = usize::midpoint(low, high);
@@ -162,7 +167,7 @@ impl Keys {
     /// The keys whose suffixes have this head.
     fn with_head(&self, wanted: u32) -> Range<usize> {
         let (mut smaller, mut equal) = (0, 0);
-        for head in &self.heads {
+        for head in self.heads.as_slice() {
             // Never as many as would wrap; a checked sum would not be done four at a time.
             smaller = u32::wrapping_add(smaller, u32::from(*head < wanted));
             equal = u32::wrapping_add(equal, u32::from(*head == wanted));
@@ -205,9 +210,7 @@ impl Keys {
         for end in &mut self.ends[i..] {
             *end = end.wrapping_add(len);
         }
-        make_room(&mut self.ends, 1, ROOM_KEYS);
         self.ends.insert(i, offset(at) + len);
-        make_room(&mut self.heads, 1, ROOM_KEYS);
         self.heads.insert(i, head(suffix));
     }
 
@@ -266,8 +269,8 @@ impl Keys {
         let [a, b] = key(range.start);
         let mut bytes = Vec::with_capacity(prefix_len + total);
         bytes.extend(a.iter().chain(b).take(prefix_len));
-        let mut heads = Vec::with_capacity(range.len());
-        let mut ends = Vec::with_capacity(range.len());
+        let mut heads = PerKey::with_capacity(range.len());
+        let mut ends = PerKey::with_capacity(range.len());
         for [a, b] in suffixes {
             let start = bytes.len();
             bytes.extend_from_slice(a);

@@ -56,6 +56,7 @@ impl RowKey {
     }
 
     /// The stored key, in a buffer on the stack.
+    #[inline]
     pub(crate) fn to_array(self) -> RowKeyBytes {
         let mut bytes = [0; TOMBSTONE_LEN];
         bytes[..MAIN_END].copy_from_slice(&self.revision.main.to_be_bytes());
@@ -114,6 +115,7 @@ pub(crate) struct RowKeyBytes {
 }
 
 impl AsRef<[u8]> for RowKeyBytes {
+    #[inline]
     fn as_ref(&self) -> &[u8] {
         &self.bytes[..self.len]
     }
