@@ -233,6 +233,12 @@ impl Shared {
         } in records
         {
             if revision == store.revision() + 1 {
+                // The store cannot roll back half a transaction.
+                if !operations.iter().all(log::Operation::is_valid) {
+                    return Err(corrupt(format!(
+                        "the log's revision {revision} has an invalid write"
+                    )));
+                }
                 let mut txn = store.write();
                 self.write(&mut txn, store.lessor(), operations, now_ms)?;
                 if self.end(txn, false)? != revision {

@@ -3,6 +3,9 @@
 use bytes::Bytes;
 use varve_backend::Result;
 
+use super::ttl::tagged_deadline;
+use crate::record::check_size;
+
 #[cfg(feature = "btree")]
 pub(super) mod wal;
 
@@ -12,6 +15,15 @@ pub(super) struct Operation {
     pub key: Bytes,
     pub value: Option<Bytes>,
     pub lease: i64,
+}
+
+impl Operation {
+    /// Whether `Db` can have written it.
+    pub(super) fn is_valid(&self) -> bool {
+        let value = self.value.as_deref().unwrap_or_default();
+        let has_known_lease = self.lease == 0 || tagged_deadline(self.lease).is_some();
+        has_known_lease && (self.value.is_none() || check_size(&self.key, value).is_ok())
+    }
 }
 
 /// The writes that created one revision.

@@ -54,7 +54,7 @@ pub(super) fn lease_id(deadline_ms: u64) -> i64 {
     (TAG | deadline_ms.min(MAX_DEADLINE_MS)).cast_signed()
 }
 
-fn tagged_deadline(id: i64) -> Option<u64> {
+pub(super) fn tagged_deadline(id: i64) -> Option<u64> {
     let id = id.cast_unsigned();
     (id & !MAX_DEADLINE_MS == TAG).then_some(id & MAX_DEADLINE_MS)
 }

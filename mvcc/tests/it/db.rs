@@ -1,5 +1,6 @@
 //! The embedding API, `Db`.
 
+mod any_log;
 mod collections;
 mod crash;
 mod files;

@@ -321,3 +321,20 @@ fn a_stream_decoder_gets_hex_and_its_answers_are_shown() {
             .success()
     );
 }
+
+#[test]
+fn the_log_of_an_embedded_database_is_listed_and_the_tree_warns_of_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = varve_mvcc::Db::open(dir.path()).unwrap();
+    // The tree can commit a write before the log gets it.
+    for _ in 0..20 {
+        db.put("color", "red").unwrap();
+    }
+    let listed = dump(&["--wal-dir"], &dir.path().join("db.wal"));
+    assert!(listed.status.success(), "{}", stderr(&listed));
+    assert!(stdout(&listed).contains("color"), "{}", stdout(&listed));
+    db.flush().unwrap();
+    let tree = crate::tool::run("etcd-dump-db", &["list-bucket"], dir.path());
+    assert_eq!(tree.code, Some(0), "{}", tree.err);
+    assert!(tree.err.contains("may have newer commits"), "{}", tree.err);
+}

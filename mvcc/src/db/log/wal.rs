@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
-use parking_lot::Mutex;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use prost::Message as _;
 use varve_backend::{Error, ErrorKind, Result};
 use varve_backend_btree::BtreeEngine;
@@ -18,8 +18,8 @@ use varve_wal::{Appender, RecordKind, SegmentSalvage, Wal, WalOptions};
 
 use super::{Log, Operation, Record};
 
-/// The WAL's metadata record, which holds the format's version.
-const FORMAT: &[u8] = b"varve-db-log 1";
+/// The WAL's metadata record. It is etcd's message with the format's version in field 15, which the dump tools skip.
+const FORMAT: &[u8] = b"\x7a\x0evarve-db-log 1";
 
 const OPTIONS: WalOptions = WalOptions {
     segment_size_bytes: 2 << 20,
@@ -35,8 +35,27 @@ pub(in crate::db) struct WalLog {
     engine: Weak<BtreeEngine>,
     accepts_records: bool,
     queue: Mutex<Vec<Record>>,
-    /// Held during a sync. Whoever gets it next writes everything that was queued meanwhile.
+    /// Held during a sync. The next thread to get it writes everything that was queued meanwhile.
     writer: Mutex<Writer>,
+    /// Separate from `writer`, so that a thread whose revision is synced does not wait for the next sync too.
+    progress: Mutex<Progress>,
+    /// Signals the end of a sync.
+    synced: Condvar,
+}
+
+#[derive(Default)]
+struct Progress {
+    synced: i64,
+    failure: Option<Error>,
+}
+
+/// Wakes the threads that wait for a sync, also after a panic.
+struct SyncGuard<'a>(&'a Condvar);
+
+impl Drop for SyncGuard<'_> {
+    fn drop(&mut self) {
+        self.0.notify_all();
+    }
 }
 
 #[derive(Default)]
@@ -46,7 +65,6 @@ struct Writer {
     synced: i64,
     /// The last revision and index of each closed segment.
     closed: VecDeque<(i64, u64)>,
-    failure: Option<Error>,
 }
 
 /// The log of the database file `file`.
@@ -63,6 +81,8 @@ impl WalLog {
             accepts_records,
             queue: Mutex::default(),
             writer: Mutex::default(),
+            progress: Mutex::default(),
+            synced: Condvar::new(),
         }
     }
 
@@ -182,17 +202,26 @@ impl Log for WalLog {
     }
 
     fn sync(&self, revision: i64, in_engine: i64) -> Result<()> {
-        let mut writer = self.writer.lock();
-        if revision > writer.synced.max(in_engine)
-            && writer.failure.is_none()
-            && let Err(error) = self.append(&mut writer, in_engine)
-        {
-            writer.failure = Some(self.convert(error));
+        let mut progress = self.progress.lock();
+        while revision > progress.synced.max(in_engine) {
+            if let Some(error) = &progress.failure {
+                return Err(error.clone());
+            }
+            let Some(mut writer) = self.writer.try_lock() else {
+                self.synced.wait(&mut progress);
+                continue;
+            };
+            let _wake = SyncGuard(&self.synced);
+            let appended =
+                MutexGuard::unlocked(&mut progress, || self.append(&mut writer, in_engine));
+            progress.synced = writer.synced;
+            progress.failure = appended.err().map(|error| self.convert(error));
+            // A revision that is not queued changed nothing, or was dropped because the engine has it.
+            if progress.failure.is_none() {
+                break;
+            }
         }
-        match &writer.failure {
-            Some(error) if revision > writer.synced.max(in_engine) => Err(error.clone()),
-            _ => Ok(()),
-        }
+        Ok(())
     }
 
     fn remove(&self) -> Result<()> {

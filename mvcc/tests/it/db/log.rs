@@ -9,6 +9,7 @@ use fastrand::Rng;
 use varve_mvcc::{Db, Durability, EngineKind, Error, WriteBatch};
 use varve_vfs::{CrashRule, Fault, Fs as _, OpenOptions};
 
+use super::any_log::try_log;
 use super::support::{ENGINES, Fixture, PATH};
 
 fn after_crash(fixture: &Fixture, rule: CrashRule, seed: u64) -> Db {
@@ -328,4 +329,49 @@ fn closing_commits_queued_batches_and_rejects_later_ones() {
         std::thread::scope(|scope| scope.spawn(|| db.write_async(batch(3))).join().unwrap());
     db.close().unwrap();
     assert!(matches!(block_on(blocked), Err(Error::Closed)));
+}
+
+#[test]
+fn malformed_entries_are_rejected_without_a_loss() {
+    use prost::Message as _;
+    use varve_proto::etcdserverpb::request_op::Request;
+    use varve_proto::etcdserverpb::{InternalRaftRequest, PutRequest, RequestOp, TxnRequest};
+
+    let put = |key: &'static str, lease| RequestOp {
+        request: Some(Request::RequestPut(PutRequest {
+            key: key.into(),
+            lease,
+            ..PutRequest::default()
+        })),
+    };
+    let entry = |revision, success| {
+        let request = InternalRaftRequest {
+            txn: Some(TxnRequest {
+                success,
+                ..TxnRequest::default()
+            }),
+            ..InternalRaftRequest::default()
+        };
+        let payload = request.encode_to_vec();
+        [
+            vec![revision, u8::try_from(payload.len()).unwrap()],
+            payload,
+        ]
+        .concat()
+    };
+    let valid = [
+        entry(3, vec![put("a", 0), put("b", 0)]),
+        entry(4, vec![put("key", 0)]),
+    ]
+    .concat();
+    assert!(try_log(&valid));
+    for invalid in [put("", 0), put("b", 7)] {
+        assert!(!try_log(&entry(3, vec![put("a", 0), invalid])));
+    }
+    let mut rng = Rng::with_seed(1);
+    for _ in 0..200 {
+        let mut mutated = valid.clone();
+        mutated[rng.usize(..valid.len())] = rng.u8(..);
+        try_log(&mutated);
+    }
 }
