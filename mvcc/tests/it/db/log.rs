@@ -294,7 +294,8 @@ fn awaited_batches_commit_in_order_and_share_syncs() {
         let fixture = Fixture::new(engine);
         let db = fixture.open();
         let tx = db.begin().unwrap();
-        let commits: Vec<_> = (0..100).map(|key| db.write_async(batch(key))).collect();
+        let submit = || (0..100).map(|key| db.write_async(batch(key))).collect();
+        let commits: Vec<_> = std::thread::scope(|scope| scope.spawn(submit).join().unwrap());
         let before = fixture.disk.counts().file_syncs;
         drop(tx);
         let revisions: Vec<_> = commits
