@@ -19,7 +19,7 @@ pub(crate) enum Plan {
     Reindex,
     /// Start with a swapped database file, and compute its checksums again.
     Adopt,
-    /// Start with an empty log, and get the restored database from the leader.
+    /// Start with an empty log under the listed ID, and get the data from the leader.
     Join(usize),
     /// Move a restored WAL to `--wal-dir`, and examine the files again.
     MoveLog,
@@ -92,13 +92,8 @@ impl Evidence {
     }
 
     /// Whether this member is one of two voters, so that no quorum could replace it.
-    fn is_one_of_two(&self) -> bool {
-        let is_pair = |peer: Running| {
-            peer.lists_pair
-                && peer.log != Match::Different
-                && matches!(peer.listing, Listing::Started | Listing::Unstarted)
-        };
-        self.any(is_pair) && !self.any(|peer| !is_pair(peer))
+    pub(super) fn is_one_of_two(&self) -> bool {
+        self.any(|peer| peer.lists_pair) && !self.any(|peer| !peer.lists_pair)
     }
 
     fn wait_or(&self, limit: Duration, plan: Plan) -> Plan {
@@ -121,11 +116,13 @@ impl Evidence {
             Listing::Absent | Listing::Other => false,
         };
         if self.any(is_known) {
-            let joins_pair = !flags.founds_cluster && self.peers.len() == 1 && self.is_one_of_two();
-            return if flags.auto_rejoin && !joins_pair {
-                self.rejoin(is_known, Reason::NoData)
-            } else {
-                Plan::Start
+            // etcd does not report a pending conf change, so beside it the member starts only where etcd would.
+            let partner = self.find(|peer| peer.log != Match::Unreported);
+            return match (flags.auto_rejoin, self.is_one_of_two(), partner) {
+                (false, ..) => Plan::Start,
+                (true, true, Some(peer)) => Plan::Join(peer),
+                (true, true, None) if !flags.founds_cluster => Plan::Start,
+                _ => self.rejoin(is_known, Reason::NoData),
             };
         }
         // If it is this member's cluster after all, a first start would vote under the old ID or found a second one.
@@ -181,6 +178,14 @@ impl Evidence {
         if self.any(|peer| peer.log == Match::Different) && !self.any(|p| p.log == Match::Same) {
             return Plan::Stop(Reason::OtherHistory);
         }
+        // The other voter's database takes the place of the lost entries.
+        if self.flags.auto_repair
+            && self.local.log == Log::Shortened
+            && self.is_one_of_two()
+            && let Some(peer) = self.find(|peer| peer.log == Match::Same && !peer.has_failed)
+        {
+            return Plan::Copy(peer);
+        }
         let is_gone = |peer: Running| matches!(peer.listing, Listing::Absent | Listing::Other);
         if self.any(|peer| is_gone(peer) && peer.is_current) {
             return Plan::Stop(Reason::Removed);
@@ -227,7 +232,8 @@ impl Evidence {
 
     /// The finding holds only while a peer can have the entries. All members may have been rolled back since.
     fn after_lost_entries(&self) -> Plan {
-        if self.any(|peer| peer.log == Match::Different && peer.is_current) {
+        // The other of two voters has no quorum without this member.
+        if self.any(|peer| peer.log == Match::Different && (peer.is_current || peer.lists_pair)) {
             return Plan::Stop(Reason::OtherHistory);
         }
         if self.is_one_of_two() {

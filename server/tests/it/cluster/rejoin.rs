@@ -178,7 +178,7 @@ fn one_of_two_voters_keeps_its_id_after_losing_entries() {
     let leader = 1 - seat;
     group.seats[seat].kill();
     std::fs::remove_dir_all(&data_dir).unwrap();
-    std::fs::rename(copy, &data_dir).unwrap();
+    std::fs::rename(&copy, &data_dir).unwrap();
     // What the member records when a leader's heartbeat shows the loss.
     std::fs::write(data_dir.join("member/repair"), r#"{"pending":"log"}"#).unwrap();
     group.seats[leader].kill();
@@ -187,14 +187,77 @@ fn one_of_two_voters_keeps_its_id_after_losing_entries() {
     group.wait_healthy(seat);
     assert_eq!(value(&group, seat, "acknowledged"), "x");
 
-    group.seats[leader].kill();
-    wipe(&mut group, seat);
-    group.start(leader, &[0, 1], "new");
+    // Only the WAL is an older copy.
+    let wal = data_dir.join("member/wal");
+    group.seats[seat].stop();
+    copy_dir(&wal, &copy);
+    group.restart(seat);
+    group.ctl_at_last(&[seat], &["put", "later", "x"]);
+    group.equal_hashes();
+    group.seats[seat].stop();
+    std::fs::remove_dir_all(&wal).unwrap();
+    std::fs::rename(&copy, &wal).unwrap();
     group.seats[seat].flags = vec!["--auto-rejoin".into()];
-    group.start(seat, &[0, 1], "existing");
+    group.start(seat, &[0, 1], "new");
+    group.wait_healthy(seat);
+    assert_eq!(value(&group, seat, "later"), "x");
+
+    // A learner has no vote.
+    group.ctl_at_last(
+        &[seat],
+        &[
+            "member",
+            "add",
+            "l",
+            "--learner",
+            "--peer-urls=http://127.0.0.1:1",
+        ],
+    );
+    group.equal_hashes();
+    wipe(&mut group, seat);
+    group.start(seat, &[0, 1], "new");
     group.wait_healthy(seat);
     assert_eq!(value(&group, seat, "acknowledged"), "x");
     assert_eq!(group.id(leader, seat), id);
+}
+
+/// The third voter may have committed entries with the member that is now empty.
+#[test]
+fn two_voters_are_not_a_pair_while_a_conf_change_is_pending() {
+    let mut group = cluster(2, &["--auto-rejoin"]);
+    let leader = group.leader();
+    let seat = 1 - leader;
+    group.seats[leader].stop();
+    append_conf_change(&group.seats[leader].data_dir.join("member/wal"));
+    wipe(&mut group, seat);
+    group.start(leader, &[0, 1], "new");
+    group.start(seat, &[0, 1], "existing");
+    wait_logged(&group, seat, "the cluster has no quorum");
+    assert!(!group.seats[seat].data_dir.join("member/wal").exists());
+}
+
+fn append_conf_change(wal: &std::path::Path) {
+    use varve_proto::prost::Message as _;
+    use varve_proto::raftpb::{ConfChange, Entry, EntryType};
+    let change = ConfChange {
+        node_id: 7,
+        ..ConfChange::default()
+    };
+    let (fs, start) = (
+        varve_vfs::RealFs::shared(),
+        varve_proto::walpb::Snapshot::default(),
+    );
+    let reader = varve_wal::Wal::open(&fs, wal, &start, varve_wal::WalOptions::default());
+    let (replay, mut log) = reader.unwrap().read_all().unwrap();
+    let last = replay.entries.last().unwrap();
+    let entry = Entry {
+        r#type: EntryType::EntryConfChange.into(),
+        index: last.index + 1,
+        term: last.term,
+        data: Some(change.encode_to_vec().into()),
+    };
+    log.save(None, &[entry], true).unwrap();
+    log.close().unwrap();
 }
 
 /// Kills the member each time its log shows the next step of its repair, and starts it again.

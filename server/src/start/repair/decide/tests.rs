@@ -116,8 +116,18 @@ fn follows_the_rules(e: &Evidence, plan: Plan) -> bool {
         || local.log == Log::Shortened
             && local.database == Db::Intact
             && (flags.force_new_cluster || e.peers.is_empty());
+    // A member that has seen proof of another history does not run.
+    if matches!(plan, Plan::Start | Plan::Reindex)
+        && (local.log, local.finding) == (Log::Intact, Finding::LostEntries)
+        && !flags.force_new_cluster
+        && local.restore != Restore::Fresh
+        && e.any(|peer| peer.log == Match::Different && (peer.is_current || peer.lists_pair))
+    {
+        return false;
+    }
     // A silent peer may know that this member has run, unless a quorum says otherwise.
     if matches!(plan, Plan::Start | Plan::Join(_))
+        && !e.is_one_of_two()
         && has_no_data
         && flags.auto_rejoin
         && !flags.force_new_cluster
@@ -128,6 +138,14 @@ fn follows_the_rules(e: &Evidence, plan: Plan) -> bool {
         return false;
     }
     match plan {
+        Plan::Copy(at) if local.log == Log::Shortened => {
+            flags.auto_repair
+                && !flags.force_new_cluster
+                && local.restore != Restore::Fresh
+                && e.is_one_of_two()
+                && running(at).log == Match::Same
+                && !running(at).has_failed
+        }
         Plan::Copy(at) => {
             let peer = running(at);
             let is_confirmed = peer.standing == Some(Standing::Confirmed);
@@ -164,20 +182,19 @@ fn follows_the_rules(e: &Evidence, plan: Plan) -> bool {
                 && !peer.has_failed
         }
         Plan::Join(at) => {
-            has_no_data && running(at).is_restored && running(at).listing == Listing::Unstarted
+            let is_restored = running(at).is_restored && running(at).listing == Listing::Unstarted;
+            has_no_data && (is_restored || flags.auto_rejoin && e.is_one_of_two())
         }
         Plan::MoveLog => false,
         Plan::Adopt => has_log && local.database == Db::Swapped,
         Plan::Start if has_no_data && flags.auto_rejoin && !flags.force_new_cluster => {
             let has_run = |peer: &Peer| match peer {
                 Peer::Running(peer) => {
-                    let is_only_partner = peer.lists_pair && e.peers.len() == 1;
-                    peer.listing == Listing::Replacement
-                        || peer.listing == Listing::Started && !is_only_partner
+                    matches!(peer.listing, Listing::Started | Listing::Replacement)
                 }
                 other => *other == Peer::OtherToken,
             };
-            !e.peers.iter().any(has_run)
+            !e.peers.iter().any(has_run) || e.is_one_of_two() && !flags.founds_cluster
         }
         Plan::Start | Plan::Reindex => has_no_data || has_log && !is_unusable,
         Plan::Wait => e.waited < REJOIN_WAIT && !flags.force_new_cluster,
