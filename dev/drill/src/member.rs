@@ -52,6 +52,8 @@ pub(crate) struct Contents {
     pub(crate) killed: bool,
     pub(crate) harm: Harms,
     pub(crate) last_read: Option<(Instant, Writes)>,
+    /// The writes that a clean stop has left in the database itself.
+    pub(crate) in_database: Writes,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -82,6 +84,14 @@ impl Contents {
         self.established && self.harm == Harms::default()
     }
 
+    /// After a clean stop, the files have everything that the member served.
+    pub(crate) fn record_stop(&mut self, served: Writes) {
+        if self.harm == Harms::default() && served.last() >= self.extent.at_least.last() {
+            self.extent.at_least.clone_from(&served);
+            (self.in_database, self.last_read) = (served, None);
+        }
+    }
+
     /// Records a read. Its writes count as durable once the member has served later ones.
     pub(crate) fn record_read(&mut self, writes: Writes) {
         if let Some((at, earlier)) = &self.last_read {
@@ -104,6 +114,8 @@ pub(crate) struct Running {
     pub(crate) is_frozen: bool,
     /// The process did not serve when it was last waited for.
     pub(crate) is_stalled: bool,
+    /// The newest read that it served.
+    pub(crate) served: Writes,
 }
 
 #[derive(Debug)]

@@ -41,6 +41,16 @@ impl Plan {
                 index + 1
             );
         }
+        let mut known = plan.settings.members();
+        for (number, step) in (1..).zip(&plan.steps) {
+            for name in step.names().1 {
+                ensure!(
+                    !known.contains(&name),
+                    "step {number} creates {name}, which exists"
+                );
+                known.push(name);
+            }
+        }
         Ok(plan)
     }
 
@@ -379,6 +389,8 @@ mod tests {
             Plan::parse(json.as_bytes()).map_err(|error| error.to_string())
         };
         let add = r#"{"Add":{"member":"b","via":"a","learner":true,"reuse_address":false}}"#;
+        let twice = parse(&format!(r#""steps":[{add},{add}]"#)).unwrap_err();
+        assert_eq!(twice, "step 2 creates b, which exists");
         let promote = r#"{"Promote":{"member":"b"}}"#;
         parse(&format!(r#""steps":[{add},{promote}]"#)).unwrap();
         let error = parse(&format!(r#""steps":[{promote},{add}]"#)).unwrap_err();

@@ -157,7 +157,23 @@ impl World {
         if !member.disk.has_fault() {
             contents.record_read(writes.clone());
         }
+        if let Some(running) = &mut member.running {
+            running.served.clone_from(&writes);
+        }
         Ok(writes)
+    }
+
+    /// Learns what a member has just before its clean stop, so that a history that continues from its files must keep it.
+    pub(super) fn note_served(&mut self, name: Name) {
+        // A lease counts as stored once a later write is.
+        if let Ok(endpoint) = self.endpoint(name)
+            && self.can_serve(&self.members[&name])
+            && self.clients.write(&endpoint, PROBE).is_ok()
+            && let Ok(writes) = self.clients.read(&endpoint, PROBE)
+            && let Some(running) = &mut self.member(name).running
+        {
+            running.served = writes;
+        }
     }
 
     /// Writes through any member of the same history that accepts the writes.

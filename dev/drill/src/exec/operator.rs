@@ -203,6 +203,7 @@ impl World {
     pub(super) fn force(&mut self, name: Name, keep_flag: bool, others: Others) -> Result<()> {
         self.require_forceable(name)?;
         let mut former = self.cluster_of(name)?;
+        self.note_served(name);
         self.stop_all(
             if others == Others::LeftRunning {
                 std::slice::from_ref(&name)
@@ -260,6 +261,7 @@ impl World {
         let (Copying::Live { wal_first, writes }, true) = (how, self.members[&name].is_awake())
         else {
             let was_running = self.members[&name].running.is_some();
+            self.note_served(name);
             self.stop(name)?;
             let member = &self.members[&name];
             member.disk.export_data(&path, |_| true)?;

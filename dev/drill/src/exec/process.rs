@@ -1,6 +1,7 @@
 //! Starts, stops and swaps processes.
 
 use std::fs;
+use std::os::unix::process::ExitStatusExt as _;
 use std::process::{Command, ExitStatus};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -17,6 +18,7 @@ use crate::member::{Harms, Program, Running};
 use crate::model::Source;
 use crate::plan::{File, Name, Shutdown};
 use crate::programs::{Server, run};
+use crate::record::Writes;
 
 /// As a service manager does, the drill kills a process that has not exited this long after SIGTERM.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
@@ -67,6 +69,7 @@ impl World {
             since: Instant::now(),
             is_frozen: false,
             is_stalled: false,
+            served: Writes::new(),
         });
         self.clients.endpoints.lock().push(endpoint);
         Ok(())
@@ -225,7 +228,9 @@ impl World {
             let status = running.process.kill()?;
             let symptom = advice::stop_symptom(status, &running.process.output());
             self.report_exit(name, status, symptom);
-            self.forget_process(name, is_clean);
+            // A process that has failed meanwhile has not flushed its files.
+            let has_failed = status.code().is_some_and(|code| code != 0 && code < 128);
+            self.forget_process(name, is_clean && !has_failed);
         }
         Ok(())
     }
@@ -251,7 +256,12 @@ impl World {
 
     fn report_exit(&self, name: Name, status: ExitStatus, symptom: Option<Symptom>) {
         let member = &self.members[&name];
-        if let Some(symptom) = symptom
+        let may_have_bad_file = member.has_deleted_files
+            || member.disk.has_fault()
+            || member.contents.harm != Harms::default();
+        let is_bus_error = status.signal() == Some(Signal::BUS.as_raw());
+        if let Some(symptom) =
+            symptom.or((is_bus_error && !may_have_bad_file).then_some(Symptom::Crash))
             && member.config.program == Program::Server
             && !self.programs.server.is_etcd
         {
@@ -267,7 +277,13 @@ impl World {
             .retain(|endpoint| endpoint.source.name != name);
         let horizon = self.clients.model.lock().horizon();
         let member = self.member(name);
-        member.running = None;
+        if let Some(running) = member.running.take()
+            && is_clean
+            && !member.has_deleted_files
+            && !member.disk.has_fault()
+        {
+            member.contents.record_stop(running.served);
+        }
         member.contents.extent.horizon = horizon;
         member.contents.killed = !is_clean;
     }

@@ -121,7 +121,7 @@ impl World {
         if voters.len() < history.quorum() || history.membership_unknown || history.diverged {
             return Ok(());
         }
-        let (sound, mut damaged): (Vec<_>, Vec<_>) = voters.iter().partition(|name| {
+        let (sound, damaged): (Vec<_>, Vec<_>) = voters.iter().partition(|name| {
             let Contents {
                 established, harm, ..
             } = self.members[*name].contents;
@@ -141,24 +141,60 @@ impl World {
         };
         let situation = "all faults have ended and a quorum has its data";
         self.require_service(&sound, timeout, situation)?;
+        self.expect_no_hang(&sound, damaged, timeout)
+    }
+
+    /// While `quorum` serves, each of `others` must serve or exit.
+    fn expect_no_hang(
+        &mut self,
+        quorum: &[Name],
+        mut others: Vec<Name>,
+        timeout: Duration,
+    ) -> Result<()> {
         // A corruption alarm keeps a member running without serving.
-        damaged.retain(|name| !self.members[name].contents.harm.forged);
-        if self.settle(&sound)?.len() == sound.len() {
-            let serving = self.await_outcomes(&damaged, timeout)?;
-            damaged.retain(|name| !serving.contains(name) && self.members[name].is_awake());
-            if let Some(name) = damaged.first().filter(|_| !self.has_failed()) {
-                let text = format!("{situation}, but {name} neither serves nor exits");
-                self.report(5, Symptom::Unavailable, id, text);
+        others.retain(|name| !self.members[name].contents.harm.forged);
+        if self.settle(quorum)?.len() == quorum.len() {
+            let serving = self.await_outcomes(&others, timeout)?;
+            others.retain(|name| !serving.contains(name) && self.members[name].is_awake());
+            if let Some(name) = others.first().filter(|_| !self.has_failed())
+                && self.settle(quorum)?.len() == quorum.len()
+            {
+                let text = format!(
+                    "all faults have ended and a quorum serves, but {name} neither serves nor exits"
+                );
+                self.report(5, Symptom::Unavailable, self.members[name].history(), text);
             }
         }
         Ok(())
     }
 
+    /// Members that respond in spite of damage must serve every kind of request, unless they then find the damage.
+    fn expect_full_service(&mut self, serving: &[Name], voters: &[Name]) -> Result<()> {
+        let id = self.members[&serving[0]].history();
+        // A corruption alarm rejects writes, and etcd can do anything on a damaged database.
+        if !self.history(id).forgeries.is_empty() || self.programs.server.is_etcd {
+            return Ok(());
+        }
+        if let Some(problem) = self.first_unavailable(serving, DEADLINE)? {
+            if self.settle(serving)?.len() == serving.len() {
+                let text = format!("all faults have ended and the cluster responds, but {problem}");
+                self.report(5, Symptom::Unavailable, id, text);
+            }
+            return Ok(());
+        }
+        let others = voters.iter().filter(|name| !serving.contains(name));
+        self.expect_no_hang(serving, others.copied().collect(), DEADLINE)
+    }
+
     /// Without an intact quorum, a cluster that stays down is a finding in a listed case. The operator may move files
     /// aside first.
     fn expect_any_service(&mut self, voters: &[Name]) -> Result<()> {
-        if !self.await_outcomes(voters, SHORT_DEADLINE)?.is_empty() || self.has_failed() {
+        let serving = self.await_outcomes(voters, SHORT_DEADLINE)?;
+        if self.has_failed() {
             return Ok(());
+        }
+        if !serving.is_empty() {
+            return self.expect_full_service(&serving, voters);
         }
         let mut has_moved = false;
         for &name in voters {
@@ -480,9 +516,14 @@ impl World {
         }
         let member = &self.members[&name];
         let (address, token) = (member.config.address, member.config.token.clone());
+        let (harm, mut at_least) = (member.contents.harm, member.contents.in_database.clone());
+        // A rejoin may have replaced the database of a member that has peers.
+        if harm.database || harm.database_lost || harm.auxiliary || peers.len() > 1 {
+            at_least.clear();
+        }
         let extent = Extent {
             history: member.history(),
-            at_least: BTreeSet::new(),
+            at_least,
             horizon: u32::MAX,
         };
         let history = self

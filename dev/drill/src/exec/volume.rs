@@ -46,6 +46,9 @@ impl World {
     fn note_loss(&mut self, name: Name, part: Part) {
         let contents = &mut self.member(name).contents;
         contents.checksummed = false;
+        if !matches!(part, Part::Wal) {
+            contents.in_database.clear();
+        }
         match part {
             Part::Database => {
                 contents.harm.database_lost = true;
