@@ -119,9 +119,6 @@ pub(crate) struct History {
     pub(crate) token: u64,
     pub(crate) members: Vec<Member>,
     pub(crate) removed: Vec<u64>,
-    /// Whether `members` has two voters, and its WAL has no conf change that it has yet to apply.
-    #[serde(default)]
-    pub(crate) is_pair: bool,
 }
 
 /// The response to [`CONFIRM`], whose body is a [`MemberRequest`] with the member to leave out.

@@ -19,7 +19,7 @@ pub(crate) enum Plan {
     Reindex,
     /// Start with a swapped database file, and compute its checksums again.
     Adopt,
-    /// Start with an empty log under the listed ID, and get the data from the leader.
+    /// Start with an empty log, and get the restored database from the leader.
     Join(usize),
     /// Move a restored WAL to `--wal-dir`, and examine the files again.
     MoveLog,
@@ -91,11 +91,6 @@ impl Evidence {
         self.peers.iter().any(is_awaited)
     }
 
-    /// Whether this member is one of two voters, so that no quorum could replace it.
-    pub(super) fn is_one_of_two(&self) -> bool {
-        self.any(|peer| peer.lists_pair) && !self.any(|peer| !peer.lists_pair)
-    }
-
     fn wait_or(&self, limit: Duration, plan: Plan) -> Plan {
         if self.waited < limit {
             Plan::Wait
@@ -116,13 +111,10 @@ impl Evidence {
             Listing::Absent | Listing::Other => false,
         };
         if self.any(is_known) {
-            // etcd does not report a pending conf change, so beside it the member starts only where etcd would.
-            let partner = self.find(|peer| peer.log != Match::Unreported);
-            return match (flags.auto_rejoin, self.is_one_of_two(), partner) {
-                (false, ..) => Plan::Start,
-                (true, true, Some(peer)) => Plan::Join(peer),
-                (true, true, None) if !flags.founds_cluster => Plan::Start,
-                _ => self.rejoin(is_known, Reason::NoData),
+            return if flags.auto_rejoin {
+                self.rejoin(is_known, Reason::NoData)
+            } else {
+                Plan::Start
             };
         }
         // If it is this member's cluster after all, a first start would vote under the old ID or found a second one.
@@ -178,14 +170,6 @@ impl Evidence {
         if self.any(|peer| peer.log == Match::Different) && !self.any(|p| p.log == Match::Same) {
             return Plan::Stop(Reason::OtherHistory);
         }
-        // The other voter's database takes the place of the lost entries.
-        if self.flags.auto_repair
-            && self.local.log == Log::Shortened
-            && self.is_one_of_two()
-            && let Some(peer) = self.find(|peer| peer.log == Match::Same && !peer.has_failed)
-        {
-            return Plan::Copy(peer);
-        }
         let is_gone = |peer: Running| matches!(peer.listing, Listing::Absent | Listing::Other);
         if self.any(|peer| is_gone(peer) && peer.is_current) {
             return Plan::Stop(Reason::Removed);
@@ -232,12 +216,8 @@ impl Evidence {
 
     /// The finding holds only while a peer can have the entries. All members may have been rolled back since.
     fn after_lost_entries(&self) -> Plan {
-        // The other of two voters has no quorum without this member.
-        if self.any(|peer| peer.log == Match::Different && (peer.is_current || peer.lists_pair)) {
+        if self.any(|peer| peer.log == Match::Different && peer.is_current) {
             return Plan::Stop(Reason::OtherHistory);
-        }
-        if self.is_one_of_two() {
-            return self.with_log();
         }
         if self.any(|peer| {
             peer.log == Match::Unreported || peer.has_lost_entries && peer.log != Match::Different

@@ -116,9 +116,6 @@ pub(crate) struct Running {
     pub(crate) is_current: bool,
     /// Whether its log reaches the index of [`Finding::LostEntries`].
     pub(crate) has_lost_entries: bool,
-    /// Whether it lists this member as one of two voters. The other then has every committed entry, and decides every
-    /// election, so this member cannot do harm with what it has forgotten.
-    pub(crate) lists_pair: bool,
     /// `None` if it was not asked.
     pub(crate) standing: Option<Standing>,
     /// Whether a download or a rejoin through it has just failed.

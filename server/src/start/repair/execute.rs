@@ -126,7 +126,7 @@ impl Repair<'_> {
                 self.quarantine(&self.plan_quarantine(&sidecars)?, &mut case.journal)?;
                 self.note_database();
             }
-            Plan::Join(peer) => recovered.first = self.join(survey.reached(peer)),
+            Plan::Join(peer) => recovered.first = self.join_restored(survey.reached(peer)),
             Plan::Copy(peer) => {
                 let fetch = |case: &Case| self.copy(case, survey.reached(peer), network);
                 return self.replace_database(case, Action::RepairFromPeer, fetch);
@@ -151,12 +151,12 @@ impl Repair<'_> {
         Ok(Ok(recovered))
     }
 
-    fn join(&self, peer: &Reached) -> Option<FirstStart> {
+    fn join_restored(&self, peer: &Reached) -> Option<FirstStart> {
         let id = peer.listed.as_ref()?.id;
         tracing::warn!(
             peer = peer.url,
             name = self.config.name,
-            "this member is empty, and its cluster was restored or has only one other voter; getting the data from the leader"
+            "the cluster was restored from a snapshot, but this member is empty; getting the database from the leader"
         );
         Some(joining(id, peer.cluster_id, peer.members.clone()))
     }

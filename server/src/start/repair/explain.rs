@@ -38,23 +38,6 @@ const REPLACE_LOG: &str = concat!(
 const AWAIT_QUORUM: &str = "the other members have no quorum. Keep the data directory, start them, and then start this \
     member again. If a quorum is lost for good, start the most recent intact member with --force-new-cluster. If no member \
     is intact, restore a backup on all of them (varveutl snapshot restore)";
-macro_rules! start_empty {
-    () => {
-        "move this member's data directory and WAL aside, and start it with --initial-cluster-state=existing and all \
-         members in --initial-cluster"
-    };
-}
-
-const ONE_OF_TWO: &str = concat!(
-    "the other of the two voters has all the data: ",
-    start_empty!(),
-    ". If that one is damaged too, restore a backup on both (varveutl snapshot restore)"
-);
-const OTHER_HISTORY_OF_TWO: &str = concat!(
-    "the cluster was restored or forced without this member, or this directory is a copy. To keep this member's data, \
-     start it at another address with --force-new-cluster. To use the other voter's data instead, ",
-    start_empty!()
-);
 const SOLE_DATABASE: &str = "this member's database is unusable, and there is no other member. Copy the data directory \
     first. If --auto-repair is off, restart with --auto-repair=true. Otherwise, restore a recent backup (varveutl snapshot \
     restore), or recover the readable keys with varveutl salvage. If the database still opens, \
@@ -122,12 +105,9 @@ impl Case {
 
     fn explain(&self, reason: Reason, survey: &Survey) -> (String, &'static str) {
         let is_alone = self.peers.is_empty() || self.flags.force_new_cluster;
-        let is_one_of_two = survey.evidence.is_one_of_two();
         let by_quorum = |advice| {
             if survey.peers_have_quorum() {
                 advice
-            } else if is_one_of_two {
-                ONE_OF_TWO
             } else {
                 AWAIT_QUORUM
             }
@@ -173,11 +153,7 @@ impl Case {
             ),
             Reason::OtherHistory => (
                 "the other members have the same cluster ID, but another history",
-                if is_one_of_two {
-                    OTHER_HISTORY_OF_TWO
-                } else {
-                    by_quorum(OTHER_HISTORY)
-                },
+                by_quorum(OTHER_HISTORY),
             ),
             Reason::RestoreBesideCluster => (
                 "this member was restored from a snapshot, but the cluster that it belonged to is still running",
@@ -281,7 +257,10 @@ impl Repair<'_> {
                     .to_owned()
             }
             Plan::MoveLog => "move the restored WAL from member/wal to --wal-dir".to_owned(),
-            Plan::Join(peer) => format!("join the cluster of {} and get its data", url(peer)),
+            Plan::Join(peer) => format!(
+                "join the restored cluster of {} and get its database",
+                url(peer)
+            ),
             Plan::Copy(peer) => format!("move the database aside and copy it from {}", url(peer)),
             Plan::Rebuild(Source::Wal) => {
                 "move the database aside and rebuild it from the WAL".to_owned()

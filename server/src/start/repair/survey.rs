@@ -72,21 +72,6 @@ pub(crate) struct Reached {
     pub(crate) history: Option<History>,
 }
 
-impl Reached {
-    /// `own_id` is `None` for a member without a WAL.
-    fn lists_pair(&self, own_id: Option<u64>) -> bool {
-        let is_own = |own: &Member| !own.is_learner && own_id.is_none_or(|id| id == own.id);
-        // A rejoin in progress will add a third voter.
-        let is_rejoining = |member: &Member| member.is_learner && is_replacement(member.id);
-        let voters = self.members.iter().filter(|member| !member.is_learner);
-        self.history
-            .as_ref()
-            .map_or(voters.count() == 2, |history| history.is_pair)
-            && self.listed.as_ref().is_some_and(is_own)
-            && !self.members.iter().any(is_rejoining)
-    }
-}
-
 /// One round of responses, in the order of [`Evidence::peers`].
 #[derive(Debug)]
 pub(crate) struct Survey {
@@ -202,7 +187,6 @@ impl Repair<'_> {
             is_restored: history.is_some_and(|history| history.origin == Origin::Restored),
             is_current: history.is_some_and(|history| history.is_current),
             has_lost_entries: history.is_some_and(|history| history.last_index >= lost_index),
-            lists_pair: reached.lists_pair(case.member_id()),
             standing: None,
             has_failed: false,
         })

@@ -79,7 +79,6 @@ fn peers() -> Vec<Peer> {
             is_restored: d.pick(&BOOLS),
             is_current: d.pick(&BOOLS),
             has_lost_entries: d.pick(&BOOLS),
-            lists_pair: d.pick(&BOOLS),
             standing: d.pick(&[
                 None,
                 Some(Standing::Confirmed),
@@ -116,18 +115,8 @@ fn follows_the_rules(e: &Evidence, plan: Plan) -> bool {
         || local.log == Log::Shortened
             && local.database == Db::Intact
             && (flags.force_new_cluster || e.peers.is_empty());
-    // A member that has seen proof of another history does not run.
-    if matches!(plan, Plan::Start | Plan::Reindex)
-        && (local.log, local.finding) == (Log::Intact, Finding::LostEntries)
-        && !flags.force_new_cluster
-        && local.restore != Restore::Fresh
-        && e.any(|peer| peer.log == Match::Different && (peer.is_current || peer.lists_pair))
-    {
-        return false;
-    }
     // A silent peer may know that this member has run, unless a quorum says otherwise.
     if matches!(plan, Plan::Start | Plan::Join(_))
-        && !e.is_one_of_two()
         && has_no_data
         && flags.auto_rejoin
         && !flags.force_new_cluster
@@ -138,14 +127,6 @@ fn follows_the_rules(e: &Evidence, plan: Plan) -> bool {
         return false;
     }
     match plan {
-        Plan::Copy(at) if local.log == Log::Shortened => {
-            flags.auto_repair
-                && !flags.force_new_cluster
-                && local.restore != Restore::Fresh
-                && e.is_one_of_two()
-                && running(at).log == Match::Same
-                && !running(at).has_failed
-        }
         Plan::Copy(at) => {
             let peer = running(at);
             let is_confirmed = peer.standing == Some(Standing::Confirmed);
@@ -182,8 +163,7 @@ fn follows_the_rules(e: &Evidence, plan: Plan) -> bool {
                 && !peer.has_failed
         }
         Plan::Join(at) => {
-            let is_restored = running(at).is_restored && running(at).listing == Listing::Unstarted;
-            has_no_data && (is_restored || flags.auto_rejoin && e.is_one_of_two())
+            has_no_data && running(at).is_restored && running(at).listing == Listing::Unstarted
         }
         Plan::MoveLog => false,
         Plan::Adopt => has_log && local.database == Db::Swapped,
@@ -194,7 +174,7 @@ fn follows_the_rules(e: &Evidence, plan: Plan) -> bool {
                 }
                 other => *other == Peer::OtherToken,
             };
-            !e.peers.iter().any(has_run) || e.is_one_of_two() && !flags.founds_cluster
+            !e.peers.iter().any(has_run)
         }
         Plan::Start | Plan::Reindex => has_no_data || has_log && !is_unusable,
         Plan::Wait => e.waited < REJOIN_WAIT && !flags.force_new_cluster,
@@ -262,7 +242,6 @@ fn damage_is_repaired_when_a_healthy_peer_proves_the_history() {
         is_restored: false,
         is_current: true,
         has_lost_entries: true,
-        lists_pair: false,
         standing: Some(Standing::Confirmed),
         has_failed: false,
     });
