@@ -213,7 +213,8 @@ impl Shared {
     }
 
     /// Applies the records that the engine lacks. Those after a gap were never acknowledged.
-    pub(super) fn replay(&self, records: Vec<Record>) -> Result<()> {
+    pub(super) fn replay(&self, contents: log::Contents) -> Result<()> {
+        let log::Contents { records, in_engine } = contents;
         let (store, now_ms) = (self.store()?, self.clock.now_ms());
         // The log is purged only up to what the engine has.
         if let Some(first) = records
@@ -225,6 +226,13 @@ impl Shared {
                  delete db.wal",
                 first.revision,
                 store.revision()
+            )));
+        }
+        let next = |last: i64, record: &Record| last + i64::from(record.revision - 1 == last);
+        let reached = records.iter().fold(store.revision(), next);
+        if reached < in_engine {
+            return Err(corrupt(format!(
+                "the database had committed revision {in_engine}, but it and its log end at {reached}"
             )));
         }
         for Record {

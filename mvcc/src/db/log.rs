@@ -33,9 +33,17 @@ pub(super) struct Record {
     pub operations: Vec<Operation>,
 }
 
+/// What the last process left in the log.
+#[derive(Debug, Default)]
+pub(super) struct Contents {
+    /// Oldest first.
+    pub records: Vec<Record>,
+    /// The newest revision that the engine is known to have committed.
+    pub in_engine: i64,
+}
+
 pub(super) trait Log: Send + Sync {
-    /// The records that the last process left, oldest first.
-    fn read(&self) -> Result<Vec<Record>>;
+    fn read(&self) -> Result<Contents>;
 
     /// If false, every commit goes straight to the engine.
     fn accepts_records(&self) -> bool;

@@ -10,13 +10,13 @@ use varve_backend::{Error, ErrorKind, Result};
 use varve_backend_btree::BtreeEngine;
 use varve_proto::etcdserverpb::request_op::Request;
 use varve_proto::etcdserverpb::{
-    DeleteRangeRequest, InternalRaftRequest, PutRequest, RequestOp, TxnRequest,
+    DeleteRangeRequest, InternalRaftRequest, PutRequest, RequestHeader, RequestOp, TxnRequest,
 };
 use varve_proto::raftpb::Entry;
 use varve_vfs::{DynFs, parent_dir};
 use varve_wal::{Appender, RecordKind, SegmentSalvage, Wal, WalOptions};
 
-use super::{Log, Operation, Record};
+use super::{Contents, Log, Operation, Record};
 
 /// The WAL's metadata record. It is etcd's message with the format's version in field 15, which the dump tools skip.
 const FORMAT: &[u8] = b"\x7a\x0evarve-db-log 1";
@@ -105,7 +105,7 @@ impl WalLog {
             none => none.insert(Wal::create(&self.fs, &self.dir, FORMAT, OPTIONS)?),
         };
         let synced = appender.last_index();
-        let entry = |(index, record)| encode(index, synced, record);
+        let entry = |(index, record)| encode(index, synced, in_engine, record);
         let entries: Vec<_> = (synced + 1..).zip(records).map(entry).collect();
         let saved = appender.save(None, &entries, true)?;
         writer.synced = revision;
@@ -157,13 +157,13 @@ impl WalLog {
 }
 
 impl Log for WalLog {
-    fn read(&self) -> Result<Vec<Record>> {
+    fn read(&self) -> Result<Contents> {
         let (fs, dir, convert) = (&self.fs, &self.dir, |error| self.convert(error));
         if !self.is_present()? || !Wal::exists(fs, dir).map_err(convert)? {
-            return Ok(Vec::new());
+            return Ok(Contents::default());
         }
         let wal = Wal::open_all_read_only(fs, dir).map_err(convert)?;
-        let (mut records, mut last_read) = (Vec::new(), 0);
+        let (mut contents, mut last_read) = (Contents::default(), 0);
         for record in wal.records().map_err(convert)? {
             let record = match record {
                 Err(error) if error.is_repairable() => break,
@@ -183,14 +183,21 @@ impl Log for WalLog {
                         ))
                     };
                     let entry = decode(record.data.clone()).ok_or_else(malformed)?;
-                    records.push(entry.record);
+                    // The WAL's checksum does not cover a record's type, so an entry can turn into another record.
+                    if last_read > 0 && entry.index != last_read + 1 {
+                        return Err(self.corrupt(format_args!(
+                            "the entry after index {last_read} is missing"
+                        )));
+                    }
+                    contents.in_engine = contents.in_engine.max(entry.in_engine);
+                    contents.records.push(entry.record);
                     last_read = entry.index;
                 }
                 _ => {}
             }
         }
         self.reject_synced_after(last_read)?;
-        Ok(records)
+        Ok(contents)
     }
 
     fn accepts_records(&self) -> bool {
@@ -251,7 +258,7 @@ impl Log for WalLog {
     }
 }
 
-fn encode(index: u64, synced: u64, record: Record) -> Entry {
+fn encode(index: u64, synced: u64, in_engine: i64, record: Record) -> Entry {
     let operation = |Operation { key, value, lease }| RequestOp {
         request: Some(match value {
             Some(value) => Request::RequestPut(PutRequest {
@@ -268,6 +275,10 @@ fn encode(index: u64, synced: u64, record: Record) -> Entry {
     };
     let request = InternalRaftRequest {
         id: synced,
+        header: Some(RequestHeader {
+            id: in_engine.cast_unsigned(),
+            ..RequestHeader::default()
+        }),
         txn: Some(TxnRequest {
             success: record.operations.into_iter().map(operation).collect(),
             ..TxnRequest::default()
@@ -286,6 +297,8 @@ struct Decoded {
     index: u64,
     /// The last index that was durable when this entry was written.
     synced: u64,
+    /// The revision that the engine had committed by then.
+    in_engine: i64,
     record: Record,
 }
 
@@ -309,6 +322,7 @@ fn decode(entry: bytes::Bytes) -> Option<Decoded> {
     Some(Decoded {
         index: entry.index,
         synced: request.id,
+        in_engine: i64::try_from(request.header.map_or(0, |header| header.id)).ok()?,
         record: Record {
             revision: i64::try_from(entry.term).ok()?,
             operations: operations.collect::<Option<_>>()?,

@@ -332,6 +332,54 @@ fn closing_commits_queued_batches_and_rejects_later_ones() {
     assert!(matches!(block_on(blocked), Err(Error::Closed)));
 }
 
+/// Flips a bit at each offset of the file in turn, after a crash.
+fn assert_flips_lose_nothing(fixture: &Fixture, file: &str, offsets: fn(&[u8]) -> Vec<usize>) {
+    let db = fixture.open();
+    db.put("small", "").unwrap();
+    // This one bypasses the log.
+    db.put("large", vec![0; 2 << 20]).unwrap();
+    for n in 0..20_u8 {
+        db.put([n], "").unwrap();
+    }
+    let crashed = fixture.disk.crash_image(CrashRule::LoseUnsynced, 0);
+    let path = Path::new(PATH).join(file);
+    let bytes = crashed.read(&path).unwrap();
+    let offsets = offsets(&bytes);
+    assert!(offsets.len() >= 2);
+    for at in offsets {
+        let disk = crashed.crash_image(CrashRule::KeepAll, 0);
+        let file = disk.open(&path, OpenOptions::read_write()).unwrap();
+        file.write_all_at(&[bytes[at] ^ 1], at as u64).unwrap();
+        drop(file);
+        match Db::options().file_system(disk.shared()).open(PATH) {
+            Ok(db) => assert_eq!(db.len().unwrap(), 22, "{at}"),
+            Err(error) => assert!(error.is_corruption(), "{at}: {error}"),
+        }
+    }
+}
+
+#[test]
+fn a_flipped_record_type_does_not_drop_later_commits() {
+    let segment = "db.wal/0000000000000000-0000000000000000.wal";
+    assert_flips_lose_nothing(&Fixture::new(EngineKind::Btree), segment, |bytes| {
+        // An entry's frame is an 8-byte length, and then a record that begins with its type.
+        let frames = (0..bytes.len() - 8).step_by(8);
+        let entries = frames.filter(|at| bytes[*at..].starts_with(&[0x08, 2, 0x10]));
+        let mut types: Vec<_> = entries.map(|at| at + 1).collect();
+        // Damage to the newest commit can look like an interrupted write.
+        types.pop();
+        types
+    });
+}
+
+#[test]
+fn a_corrupt_meta_page_does_not_drop_later_commits() {
+    // The root page number in both meta pages.
+    assert_flips_lose_nothing(&Fixture::new(EngineKind::Btree), "db", |_| {
+        vec![32, 4096 + 32]
+    });
+}
+
 #[test]
 fn malformed_entries_are_rejected_without_a_loss() {
     use prost::Message as _;
