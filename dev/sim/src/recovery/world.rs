@@ -335,14 +335,15 @@ impl World {
         let is_outvoted = running.process.scrub(&self.network.peers_of(at));
         self.machine(at).process = Some(running);
         self.stats.outvoted += u64::from(is_outvoted);
+        // A forged leader's snapshot can spread the forgery to a member with undamaged files.
+        let is_forged = contents.as_ref().is_some_and(|contents| contents.is_forged);
+        self.machine(at).is_touched |= is_outvoted && is_forged;
         if is_outvoted
             && (!self.has_forgery || contents.is_some_and(|contents| !contents.is_forged))
         {
             let what = format!("m{at} has the right data, and was outvoted");
             return Err(Violation::new(Property::StateMachineSafety, what));
         }
-        // A forged leader's snapshot spreads the forgery to members whose files nobody has changed.
-        self.machine(at).is_touched |= is_outvoted;
         Ok(())
     }
 
