@@ -98,7 +98,7 @@ pub(crate) struct Writer {
     pub compacted: i64,
     /// How often the whole content was replaced.
     pub epoch: u64,
-    /// Writes whose transactions still leave a picture although nobody asked since.
+    /// The number of writes after which transactions stop publishing a snapshot, unless a reader requests one.
     pub expecting: usize,
 }
 

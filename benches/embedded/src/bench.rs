@@ -64,7 +64,7 @@ fn main() -> Result<()> {
     let parent = env::var_os("VARVE_BENCH_DIR").map_or_else(env::temp_dir, Into::into);
     let root = tempfile::tempdir_in(parent)?;
     let (mut databases, mut setups) = (Vec::new(), Vec::new());
-    let only = env::var("VARVE_BENCH_ONLY").ok();
+    let only = env::var_os("VARVE_BENCH_ONLY").map(|only| only.to_string_lossy().into_owned());
     let is_selected = |name| {
         only.as_ref()
             .is_none_or(|only| only.split(',').any(|n| n == name))
@@ -95,7 +95,7 @@ fn main() -> Result<()> {
     println!("| Workload | {} |", columns.join(" | "));
     println!("|---{}|", "|---:".repeat(columns.len()));
     let names = [
-        "Bulk load, µs per key",
+        "Bulk load, \u{b5}s per key",
         "Peak memory of that load, MiB",
         "Open after a close, ms",
     ];

@@ -26,31 +26,35 @@ const fn workload(name: &'static str, operations: Option<u64>, run: Run) -> Work
 }
 
 pub const ALL: [Workload; 8] = [
-    workload("Get, µs", Some(50_000), |db, data, count, round| {
+    workload("Get, \u{b5}s", Some(50_000), |db, data, count, round| {
         data.loaded(round, count).map(|key| db.get(&key)).sum()
     }),
-    workload("Get of a missing key, µs", Some(50_000), missing),
-    workload("Range of 10, µs", Some(5000), |db, data, count, round| {
-        data.loaded(round, count).map(|key| db.scan(&key, 10)).sum()
-    }),
-    workload("Full scan, µs per key", None, |db, _, _, _| {
+    workload("Get of a missing key, \u{b5}s", Some(50_000), missing),
+    workload(
+        "Range of 10, \u{b5}s",
+        Some(5000),
+        |db, data, count, round| data.loaded(round, count).map(|key| db.scan(&key, 10)).sum(),
+    ),
+    workload("Full scan, \u{b5}s per key", None, |db, _, _, _| {
         db.scan(&[0; 24], usize::MAX)
     }),
-    workload("Durable put, µs", Some(300), |db, data, count, round| {
-        overwrite(db, data.loaded(round, count), 1, true)
-    }),
     workload(
-        "Durable read-modify-write, 8 threads, µs",
+        "Durable put, \u{b5}s",
+        Some(300),
+        |db, data, count, round| overwrite(db, data.loaded(round, count), 1, true),
+    ),
+    workload(
+        "Durable read-modify-write, 8 threads, \u{b5}s",
         Some(800),
         increments,
     ),
     workload(
-        "Durable batches of 1,000, µs per key",
+        "Durable batches of 1,000, \u{b5}s per key",
         Some(20_000),
         |db, data, count, round| overwrite(db, data.loaded(round, count), BATCH_KEYS, true),
     ),
     workload(
-        "Buffered put, µs",
+        "Buffered put, \u{b5}s",
         Some(10_000),
         |db, data, count, round| overwrite(db, data.loaded(round, count), 1, false),
     ),
