@@ -74,11 +74,12 @@ impl Reading<'_> {
 fn warn_of_log(file: &Path) {
     let log = file.with_added_extension("wal");
     if log.is_dir() {
-        let _ = writeln!(
+        // A closed stderr must not stop the dump.
+        drop(writeln!(
             std::io::stderr(),
             "warning: {} may have newer commits, which this tool does not read; open and close the database to apply them",
             log.display()
-        );
+        ));
     }
 }
 
