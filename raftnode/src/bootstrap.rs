@@ -218,6 +218,14 @@ impl Bootstrapped {
     pub fn commit_index(&self) -> u64 {
         self.hard_state.commit.max(self.snapshot_index)
     }
+
+    /// Whether the WAL is older than a state machine that has applied the entry with this index and term. Such a WAL
+    /// ends before the index, or has an uncommitted entry of an earlier term there.
+    #[doc(hidden)]
+    pub fn lacks_entry(&self, index: u64, term: u64) -> bool {
+        index > self.last_index()
+            || index > self.commit_index() && self.log.term(index).is_ok_and(|own| own < term)
+    }
 }
 
 /// Whether the directory holds a log.

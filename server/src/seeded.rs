@@ -22,6 +22,8 @@ pub enum RecoveryBug {
     UncomparedAgrees,
     /// Rule 6: a renewal is acknowledged while a checkpoint of the lease is still in the log.
     RenewalKeepsCheckpoint,
+    /// Rule 4: a member that has lost entries keeps its ID although there are more than two voters.
+    AnyPeerIsPartner,
 }
 
 #[cfg(feature = "seeded-bugs")]

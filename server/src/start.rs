@@ -2,6 +2,7 @@
 //!
 //! Runs on the main thread, before and after everything else. The order of opening is etcd's:
 //! listeners, data directory, database (locked), log, then replay, then service.
+mod advice;
 mod archiving;
 pub(crate) mod bootstrap;
 pub(crate) mod discovery;

@@ -36,6 +36,8 @@ pub(crate) struct LogScan {
     marks: Vec<Position>,
     /// The same run, with [`Depth::Entries`].
     pub(crate) entries: Vec<Entry>,
+    /// The indexes of the conf changes in that run.
+    changes: Vec<u64>,
     is_restored: bool,
     /// Whether it has a snapshot without voters, which etcd writes if the database already had the initial members.
     pub(crate) began_over_data: bool,
@@ -132,6 +134,9 @@ impl LogScan {
                 let previous = self.position(entry.index.saturating_sub(1));
                 self.truncate(previous.map_or(0, |previous| previous + 1));
                 self.has_run |= entry.term > FIRST_TERM;
+                if entry.r#type() != EntryType::EntryNormal {
+                    self.changes.push(entry.index);
+                }
                 let previous = self.marks.last().copied().unwrap_or_default();
                 self.marks
                     .push(previous.after(std::slice::from_ref(&entry), 0));
@@ -162,6 +167,9 @@ impl LogScan {
     fn truncate(&mut self, len: usize) {
         self.marks.truncate(len);
         self.entries.truncate(len);
+        let last = self.marks.last().map_or(0, |mark| mark.index);
+        self.changes
+            .truncate(self.changes.partition_point(|index| *index <= last));
     }
 }
 
@@ -196,13 +204,17 @@ pub(crate) fn token_hash(token: &str) -> u64 {
 pub(crate) fn report(
     (fs, wal): (&DynFs, &Path),
     node: &Node,
-    (cluster, token): (&Cluster, &str),
+    (cluster, token): (impl FnOnce() -> Cluster, &str),
     commit: u64,
     is_current: bool,
 ) -> Result<History, varve_wal::Error> {
     // Past the durable index, the WAL can still hold entries that were replaced.
     let committed = node.published().durable().get();
-    let depth = if commit == 0 {
+    // In this order, the membership has every change up to the index.
+    let (applied, cluster) = (node.published().applied().get(), cluster());
+    let is_voter = cluster.voters().any(|voter| voter.id == cluster.local_id);
+    let is_one_of_two = is_voter && cluster.voters().count() == 2;
+    let depth = if commit == 0 && !is_one_of_two {
         Depth::Beginning
     } else {
         Depth::Fingerprints
@@ -217,5 +229,6 @@ pub(crate) fn report(
         token: token_hash(token),
         members: cluster.members().cloned().collect(),
         removed: cluster.removed().collect(),
+        is_one_of_two: is_one_of_two && scan.changes.last().is_none_or(|index| *index <= applied),
     })
 }

@@ -119,6 +119,9 @@ pub(crate) struct History {
     pub(crate) token: u64,
     pub(crate) members: Vec<Member>,
     pub(crate) removed: Vec<u64>,
+    /// Whether it is one of two voters, and its WAL has no conf change that it has yet to apply.
+    #[serde(default)]
+    pub(crate) is_one_of_two: bool,
 }
 
 /// The response to [`CONFIRM`], whose body is a [`MemberRequest`] with the member to leave out.

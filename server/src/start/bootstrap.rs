@@ -64,7 +64,7 @@ pub(super) fn open_with(
         fs, dir, database, ..
     } = *opening;
     let has_wal = varve_raftnode::has_wal(fs, &dir.wal)?;
-    let (mut boot, remotes) = if has_wal {
+    let (boot, remotes) = if has_wal {
         let mut boot = open_wal(opening, &*engine)?;
         recover_restore_snapshot(opening, &*engine, &mut boot)?;
         database.check_unused_file(&*engine, recoverable_index(opening, &*engine, &boot)?)?;
@@ -82,12 +82,21 @@ pub(super) fn open_with(
         }
         None => engine,
     };
-    boot.note_committed(consistent_index(&*engine)?);
     Ok(Opened {
         engine,
         boot,
         remotes,
     })
+}
+
+/// The term of the last applied entry, or 0 if the database does not record it.
+pub(super) fn applied_term(engine: &dyn Engine) -> Result<u64, StartError> {
+    let term = engine
+        .snapshot()?
+        .get(schema::META, schema::META_TERM.as_bytes())?;
+    Ok(term
+        .and_then(|term| term[..].try_into().ok())
+        .map_or(0, u64::from_be_bytes))
 }
 
 /// Opens the WAL. From storage version 3.6 on, the database holds the entire state, so `.snap` files are optional;
@@ -297,7 +306,12 @@ pub(crate) fn continue_behind(
                  that it acknowledged to its cluster",
             database.path().display(),
             dir.wal.display(),
-            boot.last_index()
+            // Any later entries were replaced.
+            if index > boot.last_index() {
+                boot.last_index()
+            } else {
+                boot.commit_index()
+            }
         )));
     }
     tracing::warn!(

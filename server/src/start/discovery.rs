@@ -21,12 +21,12 @@ pub(crate) async fn first_start(
 ) -> Result<FirstStart, StartError> {
     let join = async |config: &Config| join::first_start(config, client).await;
     let Some(discovery) = &config.discovery else {
-        return join(config).await.map_err(StartError::Other);
+        return join(config).await;
     };
     if let Discovery::Srv { domain, service } = discovery {
         let cluster = srv::members(config, domain, service).await;
         let found = with(config, cluster.map_err(StartError::Other)?, None);
-        return join(&found).await.map_err(StartError::Other);
+        return join(&found).await;
     }
     if !config.initial_cluster_is_new {
         let text = "discovery URL should not be set when joining existing initial cluster";
@@ -39,7 +39,7 @@ pub(crate) async fn first_start(
         Discovery::Srv { domain, .. } => domain,
     };
     let alone = with(config, config.initial_cluster.clone(), Some(token));
-    let id = join(&alone).await.map_err(StartError::Other)?.id;
+    let id = join(&alone).await?.id;
     let own = alone.initial_cluster.to_string();
     let failed = |error: &dyn std::fmt::Display| {
         StartError::Other(format!("failed to join discovery cluster ({error})"))
@@ -69,7 +69,7 @@ pub(crate) async fn first_start(
     }
     tracing::info!(initial_cluster = %cluster, "discovered the initial cluster members");
     let found = with(config, cluster, Some(token));
-    join(&found).await.map_err(StartError::Other)
+    join(&found).await
 }
 
 /// The cluster at a v2 discovery service, for who only looks.

@@ -10,8 +10,10 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use varve_raftnode::membership::{Cluster, Member, cluster_id};
+use varve_state::StartError;
 use varve_state::apply::compat::minor;
 
+use super::advice;
 use crate::config::{Config, Url};
 use crate::member::remote;
 use crate::peers::client::PeerClient;
@@ -62,7 +64,7 @@ impl Remote for PeerClient {
 pub(crate) async fn first_start(
     config: &Config,
     client: &impl Remote,
-) -> Result<FirstStart, String> {
+) -> Result<FirstStart, StartError> {
     if config.initial_cluster_is_new {
         new_cluster(config, client).await
     } else {
@@ -88,8 +90,11 @@ fn others(members: &[Member], own_name: &str) -> Vec<String> {
     urls
 }
 
-async fn new_cluster(config: &Config, client: &impl Remote) -> Result<FirstStart, String> {
-    config.initial_cluster.verify_join(&config.name)?;
+async fn new_cluster(config: &Config, client: &impl Remote) -> Result<FirstStart, StartError> {
+    config
+        .initial_cluster
+        .verify_join(&config.name)
+        .map_err(StartError::Other)?;
     let advertised: Vec<String> = config
         .initial_advertise_peer_urls
         .iter()
@@ -102,10 +107,11 @@ async fn new_cluster(config: &Config, client: &impl Remote) -> Result<FirstStart
     if !same_urls(mine, &advertised).await {
         config
             .initial_cluster
-            .verify(&config.name, &config.initial_advertise_peer_urls)?;
+            .verify(&config.name, &config.initial_advertise_peer_urls)
+            .map_err(StartError::Other)?;
     }
-    let members = described(config)?;
-    let own = own(&members, &config.name)?;
+    let members = described(config).map_err(StartError::Other)?;
+    let own = own(&members, &config.name).map_err(StartError::Other)?;
     let others = others(&members, &config.name);
     // Nobody knows when the whole cluster starts.
     let asked = others
@@ -116,7 +122,8 @@ async fn new_cluster(config: &Config, client: &impl Remote) -> Result<FirstStart
             .member(own)
             .is_some_and(|m| !m.client_urls.is_empty())
     {
-        return Err(format!("member {own:x} has already been bootstrapped"));
+        let reason = format!("member {own:x} has already been bootstrapped");
+        return Err(StartError::unrecovered(None, reason, advice::HAS_RUN));
     }
     Ok(FirstStart {
         id: own,
@@ -126,17 +133,24 @@ async fn new_cluster(config: &Config, client: &impl Remote) -> Result<FirstStart
     })
 }
 
-async fn join(config: &Config, client: &impl Remote) -> Result<FirstStart, String> {
-    config.initial_cluster.verify_join(&config.name)?;
-    let local = described(config)?;
+async fn join(config: &Config, client: &impl Remote) -> Result<FirstStart, StartError> {
+    config
+        .initial_cluster
+        .verify_join(&config.name)
+        .map_err(StartError::Other)?;
+    let local = described(config).map_err(StartError::Other)?;
     let (running, local) = running(local, config, client).await?;
-    let own = own(&local, &config.name)?;
+    let own = own(&local, &config.name).map_err(StartError::Other)?;
     if !client.accepts_release(config, &running, own).await {
-        return Err("incompatible with current running cluster".to_owned());
+        return Err(StartError::Other(
+            "incompatible with current running cluster".to_owned(),
+        ));
     }
     let learners = running.members().filter(|m| m.is_learner).count();
     if learners > config.max_learners {
-        return Err("membership: too many learner members in cluster".to_owned());
+        return Err(StartError::Other(
+            "membership: too many learner members in cluster".to_owned(),
+        ));
     }
     Ok(FirstStart {
         id: own,
@@ -152,20 +166,22 @@ async fn running(
     local: Vec<Member>,
     config: &Config,
     client: &impl Remote,
-) -> Result<(Cluster, Vec<Member>), String> {
+) -> Result<(Cluster, Vec<Member>), StartError> {
     let others = others(&local, &config.name);
-    let refusal = Mutex::new(
+    let refusal = Mutex::new(StartError::unrecovered(
+        None,
         "cannot fetch cluster info from peer urls: could not retrieve cluster information from the given \
          URLs"
             .to_owned(),
-    );
+        advice::NO_PEER,
+    ));
     let fitting = remote::first(others.iter().map(async |url| {
         let running = client.cluster(url, MEMBERS_TIMEOUT, true).await?;
         let mut members = local.clone();
         match assign_ids(&mut members, &running).await {
             Ok(()) => Some((running, members)),
             Err(why) => {
-                *refusal.lock() = why;
+                *refusal.lock() = StartError::unrecovered(None, why, advice::OTHER_MEMBERS);
                 None
             }
         }

@@ -25,8 +25,9 @@ const MIN_WAIT: Duration = Duration::from_secs(5);
 const MAX_WAIT: Duration = Duration::from_mins(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-const REJOIN: &str = "If the cluster is still running, remove this member, add it again, and start it with \
-                      --initial-cluster-state=existing.";
+const REJOIN: &str = "If this member's volume is not mounted, mount it. If the cluster is still running, remove this \
+                      member, add it again, and start it with --initial-cluster-state=existing. If it has lost its quorum \
+                      but has an intact member, start that one with --force-new-cluster.";
 
 /// Restores the data directory if it is empty and the archive is this member's.
 pub(super) fn restore_if_empty(
@@ -71,22 +72,21 @@ pub(super) fn restore_if_empty(
             (history, identity)
         }
         _ => {
-            let histories: Vec<_> = archive
-                .histories()
-                .iter()
-                .filter(|history| history.superseded_by.is_none())
-                .map(ToString::to_string)
-                .collect();
+            let mut histories = archive.histories();
+            histories.retain(|history| history.superseded_by.is_none());
+            let described: Vec<_> = histories.iter().map(ToString::to_string).collect();
             let cause = format!(
                 "the archive may hold this member's data ({})",
-                histories.join("; ")
+                described.join("; ")
             );
+            let (choice, name) = match &histories[..] {
+                [only] => ("", only.name.as_str()),
+                _ => ("choose one of these timelines as NAME and ", "NAME"),
+            };
+            let command = command(config, url, &["--timeline", name]);
             return Err(refuse(
                 &cause,
-                &format!(
-                    "{REJOIN} Otherwise, run: {}.",
-                    command(config, url, &["--timeline", "NAME"])
-                ),
+                &format!("{REJOIN} Otherwise, {choice}run: {command}."),
             ));
         }
     };

@@ -29,7 +29,8 @@ use crate::member::events::AppliedObserver;
 use crate::observe::metrics::Metrics;
 use crate::peers::links::MemberLinks;
 use crate::start::bootstrap::{
-    Opened, consistent_index, continue_behind, force_new_cluster, recover_membership, v2_store,
+    Opened, applied_term, consistent_index, continue_behind, force_new_cluster, recover_membership,
+    v2_store,
 };
 
 /// A store and the log that goes with it.
@@ -68,6 +69,7 @@ impl Stored {
             remotes,
         } = opened;
         let mut durable_index = consistent_index(&*engine)?;
+        let is_ahead_of_wal = boot.lacks_entry(durable_index, applied_term(&*engine)?);
         let store = Store::open(Backend::open(engine, backend)?, options)?;
         varve_state::database::init_auth_revision(&store)?;
         if database.kind == EngineKind::Btree && durable_index > 0 {
@@ -88,9 +90,10 @@ impl Stored {
             txn.set_applied(durable_index, boot.snapshot_term());
             txn.end_durable()?;
         }
-        if durable_index > boot.last_index() {
+        if is_ahead_of_wal {
             continue_behind(&mut boot, &store, (config, dir, database), durable_index)?;
         }
+        boot.note_committed(durable_index);
         recover_membership(&mut boot, &store, durable_index)?;
         // Last, because it appends to the WAL and must see the database's membership.
         if config.force_new_cluster && !boot.is_new {

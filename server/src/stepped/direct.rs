@@ -110,7 +110,7 @@ impl<'a> Direct<'a> {
         let history = history::report(
             (&peer.fs, &peer.dir.wal),
             peer.node(),
-            (&cluster, &peer.token),
+            (|| cluster.clone(), &peer.token),
             commit,
             is_current,
         );

@@ -155,7 +155,7 @@ impl Process {
         };
         let first = || match &first {
             Some(first) => Ok(first.clone()),
-            None => spin(join::first_start(&self.config, network)).map_err(StartError::Other),
+            None => spin(join::first_start(&self.config, network)),
         };
         let (transport, settings) = (Arc::clone(&self.transport), (&self.settings, config));
         let mut member = open::open_with(&repair.fs, settings, &first, transport, |m, _, _| m)?;

@@ -119,11 +119,11 @@ impl PeerHttp {
         let permit = READERS.acquire().await.map_err(unavailable)?;
         let report = move || {
             let (_permit, (fs, dir)) = (permit, core.files());
-            let cluster = core.cluster().read().clone();
+            let cluster = || core.cluster().read().clone();
             history::report(
                 (fs, &dir.wal),
                 core.node(),
-                (&cluster, &core.config().initial_cluster_token),
+                (cluster, &core.config().initial_cluster_token),
                 request.commit,
                 is_current,
             )

@@ -9,6 +9,11 @@ use varve_raftnode::membership::member_id;
 use super::*;
 use crate::config::{Environment, Parsed};
 
+async fn first_start(config: &Config, client: &PeerClient) -> Result<FirstStart, String> {
+    let result = super::first_start(config, client).await;
+    result.map_err(|error| error.to_string())
+}
+
 /// A member that answers every connection by path, until the test ends. Its URL.
 async fn member(answers: impl Fn(&str) -> (String, String) + Send + Sync + 'static) -> String {
     member_among(1, &Arc::default(), answers).await

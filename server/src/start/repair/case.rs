@@ -83,6 +83,8 @@ struct OpenedLog {
     snapshot: Option<Snapshot>,
     commit: u64,
     last_index: u64,
+    /// Whether it lacks the last entry that the database has applied.
+    is_behind: bool,
     is_unfinished: bool,
 }
 
@@ -122,10 +124,6 @@ impl Repair<'_> {
         if !is_suspect && !has_wal && stored.index.unwrap_or_default() == 0 {
             (stored.corruption, stored.index) = (None, Some(0));
         }
-        let (opened, log_error) = match has_wal.then(|| self.read_log()) {
-            Some(Err(error)) if error.is_log_damage() => (None, Some(error)),
-            opened => (opened.transpose()?, None),
-        };
         let finding = match journal.finding(&scan, self.config.auto_repair) {
             kept @ (Finding::LostEntries | Finding::Replaced) => kept,
             _ if failures > 1 => Finding::StartFails,
@@ -139,6 +137,10 @@ impl Repair<'_> {
         if stored.corruption.is_some() && RecoveryBug::RebuildIgnoresExtent.is_enabled() {
             (applied, stored.members) = (0, None);
         }
+        let (opened, log_error) = match has_wal.then(|| self.read_log(applied, stored.term)) {
+            Some(Err(error)) if error.is_log_damage() => (None, Some(error)),
+            opened => (opened.transpose()?, None),
+        };
         let is_fresh_restore = is_fresh_restore(&stored);
         let has_stray_wal = is_fresh_restore && self.stray_wal()?.is_some();
         let snapshot = opened.as_ref().and_then(|opened| opened.snapshot.as_ref());
@@ -158,7 +160,7 @@ impl Repair<'_> {
             None if has_wal => Log::Corrupt,
             None => Log::Missing,
             Some(opened) if opened.is_unfinished && applied == 0 => Log::Missing,
-            Some(opened) if applied.max(journal.applied(&scan)) > opened.last_index => {
+            Some(opened) if opened.is_behind || journal.applied(&scan) > opened.last_index => {
                 Log::Shortened
             }
             Some(_) => Log::Intact,
@@ -167,9 +169,17 @@ impl Repair<'_> {
         let has_run = scan.has_run || has_wal && applied > scan.last_index() && !is_fresh_restore;
         let target = rebuild_target(snapshot, &stored, &scan);
         let commit = opened.as_ref().map_or(scan.hard_state.commit, |o| o.commit);
-        let commit = commit.max(target.0).min(scan.last_index().max(commit));
+        // The end of an older WAL can have entries that a later leader replaced.
+        let commit = match scan.at(target.0.min(scan.last_index())) {
+            Some(last) if log == Log::Intact || last.term == stored.term => commit.max(last.index),
+            _ => commit,
+        };
+        let is_abandoned = log == Log::Missing && journal.had_log && journal.cluster_id.is_some();
         let local = Local {
-            finding,
+            finding: match finding {
+                Finding::None if is_abandoned => Finding::Abandoned,
+                other => other,
+            },
             log,
             database: match (&stored.corruption, stored.index) {
                 (Some(_), _) if is_swapped => Db::Swapped,
@@ -229,7 +239,7 @@ impl Repair<'_> {
     }
 
     /// Opens the WAL as a repair would, on a file system that discards all writes.
-    fn read_log(&self) -> Result<OpenedLog, StartError> {
+    fn read_log(&self, applied: u64, term: u64) -> Result<OpenedLog, StartError> {
         let fs = DryRunFs::shared(self.fs.clone(), &self.dir.snap)
             .map_err(varve_state::data_dir::unusable(&self.dir.snap))?;
         let options = WalOptions {
@@ -247,6 +257,7 @@ impl Repair<'_> {
         Ok(OpenedLog {
             commit: boot.commit_index(),
             last_index: boot.last_index(),
+            is_behind: boot.lacks_entry(applied, term),
             is_unfinished: boot.is_unfinished(),
             snapshot: boot.snapshot,
         })

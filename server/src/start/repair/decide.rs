@@ -19,8 +19,10 @@ pub(crate) enum Plan {
     Reindex,
     /// Start with a swapped database file, and compute its checksums again.
     Adopt,
-    /// Start with an empty log, and get the restored database from the leader.
+    /// Start with an empty log under the listed ID, and get the data from the leader.
     Join(usize),
+    /// Move the files aside, and then [`Join`](Self::Join).
+    Reset(usize),
     /// Move a restored WAL to `--wal-dir`, and examine the files again.
     MoveLog,
     /// Replace the database with a peer's.
@@ -91,6 +93,16 @@ impl Evidence {
         self.peers.iter().any(is_awaited)
     }
 
+    /// The other of two voters. No quorum can replace this member then, but it can safely keep its ID.
+    pub(super) fn partner(&self) -> Option<(usize, Running)> {
+        let at = self.find(|peer| peer.is_partner)?;
+        match self.peers[at] {
+            // A quorum without this member shows that the partner's member list is out of date.
+            Peer::Running(peer) if !self.any(|peer| peer.is_current) => Some((at, peer)),
+            _ => None,
+        }
+    }
+
     fn wait_or(&self, limit: Duration, plan: Plan) -> Plan {
         if self.waited < limit {
             Plan::Wait
@@ -105,9 +117,21 @@ impl Evidence {
         if flags.force_new_cluster {
             return Plan::Start;
         }
+        let finding = self.local.finding;
+        match self.partner() {
+            Some((at, _)) if matches!(finding, Finding::Abandoned | Finding::LostEntries) => {
+                return Plan::Join(at);
+            }
+            // With the state `new`, etcd refuses too. A volume that is not mounted yet could hold a forced cluster.
+            Some(_) if !flags.founds_cluster => return Plan::Start,
+            None if finding == Finding::Abandoned && flags.founds_cluster && !flags.auto_rejoin => {
+                return self.wait_or(PEER_WAIT, Plan::Stop(Reason::NoData));
+            }
+            _ => {}
+        }
         let is_known = |peer: Running| match peer.listing {
             Listing::Started | Listing::Replacement => true,
-            Listing::Unstarted => self.local.finding == Finding::LostEntries,
+            Listing::Unstarted => finding == Finding::LostEntries,
             Listing::Absent | Listing::Other => false,
         };
         if self.any(is_known) {
@@ -162,7 +186,7 @@ impl Evidence {
         Plan::Start
     }
 
-    /// A member that has lost entries must not vote under its ID again.
+    /// A member that has lost entries must not vote under its ID again, unless it has a partner.
     fn without_log(&self) -> Plan {
         if self.flags.force_new_cluster || self.local.restore == Restore::Fresh {
             return Plan::Stop(Reason::Log);
@@ -174,11 +198,29 @@ impl Evidence {
         if self.any(|peer| is_gone(peer) && peer.is_current) {
             return Plan::Stop(Reason::Removed);
         }
+        if let Some((at, _)) = self.partner().filter(|(_, peer)| self.may_reset(*peer)) {
+            return Plan::Reset(at);
+        }
         if !self.flags.auto_rejoin {
             return Plan::Stop(Reason::Log);
         }
         let has_everything = |peer: Running| matches!(peer.log, Match::Same | Match::Purged);
         self.rejoin(|peer| has_everything(peer) && !is_gone(peer), Reason::Log)
+    }
+
+    /// Whether etcd would start with these files, and the partner has everything that is in them.
+    fn may_reset(&self, partner: Running) -> bool {
+        let (flags, local) = (self.flags, self.local);
+        let is_same_history = match partner.log {
+            Match::Same | Match::Behind => true,
+            Match::Purged | Match::Unknown => local.restore == Restore::None,
+            Match::Different | Match::Unreported => false,
+        };
+        flags.auto_repair
+            && local.database == Db::Intact
+            && (local.log == Log::Shortened || local.log == Log::Missing && !flags.founds_cluster)
+            && is_same_history
+            && partner.has_lost_entries
     }
 
     fn rejoin(&self, is_host: impl Fn(Running) -> bool, reason: Reason) -> Plan {
@@ -216,8 +258,11 @@ impl Evidence {
 
     /// The finding holds only while a peer can have the entries. All members may have been rolled back since.
     fn after_lost_entries(&self) -> Plan {
-        if self.any(|peer| peer.log == Match::Different && peer.is_current) {
+        if self.any(|peer| peer.log == Match::Different && (peer.is_current || peer.is_partner)) {
             return Plan::Stop(Reason::OtherHistory);
+        }
+        if self.partner().is_some() {
+            return self.with_log();
         }
         if self.any(|peer| {
             peer.log == Match::Unreported || peer.has_lost_entries && peer.log != Match::Different

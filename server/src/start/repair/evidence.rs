@@ -48,6 +48,8 @@ pub(crate) enum Finding {
     LostEntries,
     /// The cluster has replaced this member with a new ID.
     Replaced,
+    /// A recovery has moved the files aside, and was interrupted before the member had new ones.
+    Abandoned,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +57,7 @@ pub(crate) enum Log {
     /// There is no WAL, or nothing was ever written to it.
     Missing,
     Corrupt,
-    /// The database has applied entries past its end.
+    /// The database has applied entries that it lacks.
     Shortened,
     /// The database was just restored, and the WAL is from before that.
     BeforeRestore,
@@ -114,8 +116,11 @@ pub(crate) struct Running {
     pub(crate) is_restored: bool,
     /// Whether it has a quorum and all committed entries.
     pub(crate) is_current: bool,
-    /// Whether its log reaches the index of [`Finding::LostEntries`].
+    /// Whether its log reaches the last entry that this member is known to have lost.
     pub(crate) has_lost_entries: bool,
+    /// Whether it and this member are the only voters. It is then in every quorum, so it has every committed entry and
+    /// decides every election, whatever this member has forgotten.
+    pub(crate) is_partner: bool,
     /// `None` if it was not asked.
     pub(crate) standing: Option<Standing>,
     /// Whether a download or a rejoin through it has just failed.

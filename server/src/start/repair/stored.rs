@@ -15,6 +15,7 @@ use varve_vfs::{DynFs, OpenOptions};
 
 use crate::config::EngineKind;
 use crate::member::history::FIRST_TERM;
+use crate::start::bootstrap::applied_term;
 
 #[derive(Debug, Default)]
 pub(super) struct StoredState {
@@ -22,6 +23,8 @@ pub(super) struct StoredState {
     pub(super) corruption: Option<StartError>,
     /// The applied index. Unless `members` is set, it was read past corruption and is only a lower bound.
     pub(super) index: Option<u64>,
+    /// The term of that entry, or 0 if it is unknown.
+    pub(super) term: u64,
     /// The membership at that index, if both passed their checksums.
     pub(super) members: Option<Cluster>,
     /// Whether it has applied only the initial membership, like a restored database or a new one.
@@ -59,11 +62,11 @@ impl StoredState {
     fn verify(&mut self, engine: &dyn Engine, every_row: bool) -> Result<(), StartError> {
         let snapshot = engine.snapshot()?;
         self.index = Some(consistent_index(engine)?);
-        let term = snapshot.get(schema::META, schema::META_TERM.as_bytes())?;
+        self.term = applied_term(engine)?;
         let members = stored_cluster::read_snapshot(&*snapshot)?;
         // etcd 3.4 does not update the term.
-        self.is_in_first_term = term.as_ref().and_then(number) == Some(FIRST_TERM)
-            && self.index <= Some(members.members().count() as u64);
+        self.is_in_first_term =
+            self.term == FIRST_TERM && self.index <= Some(members.members().count() as u64);
         self.members = Some(members);
         if self.is_in_first_term {
             let mut rows = snapshot.scan(schema::KEY, &KeyRange::all(), Direction::Forward)?;

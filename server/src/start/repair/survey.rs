@@ -10,6 +10,7 @@ use super::evidence::{Db, Evidence, Finding, Listing, Log, Match, Peer, Running}
 use crate::member::history::Overlap;
 use crate::member::replace::{is_replacement, placeholder};
 use crate::peers::routes::{Early, History, Origin, RejoinRequest, RejoinResponse, Standing};
+use crate::seeded::RecoveryBug;
 
 const DEFAULT_TOKEN: &str = "etcd-cluster";
 
@@ -154,7 +155,10 @@ impl Repair<'_> {
     }
 
     fn classify(&self, case: &Case, response: &Response) -> Peer {
-        let lost_index = case.journal.lost_index.max(case.scan.last_index() + 1);
+        let lost_index = match case.local.log {
+            Log::Intact => case.journal.lost_index.max(case.scan.last_index() + 1),
+            _ => case.acknowledged.max(case.journal.applied(&case.scan)),
+        };
         let reached = match response {
             Response::Failed(_) | Response::Early(Early::Unknown) => return Peer::Silent,
             Response::Early(Early::NoData) => return Peer::Empty,
@@ -187,6 +191,7 @@ impl Repair<'_> {
             is_restored: history.is_some_and(|history| history.origin == Origin::Restored),
             is_current: history.is_some_and(|history| history.is_current),
             has_lost_entries: history.is_some_and(|history| history.last_index >= lost_index),
+            is_partner: case.is_partner(reached),
             standing: None,
             has_failed: false,
         })
@@ -241,6 +246,25 @@ impl Repair<'_> {
 }
 
 impl Case {
+    fn is_partner(&self, peer: &Reached) -> bool {
+        let voters = || peer.members.iter().filter(|member| !member.is_learner);
+        let is_one_of_two = match &peer.history {
+            Some(history) => history.is_one_of_two,
+            // etcd does not report a pending conf change. Beside it, a member starts only where etcd would.
+            None => voters().count() == 2 && voters().any(|m| m.peer_urls.contains(&peer.url)),
+        };
+        let own_id = self.member_id();
+        let is_own = |own: &Member| !own.is_learner && own_id.is_none_or(|id| id == own.id);
+        // A rejoin in progress will add a third voter.
+        let is_rejoining = |member: &Member| member.is_learner && is_replacement(member.id);
+        // A database that is ahead of the WAL may come from a cluster that was forced in between.
+        let is_ahead = self.local.database == Db::Intact && self.local.log != Log::Intact;
+        (is_one_of_two || RecoveryBug::AnyPeerIsPartner.is_enabled())
+            && peer.listed.as_ref().is_some_and(is_own)
+            && !peer.members.iter().any(is_rejoining)
+            && (!is_ahead || voters().all(|voter| self.target.1.member(voter.id).is_some()))
+    }
+
     pub(super) fn compare(&self, history: &History) -> Match {
         // One log can be applied to different databases: a restored member accepts the old leader's entries.
         let origins = [self.scan.origin(), history.origin];

@@ -40,6 +40,7 @@ fn members() -> Vec<(Flags, Local)> {
                 Finding::Outvoted,
                 Finding::LostEntries,
                 Finding::Replaced,
+                Finding::Abandoned,
             ]),
             log: d.pick(&[
                 Log::Missing,
@@ -79,6 +80,7 @@ fn peers() -> Vec<Peer> {
             is_restored: d.pick(&BOOLS),
             is_current: d.pick(&BOOLS),
             has_lost_entries: d.pick(&BOOLS),
+            is_partner: d.pick(&BOOLS),
             standing: d.pick(&[
                 None,
                 Some(Standing::Confirmed),
@@ -87,6 +89,17 @@ fn peers() -> Vec<Peer> {
             ]),
             has_failed: d.pick(&BOOLS),
         })
+    });
+    // A partner lists this member as a voter.
+    peers.retain(|peer| {
+        !matches!(
+            peer,
+            Peer::Running(Running {
+                is_partner: true,
+                listing: Listing::Absent | Listing::Other,
+                ..
+            })
+        )
     });
     peers.extend(all(|d| Peer::Starting {
         is_restored: d.pick(&BOOLS),
@@ -115,8 +128,22 @@ fn follows_the_rules(e: &Evidence, plan: Plan) -> bool {
         || local.log == Log::Shortened
             && local.database == Db::Intact
             && (flags.force_new_cluster || e.peers.is_empty());
+    let has_partner = e.any(|peer| peer.is_partner) && !e.any(|peer| peer.is_current);
+    // A member that has lost entries runs under its ID only beside a partner with the same history.
+    if matches!(plan, Plan::Start | Plan::Reindex)
+        && (local.log, local.finding) == (Log::Intact, Finding::LostEntries)
+        && !flags.force_new_cluster
+        && local.restore != Restore::Fresh
+        && e.any(|peer| match peer.log {
+            Match::Different => peer.is_current || peer.is_partner,
+            _ => peer.has_lost_entries && !has_partner,
+        })
+    {
+        return false;
+    }
     // A silent peer may know that this member has run, unless a quorum says otherwise.
     if matches!(plan, Plan::Start | Plan::Join(_))
+        && !has_partner
         && has_no_data
         && flags.auto_rejoin
         && !flags.force_new_cluster
@@ -163,7 +190,23 @@ fn follows_the_rules(e: &Evidence, plan: Plan) -> bool {
                 && !peer.has_failed
         }
         Plan::Join(at) => {
-            has_no_data && running(at).is_restored && running(at).listing == Listing::Unstarted
+            let is_restored = running(at).is_restored && running(at).listing == Listing::Unstarted;
+            let resumes = matches!(local.finding, Finding::Abandoned | Finding::LostEntries);
+            has_no_data && (is_restored || resumes && has_partner)
+        }
+        Plan::Reset(at) => {
+            let peer = running(at);
+            flags.auto_repair
+                && !flags.force_new_cluster
+                && !has_log
+                && has_partner
+                && peer.is_partner
+                && peer.has_lost_entries
+                && match local.restore {
+                    Restore::None => !matches!(peer.log, Match::Different | Match::Unreported),
+                    Restore::Earlier => matches!(peer.log, Match::Same | Match::Behind),
+                    Restore::Fresh => false,
+                }
         }
         Plan::MoveLog => false,
         Plan::Adopt => has_log && local.database == Db::Swapped,
@@ -174,12 +217,12 @@ fn follows_the_rules(e: &Evidence, plan: Plan) -> bool {
                 }
                 other => *other == Peer::OtherToken,
             };
-            !e.peers.iter().any(has_run)
+            !e.peers.iter().any(has_run) || has_partner && !flags.founds_cluster
         }
         Plan::Start | Plan::Reindex => has_no_data || has_log && !is_unusable,
         Plan::Wait => e.waited < REJOIN_WAIT && !flags.force_new_cluster,
         // Where etcd starts and nothing is known to be wrong, so does Varve.
-        Plan::Stop(_) if has_no_data => flags.auto_rejoin,
+        Plan::Stop(_) if has_no_data => flags.auto_rejoin || local.finding == Finding::Abandoned,
         Plan::Stop(_) => {
             let is_suspect = matches!(
                 local.finding,
@@ -242,6 +285,7 @@ fn damage_is_repaired_when_a_healthy_peer_proves_the_history() {
         is_restored: false,
         is_current: true,
         has_lost_entries: true,
+        is_partner: false,
         standing: Some(Standing::Confirmed),
         has_failed: false,
     });

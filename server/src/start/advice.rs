@@ -1,0 +1,125 @@
+//! What an operator can do when a member cannot start. Each text has the least destructive step first.
+
+macro_rules! add_again {
+    () => {
+        "add it again (etcdctl member add), move its data directory aside, and start it with --initial-cluster-state=existing"
+    };
+}
+
+macro_rules! replace {
+    () => {
+        concat!("remove this member (etcdctl member remove), ", add_again!())
+    };
+}
+
+macro_rules! start_empty {
+    () => {
+        "move this member's data directory and WAL aside, and start it empty, with --initial-cluster-state=existing and all \
+         members in --initial-cluster"
+    };
+}
+
+macro_rules! if_quorum_is_lost {
+    () => {
+        "If a quorum is lost for good, start the most recent intact member with --force-new-cluster. If no member is intact, \
+         restore a backup on all of them (varveutl snapshot restore)"
+    };
+}
+
+macro_rules! if_unmounted {
+    () => {
+        "if a volume of this member is not mounted, mount it and start again. "
+    };
+}
+
+macro_rules! other_history {
+    () => {
+        "the cluster was restored or forced without this member, or this directory is a copy. To keep this member's data, \
+         start it at another address with --force-new-cluster. To use the other members' data instead, "
+    };
+}
+
+pub(super) const REPLACE_DATABASE: &str = concat!(
+    "this member's database is unusable, and the other members have a quorum and all the data. If --auto-repair is off, \
+     restart with --auto-repair=true. Otherwise, ",
+    replace!()
+);
+pub(super) const REPLACE_LOG: &str = concat!(
+    "this member has lost Raft entries, so it must not vote under its current ID. The other members have a quorum and all \
+     the data: restart this member with --auto-rejoin. If that is already set, ",
+    replace!()
+);
+pub(super) const AWAIT_QUORUM: &str = concat!(
+    if_unmounted!(),
+    "The other members have no quorum: keep the data directory, start them, and then start this member again. ",
+    if_quorum_is_lost!()
+);
+pub(super) const ONE_OF_TWO: &str = concat!(
+    if_unmounted!(),
+    "Otherwise, if the other of the two voters is intact, it has all the data: ",
+    start_empty!(),
+    ". If it is damaged too, restore a backup on both (varveutl snapshot restore)"
+);
+pub(super) const PARTNER_BEHIND: &str = "the other of the two voters lacks entries that this member has applied, so keep both data directories. If a volume of \
+     either is not mounted, mount it and start again. Otherwise, stop the other voter, and start this member with \
+     --force-new-cluster";
+pub(super) const SOLE_DATABASE: &str = "this member's database is unusable, and there is no other member. Copy the data directory \
+    first. If --auto-repair is off, restart with --auto-repair=true. Otherwise, restore a recent backup (varveutl snapshot \
+    restore), or recover the readable keys with varveutl salvage. If the database still opens, \
+    --auto-repair=false starts with it as it is";
+pub(super) const SOLE_LOG: &str = "this member's WAL is corrupt or incomplete, and no other member can replace it. Keep the data \
+    directory. If the WAL is on another volume, mount it and start again. Otherwise, the database has all but the last \
+    moments of data. With the lsm engine, first run: varve convert --to btree DATA_DIR. Then run: varveutl snapshot restore \
+    DATA_DIR/member/snap/db --skip-hash-check --bump-revision 1000000000 --mark-compacted --data-dir NEW_DIR. That also \
+    needs this member's name and peer URL flags, and it writes a btree database. If the database is corrupt too, recover its readable keys with varveutl salvage";
+pub(super) const RESTORE_AGAIN: &str = "this member was restored, but its files are incomplete. If a volume is not mounted, mount it \
+    and start again. Otherwise, move its data directory aside and repeat the restore (varveutl snapshot restore), with the \
+    same --wal-dir as the server";
+pub(super) const CLEAR_WAL: &str = "move the contents of the WAL directory aside, and start again. If the restore wrote no WAL to \
+    member/wal, move the data directory aside too, and repeat the restore (varveutl snapshot restore)";
+pub(super) const NO_DATA: &str = concat!(if_unmounted!(), "If its data is lost, ", replace!());
+pub(super) const HAS_RUN: &str = concat!(
+    if_unmounted!(),
+    "If its data is lost and the other members have a quorum, restart it with --auto-rejoin, or ",
+    replace!(),
+    ". ",
+    if_quorum_is_lost!()
+);
+pub(super) const NO_PEER: &str = concat!(
+    if_unmounted!(),
+    "Otherwise, check the URLs in --initial-cluster and start the other members. ",
+    if_quorum_is_lost!()
+);
+pub(super) const OTHER_MEMBERS: &str = concat!(
+    if_unmounted!(),
+    "Otherwise, --initial-cluster must list exactly the cluster's members. If this member is not one of them or has run \
+     before, and they have a quorum, remove its old ID if that is listed (etcdctl member remove), ",
+    add_again!(),
+    ". ",
+    if_quorum_is_lost!()
+);
+pub(super) const REMOVED: &str = concat!(
+    "if this member was removed on purpose, do not start it again. Otherwise, ",
+    add_again!()
+);
+pub(super) const OTHER_HISTORY: &str = concat!(other_history!(), replace!());
+pub(super) const OTHER_HISTORY_OF_TWO: &str = concat!(other_history!(), start_empty!());
+pub(super) const FINISH_RESTORE: &str = concat!(
+    "to finish the restore, stop all members, restore the same snapshot on each, and then start them. A new \
+     --initial-cluster-token keeps restored members apart from old ones. To keep the running cluster's data instead, ",
+    replace!()
+);
+pub(super) const RESTORE_DIFFERS: &str = concat!(
+    "keep the data directory, and compare it with a peer's (etcd-dump-db diff). If the other members have the right data, ",
+    replace!(),
+    ". Only if they were meant to be restored and were not, repeat the restore on all members, which discards their writes"
+);
+pub(super) const OTHER_TOKEN: &str = concat!(
+    "if this member belongs to the running cluster, start it with that cluster's --initial-cluster-token. If it starts a \
+     new cluster, stop the old members first. To join the running cluster under a new ID regardless, ",
+    replace!()
+);
+pub(super) const CHECK_DISK: &str = "check the disk with dmesg and smartctl, and then start the member again. The files from before \
+    the first repair are in member/corrupt";
+pub(super) const STOP_OLD_MEMBERS: &str = "to finish the restore, stop the members that were not restored, restore the same snapshot \
+    on each, and then start all members. A new --initial-cluster-token keeps restored members apart from old ones";
