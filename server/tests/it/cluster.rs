@@ -18,6 +18,7 @@ mod given_up;
 pub(crate) mod group;
 mod in_turn;
 mod load;
+mod lost_entries;
 mod mixed;
 mod operator;
 mod processes;

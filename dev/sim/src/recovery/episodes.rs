@@ -69,12 +69,13 @@ impl World {
             let ticks = self.rng.between(2, 10);
             self.serve(ticks)?;
             self.settle(false)?;
-            match self.rng.below(16) {
+            match self.rng.below(18) {
                 0..=8 => self.damage()?,
                 9 => self.mount_late()?,
                 10 => self.start_stranger()?,
                 11 | 12 => self.restore_cluster()?,
                 13 => self.clone_member()?,
+                14 | 15 => self.lose_entries()?,
                 _ => {
                     let at = self.pick_member();
                     self.force(at)?;
@@ -182,7 +183,7 @@ impl World {
             || has_whole_wal && victims.len() < self.size && is_only(&[Misread, FlipValue])
             || has_whole_wal
                 && victims.len() == 1
-                && self.size > 1
+                && self.size > 2
                 && !drawn.contains(&BlockQuarantine)
                 && !drawn.contains(&Forge)
                 && (auto_rejoin || is_only(&[FlipIndex, DeleteDatabase, DeleteFile]));
@@ -233,12 +234,54 @@ impl World {
         Ok(())
     }
 
+    /// A bare quorum commits writes. One of its members loses them, and at first reaches only members that lack them.
+    fn lose_entries(&mut self) -> Checked {
+        if self.size == 1 || self.size > 2 && !self.machine(0).flags.auto_rejoin {
+            return Ok(());
+        }
+        let victim = self.pick_member();
+        let others: Vec<_> = self.members().filter(|at| *at != victim).collect();
+        // A leader's old WAL ends with entries that the next leader replaces.
+        self.machine(victim).is_isolated = true;
+        for _ in 0..self.rng.below(30) {
+            self.write(victim);
+        }
+        self.serve(15)?;
+        let old_disk = self.machine(victim).disk.crash_image(CrashRule::KeepAll, 0);
+        self.settle(false)?;
+
+        for &at in &others[self.size / 2..] {
+            self.machine(at).is_isolated = true;
+        }
+        self.serve(20)?;
+        match self.rng.below(3) {
+            0 => self.inflict(victim, ShortenWal, &old_disk)?,
+            // Among more voters, an older directory can vote before its loss shows.
+            1 if self.size == 2 => {
+                self.kill(victim);
+                (self.machine(victim).disk, self.machine(victim).is_touched) = (old_disk, true);
+            }
+            _ => {
+                self.wipe(victim);
+                self.machine(victim).flags.initial_cluster_is_new = false;
+            }
+        }
+        for at in others {
+            self.machine(at).is_isolated ^= self.size > 2;
+        }
+        self.disturb(30)?;
+        let has_latent_damage = self.network.machines.iter().any(|m| m.has_latent_damage);
+        self.settle(has_latent_damage)
+    }
+
     /// Members start on their empty mount points, one after another. The volumes return before the server's hold ends.
     fn mount_late(&mut self) -> Checked {
         if self.size == 1 || !self.machine(0).flags.auto_rejoin {
             return Ok(());
         }
         let (first, count) = (self.pick_member(), self.rng.pick(&[1, 2, 2]));
+        // If all members run without their volumes, the writes of that time are on none of them.
+        let count = count.min(self.size - 1);
         let mut volumes = Vec::new();
         for at in (first..first + count)
             .map(|at| at % self.size)

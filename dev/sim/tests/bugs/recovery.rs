@@ -61,6 +61,11 @@ fn a_voter_is_removed_before_its_rejoin_fails() {
 }
 
 #[test]
+fn an_empty_voter_elects_a_member_that_lacks_a_write() {
+    assert_detected(RecoveryBug::AnyPeerIsPartner, recovery, "is missing");
+}
+
+#[test]
 fn an_unconfirmed_copy_outvotes_the_intact_member() {
     assert_detected(RecoveryBug::UncomparedAgrees, recovery, "was outvoted");
 }

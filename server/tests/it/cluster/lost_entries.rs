@@ -1,0 +1,218 @@
+//! A member whose WAL is older than it should be, mostly as one of two voters, which no quorum can replace.
+use std::path::{Path, PathBuf};
+
+use varve_proto::prost::Message as _;
+use varve_proto::raftpb::{ConfChange, Entry, EntryType};
+
+use super::group::{Group, wait_for};
+use super::operator::{copy_dir, value, wait_logged, wipe};
+use super::repair::cluster;
+
+const BOTH: [usize; 2] = [0, 1];
+
+/// Copies a member's directory while it is stopped.
+fn back_up(group: &mut Group, seat: usize) -> PathBuf {
+    let copy = group.dir.path().join(format!("copy-{seat}"));
+    group.seats[seat].stop();
+    copy_dir(&group.seats[seat].data_dir, &copy);
+    group.restart(seat);
+    copy
+}
+
+fn write(group: &Group) {
+    group.ctl_at_last(&[0], &["put", "later", "x"]);
+    group.equal_hashes();
+}
+
+fn roll_back(group: &mut Group, seat: usize, copy: &Path, part: &str) {
+    group.seats[seat].stop();
+    let path = group.seats[seat].data_dir.join(part);
+    std::fs::remove_dir_all(&path).unwrap();
+    std::fs::rename(copy.join(part), path).unwrap();
+}
+
+/// Appends copies of `entry` in the WAL's last term, without committing them.
+fn append(data_dir: &Path, entry: &Entry, count: u64) {
+    let (fs, wal) = (varve_vfs::RealFs::shared(), data_dir.join("member/wal"));
+    let start = varve_proto::walpb::Snapshot::default();
+    let reader = varve_wal::Wal::open(&fs, &wal, &start, varve_wal::WalOptions::default());
+    let (replay, mut log) = reader.unwrap().read_all().unwrap();
+    let last = replay.entries.last().unwrap();
+    let entries: Vec<_> = (1..=count)
+        .map(|offset| Entry {
+            index: last.index + offset,
+            term: last.term,
+            ..entry.clone()
+        })
+        .collect();
+    log.save(None, &entries, true).unwrap();
+    log.close().unwrap();
+}
+
+/// Restarts member 0, so that no leader remembers what member 1 has acknowledged, and then starts member 1.
+fn start_beside_follower(group: &mut Group, state: &str) {
+    group.seats[0].kill();
+    group.start(0, &BOTH, "new");
+    let peer = (group.seats[0].address, crate::harness::PEER_PORT);
+    wait_for("the member list", || {
+        let response = varve_testkit::HttpRequest::get("/members")
+            .send(peer)
+            .ok()?;
+        response.text().contains("peerURLs").then_some(())
+    });
+    group.start(1, &BOTH, state);
+}
+
+fn assert_recovers(group: &mut Group, id: &str) {
+    group.wait_healthy(1);
+    assert_eq!(value(group, 1, "later"), "x");
+    assert_eq!(group.id(0, 1), id);
+    group.equal_hashes();
+}
+
+#[test]
+fn one_of_two_voters_keeps_its_id_after_a_rollback() {
+    let mut group = cluster(2, &[]);
+    let (id, copy) = (group.id(0, 1), back_up(&mut group, 1));
+    write(&group);
+    roll_back(&mut group, 1, &copy, "member");
+    // The member records this when a leader's heartbeat shows the loss.
+    let journal = group.seats[1].data_dir.join("member/repair");
+    std::fs::write(journal, r#"{"pending":"log"}"#).unwrap();
+    start_beside_follower(&mut group, "new");
+    assert_recovers(&mut group, &id);
+}
+
+#[test]
+fn one_of_two_voters_gets_the_entries_that_its_wal_lacks() {
+    let mut group = cluster(2, &[]);
+    let (id, copy) = (group.id(0, 1), back_up(&mut group, 1));
+    write(&group);
+    roll_back(&mut group, 1, &copy, "member/wal");
+    start_beside_follower(&mut group, "new");
+    assert_recovers(&mut group, &id);
+    assert!(
+        group.seats[1]
+            .data_dir
+            .join("member/corrupt/1/snap")
+            .exists()
+    );
+
+    group.seats[1].stop();
+    std::fs::remove_dir_all(group.seats[1].data_dir.join("member/wal")).unwrap();
+    start_beside_follower(&mut group, "existing");
+    assert_recovers(&mut group, &id);
+}
+
+#[test]
+fn an_empty_one_of_two_voters_starts_only_where_etcd_would() {
+    let mut group = cluster(2, &["--auto-rejoin"]);
+    let id = group.id(0, 1);
+    write(&group);
+    wipe(&mut group, 1);
+    start_beside_follower(&mut group, "new");
+    wait_logged(
+        &group,
+        1,
+        "start it empty, with --initial-cluster-state=existing",
+    );
+    group.seats[1].kill();
+    assert!(!group.seats[1].data_dir.join("member/wal").exists());
+    group.start(1, &BOTH, "existing");
+    assert_recovers(&mut group, &id);
+}
+
+#[test]
+fn a_database_that_is_ahead_of_both_logs_is_kept() {
+    let mut group = cluster(2, &[]);
+    let copies = BOTH.map(|seat| back_up(&mut group, seat));
+    write(&group);
+    roll_back(&mut group, 1, &copies[1], "member/wal");
+    roll_back(&mut group, 0, &copies[0], "member");
+    start_beside_follower(&mut group, "new");
+    assert!(!group.seats[1].wait_end().success());
+    wait_logged(&group, 1, "start this member with --force-new-cluster");
+    group.seats[0].kill();
+    group.seats[1].flags = vec!["--force-new-cluster".into()];
+    group.restart(1);
+    assert_eq!(value(&group, 1, "later"), "x");
+}
+
+/// A third voter may have committed entries with the member that is now empty.
+#[test]
+fn a_pending_conf_change_is_no_proof_of_two_voters() {
+    let mut group = cluster(2, &["--auto-rejoin"]);
+    group.seats[0].stop();
+    let change = ConfChange {
+        node_id: 7,
+        ..ConfChange::default()
+    };
+    let entry = Entry {
+        r#type: EntryType::EntryConfChange.into(),
+        data: Some(change.encode_to_vec().into()),
+        ..Entry::default()
+    };
+    append(&group.seats[0].data_dir, &entry, 1);
+    wipe(&mut group, 1);
+    start_beside_follower(&mut group, "existing");
+    wait_logged(&group, 1, "the cluster has no quorum");
+    assert!(!group.seats[1].data_dir.join("member/wal").exists());
+}
+
+#[test]
+fn a_learner_is_no_proof_of_two_voters() {
+    let mut group = cluster(2, &["--auto-rejoin"]);
+    let learner = group.add_seat(crate::harness::binary());
+    let url = group.seats[learner].peer_url();
+    group.ctl_at_last(
+        &[0],
+        &["member", "add", "m2", "--learner", "--peer-urls", &url],
+    );
+    group.start(learner, &[0, 1, 2], "existing");
+    super::repair::assert_serves_the_value(&group, learner);
+    group.seats[0].kill();
+    wipe(&mut group, 1);
+    group.start(1, &[0, 1, 2], "existing");
+    wait_logged(&group, 1, "is waiting for its peers");
+    assert!(!group.seats[1].data_dir.join("member/wal").exists());
+}
+
+/// The old WAL ends before the database's index in one case, and after it in the other.
+#[test]
+fn uncommitted_entries_in_an_older_wal_are_not_another_history() {
+    for count in [1, 100] {
+        let mut group = cluster(3, &["--auto-rejoin"]);
+        let copy = group.dir.path().join("copy");
+        for seat in &mut group.seats {
+            seat.stop();
+        }
+        copy_dir(&group.seats[2].data_dir, &copy);
+        append(&copy, &Entry::default(), count);
+        group.start_all();
+        write(&group);
+        roll_back(&mut group, 2, &copy, "member/wal");
+        group.start(2, &[0, 1, 2], "new");
+        wait_logged(&group, 2, "rejoined the cluster as a voter");
+        assert_eq!(value(&group, 2, "later"), "x");
+    }
+}
+
+#[test]
+fn a_failed_first_start_has_advice() {
+    let mut group = cluster(3, &[]);
+    write(&group);
+    wipe(&mut group, 2);
+    for (members, state, advice) in [
+        (&[0, 1, 2][..], "new", "restart it with --auto-rejoin"),
+        (
+            &[0, 2],
+            "existing",
+            "must list exactly the cluster's members",
+        ),
+        (&[2], "existing", "check the URLs in --initial-cluster"),
+    ] {
+        group.start(2, members, state);
+        assert!(!group.seats[2].wait_end().success());
+        wait_logged(&group, 2, advice);
+    }
+}
