@@ -23,6 +23,20 @@ pub(crate) fn fatal_message(log: &str) -> Option<String> {
     Some(advice.map_or_else(|| error.to_owned(), |advice| format!("{error}. {advice}")))
 }
 
+/// Returns the `reason` and `advice` fields that a member logs while it waits for its peers instead of starting.
+pub(crate) fn waiting_message(log: &str) -> Option<String> {
+    let records = log
+        .lines()
+        .rev()
+        .filter_map(|line| serde_json::from_str::<Value>(line).ok());
+    // A member that starts logs its progress at this level.
+    let mut latest = records.take_while(|record| record["level"] != "info");
+    latest.find_map(|record| {
+        let (reason, advice) = (record["reason"].as_str()?, record["advice"].as_str()?);
+        Some(format!("{reason}. {advice}"))
+    })
+}
+
 /// What is wrong with the way in which a server ended by itself, given its output.
 pub(crate) fn exit_symptom(status: ExitStatus, log: &str) -> Option<Symptom> {
     let is_explained = match status.signal() {
@@ -54,6 +68,8 @@ pub(crate) struct Advice {
     pub(crate) move_aside: Vec<PathBuf>,
     /// The message recommends `member add`.
     pub(crate) replace: bool,
+    /// The message recommends starting without data under the same ID.
+    pub(crate) start_empty: bool,
     pub(crate) force: bool,
     /// The message recommends `snapshot restore` without naming a file.
     pub(crate) backup: bool,
@@ -67,6 +83,7 @@ impl Advice {
         let words: Vec<_> = message.split_whitespace().collect();
         let mut advice = Self {
             replace: message.contains("member add"),
+            start_empty: message.contains("start it empty"),
             force: message.contains("--force-new-cluster"),
             salvage: message.contains("varveutl salvage"),
             ..Self::default()
@@ -159,6 +176,14 @@ mod tests {
                 "{raw} {log}"
             );
         }
+    }
+
+    #[test]
+    fn a_member_that_has_started_no_longer_waits() {
+        let waiting = r#"{"level":"warn","reason":"no quorum","advice":"start them"}"#;
+        assert_eq!(waiting_message(waiting).unwrap(), "no quorum. start them");
+        let started = r#"{"level":"info","msg":"ready"}"#;
+        assert_eq!(waiting_message(&format!("{waiting}\n{started}")), None);
     }
 
     #[test]

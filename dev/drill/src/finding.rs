@@ -76,6 +76,8 @@ impl Case {
         };
         match self {
             Self::EtcdTrustsDatabase => true,
+            // A lost log does not keep a server from naming a remedy.
+            _ if symptom == AdviceFailed => self == Self::SharedIdentity,
             Self::TornLog | Self::SharedIdentity | Self::LostLog => matches!(
                 symptom,
                 Contradiction
@@ -87,7 +89,6 @@ impl Case {
                     | LeaseEndedEarly
                     | LeaseNeverEnded
                     | Unavailable
-                    | AdviceFailed
             ),
             Self::SoleRollback => {
                 matches!(symptom, Contradiction | WrongRevision | LeaseEndedEarly)

@@ -162,6 +162,13 @@ mod tests {
     }
 
     #[test]
+    fn a_damaged_log_does_not_excuse_advice_that_fails() {
+        for case in [Case::TornLog, Case::LostLog] {
+            assert!(case.explains(Symptom::Unavailable) && !case.explains(Symptom::AdviceFailed));
+        }
+    }
+
+    #[test]
     fn a_run_is_vacuous_only_if_every_step_was_skipped() {
         let skipped = Outcome {
             skipped: [0, 1].into(),

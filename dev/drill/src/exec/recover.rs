@@ -10,12 +10,12 @@ use anyhow::Result;
 
 use super::observe::PROBE;
 use super::{DEADLINE, LONG_WAIT, REQUEST, SHORT_DEADLINE, Skip, World, require};
-use crate::advice::{Advice, fatal_message};
+use crate::advice::{Advice, fatal_message, waiting_message};
 use crate::files;
 use crate::finding::{Case, Symptom};
 use crate::member::{Contents, Harms, Member};
 use crate::model::{Extent, HistoryId, Source};
-use crate::plan::{Name, Others, Pace, Shutdown};
+use crate::plan::{Name, Others, Pace, Part, Shutdown};
 use crate::programs::run;
 
 /// How often the drill, as a service manager, starts a member that keeps exiting.
@@ -67,10 +67,12 @@ impl World {
         }
         let mut serving = self.observe()?;
         let failed = self.select(|member| !member.is_retired && self.is_voter(member));
-        let failed: Vec<_> = failed
+        let mut failed: Vec<_> = failed
             .into_iter()
             .filter(|name| !serving.contains(name))
             .collect();
+        // A member without a message may only lack the others.
+        failed.sort_by_cached_key(|name| self.message(*name).is_none());
         for &name in &failed {
             if !self.has_failed() && !self.members[&name].is_retired {
                 self.help(name)?;
@@ -300,12 +302,17 @@ impl World {
     }
 
     fn message(&self, name: Name) -> Option<String> {
-        fatal_message(&self.members[&name].last_exit.as_ref()?.1)
+        let member = &self.members[&name];
+        match &member.running {
+            Some(running) => waiting_message(&running.process.output()),
+            None => fatal_message(&member.last_exit.as_ref()?.1),
+        }
     }
 
     fn condition(&self, name: Name) -> String {
         match (&self.members[&name].last_exit, self.message(name)) {
-            (None, _) => format!("{name} does not serve"),
+            (None, Some(message)) => format!("{name} waits for its peers: {message}"),
+            (None, None) => format!("{name} does not serve"),
             (Some(_), Some(message)) => format!("{name} exits at every start: {message}"),
             (Some((status, _)), None) => {
                 format!("{name} exits at every start without a fatal message ({status})")
@@ -361,20 +368,27 @@ impl World {
         Ok(())
     }
 
+    /// Whether the member has started, but too few voters have. The advice of the others applies then.
+    fn lacks_quorum(&self, name: Name) -> bool {
+        let id = self.members[&name].history();
+        let mut started = self.voters_of(id);
+        started.retain(|voter| self.members[voter].is_awake() && self.message(*voter).is_none());
+        started.contains(&name) && started.len() < self.history(id).quorum()
+    }
+
     fn report_no_remedy(&mut self, name: Name) -> Result<()> {
         let member = &self.members[&name];
         let id = member.history();
         if member.is_awake() {
             // A member may wait for a quorum, or for the operator to clear a corruption alarm.
-            if !self.can_serve(member) || !self.history(id).forgeries.is_empty() {
+            if self.lacks_quorum(name) || !self.history(id).forgeries.is_empty() {
                 return Ok(());
             }
             self.await_outcomes(&[name], DEADLINE)?;
             if !self.members[&name].is_awake() {
                 return self.help(name);
             }
-            if !self.can_serve(&self.members[&name])
-                || self.first_unavailable(&[name], SHORT_DEADLINE)?.is_none()
+            if self.lacks_quorum(name) || self.first_unavailable(&[name], SHORT_DEADLINE)?.is_none()
             {
                 return Ok(());
             }
@@ -414,6 +428,16 @@ impl World {
                     ..harm
                 } == Harms::default()
         };
+        if advice.start_empty && peers.iter().any(|peer| *peer != name && is_intact(&peer)) {
+            let listed = self.peers(name, &self.cluster_of(name)?);
+            let config = &mut self.member(name).config;
+            (config.joins, config.peers) = (true, listed);
+            self.wipe(&[name], Part::All, false)?;
+            return Ok(Some((
+                format!("started {name} with an empty directory"),
+                name,
+            )));
+        }
         // In advice that lists alternatives, the flag may be meant for another member.
         let advised =
             (advice.force && advice.commands.is_empty() && peers.len() == 1).then_some(&name);
@@ -467,6 +491,7 @@ impl World {
             return Ok(false);
         }
         self.log(format_args!("   moving aside: {paths:?}"));
+        self.stop(name)?;
         self.take_over_disk(name)?;
         paths.iter().try_for_each(|path| files::delete(path))?;
         self.launch(name)?;
