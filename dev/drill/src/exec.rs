@@ -90,7 +90,9 @@ struct World {
     snapshots: BTreeMap<usize, (PathBuf, Extent)>,
     /// The writes that had an intact copy at the last check. `None` if the operator has changed files since.
     copies: Option<BTreeMap<HistoryId, Writes>>,
-    skipped: BTreeSet<usize>,
+    skipped: BTreeSet<(usize, usize)>,
+    /// The number of actions so far in the current step.
+    actions: usize,
     counter: usize,
 }
 
@@ -121,6 +123,7 @@ fn run_steps(plan: &Plan, programs: &Programs, dir: &Path) -> Result<Outcome> {
         snapshots: BTreeMap::new(),
         copies: None,
         skipped: BTreeSet::new(),
+        actions: 0,
         counter: 0,
     };
     world.log(format_args!("0. {}", plan.settings));
@@ -135,6 +138,7 @@ fn run_steps(plan: &Plan, programs: &Programs, dir: &Path) -> Result<Outcome> {
             break;
         }
         world.clients.model.lock().step = number;
+        world.actions = 0;
         world.log(format_args!("{number}. {step}"));
         let result = world.apply(step);
         world.tolerate_skip(result)?;
@@ -316,8 +320,10 @@ impl World {
     fn tolerate_skip(&mut self, result: Result<()>) -> Result<()> {
         if let Err(error) = result {
             self.log(format_args!("   skipped: {}", error.downcast::<Skip>()?));
-            self.skipped.insert(self.clients.model.lock().step);
+            self.skipped
+                .insert((self.clients.model.lock().step, self.actions));
         }
+        self.actions += 1;
         Ok(())
     }
 

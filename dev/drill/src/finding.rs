@@ -124,8 +124,8 @@ pub(crate) struct Finding {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Outcome {
     pub(crate) findings: Vec<Finding>,
-    /// The steps that were not carried out in full.
-    pub(crate) skipped: BTreeSet<usize>,
+    /// The actions that were not carried out, by step and position in that step.
+    pub(crate) skipped: BTreeSet<(usize, usize)>,
     /// Whether all members served in the end without the operator's help.
     pub(crate) all_served: bool,
 }
@@ -140,7 +140,7 @@ impl Outcome {
     pub(crate) fn is_vacuous(&self, steps: usize) -> bool {
         steps > 0
             && self.findings.is_empty()
-            && (1..=steps).all(|step| self.skipped.contains(&step))
+            && (1..=steps).all(|step| self.skipped.iter().any(|(at, _)| *at == step))
     }
 
     pub(crate) fn shows(&self, symptom: Symptom) -> bool {

@@ -169,9 +169,23 @@ mod tests {
     }
 
     #[test]
+    fn etcd_is_not_compared_if_it_was_spared_part_of_a_step() {
+        let mut forged = outcome(Symptom::ForgedValue, Some(Case::Forgery));
+        forged.skipped.insert((1, 1));
+        let mut etcd = Outcome {
+            skipped: forged.skipped.clone(),
+            all_served: true,
+            ..Outcome::default()
+        };
+        assert!(fails(&[&forged, &forged], &[&etcd, &etcd]));
+        etcd.skipped.insert((1, 0));
+        assert!(!fails(&[&forged], &[&etcd]));
+    }
+
+    #[test]
     fn a_run_is_vacuous_only_if_every_step_was_skipped() {
         let skipped = Outcome {
-            skipped: [0, 1].into(),
+            skipped: [(0, 0), (1, 0)].into(),
             ..Outcome::default()
         };
         assert_eq!(

@@ -118,7 +118,12 @@ impl World {
     }
 
     fn stored_write(&self, name: Name, at: u8) -> Result<Write> {
-        let writes = &self.members[&name].contents.extent.at_least;
+        let contents = &self.members[&name].contents;
+        // The callers search the files, so a write that is probably there will do.
+        let writes = match &contents.last_read {
+            Some((_, served)) if contents.extent.at_least.is_empty() => served,
+            _ => &contents.extent.at_least,
+        };
         let write = writes.iter().nth(percent(writes.len(), at));
         write
             .copied()
