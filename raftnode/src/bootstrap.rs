@@ -125,13 +125,14 @@ impl Bootstrapped {
             };
         }
         state.commit = index;
-        self.appender.save(Some(&state), &[], true)?;
         let record = walpb::Snapshot {
             index,
             term,
             conf_state: Some(conf_state.clone()),
         };
+        // In the other order, a crash would leave a commit index that the log does not reach.
         self.appender.save_snapshot(&record)?;
+        self.appender.save(Some(&state), &[], true)?;
         self.hard_state = state;
         self.log = LogStore::new(snapshot.clone(), state, Vec::new());
         self.snapshot = Some(snapshot);
@@ -342,7 +343,7 @@ pub fn open_with_durable_state(
         term: metadata.term,
         conf_state: None,
     };
-    let (replay, appender) = match read_all(fs, wal_dir, &start, options) {
+    let (mut replay, appender) = match read_all(fs, wal_dir, &start, options) {
         Err(error) if error.is_repairable() => {
             tracing::warn!(%error, "repairing torn write at the end of the WAL");
             Wal::repair(fs, wal_dir)?;
@@ -355,6 +356,12 @@ pub fn open_with_durable_state(
         source,
     })?;
     let mut hard_state = replay.hard_state.unwrap_or_default();
+    // The snapshot has superseded uncommitted entries of an earlier term. With them, the log would seem older than it is.
+    let is_superseded =
+        |first: &Entry| first.term < metadata.term && first.index > hard_state.commit;
+    if replay.entries.first().is_some_and(is_superseded) {
+        replay.entries.clear();
+    }
     let last = replay.entries.last().map_or(metadata.index, |e| e.index);
     if hard_state.commit > last {
         return Err(Error::CommitPastEnd {

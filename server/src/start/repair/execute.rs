@@ -126,15 +126,7 @@ impl Repair<'_> {
                 self.quarantine(&self.plan_quarantine(&sidecars)?, &mut case.journal)?;
                 self.note_database();
             }
-            Plan::Join(peer) => recovered.first = self.join(survey.reached(peer)),
-            Plan::Reset(peer) => {
-                let peer = survey.reached(peer);
-                self.begin_repair(case)?;
-                self.plan_abandonment()?;
-                case.journal.completed = Some(Action::RepairFromPeer);
-                self.give_up_files(case, peer.cluster_id, &peer.members)?;
-                (recovered.first, recovered.is_repaired) = (self.join(peer), true);
-            }
+            Plan::Join(peer) => recovered.first = self.join_restored(survey.reached(peer)),
             Plan::Copy(peer) => {
                 let fetch = |case: &Case| self.copy(case, survey.reached(peer), network);
                 return self.replace_database(case, Action::RepairFromPeer, fetch);
@@ -159,12 +151,12 @@ impl Repair<'_> {
         Ok(Ok(recovered))
     }
 
-    fn join(&self, peer: &Reached) -> Option<FirstStart> {
+    fn join_restored(&self, peer: &Reached) -> Option<FirstStart> {
         let id = peer.listed.as_ref()?.id;
         tracing::warn!(
             peer = peer.url,
             name = self.config.name,
-            "this member is empty, and its cluster was restored or has only one other voter; getting the database from the leader"
+            "the cluster was restored from a snapshot, but this member is empty; getting the database from the leader"
         );
         Some(joining(id, peer.cluster_id, peer.members.clone()))
     }
@@ -282,32 +274,21 @@ impl Repair<'_> {
         if !case.has_no_data()
             || case.local.log == Log::Missing && old_id.is_some_and(|old| old != id)
         {
-            self.give_up_files(case, peer.cluster_id, &members)?;
+            let journal = &mut case.journal;
+            journal.close_finding();
+            journal.attempts += 1;
+            (journal.abandoning, journal.had_log) = (true, true);
+            journal.uses_lsm = case.database.kind == EngineKind::Lsm;
+            (journal.lost_id, journal.cluster_id) = (old_id, Some(peer.cluster_id));
+            journal.token = Some(self.token_hash());
+            journal.peer_urls = members.iter().flat_map(|m| m.peer_urls.clone()).collect();
+            self.save(journal)?;
+            self.abandon(journal)?;
         }
         Ok(Ok(Recovered {
             first: Some(joining(id, peer.cluster_id, members)),
             is_repaired: true,
         }))
-    }
-
-    /// Moves all files aside. The journal keeps what the member needs to find its cluster again.
-    fn give_up_files(
-        &self,
-        case: &mut Case,
-        cluster_id: u64,
-        members: &[Member],
-    ) -> Result<(), StartError> {
-        let old_id = case.scan.metadata.as_ref().map(|metadata| metadata.node_id);
-        let journal = &mut case.journal;
-        journal.close_finding();
-        journal.attempts += 1;
-        (journal.abandoning, journal.had_log) = (true, true);
-        journal.uses_lsm = case.database.kind == EngineKind::Lsm;
-        (journal.lost_id, journal.cluster_id) = (old_id, Some(cluster_id));
-        journal.token = Some(self.token_hash());
-        journal.peer_urls = members.iter().flat_map(|m| m.peer_urls.clone()).collect();
-        self.save(journal)?;
-        self.abandon(journal)
     }
 
     fn abandon(&self, journal: &mut Journal) -> Result<(), StartError> {

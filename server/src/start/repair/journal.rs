@@ -63,7 +63,7 @@ pub(super) struct Journal {
 
     /// The replacement of the database, from the time that it is durable until it is installed.
     pub(super) installing: Option<Image>,
-    /// Whether the files of the member `lost_id` are being moved aside.
+    /// Whether the cluster has replaced the member `lost_id`, and its files are being moved aside.
     pub(super) abandoning: bool,
     pub(super) completed: Option<Action>,
     pub(super) uses_lsm: bool,
