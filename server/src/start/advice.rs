@@ -14,15 +14,35 @@ macro_rules! replace {
 
 macro_rules! start_empty {
     () => {
-        "move this member's data directory and WAL aside, and start it empty, with --initial-cluster-state=existing and all \
-         members in --initial-cluster"
+        "move this member's data directory and WAL aside, and start it empty, with --auto-rejoin, \
+         --initial-cluster-state=existing and all members in --initial-cluster"
+    };
+}
+
+macro_rules! restore_database {
+    () => {
+        "With the lsm engine, first run: varve convert --to btree DATA_DIR. Then run: varveutl snapshot restore \
+         DATA_DIR/member/snap/db --skip-hash-check --bump-revision 1000000000 --mark-compacted --data-dir NEW_DIR. That also \
+         needs the member's name and peer URL flags, and it writes a btree database"
+    };
+}
+
+macro_rules! if_none_is_intact {
+    () => {
+        concat!(
+            "If no member is intact, restore the most recent intact database on all of them. ",
+            restore_database!(),
+            ". If no database is intact, restore a backup instead (varveutl snapshot restore)"
+        )
     };
 }
 
 macro_rules! if_quorum_is_lost {
     () => {
-        "If a quorum is lost for good, start the most recent intact member with --force-new-cluster. If no member is intact, \
-         restore a backup on all of them (varveutl snapshot restore)"
+        concat!(
+            "If a quorum is lost for good, start the most recent intact member with --force-new-cluster. ",
+            if_none_is_intact!()
+        )
     };
 }
 
@@ -58,20 +78,30 @@ pub(super) const ONE_OF_TWO: &str = concat!(
     if_unmounted!(),
     "Otherwise, if the other of the two voters is intact, it has all the data: ",
     start_empty!(),
-    ". If it is damaged too, restore a backup on both (varveutl snapshot restore)"
+    ". ",
+    if_none_is_intact!()
 );
-pub(super) const PARTNER_BEHIND: &str = "the other of the two voters lacks entries that this member has applied, so keep both data directories. If a volume of \
-     either is not mounted, mount it and start again. Otherwise, stop the other voter, and start this member with \
-     --force-new-cluster";
+pub(super) const ONE_OF_TWO_BESIDE_ETCD: &str = concat!(
+    if_unmounted!(),
+    "The other of the two voters has no quorum without this member, and does not report its log. Keep both data \
+     directories, and compare the databases (etcd-dump-db diff): a voter that is behind may have lost data too. ",
+    if_quorum_is_lost!()
+);
+pub(super) const PARTNER_BEHIND: &str = concat!(
+    "the other of the two voters lacks entries that this member has applied, so neither is intact. Keep both data \
+     directories. If a volume of either is not mounted, mount it and start again. ",
+    if_none_is_intact!()
+);
 pub(super) const SOLE_DATABASE: &str = "this member's database is unusable, and there is no other member. Copy the data directory \
     first. If --auto-repair is off, restart with --auto-repair=true. Otherwise, restore a recent backup (varveutl snapshot \
     restore), or recover the readable keys with varveutl salvage. If the database still opens, \
     --auto-repair=false starts with it as it is";
-pub(super) const SOLE_LOG: &str = "this member's WAL is corrupt or incomplete, and no other member can replace it. Keep the data \
-    directory. If the WAL is on another volume, mount it and start again. Otherwise, the database has all but the last \
-    moments of data. With the lsm engine, first run: varve convert --to btree DATA_DIR. Then run: varveutl snapshot restore \
-    DATA_DIR/member/snap/db --skip-hash-check --bump-revision 1000000000 --mark-compacted --data-dir NEW_DIR. That also \
-    needs this member's name and peer URL flags, and it writes a btree database. If the database is corrupt too, recover its readable keys with varveutl salvage";
+pub(super) const SOLE_LOG: &str = concat!(
+    "this member's WAL is corrupt or incomplete, and no other member can replace it. Keep the data directory. If the WAL is \
+     on another volume, mount it and start again. Otherwise, the database has all but the last moments of data. ",
+    restore_database!(),
+    ". If the database is corrupt too, recover its readable keys with varveutl salvage"
+);
 pub(super) const RESTORE_AGAIN: &str = "this member was restored, but its files are incomplete. If a volume is not mounted, mount it \
     and start again. Otherwise, move its data directory aside and repeat the restore (varveutl snapshot restore), with the \
     same --wal-dir as the server";

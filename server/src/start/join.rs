@@ -123,7 +123,13 @@ async fn new_cluster(config: &Config, client: &impl Remote) -> Result<FirstStart
             .is_some_and(|m| !m.client_urls.is_empty())
     {
         let reason = format!("member {own:x} has already been bootstrapped");
-        return Err(StartError::unrecovered(None, reason, advice::HAS_RUN));
+        let is_voter = running.voters().any(|voter| voter.id == own);
+        let advice = if is_voter && running.voters().count() == 2 {
+            advice::ONE_OF_TWO
+        } else {
+            advice::HAS_RUN
+        };
+        return Err(StartError::unrecovered(None, reason, advice));
     }
     Ok(FirstStart {
         id: own,

@@ -26,8 +26,8 @@ const MAX_WAIT: Duration = Duration::from_mins(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 const REJOIN: &str = "If this member's volume is not mounted, mount it. If the cluster is still running, remove this \
-                      member, add it again, and start it with --initial-cluster-state=existing. If it has lost its quorum \
-                      but has an intact member, start that one with --force-new-cluster.";
+                      member, add it again (etcdctl member add), and start it with --initial-cluster-state=existing. If it \
+                      has lost its quorum but has an intact member, start that one with --force-new-cluster.";
 
 /// Restores the data directory if it is empty and the archive is this member's.
 pub(super) fn restore_if_empty(

@@ -18,6 +18,7 @@ mod image;
 mod install;
 mod journal;
 mod network;
+mod partner;
 mod quarantine;
 mod restored_wal;
 mod sources;

@@ -28,6 +28,7 @@ use crate::member::digest::Pins;
 use crate::member::events::AppliedObserver;
 use crate::observe::metrics::Metrics;
 use crate::peers::links::MemberLinks;
+use crate::start::advice;
 use crate::start::bootstrap::{
     Opened, applied_term, consistent_index, continue_behind, force_new_cluster, recover_membership,
     v2_store,
@@ -219,11 +220,12 @@ fn membership(
 /// A member that knows of its own removal does not come back.
 pub(crate) fn refuse_removed(cluster: &Cluster) -> Result<(), StartError> {
     if cluster.is_removed(cluster.local_id) {
-        return Err(StartError::Other(format!(
+        let reason = format!(
             "the member has been permanently removed from the cluster: {:x}; its data directory cannot \
              be used again",
             cluster.local_id
-        )));
+        );
+        return Err(StartError::unrecovered(None, reason, advice::REMOVED));
     }
     Ok(())
 }

@@ -19,10 +19,12 @@ pub(crate) enum Plan {
     Reindex,
     /// Start with a swapped database file, and compute its checksums again.
     Adopt,
-    /// Start with an empty log under the listed ID, and get the data from the leader.
+    /// Start with an empty log, and get the restored database from the leader.
     Join(usize),
-    /// Move the files aside, and then [`Join`](Self::Join).
-    Reset(usize),
+    /// Continue the log from this member's database, beside its partner.
+    Resume(usize),
+    /// Begin the log of an empty member at its partner's database.
+    Fetch(usize),
     /// Move a restored WAL to `--wal-dir`, and examine the files again.
     MoveLog,
     /// Replace the database with a peer's.
@@ -117,28 +119,18 @@ impl Evidence {
         if flags.force_new_cluster {
             return Plan::Start;
         }
-        let finding = self.local.finding;
-        match self.partner() {
-            Some((at, _)) if matches!(finding, Finding::Abandoned | Finding::LostEntries) => {
-                return Plan::Join(at);
-            }
-            // With the state `new`, etcd refuses too. A volume that is not mounted yet could hold a forced cluster.
-            Some(_) if !flags.founds_cluster => return Plan::Start,
-            None if finding == Finding::Abandoned && flags.founds_cluster && !flags.auto_rejoin => {
-                return self.wait_or(PEER_WAIT, Plan::Stop(Reason::NoData));
-            }
-            _ => {}
-        }
         let is_known = |peer: Running| match peer.listing {
             Listing::Started | Listing::Replacement => true,
-            Listing::Unstarted => finding == Finding::LostEntries,
+            Listing::Unstarted => self.local.finding == Finding::LostEntries,
             Listing::Absent | Listing::Other => false,
         };
         if self.any(is_known) {
-            return if flags.auto_rejoin {
-                self.rejoin(is_known, Reason::NoData)
-            } else {
-                Plan::Start
+            // With the state `new`, etcd refuses too. A volume that is not mounted yet could hold a forced cluster.
+            return match self.partner().filter(|_| !flags.founds_cluster) {
+                _ if !flags.auto_rejoin => Plan::Start,
+                Some((_, peer)) if peer.log == Match::Unreported => Plan::Start,
+                Some((at, peer)) if !peer.has_failed => Plan::Fetch(at),
+                _ => self.rejoin(is_known, Reason::NoData),
             };
         }
         // If it is this member's cluster after all, a first start would vote under the old ID or found a second one.
@@ -198,8 +190,14 @@ impl Evidence {
         if self.any(|peer| is_gone(peer) && peer.is_current) {
             return Plan::Stop(Reason::Removed);
         }
-        if let Some((at, _)) = self.partner().filter(|(_, peer)| self.may_reset(*peer)) {
-            return Plan::Reset(at);
+        let etcd_starts = self.local.log == Log::Shortened
+            || self.local.log == Log::Missing && !self.flags.founds_cluster;
+        if etcd_starts && self.local.can_resume {
+            match self.partner() {
+                Some((at, peer)) if self.may_resume_beside(peer) => return Plan::Resume(at),
+                None if self.awaits_peer() && self.waited < PEER_WAIT => return Plan::Wait,
+                _ => {}
+            }
         }
         if !self.flags.auto_rejoin {
             return Plan::Stop(Reason::Log);
@@ -208,19 +206,16 @@ impl Evidence {
         self.rejoin(|peer| has_everything(peer) && !is_gone(peer), Reason::Log)
     }
 
-    /// Whether etcd would start with these files, and the partner has everything that is in them.
-    fn may_reset(&self, partner: Running) -> bool {
-        let (flags, local) = (self.flags, self.local);
-        let is_same_history = match partner.log {
-            Match::Same | Match::Behind => true,
-            Match::Purged | Match::Unknown => local.restore == Restore::None,
-            Match::Different | Match::Unreported => false,
-        };
-        flags.auto_repair
-            && local.database == Db::Intact
-            && (local.log == Log::Shortened || local.log == Log::Missing && !flags.founds_cluster)
-            && is_same_history
-            && partner.has_lost_entries
+    /// The member that is ahead may send its database to the other, which must not undo a restore.
+    fn may_resume_beside(&self, partner: Running) -> bool {
+        partner.listing == Listing::Started
+            && match partner.log {
+                Match::Same | Match::Behind | Match::Unreported => true,
+                Match::Purged | Match::Unknown => {
+                    partner.has_lost_entries && self.local.restore == Restore::None
+                }
+                Match::Different => false,
+            }
     }
 
     fn rejoin(&self, is_host: impl Fn(Running) -> bool, reason: Reason) -> Plan {

@@ -30,6 +30,9 @@ pub(crate) struct Local {
     pub(crate) restore: Restore,
     /// Whether it is known how far the database had come. If not, it could have entries that the WAL has lost.
     pub(crate) knows_extent: bool,
+    /// Whether the log can continue from the database, as one of two voters. It is intact, records its term, and no v2
+    /// keys are in use, which it would lack.
+    pub(crate) can_resume: bool,
     /// The next source for a rebuild that has not failed yet.
     pub(crate) source: Option<Source>,
 }
@@ -48,8 +51,6 @@ pub(crate) enum Finding {
     LostEntries,
     /// The cluster has replaced this member with a new ID.
     Replaced,
-    /// A recovery has moved the files aside, and was interrupted before the member had new ones.
-    Abandoned,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

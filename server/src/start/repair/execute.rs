@@ -87,7 +87,7 @@ impl Repair<'_> {
                     Err(failure) => failure,
                 },
             };
-            if let Plan::Copy(at) | Plan::Rejoin(at) = plan
+            if let Plan::Copy(at) | Plan::Fetch(at) | Plan::Rejoin(at) = plan
                 && let Peer::Running(peer) = &mut survey.evidence.peers[at]
             {
                 peer.has_failed = true;
@@ -127,6 +127,17 @@ impl Repair<'_> {
                 self.note_database();
             }
             Plan::Join(peer) => recovered.first = self.join_restored(survey.reached(peer)),
+            Plan::Resume(peer) => {
+                self.begin_repair(case)?;
+                self.resume_from_database(case, survey.reached(peer))?;
+                return self.recovered_with_partner(case).map(Ok);
+            }
+            Plan::Fetch(peer) => {
+                return match self.fetch_from_partner(survey.reached(peer), network)? {
+                    Ok(()) => self.recovered_with_partner(case).map(Ok),
+                    Err(failure) => Ok(Err(failure)),
+                };
+            }
             Plan::Copy(peer) => {
                 let fetch = |case: &Case| self.copy(case, survey.reached(peer), network);
                 return self.replace_database(case, Action::RepairFromPeer, fetch);
@@ -149,6 +160,17 @@ impl Repair<'_> {
             self.save(&case.journal)?;
         }
         Ok(Ok(recovered))
+    }
+
+    fn recovered_with_partner(&self, case: &mut Case) -> Result<Recovered, StartError> {
+        case.journal.close_finding();
+        case.journal.completed = Some(Action::RepairFromPeer);
+        case.journal.attempts += 1;
+        self.save(&case.journal)?;
+        Ok(Recovered {
+            first: None,
+            is_repaired: true,
+        })
     }
 
     fn join_restored(&self, peer: &Reached) -> Option<FirstStart> {

@@ -40,7 +40,8 @@ impl Case {
         let by_quorum = |advice| match partner.map(|partner| &partner.history) {
             Some(_) if reason == Reason::OtherHistory => advice::OTHER_HISTORY_OF_TWO,
             Some(Some(history)) if history.last_index < self.acknowledged => advice::PARTNER_BEHIND,
-            Some(_) => advice::ONE_OF_TWO,
+            Some(Some(_)) => advice::ONE_OF_TWO,
+            Some(None) => advice::ONE_OF_TWO_BESIDE_ETCD,
             None if survey.peers_have_quorum() => advice,
             None => advice::AWAIT_QUORUM,
         };
@@ -196,11 +197,17 @@ impl Repair<'_> {
                     .to_owned()
             }
             Plan::MoveLog => "move the restored WAL from member/wal to --wal-dir".to_owned(),
-            Plan::Join(peer) => format!("join the cluster of {} and get its database", url(peer)),
-            Plan::Reset(peer) => format!(
-                "move its files aside, and get the data from the only other voter, {}",
+            Plan::Join(peer) => format!(
+                "join the restored cluster of {} and get its database",
                 url(peer)
             ),
+            Plan::Resume(peer) => format!(
+                "continue from its database, beside the only other voter, {}",
+                url(peer)
+            ),
+            Plan::Fetch(peer) => {
+                format!("copy the database of the only other voter, {}", url(peer))
+            }
             Plan::Copy(peer) => format!("move the database aside and copy it from {}", url(peer)),
             Plan::Rebuild(Source::Wal) => {
                 "move the database aside and rebuild it from the WAL".to_owned()

@@ -253,7 +253,7 @@ impl Case {
             // etcd does not report a pending conf change. Beside it, a member starts only where etcd would.
             None => voters().count() == 2 && voters().any(|m| m.peer_urls.contains(&peer.url)),
         };
-        let own_id = self.member_id();
+        let own_id = self.scan.metadata.as_ref().map(|metadata| metadata.node_id);
         let is_own = |own: &Member| !own.is_learner && own_id.is_none_or(|id| id == own.id);
         // A rejoin in progress will add a third voter.
         let is_rejoining = |member: &Member| member.is_learner && is_replacement(member.id);

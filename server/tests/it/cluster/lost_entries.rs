@@ -91,12 +91,6 @@ fn one_of_two_voters_gets_the_entries_that_its_wal_lacks() {
     roll_back(&mut group, 1, &copy, "member/wal");
     start_beside_follower(&mut group, "new");
     assert_recovers(&mut group, &id);
-    assert!(
-        group.seats[1]
-            .data_dir
-            .join("member/corrupt/1/snap")
-            .exists()
-    );
 
     group.seats[1].stop();
     std::fs::remove_dir_all(group.seats[1].data_dir.join("member/wal")).unwrap();
@@ -111,11 +105,7 @@ fn an_empty_one_of_two_voters_starts_only_where_etcd_would() {
     write(&group);
     wipe(&mut group, 1);
     start_beside_follower(&mut group, "new");
-    wait_logged(
-        &group,
-        1,
-        "start it empty, with --initial-cluster-state=existing",
-    );
+    wait_logged(&group, 1, "start it empty, with --auto-rejoin");
     group.seats[1].kill();
     assert!(!group.seats[1].data_dir.join("member/wal").exists());
     group.start(1, &BOTH, "existing");
@@ -130,12 +120,51 @@ fn a_database_that_is_ahead_of_both_logs_is_kept() {
     roll_back(&mut group, 1, &copies[1], "member/wal");
     roll_back(&mut group, 0, &copies[0], "member");
     start_beside_follower(&mut group, "new");
-    assert!(!group.seats[1].wait_end().success());
-    wait_logged(&group, 1, "start this member with --force-new-cluster");
+    assert_eq!(value(&group, 0, "later"), "x");
+    group.equal_hashes();
+}
+
+/// The log begins with a membership in which the founder is the only voter.
+#[test]
+fn a_founder_does_not_replay_the_time_when_it_was_alone() {
+    let mut group = cluster(1, &["--auto-rejoin"]);
+    group.add_seat(crate::harness::binary());
+    let url = group.seats[1].peer_url();
+    group.ctl_at_last(&[0], &["member", "add", "m1", "--peer-urls", &url]);
+    group.start(1, &BOTH, "existing");
+    write(&group);
+    wipe(&mut group, 0);
+    group.start(0, &BOTH, "existing");
+    assert_eq!(value(&group, 0, "later"), "x");
+    group.seats[0].stop();
+    let (fs, wal) = (
+        varve_vfs::RealFs::shared(),
+        group.seats[0].data_dir.join("member/wal"),
+    );
+    let records = varve_wal::Wal::open_all_read_only(&fs, &wal)
+        .unwrap()
+        .records()
+        .unwrap();
+    let mut entries = records
+        .map(Result::unwrap)
+        .filter(|record| record.kind == varve_wal::RecordKind::Entry);
+    assert!(
+        entries
+            .all(|record| Entry::decode(record.data).unwrap().r#type() == EntryType::EntryNormal)
+    );
+}
+
+#[test]
+fn one_of_two_voters_waits_for_the_other() {
+    let mut group = cluster(2, &[]);
+    let (id, copy) = (group.id(0, 1), back_up(&mut group, 1));
+    write(&group);
+    roll_back(&mut group, 1, &copy, "member/wal");
     group.seats[0].kill();
-    group.seats[1].flags = vec!["--force-new-cluster".into()];
-    group.restart(1);
-    assert_eq!(value(&group, 1, "later"), "x");
+    group.start(1, &BOTH, "new");
+    wait_logged(&group, 1, "is waiting for its peers");
+    group.start(0, &BOTH, "new");
+    assert_recovers(&mut group, &id);
 }
 
 /// A third voter may have committed entries with the member that is now empty.

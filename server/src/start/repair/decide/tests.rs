@@ -25,7 +25,7 @@ fn all<T>(make: impl Fn(&mut Digits) -> T) -> Vec<T> {
 }
 
 fn members() -> Vec<(Flags, Local)> {
-    all(|d| {
+    let mut members = all(|d| {
         let flags = Flags {
             auto_repair: d.pick(&BOOLS),
             auto_rejoin: d.pick(&BOOLS),
@@ -40,7 +40,6 @@ fn members() -> Vec<(Flags, Local)> {
                 Finding::Outvoted,
                 Finding::LostEntries,
                 Finding::Replaced,
-                Finding::Abandoned,
             ]),
             log: d.pick(&[
                 Log::Missing,
@@ -53,10 +52,15 @@ fn members() -> Vec<(Flags, Local)> {
             database: d.pick(&[Db::Empty, Db::Intact, Db::Corrupt, Db::Swapped]),
             restore: d.pick(&[Restore::None, Restore::Fresh, Restore::Earlier]),
             knows_extent: d.pick(&BOOLS),
+            can_resume: d.pick(&BOOLS),
             source: d.pick(&[None, Some(Source::Wal), Some(Source::Archive)]),
         };
         (flags, local)
-    })
+    });
+    members.retain(|(_, local)| {
+        !local.can_resume || local.database == Db::Intact && local.knows_extent
+    });
+    members
 }
 
 fn peers() -> Vec<Peer> {
@@ -143,7 +147,6 @@ fn follows_the_rules(e: &Evidence, plan: Plan) -> bool {
     }
     // A silent peer may know that this member has run, unless a quorum says otherwise.
     if matches!(plan, Plan::Start | Plan::Join(_))
-        && !has_partner
         && has_no_data
         && flags.auto_rejoin
         && !flags.force_new_cluster
@@ -190,23 +193,26 @@ fn follows_the_rules(e: &Evidence, plan: Plan) -> bool {
                 && !peer.has_failed
         }
         Plan::Join(at) => {
-            let is_restored = running(at).is_restored && running(at).listing == Listing::Unstarted;
-            let resumes = matches!(local.finding, Finding::Abandoned | Finding::LostEntries);
-            has_no_data && (is_restored || resumes && has_partner)
+            has_no_data && running(at).is_restored && running(at).listing == Listing::Unstarted
         }
-        Plan::Reset(at) => {
+        Plan::Fetch(at) => {
+            has_no_data
+                && has_partner
+                && running(at).is_partner
+                && flags.auto_rejoin
+                && !flags.founds_cluster
+                && !running(at).has_failed
+        }
+        Plan::Resume(at) => {
             let peer = running(at);
-            flags.auto_repair
-                && !flags.force_new_cluster
-                && !has_log
+            !flags.force_new_cluster
+                && matches!(local.log, Log::Shortened | Log::Missing)
+                && local.can_resume
+                && local.restore != Restore::Fresh
                 && has_partner
                 && peer.is_partner
-                && peer.has_lost_entries
-                && match local.restore {
-                    Restore::None => !matches!(peer.log, Match::Different | Match::Unreported),
-                    Restore::Earlier => matches!(peer.log, Match::Same | Match::Behind),
-                    Restore::Fresh => false,
-                }
+                && peer.listing == Listing::Started
+                && peer.log != Match::Different
         }
         Plan::MoveLog => false,
         Plan::Adopt => has_log && local.database == Db::Swapped,
@@ -217,12 +223,15 @@ fn follows_the_rules(e: &Evidence, plan: Plan) -> bool {
                 }
                 other => *other == Peer::OtherToken,
             };
-            !e.peers.iter().any(has_run) || has_partner && !flags.founds_cluster
+            !e.peers.iter().any(has_run)
+                || has_partner
+                    && !flags.founds_cluster
+                    && e.any(|peer| peer.log == Match::Unreported)
         }
         Plan::Start | Plan::Reindex => has_no_data || has_log && !is_unusable,
         Plan::Wait => e.waited < REJOIN_WAIT && !flags.force_new_cluster,
         // Where etcd starts and nothing is known to be wrong, so does Varve.
-        Plan::Stop(_) if has_no_data => flags.auto_rejoin || local.finding == Finding::Abandoned,
+        Plan::Stop(_) if has_no_data => flags.auto_rejoin,
         Plan::Stop(_) => {
             let is_suspect = matches!(
                 local.finding,
@@ -328,6 +337,7 @@ fn damage_is_repaired_when_a_healthy_peer_proves_the_history() {
                 database,
                 restore: Restore::None,
                 knows_extent: true,
+                can_resume: false,
                 source: Some(Source::Wal),
             },
             peers: vec![Peer::Silent, peer],
