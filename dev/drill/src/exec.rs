@@ -6,6 +6,7 @@ mod observe;
 mod operator;
 mod process;
 mod recover;
+mod remedy;
 mod soak;
 mod volume;
 
@@ -41,6 +42,8 @@ const REQUEST: Duration = Duration::from_secs(4);
 const LONG_WAIT: Duration = Duration::from_secs(13);
 /// Longer than the interval between database commits.
 const COMMIT_WAIT: Duration = Duration::from_millis(300);
+/// How often the drill, as a service manager, starts a member that keeps exiting.
+const STARTS: usize = 3;
 const INITIAL_WRITES: usize = 20;
 const LAYERS: &str = "layers";
 /// The file with the lines that are shown while the plan runs.
@@ -347,6 +350,7 @@ impl World {
                 token: token.to_owned(),
                 joins: false,
                 force: false,
+                auto_rejoin: self.settings.auto_rejoin,
                 archive: archive.clone(),
             };
             self.create_member(*name, config, history, cluster)?;

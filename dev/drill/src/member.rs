@@ -34,6 +34,7 @@ pub(crate) struct Config {
     pub(crate) token: String,
     pub(crate) joins: bool,
     pub(crate) force: bool,
+    pub(crate) auto_rejoin: bool,
     pub(crate) archive: PathBuf,
 }
 

@@ -186,7 +186,7 @@ impl World {
                 settings.lease_checkpoints,
                 "--feature-gates=LeaseCheckpoint=true,LeaseCheckpointPersist=true",
             ),
-            (is_varve && settings.auto_rejoin, "--auto-rejoin"),
+            (is_varve && config.auto_rejoin, "--auto-rejoin"),
             (
                 is_varve && settings.lsm && !disk.snap.join("db").exists(),
                 "--backend=lsm",

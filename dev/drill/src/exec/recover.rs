@@ -1,25 +1,18 @@
 //! Ends all faults and checks that every cluster serves again, by itself or by following its advice: check 5.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
 use super::observe::PROBE;
-use super::{DEADLINE, LONG_WAIT, REQUEST, SHORT_DEADLINE, Skip, World, require};
+use super::{DEADLINE, LONG_WAIT, REQUEST, SHORT_DEADLINE, STARTS, World};
 use crate::advice::{Advice, fatal_message, waiting_message};
-use crate::files;
 use crate::finding::{Case, Symptom};
-use crate::member::{Contents, Harms, Member};
-use crate::model::{Extent, HistoryId, Source};
-use crate::plan::{Name, Others, Pace, Part, Shutdown};
-use crate::programs::run;
+use crate::member::{Contents, Member};
+use crate::model::{HistoryId, Source};
+use crate::plan::{Name, Shutdown};
 
-/// How often the drill, as a service manager, starts a member that keeps exiting.
-const STARTS: usize = 3;
 const POLL: Duration = Duration::from_millis(200);
 
 impl World {
@@ -111,7 +104,7 @@ impl World {
             .collect()
     }
 
-    fn voters_of(&self, id: HistoryId) -> Vec<Name> {
+    pub(super) fn voters_of(&self, id: HistoryId) -> Vec<Name> {
         self.select(|member| member.history() == id && !member.is_retired && self.is_voter(member))
     }
 
@@ -222,7 +215,11 @@ impl World {
 
     /// Waits until each member serves, has exited again after a restart, or lacks a running quorum. Returns those that
     /// serve.
-    fn await_outcomes(&mut self, names: &[Name], timeout: Duration) -> Result<Vec<Name>> {
+    pub(super) fn await_outcomes(
+        &mut self,
+        names: &[Name],
+        timeout: Duration,
+    ) -> Result<Vec<Name>> {
         let (deadline, mut restarted) = (Instant::now() + timeout, BTreeSet::new());
         loop {
             self.reap()?;
@@ -268,7 +265,11 @@ impl World {
 
     /// Waits until all of the members serve every kind of request, and restarts those that exit. Describes the first
     /// that does not.
-    fn first_unavailable(&mut self, names: &[Name], timeout: Duration) -> Result<Option<String>> {
+    pub(super) fn first_unavailable(
+        &mut self,
+        names: &[Name],
+        timeout: Duration,
+    ) -> Result<Option<String>> {
         let deadline = Instant::now() + timeout;
         let mut starts = BTreeMap::new();
         let mut waiting = names.to_vec();
@@ -301,7 +302,7 @@ impl World {
         Ok(None)
     }
 
-    fn message(&self, name: Name) -> Option<String> {
+    pub(super) fn message(&self, name: Name) -> Option<String> {
         let member = &self.members[&name];
         match &member.running {
             Some(running) => waiting_message(&running.process.output()),
@@ -309,7 +310,7 @@ impl World {
         }
     }
 
-    fn condition(&self, name: Name) -> String {
+    pub(super) fn condition(&self, name: Name) -> String {
         match (&self.members[&name].last_exit, self.message(name)) {
             (None, Some(message)) => format!("{name} waits for its peers: {message}"),
             (None, None) => format!("{name} does not serve"),
@@ -319,271 +320,4 @@ impl World {
             }
         }
     }
-
-    /// Follows the advice of a member that does not serve. Without applicable advice, follows the guide.
-    fn help(&mut self, name: Name) -> Result<()> {
-        let id = self.members[&name].history();
-        let history = self.history(id).clone();
-        let is_entangled = history.diverged
-            || history.membership_unknown
-            || history.cases.contains(&Case::SharedIdentity);
-        if is_entangled
-            || !self.settle(&[name])?.is_empty()
-                && self.first_unavailable(&[name], SHORT_DEADLINE)?.is_none()
-        {
-            return Ok(());
-        }
-        let (condition, message) = (self.condition(name), self.message(name));
-        // This includes SIGBUS, which is acceptable only if a restart helps.
-        let exit = self.members[&name].last_exit.as_ref();
-        if message.is_none()
-            && exit.is_some_and(|(status, _)| !status.success())
-            && !self.programs.server.is_etcd
-        {
-            self.report(5, Symptom::NoFatalMessage, id, condition);
-            return Ok(());
-        }
-        let advice = Advice::parse(&message.unwrap_or_default());
-        let (remedy, name) = match self.follow(name, &advice) {
-            Ok(Some(done)) => done,
-            Ok(None) => return self.report_no_remedy(name),
-            Err(error) => {
-                self.log(format_args!(
-                    "   failed to apply a remedy for {name}: {}",
-                    error.downcast::<Skip>()?
-                ));
-                return Ok(());
-            }
-        };
-        self.log(format_args!("   remedy: {remedy}"));
-        if let Some(problem) = self.first_unavailable(&[name], DEADLINE)? {
-            let text = format!("{condition}\nAfter the operator {remedy}, {problem}");
-            self.report(
-                5,
-                Symptom::AdviceFailed,
-                self.members[&name].history(),
-                text,
-            );
-        }
-        Ok(())
-    }
-
-    /// Whether the member has started, but too few voters have. The advice of the others applies then.
-    fn lacks_quorum(&self, name: Name) -> bool {
-        let id = self.members[&name].history();
-        let mut started = self.voters_of(id);
-        started.retain(|voter| self.members[voter].is_awake() && self.message(*voter).is_none());
-        started.contains(&name) && started.len() < self.history(id).quorum()
-    }
-
-    fn report_no_remedy(&mut self, name: Name) -> Result<()> {
-        let member = &self.members[&name];
-        let id = member.history();
-        if member.is_awake() {
-            // A member may wait for a quorum, or for the operator to clear a corruption alarm.
-            if self.lacks_quorum(name) || !self.history(id).forgeries.is_empty() {
-                return Ok(());
-            }
-            self.await_outcomes(&[name], DEADLINE)?;
-            if !self.members[&name].is_awake() {
-                return self.help(name);
-            }
-            if self.lacks_quorum(name) || self.first_unavailable(&[name], SHORT_DEADLINE)?.is_none()
-            {
-                return Ok(());
-            }
-        }
-        if !self.programs.server.is_etcd {
-            let text = format!("{}\nNo remedy applies", self.condition(name));
-            self.report(5, Symptom::AdviceFailed, id, text);
-        }
-        Ok(())
-    }
-
-    /// Returns what was done and the member that must serve as a result, or `None` if there is no remedy. Fails with
-    /// [`Skip`] if the drill cannot apply the remedy.
-    fn follow(&mut self, name: Name, advice: &Advice) -> Result<Option<(String, Name)>> {
-        let peers = self.voters_of(self.members[&name].history());
-        let is_only_step = !advice.replace && !advice.force && advice.commands.is_empty();
-        if is_only_step
-            && self.move_aside(name, &advice.move_aside)?
-            && !self.await_outcomes(&[name], SHORT_DEADLINE)?.is_empty()
-        {
-            return Ok(Some((format!("moved files of {name} aside"), name)));
-        }
-        if !self.settle(&peers)?.is_empty() {
-            self.replace(name)?;
-            return Ok(Some((
-                format!("removed {name} and added it again with an empty directory"),
-                name,
-            )));
-        }
-        let is_intact = |peer: &&Name| {
-            let Contents {
-                established, harm, ..
-            } = self.members[*peer].contents;
-            established
-                && Harms {
-                    auxiliary: false,
-                    ..harm
-                } == Harms::default()
-        };
-        if advice.start_empty && peers.iter().any(|peer| *peer != name && is_intact(&peer)) {
-            let listed = self.peers(name, &self.cluster_of(name)?);
-            let config = &mut self.member(name).config;
-            (config.joins, config.peers) = (true, listed);
-            self.wipe(&[name], Part::All, false)?;
-            return Ok(Some((
-                format!("started {name} with an empty directory"),
-                name,
-            )));
-        }
-        // In advice that lists alternatives, the flag may be meant for another member.
-        let advised =
-            (advice.force && advice.commands.is_empty() && peers.len() == 1).then_some(&name);
-        if let Some(&survivor) = peers.iter().find(is_intact).or(advised) {
-            self.force(survivor, true, Others::Stopped)?;
-            return Ok(Some((
-                format!("started {survivor} with --force-new-cluster"),
-                survivor,
-            )));
-        }
-        let ran = Some(("ran the commands in that message".to_owned(), name));
-        if !advice.commands.is_empty() && self.run_commands(name, &peers, &advice.commands)? {
-            return Ok(ran);
-        }
-        let cluster = self.cluster_of(name)?;
-        if advice.backup {
-            self.restore(&cluster, Pace::AtOnce, true, false)?;
-            return Ok(Some(("restored a backup on all members".to_owned(), name)));
-        }
-        let Contents {
-            established, harm, ..
-        } = self.members[&name].contents;
-        let is_corrupt = harm.database || harm.database_lost || !established;
-        require(!(advice.salvage && is_corrupt), "only a salvage is left")?;
-        if !advice.commands.is_empty() {
-            self.launch_all(&peers)?;
-            return Ok(ran);
-        }
-        let needs_peer = advice.replace || advice.force;
-        require(
-            !(needs_peer && cluster.len() > 1),
-            "the advice needs a serving or intact member",
-        )?;
-        Ok(None)
-    }
-
-    fn expand(&self, name: Name, word: &str) -> String {
-        let disk = &self.members[&name].disk;
-        word.replace("DATA_DIR", &disk.data.to_string_lossy())
-            .replace("WAL_DIR", &disk.wal.to_string_lossy())
-    }
-
-    /// Moves files aside and restarts the member. Returns false if the advice does not apply.
-    fn move_aside(&mut self, name: Name, paths: &[PathBuf]) -> Result<bool> {
-        let Member { contents, disk, .. } = &self.members[&name];
-        let expand = |path: &PathBuf| PathBuf::from(self.expand(name, &path.to_string_lossy()));
-        let paths: Vec<_> = paths.iter().map(expand).collect();
-        // If the WAL is incomplete too, the operator would be the one who discards writes.
-        let is_lossy = contents.harm.log && (contents.harm.database || contents.harm.database_lost);
-        if paths.is_empty() || is_lossy || !paths.iter().all(|path| path.starts_with(&disk.root)) {
-            return Ok(false);
-        }
-        self.log(format_args!("   moving aside: {paths:?}"));
-        self.stop(name)?;
-        self.take_over_disk(name)?;
-        paths.iter().try_for_each(|path| files::delete(path))?;
-        self.launch(name)?;
-        Ok(true)
-    }
-
-    /// Runs offline commands. Returns whether one of them restored a directory, on which the member then starts as a
-    /// cluster of one.
-    fn run_commands(
-        &mut self,
-        name: Name,
-        peers: &[Name],
-        commands: &[Vec<String>],
-    ) -> Result<bool> {
-        self.stop_all(peers, Shutdown::Kill)?;
-        self.take_over_disk(name)?;
-        let configured = std::mem::take(&mut self.member(name).config.peers);
-        let (staged, work) = (self.scratch("restored"), self.scratch("advice"));
-        fs::create_dir(&work)?;
-        for words in commands {
-            let server = &self.programs.server;
-            let mut command = Command::new(if words[0] == "varve" {
-                server.path.clone()
-            } else {
-                server.utl()
-            });
-            let arguments = words[1..].iter().map(|word| self.expand(name, word));
-            command.current_dir(&work).args(arguments);
-            if words.iter().any(|word| word == "restore") {
-                command = redirect_restore(&command, &staged, &self.identity_flags(name));
-            }
-            // Advice covers several situations, and salvage reports a partial result with its exit code.
-            self.log(format_args!(
-                "   {:?}",
-                run(&mut command).map_err(|error| error.to_string())
-            ));
-            if staged.join("member/wal").exists() {
-                break;
-            }
-        }
-        if !staged.join("member/wal").exists() {
-            self.member(name).config.peers = configured;
-            return Ok(false);
-        }
-        for peer in peers {
-            self.member(*peer).is_retired = *peer != name;
-        }
-        let member = &self.members[&name];
-        let (address, token) = (member.config.address, member.config.token.clone());
-        let (harm, mut at_least) = (member.contents.harm, member.contents.in_database.clone());
-        // A rejoin may have replaced the database of a member that has peers.
-        if harm.database || harm.database_lost || harm.auxiliary || peers.len() > 1 {
-            at_least.clear();
-        }
-        let extent = Extent {
-            history: member.history(),
-            at_least,
-            horizon: u32::MAX,
-        };
-        let history = self
-            .clients
-            .model
-            .lock()
-            .restore(&extent, &token, &[address]);
-        let member = self.member(name);
-        // Nothing is promised about data that is recovered from a corrupt database.
-        let is_salvaged = member.contents.harm.database;
-        member.contents = Contents::empty(history, address);
-        (member.config.joins, member.config.force, member.forcing) = (false, false, None);
-        self.history(history).diverged |= is_salvaged;
-        self.install_restored(name, &staged)?;
-        self.launch(name)?;
-        Ok(true)
-    }
-}
-
-/// Replaces the target and the identity in a restore command, where advice has placeholders or omits them.
-fn redirect_restore(command: &Command, target: &Path, identity: &[String]) -> Command {
-    let mut redirected = Command::new(command.get_program());
-    redirected.current_dir(command.get_current_dir().unwrap_or(target));
-    let mut arguments = command.get_args();
-    while let Some(argument) = arguments.next() {
-        let text = argument.to_string_lossy();
-        if !["--data-dir", "--wal-dir", "--name", "--initial-"]
-            .iter()
-            .any(|flag| text.starts_with(flag))
-        {
-            redirected.arg(argument);
-        } else if !text.contains('=') {
-            arguments.next();
-        }
-    }
-    redirected.arg("--data-dir").arg(target).args(identity);
-    redirected
 }

@@ -1,0 +1,336 @@
+//! Follows the advice of a member that does not serve, and checks that it works: part of check 5.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Instant;
+
+use anyhow::Result;
+
+use super::observe::PROBE;
+use super::{DEADLINE, SHORT_DEADLINE, STARTS, Skip, World, require};
+use crate::advice::Advice;
+use crate::files;
+use crate::finding::{Case, Symptom};
+use crate::member::{Contents, Harms, Member, Program};
+use crate::model::Extent;
+use crate::plan::{File, Name, Others, Pace, Part, Shutdown};
+use crate::programs::run;
+
+impl World {
+    /// Follows the advice of a member that does not serve. For etcd, or without a message, follows the guide.
+    pub(super) fn help(&mut self, name: Name) -> Result<()> {
+        let id = self.members[&name].history();
+        let history = self.history(id).clone();
+        let is_entangled = history.diverged
+            || history.membership_unknown
+            || history.cases.contains(&Case::SharedIdentity);
+        if is_entangled {
+            return Ok(());
+        }
+        self.refresh_message(name)?;
+        if !self.settle(&[name])?.is_empty()
+            && self.first_unavailable(&[name], SHORT_DEADLINE)?.is_none()
+        {
+            return Ok(());
+        }
+        let (condition, message) = (self.condition(name), self.message(name));
+        // This includes SIGBUS, which is acceptable only if a restart helps.
+        let exit = self.members[&name].last_exit.as_ref();
+        if message.is_none()
+            && exit.is_some_and(|(status, _)| !status.success())
+            && !self.programs.server.is_etcd
+        {
+            self.report(5, Symptom::NoFatalMessage, id, condition);
+            return Ok(());
+        }
+        let advice = match message.filter(|_| self.is_under_test(name)) {
+            Some(message) => Advice::parse(&message),
+            None => Advice {
+                replace: true,
+                force: true,
+                ..Advice::default()
+            },
+        };
+        let (remedy, name) = match self.follow(name, &advice) {
+            Ok(Some(done)) => done,
+            Ok(None) => return self.report_no_remedy(name),
+            Err(error) => {
+                self.log(format_args!(
+                    "   failed to apply a remedy for {name}: {}",
+                    error.downcast::<Skip>()?
+                ));
+                return Ok(());
+            }
+        };
+        self.log(format_args!("   remedy: {remedy}"));
+        if let Some(problem) = self.first_unavailable(&[name], DEADLINE)? {
+            let text = format!("{condition}\nAfter the operator {remedy}, {problem}");
+            self.report(
+                5,
+                Symptom::AdviceFailed,
+                self.members[&name].history(),
+                text,
+            );
+        }
+        Ok(())
+    }
+
+    fn is_under_test(&self, name: Name) -> bool {
+        !self.programs.server.is_etcd && self.members[&name].config.program == Program::Server
+    }
+
+    /// Restarts a member until its message names a remedy, which is then for the cluster as it is now.
+    fn refresh_message(&mut self, name: Name) -> Result<()> {
+        for _ in 0..STARTS {
+            if !self.is_under_test(name) || self.message(name).is_none() {
+                break;
+            }
+            self.stop_all(&[name], Shutdown::Kill)?;
+            self.launch(name)?;
+            let deadline = Instant::now() + SHORT_DEADLINE;
+            while Instant::now() < deadline
+                && !self.await_service(name, Instant::now() + PROBE)?
+                && self.members[&name].is_awake()
+                && self.message(name).is_none()
+            {}
+            if Advice::parse(&self.message(name).unwrap_or_default()) != Advice::default() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the member has started, but too few voters have. The advice of the others applies then.
+    fn lacks_quorum(&self, name: Name) -> bool {
+        let id = self.members[&name].history();
+        let mut started = self.voters_of(id);
+        started.retain(|voter| self.members[voter].is_awake() && self.message(*voter).is_none());
+        started.contains(&name) && started.len() < self.history(id).quorum()
+    }
+
+    fn report_no_remedy(&mut self, name: Name) -> Result<()> {
+        let member = &self.members[&name];
+        let id = member.history();
+        if member.is_awake() {
+            // A member may wait for a quorum, or for the operator to clear a corruption alarm.
+            if self.lacks_quorum(name) || !self.history(id).forgeries.is_empty() {
+                return Ok(());
+            }
+            self.await_outcomes(&[name], DEADLINE)?;
+            if !self.members[&name].is_awake() {
+                return self.help(name);
+            }
+            if self.lacks_quorum(name) || self.first_unavailable(&[name], SHORT_DEADLINE)?.is_none()
+            {
+                return Ok(());
+            }
+        }
+        if self.is_under_test(name) {
+            let text = format!("{}\nNo remedy applies", self.condition(name));
+            self.report(5, Symptom::AdviceFailed, id, text);
+        }
+        Ok(())
+    }
+
+    /// Returns what was done and the member that must serve as a result, or `None` if there is no remedy. Fails with
+    /// [`Skip`] if the drill cannot apply the remedy.
+    fn follow(&mut self, name: Name, advice: &Advice) -> Result<Option<(String, Name)>> {
+        let peers = self.voters_of(self.members[&name].history());
+        let is_only_step = !advice.replace && !advice.force && advice.commands.is_empty();
+        if is_only_step
+            && self.move_aside(name, &advice.move_aside)?
+            && !self.await_outcomes(&[name], SHORT_DEADLINE)?.is_empty()
+        {
+            return Ok(Some((format!("moved files of {name} aside"), name)));
+        }
+        if advice.replace && !self.settle(&peers)?.is_empty() {
+            self.replace(name)?;
+            return Ok(Some((
+                format!("removed {name} and added it again with an empty directory"),
+                name,
+            )));
+        }
+        let is_intact = |peer: &&Name| {
+            let Contents {
+                established, harm, ..
+            } = self.members[*peer].contents;
+            established
+                && Harms {
+                    auxiliary: false,
+                    ..harm
+                } == Harms::default()
+        };
+        if advice.start_empty && peers.iter().any(|peer| *peer != name && is_intact(&peer)) {
+            let listed = self.peers(name, &self.cluster_of(name)?);
+            let config = &mut self.member(name).config;
+            (config.joins, config.auto_rejoin, config.peers) = (true, true, listed);
+            self.wipe(&[name], Part::All, false)?;
+            return Ok(Some((
+                format!("started {name} with an empty directory"),
+                name,
+            )));
+        }
+        if let Some(&survivor) = peers.iter().find(is_intact).filter(|_| advice.force) {
+            self.force(survivor, true, Others::Stopped)?;
+            return Ok(Some((
+                format!("started {survivor} with --force-new-cluster"),
+                survivor,
+            )));
+        }
+        // Where a backup is the alternative, the commands are for a member whose database is intact.
+        let has_database = |peer: &Name| {
+            let Member { contents, disk, .. } = &self.members[peer];
+            let Harms {
+                database,
+                database_lost,
+                forged,
+                ..
+            } = contents.harm;
+            !(database
+                || database_lost
+                || forged
+                || contents.extent.at_least.is_empty()
+                || disk.files(File::Database).is_empty())
+        };
+        let source = if advice.backup {
+            peers.iter().copied().find(has_database)
+        } else {
+            Some(name)
+        };
+        let ran = source.map(|source| ("ran the commands in that message".to_owned(), source));
+        if let Some(source) = source.filter(|_| !advice.commands.is_empty())
+            && self.run_commands(source, &peers, &advice.commands)?
+        {
+            return Ok(ran);
+        }
+        let cluster = self.cluster_of(name)?;
+        if advice.backup {
+            self.restore(&cluster, Pace::AtOnce, true, false)?;
+            return Ok(Some(("restored a backup on all members".to_owned(), name)));
+        }
+        let Contents {
+            established, harm, ..
+        } = self.members[&name].contents;
+        let is_corrupt = harm.database || harm.database_lost || !established;
+        require(!(advice.salvage && is_corrupt), "only a salvage is left")?;
+        if !advice.commands.is_empty() {
+            self.launch_all(&peers)?;
+            return Ok(ran);
+        }
+        Ok(None)
+    }
+
+    fn expand(&self, name: Name, word: &str) -> String {
+        let disk = &self.members[&name].disk;
+        word.replace("DATA_DIR", &disk.data.to_string_lossy())
+            .replace("WAL_DIR", &disk.wal.to_string_lossy())
+    }
+
+    /// Moves files aside and restarts the member. Returns false if the advice does not apply.
+    pub(super) fn move_aside(&mut self, name: Name, paths: &[PathBuf]) -> Result<bool> {
+        let Member { contents, disk, .. } = &self.members[&name];
+        let expand = |path: &PathBuf| PathBuf::from(self.expand(name, &path.to_string_lossy()));
+        let paths: Vec<_> = paths.iter().map(expand).collect();
+        // If the WAL is incomplete too, the operator would be the one who discards writes.
+        let is_lossy = contents.harm.log && (contents.harm.database || contents.harm.database_lost);
+        if paths.is_empty() || is_lossy || !paths.iter().all(|path| path.starts_with(&disk.root)) {
+            return Ok(false);
+        }
+        self.log(format_args!("   moving aside: {paths:?}"));
+        self.stop(name)?;
+        self.take_over_disk(name)?;
+        paths.iter().try_for_each(|path| files::delete(path))?;
+        self.launch(name)?;
+        Ok(true)
+    }
+
+    /// Runs offline commands. Returns whether one of them restored a directory, on which the member then starts as a
+    /// cluster of one.
+    fn run_commands(
+        &mut self,
+        name: Name,
+        peers: &[Name],
+        commands: &[Vec<String>],
+    ) -> Result<bool> {
+        self.stop_all(peers, Shutdown::Kill)?;
+        self.take_over_disk(name)?;
+        let configured = std::mem::take(&mut self.member(name).config.peers);
+        let (staged, work) = (self.scratch("restored"), self.scratch("advice"));
+        fs::create_dir(&work)?;
+        for words in commands {
+            let server = &self.programs.server;
+            let mut command = Command::new(if words[0] == "varve" {
+                server.path.clone()
+            } else {
+                server.utl()
+            });
+            let arguments = words[1..].iter().map(|word| self.expand(name, word));
+            command.current_dir(&work).args(arguments);
+            if words.iter().any(|word| word == "restore") {
+                command = redirect_restore(&command, &staged, &self.identity_flags(name));
+            }
+            // Advice covers several situations, and salvage reports a partial result with its exit code.
+            self.log(format_args!(
+                "   {:?}",
+                run(&mut command).map_err(|error| error.to_string())
+            ));
+            if staged.join("member/wal").exists() {
+                break;
+            }
+        }
+        if !staged.join("member/wal").exists() {
+            self.member(name).config.peers = configured;
+            return Ok(false);
+        }
+        for peer in peers {
+            self.member(*peer).is_retired = *peer != name;
+        }
+        let member = &self.members[&name];
+        let (address, token) = (member.config.address, member.config.token.clone());
+        let (harm, mut at_least) = (member.contents.harm, member.contents.in_database.clone());
+        // A rejoin may have replaced the database of a member that has peers.
+        if harm.database || harm.database_lost || harm.auxiliary || peers.len() > 1 {
+            at_least.clear();
+        }
+        let extent = Extent {
+            history: member.history(),
+            at_least,
+            horizon: u32::MAX,
+        };
+        let history = self
+            .clients
+            .model
+            .lock()
+            .restore(&extent, &token, &[address]);
+        let member = self.member(name);
+        // Nothing is promised about data that is recovered from a corrupt database.
+        let is_salvaged = member.contents.harm.database;
+        member.contents = Contents::empty(history, address);
+        (member.config.joins, member.config.force, member.forcing) = (false, false, None);
+        self.history(history).diverged |= is_salvaged;
+        self.install_restored(name, &staged)?;
+        self.launch(name)?;
+        Ok(true)
+    }
+}
+
+/// Replaces the target and the identity in a restore command, where advice has placeholders or omits them.
+fn redirect_restore(command: &Command, target: &Path, identity: &[String]) -> Command {
+    let mut redirected = Command::new(command.get_program());
+    redirected.current_dir(command.get_current_dir().unwrap_or(target));
+    let mut arguments = command.get_args();
+    while let Some(argument) = arguments.next() {
+        let text = argument.to_string_lossy();
+        if !["--data-dir", "--wal-dir", "--name", "--initial-"]
+            .iter()
+            .any(|flag| text.starts_with(flag))
+        {
+            redirected.arg(argument);
+        } else if !text.contains('=') {
+            arguments.next();
+        }
+    }
+    redirected.arg("--data-dir").arg(target).args(identity);
+    redirected
+}
