@@ -18,3 +18,4 @@ mod peer;
 mod recovery;
 mod replica;
 mod single;
+mod snapshot_record;
