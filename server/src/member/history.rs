@@ -36,8 +36,8 @@ pub(crate) struct LogScan {
     marks: Vec<Position>,
     /// The same run, with [`Depth::Entries`].
     pub(crate) entries: Vec<Entry>,
-    /// The indexes of the conf changes in that run.
-    changes: Vec<u64>,
+    /// The conf changes in that run.
+    changes: Vec<Entry>,
     is_restored: bool,
     /// Whether it has a snapshot without voters, which etcd writes if the database already had the initial members.
     pub(crate) began_over_data: bool,
@@ -125,6 +125,26 @@ impl LogScan {
         }
     }
 
+    /// The first index of each term, with that term.
+    fn terms(&self) -> Vec<(u64, u64)> {
+        let runs = self.marks.chunk_by(|a, b| a.term == b.term);
+        runs.map(|run| (run[0].index, run[0].term)).collect()
+    }
+
+    /// Whether a conf change after the index `applied` could allow a quorum without the voter `id`.
+    fn may_bypass(&self, id: u64, applied: u64) -> bool {
+        let mut pending = self.changes.iter().filter(|entry| entry.index > applied);
+        pending.any(|entry| {
+            let change = ConfChange::decode(entry.data.clone().unwrap_or_default()).ok();
+            let change = change.filter(|_| entry.r#type() == EntryType::EntryConfChange);
+            change.is_none_or(|change| match change.r#type() {
+                ConfChangeType::ConfChangeAddNode => true,
+                ConfChangeType::ConfChangeUpdateNode => false,
+                _ => change.node_id == id,
+            })
+        })
+    }
+
     fn add(&mut self, record: Record, depth: Depth) -> Option<()> {
         match record.kind {
             RecordKind::Metadata => self.metadata = Metadata::decode(record.data).ok(),
@@ -135,7 +155,7 @@ impl LogScan {
                 self.truncate(previous.map_or(0, |previous| previous + 1));
                 self.has_run |= entry.term > FIRST_TERM;
                 if entry.r#type() != EntryType::EntryNormal {
-                    self.changes.push(entry.index);
+                    self.changes.push(entry.clone());
                 }
                 let previous = self.marks.last().copied().unwrap_or_default();
                 self.marks
@@ -169,7 +189,7 @@ impl LogScan {
         self.entries.truncate(len);
         let last = self.marks.last().map_or(0, |mark| mark.index);
         self.changes
-            .truncate(self.changes.partition_point(|index| *index <= last));
+            .truncate(self.changes.partition_point(|change| change.index <= last));
     }
 }
 
@@ -229,6 +249,11 @@ pub(crate) fn report(
         token: token_hash(token),
         members: cluster.members().cloned().collect(),
         removed: cluster.removed().collect(),
-        is_one_of_two: is_one_of_two && scan.changes.last().is_none_or(|index| *index <= applied),
+        is_one_of_two: is_one_of_two && !scan.may_bypass(cluster.local_id, applied),
+        terms: if is_one_of_two {
+            scan.terms()
+        } else {
+            Vec::new()
+        },
     })
 }

@@ -119,9 +119,22 @@ pub(crate) struct History {
     pub(crate) token: u64,
     pub(crate) members: Vec<Member>,
     pub(crate) removed: Vec<u64>,
-    /// Whether it is one of two voters, and its WAL has no conf change that it has yet to apply.
+    /// Whether it is one of two voters, and no pending conf change could allow a quorum without it.
     #[serde(default)]
     pub(crate) is_one_of_two: bool,
+    /// The first index of each term in its WAL, with that term. Only one of two voters reports them.
+    #[serde(default)]
+    pub(crate) terms: Vec<(u64, u64)>,
+}
+
+impl History {
+    /// Whether its log has an entry with this index and term, or begins after such an entry.
+    pub(crate) fn reaches(&self, index: u64, term: u64) -> bool {
+        match self.terms.iter().rfind(|(first, _)| *first <= index) {
+            Some((_, own)) => *own == term && index <= self.last_index,
+            None => self.terms.first().is_some_and(|(_, own)| *own >= term),
+        }
+    }
 }
 
 /// The response to [`CONFIRM`], whose body is a [`MemberRequest`] with the member to leave out.

@@ -84,12 +84,16 @@ pub(super) const ONE_OF_TWO: &str = concat!(
 pub(super) const ONE_OF_TWO_BESIDE_ETCD: &str = concat!(
     if_unmounted!(),
     "The other of the two voters has no quorum without this member, and does not report its log. Keep both data \
-     directories, and compare the databases (etcd-dump-db diff): a voter that is behind may have lost data too. ",
+     directories, and compare the databases (etcd-dump-db diff): the other voter may have lost data too, or this \
+     database may be from before a restore. ",
     if_quorum_is_lost!()
 );
 pub(super) const PARTNER_BEHIND: &str = concat!(
-    "the other of the two voters lacks entries that this member has applied, so neither is intact. Keep both data \
-     directories. If a volume of either is not mounted, mount it and start again. ",
+    "the other of the two voters lacks entries that this member has applied. Either it has lost them, or this database is \
+     from before a restore. Keep both data directories, check that each member has the right volumes, and compare the \
+     databases (etcd-dump-db diff). If the other voter has the right data, ",
+    start_empty!(),
+    ". ",
     if_none_is_intact!()
 );
 pub(super) const SOLE_DATABASE: &str = "this member's database is unusable, and there is no other member. Copy the data directory \

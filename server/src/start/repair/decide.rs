@@ -193,8 +193,11 @@ impl Evidence {
         let etcd_starts = self.local.log == Log::Shortened
             || self.local.log == Log::Missing && !self.flags.founds_cluster;
         if etcd_starts && self.local.can_resume {
+            // A database that is ahead of the partner's log may be from another history, and would overwrite the partner's.
             match self.partner() {
-                Some((at, peer)) if self.may_resume_beside(peer) => return Plan::Resume(at),
+                Some((at, peer)) if peer.has_lost_entries && peer.log != Match::Different => {
+                    return Plan::Resume(at);
+                }
                 None if self.awaits_peer() && self.waited < PEER_WAIT => return Plan::Wait,
                 _ => {}
             }
@@ -204,18 +207,6 @@ impl Evidence {
         }
         let has_everything = |peer: Running| matches!(peer.log, Match::Same | Match::Purged);
         self.rejoin(|peer| has_everything(peer) && !is_gone(peer), Reason::Log)
-    }
-
-    /// The member that is ahead may send its database to the other, which must not undo a restore.
-    fn may_resume_beside(&self, partner: Running) -> bool {
-        partner.listing == Listing::Started
-            && match partner.log {
-                Match::Same | Match::Behind | Match::Unreported => true,
-                Match::Purged | Match::Unknown => {
-                    partner.has_lost_entries && self.local.restore == Restore::None
-                }
-                Match::Different => false,
-            }
     }
 
     fn rejoin(&self, is_host: impl Fn(Running) -> bool, reason: Reason) -> Plan {

@@ -117,7 +117,8 @@ pub(crate) struct Running {
     pub(crate) is_restored: bool,
     /// Whether it has a quorum and all committed entries.
     pub(crate) is_current: bool,
-    /// Whether its log reaches the last entry that this member is known to have lost.
+    /// Whether its log reaches the index of [`Finding::LostEntries`]. If this member's WAL is unusable, whether it is
+    /// one of two voters and has the last entry of this member's database.
     pub(crate) has_lost_entries: bool,
     /// Whether it and this member are the only voters. It is then in every quorum, so it has every committed entry and
     /// decides every election, whatever this member has forgotten.

@@ -39,7 +39,13 @@ impl Case {
         let partner = survey.evidence.partner().map(|(at, _)| survey.reached(at));
         let by_quorum = |advice| match partner.map(|partner| &partner.history) {
             Some(_) if reason == Reason::OtherHistory => advice::OTHER_HISTORY_OF_TWO,
-            Some(Some(history)) if history.last_index < self.acknowledged => advice::PARTNER_BEHIND,
+            Some(Some(history))
+                if history.last_index < self.acknowledged
+                    || self.local.can_resume
+                        && !history.reaches(self.target.0, self.applied_term) =>
+            {
+                advice::PARTNER_BEHIND
+            }
             Some(Some(_)) => advice::ONE_OF_TWO,
             Some(None) => advice::ONE_OF_TWO_BESIDE_ETCD,
             None if survey.peers_have_quorum() => advice,

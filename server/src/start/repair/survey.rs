@@ -155,10 +155,7 @@ impl Repair<'_> {
     }
 
     fn classify(&self, case: &Case, response: &Response) -> Peer {
-        let lost_index = match case.local.log {
-            Log::Intact => case.journal.lost_index.max(case.scan.last_index() + 1),
-            _ => case.acknowledged.max(case.journal.applied(&case.scan)),
-        };
+        let lost_index = case.journal.lost_index.max(case.scan.last_index() + 1);
         let reached = match response {
             Response::Failed(_) | Response::Early(Early::Unknown) => return Peer::Silent,
             Response::Early(Early::NoData) => return Peer::Empty,
@@ -190,7 +187,10 @@ impl Repair<'_> {
             listing: self.listing(case, reached),
             is_restored: history.is_some_and(|history| history.origin == Origin::Restored),
             is_current: history.is_some_and(|history| history.is_current),
-            has_lost_entries: history.is_some_and(|history| history.last_index >= lost_index),
+            has_lost_entries: history.is_some_and(|history| match case.local.log {
+                Log::Intact => history.last_index >= lost_index,
+                _ => history.reaches(case.target.0, case.applied_term),
+            }),
             is_partner: case.is_partner(reached),
             standing: None,
             has_failed: false,

@@ -5,7 +5,7 @@ use varve_proto::prost::Message as _;
 use varve_proto::raftpb::{ConfChange, Entry, EntryType};
 
 use super::group::{Group, wait_for};
-use super::operator::{copy_dir, value, wait_logged, wipe};
+use super::operator::{copy_dir, restore, save, value, wait_logged, wipe};
 use super::repair::cluster;
 
 const BOTH: [usize; 2] = [0, 1];
@@ -120,8 +120,38 @@ fn a_database_that_is_ahead_of_both_logs_is_kept() {
     roll_back(&mut group, 1, &copies[1], "member/wal");
     roll_back(&mut group, 0, &copies[0], "member");
     start_beside_follower(&mut group, "new");
-    assert_eq!(value(&group, 0, "later"), "x");
-    group.equal_hashes();
+    assert!(!group.seats[1].wait_end().success());
+    wait_logged(&group, 1, "lacks entries that this member has applied");
+    group.seats[0].kill();
+    group.seats[1].flags = vec!["--force-new-cluster".into()];
+    group.restart(1);
+    assert_eq!(value(&group, 1, "later"), "x");
+}
+
+#[test]
+fn a_database_from_before_a_restore_does_not_overwrite_the_other_voter() {
+    let mut group = cluster(2, &["--backend=btree"]);
+    let (backup, copy) = (save(&group), group.dir.path().join("copy"));
+    for _ in 0..20 {
+        group.ctl(&[1], &["put", "later", "old"]);
+    }
+    group.seats[1].stop();
+    copy_dir(&group.seats[1].data_dir, &copy);
+    for seat in BOTH {
+        restore(&mut group, seat, &backup);
+    }
+    group.start_all();
+    write(&group);
+    let id = group.id(0, 1);
+    roll_back(&mut group, 1, &copy, "member/snap");
+    start_beside_follower(&mut group, "new");
+    assert!(!group.seats[1].wait_end().success());
+
+    wait_logged(&group, 1, "start it empty");
+    wipe(&mut group, 1);
+    group.seats[1].flags = vec!["--auto-rejoin".into()];
+    group.start(1, &BOTH, "existing");
+    assert_recovers(&mut group, &id);
 }
 
 /// The log begins with a membership in which the founder is the only voter.

@@ -211,7 +211,7 @@ fn follows_the_rules(e: &Evidence, plan: Plan) -> bool {
                 && local.restore != Restore::Fresh
                 && has_partner
                 && peer.is_partner
-                && peer.listing == Listing::Started
+                && peer.has_lost_entries
                 && peer.log != Match::Different
         }
         Plan::MoveLog => false,
