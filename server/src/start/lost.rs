@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use varve_archive::{Archive, ArchiveError, Ownership, Repository, Target, Writer, format_time};
 use varve_state::StartError;
 use varve_state::data_dir::DataDir;
-use varve_state::data_dir::{STAGED, unusable};
-use varve_state::database::{Database, EngineOptions};
+use varve_state::data_dir::STAGED;
+use varve_state::database::{Database, EngineOptions, consistent_index};
 use varve_state::{Identity, MemberPlace, ReplayError, RestoreOptions, restore_archive};
 use varve_vfs::DynFs;
 
@@ -40,6 +40,10 @@ pub(super) fn restore_if_empty(
         return Ok(());
     };
     if !config.initial_cluster_is_new || varve_raftnode::has_wal(fs, &dir.wal)? {
+        return Ok(());
+    }
+    // The database may be newer than the archive. Recovery reports the missing WAL.
+    if applied_index(fs, dir, engines).is_ok_and(|index| index > 0) {
         return Ok(());
     }
     let refuse = |cause: &dyn std::fmt::Display, advice: &str| {
@@ -91,15 +95,21 @@ pub(super) fn restore_if_empty(
         }
     };
     for path in [&dir.snap, &dir.wal, &dir.root.join("member")] {
-        if !remove_if_empty(fs, path).map_err(unusable(path))? {
-            return Err(refuse(
-                &format!(
-                    "there is no WAL, but {} contains other files",
-                    path.display()
-                ),
-                "Move them away and restart.",
-            ));
-        }
+        let cause = match remove_if_empty(fs, path) {
+            Ok(true) => continue,
+            Ok(false) => format!(
+                "there is no WAL, but {} contains other files",
+                path.display()
+            ),
+            // It may be a mount point.
+            Err(error) => format!("failed to remove {}: {error}", path.display()),
+        };
+        let advice = format!(
+            "If a volume is not mounted, mount it. Otherwise, move any files away and restart, or restore into other \
+             directories and move the result here: {}.",
+            command(config, url, &["--timeline", &history])
+        );
+        return Err(refuse(&cause, &advice));
     }
 
     tracing::info!(
@@ -142,6 +152,11 @@ pub(super) fn restore_if_empty(
         "restored the empty data directory from the archive; writes after the last archived revision are lost"
     );
     Ok(())
+}
+
+fn applied_index(fs: &DynFs, dir: &DataDir, engines: &EngineOptions) -> Result<u64, StartError> {
+    let engine = Database::find(fs, &dir.snap, None, engines.clone())?.inspect()?;
+    engine.map_or(Ok(0), |engine| consistent_index(&*engine))
 }
 
 /// Keeps a member from starting empty in the target directory of a running or interrupted restore.
