@@ -70,10 +70,14 @@ pub(crate) struct Advice {
     pub(crate) replace: bool,
     /// The message recommends starting without data under the same ID.
     pub(crate) start_empty: bool,
+    /// The message recommends stopping the cluster that a new one replaces.
+    pub(crate) stop_old: bool,
     pub(crate) force: bool,
     /// The message recommends `snapshot restore` without naming a file.
     pub(crate) backup: bool,
     pub(crate) salvage: bool,
+    /// The first of several timelines, from which the operator has to choose the `NAME` in a command.
+    pub(crate) timeline: Option<String>,
     /// Complete `varve` and `varveutl` commands, in order. They can contain placeholders such as `DATA_DIR`.
     pub(crate) commands: Vec<Vec<String>>,
 }
@@ -84,8 +88,13 @@ impl Advice {
         let mut advice = Self {
             replace: message.contains("member add"),
             start_empty: message.contains("start it empty"),
+            stop_old: message.contains("stop the old members"),
             force: message.contains("--force-new-cluster"),
             salvage: message.contains("varveutl salvage"),
+            timeline: message
+                .split_once("this member's data (")
+                .filter(|_| message.contains("--timeline NAME"))
+                .and_then(|(_, list)| Some(list.split_once(':')?.0.to_owned())),
             ..Self::default()
         };
         for (index, word) in words.iter().enumerate() {

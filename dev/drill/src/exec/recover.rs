@@ -13,6 +13,8 @@ use crate::member::{Contents, Member};
 use crate::model::{HistoryId, Source};
 use crate::plan::{Name, Shutdown};
 
+/// The server delays a second replacement for 120 election timeouts.
+const REPLACEMENT_HOLD: Duration = Duration::from_mins(1);
 const POLL: Duration = Duration::from_millis(200);
 
 impl World {
@@ -149,7 +151,14 @@ impl World {
         // A corruption alarm keeps a member running without serving.
         others.retain(|name| !self.members[name].contents.harm.forged);
         if self.settle(quorum)?.len() == quorum.len() {
-            let serving = self.await_outcomes(&others, timeout)?;
+            let mut serving = self.await_outcomes(&others, timeout)?;
+            let is_held = |name: &Name| {
+                self.message(*name)
+                    .is_some_and(|message| message.contains("may only be mounted late"))
+            };
+            if others.iter().any(is_held) {
+                serving = self.await_outcomes(&others, REPLACEMENT_HOLD + timeout)?;
+            }
             others.retain(|name| !serving.contains(name) && self.members[name].is_awake());
             if let Some(name) = others.first().filter(|_| !self.has_failed())
                 && self.settle(quorum)?.len() == quorum.len()

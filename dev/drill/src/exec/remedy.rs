@@ -151,6 +151,13 @@ impl World {
                 name,
             )));
         }
+        if advice.stop_old {
+            self.recreate(&self.cluster_of(name)?, Pace::AtOnce)?;
+            return Ok(Some((
+                "stopped the old members and started a new cluster".to_owned(),
+                name,
+            )));
+        }
         let is_intact = |peer: &&Name| {
             let Contents {
                 established, harm, ..
@@ -200,7 +207,7 @@ impl World {
         };
         let ran = source.map(|source| ("ran the commands in that message".to_owned(), source));
         if let Some(source) = source.filter(|_| !advice.commands.is_empty())
-            && self.run_commands(source, &peers, &advice.commands)?
+            && self.run_commands(source, &peers, advice)?
         {
             return Ok(ran);
         }
@@ -247,25 +254,23 @@ impl World {
 
     /// Runs offline commands. Returns whether one of them restored a directory, on which the member then starts as a
     /// cluster of one.
-    fn run_commands(
-        &mut self,
-        name: Name,
-        peers: &[Name],
-        commands: &[Vec<String>],
-    ) -> Result<bool> {
+    fn run_commands(&mut self, name: Name, peers: &[Name], advice: &Advice) -> Result<bool> {
         self.stop_all(peers, Shutdown::Kill)?;
         self.take_over_disk(name)?;
         let configured = std::mem::take(&mut self.member(name).config.peers);
         let (staged, work) = (self.scratch("restored"), self.scratch("advice"));
         fs::create_dir(&work)?;
-        for words in commands {
+        for words in &advice.commands {
             let server = &self.programs.server;
             let mut command = Command::new(if words[0] == "varve" {
                 server.path.clone()
             } else {
                 server.utl()
             });
-            let arguments = words[1..].iter().map(|word| self.expand(name, word));
+            let arguments = words[1..].iter().map(|word| match &advice.timeline {
+                Some(timeline) if word == "NAME" => timeline.clone(),
+                _ => self.expand(name, word),
+            });
             command.current_dir(&work).args(arguments);
             if words.iter().any(|word| word == "restore") {
                 command = redirect_restore(&command, &staged, &self.identity_flags(name));
@@ -304,11 +309,11 @@ impl World {
             .lock()
             .restore(&extent, &token, &[address]);
         let member = self.member(name);
-        // Nothing is promised about data that is recovered from a corrupt database.
-        let is_salvaged = member.contents.harm.database;
+        // Nothing is promised about data that is recovered from a corrupt database, or from a timeline that was guessed.
+        let is_unknown = member.contents.harm.database || advice.timeline.is_some();
         member.contents = Contents::empty(history, address);
         (member.config.joins, member.config.force, member.forcing) = (false, false, None);
-        self.history(history).diverged |= is_salvaged;
+        self.history(history).diverged |= is_unknown;
         self.install_restored(name, &staged)?;
         self.launch(name)?;
         Ok(true)
