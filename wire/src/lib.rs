@@ -65,6 +65,7 @@
 //! Push; priorities, which the standard has given up; CONNECT and other upgrades; trailers of requests, which
 //! are checked and dropped. How long anybody may take is for the owner of the socket to say;
 //! [`Silence`] tells it when.
+#![forbid(unsafe_code)]
 
 mod connection;
 mod error;
