@@ -92,7 +92,7 @@ fn check(readme: &str) -> (Vec<String>, usize) {
 
 #[test]
 fn every_test_the_readme_names_exists() {
-    let readme = fs::read_to_string(root().join("README.md")).unwrap();
+    let readme = fs::read_to_string(root().join("tests/README.md")).unwrap();
     let (wrong, tests) = check(&readme);
     assert_eq!(wrong, [""; 0]);
     assert!(tests > 100, "{tests} names: the tables are not read");
@@ -119,7 +119,7 @@ fn a_name_that_is_no_test_is_found() {
 
 #[test]
 fn every_script_is_listed_with_what_it_covers() {
-    let readme = fs::read_to_string(root().join("README.md")).unwrap();
+    let readme = fs::read_to_string(root().join("tests/README.md")).unwrap();
     let listed: BTreeSet<String> = readme
         .lines()
         .filter(|line| line.starts_with("| `"))
