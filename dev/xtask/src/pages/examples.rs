@@ -82,6 +82,9 @@ fn collect(root: &Path) -> Result<Vec<Program>> {
     for page in pages {
         let text = fs::read_to_string(root.join(&page))
             .with_context(|| format!("{page}: a crate has this page"))?;
+        if includes_readme(&text) {
+            continue;
+        }
         let example = first_example(&page, &text).with_context(|| page.clone())?;
         match programs.iter_mut().find(|known| known.example == example) {
             Some(known) => known.pages.push(page),
@@ -93,6 +96,13 @@ fn collect(root: &Path) -> Result<Vec<Program>> {
         }
     }
     Ok(programs)
+}
+
+/// Whether a crate's front page is its README, whose example is already checked.
+fn includes_readme(source: &str) -> bool {
+    source
+        .lines()
+        .any(|line| line.starts_with("#![") && line.contains("README.md"))
 }
 
 fn write_project(root: &Path, project: &Path, programs: &[Program], endpoint: &str) -> Result<()> {

@@ -102,7 +102,7 @@ fn has_module_doc(text: &str) -> bool {
     text.lines()
         .map(str::trim_start)
         .find(|line| !line.is_empty() && (line.starts_with("//!") || !line.starts_with("//")))
-        .is_some_and(|line| line.starts_with("//!"))
+        .is_some_and(|line| line.starts_with("//!") || line.contains("doc = include_str!"))
 }
 
 fn contains_word(line: &str, word: &str) -> bool {
