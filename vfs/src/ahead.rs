@@ -14,7 +14,10 @@ use std::thread::{Builder, JoinHandle};
 
 use crate::fs::File;
 
-/// The syncs beside one commit's writing.
+/// Syncs a file in the background while a large commit is still being written.
+///
+/// The commit is durable only if both the caller's final sync and [`join`](Self::join) succeed, because Linux
+/// reports a write error to only one sync.
 ///
 /// ```
 /// # let scratch = tempfile::tempdir().unwrap();
@@ -26,7 +29,7 @@ use crate::fs::File;
 /// let mut ahead = SyncAhead::new("log-sync", 1 << 20);
 /// for piece in 0..64 {
 ///     file.write_all_at(&[7; 1 << 16], piece << 16)?;
-///     ahead.wrote(&file, 1 << 16); // a thread syncs whenever there is another megabyte
+///     ahead.wrote(&file, 1 << 16); // syncs in the background after each MiB
 /// }
 /// file.sync_data()?;
 /// ahead.join()?; // now all of it is durable
@@ -69,7 +72,7 @@ fn start(name: &str, file: &Arc<dyn File>) -> Option<Worker> {
 }
 
 impl SyncAhead {
-    /// Syncs whenever `every` more bytes were written, on a thread of this name.
+    /// Syncs after each `every` bytes, on a thread called `name`.
     pub fn new(name: &'static str, every: u64) -> Self {
         Self {
             name,
@@ -80,7 +83,7 @@ impl SyncAhead {
         }
     }
 
-    /// `len` more bytes were written to `file`.
+    /// Reports that `len` more bytes were written to `file`.
     pub fn wrote(&mut self, file: &Arc<dyn File>, len: u64) {
         self.written += len;
         if self.written < self.every {
@@ -100,7 +103,7 @@ impl SyncAhead {
         self.written = 0;
     }
 
-    /// Waits for the thread and says whether all syncs beside the writing succeeded.
+    /// Waits for the thread. Fails if any background sync failed.
     pub fn join(&mut self) -> io::Result<()> {
         let inline = std::mem::replace(&mut self.inline, Ok(()));
         let Some(Worker { again, thread }) = self.worker.take() else {

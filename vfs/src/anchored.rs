@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use crate::fs::{DynFs, File, Fs, Metadata, OpenOptions};
 
-/// The file system for a store that opens files under `path` for as long as it is open.
+/// Returns a file system on which `path` is unaffected by later changes of the working directory.
 ///
-/// If `path` is relative, the result resolves relative paths against today's working directory, wherever the process
-/// moves later. Error messages keep the path as it was given.
+/// If `path` is relative, the result resolves relative paths against the working directory at the time of this
+/// call. Error messages keep the path as it was given.
 ///
 /// ```
 /// # let scratch = tempfile::tempdir().unwrap();

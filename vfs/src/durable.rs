@@ -1,25 +1,23 @@
-//! Sequences of calls whose result survives a power cut.
+//! Crash-safe file operations, built on the contract of [`Fs`].
 //!
-//! Each function here returns only when what it did is durable under the contract of [`Fs`]; after
-//! an error or a crash in the middle the old state or the new one is found, never a mixture.
+//! After an error or a crash, [`write_file`] and [`place_dir`] leave either the old or the new state.
 use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::fs::{Fs, OpenOptions, parent_dir};
 
-/// What the name of an unfinished file of [`write_file`] begins with; etcd removes names that begin
-/// so from its snapshot directory at start-up, and so do we.
+/// The name prefix of the temporary files of [`write_file`]. etcd and Varve delete such files from the snapshot
+/// directory at startup.
 pub const TEMPORARY_PREFIX: &str = "tmp";
 
 /// Bytes of a file that are copied together.
 const COPY_BYTES: usize = 1 << 20;
 
-/// Puts `bytes` behind `path`, atomically and durably, with permission bits `mode`.
+/// Atomically and durably replaces the file at `path`, with permission bits `mode`.
 ///
-/// A temporary in the same directory is written and synced, renamed over `path`, and the directory is
-/// synced. A crash leaves the old file or the new one, and perhaps the temporary, whose name is
-/// [`TEMPORARY_PREFIX`], a dot and the final name: a later call overwrites it.
-/// Errors: the system's. After one, the old file or the new one is there.
+/// It writes and syncs a temporary file in the same directory, renames it to `path` and syncs the directory. An
+/// error or a crash leaves the old or the new file. It can also leave the temporary file, which the next call
+/// overwrites. That file's name is [`TEMPORARY_PREFIX`], a dot and the final name.
 ///
 /// ```
 /// # let scratch = tempfile::tempdir().unwrap();
@@ -42,9 +40,7 @@ pub fn write_file(fs: &dyn Fs, path: &Path, bytes: &[u8], mode: u32) -> io::Resu
     fs.sync_dir(&parent_dir(path))
 }
 
-/// Creates a directory and its missing parents with permission bits `mode` and makes every new name
-/// durable, up to the first directory that existed.
-/// Errors: the system's.
+/// Creates a directory and its missing parents with permission bits `mode`, and syncs each new directory entry.
 pub fn create_dir_all(fs: &dyn Fs, path: &Path, mode: u32) -> io::Result<()> {
     let mut created = Vec::new();
     let mut at = path.to_path_buf();
@@ -61,10 +57,13 @@ pub fn create_dir_all(fs: &dyn Fs, path: &Path, mode: u32) -> io::Result<()> {
     created.iter().rev().try_for_each(|dir| fs.sync_dir(dir))
 }
 
-/// Makes a directory that is there whole or not at all: returns a temporary one beside `path`, with permission bits
-/// `mode`, to be filled. [`place_dir`] gives it its name. What an interrupted attempt left is removed.
-/// Errors: `AlreadyExists` if `path` is there, and the system's.
+/// Creates a staging directory next to `path`, with permission bits `mode`. Fill it, and then call [`place_dir`] to
+/// create `path` atomically. Leftovers from an interrupted attempt are removed.
 ///
+/// # Errors
+/// `AlreadyExists` if `path` exists, or another I/O error.
+///
+/// # Examples
 /// ```
 /// # let scratch = tempfile::tempdir().unwrap();
 /// # std::env::set_current_dir(&scratch).unwrap();
@@ -74,7 +73,7 @@ pub fn create_dir_all(fs: &dyn Fs, path: &Path, mode: u32) -> io::Result<()> {
 /// let file = RealFs.open(&staged.join("data"), OpenOptions::create_new())?;
 /// file.write_all_at(b"all of it", 0)?;
 /// file.sync_data()?;
-/// durable::place_dir(&RealFs, &staged, "backup".as_ref())?; // only now there is a `backup`
+/// durable::place_dir(&RealFs, &staged, "backup".as_ref())?; // `backup` appears atomically
 /// assert_eq!(RealFs.read("backup/data".as_ref())?, b"all of it");
 /// # Ok::<(), std::io::Error>(())
 /// ```
@@ -91,18 +90,15 @@ pub fn stage_dir(fs: &dyn Fs, path: &Path, mode: u32) -> io::Result<PathBuf> {
     Ok(staged)
 }
 
-/// Gives a directory of [`stage_dir`], whose files are durable, its name. A crash leaves all of it or nothing.
-/// Errors: the system's.
+/// Atomically and durably renames a directory from [`stage_dir`] to `path`. Its files must already be synced.
 pub fn place_dir(fs: &dyn Fs, staged: &Path, path: &Path) -> io::Result<()> {
     fs.sync_dir(staged)?;
     fs.rename(staged, path)?;
     fs.sync_dir(&parent_dir(path))
 }
 
-/// Puts the content of a file that never changes any more behind a second name: a hard link, or a synced copy where there
-/// can be none, on another file system for example. Returns whether it is a link. The name is durable after a
-/// sync of its directory.
-/// Errors: the system's.
+/// Hard-links an immutable file, or creates a synced copy if linking is impossible, for example across file
+/// systems. Returns whether it created a link. The caller must sync the destination directory.
 pub fn link_or_copy(fs: &dyn Fs, from: &Path, to: &Path) -> io::Result<bool> {
     match fs.hard_link(from, to) {
         Ok(()) => Ok(true),

@@ -14,7 +14,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// How a file is opened; the fields mean what `open(2)` means by them.
+/// Options for opening a file, with the semantics of `open(2)`.
 ///
 /// ```
 /// use varve_vfs::OpenOptions;
@@ -33,7 +33,7 @@ pub struct OpenOptions {
     pub create: bool,
     /// Create the file and fail with `AlreadyExists` when it exists.
     pub create_new: bool,
-    /// Cut an existing file to length zero.
+    /// Truncate an existing file to zero length.
     pub truncate: bool,
     /// Permission bits of a file created by this call, before the umask.
     pub mode: u32,
@@ -76,7 +76,7 @@ impl OpenOptions {
         }
     }
 
-    /// Read and write; create the file or empty an existing one.
+    /// Read and write; create the file or truncate an existing one.
     pub const fn create_truncate() -> Self {
         Self {
             truncate: true,
@@ -84,14 +84,14 @@ impl OpenOptions {
         }
     }
 
-    /// The same options with other permission bits.
+    /// Sets the permission bits.
     #[must_use]
     pub const fn with_mode(self, mode: u32) -> Self {
         Self { mode, ..self }
     }
 }
 
-/// Which of the two lock families of Linux a lock belongs to; etcd uses both. On macOS, both are `flock`.
+/// The type of a file lock. etcd uses both on Linux. On macOS, both are `flock`.
 ///
 /// ```
 /// # let scratch = tempfile::tempdir().unwrap();
@@ -110,24 +110,27 @@ pub enum LockKind {
     Flock,
 }
 
-/// What [`Fs::metadata`] tells of a name.
+/// File or directory metadata, returned by [`Fs::metadata`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Metadata {
     /// Length in bytes (of a directory: unspecified).
     pub len_bytes: u64,
-    /// Whether the name is a directory.
+    /// Whether the path is a directory.
     pub is_dir: bool,
-    /// Permission bits (lower nine); the simulated disk keeps what the creator asked for.
+    /// The lower nine permission bits. The simulated disk applies no umask.
     pub mode: u32,
 }
 
-/// An open file.
-/// Errors are the system's, unchanged; after a failed write or sync see the contract of this module.
+/// An open file with positional I/O.
+///
+/// OS errors are returned unchanged. After a failed write or sync, reopen and verify the file; see the
+/// [invariants](crate#invariants).
 pub trait File: Send + Sync + Debug {
     /// Reads at `offset`; returns how many bytes were read, 0 at or after the end.
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize>;
 
-    /// Writes at `offset`; may write fewer bytes than asked. Writing past the end extends the file.
+    /// Writes at `offset` and returns the number of bytes written, which can be short. Writing past the end extends
+    /// the file.
     fn write_at(&self, buf: &[u8], offset: u64) -> io::Result<usize>;
 
     /// Length in bytes.
@@ -138,7 +141,7 @@ pub trait File: Send + Sync + Debug {
         Ok(self.len()? == 0)
     }
 
-    /// Cuts or extends (with zeros) to exactly `len_bytes`.
+    /// Truncates or zero-extends the file to `len_bytes`.
     fn set_len(&self, len_bytes: u64) -> io::Result<()>;
 
     /// Reserves space so that the file is at least `len_bytes` long; new bytes read as zero
@@ -151,16 +154,16 @@ pub trait File: Send + Sync + Debug {
     /// Makes the content and all metadata durable (`fsync`, or `F_FULLFSYNC` on macOS).
     fn sync_all(&self) -> io::Result<()>;
 
-    /// Takes an exclusive lock without waiting; `WouldBlock` when another handle holds it.
-    /// The lock goes with the handle.
+    /// Acquires an exclusive lock, or fails with `WouldBlock` if another handle holds it. Dropping the handle
+    /// releases the lock.
     fn try_lock(&self, kind: LockKind) -> io::Result<()>;
 
-    /// The real file behind this handle, when there is one (memory mapping needs it).
+    /// The underlying OS file, if any.
     fn as_real(&self) -> Option<&std::fs::File> {
         None
     }
 
-    /// The real file behind this handle, if it may be memory-mapped. Mapping a file installs a SIGBUS handler.
+    /// The underlying OS file, if it may be memory-mapped. Mapping a file installs a SIGBUS handler.
     fn as_mappable(&self) -> Option<&std::fs::File> {
         self.as_real()
     }
@@ -198,8 +201,9 @@ pub trait File: Send + Sync + Debug {
     }
 }
 
-/// A file system. Handles are shared as [`DynFs`].
-/// Errors are the system's, unchanged.
+/// A file system, shared as [`DynFs`].
+///
+/// OS errors are returned unchanged. The [invariants](crate#invariants) define when a change is durable.
 pub trait Fs: Send + Sync + Debug {
     /// Opens a file.
     fn open(&self, path: &Path, options: OpenOptions) -> io::Result<Box<dyn File>>;
@@ -213,9 +217,10 @@ pub trait Fs: Send + Sync + Debug {
     /// Renames a file or directory, replacing an existing file.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
-    /// Gives a file a second name; its content stays one. Fails with `AlreadyExists` if `to` is there. A file system
-    /// without hard links says `Unsupported`, which is the default; [`durable::link_or_copy`](crate::durable::link_or_copy)
-    /// then makes a copy.
+    /// Creates a hard link. Fails with `AlreadyExists` if `to` exists.
+    ///
+    /// The default implementation returns `Unsupported`, in which case
+    /// [`durable::link_or_copy`](crate::durable::link_or_copy) copies the file.
     fn hard_link(&self, _from: &Path, _to: &Path) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
@@ -229,10 +234,10 @@ pub trait Fs: Send + Sync + Debug {
     /// Makes the names in a directory durable (`fsync` on the directory).
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
 
-    /// What stands behind a name; `NotFound` when nothing does.
+    /// Returns the metadata of `path`, or `NotFound`.
     fn metadata(&self, path: &Path) -> io::Result<Metadata>;
 
-    /// Whether the name exists.
+    /// Whether `path` exists.
     fn exists(&self, path: &Path) -> io::Result<bool> {
         match self.metadata(path) {
             Ok(_) => Ok(true),
@@ -259,7 +264,7 @@ pub trait Fs: Send + Sync + Debug {
 /// A shared file system.
 pub type DynFs = Arc<dyn Fs>;
 
-/// The directory a path stands in; the current directory for a bare name.
+/// Returns the parent of `path`, or the current directory for a bare file name.
 pub fn parent_dir(path: &Path) -> PathBuf {
     match path.parent() {
         Some(p) if !p.as_os_str().is_empty() => p.to_path_buf(),

@@ -19,7 +19,9 @@ use crate::fs::{File, Fs, OpenOptions};
 const MAGIC: &[u8; 8] = b"VARVEHN1";
 const HEAD_LEN: usize = 8;
 
-/// The place of a hint beside a store that changes.
+/// A cache file of derived data that speeds up opening a store. It is valid only until the store changes.
+///
+/// The file is checksummed but not synced, so the caller must be able to rebuild its contents.
 ///
 /// ```
 /// # let scratch = tempfile::tempdir().unwrap();
@@ -27,7 +29,7 @@ const HEAD_LEN: usize = 8;
 /// use varve_vfs::{HintFile, RealFs};
 ///
 /// let mut place = HintFile::new(&RealFs, "store.hint".into());
-/// place.forget(&RealFs); // the store is about to change: an old hint goes, a new one is due
+/// place.forget(&RealFs); // invalidate the hint before changing the store
 /// let mut blocks = [b"sum 42".to_vec()].into_iter();
 /// place.keep(&RealFs, b"commit 7", &mut blocks)?;
 ///
@@ -46,7 +48,7 @@ pub struct HintFile {
 }
 
 impl HintFile {
-    /// The place of a store that was just opened.
+    /// Tracks the hint at `path` for a store that was just opened.
     pub fn new(fs: &dyn Fs, path: PathBuf) -> Self {
         // If in doubt, the first change tries to remove it.
         let there = fs.exists(&path).unwrap_or(true);
@@ -57,8 +59,9 @@ impl HintFile {
         }
     }
 
-    /// The store is about to change. The hint would not be believed any more, so its removal need not succeed (then the
-    /// next change tries again), nor be durable.
+    /// Invalidates the hint. Call it before changing the store.
+    ///
+    /// A stale hint is never accepted, so the removal is not synced. If it fails, the next call retries it.
     pub fn forget(&mut self, fs: &dyn Fs) {
         self.due = true;
         if self.there {
@@ -67,18 +70,20 @@ impl HintFile {
         }
     }
 
-    /// Whether there is a hint, about whatever.
+    /// Whether a hint file exists, even a stale one.
     pub fn is_there(&self) -> bool {
         self.there
     }
 
-    /// Whether the store changed, so that [`keep`](Self::keep) has something to do.
+    /// Whether the store has changed, so that [`keep`](Self::keep) would write a hint.
     pub fn is_due(&self) -> bool {
         self.due
     }
 
-    /// Writes a hint about the store as `about` names it, if the store changed. No block is empty.
-    /// Errors: the system's; the file is worth nothing then.
+    /// Writes a hint if the store has changed. `about` identifies the store's state. Blocks must not be empty.
+    ///
+    /// # Errors
+    /// An I/O error, which leaves the hint unusable.
     pub fn keep(
         &mut self,
         fs: &dyn Fs,
@@ -96,7 +101,7 @@ impl HintFile {
         output.put(&[])
     }
 
-    /// The hint, if there is one about exactly this. It is whole only if it ends without an error.
+    /// Opens the hint if it was written with the same `about`. It is valid only if iteration ends without an error.
     pub fn open(&self, fs: &dyn Fs, about: &[u8]) -> Option<Hint> {
         let file = fs.open(&self.path, OpenOptions::read_only()).ok()?;
         Hint::open(file, &self.path, about).ok().flatten()
@@ -110,9 +115,12 @@ const SYNC_BYTES: u64 = 4 << 20;
 /// Space that a hint leaves on the disk: the store beside it needs that more.
 const SPARE_BYTES: u64 = 256 << 20;
 
-/// Writes a hint that is about nothing in particular, in place of an older one, which stays until this one is whole and
-/// durable. No block is empty; an error among them ends it, and so does a disk with less than 256 MiB of free space
-/// ([`StorageFull`](io::ErrorKind::StorageFull)).
+/// Atomically replaces a hint that is not tied to one state of the store. The old hint remains until the new one is
+/// durable. Blocks must not be empty.
+///
+/// # Errors
+/// The first error among the blocks, an I/O error, or [`StorageFull`](io::ErrorKind::StorageFull) if less than 256
+/// MiB is free.
 pub fn replace_hint(
     fs: &dyn Fs,
     path: &Path,
@@ -145,7 +153,7 @@ pub fn replace_hint(
     written
 }
 
-/// The newest hint that [`replace_hint`] wrote. It is whole only if it ends without an error.
+/// Opens the hint that [`replace_hint`] wrote. It is valid only if iteration ends without an error.
 pub fn open_hint(fs: &dyn Fs, path: &Path) -> Option<Hint> {
     let file = fs.open(path, OpenOptions::read_only()).ok()?;
     Hint::open(file, path, ANYTHING).ok().flatten()
@@ -213,7 +221,7 @@ impl Sums {
     }
 }
 
-/// The blocks of a hint, in order. After an error there are no more, and those before are worth nothing.
+/// An iterator over a hint's blocks. After an error it ends, and the caller must discard the earlier blocks.
 #[derive(Debug)]
 pub struct Hint {
     file: Box<dyn File>,

@@ -22,37 +22,37 @@ use crate::fs::{DynFs, File, Fs, LockKind, Metadata, OpenOptions};
 #[cfg(test)]
 mod tests;
 
-/// What happens in the place of operations of a file system; each method's default is to carry it out.
+/// Overrides file system operations. By default, each method forwards to the wrapped file system.
 pub trait FsHooks: Send + Sync + Debug {
-    /// In the place of [`Fs::open`]; a file whose operations shall be hooked is wrapped here.
+    /// Overrides [`Fs::open`]. Wrap the returned file here to hook its operations.
     fn open(&self, fs: &dyn Fs, path: &Path, options: OpenOptions) -> io::Result<Box<dyn File>> {
         fs.open(path, options)
     }
 
-    /// In the place of [`Fs::sync_dir`].
+    /// Overrides [`Fs::sync_dir`].
     fn sync_dir(&self, fs: &dyn Fs, path: &Path) -> io::Result<()> {
         fs.sync_dir(path)
     }
 }
 
-/// What happens in the place of operations of an open file; each method's default is to carry it out.
+/// Overrides file operations. By default, each method forwards to the wrapped file.
 pub trait FileHooks: Send + Sync + Debug {
-    /// In the place of [`File::write_at`].
+    /// Overrides [`File::write_at`].
     fn write_at(&self, file: &dyn File, buf: &[u8], offset: u64) -> io::Result<usize> {
         file.write_at(buf, offset)
     }
 
-    /// In the place of [`File::set_len`].
+    /// Overrides [`File::set_len`].
     fn set_len(&self, file: &dyn File, len_bytes: u64) -> io::Result<()> {
         file.set_len(len_bytes)
     }
 
-    /// In the place of [`File::sync_data`].
+    /// Overrides [`File::sync_data`].
     fn sync_data(&self, file: &dyn File) -> io::Result<()> {
         file.sync_data()
     }
 
-    /// In the place of [`File::sync_all`].
+    /// Overrides [`File::sync_all`].
     fn sync_all(&self, file: &dyn File) -> io::Result<()> {
         file.sync_all()
     }
@@ -63,7 +63,7 @@ pub trait FileHooks: Send + Sync + Debug {
     }
 }
 
-/// A file system ([`DynFs`] with [`FsHooks`]) or an open file (`Box<dyn File>` with [`FileHooks`]) behind hooks.
+/// Wraps a [`DynFs`] with [`FsHooks`], or a `Box<dyn File>` with [`FileHooks`].
 ///
 /// ```
 /// use std::io;
@@ -89,7 +89,7 @@ pub struct Hooked<T, H> {
 }
 
 impl<T, H> Hooked<T, H> {
-    /// Puts `hooks` in front of `inner`.
+    /// Wraps `inner` with `hooks`.
     pub const fn new(inner: T, hooks: H) -> Self {
         Self { inner, hooks }
     }

@@ -1,38 +1,14 @@
-//! The file-system seam of Varve: every byte on disk goes through [`Fs`] and [`File`].
+// The README's second example needs `sim`, so its doc tests run only with that feature.
+#![cfg_attr(any(not(doctest), feature = "sim"), doc = include_str!("../README.md"))]
 //!
-//! [`RealFs`] is the operating system. With feature `sim`, `SimFs` is a disk in memory that keeps a
-//! journal of what was not synced, so that tests can draw the images a power cut could leave, and
-//! that fails or tears the n-th operation on request. [`Hooked`] puts code of a caller in front of the
-//! operations of another file system, and [`Map`] shows a real file as memory. `docs/formats/vfs.md` states what both assume
-//! of real media.
+//! # Invariants
 //!
-//! `wal`, `snap`, the storage engines and the server's start-up call this crate; it uses none of ours.
+//! Code that uses [`Fs`] and [`File`] must assume these rules:
 //!
-//! # Example
-//! To run this example, create a Cargo project next to a checkout of this repository named `varve`:
-//!
-//! ```toml
-//! [dependencies]
-//! varve-vfs = { path = "../varve/vfs" }
-//! ```
-//!
-//! ```no_run
-//! use std::path::Path;
-//!
-//! use varve_vfs::{Fs, OpenOptions, RealFs, durable};
-//!
-//! fn main() -> std::io::Result<()> {
-//!     let (fs, path) = (RealFs, Path::new("settings"));
-//!     // After a power cut there is the old file or the new one, whole.
-//!     durable::write_file(&fs, path, b"level = info", 0o600)?;
-//!
-//!     let file = fs.open(path, OpenOptions::read_write())?;
-//!     file.write_all_at(b"warn", 8)?;
-//!     file.sync_data()?; // durable from here on
-//!     assert_eq!(fs.read(path)?, b"level = warn");
-//!     Ok(())
-//! }
-//! ```
+//! 1. A write is durable only after [`File::sync_data`] or [`File::sync_all`] succeeds on that file.
+//! 2. Creating, renaming or removing a file is durable only after [`Fs::sync_dir`] succeeds on its directory.
+//! 3. After a failed write or sync, the contents on disk are unknown. Reopen and verify the file before writing again.
+//! 4. All I/O is positional, so threads can share a handle.
 #![warn(unnameable_types)]
 
 mod ahead;
@@ -57,8 +33,3 @@ pub use real::RealFs;
 #[cfg(feature = "sim")]
 pub use sim::{CrashRule, Fault, Latency, OpCounts, SECTOR_BYTES, SimFs};
 pub use uncached::{drop_cached_pages, read_uncached};
-
-// The examples of the README compile and run with the documentation tests.
-#[cfg(all(doctest, feature = "sim"))]
-#[doc = include_str!("../README.md")]
-struct Readme;

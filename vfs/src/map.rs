@@ -29,10 +29,10 @@ mod tests;
 #[cfg(target_arch = "x86_64")]
 const LINE: usize = 64;
 
-/// A file as memory, for reading.
+/// A read-only memory map of a file.
 ///
-/// Whoever makes one promises what no type can: the file is not cut, and what was asked for is not written to while a slice of it
-/// lives. The engines lock their files and write only to places that nobody reads.
+/// The caller must ensure that a range is neither truncated nor written while a slice of it is borrowed. The type
+/// system cannot enforce this. Varve's engines lock their files and write only to ranges that have no readers.
 ///
 /// ```
 /// # let scratch = tempfile::tempdir().unwrap();
@@ -65,9 +65,11 @@ impl Map {
         })
     }
 
-    /// Keeps the map in memory: its first `filled` bytes are read now, the others stay once they were read.
-    /// macOS cannot lock pages on first access, so it locks only the first `filled` bytes.
-    /// Errors: the system's, when the process may not lock so much.
+    /// Locks the map in memory. The first `filled` bytes are loaded now, and the rest are locked on first access.
+    /// macOS locks only the first `filled` bytes.
+    ///
+    /// # Errors
+    /// The process would exceed its locked-memory limit.
     pub fn lock(&self, filled: usize) -> io::Result<()> {
         let filled = filled.min(self.raw.len());
         #[cfg(not(target_os = "macos"))]
@@ -103,8 +105,7 @@ impl Map {
         self.len() == 0
     }
 
-    /// Asks for the cache lines of a range, so that they come while something else is done. A hint: it
-    /// reads nothing, waits for nothing, and does not fetch a page that is not in memory.
+    /// Prefetches a range into the CPU cache. It never blocks or causes a page fault.
     #[inline]
     pub fn prefetch(&self, offset: usize, len: usize) {
         #[cfg(target_arch = "x86_64")]
@@ -120,7 +121,7 @@ impl Map {
         let _ = (offset, len);
     }
 
-    /// A range of the map; `None` when it is not inside.
+    /// Returns a range of the map, or `None` if it is out of bounds.
     #[inline]
     pub fn slice(&self, offset: usize, len: usize) -> Option<&[u8]> {
         let end = offset.checked_add(len)?;

@@ -31,7 +31,7 @@ use linux as os;
 #[cfg(target_os = "macos")]
 use macos as os;
 
-/// The file system of this process.
+/// The operating system's file system.
 ///
 /// ```
 /// # let scratch = tempfile::tempdir().unwrap();

@@ -84,17 +84,17 @@ impl SimFs {
         self.disk().faults.next_op()
     }
 
-    /// How many operations of each kind were carried out, and how many bytes were written.
+    /// Returns the operation counts and the number of bytes written.
     pub fn counts(&self) -> OpCounts {
         self.disk().faults.counts()
     }
 
-    /// Arranges for operation number `op` (from 0, see [`SimFs::op_count`]) to meet `fault`.
+    /// Injects `fault` into operation number `op`, counted from 0; see [`SimFs::op_count`].
     pub fn fail_at(&self, op: u64, fault: Fault) {
         self.disk().faults.plan(op, fault);
     }
 
-    /// Forgets every planned fault and lets a crashed disk work again.
+    /// Clears all scheduled faults and the crashed state.
     pub fn heal(&self) {
         self.disk().faults.heal();
     }
@@ -104,11 +104,10 @@ impl SimFs {
         self.disk().faults.is_crashed()
     }
 
-    /// A byte of a file goes bad: it reads as something else until it is written again, the disk is
-    /// [repaired](Self::repair), or power fails.
+    /// Corrupts one byte of a file until it is overwritten, the disk is [repaired](Self::repair), or power fails.
     ///
     /// # Errors
-    /// There is no such file.
+    /// The file does not exist.
     pub fn spoil(&self, path: &Path, offset: u64) -> io::Result<()> {
         let mut disk = self.disk();
         let ino = disk.open(path, OpenOptions::read_only())?;
@@ -116,49 +115,49 @@ impl SimFs {
         Ok(())
     }
 
-    /// All bytes read as they were written again.
+    /// Reverts all corruption injected by [`spoil`](Self::spoil).
     pub fn repair(&self) {
         let mut disk = self.disk();
         disk.files.values_mut().for_each(|file| file.bad.clear());
     }
 
-    /// Limits the space of the disk; a write or reservation beyond it fails with `StorageFull`.
-    /// `None` takes the limit away.
+    /// Sets the disk's capacity. A write or allocation beyond it fails with `StorageFull`. `None` removes the
+    /// limit.
     pub fn limit_space(&self, bytes: Option<u64>) {
         self.disk().space_limit_bytes = bytes;
     }
 
-    /// Space that files with a name take, what is reserved for them included.
+    /// The space used by linked files, including preallocated space.
     pub fn used_bytes(&self) -> u64 {
         self.disk().used_bytes()
     }
 
-    /// Makes every mutating operation take its time: `pass` is told how long and returns when that is
-    /// over. See [`Latency`]; what it says of an operation that fails counts as well.
+    /// Adds [`Latency`] to every mutating operation, even one that fails. `pass` is called with the delay, and
+    /// returns once it has elapsed.
     pub fn slow_down(&self, latency: Latency, pass: impl Fn(Duration) + Send + Sync + 'static) {
         let pass = Arc::new(pass);
         self.disk().pace = Some(Pace { latency, pass });
     }
 
-    /// Lets operations take no time again.
+    /// Removes the simulated latency.
     pub fn speed_up(&self) {
         self.disk().pace = None;
     }
 
-    /// Makes this a disk without hard links: [`Fs::hard_link`] says `Unsupported`.
+    /// Makes [`Fs::hard_link`] fail with `Unsupported`.
     pub fn refuse_links(&self) {
         self.disk().has_no_links = true;
     }
 
-    /// Makes everything durable, as if the machine had been idle for long.
+    /// Syncs all files and directories.
     pub fn sync_everything(&self) {
         self.disk().settle();
     }
 
-    /// A disk as the machine could find it after losing power now.
+    /// Returns a possible state of the disk after a power failure at this point.
     ///
-    /// The image is a new, healthy disk on which everything is durable; locks are gone. The same
-    /// journal, rule and seed give the same image.
+    /// The image is a new, healthy, fully synced disk without locks. The same operations, rule and seed produce the
+    /// same image.
     #[must_use]
     pub fn crash_image(&self, rule: CrashRule, seed: u64) -> Self {
         let image = crash::image(&self.disk(), rule, seed);

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What the simulated medium writes whole or not at all.
+/// The sector size, which is the simulated disk's unit of atomic writes.
 pub const SECTOR_BYTES: u64 = 512;
 
 const PAGE: usize = 4096;

@@ -11,20 +11,19 @@ use super::inode::{DataOp, FileNode, Pending};
 use super::names::{Entries, Ino, Names, ROOT};
 use super::rng::Rng;
 
-/// Which unsynced changes an image holds.
+/// Selects the unsynced changes that survive in a crash image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum CrashRule {
-    /// None: only what was synced.
+    /// All unsynced changes are lost.
     LoseUnsynced,
-    /// All of them: the write-back had just finished.
+    /// All unsynced changes survive.
     KeepAll,
-    /// Any: each unsynced sector of 512 bytes, each change of a length, each change of names is kept or
-    /// lost on its own, in any combination; a length may have grown over sectors that are lost. A sector
-    /// holds what it held after one of the writes to it, never a later write without an earlier one.
+    /// Each unsynced sector, length change and directory change survives or is lost independently. A file can be
+    /// extended over lost sectors. Writes to one sector are never reordered.
     Subset,
-    /// Each file's changes reached the medium in order up to some point, names up to some other, and
-    /// the write at that point is torn: any of its sectors may be there.
+    /// A prefix of each file's changes survives, as does a prefix of the directory changes. The write at the cutoff
+    /// is torn: any subset of its sectors survives.
     Torn,
 }
 

@@ -4,31 +4,31 @@ use std::io;
 
 use rustix::io::Errno;
 
-/// What an operation planned with [`SimFs::fail_at`](crate::SimFs::fail_at) meets.
+/// A fault to inject with [`SimFs::fail_at`](crate::SimFs::fail_at).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Fault {
-    /// `EIO`. A write or a change of names does nothing; a failed sync loses the unsynced writes of
-    /// its file for good, though reads still show them, as on Linux.
+    /// `EIO`. A write or directory change has no effect. As on Linux, a failed sync permanently loses the file's
+    /// unsynced writes, although reads still return them.
     Eio,
     /// `ENOSPC`, with no effect.
     Enospc,
-    /// A write carries half its bytes (at least one) and says so; any other operation works.
+    /// A short write of half the bytes, and at least one. Other operations succeed.
     ShortWrite,
-    /// A write ends at the first page of the file in its second half and says so, as Linux, which copies
-    /// page by page, cuts writes short. One without such a page, and any other operation, works.
+    /// A short write that ends at the first page boundary in its second half, as on Linux. Writes without such a
+    /// boundary and other operations succeed.
     ShortWriteOfPages,
-    /// Power is cut while the operation is on its way: it may be in an image, or in part, or not, and
-    /// every operation from here on fails.
+    /// Power fails during the operation, so a crash image can contain all, part or none of it. All later operations
+    /// fail.
     Crash,
 }
 
-/// Operations carried out on a [`SimFs`](crate::SimFs).
+/// The operation counters of a [`SimFs`](crate::SimFs).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct OpCounts {
     /// Calls of `write_at`.
     pub writes: u64,
-    /// Bytes those calls carried.
+    /// Bytes written.
     pub written_bytes: u64,
     /// Calls of `sync_data` and `sync_all`.
     pub file_syncs: u64,

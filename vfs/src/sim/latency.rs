@@ -9,16 +9,16 @@ use std::time::Duration;
 
 use super::fault::Op;
 
-/// Durations of the operations that reach the medium; reads and locks take none.
+/// Simulated latencies. Reads and locks have none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Latency {
-    /// A write, whatever its length.
+    /// The base latency of a write.
     pub write: Duration,
-    /// Added to a write for each mebibyte it carries.
+    /// The additional write latency per MiB.
     pub write_per_mib: Duration,
     /// A sync of a file or a directory.
     pub sync: Duration,
-    /// A change of a length or a name.
+    /// A length change or a directory change.
     pub other: Duration,
 }
 
