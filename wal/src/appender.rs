@@ -33,29 +33,29 @@ mod cut;
 /// does not leave a buffer of its size behind.
 const WRITE_BYTES: usize = 8 << 20;
 
-/// What one [`Appender::save`] did.
+/// The result of one [`Appender::save`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SaveStats {
-    /// Bytes the batch added to the log, frames included; without the head of a new segment.
+    /// Bytes appended, including framing but not a new segment's header.
     pub written_bytes: u64,
     /// Whether the batch, and everything before it, is durable.
     pub synced: bool,
-    /// Whether a new segment was begun.
+    /// Whether a new segment was started.
     pub cut: bool,
 }
 
-/// Told when a sync begins and ends; whoever gives it brings the clock.
+/// Receives a callback before and after each sync, for example to measure fsync latency.
 pub trait SyncObserver: Debug + Send {
-    /// A sync of the log is about to be asked for.
+    /// Called before a sync.
     fn sync_begins(&mut self);
-    /// The sync is over; `ok` says whether the system reported success.
+    /// Called after a sync. `ok` is whether it succeeded.
     fn sync_ended(&mut self, ok: bool);
 }
 
-/// Appends to a log; made by [`Wal::create`](crate::Wal::create) and
-/// [`Reader::read_all`](crate::Reader::read_all) only.
+/// Appends to a WAL. Returned by [`Wal::create`](crate::Wal::create) and
+/// [`Reader::read_all`](crate::Reader::read_all).
 ///
-/// Dropping it without [`Appender::close`] is what a crash of the process is to the log.
+/// Dropping it without [`Appender::close`] leaves the WAL as a process crash would.
 #[derive(Debug)]
 pub struct Appender {
     fs: DynFs,
@@ -136,18 +136,20 @@ impl Appender {
         })
     }
 
-    /// Has `observer` told of every sync from here on.
+    /// Reports all later syncs to `observer`.
     pub fn observe_syncs(&mut self, observer: Box<dyn SyncObserver>) {
         self.observer = Some(observer);
     }
 
-    /// Appends entries and then, unless it is absent or all zero, the hard state.
+    /// Appends `entries`, followed by the hard state unless that is absent or all zero.
     ///
-    /// One write for the whole batch and, with `must_sync`, one `fdatasync`: then everything saved so
-    /// far is durable. When the segment has reached its size a new one is begun, which syncs in any
-    /// case. Nothing to save and no `must_sync` costs nothing. I/O errors are final, see
-    /// [`Error::Poisoned`]. A batch that could not be read back, such as one that skips an index, is rejected
-    /// with [`Error::InvalidEntry`] or [`Error::VoteWithoutTerm`], and the WAL stays usable.
+    /// The batch takes one write. With `must_sync`, one `fdatasync` then makes everything saved so far durable.
+    /// Rotating a full segment always syncs. An empty batch without `must_sync` does no I/O.
+    ///
+    /// # Errors
+    /// An I/O error [poisons](Error::Poisoned) the appender. A batch that could not be replayed, such as one that
+    /// skips an index, is rejected with [`Error::InvalidEntry`] or [`Error::VoteWithoutTerm`], and the WAL stays
+    /// usable.
     pub fn save<'a>(
         &mut self,
         state: Option<&HardState>,
@@ -187,10 +189,12 @@ impl Appender {
         })
     }
 
-    /// Records that the snapshot `snap` exists, durably. Call it when the snapshot itself is durable.
+    /// Appends and syncs a snapshot record. Call it after the snapshot itself is durable.
     ///
-    /// Errors: [`Error::ConfStateMissing`] for an index above 0 without members.
+    /// # Errors
+    /// [`Error::ConfStateMissing`] if the index is above 0 and `conf_state` is missing.
     ///
+    /// # Examples
     /// ```
     /// # let scratch = tempfile::tempdir().unwrap();
     /// # std::env::set_current_dir(&scratch).unwrap();
@@ -199,11 +203,11 @@ impl Appender {
     /// # use varve_wal::{Wal, WalOptions};
     /// # let (fs, dir) = (RealFs::shared(), std::path::Path::new("wal"));
     /// # let (_, mut log) = Wal::open(&fs, dir, &Default::default(), WalOptions::default())?.read_all()?;
-    /// use varve_proto::{raftpb::ConfState, walpb::Snapshot};
+    /// use varve_wal::proto::{raftpb::ConfState, walpb::Snapshot};
     ///
     /// let members = ConfState { voters: vec![1], ..ConfState::default() };
     /// log.save_snapshot(&Snapshot { index: 900, term: 3, conf_state: Some(members) })?;
-    /// log.release_to(900)?; // entries before it are not needed any more
+    /// log.release_to(900)?; // earlier entries are no longer needed
     /// varve_wal::purge(&fs, dir, 5)?;
     /// log.close()?;
     /// # Ok::<(), varve_wal::Error>(())
@@ -220,8 +224,7 @@ impl Appender {
         self.sync()
     }
 
-    /// Makes everything saved so far durable; does nothing when it is already.
-    /// A failure is final, see [`Error::Poisoned`].
+    /// Syncs any unsynced records. A failure [poisons](Error::Poisoned) the appender.
     pub fn sync(&mut self) -> Result<()> {
         self.check_sound()?;
         if !self.unsynced || self.options.unsafe_no_fsync {
@@ -243,9 +246,11 @@ impl Appender {
         Ok(())
     }
 
-    /// Gives up the segments before the one that may hold the entry at `index`, so that
-    /// [`purge`](crate::purge) may remove them.
-    /// [`Error::Poisoned`] after an earlier failure.
+    /// Unlocks the segments before the one that may contain `index`, so that [`purge`](crate::purge) can remove
+    /// them.
+    ///
+    /// # Errors
+    /// [`Error::Poisoned`] after an earlier I/O error.
     pub fn release_to(&mut self, index: u64) -> Result<()> {
         self.check_sound()?;
         let above = self
@@ -258,8 +263,7 @@ impl Appender {
         Ok(())
     }
 
-    /// Syncs what is not yet durable and lets the log go.
-    /// Errors: as for [`sync`](Self::sync).
+    /// Calls [`sync`](Self::sync) and closes the WAL.
     pub fn close(mut self) -> Result<()> {
         self.sync()
     }
@@ -269,7 +273,7 @@ impl Appender {
         self.last_index
     }
 
-    /// Bytes of log in the newest segment.
+    /// The number of bytes used in the newest segment.
     pub fn segment_bytes(&self) -> u64 {
         self.offset
     }

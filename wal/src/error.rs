@@ -2,45 +2,45 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// A failure of the log; every variant that is about bytes names the file and the offset.
+/// A WAL error. Corruption errors include the file and offset.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The operating system refused an operation.
+    /// A file system operation failed.
     #[error("failed to {op} {}: {source}", path.display())]
     Io {
-        /// What was attempted, as a verb.
+        /// The operation, as a verb.
         op: &'static str,
         /// The file or directory.
         path: PathBuf,
-        /// The system's answer.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// A read or write of bytes failed.
+    /// A read or write failed.
     #[error("failed to {op} {} at offset {offset}: {source}", path.display())]
     IoAt {
-        /// What was attempted, as a verb.
+        /// The operation, as a verb.
         op: &'static str,
         /// The segment.
         path: PathBuf,
-        /// Where in it, in bytes.
+        /// The byte offset in the segment.
         offset: u64,
-        /// The system's answer.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// [`Wal::create`](crate::Wal::create) found a log in its place.
+    /// [`Wal::create`](crate::Wal::create) found an existing WAL.
     #[error("{} already contains a WAL", dir.display())]
     AlreadyExists {
         /// The directory.
         dir: PathBuf,
     },
-    /// Another process, or another handle of this one, holds a segment.
+    /// A segment is locked by another process, or by another handle in this process.
     #[error("{} is locked by another process", path.display())]
     Locked {
         /// The segment.
         path: PathBuf,
     },
-    /// No segment can hold the entries after the start, or one between is missing.
+    /// No segment covers the start snapshot, or the segment sequence has a gap.
     #[error("{} is missing WAL segments needed to read from index {index}", dir.display())]
     NoSegment {
         /// The directory.
@@ -53,33 +53,33 @@ pub enum Error {
     UnexpectedEof {
         /// The segment.
         file: PathBuf,
-        /// Where the unfinished record begins.
+        /// The offset of the incomplete record.
         offset: u64,
-        /// How it was noticed.
+        /// How the truncation was detected.
         what: &'static str,
-        /// Whether this is the newest segment, the only one a crash can leave unfinished.
+        /// Whether this is the newest segment, the only one that a crash can leave incomplete.
         last_segment: bool,
     },
-    /// A record is not what was written.
+    /// A record's checksum does not match its data.
     #[error("checksum mismatch in the record at {}:{offset}: computed {found:08x}, stored {expected:08x}", file.display())]
     CrcMismatch {
         /// The segment.
         file: PathBuf,
-        /// Where the record begins.
+        /// The offset of the record.
         offset: u64,
         /// Checksum stored in the record.
         expected: u32,
-        /// Checksum of the bytes that are there.
+        /// Checksum computed from the data.
         found: u32,
     },
-    /// A record's bytes do not form what they should.
+    /// A record has an invalid encoding or structure.
     #[error("record at {}:{offset} is malformed: {what}", file.display())]
     Malformed {
         /// The segment.
         file: PathBuf,
-        /// Where the record begins.
+        /// The offset of the record.
         offset: u64,
-        /// What is wrong with it.
+        /// Why it is invalid.
         what: &'static str,
     },
     /// A record of a type no version of etcd writes.
@@ -87,20 +87,20 @@ pub enum Error {
     UnknownRecord {
         /// The segment.
         file: PathBuf,
-        /// Where the record begins.
+        /// The offset of the record.
         offset: u64,
         /// The type.
         found: i64,
     },
-    /// Two segments belong to different members.
+    /// Two segments have different metadata, so they belong to different members.
     #[error("metadata at {}:{offset} differs from that of the earlier segments", file.display())]
     MetadataConflict {
         /// The segment.
         file: PathBuf,
-        /// Where the record begins.
+        /// The offset of the record.
         offset: u64,
     },
-    /// The start snapshot and the log disagree.
+    /// The start snapshot's term differs from the term in its WAL record.
     #[error(
         "snapshot {index} has term {found} in the record at {}:{offset}, expected term {expected}",
         file.display()
@@ -108,9 +108,9 @@ pub enum Error {
     SnapshotMismatch {
         /// The segment.
         file: PathBuf,
-        /// Where the record begins.
+        /// The offset of the record.
         offset: u64,
-        /// Index of both.
+        /// The snapshot's index.
         index: u64,
         /// Term of the start snapshot.
         expected: u64,
@@ -127,7 +127,7 @@ pub enum Error {
         /// Term of the start snapshot.
         term: u64,
     },
-    /// An entry follows one that is missing.
+    /// The entry indexes have a gap.
     #[error(
         "gap in the WAL: entry at {}:{offset} has index {found}, expected at most {expected}",
         file.display()
@@ -135,14 +135,14 @@ pub enum Error {
     IndexGap {
         /// The segment.
         file: PathBuf,
-        /// Where the record begins.
+        /// The offset of the record.
         offset: u64,
         /// The highest index that could follow.
         expected: u64,
         /// The index found.
         found: u64,
     },
-    /// A snapshot record needs the members; only the very first, at index 0, has none.
+    /// A snapshot record above index 0 has no `conf_state`.
     #[error("the snapshot record at index {index} requires a conf state")]
     ConfStateMissing {
         /// Index of the snapshot.
@@ -197,8 +197,7 @@ impl Error {
         }
     }
 
-    /// Whether a crash can have left the log like this, so that [`Wal::repair`](crate::Wal::repair)
-    /// may cut the unfinished record off.
+    /// Whether this is a torn tail, which [`Wal::repair`](crate::Wal::repair) can truncate.
     pub fn is_repairable(&self) -> bool {
         matches!(
             self,
@@ -209,7 +208,7 @@ impl Error {
         )
     }
 
-    /// Whether bytes of the log are not what was written.
+    /// Whether the WAL's contents are corrupt.
     pub fn is_corruption(&self) -> bool {
         matches!(
             self,

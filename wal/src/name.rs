@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 pub(crate) const EXTENSION: &str = ".wal";
 const DIGITS: usize = 16;
 
-/// Which segment, and from which raft index on it may hold entries. Ordered by sequence.
+/// A segment's file name, `<sequence>-<index>.wal`. Ordered by sequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SegmentName {
-    /// Position among the segments, from 0.
+    /// The sequence number, starting at 0.
     pub sequence: u64,
-    /// Lowest index of an entry that may be in it: one past the last index saved when it was cut.
+    /// The segment's starting Raft index: one past the last index saved before it was created.
     pub index: u64,
 }
 
@@ -22,7 +22,7 @@ impl SegmentName {
         index: 0,
     };
 
-    /// Takes a file name apart; `None` for any other name.
+    /// Parses a file name. Returns `None` if it is not a segment's.
     pub fn parse(name: &str) -> Option<Self> {
         let numbers = name.strip_suffix(EXTENSION)?;
         let (sequence, index) = numbers.split_once('-')?;

@@ -6,15 +6,16 @@ use varve_vfs::{DynFs, OpenOptions};
 use crate::error::{Error, Result};
 use crate::{SegmentName, Wal, dir};
 
-/// Removes the oldest segments until `keep` are left, and names what it removed.
+/// Removes the oldest segments until `keep` remain, and returns the removed paths.
 ///
 /// The newest segment is always kept. If the WAL is closed, so are all segments needed to replay it from its newest
 /// committed snapshot record.
 ///
-/// A segment an appender still holds is locked; the first such ends the purge, as in etcd. Each
-/// removal is durable before the next, so that a crash never leaves a hole in the sequence. Called now
-/// and then by the server, on any thread.
-/// Errors: the system's, or corruption in a closed WAL.
+/// As in etcd, purging stops at the first segment that an appender has locked. Each removal is synced before the
+/// next, so a crash leaves no gap. Call it periodically, from any thread.
+///
+/// # Errors
+/// An I/O error, or corruption in a closed WAL.
 pub fn purge(fs: &DynFs, dir: &Path, keep: usize) -> Result<Vec<PathBuf>> {
     purge_at_most(fs, dir, keep, usize::MAX)
 }

@@ -10,7 +10,7 @@ use crate::name::SegmentName;
 use crate::records::Records;
 use crate::replay::{Accumulator, Replay};
 
-/// Segments from a start snapshot on.
+/// A read-only view of a WAL, starting at a snapshot. It takes no locks.
 #[derive(Clone, Debug)]
 pub struct ReadOnly {
     dir: std::path::PathBuf,
@@ -62,15 +62,18 @@ impl ReadOnly {
             .map(|segment| (segment.name, &*segment.path))
     }
 
-    /// Every record, in order.
-    /// Errors, of each record too: the system's, and damage with file and offset.
+    /// Iterates over all records in order.
+    ///
+    /// # Errors
+    /// This call and each item can fail with an I/O or corruption error.
     pub fn records(&self) -> Result<Records> {
         Records::new(self.segments.clone())
     }
 
-    /// Puts the records together; a torn tail, which a live log may show at any moment, ends the log.
+    /// Replays the WAL. A torn tail, which is normal during a concurrent write, is treated as the end.
     ///
-    /// Errors: [`Error::SnapshotNotFound`] when the log has no record of the start snapshot; damage.
+    /// # Errors
+    /// [`Error::SnapshotNotFound`] if the WAL has no record of the start snapshot, or an I/O or corruption error.
     pub fn read_all(self) -> Result<Replay> {
         let mut accumulator = Accumulator::new(&self.start);
         accumulator.add_all(&mut self.records()?)?;

@@ -14,7 +14,7 @@ use crate::options::WalOptions;
 use crate::records::{End, Records};
 use crate::replay::{Accumulator, Replay};
 
-/// Locked segments from the start snapshot on; [`Reader::read_all`] is the only way on.
+/// A locked WAL that has not been replayed yet. Call [`Reader::read_all`] to get an appender.
 #[derive(Debug)]
 pub struct Reader {
     fs: DynFs,
@@ -42,13 +42,15 @@ impl Reader {
         })
     }
 
-    /// Reads to the end and hands over an appender that continues there.
+    /// Replays the WAL, and returns its contents and an appender positioned at the end.
     ///
-    /// What stands after the end of the log in the newest segment is replaced by zeros. A newest segment
-    /// without its head (a file system that lost its content although the name survived, which only
-    /// happens to logs that are never synced) gets it anew. Errors: a log without metadata belongs to
-    /// nobody and is [`Error::Malformed`]; a torn tail is [`Error::UnexpectedEof`] with [`Error::is_repairable`] true; the caller may then drop
-    /// this, call [`Wal::repair`](crate::Wal::repair) once, and open again.
+    /// The rest of the newest segment is zeroed. If that segment has lost its header, which can happen only with
+    /// syncing disabled, the header is rewritten.
+    ///
+    /// # Errors
+    /// - [`Error::Malformed`] if the WAL has no metadata record.
+    /// - [`Error::UnexpectedEof`] for a torn tail. If [`Error::is_repairable`], call
+    ///   [`Wal::repair`](crate::Wal::repair) once and reopen the WAL.
     pub fn read_all(self) -> Result<(Replay, Appender)> {
         let mut records = Records::new(self.segments.clone())?;
         let mut accumulator = Accumulator::new(&self.start);

@@ -18,17 +18,17 @@ mod torn;
 /// One record of a log, whose checksum has been verified.
 #[derive(Clone, Debug)]
 pub struct Record {
-    /// What it holds.
+    /// The record type.
     pub kind: RecordKind,
     /// Checksum of the log up to and including this record.
     pub crc: u32,
     /// The data; empty in a crc record.
     pub data: Bytes,
-    /// The segment it stands in.
+    /// The segment that contains the record.
     pub segment: Arc<Path>,
-    /// Where its frame begins.
+    /// The offset of the record's frame.
     pub offset: u64,
-    /// Bytes of the frame: length field, record and padding.
+    /// The frame size, including the length field and padding.
     pub frame_bytes: u64,
 }
 
@@ -43,7 +43,7 @@ pub(crate) struct Located {
     pub(crate) block: BlockId,
 }
 
-/// Iterates over the records of a log; ends after the last whole record or the first error.
+/// An iterator over WAL records. It ends after the last complete record or the first error.
 #[derive(Debug)]
 pub struct Records {
     segments: std::vec::IntoIter<Segment>,

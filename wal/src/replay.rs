@@ -16,17 +16,16 @@ mod survivors;
 use entry::decode_entry;
 use survivors::Survivors;
 
-/// What a replay found.
+/// The contents of a replayed WAL.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Replay {
-    /// Who the log belongs to: what [`Wal::create`](crate::Wal::create) was given.
+    /// The metadata that was passed to [`Wal::create`](crate::Wal::create).
     pub metadata: Bytes,
     /// The last hard state, if any was saved.
     pub hard_state: Option<HardState>,
     /// The entries after the start snapshot, without gaps; later records have overridden earlier ones.
     pub entries: Vec<Entry>,
-    /// Whether the log has a record of the start snapshot. Opening for append does not insist on it,
-    /// as in etcd.
+    /// Whether the WAL has a record of the start snapshot. As in etcd, opening for append does not require one.
     pub snapshot_matched: bool,
 }
 

@@ -44,7 +44,7 @@ pub struct Gap {
 /// # let scratch = tempfile::tempdir().unwrap();
 /// # std::env::set_current_dir(&scratch).unwrap();
 /// # varve_wal::Wal::create(&varve_vfs::RealFs::shared(), "wal".as_ref(), b"", Default::default())?.close()?;
-/// use varve_vfs::RealFs;
+/// use varve_wal::vfs::RealFs;
 /// use varve_wal::SegmentSalvage;
 ///
 /// let path = "wal/0000000000000000-0000000000000000.wal";

@@ -12,22 +12,24 @@ use crate::read_only::ReadOnly;
 use crate::reader::Reader;
 use crate::{check, create, dir, repair};
 
-/// A namespace: what can be done with a log's directory.
+/// Functions that create, open, verify and repair a WAL directory.
 #[derive(Clone, Copy, Debug)]
 pub struct Wal;
 
 impl Wal {
-    /// Whether `dir` holds a log: a name that ends in `.wal`. A missing directory holds none.
-    /// Errors: the system's.
+    /// Whether `dir` exists and contains a `.wal` file.
     pub fn exists(fs: &DynFs, dir: &Path) -> Result<bool> {
         dir::holds_log(fs.as_ref(), dir)
     }
 
-    /// Creates a log whose every segment begins with `metadata`, durably, and opens it for append.
+    /// Durably creates a WAL and opens it for appending. `metadata` is stored in each segment's header.
     ///
-    /// Missing parents of `dir` are created; other files in `dir` are kept. Errors:
-    /// [`Error::AlreadyExists`](crate::Error::AlreadyExists), or the system's.
+    /// Missing parent directories are created, and other files in `dir` are kept.
     ///
+    /// # Errors
+    /// [`Error::AlreadyExists`](crate::Error::AlreadyExists), or an I/O error.
+    ///
+    /// # Examples
     /// ```
     /// # let scratch = tempfile::tempdir().unwrap();
     /// # std::env::set_current_dir(&scratch).unwrap();
@@ -50,10 +52,13 @@ impl Wal {
         create::create(&anchor(fs, dir), dir, metadata, options)
     }
 
-    /// Opens a log for reading from the snapshot `start` on, then for append. Index 0 and term 0 read
-    /// all of it. Every segment from there on is locked: [`Error::Locked`](crate::Error::Locked) when
-    /// one already is.
+    /// Opens a WAL for replay from the snapshot `start`, and locks the segments from there on. Index 0 and term 0
+    /// select the entire WAL.
     ///
+    /// # Errors
+    /// [`Error::Locked`](crate::Error::Locked) if a segment is already locked.
+    ///
+    /// # Examples
     /// ```
     /// # let scratch = tempfile::tempdir().unwrap();
     /// # std::env::set_current_dir(&scratch).unwrap();
@@ -64,7 +69,7 @@ impl Wal {
     /// # let (fs, dir) = (RealFs::shared(), std::path::Path::new("wal"));
     /// let reader = Wal::open(&fs, dir, &Snapshot::default(), WalOptions::default())?;
     /// let (replay, log) = match reader.read_all() {
-    ///     // The record that a crash left unfinished was never acknowledged.
+    ///     // A torn record was never acknowledged.
     ///     Err(torn) if torn.is_repairable() => {
     ///         Wal::repair(&fs, dir)?;
     ///         Wal::open(&fs, dir, &Snapshot::default(), WalOptions::default())?.read_all()?
@@ -79,9 +84,12 @@ impl Wal {
         Reader::open(&anchor(fs, dir), dir.to_path_buf(), start, options)
     }
 
-    /// Opens a log for reading only: nothing is locked or written, another process may be appending.
-    /// Errors: the system's, and [`Error::NoSegment`](crate::Error::NoSegment).
+    /// Opens a WAL without locking or modifying it. Another process may be appending.
     ///
+    /// # Errors
+    /// [`Error::NoSegment`](crate::Error::NoSegment), or an I/O error.
+    ///
+    /// # Examples
     /// ```
     /// # let scratch = tempfile::tempdir().unwrap();
     /// # std::env::set_current_dir(&scratch).unwrap();
@@ -101,8 +109,7 @@ impl Wal {
         ReadOnly::open(fs, dir, start)
     }
 
-    /// Opens all that is left of a log for reading only, however much of its beginning was purged.
-    /// Errors: as for [`open_read_only`](Self::open_read_only).
+    /// Like [`open_read_only`](Self::open_read_only), but starts at the oldest segment that has not been purged.
     pub fn open_all_read_only(fs: &DynFs, dir: &Path) -> Result<ReadOnly> {
         ReadOnly::open_all(fs, dir)
     }
@@ -113,22 +120,29 @@ impl Wal {
         ReadOnly::open_segment(fs, path)
     }
 
-    /// The recorded snapshots a start may use, oldest first: those whose index does not exceed the
-    /// last recorded commit. A torn tail is tolerated.
-    /// Other damage is an error that names file and offset.
+    /// Returns the snapshot records that replay can start from, oldest first: those at or below the last recorded
+    /// commit index.
+    ///
+    /// # Errors
+    /// An I/O error, or corruption other than a torn tail.
     pub fn valid_snapshot_entries(fs: &DynFs, dir: &Path) -> Result<Vec<Snapshot>> {
         check::valid_snapshots(fs, dir)
     }
 
-    /// Reads the log from `start` on without keeping it and gives the last hard state. A torn tail is
-    /// tolerated; [`Error::SnapshotNotFound`](crate::Error::SnapshotNotFound) when `start` is not in it.
+    /// Verifies the WAL from `start` without retaining its entries, and returns the last hard state. A torn tail is
+    /// tolerated.
+    ///
+    /// # Errors
+    /// [`Error::SnapshotNotFound`](crate::Error::SnapshotNotFound) if the WAL has no record of `start`.
     pub fn verify(fs: &DynFs, dir: &Path, start: &Snapshot) -> Result<HardState> {
         check::verify(fs, dir, start)
     }
 
-    /// Cuts the unfinished record off the newest segment, after copying the segment to
-    /// `<segment>.broken`. `Ok(true)`: it did; `Ok(false)`: there was nothing to repair. Damage that no
-    /// crash explains is an error and nothing is changed.
+    /// Truncates a torn record from the newest segment, after backing the segment up to `<segment>.broken`. Returns
+    /// whether a repair was needed.
+    ///
+    /// # Errors
+    /// Corruption that a crash cannot explain. The files are left unchanged.
     pub fn repair(fs: &DynFs, dir: &Path) -> Result<bool> {
         repair::repair(fs, dir)
     }
