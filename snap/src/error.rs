@@ -2,18 +2,18 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// A failure of the snapshot directory; what is about bytes names the file.
+/// A snapshot storage error.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The operating system refused an operation.
+    /// A file system operation failed.
     #[error("failed to {op} {}: {source}", path.display())]
     Io {
-        /// What was attempted, as a verb.
+        /// The operation, as a verb.
         op: &'static str,
         /// The file or directory.
         path: PathBuf,
-        /// The system's answer.
+        /// The underlying I/O error.
         source: io::Error,
     },
     /// The file is empty, or lacks its checksum or its data.
@@ -24,27 +24,27 @@ pub enum Error {
         /// What is missing.
         what: &'static str,
     },
-    /// The data is not what was written.
+    /// The checksum does not match the data.
     #[error("checksum mismatch in {}: computed {found:08x}, stored {expected:08x}", file.display())]
     CrcMismatch {
         /// The file.
         file: PathBuf,
         /// Checksum stored in the file.
         expected: u32,
-        /// Checksum of the data that is there.
+        /// Checksum computed from the data.
         found: u32,
     },
-    /// The bytes do not form the message they should.
+    /// A protobuf message could not be decoded.
     #[error("{}: failed to decode {message}: {source}", file.display())]
     Malformed {
         /// The file.
         file: PathBuf,
         /// Name of the message.
         message: &'static str,
-        /// What the decoder met.
+        /// The decoding error.
         source: prost::DecodeError,
     },
-    /// The file holds another snapshot than its name says.
+    /// The snapshot's term or index does not match the file name.
     #[error(
         "{}: the file name does not match its snapshot (term {found_term}, index {found_index})",
         file.display()
@@ -52,9 +52,9 @@ pub enum Error {
     Misnamed {
         /// The file.
         file: PathBuf,
-        /// Term within.
+        /// The term stored in the file.
         found_term: u64,
-        /// Index within.
+        /// The index stored in the file.
         found_index: u64,
     },
 }
@@ -71,7 +71,7 @@ impl Error {
         }
     }
 
-    /// Whether the file's bytes, not the system, are at fault.
+    /// Whether the file is corrupt, as opposed to an I/O error.
     pub fn is_corruption(&self) -> bool {
         !matches!(self, Self::Io { .. })
     }

@@ -7,7 +7,7 @@ pub(crate) const SUFFIX: &str = ".snap";
 pub(crate) const DB_SUFFIX: &str = ".snap.db";
 const DIGITS: usize = 16;
 
-/// Which snapshot a file holds. Ordered as the names are, by term and then by index.
+/// A snapshot's file name, `<term>-<index>.snap`. Ordered by term and then by index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SnapName {
     /// Term of the last entry the snapshot covers.
@@ -17,7 +17,7 @@ pub struct SnapName {
 }
 
 impl SnapName {
-    /// Takes the name of a `.snap` file apart; `None` for any other name.
+    /// Parses a file name. Returns `None` if it is not a snapshot's.
     pub fn parse(name: &str) -> Option<Self> {
         let (term, index) = name.strip_suffix(SUFFIX)?.split_once('-')?;
         Some(Self {

@@ -25,7 +25,8 @@ const WRITE_BYTES: usize = 64 << 10;
 /// has held back, and whoever syncs a log on the same disk meanwhile waits behind it.
 const SYNC_BYTES: u64 = 8 << 20;
 
-/// A database that is arriving. Dropped before [`commit`](Self::commit), it leaves nothing behind.
+/// Streams a received database to a temporary file, which is deleted on drop unless [`commit`](Self::commit)
+/// succeeds.
 #[derive(Debug)]
 pub struct DbReceiver {
     fs: DynFs,
@@ -40,8 +41,7 @@ pub struct DbReceiver {
 }
 
 impl Snapshotter {
-    /// Begins to receive the database of the snapshot at `index`.
-    /// Errors, here and of the receiver's methods: the system's.
+    /// Starts receiving the database for the snapshot at `index`.
     ///
     /// ```
     /// # let scratch = tempfile::tempdir().unwrap();
@@ -53,7 +53,7 @@ impl Snapshotter {
     ///     db.write(piece)?;
     /// }
     /// assert_eq!(db.len_bytes(), 16);
-    /// assert_eq!(db.commit()?, snapshots.db_path(9)); // whole and durable from here on
+    /// assert_eq!(db.commit()?, snapshots.db_path(9)); // now durable
     /// # Ok::<(), varve_snap::Error>(())
     /// ```
     pub fn receive_db(&self, index: u64) -> Result<DbReceiver> {
@@ -75,7 +75,7 @@ impl DbReceiver {
         })
     }
 
-    /// Appends a piece. After an error, later writes and [`commit`](Self::commit) fail too.
+    /// Appends a chunk. After an error, later writes and [`commit`](Self::commit) fail too.
     pub fn write(&mut self, piece: &[u8]) -> Result<()> {
         self.check_intact()?;
         self.append(piece).inspect_err(|_| self.failed = true)
@@ -106,7 +106,7 @@ impl DbReceiver {
         Ok(())
     }
 
-    /// Where it is until it is committed. What was written can be read there.
+    /// The path of the temporary file, which can be read before the commit.
     pub fn temporary(&self) -> &Path {
         &self.temporary
     }
@@ -116,7 +116,7 @@ impl DbReceiver {
         self.len_bytes
     }
 
-    /// Makes the whole durable under its name and gives the path.
+    /// Syncs the file, durably renames it, and returns its final path.
     pub fn commit(mut self) -> Result<PathBuf> {
         self.check_intact()?;
         if let Some(file) = &self.file {

@@ -26,12 +26,12 @@ const FILE_MODE: u32 = 0o666;
 /// # let scratch = tempfile::tempdir().unwrap();
 /// # std::env::set_current_dir(&scratch).unwrap();
 /// # std::fs::create_dir_all("member/snap").unwrap();
-/// use varve_proto::raftpb::{Snapshot, SnapshotMetadata};
+/// use varve_snap::proto::raftpb::{Snapshot, SnapshotMetadata};
 /// use varve_snap::{SnapName, Snapshotter};
-/// use varve_vfs::RealFs;
+/// use varve_snap::vfs::RealFs;
 ///
 /// let snapshots = Snapshotter::new(RealFs::shared(), "member/snap");
-/// snapshots.clean_leftovers()?; // of a crash
+/// snapshots.clean_leftovers()?; // temporary files from a crash
 /// let metadata = SnapshotMetadata { index: 9, term: 2, ..SnapshotMetadata::default() };
 /// let path = snapshots.save(&Snapshot { data: Some("state".into()), metadata })?;
 /// assert!(path.ends_with("0000000000000002-0000000000000009.snap"));
@@ -63,7 +63,7 @@ impl EncodedSnapshot {
 }
 
 impl Snapshotter {
-    /// Looks after the snapshots in `dir`, which exists.
+    /// Manages the snapshots in `dir`, which must exist.
     pub fn new(fs: DynFs, dir: impl Into<PathBuf>) -> Self {
         let dir = dir.into();
         let fs = varve_vfs::anchor(&fs, &dir);
@@ -75,14 +75,15 @@ impl Snapshotter {
         &self.dir
     }
 
-    /// Puts `snapshot` on disk, durably, and gives its path. Record it in the log afterwards.
-    /// Errors: the system's; nothing is there then.
+    /// Saves `snapshot` atomically and durably, and returns its path. Record it in the WAL afterwards.
+    ///
+    /// # Errors
+    /// An I/O error. It never leaves a partial `.snap` file.
     pub fn save(&self, snapshot: &raftpb::Snapshot) -> Result<PathBuf> {
         self.save_encoded(&EncodedSnapshot::new(snapshot))
     }
 
-    /// [`save`](Self::save) for a caller that encodes by itself, to know how long each step takes.
-    /// Errors: the system's; nothing is there then.
+    /// Like [`save`](Self::save) for an encoded snapshot, so that encoding and writing can be timed separately.
     pub fn save_encoded(&self, snapshot: &EncodedSnapshot) -> Result<PathBuf> {
         let path = self.dir.join(snapshot.name.to_string());
         durable::write_file(self.fs.as_ref(), &path, &snapshot.bytes, FILE_MODE)
@@ -90,12 +91,12 @@ impl Snapshotter {
         Ok(path)
     }
 
-    /// The newest snapshot whose term and index are among `wal_snaps`, what the log says a start may
-    /// use (`Wal::valid_snapshot_entries`). Files that are no snapshots are renamed to `.broken` on
-    /// the way; `None` when no file is left.
+    /// Loads the newest snapshot whose term and index are in `wal_snaps`, the result of
+    /// `Wal::valid_snapshot_entries`. Corrupt files are renamed to `.broken` and skipped. Returns `None` if no file
+    /// matches.
     ///
-    /// Errors: the system's. A file that cannot be opened or read for a reason that is not its bytes is
-    /// an error, not a broken snapshot: older state must not win because of a passing failure.
+    /// # Errors
+    /// An I/O error. The file is not skipped, because a transient failure must not cause a fallback to older state.
     pub fn load_newest_valid(
         &self,
         wal_snaps: &[walpb::Snapshot],
@@ -119,7 +120,9 @@ impl Snapshotter {
     }
 
     /// Reads one snapshot file.
-    /// Errors: the system's, and [damage](Error::is_corruption).
+    ///
+    /// # Errors
+    /// An I/O error or [corruption](Error::is_corruption).
     pub fn read(&self, path: &Path) -> Result<raftpb::Snapshot> {
         let bytes = self.fs.read(path).map_err(Error::io("read", path))?;
         let snapshot = format::decode(Bytes::from(bytes), path)?;
@@ -142,30 +145,27 @@ impl Snapshotter {
         &self.fs
     }
 
-    /// Where the database that comes with the snapshot at `index` is kept until it replaces the
-    /// member's own.
+    /// The path at which the received database for the snapshot at `index` is stored until it is installed.
     pub fn db_path(&self, index: u64) -> PathBuf {
         self.dir.join(db_name(index))
     }
 
-    /// Removes what an interrupted save, transfer or defragmentation left (`tmp*`, `db.tmp*`) and says
-    /// what that was. Call it at start-up, before anything else writes here.
-    /// Errors: the system's.
+    /// Removes the temporary files (`tmp*`, `db.tmp*`) of an interrupted save, transfer or defragmentation, and
+    /// returns their paths. Call it at startup, before any other write to the directory.
     pub fn clean_leftovers(&self) -> Result<Vec<PathBuf>> {
         dir::remove_leftovers(&self.fs, &self.dir)
     }
 
-    /// Removes old snapshots until `keep` are left up to `newest`, the last one that the log knows of. Files behind
-    /// that one are not counted, and stay: a crash left them before the log could know of them, and no start uses
-    /// them. Received databases stay, however many there are: each may still wait to replace the member's own,
-    /// behind a slow disk. [`Self::release_snap_dbs`] says which do not. A `keep` of 0 is treated as 1.
-    /// Errors: the system's.
+    /// Removes old snapshots, keeping the last `keep` up to and including `newest`, the last one recorded in the
+    /// WAL. A `keep` of 0 is treated as 1.
+    ///
+    /// Newer files, which a crash can leave unrecorded, are neither counted nor removed. Received databases are
+    /// also kept, because they may not be installed yet; see [`Self::release_snap_dbs`].
     pub fn purge(&self, keep: usize, newest: SnapName) -> Result<Vec<PathBuf>> {
         dir::purge(&self.fs, &self.dir, keep, newest)
     }
 
-    /// Removes received databases of snapshots below `index`: the member is past them.
-    /// Errors: the system's.
+    /// Removes the received databases of snapshots below `index`.
     pub fn release_snap_dbs(&self, index: u64) -> Result<Vec<PathBuf>> {
         dir::remove_dbs_below(&self.fs, &self.dir, index)
     }
