@@ -13,49 +13,49 @@ pub use change::{ConfChangeExt, decode_conf_change, parse_conf_changes};
 pub(crate) use change::{Mode, leave_joint_entry, mode};
 pub use changer::{Change, Changer};
 
-/// Why a configuration change cannot be carried out. The texts of those that etcd has too are etcd's.
+/// Why a configuration change is invalid. Messages match etcd's where it has the same error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ConfChangeError {
-    /// A joint change was asked for during a joint change.
+    /// The configuration is already joint.
     AlreadyJoint,
-    /// A joint change needs voters to start from.
+    /// A configuration without voters cannot become joint.
     NoVotersToJoin,
-    /// Leaving was asked for outside of a joint change.
+    /// There is no joint configuration to leave.
     NotJoint,
-    /// A simple change was asked for during a joint change.
+    /// A simple change was requested in a joint configuration.
     SimpleInJoint,
-    /// A simple change may add or remove one voter: two majorities one apart always overlap.
+    /// A simple change adds or removes more than one voter, so the old and new quorums might not overlap.
     TooManyVoters,
-    /// Nobody would be left to decide.
+    /// The change would remove all voters.
     NoVotersLeft,
-    /// A change of a kind this version does not know.
+    /// The change type is unknown.
     UnknownType(i32),
-    /// A transition of a kind this version does not know.
+    /// The transition type is unknown.
     UnknownTransition(i32),
-    /// A member without progress.
+    /// A member has no progress entry.
     NoProgress(u64),
-    /// A member that is to become a learner later is not a voter on the way out.
+    /// A member in `learners_next` is not an outgoing voter.
     NextNotOutgoing(u64),
-    /// A member that is to become a learner later is one already.
+    /// A member in `learners_next` is already a learner.
     NextAlreadyLearner(u64),
-    /// A learner that votes on the way out.
+    /// A learner is also an outgoing voter.
     LearnerOutgoing(u64),
-    /// A learner that votes.
+    /// A learner is also an incoming voter.
     LearnerIncoming(u64),
-    /// A learner whose progress says voter.
+    /// A learner's progress does not have `is_learner` set.
     LearnerUnmarked(u64),
-    /// Learners wait for a joint change to end although none is under way.
+    /// `learners_next` is not empty outside a joint configuration.
     NextWithoutJoint,
-    /// A joint change is to be left although none is under way.
+    /// `auto_leave` is set outside a joint configuration.
     AutoLeaveWithoutJoint,
-    /// The bytes of an entry or message are not a configuration change.
+    /// The configuration change could not be decoded.
     Undecodable(String),
-    /// A recorded configuration contradicts itself: carried out, it gives another one.
+    /// A stored configuration is inconsistent: restoring it produces a different one.
     NotEquivalent {
         /// The configuration as recorded.
         recorded: String,
-        /// What carrying it out results in.
+        /// The configuration after restoring it.
         restored: String,
     },
 }

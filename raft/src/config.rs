@@ -8,38 +8,38 @@ use crate::jitter::{Jitter, SeededJitter};
 use crate::logger::{Logger, NoLogger};
 use crate::message::is_local_target;
 
-/// How a linearizable read makes sure that its leader still leads.
+/// How a leader confirms its leadership for a linearizable read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum ReadOnlyOption {
-    /// By a round of heartbeats that a quorum answers.
+    /// ReadIndex: a quorum must acknowledge a round of heartbeats.
     #[default]
     Safe,
-    /// By trusting that no other leader can have been elected within an election timeout. Clocks that
-    /// drift apart break it.
+    /// Leader lease: assumes that no other leader is elected within an election timeout. Clock drift can cause
+    /// stale reads.
     LeaseBased,
 }
 
-/// A mistake to make, so that it can be seen that a checker finds it. With feature `seeded-bugs` only.
+/// A deliberate bug for testing the simulator's checkers. Requires the feature `seeded-bugs`.
 #[cfg(feature = "seeded-bugs")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum SeededBug {
     /// Entries of earlier terms are committed as soon as a quorum has them (Raft, figure 8).
     CommitOldTermByCounting,
-    /// A leader answers reads without asking anybody.
+    /// A leader serves reads without confirming a quorum.
     ReadWithoutQuorum,
-    /// A leader answers reads before it has committed anything in its term.
+    /// A leader serves reads before its term's first commit.
     ReadBeforeFirstCommit,
-    /// A snapshot of less than is committed is taken over.
+    /// A snapshot below the commit index is installed.
     SnapshotBehindCommit,
-    /// A candidate leads as soon as others have elected it, its own vote durable or not.
+    /// A candidate becomes leader before its own vote is durable.
     LeadBeforeOwnVote,
-    /// A leader that was removed takes itself for the one voter that is left, and answers reads.
+    /// A removed leader assumes that it is the one remaining voter, and serves reads alone.
     ReadAloneWhenRemoved,
 }
 
-/// The settings of a node.
+/// The configuration of a node.
 ///
-/// [`Config::new`] gives what etcd's server uses; limits in bytes take `u64::MAX` as "none".
+/// [`Config::new`] returns etcd's defaults. A byte limit of `u64::MAX` is unlimited.
 ///
 /// ```
 /// use varve_raft::{Config, MemoryStorage, RawNode};
@@ -50,58 +50,55 @@ pub enum SeededBug {
 /// ```
 #[derive(Debug)]
 pub struct Config {
-    /// This node, not zero and not one of the two local threads.
+    /// This node's ID. It must not be 0 or the ID of a local storage thread.
     pub id: u64,
-    /// Ticks without a leader after which a follower campaigns; the actual number is between this and
-    /// twice this.
+    /// The election timeout in ticks. It is randomized between this value and twice this value.
     pub election_tick: usize,
     /// Ticks between heartbeats of a leader; less than `election_tick`.
     pub heartbeat_tick: usize,
-    /// Index of the last entry the application applied before; it gets later ones only. 0: all that
-    /// the log has.
+    /// The last applied index at startup. Only later entries are returned for applying; 0 replays the entire log.
     pub applied: u64,
-    /// Write storage by messages that carry the answers to release, instead of by
-    /// [`crate::RawNode::advance`]. See [`crate::Ready`].
+    /// Requests storage writes through messages, instead of waiting for [`crate::RawNode::advance`]. See
+    /// [`crate::Ready`].
     pub async_storage_writes: bool,
-    /// Encoded bytes of entries in one append message; one entry goes even if it is larger.
+    /// The maximum encoded size of the entries in one append message. A larger entry is sent alone.
     pub max_size_per_msg: u64,
-    /// Encoded bytes of entries handed out to be applied and not reported as applied. 0: the same as
-    /// `max_size_per_msg`.
+    /// The maximum encoded size of the entries being applied. 0 means `max_size_per_msg`.
     pub max_committed_size_per_ready: u64,
-    /// Payload bytes a leader takes on beyond what is committed; further proposals are dropped.
-    /// 0: no limit.
+    /// The maximum uncommitted payload on a leader, in bytes. Further proposals are dropped. 0 is unlimited.
     pub max_uncommitted_entries_size: u64,
-    /// Append messages to one follower under way at a time.
+    /// The maximum number of in-flight append messages per follower.
     pub max_inflight_msgs: usize,
-    /// Payload bytes to one follower under way at a time; not below `max_size_per_msg`. 0: no limit.
+    /// The maximum in-flight payload per follower, in bytes. It must be at least `max_size_per_msg`, or 0 for no
+    /// limit.
     pub max_inflight_bytes: u64,
     /// A leader that does not hear from a quorum within an election timeout steps down, and nodes
     /// refuse votes while they hear from a leader.
     pub check_quorum: bool,
-    /// Ask whether an election could be won before starting it (Raft thesis, 9.6).
+    /// Enables pre-vote (Raft thesis, 9.6), so that a rejoining member does not disrupt the leader.
     pub pre_vote: bool,
     /// How linearizable reads are confirmed.
     pub read_only_option: ReadOnlyOption,
-    /// Followers drop proposals instead of passing them to the leader.
+    /// Followers drop proposals instead of forwarding them to the leader.
     pub disable_proposal_forwarding: bool,
-    /// Take any configuration change into the log. Without it a leader replaces by empty entries those
-    /// that could not be carried out at present; whoever sets this has checked them before.
+    /// Appends configuration changes without validation, so the caller must validate them. By default, a leader
+    /// replaces an invalid change with an empty entry.
     pub disable_conf_change_validation: bool,
     /// A leader that is removed, or made a learner, steps down.
     pub step_down_on_removal: bool,
-    /// Where log lines go.
+    /// Receives log messages.
     pub logger: Arc<dyn Logger>,
-    /// Spreads election timeouts.
+    /// Randomizes election timeouts.
     pub jitter: Box<dyn Jitter>,
-    /// The mistake to make, if any.
+    /// The deliberate bug to enable, if any.
     #[cfg(feature = "seeded-bugs")]
     pub seeded_bug: Option<SeededBug>,
 }
 
 impl Config {
-    /// The settings of etcd's server for node `id`: election after 10 ticks, a heartbeat per tick, 512
-    /// KiB per message, 512 messages under way, quorum checks and pre-votes, asynchronous storage off.
-    /// Log lines are dropped; the jitter follows from the id.
+    /// Returns etcd's defaults for node `id`: a 10-tick election timeout, a heartbeat per tick, 512 KiB per
+    /// message, 512 in-flight messages, CheckQuorum, pre-vote and synchronous writes. Logging is disabled, and the
+    /// jitter is seeded with `id`.
     pub fn new(id: u64) -> Self {
         Self {
             id,

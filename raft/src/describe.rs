@@ -1,6 +1,6 @@
-//! Text for people: entries, messages, `Ready`s, in the notation of etcd's tests.
+//! Human-readable formatting of entries, messages and `Ready`, in the notation of etcd's tests.
 //!
-//! For logs, tools and the conformance corpora; nothing parses it.
+//! The output is for logs, tools and conformance tests, and is not meant to be parsed.
 
 use std::fmt::Write as _;
 
@@ -71,7 +71,7 @@ pub fn describe_snapshot(snapshot: &Snapshot) -> String {
     )
 }
 
-/// Bytes as a quoted string; what is not printable is escaped.
+/// Formats bytes as a quoted string, escaping unprintable ones.
 pub fn quote(data: &[u8]) -> String {
     let mut out = String::from("\"");
     let control = |out: &mut String, byte: u8| match byte {
@@ -107,7 +107,7 @@ fn push(out: &mut String, text: std::fmt::Arguments<'_>) {
         .expect("writing to a String does not fail");
 }
 
-/// `v1 l2 r3 u4`: what [`crate::parse_conf_changes`] reads.
+/// Formats changes as `v1 l2 r3 u4`, the inverse of [`crate::parse_conf_changes`].
 pub fn describe_conf_changes(changes: &[ConfChangeSingle]) -> String {
     let changes: Vec<_> = changes
         .iter()
@@ -241,7 +241,7 @@ fn indented(message: &Message, indent: &str, format: EntryFormatter<'_>) -> Stri
     out
 }
 
-/// Everything a [`Ready`] asks for, over several lines.
+/// Formats a [`Ready`] over several lines.
 pub fn describe_ready(ready: &Ready, format: EntryFormatter<'_>) -> String {
     let mut out = String::new();
     if let Some(state) = &ready.soft_state {

@@ -7,67 +7,67 @@ use varve_proto::raftpb::MessageType;
 use crate::confchange::ConfChangeError;
 use crate::storage::StorageError;
 
-/// An error of the core.
+/// A Raft error.
 ///
-/// No input makes the core panic; what a peer sends or storage answers ends up here.
+/// Invalid peer messages and storage failures return an error instead of panicking.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Error {
-    /// The proposal was not taken: no leader, a transfer of leadership under way, too much uncommitted,
-    /// forwarding switched off, or the leader is no member any more. It will not appear in the log.
+    /// The proposal was dropped and will not appear in the log. There is no leader, a leadership transfer is in
+    /// progress, the uncommitted size limit is reached, forwarding is disabled, or the leader was removed.
     ProposalDropped,
-    /// A message of a kind that never comes from a peer.
+    /// A local message type was received from a peer.
     StepLocalMessage,
     /// A response from a node that is not in the configuration.
     StepPeerNotFound,
-    /// A setting makes no sense.
+    /// A setting is invalid.
     Config(&'static str),
     /// A message that no correct peer sends. It had no effect.
     Malformed {
         /// The message's type.
         kind: i32,
-        /// Its sender, as it says.
+        /// The claimed sender.
         from: u64,
-        /// What is wrong with it.
+        /// Why it is invalid.
         what: &'static str,
     },
-    /// The leader says that entries are committed which this node acknowledged and does not have.
+    /// The leader's commit index is past the end of the log: this node has lost entries that it acknowledged.
     CommitOutOfRange {
-        /// The commit index the leader told.
+        /// The leader's commit index.
         commit: u64,
-        /// Where this node's log ends.
+        /// The last index in the local log.
         last_index: u64,
     },
-    /// The leader sends an entry that contradicts one that is committed here.
+    /// An entry from the leader conflicts with a committed entry.
     CommittedConflict {
         /// Index of the first entry that differs.
         index: u64,
-        /// What is committed here.
+        /// The local commit index.
         committed: u64,
     },
-    /// The hard state says that entries are committed which the log does not have.
+    /// The hard state's commit index is past the end of the log.
     HardStateOutOfRange {
         /// Commit index of the hard state.
         commit: u64,
-        /// Where the log ends.
+        /// The last index in the local log.
         last: u64,
     },
-    /// Something was reported as applied that was not committed, or that was applied long ago.
+    /// A reported applied index is above the commit index or below the previous applied index.
     AppliedOutOfRange {
-        /// What was reported.
+        /// The reported index.
         applied: u64,
-        /// What was known as applied.
+        /// The previous applied index.
         previous: u64,
-        /// What is committed.
+        /// The local commit index.
         committed: u64,
     },
     /// The log already has entries; only an empty one can be bootstrapped.
     NotEmpty,
-    /// A configuration change that cannot be carried out.
+    /// A configuration change is invalid.
     ConfChange(ConfChangeError),
-    /// Storage could not answer.
+    /// Storage returned an error.
     Storage(StorageError),
-    /// The node stopped at an earlier error and takes no further part.
+    /// The node has stopped because of an earlier error.
     Stopped(Box<Error>),
 }
 
@@ -135,8 +135,8 @@ impl From<StorageError> for Error {
 }
 
 impl Error {
-    /// Whether the process should end rather than go on: this node's log and the cluster's contradict
-    /// each other, or storage fails. etcd panics here.
+    /// Whether the node must stop, because storage failed or its log conflicts with the cluster's. etcd panics in
+    /// these cases.
     pub fn is_fatal(&self) -> bool {
         match self {
             Error::CommitOutOfRange { .. }

@@ -8,12 +8,12 @@
 use std::fmt;
 use std::num::NonZeroU64;
 
-/// A member of the cluster, or one of the two local threads.
+/// The nonzero ID of a member or a local storage thread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(NonZeroU64);
 
 impl NodeId {
-    /// The node raftpb calls by this number. Zero is nobody: no leader, no vote.
+    /// Wraps a raw ID. Returns `None` for 0, which means no leader or no vote.
     pub const fn new(id: u64) -> Option<Self> {
         match NonZeroU64::new(id) {
             Some(id) => Some(Self(id)),
@@ -21,12 +21,12 @@ impl NodeId {
         }
     }
 
-    /// The number raftpb calls it by.
+    /// Returns the raw value.
     pub const fn get(self) -> u64 {
         self.0.get()
     }
 
-    /// The number raftpb writes for a node or nobody.
+    /// Returns the raw ID, or 0 for `None`.
     pub const fn number(id: Option<Self>) -> u64 {
         match id {
             Some(id) => id.get(),
@@ -42,7 +42,7 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// A term of office: at most one leader each.
+/// A Raft term. Each term has at most one leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Term(u64);
 
@@ -50,18 +50,17 @@ impl Term {
     /// Before the first election.
     pub const ZERO: Self = Self(0);
 
-    /// The term of this number.
+    /// Wraps a raw value.
     pub const fn new(term: u64) -> Self {
         Self(term)
     }
 
-    /// Its number.
+    /// Returns the raw value.
     pub const fn get(self) -> u64 {
         self.0
     }
 
-    /// The one after it; `None` at the end of numbers, which no cluster lives to see: terms from outside
-    /// are below 2^63.
+    /// Returns the next term, or `None` on overflow. Terms accepted from outside are below 2^63.
     pub const fn next(self) -> Option<Self> {
         match self.0.checked_add(1) {
             Some(next) => Some(Self(next)),
@@ -76,7 +75,7 @@ impl fmt::Display for Term {
     }
 }
 
-/// A position in the log. The first entry is at 1; 0 is before it.
+/// A log index. The first entry has index 1.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Index(u64);
 
@@ -84,41 +83,41 @@ impl Index {
     /// Before the first entry.
     pub const ZERO: Self = Self(0);
 
-    /// The position of this number.
+    /// Wraps a raw value.
     pub const fn new(index: u64) -> Self {
         Self(index)
     }
 
-    /// Its number.
+    /// Returns the raw value.
     pub const fn get(self) -> u64 {
         self.0
     }
 
-    /// The position after this one.
+    /// Returns the next index.
     ///
     /// # Panics
-    /// At the end of numbers: indexes from outside are below 2^63, and nobody appends as many entries.
+    /// On overflow. Indexes accepted from outside are below 2^63.
     #[must_use]
     pub const fn next(self) -> Self {
         self.plus(1)
     }
 
-    /// The position before this one; none is before 0, which is its own.
+    /// Returns the previous index, saturating at 0.
     #[must_use]
     pub const fn before(self) -> Self {
         Self(self.0.saturating_sub(1))
     }
 
-    /// The position that many entries later.
+    /// Adds `entries` to the index.
     ///
     /// # Panics
-    /// As [`Index::next`].
+    /// On overflow.
     #[must_use]
     pub const fn plus(self, entries: u64) -> Self {
         Self(self.0 + entries)
     }
 
-    /// How many entries it is from `earlier` to this; `None` if `earlier` is later.
+    /// Returns `self - earlier`, or `None` if `earlier` is greater.
     pub const fn since(self, earlier: Self) -> Option<u64> {
         self.0.checked_sub(earlier.0)
     }

@@ -4,24 +4,23 @@ use std::fmt;
 
 /// A source of election jitter.
 ///
-/// Members of one cluster must not share a sequence, or they campaign in step and split votes; a
-/// simulation wants a sequence it can repeat.
+/// Each member needs a different sequence to avoid repeated split votes. Simulations need a reproducible one.
 pub trait Jitter: fmt::Debug + Send {
     /// A number of ticks in `0..bound`. `bound` is the election timeout and never zero.
     fn ticks(&mut self, bound: usize) -> usize;
 }
 
-/// Jitter from a seed: the same seed gives the same timeouts.
+/// Deterministic jitter from a seed.
 ///
-/// The generator is SplitMix64 (Steele, Lea, Flood, "Fast splittable pseudorandom number generators",
-/// 2014); spread is all that is asked of it.
+/// The generator is SplitMix64 (Steele, Lea, Flood, "Fast splittable pseudorandom number generators", 2014), which
+/// is not cryptographic.
 #[derive(Clone, Debug)]
 pub struct SeededJitter {
     state: u64,
 }
 
 impl SeededJitter {
-    /// Starts the sequence of `seed`.
+    /// Creates a generator from `seed`.
     pub fn new(seed: u64) -> Self {
         Self { state: seed }
     }

@@ -1,61 +1,13 @@
-//! The Raft consensus algorithm as a state machine without I/O, clock or randomness, with the
-//! behaviour and the messages of etcd's raft 3.7.
+#![doc = include_str!("../README.md")]
 //!
-//! A [`RawNode`] takes ticks, proposals and messages, and hands out a [`Ready`]: entries to save,
-//! messages to send, entries to apply. Its driver (crate `raftnode` in the server) does that work and
-//! reports back. Nothing in here blocks, logs on its own, or depends on the order of a hash table:
-//! equal inputs give equal outputs, byte for byte.
+//! # Invariants
 //!
-//! # Example
-//! To run this example, create a Cargo project next to a checkout of this repository named `varve`:
-//!
-//! ```toml
-//! [dependencies]
-//! varve-raft = { path = "../varve/raft" }
-//! ```
-//!
-//! ```
-//! use varve_raft::{Config, Error, MemoryStorage, RawNode};
-//!
-//! fn main() -> Result<(), Error> {
-//!     let storage = MemoryStorage::with_voters(&[1]);
-//!     let mut node = RawNode::new(Config::new(1), storage.clone())?;
-//!     node.campaign()?;
-//!
-//!     let mut applied = Vec::new();
-//!     let mut proposed = false;
-//!     while node.has_ready() {
-//!         let ready = node.ready();
-//!         // A server writes these to a disk, and only then sends `ready.messages` to the other nodes.
-//!         if let Some(state) = ready.hard_state {
-//!             storage.set_hard_state(state);
-//!         }
-//!         storage.append(&ready.entries)?;
-//!         applied.extend(ready.committed_entries.iter().filter_map(|entry| entry.data.clone()));
-//!         node.advance(ready);
-//!         if !proposed && node.basic_status().lead == 1 {
-//!             node.propose("hello".into())?;
-//!             proposed = true;
-//!         }
-//!     }
-//!     assert_eq!(applied, ["hello"]);
-//!     Ok(())
-//! }
-//! ```
-//!
-//! With [`Config::async_storage_writes`] the node names the work as messages to its own threads, and goes on
-//! while a disk is busy; [`Ready`] tells how. `examples/three_nodes.rs` has a network.
-//!
-//! # Compatibility
-//! Messages and log entries are etcd's, of all versions since 3.4; what older and newer ones encode
-//! differently is accepted both ways. Log lines and the text of [`describe`] are etcd's too, which the
-//! conformance corpora check. Where behaviour differs on purpose, the item's documentation says so:
-//! malformed input is an [`Error`] and no panic, reads wait for a first commit of the term on a single
-//! voter too, a candidate leads only once its own vote is durable, and a leader that was removed does
-//! not answer reads alone. The README lists these, and which test holds what.
-//!
-//! # Not here
-//! Disks, networks, clocks, membership lists: `raftnode`.
+//! 1. A [`RawNode`] does no I/O and never blocks. It consumes ticks, proposals and messages, and returns work in a
+//!    [`Ready`]. `varve-raftnode` adds the disk, network and clock.
+//! 2. The same inputs produce the same outputs, byte for byte.
+//! 3. The caller must persist state before sending the messages that depend on it. [`Ready`] gives the order, with and
+//!    without [`Config::async_storage_writes`].
+//! 4. Messages and entries are compatible with etcd 3.4 to 3.7. Log lines and the output of [`describe`] match etcd's.
 #![forbid(unsafe_code)]
 #![warn(unnameable_types)]
 
@@ -105,7 +57,4 @@ pub use tracker::{
     Configuration, InflightLimits, Inflights, Progress, ProgressMap, ProgressState, Tracker,
 };
 
-// The examples of the README compile and run with the documentation tests.
-#[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-struct Readme;
+pub use varve_proto as proto;

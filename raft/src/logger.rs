@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-/// How loud a line is.
+/// The severity of a log message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Level {
@@ -13,7 +13,7 @@ pub enum Level {
     Info,
     /// Something an operator may have to look at.
     Warn,
-    /// A request or message that could not be honoured.
+    /// A request or message could not be processed.
     Error,
 }
 
@@ -28,12 +28,11 @@ impl fmt::Display for Level {
     }
 }
 
-/// Receives the core's log lines, on the thread that drives the core.
+/// Receives log messages on the thread that drives the node.
 ///
-/// Lines are not formatted unless [`Logger::log`] formats them, so a logger that drops a level costs
-/// a call.
+/// Formatting is left to [`Logger::log`], so a discarded message costs only the call.
 pub trait Logger: fmt::Debug + Send + Sync {
-    /// Takes one line, without its newline.
+    /// Logs one message, which has no trailing newline.
     fn log(&self, level: Level, line: fmt::Arguments<'_>);
 
     /// Logs at [`Level::Debug`].

@@ -6,19 +6,19 @@ use crate::entry::{EntryId, malformed_run};
 use crate::error::Error;
 use crate::ids::{Index, NodeId, Term};
 
-/// The id no node has: no leader, no vote.
+/// The placeholder ID for no leader or no vote.
 pub const NONE: u64 = 0;
 
-/// Addressee of [`MessageType::MsgStorageAppend`]: whoever makes the log durable.
+/// The recipient of [`MessageType::MsgStorageAppend`]: the thread that persists the log.
 pub const LOCAL_APPEND_THREAD: u64 = u64::MAX;
 
-/// Addressee of [`MessageType::MsgStorageApply`]: whoever applies committed entries.
+/// The recipient of [`MessageType::MsgStorageApply`]: the thread that applies committed entries.
 pub const LOCAL_APPLY_THREAD: u64 = u64::MAX - 1;
 
 /// Terms and indexes from outside must stay below this, so that none of ours can overflow.
 const MAX_POSITION: u64 = u64::MAX >> 1;
 
-/// Whether an id names one of the two local threads.
+/// Whether an ID names one of the two local threads.
 pub fn is_local_target(id: u64) -> bool {
     id == LOCAL_APPEND_THREAD || id == LOCAL_APPLY_THREAD
 }
@@ -44,7 +44,7 @@ pub fn is_local_message(kind: MessageType) -> bool {
     )
 }
 
-/// Whether messages of this kind answer an earlier one; those of strangers are refused.
+/// Whether this message type is a response. Responses from unknown peers are rejected.
 pub fn is_response_message(kind: MessageType) -> bool {
     use MessageType as T;
     matches!(
@@ -60,7 +60,7 @@ pub fn is_response_message(kind: MessageType) -> bool {
     )
 }
 
-/// The kind of a message, unless it is one this version does not know.
+/// Returns a message's type, or `None` if it is unknown.
 pub fn kind_of(message: &Message) -> Option<MessageType> {
     MessageType::try_from(message.r#type).ok()
 }
@@ -73,7 +73,7 @@ pub(crate) fn snapshot_id(snapshot: &Snapshot) -> EntryId {
     }
 }
 
-/// A snapshot of nothing is no snapshot: older peers put one into every message.
+/// Whether the snapshot is empty, which means no snapshot. Older peers include one in every message.
 pub fn is_empty_snapshot(snapshot: &Snapshot) -> bool {
     snapshot.metadata.index == 0
 }
@@ -86,7 +86,7 @@ pub(crate) fn snapshot_of(message: &Message) -> Option<&Snapshot> {
         .filter(|snapshot| !is_empty_snapshot(snapshot))
 }
 
-/// Whether nothing was ever saved.
+/// Whether the term, vote and commit index are all 0.
 pub fn is_empty_hard_state(state: &HardState) -> bool {
     *state == HardState::default()
 }

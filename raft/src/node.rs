@@ -33,29 +33,31 @@ mod extensions;
 /// Whether a snapshot reached its receiver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum SnapshotStatus {
-    /// It arrived.
+    /// The snapshot was delivered.
     Finish,
-    /// It did not, or was not accepted.
+    /// The transfer failed, or the snapshot was rejected.
     Failure,
 }
 
-/// A member of a cluster that is being created.
+/// An initial member of a new cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// Its id.
+    /// The member's ID.
     pub id: u64,
-    /// What the application wants to find in the entry that adds it.
+    /// Application data for the configuration change that adds the member.
     pub context: Bytes,
 }
 
-/// A node. Not shared between threads.
+/// A Raft node, driven by one thread at a time.
+///
+/// Feed it ticks, proposals and messages, and process each [`Ready`] that it returns.
 ///
 /// ```
 /// use varve_raft::{Config, MemoryStorage, RawNode, StateRole};
 ///
 /// let mut node = RawNode::new(Config::new(1), MemoryStorage::with_voters(&[1, 2, 3]))?;
 /// while !node.has_ready() {
-///     node.tick(); // ten to twenty of them without a leader start an election
+///     node.tick(); // an election starts after 10 to 20 ticks
 /// }
 /// let ready = node.ready();
 /// let asked: Vec<u64> = ready.messages.iter().map(|message| message.to).collect();
@@ -78,11 +80,11 @@ pub struct RawNode<S> {
 }
 
 impl<S: Storage> RawNode<S> {
-    /// A node that continues from what `storage` holds, as a follower.
+    /// Creates a follower from the state in `storage`.
     ///
     /// # Errors
-    /// [`Error::Config`] for settings that contradict each other; errors of storage, and of a hard
-    /// state or configuration in it that does not fit its log.
+    /// [`Error::Config`] for invalid settings, a storage error, or a stored hard state or configuration that is
+    /// inconsistent with the log.
     pub fn new(config: Config, storage: S) -> Result<Self, Error> {
         let raft = Raft::new(config, storage)?;
         Ok(Self {
@@ -95,14 +97,14 @@ impl<S: Storage> RawNode<S> {
         })
     }
 
-    /// Puts the entries that add the first members into an empty log, as committed. Every member of a
-    /// new cluster does this with the same peers in the same order.
+    /// Appends committed entries that add the initial members to an empty log. Every member of a new cluster must
+    /// pass the same peers in the same order.
     ///
-    /// The members are in the configuration at once, so that this node may campaign; the entries are
-    /// handed out to be applied like any others, which adds the members again, to no effect.
+    /// The configuration takes effect immediately, so the node can campaign. The entries are also returned for
+    /// applying, which has no further effect.
     ///
     /// # Errors
-    /// [`Error::NotEmpty`] if the log has entries, [`Error::Config`] without peers.
+    /// [`Error::NotEmpty`] if the log has entries, or [`Error::Config`] if `peers` is empty.
     pub fn bootstrap(&mut self, peers: &[Peer]) -> Result<(), Error> {
         if peers.is_empty() {
             return Err(Error::Config("must provide at least one peer to Bootstrap"));
@@ -174,7 +176,7 @@ impl<S: Storage> RawNode<S> {
         self.note(result)
     }
 
-    /// One unit of the node's time has passed.
+    /// Advances the logical clock by one tick.
     pub fn tick(&mut self) {
         if self.failed.is_none() {
             let result = self.raft.tick();
@@ -182,24 +184,23 @@ impl<S: Storage> RawNode<S> {
         }
     }
 
-    /// Starts an election now, unless this node leads or cannot.
+    /// Starts an election, unless this node is the leader or is not eligible.
     ///
     /// # Errors
-    /// [`Error::Stopped`], and what stops the node.
+    /// [`Error::Stopped`], or a fatal error.
     pub fn campaign(&mut self) -> Result<(), Error> {
         self.step_checked(local(MessageType::MsgHup))
     }
 
-    /// Proposes an entry.
+    /// Proposes an entry. It can still be lost until it is returned as a committed entry.
     ///
     /// # Errors
-    /// [`Error::ProposalDropped`]. That it was taken says nothing yet: it is in the log for good once
-    /// it comes back among the committed entries.
+    /// [`Error::ProposalDropped`].
     pub fn propose(&mut self, data: Bytes) -> Result<(), Error> {
         self.propose_entries(std::iter::once(data))
     }
 
-    /// Proposes entries, in one message and in this order; either all or none are taken.
+    /// Proposes entries in order, in one message. Either all or none are accepted.
     ///
     /// # Errors
     /// As for [`RawNode::propose`].
@@ -221,11 +222,9 @@ impl<S: Storage> RawNode<S> {
         })
     }
 
-    /// Proposes a configuration change. A leader for which it is not possible at present puts an empty
-    /// entry in its place.
+    /// Proposes a configuration change. If it is not currently valid, the leader appends an empty entry instead.
     ///
-    /// `ConfChangeV2` must not be proposed while an etcd server of a version up to 3.6 is a member:
-    /// those cannot apply it.
+    /// Do not propose a `ConfChangeV2` in a cluster with etcd 3.6 or older, which cannot apply it.
     ///
     /// # Errors
     /// As for [`RawNode::propose`].
@@ -237,21 +236,20 @@ impl<S: Storage> RawNode<S> {
         })
     }
 
-    /// Whether this leader has still to apply a configuration change of which somebody may know that it is in
-    /// effect: one that is committed, or that was in its log when it was elected. Another change proposed now
-    /// would become an empty entry; whoever proposes it once this is false again loses nothing.
+    /// Whether this leader has an unapplied configuration change that is committed or predates its election.
     ///
-    /// False for a change that is not committed: nobody was told of it, so a second one is its rival.
+    /// A client may already have seen that change take effect. Delay the next one until this returns `false`, or it
+    /// becomes an empty entry. An uncommitted change from this term does not count, because a second change is then
+    /// concurrent with it.
     pub fn is_applying_conf_change(&self) -> bool {
         self.raft.is_applying_conf_change()
     }
 
-    /// Adopts a configuration change, when the application applies its entry; returns the
-    /// configuration it leads to. Not called for a change that the application rejects.
+    /// Applies a committed configuration change, and returns the new configuration. Do not call it for a change
+    /// that the application rejects.
     ///
-    /// A change that cannot be carried out stops the node, since other members may do differently; the
-    /// result is the unchanged configuration then. [`RawNode::try_apply_conf_change`] leaves that
-    /// decision to the caller.
+    /// An invalid change stops the node, because members could otherwise diverge, and returns the unchanged
+    /// configuration. To handle the error instead, use [`RawNode::try_apply_conf_change`].
     pub fn apply_conf_change(&mut self, change: ConfChangeV2) -> ConfState {
         match self.try_apply_conf_change(&change) {
             Ok(conf_state) => conf_state,
@@ -262,10 +260,10 @@ impl<S: Storage> RawNode<S> {
         }
     }
 
-    /// Adopts a configuration change, or reports why it cannot be and changes nothing.
+    /// Applies a committed configuration change.
     ///
     /// # Errors
-    /// [`Error::ConfChange`] when it cannot be carried out, [`Error::Stopped`].
+    /// [`Error::ConfChange`] if it is invalid, or [`Error::Stopped`]. The configuration is unchanged.
     pub fn try_apply_conf_change(
         &mut self,
         change: &impl ConfChangeExt,
@@ -275,13 +273,11 @@ impl<S: Storage> RawNode<S> {
         self.note(result)
     }
 
-    /// Adopts the configuration change of the entry at `index`, like
-    /// [`RawNode::try_apply_conf_change`], unless the node has taken over a snapshot of that index or a
-    /// later one meanwhile: then its configuration has the change, and perhaps later ones, already.
+    /// Like [`RawNode::try_apply_conf_change`], but skips the change if the node has installed a snapshot at or
+    /// after `index`.
     ///
-    /// With asynchronous writes that can happen, since entries handed out before may be applied after
-    /// the snapshot arrived; drivers that write so use this. What it returns then is not the
-    /// configuration as of `index`: [`RawNode::is_superseded`] tells.
+    /// Use it with asynchronous writes, where an entry can be applied after a newer snapshot has arrived. The
+    /// result is then not the configuration at `index`; check [`RawNode::is_superseded`].
     ///
     /// # Errors
     /// As for [`RawNode::try_apply_conf_change`].
@@ -297,23 +293,20 @@ impl<S: Storage> RawNode<S> {
         self.try_apply_conf_change(change)
     }
 
-    /// Whether the node's configuration is that of a snapshot which has the entry at `index`, while the
-    /// application may still be about to apply that entry. A configuration returned for such an entry
-    /// must not be recorded as that of its index.
+    /// Whether the configuration comes from a snapshot that already covers `index`. If so, do not record it as the
+    /// configuration at `index`.
     pub fn is_superseded(&self, index: u64) -> bool {
         Index::new(index) <= self.raft.config_snapshot
     }
 
-    /// Takes a message from a peer or from a storage thread.
+    /// Processes a message from a peer or a local storage thread.
     ///
-    /// Storage threads are known by their ids. A transport must not let those in as senders from
-    /// outside: it checks that a message comes from the peer it names, or drops
-    /// [`crate::is_local_message`].
+    /// Storage threads are identified only by their IDs. The transport must therefore verify each message's sender,
+    /// or drop the types for which [`crate::is_local_message`] is true.
     ///
     /// # Errors
-    /// [`Error::StepLocalMessage`], [`Error::StepPeerNotFound`] and [`Error::Malformed`] refuse the
-    /// message. One for which [`Error::is_fatal`] says so means that this node's log contradicts the
-    /// cluster's.
+    /// [`Error::StepLocalMessage`], [`Error::StepPeerNotFound`] and [`Error::Malformed`] reject only the message.
+    /// If [`Error::is_fatal`], the node must stop.
     pub fn step(&mut self, message: Message) -> Result<(), Error> {
         let from_storage = is_local_target(message.from);
         if let Some(kind) = kind_of(&message) {
@@ -333,7 +326,7 @@ impl<S: Storage> RawNode<S> {
         self.step_checked(message)
     }
 
-    /// Whether [`RawNode::ready`] has anything to say.
+    /// Whether [`RawNode::ready`] would return any work.
     pub fn has_ready(&self) -> bool {
         let raft = &self.raft;
         let hard_state = raft.hard_state();
@@ -354,10 +347,10 @@ impl<S: Storage> RawNode<S> {
         !self.raft.config.async_storage_writes
     }
 
-    /// Everything there is to do now. Each piece of work is handed out once.
+    /// Returns the pending work. Each item is returned once.
     ///
     /// # Panics
-    /// With synchronous writes, if the `Ready` before was not passed to [`RawNode::advance`].
+    /// With synchronous writes, if the previous `Ready` was not passed to [`RawNode::advance`].
     pub fn ready(&mut self) -> Ready {
         assert!(
             self.on_advance.is_empty() && self.applied_on_advance.is_none(),
@@ -452,10 +445,10 @@ impl<S: Storage> RawNode<S> {
         Ok(ready)
     }
 
-    /// The work of the last `Ready` is done. Only with synchronous writes.
+    /// Reports that the last `Ready` has been processed.
     ///
     /// # Panics
-    /// With asynchronous writes: the responses in the messages say this there.
+    /// With asynchronous writes, where storage responses report completion instead.
     pub fn advance(&mut self, ready: Ready) {
         assert!(
             !self.raft.config.async_storage_writes,
@@ -477,11 +470,10 @@ impl<S: Storage> RawNode<S> {
         }
     }
 
-    /// Takes back what is left of a `Ready` whose work is done, for the vectors in it: the next ones need
-    /// not be allocated. [`RawNode::advance`] does it by itself. With asynchronous writes it is optional;
-    /// a driver that takes messages and responses out (`drain`, `take`) and leaves the vectors gains most.
+    /// Reuses the vectors of a processed `Ready` to avoid allocations. Any remaining contents are dropped.
     ///
-    /// Everything still in it is dropped, so nothing must be left in it that has yet to be done.
+    /// [`RawNode::advance`] does this automatically. With asynchronous writes it is optional, and works best if the
+    /// driver drains the vectors instead of moving them out.
     pub fn recycle(&mut self, ready: Ready) {
         let buffers = &mut self.raft.buffers;
         buffers.entries.give(ready.entries);
@@ -493,10 +485,10 @@ impl<S: Storage> RawNode<S> {
         buffers.messages.give(messages);
     }
 
-    /// Asks for an index at which a linearizable read may be served; it comes as a
-    /// [`crate::ReadState`] with the same `ctx`, or never, if no leader is known or messages get lost.
-    /// A retry needs a `ctx` of its own: a leader of an older version could otherwise take a late
-    /// acknowledgement of the first try for one of the second.
+    /// Requests a read index for a linearizable read. The result is a [`crate::ReadState`] with the same `ctx`.
+    ///
+    /// The request is silently lost if there is no leader or a message is dropped. Retry with a new `ctx`, because
+    /// an older etcd leader could count a late acknowledgment toward the retry.
     pub fn read_index(&mut self, ctx: Bytes) {
         let mut entries = self.raft.buffers.entries.take();
         entries.push(proposal(ctx));
@@ -507,7 +499,7 @@ impl<S: Storage> RawNode<S> {
         self.settle(result);
     }
 
-    /// Asks the leader to hand over to this member.
+    /// Requests a leadership transfer to `transferee`.
     pub fn transfer_leader(&mut self, transferee: u64) {
         let from = transferee;
         let result = self.step_checked(Message {
@@ -517,14 +509,14 @@ impl<S: Storage> RawNode<S> {
         self.settle(result);
     }
 
-    /// Forgets who leads, so that this follower votes for anyone up to date. For drivers that know
-    /// better that the leader is gone. Of no effect with lease-based reads, which rest on that memory.
+    /// Forgets the current leader, so that this follower can vote immediately. Use it when the leader is known to
+    /// be down. It has no effect with lease-based reads.
     pub fn forget_leader(&mut self) {
         let result = self.step_checked(local(MessageType::MsgForgetLeader));
         self.settle(result);
     }
 
-    /// The last message to this member did not get through.
+    /// Reports that a message to member `id` could not be delivered.
     pub fn report_unreachable(&mut self, id: u64) {
         let result = self.step_checked(Message {
             from: id,
@@ -533,8 +525,8 @@ impl<S: Storage> RawNode<S> {
         self.settle(result);
     }
 
-    /// What became of the snapshot sent to this member. Must follow every `MsgSnap`: until then the
-    /// member gets nothing else.
+    /// Reports the outcome of a snapshot transfer. Call it for every `MsgSnap`, because replication to that member
+    /// is paused until then.
     pub fn report_snapshot(&mut self, id: u64, status: SnapshotStatus) {
         let reject = status == SnapshotStatus::Failure;
         let result = self.step_checked(Message {
@@ -545,12 +537,12 @@ impl<S: Storage> RawNode<S> {
         self.settle(result);
     }
 
-    /// Everything the node can tell about itself.
+    /// Returns the full status, including the configuration and replication progress.
     pub fn status(&self) -> Status {
         Status::of(&self.raft)
     }
 
-    /// The essentials.
+    /// Returns the status without the configuration and replication progress.
     pub fn basic_status(&self) -> BasicStatus {
         BasicStatus::of(&self.raft)
     }

@@ -13,14 +13,14 @@ pub use joint::JointConfig;
 pub use majority::MajorityConfig;
 pub use node_set::NodeSet;
 
-/// Where a vote stands.
+/// The outcome of a vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum VoteResult {
-    /// Votes still out can decide it either way.
+    /// The outcome depends on outstanding votes.
     Pending,
     /// A quorum can no longer be reached.
     Lost,
-    /// A quorum said yes.
+    /// A quorum granted the vote.
     Won,
 }
 

@@ -19,12 +19,12 @@ use varve_proto::raftpb::Message;
 use crate::ids::{Index, NodeId};
 use crate::quorum::JointConfig;
 
-/// The answer to a read: once the application has applied `index`, it can be served.
+/// The result of a ReadIndex request. The read can be served once `index` is applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadState {
     /// The index to wait for.
     pub index: u64,
-    /// What [`crate::RawNode::read_index`] was called with.
+    /// The context passed to [`crate::RawNode::read_index`].
     pub request_ctx: Bytes,
 }
 

@@ -11,7 +11,7 @@ use crate::message::{LOCAL_APPEND_THREAD, LOCAL_APPLY_THREAD, local, message};
 use crate::read_index::ReadState;
 use crate::role::StateRole;
 
-/// What need not survive a restart.
+/// Volatile state, which is not persisted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SoftState {
     /// The leader this node knows of, or [`crate::NONE`].
@@ -20,27 +20,27 @@ pub struct SoftState {
     pub role: StateRole,
 }
 
-/// Work for the driver.
+/// A batch of work for the caller: state to persist, messages to send and entries to apply.
 ///
 /// # Synchronous writes
-/// In this order: save `hard_state`, `entries` and `snapshot` (with an fsync if `must_sync`), send
-/// `messages`, apply `snapshot` and `committed_entries`, and call [`crate::RawNode::advance`].
-/// The next `Ready` can be had only then.
+/// 1. Persist `hard_state`, `entries` and `snapshot`, with an fsync if `must_sync` is set.
+/// 2. Send `messages`.
+/// 3. Apply `snapshot` and `committed_entries`.
+/// 4. Call [`crate::RawNode::advance`] before requesting the next `Ready`.
 ///
 /// # Asynchronous writes
-/// Everything is in `messages`; the other fields say the same again, for whoever wants to look.
-/// - `MsgStorageAppend`, to [`crate::LOCAL_APPEND_THREAD`]: save its entries, its snapshot, and if they
-///   are not all zero its term, vote and commit as hard state. If it has responses, these must be
-///   durable before the responses are released.
-/// - `MsgStorageApply`, to [`crate::LOCAL_APPLY_THREAD`]: apply its entries, then release its response.
-///   A snapshot of an earlier `MsgStorageAppend` is applied before; entries it contains may still
-///   come after it, and are to be skipped ([`crate::RawNode::apply_conf_change_at`]).
-/// - All others may be sent at once, while those are being worked on.
+/// Storage work arrives in `messages`, and the corresponding fields are only informational.
+/// - `MsgStorageAppend`, to [`crate::LOCAL_APPEND_THREAD`]: persist its entries and snapshot, and its term, vote
+///   and commit as the hard state unless all are 0. If it has responses, sync before delivering them.
+/// - `MsgStorageApply`, to [`crate::LOCAL_APPLY_THREAD`]: apply its entries, then deliver its response. Apply the
+///   snapshot of any earlier `MsgStorageAppend` first, and skip the entries that it covers
+///   ([`crate::RawNode::apply_conf_change_at`]).
+/// - Other messages can be sent immediately.
 ///
-/// A response is stepped if it is for this node and sent otherwise. Messages to one thread must be
-/// worked on in order and none may be lost; several may be under way.
+/// To deliver a response, step it if it is addressed to this node, and send it otherwise. Several storage messages
+/// can be in flight, but each thread must process all of its messages in order.
 ///
-/// What is left of a `Ready` may be given back by [`crate::RawNode::recycle`].
+/// [`crate::RawNode::recycle`] reuses the buffers of a processed `Ready`.
 #[must_use = "dropping it loses entries and votes that must be written"]
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Ready {
@@ -50,7 +50,7 @@ pub struct Ready {
     pub hard_state: Option<HardState>,
     /// Entries to save.
     pub entries: Vec<Entry>,
-    /// A snapshot to save, then apply; entries continue it.
+    /// A snapshot to persist and then apply. `entries` follow it.
     pub snapshot: Option<Snapshot>,
     /// Entries to apply.
     pub committed_entries: Vec<Entry>,
@@ -58,8 +58,8 @@ pub struct Ready {
     pub messages: Vec<Message>,
     /// Reads that may be served once their index is applied.
     pub read_states: Vec<ReadState>,
-    /// Whether what is to be saved must be durable before `messages` leave. A commit index alone need
-    /// not be.
+    /// Whether the writes must be synced before `messages` are sent. A change of only the commit index needs no
+    /// sync.
     pub must_sync: bool,
 }
 

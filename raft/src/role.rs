@@ -7,17 +7,17 @@ use varve_proto::raftpb::Message;
 use crate::ids::{Index, NodeId};
 use crate::read_index::ReadQueue;
 
-/// A node's role, without its data.
+/// A node's Raft role.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum StateRole {
-    /// Takes the log from a leader, or waits for one.
+    /// Replicates the leader's log, or waits for a leader.
     #[default]
     Follower,
     /// Collects votes.
     Candidate,
-    /// Decides the log.
+    /// Accepts proposals and replicates the log.
     Leader,
-    /// Asks whether collecting votes would succeed.
+    /// Collects pre-votes.
     PreCandidate,
 }
 

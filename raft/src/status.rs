@@ -6,31 +6,31 @@ use crate::role::StateRole;
 use crate::storage::Storage;
 use crate::tracker::{Configuration, ProgressMap};
 
-/// The essentials, cheap to get.
+/// The part of a node's status that is cheap to compute.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BasicStatus {
-    /// This node.
+    /// This node's ID.
     pub id: u64,
-    /// Its term.
+    /// The current term.
     pub term: u64,
-    /// Whom it voted for in that term, or [`crate::NONE`].
+    /// The vote in this term, or [`crate::NONE`].
     pub vote: u64,
-    /// Index up to which the log is known to be committed.
+    /// The commit index.
     pub commit: u64,
-    /// Index up to which the application reported to have applied it.
+    /// The applied index, as reported by the application.
     pub applied: u64,
-    /// The leader it knows of, or [`crate::NONE`].
+    /// The known leader, or [`crate::NONE`].
     pub lead: u64,
-    /// Its role.
+    /// The current role.
     pub role: StateRole,
-    /// Whom it is handing leadership to, or [`crate::NONE`].
+    /// The target of a leadership transfer, or [`crate::NONE`].
     pub lead_transferee: u64,
 }
 
-/// Everything.
+/// A node's full status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// The essentials.
+    /// The role, term and log indexes.
     pub basic: BasicStatus,
     /// The active configuration.
     pub config: Configuration,

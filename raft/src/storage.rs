@@ -12,17 +12,17 @@ use varve_proto::raftpb::{ConfState, Entry, HardState, Snapshot};
 
 pub use memory::MemoryStorage;
 
-/// Why storage could not answer.
+/// A storage error.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum StorageError {
-    /// The index lies before what is kept.
+    /// The index has been compacted.
     Compacted,
     /// A snapshot at this index or a later one exists already.
     SnapOutOfDate,
-    /// The index lies behind the end of the log.
+    /// The index is past the end of the log.
     Unavailable,
-    /// The snapshot is being made; ask again later.
+    /// The snapshot is still being created. Retry later.
     SnapshotTemporarilyUnavailable,
     /// Entries would leave a gap.
     Gap {
@@ -31,7 +31,7 @@ pub enum StorageError {
         /// Index of the first entry that was to be appended.
         first: u64,
     },
-    /// The storage itself failed. The core stops on this one.
+    /// The storage failed, which stops the node.
     Failed(Arc<dyn std::error::Error + Send + Sync>),
 }
 
@@ -68,26 +68,23 @@ impl std::error::Error for StorageError {
 /// Result of a storage operation.
 pub type StorageResult<T> = Result<T, StorageError>;
 
-/// The stable part of a node's log, and where it started.
+/// Read access to a node's persisted log, hard state and snapshot.
 ///
-/// Called on the thread that drives the core. An error other than
-/// [`StorageError::Compacted`], [`StorageError::Unavailable`] and
-/// [`StorageError::SnapshotTemporarilyUnavailable`] stops the node.
+/// It is called on the thread that drives the node. Any error except [`StorageError::Compacted`],
+/// [`StorageError::Unavailable`] and [`StorageError::SnapshotTemporarilyUnavailable`] stops the node.
 pub trait Storage {
-    /// What was last saved of term, vote and commit (all zero if nothing was), and the configuration
-    /// at the start of the log. Read once, when the node is made.
+    /// Returns the saved hard state, which is all zero for a new node, and the configuration at the start of the
+    /// log. Called once, when the node is created.
     fn initial_state(&self) -> Result<(HardState, ConfState), StorageError>;
 
-    /// The entries with indexes in `range`, cut off before their encoded size exceeds `max_size`, but
-    /// never empty.
+    /// Returns the entries in `range`, up to an encoded size of `max_size` but at least one.
     ///
     /// # Errors
-    /// [`StorageError::Compacted`] if it begins before [`Storage::first_index`],
-    /// [`StorageError::Unavailable`] if it ends behind [`Storage::last_index`].
+    /// [`StorageError::Compacted`] if the range starts before [`Storage::first_index`], or
+    /// [`StorageError::Unavailable`] if it extends past [`Storage::last_index`].
     fn entries(&self, range: Range<u64>, max_size: u64) -> Result<Vec<Entry>, StorageError>;
 
-    /// As [`Storage::entries`], added to `out`, which is empty: the core uses one vector again and again.
-    /// Worth implementing where it saves an allocation.
+    /// Like [`Storage::entries`], but fills the empty, reused vector `out`. Override it to save an allocation.
     fn entries_into(
         &self,
         range: Range<u64>,
@@ -98,14 +95,14 @@ pub trait Storage {
         Ok(())
     }
 
-    /// The term of an entry from the one before [`Storage::first_index`], whose term outlives it, to
+    /// Returns the term at `index`, which can range from one before [`Storage::first_index`] to
     /// [`Storage::last_index`].
     ///
     /// # Errors
-    /// [`StorageError::Compacted`] before and [`StorageError::Unavailable`] behind that range.
+    /// [`StorageError::Compacted`] below that range, and [`StorageError::Unavailable`] above it.
     fn term(&self, index: u64) -> Result<u64, StorageError>;
 
-    /// Index of the last entry, or of what came before the log if it is empty.
+    /// The index of the last entry, or one before [`Storage::first_index`] if the log is empty.
     fn last_index(&self) -> Result<u64, StorageError>;
 
     /// Index of the first entry that can still be read; one past [`Storage::last_index`] if there is

@@ -23,7 +23,7 @@ use crate::quorum::VoteResult;
 /// The active configuration together with the progress of its members.
 #[derive(Clone, Debug)]
 pub struct Tracker {
-    /// Who votes, who only learns.
+    /// The voters and learners.
     pub config: Configuration,
     /// Progress of every voter and learner, this node included.
     pub progress: ProgressMap,
@@ -40,8 +40,7 @@ pub(crate) struct Tally {
 }
 
 impl Tracker {
-    /// An empty configuration whose members will each have a window of unacknowledged appends with
-    /// these limits.
+    /// Creates an empty configuration. `limits` bounds each member's in-flight appends.
     pub fn new(limits: InflightLimits) -> Self {
         Self {
             config: Configuration::default(),

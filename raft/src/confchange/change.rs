@@ -9,12 +9,12 @@ use varve_proto::raftpb::{
 
 use super::ConfChangeError;
 
-/// What both kinds of configuration change have in common.
+/// Conversions for both `ConfChange` and `ConfChangeV2`.
 pub trait ConfChangeExt {
-    /// The change as the newer kind, which says all that the older can.
+    /// Converts the change to a `ConfChangeV2`.
     fn to_v2(&self) -> ConfChangeV2;
 
-    /// The entry that carries the change: its type, and its payload in the kind it came in.
+    /// Encodes the change as a log entry, preserving its version.
     fn to_entry(&self) -> Entry;
 }
 
@@ -67,16 +67,17 @@ pub(crate) fn leave_joint_entry() -> Entry {
     entry(EntryType::EntryConfChangeV2, None)
 }
 
-/// The change that an entry carries; `None` for an entry of another type.
+/// Decodes the configuration change in an entry. Returns `None` for other entry types.
 ///
-/// Whoever applies entries gives it to [`RawNode::apply_conf_change`](crate::RawNode::apply_conf_change):
-/// a change holds from then on.
+/// The change takes effect when the application passes it to
+/// [`RawNode::apply_conf_change`](crate::RawNode::apply_conf_change).
 ///
 /// # Errors
 /// [`ConfChangeError::Undecodable`].
 ///
+/// # Examples
 /// ```
-/// use varve_proto::raftpb::{ConfChange, ConfChangeType, Entry};
+/// use varve_raft::proto::raftpb::{ConfChange, ConfChangeType, Entry};
 /// use varve_raft::{ConfChangeExt, decode_conf_change};
 ///
 /// let add = ConfChange {
@@ -130,11 +131,10 @@ pub(crate) fn mode(change: &ConfChangeV2) -> Result<Mode, ConfChangeError> {
     })
 }
 
-/// Reads changes in short notation: `v1 l2 r3 u4` makes 1 a voter and 2 a learner, removes 3 and
-/// updates 4.
+/// Parses changes in etcd's test notation: `v1 l2 r3 u4` adds voter 1 and learner 2, removes 3 and updates 4.
 ///
 /// # Errors
-/// The part that is not understood, as text.
+/// A message with the invalid token.
 pub fn parse_conf_changes(text: &str) -> Result<Vec<ConfChangeSingle>, String> {
     text.split_whitespace()
         .map(|token| {

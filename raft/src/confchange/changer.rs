@@ -7,22 +7,21 @@ use crate::ids::{Index, NodeId};
 use crate::quorum::NodeSet;
 use crate::tracker::{Configuration, Progress, ProgressMap, Tracker};
 
-/// The outcome of a change: adopt both or neither.
+/// The configuration and progress after a change. Apply both or neither.
 pub type Change = (Configuration, ProgressMap);
 
-/// Computes changes of the configuration in `tracker`, which it leaves alone.
+/// Computes configuration changes without modifying `tracker`.
 #[derive(Clone, Copy, Debug)]
 pub struct Changer<'a> {
     /// The present configuration and progress.
     pub tracker: &'a Tracker,
-    /// The last index of the log: where members that are added get probed.
+    /// The last log index, at which new members are probed.
     pub last_index: Index,
 }
 
 impl Changer<'_> {
-    /// Starts a joint change: the present voters become the outgoing half, and `changes` apply to a
-    /// copy of them, the incoming half (`C_{new,old}` of the Raft thesis, 4.3). `auto_leave` is only
-    /// recorded.
+    /// Enters joint consensus (Raft thesis, 4.3). The current voters become the outgoing set, and `changes` are
+    /// applied to a copy, the incoming set. `auto_leave` is only recorded.
     pub fn enter_joint(
         &self,
         auto_leave: bool,
@@ -41,8 +40,8 @@ impl Changer<'_> {
         checked(config, progress)
     }
 
-    /// Ends a joint change: the outgoing half is dropped, members only it had are forgotten, and those
-    /// that waited for this become learners.
+    /// Leaves joint consensus. Members that are only in the outgoing set are removed, and those in `learners_next`
+    /// become learners.
     pub fn leave_joint(&self) -> Result<Change, ConfChangeError> {
         let (mut config, mut progress) = self.checked_copy()?;
         if !config.voters.is_joint() {
@@ -63,7 +62,7 @@ impl Changer<'_> {
         checked(config, progress)
     }
 
-    /// Carries out changes that together add or remove at most one voter, in one step.
+    /// Applies changes that add or remove at most one voter in total, without joint consensus.
     pub fn simple(&self, changes: &[ConfChangeSingle]) -> Result<Change, ConfChangeError> {
         let (mut config, mut progress) = self.checked_copy()?;
         if config.voters.is_joint() {

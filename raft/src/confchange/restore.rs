@@ -16,15 +16,13 @@ fn changes(kind: ConfChangeType, ids: &[u64]) -> impl Iterator<Item = ConfChange
 }
 
 impl Changer<'_> {
-    /// Rebuilds the configuration recorded in `state`, starting from the limits of this changer's
-    /// tracker and nobody in it.
+    /// Rebuilds the configuration in `state` from an empty one with this tracker's limits.
     ///
-    /// A joint configuration is rebuilt by playing it through: the outgoing voters are added one by
-    /// one, then a joint change replaces them all by the incoming members. A voter that waits to
-    /// become a learner is an outgoing voter, so adding it as learner last stages it correctly.
+    /// For a joint configuration, it adds the outgoing voters one at a time and then enters joint consensus with
+    /// the incoming members. Pending learners are added last, which stages them in `learners_next`.
     ///
     /// # Errors
-    /// A recorded configuration may come from a peer; one that breaks the rules is refused.
+    /// `state` is invalid, which is possible if it came from a peer.
     pub fn restore(&self, state: &ConfState) -> Result<Change, ConfChangeError> {
         let mut tracker = self.tracker.emptied();
         let step = |tracker: &mut Tracker, change: ConfChangeSingle| {

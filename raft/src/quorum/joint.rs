@@ -8,30 +8,29 @@ use crate::ids::{Index, NodeId};
 /// The voters of a configuration: one majority, or two during a joint change (Raft thesis, 4.3).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct JointConfig {
-    /// The voters that will remain.
+    /// The voters of the new configuration.
     pub incoming: MajorityConfig,
-    /// The voters being left behind; empty outside of a joint change.
+    /// The voters of the old configuration. Empty outside joint consensus.
     pub outgoing: MajorityConfig,
 }
 
 impl JointConfig {
-    /// Every voter of either half.
+    /// The union of both voter sets.
     pub fn ids(&self) -> NodeSet {
         self.incoming.ids().union(self.outgoing.ids())
     }
 
-    /// Whether `id` votes in either half.
+    /// Whether `id` is in either voter set.
     pub fn contains(&self, id: NodeId) -> bool {
         self.incoming.ids().contains(id) || self.outgoing.ids().contains(id)
     }
 
-    /// Whether a joint change is under way.
+    /// Whether the configuration is joint.
     pub fn is_joint(&self) -> bool {
         !self.outgoing.is_empty()
     }
 
-    /// The highest position that is reached by a majority of both halves; see
-    /// [`MajorityConfig::committed`].
+    /// The highest index acknowledged by a majority of each voter set; see [`MajorityConfig::committed`].
     pub fn committed<P: Copy + Ord + Default>(
         &self,
         acked: impl Fn(NodeId) -> Option<P>,
@@ -45,8 +44,7 @@ impl JointConfig {
         }
     }
 
-    /// Whether the votes known so far decide an election: both halves must be won, one lost half
-    /// loses.
+    /// Tallies the votes. An election is won if both voter sets are won, and lost if either is lost.
     pub fn vote_result(&self, vote: impl Fn(NodeId) -> Option<bool>) -> VoteResult {
         match (
             self.incoming.vote_result(&vote),

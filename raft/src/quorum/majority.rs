@@ -9,10 +9,9 @@ use crate::ids::{Index, NodeId};
 /// allocate.
 const ON_STACK: usize = 7;
 
-/// A set of voters whose majority decides.
+/// A set of voters that decides by majority.
 ///
-/// The empty set agrees to everything: that is what lets an unused half of a [`super::JointConfig`]
-/// stay silent.
+/// An empty set wins every vote, so the unused set of a [`super::JointConfig`] has no effect.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct MajorityConfig {
     voters: NodeSet,
@@ -24,7 +23,7 @@ impl MajorityConfig {
         &self.voters
     }
 
-    /// The voters, to be changed.
+    /// Mutable access to the voters.
     pub fn ids_mut(&mut self) -> &mut NodeSet {
         &mut self.voters
     }
@@ -34,9 +33,8 @@ impl MajorityConfig {
         self.voters.is_empty()
     }
 
-    /// The highest position that a majority has reached: of the log, or whatever else `acked` counts.
-    /// Who said nothing is at the default, the beginning. `None` if there are no voters, who would agree
-    /// to anything.
+    /// The highest index, or other ordered value, acknowledged by a majority. A missing acknowledgment counts as
+    /// `P::default()`. Returns `None` if there are no voters.
     pub fn committed<P: Copy + Ord + Default>(
         &self,
         acked: impl Fn(NodeId) -> Option<P>,
@@ -61,7 +59,7 @@ impl MajorityConfig {
         Some(positions[count - (count / 2 + 1)])
     }
 
-    /// Whether the votes known so far decide an election. `vote` is `None` for who has not voted.
+    /// Tallies the votes. `vote` returns `None` for a member that has not voted.
     pub fn vote_result(&self, vote: impl Fn(NodeId) -> Option<bool>) -> VoteResult {
         if self.voters.is_empty() {
             return VoteResult::Won;
@@ -84,8 +82,7 @@ impl MajorityConfig {
         }
     }
 
-    /// A bar per voter over several lines, longer for those that acknowledged more: what the corpora
-    /// compare, and what a person reads in a bug report.
+    /// Draws a text bar chart of the acknowledged indexes, for conformance tests and debugging.
     pub fn describe(&self, acked: impl Fn(NodeId) -> Option<Index>) -> String {
         if self.voters.is_empty() {
             return "<empty majority quorum>".to_owned();

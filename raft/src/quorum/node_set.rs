@@ -4,7 +4,7 @@ use std::fmt;
 
 use crate::ids::NodeId;
 
-/// A sorted set of node ids.
+/// A sorted set of node IDs.
 ///
 /// Clusters have a handful of members, so a sorted vector beats a tree, and its order makes everything
 /// derived from it deterministic.
@@ -57,12 +57,12 @@ impl NodeSet {
         self.iter().map(NodeId::get).collect()
     }
 
-    /// How many members there are.
+    /// The number of members.
     pub fn len(&self) -> usize {
         self.ids.len()
     }
 
-    /// Whether there are none.
+    /// Whether there are no members.
     pub fn is_empty(&self) -> bool {
         self.ids.is_empty()
     }
@@ -73,7 +73,7 @@ impl NodeSet {
         self.iter().chain(other.iter()).collect()
     }
 
-    /// How many ids are in exactly one of the two sets.
+    /// How many IDs are in exactly one of the two sets.
     pub fn symmetric_difference_len(&self, other: &NodeSet) -> usize {
         let only = |a: &NodeSet, b: &NodeSet| a.iter().filter(|&id| !b.contains(id)).count();
         only(self, other) + only(other, self)

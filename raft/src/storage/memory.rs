@@ -50,7 +50,7 @@ impl Log {
 /// A [`Storage`] in memory. Clones share one log, so the driver keeps one to write to.
 ///
 /// ```
-/// use varve_proto::raftpb::Entry;
+/// use varve_raft::proto::raftpb::Entry;
 /// use varve_raft::{MemoryStorage, Storage};
 ///
 /// let storage = MemoryStorage::new();
@@ -70,7 +70,7 @@ impl MemoryStorage {
         Self::default()
     }
 
-    /// An empty log whose initial configuration has these voters: how a test cluster starts.
+    /// Creates an empty log with these initial voters, for example for a test cluster.
     pub fn with_voters(voters: &[u64]) -> Self {
         let storage = Self::new();
         let conf_state = ConfState {
@@ -91,11 +91,10 @@ impl MemoryStorage {
         self.log().hard_state = hard_state;
     }
 
-    /// Appends entries, replacing what was there from the first one on. Entries that are compacted
-    /// away already are skipped.
+    /// Appends entries, replacing any at or after the first one's index. Already compacted entries are skipped.
     ///
     /// # Errors
-    /// [`StorageError::Gap`] if they start behind the end of the log.
+    /// [`StorageError::Gap`] if they would leave a gap.
     pub fn append(&self, entries: &[Entry]) -> StorageResult<()> {
         let mut log = self.log();
         let base = log.base.index;
@@ -119,10 +118,10 @@ impl MemoryStorage {
         Ok(())
     }
 
-    /// Replaces everything by a snapshot.
+    /// Replaces the log with a snapshot.
     ///
     /// # Errors
-    /// [`StorageError::SnapOutOfDate`] if the log holds a snapshot as recent.
+    /// [`StorageError::SnapOutOfDate`] if the current snapshot is at least as recent.
     pub fn apply_snapshot(&self, snapshot: Snapshot) -> StorageResult<()> {
         let mut log = self.log();
         let present = snapshot_id(&log.snapshot).index;
@@ -137,13 +136,11 @@ impl MemoryStorage {
         Ok(())
     }
 
-    /// Makes and returns the snapshot of the state after `index`, with this content. Without a
-    /// configuration the one of the snapshot before stays.
+    /// Records and returns a snapshot at `index`. Without a configuration, it keeps that of the previous snapshot.
     ///
     /// # Errors
-    /// [`StorageError::SnapOutOfDate`] if the snapshot held is as recent,
-    /// [`StorageError::Unavailable`] if `index` is behind the log, [`StorageError::Compacted`] if its
-    /// term is not known any more.
+    /// [`StorageError::SnapOutOfDate`] if the current snapshot is at least as recent, [`StorageError::Unavailable`]
+    /// if `index` is past the end of the log, or [`StorageError::Compacted`].
     pub fn create_snapshot(
         &self,
         index: u64,
@@ -164,11 +161,11 @@ impl MemoryStorage {
         Ok(log.snapshot.clone())
     }
 
-    /// Forgets all entries up to and including `index`.
+    /// Discards all entries up to and including `index`.
     ///
     /// # Errors
-    /// [`StorageError::Compacted`] if that happened before, [`StorageError::Unavailable`] if `index`
-    /// is behind the log.
+    /// [`StorageError::Compacted`] if they are already discarded, or [`StorageError::Unavailable`] if `index` is
+    /// past the end of the log.
     pub fn compact(&self, index: u64) -> StorageResult<()> {
         let mut log = self.log();
         let Some(at) = log.position(Index::new(index)) else {

@@ -9,11 +9,11 @@ use crate::quorum::{JointConfig, NodeSet};
 /// The members of the cluster.
 ///
 /// # Invariants
-/// 1. No learner is a voter, in either half.
-/// 2. Whoever is in `learners_next` is an outgoing voter.
-/// 3. Outside of a joint change `learners_next` is empty and `auto_leave` false.
+/// 1. No learner is an incoming or outgoing voter.
+/// 2. Every member of `learners_next` is an outgoing voter.
+/// 3. Outside joint consensus, `learners_next` is empty and `auto_leave` is false.
 ///
-/// `confchange` checks them before and after every change.
+/// They are checked before and after every change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Configuration {
     /// The voters.
@@ -22,8 +22,7 @@ pub struct Configuration {
     pub auto_leave: bool,
     /// Members that receive the log and do not vote.
     pub learners: NodeSet,
-    /// Voters of the outgoing half that become learners when it is dropped. They cannot be learners
-    /// yet: invariant 1.
+    /// Outgoing voters that become learners on leaving joint consensus.
     pub learners_next: NodeSet,
 }
 

@@ -13,10 +13,9 @@ struct Inflight {
     bytes: u64,
 }
 
-/// A window limited in messages and in bytes.
+/// A sliding window of in-flight appends, limited in messages and bytes.
 ///
-/// The byte limit is soft: the message that crosses it is still admitted, so that one entry larger
-/// than the limit can be sent at all.
+/// The message that crosses the byte limit is still admitted, so an oversized entry can be sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Inflights {
     /// Oldest first; indexes ascend.
@@ -26,12 +25,12 @@ pub struct Inflights {
     limits: InflightLimits,
 }
 
-/// What a window admits.
+/// The limits of an in-flight window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InflightLimits {
-    /// Messages.
+    /// The maximum number of messages.
     pub messages: usize,
-    /// Payload bytes; 0: unlimited.
+    /// The maximum payload in bytes. 0 is unlimited.
     pub bytes: u64,
 }
 
@@ -76,7 +75,7 @@ impl Inflights {
             || (self.limits.bytes != 0 && self.bytes >= self.limits.bytes)
     }
 
-    /// How many messages are under way.
+    /// The number of in-flight messages.
     pub fn count(&self) -> usize {
         self.window.len()
     }

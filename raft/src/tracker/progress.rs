@@ -11,10 +11,9 @@ use crate::ids::Index;
 /// How the leader replicates to a follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ProgressState {
-    /// It is not known where the follower's log ends: one append per heartbeat interval until an
-    /// answer tells.
+    /// The follower's last index is unknown. The leader sends one append per heartbeat interval until it responds.
     Probe,
-    /// The follower keeps up: appends are pipelined ahead of its answers.
+    /// Appends are pipelined without waiting for responses.
     Replicate,
     /// The follower needs entries that are compacted away: nothing is sent until it has a snapshot.
     Snapshot {
@@ -40,19 +39,19 @@ impl fmt::Display for ProgressState {
 /// 2. In [`ProgressState::Snapshot`], `next` is one past the pending snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Progress {
-    /// The member's log is known to equal the leader's up to here.
+    /// The highest index known to match the leader's log.
     pub matched: Index,
-    /// Index of the first entry not sent yet; between `matched` and this, appends are under way.
+    /// The next index to send. Entries between `matched` and this are in flight.
     pub next: Index,
-    /// How to replicate.
+    /// The replication mode.
     pub state: ProgressState,
     /// Whether the member was heard from since the last quorum check. Always true of the leader.
     pub recent_active: bool,
     /// Appends wait for the next heartbeat response: while probing, or with a full window.
     pub paused: bool,
-    /// Appends under way.
+    /// The in-flight appends.
     pub inflights: Inflights,
-    /// Whether the member only learns.
+    /// Whether the member is a learner.
     pub is_learner: bool,
     /// Highest commit index the member was told of, or is about to be. May fall back when messages
     /// turn out to be lost.

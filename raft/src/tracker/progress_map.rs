@@ -5,7 +5,7 @@ use std::fmt;
 use super::Progress;
 use crate::ids::NodeId;
 
-/// Progress of every member in ascending order of ids.
+/// Progress of every member in ascending order of IDs.
 ///
 /// A sorted vector: a handful of members, and the order in which the leader visits them is the order
 /// of its messages, which must not depend on a hash.
@@ -51,24 +51,24 @@ impl ProgressMap {
         self.position(id).ok().map(|at| self.members.remove(at).1)
     }
 
-    /// All members in ascending order of ids.
+    /// All members in ascending order of IDs.
     pub fn iter(&self) -> impl Iterator<Item = (NodeId, &Progress)> {
         self.members.iter().map(|(id, progress)| (*id, progress))
     }
 
-    /// All members in ascending order of ids.
+    /// All members in ascending order of IDs.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = (NodeId, &mut Progress)> {
         self.members
             .iter_mut()
             .map(|(id, progress)| (*id, progress))
     }
 
-    /// How many members there are.
+    /// The number of members.
     pub fn len(&self) -> usize {
         self.members.len()
     }
 
-    /// Whether there are none.
+    /// Whether there are no members.
     pub fn is_empty(&self) -> bool {
         self.members.is_empty()
     }
