@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 
 type Waiter = Box<dyn FnOnce() + Send>;
 
-/// Rises with the apply thread; others read it or wait for it.
+/// A monotonically increasing log index that other threads can read or wait for.
 #[derive(Default)]
 pub struct AppliedIndex {
     value: AtomicU64,

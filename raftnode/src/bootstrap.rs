@@ -24,15 +24,15 @@ mod force_new;
 /// A member's state on disk, opened and locked.
 #[derive(Debug)]
 pub struct Bootstrapped {
-    /// This member's id.
+    /// This member's ID.
     pub node_id: u64,
-    /// The cluster's id.
+    /// The cluster's ID.
     pub cluster_id: u64,
-    /// Whether the log was made by this start.
+    /// Whether the WAL was just created.
     pub is_new: bool,
-    /// The raft snapshot that the log starts from, if there is one.
+    /// The Raft snapshot that the log starts from, if there is one.
     pub snapshot: Option<Snapshot>,
-    /// Its index, 0 without one.
+    /// The snapshot's index, or 0 if there is none.
     pub snapshot_index: u64,
     /// The configuration at the snapshot.
     pub conf_state: ConfState,
@@ -55,18 +55,17 @@ impl Bootstrapped {
         self.snapshot.as_ref().map_or(0, |s| s.metadata.term)
     }
 
-    /// Whether the log was made and nothing was written to it: an earlier first start ended in between.
-    /// [`write_initial_members`](Self::write_initial_members) completes it.
+    /// Whether the WAL is empty, as after an interrupted first start.
+    /// [`write_initial_members`](Self::write_initial_members) completes the bootstrap.
     pub fn is_unfinished(&self) -> bool {
         self.snapshot.is_none() && self.last_index() == 0 && self.hard_state == HardState::default()
     }
 
-    /// Writes the beginning of a new cluster's log: one conf change per member, all of them committed.
+    /// Bootstraps a new cluster's WAL with one committed conf change per member.
     ///
     /// # Errors
-    /// The log could not be written. [`Error::NotInitialMember`] when it was made for another member or
-    /// another cluster: a member that was to join a running one, and is now started with flags that make a
-    /// new one, has nothing to do with the cluster these describe.
+    /// A write error, or [`Error::NotInitialMember`] if the WAL was created for another member or cluster, for
+    /// example to join a running one.
     pub fn write_initial_members(&mut self, members: &[Member]) -> Result<()> {
         check_initial(members, self.node_id, self.cluster_id, &self.wal_dir)?;
         self.write_restored_members(members)
@@ -89,16 +88,14 @@ impl Bootstrapped {
         Ok(())
     }
 
-    /// Lets the log go on behind a state that lies past its end.
+    /// Resumes the log after a state machine that is ahead of a truncated WAL.
     ///
-    /// The tail of the log was torn and cut, but the state had been made durable further than that: what
-    /// was lost is in the state. Going on at the end of the log would give indexes out twice, and the
-    /// second entries would pass for applied. So a snapshot record is written at the state's index, and
-    /// the next entry follows it. Only for a member whose cluster has no other voter: where there are
-    /// others, this member has acknowledged entries that it no longer has.
+    /// It writes a snapshot record at the state's index. Otherwise, new entries would reuse indexes and be skipped
+    /// as already applied. Use it only if this member is the sole voter, because it has lost entries that it
+    /// acknowledged.
     ///
     /// # Errors
-    /// The snapshot or the record could not be written; the directory is as good as before.
+    /// The snapshot or its record could not be written. The directory remains usable.
     pub fn continue_behind(
         &mut self,
         index: u64,
@@ -199,8 +196,8 @@ impl Bootstrapped {
         Ok(())
     }
 
-    /// Takes entries up to `index` for committed: a durable state contains them. The state record that
-    /// says so is not synced for itself, so a crash may leave an older one.
+    /// Marks entries up to `index` as committed, because the durable state contains them. The commit index in the
+    /// WAL is not synced separately, so it can lag after a crash.
     pub fn note_committed(&mut self, index: u64) {
         let committed = index.min(self.last_index());
         if committed > self.hard_state.commit {
@@ -209,30 +206,30 @@ impl Bootstrapped {
         }
     }
 
-    /// The term of the state record, or of the snapshot where that is newer.
+    /// The term of the hard state or the snapshot, whichever is higher.
     pub fn term(&self) -> u64 {
         self.hard_state.term
     }
 
-    /// Index up to which entries were known to be committed.
+    /// The recovered commit index.
     pub fn commit_index(&self) -> u64 {
         self.hard_state.commit.max(self.snapshot_index)
     }
 }
 
-/// Whether the directory holds a log.
-/// Errors: the system's.
+/// Whether the directory contains a WAL.
 pub fn has_wal(fs: &DynFs, wal_dir: &Path) -> Result<bool> {
     Ok(Wal::exists(fs, wal_dir)?)
 }
 
-/// Makes the log of a new cluster: one conf change per initial member, all of them committed. Every
-/// member of a new cluster does this with the same members. Without members it makes the empty log of one
-/// that joins a running cluster: it cannot vote before the leader has sent it a configuration.
+/// Creates a WAL with one committed conf change per initial member. Every member of a new cluster must pass the
+/// same list.
+///
+/// To join a running cluster, pass no members. The node then waits for the leader to send it the configuration.
 ///
 /// # Errors
-/// [`Error::LogExists`] when the directory holds a log already, [`Error::NotInitialMember`] when the ids
-/// do not fit the members.
+/// [`Error::LogExists`] if the directory already has a WAL, or [`Error::NotInitialMember`] if the IDs do not match
+/// the members.
 pub fn create(
     fs: &DynFs,
     wal_dir: &Path,
@@ -277,11 +274,11 @@ pub fn create(
     Ok(boot)
 }
 
-/// Opens what an earlier run left: the newest snapshot that the log knows of, and the log after it.
-/// A torn tail is repaired once, as etcd does.
+/// Loads the newest snapshot recorded in the WAL and the entries after it. As in etcd, a torn tail is repaired
+/// once.
 ///
 /// # Errors
-/// Whatever makes the log or the snapshot unusable, with file and offset; nothing is changed then.
+/// The WAL or the snapshot is unusable. WAL corruption is reported with its file and offset, and is left unchanged.
 pub fn open(
     fs: &DynFs,
     wal_dir: &Path,

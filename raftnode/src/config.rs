@@ -1,7 +1,7 @@
 //! How a member runs: its times, and the bounds on what it keeps.
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// How a member runs; [`new`](Self::new) has a default for everything.
+/// A node's timeouts and limits. [`new`](Self::new) returns the defaults.
 ///
 /// ```
 /// use std::time::{Duration, SystemTime};
@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 ///
 /// let now = SystemTime::now();
 /// let config = NodeConfig { tick: Duration::from_millis(10), ..NodeConfig::new(now) };
-/// assert_eq!(config.election_ticks, 10); // a follower waits 100 ms for its leader, or a little longer
+/// assert_eq!(config.election_ticks, 10); // an election timeout of 100 ms, plus jitter
 /// ```
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
@@ -17,43 +17,43 @@ pub struct NodeConfig {
     pub tick: Duration,
     /// Ticks without a leader before an election.
     pub election_ticks: usize,
-    /// Ask before campaigning, so that a returning member does not disturb the leader.
+    /// Enables pre-vote (Raft thesis, 9.6), so that a rejoining member does not disrupt the leader.
     pub pre_vote: bool,
-    /// Let the first election come early: the only voter campaigns at once instead of waiting for an
-    /// election timeout (others: the timeout of the first election is shortened by all but one tick).
+    /// Speeds up the first election. A single voter campaigns immediately, and other members shorten their first
+    /// election timeout.
     pub advance_first_election: bool,
-    /// Applied entries between raft snapshots.
+    /// Applied entries between Raft snapshots.
     pub snapshot_count: u64,
-    /// Entries kept behind a snapshot for followers that lag.
+    /// The number of entries before a snapshot that are kept for lagging followers.
     pub catch_up_entries: u64,
     /// Bytes of applied entries kept in memory; followers that need older ones get them from the WAL.
     pub log_bytes: usize,
-    /// How long a request waits for its outcome before it is given up. What other members have passed on, and
-    /// what had to wait for a leader for longer, is dropped.
+    /// The request timeout. Reads and forwarded requests that wait longer for a leader are dropped.
     pub request_timeout: Duration,
-    /// Requests that may wait for the raft thread. Beyond it a client is told to come back: with some
-    /// 300 bytes a request this is a few megabytes, and more than one disk sync can take.
+    /// The maximum number of requests queued for the Raft thread. Further requests are rejected. The default allows
+    /// a few megabytes at 300 bytes per request.
     pub max_waiting_requests: usize,
-    /// Segments (`.wal`) and snapshots (`.snap`) kept; 0 keeps all.
+    /// The number of WAL segments to retain. 0 keeps all.
     pub max_wals: usize,
-    /// See `max_wals`.
+    /// The number of `.snap` files to retain. 0 keeps all.
     pub max_snapshots: usize,
     /// Seed of the election jitter.
     pub jitter_seed: u64,
-    /// Unix time of this start in milliseconds: makes the names of read rounds unique across restarts.
+    /// The start time in Unix milliseconds, which keeps ReadIndex request IDs unique across restarts.
     pub started_unix_ms: u64,
     /// A leader transfers leadership after its disk has been much slower than the quorum for this many election
     /// timeouts; 0: never.
     pub stalled_sync_timeouts: u32,
-    /// How long a leader may hold back the news that a lone entry has committed, for the next message to
-    /// each follower to carry it; zero: it tells them at once.
+    /// How long a leader may delay the commit index of an unbatched entry, to piggyback it on the next message.
+    /// Zero sends it immediately.
     pub commit_delay: Duration,
 }
 
 impl NodeConfig {
-    /// etcd's defaults, for a member that starts now: ticks of 100 ms, elections after ten of them, a
-    /// snapshot every 10,000 entries, requests given up after seven seconds. The jitter is seeded with the
-    /// time: members that start in the same millisecond should set seeds of their own.
+    /// Returns etcd's defaults: 100 ms ticks, a 10-tick election timeout, a snapshot every 10,000 entries and a 7 s
+    /// request timeout.
+    ///
+    /// The jitter is seeded with `now`, so members that start in the same millisecond should set distinct seeds.
     pub fn new(now: SystemTime) -> Self {
         let since_epoch = now.duration_since(UNIX_EPOCH).unwrap_or_default();
         let started_unix_ms = u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX);

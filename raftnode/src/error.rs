@@ -11,34 +11,34 @@ pub enum Error {
     /// A snapshot could not be read or written.
     #[error(transparent)]
     Snap(#[from] varve_snap::Error),
-    /// The consensus core refused its configuration or the state found on disk.
+    /// Raft rejected its configuration or the stored state.
     #[error("invalid Raft configuration or stored state: {0}")]
     Raft(String),
-    /// The metadata record of the log is not what etcd writes.
+    /// The WAL's metadata record could not be decoded.
     #[error("failed to decode the WAL metadata in {}: {source}", dir.display())]
     Metadata {
-        /// The log's directory.
+        /// The WAL directory.
         dir: PathBuf,
-        /// What the decoder says.
+        /// The decoding error.
         source: varve_proto::prost::DecodeError,
     },
-    /// The state says that entries were committed which the log does not hold.
+    /// The hard state's commit index is past the end of the log.
     #[error(
         "{}: the WAL ends at index {last}, but its hard state has commit index {commit}",
         dir.display()
     )]
     CommitPastEnd {
-        /// The log's directory.
+        /// The WAL directory.
         dir: PathBuf,
-        /// Committed index of the last state record.
+        /// The commit index of the last hard state.
         commit: u64,
         /// Last index in the log.
         last: u64,
     },
-    /// A log exists where a new one was to be made.
+    /// A WAL already exists.
     #[error("{}: a WAL already exists", dir.display())]
     LogExists {
-        /// The log's directory.
+        /// The WAL directory.
         dir: PathBuf,
     },
     /// The log belongs to a member that the initial cluster does not have.
@@ -47,21 +47,21 @@ pub enum Error {
         dir.display()
     )]
     NotInitialMember {
-        /// The log's directory.
+        /// The WAL directory.
         dir: PathBuf,
-        /// The member's id, in the log's metadata.
+        /// The member's ID, in the log's metadata.
         node_id: u64,
-        /// The cluster's id, in the log's metadata.
+        /// The cluster's ID, in the log's metadata.
         cluster_id: u64,
     },
     /// A conf change in the log does not decode.
     #[error("{}: failed to decode the conf change in entry {index}: {source}", dir.display())]
     ConfChange {
-        /// The log's directory.
+        /// The WAL directory.
         dir: PathBuf,
         /// The entry's index.
         index: u64,
-        /// What the decoder says.
+        /// The decoding error.
         source: varve_proto::prost::DecodeError,
     },
     /// The state machine is behind the snapshot and could not be restored from it.
@@ -93,14 +93,14 @@ pub enum Error {
     Thread(#[source] std::io::Error),
 }
 
-/// Why a request to the raft thread was not taken or not served.
+/// Why a request to the node was rejected or failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RequestError {
-    /// Too much waits already.
+    /// The request queue is full.
     #[error("too many requests")]
     TooMany,
-    /// The member stops.
+    /// The node is stopping or has stopped.
     #[error("the member is stopped")]
     Stopped,
     /// The leader changed, or there is none, before the request was served.
@@ -109,13 +109,13 @@ pub enum RequestError {
     /// No leader is known.
     #[error("no leader")]
     NoLeader,
-    /// The member that should take over is no voter, or there is none that could.
+    /// The transfer target is not a voter, or no voter is eligible.
     #[error("no eligible member for leadership transfer")]
     NoTransferee,
-    /// The other member did not take over in time; this one goes on leading.
+    /// The leadership transfer timed out, and this member remains the leader.
     #[error("leadership transfer timed out")]
     TransferTimedOut,
-    /// The change was refused by the consensus core (one is in progress already).
+    /// Raft dropped the change because another one is in progress.
     #[error("proposal dropped")]
     Dropped,
     /// The member is still replaying its WAL.

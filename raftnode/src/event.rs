@@ -8,7 +8,7 @@ use crate::error::RequestError;
 use crate::progress::ClusterProgress;
 use crate::state_machine::{Fatal, SnapshotWrite, StateExport};
 
-/// Called with the outcome of a request, on a thread of the member: it must return soon.
+/// A completion callback. It runs on one of the node's threads and must not block.
 pub type Done<T> = Box<dyn FnOnce(Result<T, RequestError>) + Send>;
 
 pub(crate) enum Event {

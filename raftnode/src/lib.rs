@@ -1,121 +1,13 @@
-//! One member of a raft cluster, without knowing what it replicates.
+#![doc = include_str!("../README.md")]
 //!
-//! Drives the consensus core of `varve-raft` over the log of `varve-wal` and the snapshots of
-//! `varve-snap`, and hands committed entries to a [`StateMachine`]. Asynchronous storage writes are
-//! the normal mode: while a batch is synced, the next one gathers. Synchronous code on four threads;
-//! see [`Node`].
+//! # Invariants
 //!
-//! For in-memory state, start with [`Replica`], which adds the data directory, the network and membership changes.
-//!
-//! # Example
-//! Paste this into a new project next to a checkout of this repository named `varve`:
-//!
-//! ```toml
-//! [dependencies]
-//! varve-proto = { path = "../varve/proto" }
-//! varve-raft = { path = "../varve/raft" }
-//! varve-raftnode = { path = "../varve/raftnode" }
-//! varve-vfs = { path = "../varve/vfs" }
-//! varve-wal = { path = "../varve/wal" }
-//! ```
-//!
-//! ```no_run
-//! use std::path::Path;
-//! use std::sync::Arc;
-//! use std::sync::mpsc::{Sender, channel};
-//! use std::time::SystemTime;
-//!
-//! use varve_proto::raftpb::{Entry, Snapshot};
-//! use varve_raft::decode_conf_change;
-//! use varve_raftnode::membership::{Member, cluster_id};
-//! use varve_raftnode::{
-//!     Fatal, NoPeers, Node, NodeConfig, Observer, PendingSnapshot, Reconfigure, StateExport,
-//!     StateMachine,
-//! };
-//! use varve_vfs::{RealFs, durable};
-//! use varve_wal::WalOptions;
-//!
-//! /// The replicated state: all proposals, concatenated.
-//! struct Text {
-//!     text: String,
-//!     updates: Sender<String>,
-//! }
-//!
-//! impl StateMachine for Text {
-//!     fn apply(&mut self, entries: &[Entry], raft: &mut dyn Reconfigure) -> Result<(), Fatal> {
-//!         for entry in entries {
-//!             if let Some(change) = decode_conf_change(entry)? {
-//!                 raft.apply_conf_change(entry.index, change)?;
-//!             } else if let Some(data) = entry.data.as_ref().filter(|data| !data.is_empty()) {
-//!                 self.text += std::str::from_utf8(data)?;
-//!                 self.updates.send(self.text.clone())?;
-//!             }
-//!         }
-//!         Ok(())
-//!     }
-//!
-//!     /// The state is in memory only. At startup the node rebuilds it from the snapshot and the WAL.
-//!     fn durable_index(&self) -> u64 {
-//!         0
-//!     }
-//!
-//!     fn snapshot(&mut self) -> Result<PendingSnapshot, Fatal> {
-//!         Ok(PendingSnapshot::whole(self.text.clone()))
-//!     }
-//!
-//!     fn restore(&mut self, snapshot: &Snapshot, _: &Path) -> Result<(), Fatal> {
-//!         self.text = String::from_utf8(snapshot.data.as_deref().unwrap_or_default().to_vec())?;
-//!         Ok(())
-//!     }
-//!
-//!     /// Called when a follower needs a snapshot. There is no database file to send with it.
-//!     fn export(&mut self) -> Result<StateExport, Fatal> {
-//!         Ok(StateExport { data: self.text.clone().into(), len: 0, reader: Box::new(std::io::empty()) })
-//!     }
-//! }
-//!
-//! struct Logger;
-//!
-//! impl Observer for Logger {
-//!     fn proposal_dropped(&self, id: u64) {
-//!         eprintln!("proposal {id} was dropped and can be retried");
-//!     }
-//!
-//!     fn failed(&self, error: &(dyn std::error::Error + Send + Sync)) {
-//!         eprintln!("the node failed: {error}");
-//!     }
-//! }
-//!
-//! fn main() -> Result<(), Box<dyn std::error::Error>> {
-//!     let (fs, wal, snap) = (RealFs::shared(), Path::new("member/wal"), Path::new("member/snap"));
-//!     durable::create_dir_all(&*fs, snap, 0o700)?;
-//!     let members = [Member { id: 1, ..Member::default() }];
-//!     let options = WalOptions::default();
-//!     let mut boot = if varve_raftnode::has_wal(&fs, wal)? {
-//!         varve_raftnode::open(&fs, wal, snap, options)?
-//!     } else {
-//!         varve_raftnode::create(&fs, wal, snap, &members, 1, cluster_id([1]), options)?
-//!     };
-//!     if boot.is_unfinished() {
-//!         boot.write_initial_members(&members)?; // the first start was interrupted
-//!     }
-//!     let line = format!("started at index {}\n", boot.last_index());
-//!
-//!     let (updates, applied) = channel();
-//!     let state = Box::new(Text { text: String::new(), updates });
-//!     let config = NodeConfig::new(SystemTime::now());
-//!     let node = Node::start(boot, &config, state, Arc::new(NoPeers), Arc::new(Logger))?;
-//!     node.propose(1, line.clone().into())?;
-//!     let text = applied.iter().find(|text| text.ends_with(&line)).ok_or("the node stopped")?;
-//!     assert!(text.starts_with("started at index 1\n")); // the first run's line survives restarts
-//!     print!("{text}"); // one line for each run of this program
-//!     node.stop();
-//!     Ok(())
-//! }
-//! ```
-//!
-//! # Not here
-//! What entries mean (the server's `apply`).
+//! 1. A member counts toward an entry's quorum only after syncing it to its WAL. WAL writes are asynchronous, and the
+//!    next batch accumulates during each sync.
+//! 2. A [`StateMachine`] receives only committed entries, in log order, on one thread at a time. Entries can be replayed
+//!    after a restart.
+//! 3. The log is compacted only after the snapshot that covers it is durable.
+//! 4. A WAL or state machine error stops the [`Node`], and is reported to [`Observer::failed`].
 #![forbid(unsafe_code)]
 #![warn(unnameable_types)]
 
@@ -176,7 +68,13 @@ pub use turns::work_before_sleep;
 #[expect(deprecated, reason = "re-exported for compatibility")]
 pub use turns::write_before_sleep;
 
-// The examples of the README compile and run with the documentation tests.
-#[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-struct Readme;
+pub use http;
+pub use http_body;
+pub use serde_json;
+pub use varve_proto as proto;
+pub use varve_raft as raft;
+pub use varve_snap as snap;
+pub use varve_tls as tls;
+pub use varve_v2store as v2store;
+pub use varve_vfs as vfs;
+pub use varve_wal as wal;

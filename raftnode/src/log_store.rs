@@ -111,7 +111,7 @@ impl LogStore {
         store
     }
 
-    /// The same log, whose older entries are read back from the WAL in this directory.
+    /// Enables reading evicted entries back from the WAL in `wal_dir`.
     #[must_use]
     pub fn reading_back(mut self, fs: DynFs, wal_dir: PathBuf) -> Self {
         self.tail = Some(Arc::new(Mutex::new(WalTail::new(fs, wal_dir))));
@@ -170,7 +170,7 @@ impl LogStore {
         }
     }
 
-    /// Starts over behind a snapshot that was received; what the log held is void.
+    /// Replaces the log with a received snapshot.
     pub fn restore(&self, snapshot: Snapshot) {
         if let Some(tail) = &self.tail {
             tail.lock().clear();
@@ -178,8 +178,8 @@ impl LogStore {
         self.log.write().begin(snapshot);
     }
 
-    /// Gives up the entries up to `index`, as far as a snapshot covers them: followers that need them get
-    /// the snapshot. Returns the index behind which the log begins now.
+    /// Compacts the log up to `index`, but not past the snapshot. Followers that need those entries receive the
+    /// snapshot instead. Returns the last compacted index.
     pub fn release_to(&self, index: u64) -> u64 {
         let mut log = self.log.write();
         let index = index.min(log.snapshot.metadata.index);
@@ -190,7 +190,7 @@ impl LogStore {
         log.floor
     }
 
-    /// Takes entries up to `applied` out of memory until at most `keep_bytes` are left.
+    /// Evicts entries up to `applied` from memory until at most `keep_bytes` remain.
     pub fn trim(&self, applied: u64, keep_bytes: usize) {
         if self.log.read().bytes <= keep_bytes {
             return;
@@ -208,7 +208,7 @@ impl LogStore {
         }
     }
 
-    /// Bytes the entries keep in memory.
+    /// The memory used by the entries, in bytes.
     pub fn bytes(&self) -> usize {
         self.log.read().bytes
     }

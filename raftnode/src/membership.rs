@@ -1,4 +1,4 @@
-//! Who belongs to the cluster: ids, members, the rules of change, and what etcd's v2 store holds of it.
+//! Cluster membership: IDs, members, validation of changes, and their records in etcd's v2 store.
 mod cluster;
 mod deprecated_v2;
 mod id;

@@ -28,7 +28,7 @@ pub struct Node {
     shared: Arc<Shared>,
 }
 
-/// Ends a member from below: for what the member stands on, such as its store. Keeps nothing alive.
+/// A weak handle that lets a dependency, such as the store, stop the node with an error.
 #[derive(Clone)]
 pub struct Ender {
     raft: Weak<Mailbox<Event>>,
@@ -41,8 +41,8 @@ impl std::fmt::Debug for Ender {
 }
 
 impl Ender {
-    /// The member cannot go on: its threads stop, and the observer [is told](Observer::failed) why. Waits
-    /// for nothing; of no effect on a member that has ended.
+    /// Stops the node and passes `error` to [`Observer::failed`]. It does not block, and has no effect on a stopped
+    /// node.
     pub fn fail(&self, error: Fatal) {
         if let Some(raft) = self.raft.upgrade() {
             raft.push(Event::Failed(error));
@@ -122,17 +122,23 @@ impl Node {
         }
     }
 
-    /// Proposes a normal entry. `id` comes back through [`Observer::proposal_dropped`] if it never
-    /// enters the log; otherwise it is applied or lost with the leader. While no leader is known it waits
-    /// here, for as long as it [is awaited](Observer::is_awaited).
-    /// [`RequestError::TooMany`], [`RequestError::Stopped`].
+    /// Proposes a normal entry.
+    ///
+    /// If it is dropped before reaching the log, [`Observer::proposal_dropped`] receives `id`. Otherwise, it is
+    /// applied or lost in a leader change. Without a leader, it stays queued while it [is
+    /// awaited](Observer::is_awaited).
+    ///
+    /// # Errors
+    /// [`RequestError::TooMany`] or [`RequestError::Stopped`].
     pub fn propose(&self, id: u64, data: Bytes) -> std::result::Result<(), RequestError> {
         self.offer_unhurried(Event::Propose { id, data })
     }
 
-    /// Proposes a normal entry that enters the log only if this member leads in exactly this term; otherwise
-    /// it is dropped, never passed on. For what only the leader of a term may decide.
-    /// [`RequestError::TooMany`], [`RequestError::Stopped`].
+    /// Proposes an entry only if this member is the leader in the given term. Otherwise, it is dropped instead of
+    /// forwarded. Use it for decisions that only that leader may make.
+    ///
+    /// # Errors
+    /// [`RequestError::TooMany`] or [`RequestError::Stopped`].
     pub fn propose_in_term(
         &self,
         id: u64,
@@ -142,9 +148,11 @@ impl Node {
         self.offer_inside(Event::ProposeInTerm { id, data, term })
     }
 
-    /// Proposes a change of membership. A leader that has still to apply the one before takes it after that.
-    /// While no leader is known it waits, for as long as its id [is awaited](Observer::is_awaited).
-    /// [`RequestError::TooMany`], [`RequestError::Stopped`].
+    /// Proposes a membership change. The leader queues it until the previous change is applied. Without a leader,
+    /// it stays queued while its ID [is awaited](Observer::is_awaited).
+    ///
+    /// # Errors
+    /// [`RequestError::TooMany`] or [`RequestError::Stopped`].
     pub fn propose_conf_change(
         &self,
         change: ConfChange,
@@ -153,18 +161,20 @@ impl Node {
         self.offer(Event::ProposeConfChange { change, done })
     }
 
-    /// Asks for an index that covers everything committed before this call.
-    /// [`RequestError::TooMany`], [`RequestError::Stopped`].
+    /// Requests a read index, which covers all entries committed before this call.
+    ///
+    /// # Errors
+    /// [`RequestError::TooMany`] or [`RequestError::Stopped`].
     pub fn read_index(&self, done: Done<u64>) -> std::result::Result<(), RequestError> {
         self.offer(Event::ReadIndex { done, since: None })
     }
 
-    /// Hands leadership to the voter `to`, or without a wish to the voter that can take over soonest; calls
-    /// back with the new leader.
+    /// Transfers leadership to the voter `to`, or by default to the voter that can take over soonest. `done`
+    /// receives the new leader.
     ///
     /// # Errors
-    /// To `done`: [`RequestError::NoLeader`], [`RequestError::NoTransferee`] for a member that is no voter
-    /// or when there is none, [`RequestError::TransferTimedOut`] after two election timeouts.
+    /// Passed to `done`: [`RequestError::NoLeader`], [`RequestError::NoTransferee`], or
+    /// [`RequestError::TransferTimedOut`] after two election timeouts.
     pub fn transfer_leader(
         &self,
         to: Option<u64>,
@@ -173,7 +183,7 @@ impl Node {
         self.offer_inside(Event::TransferLeader { to, done })
     }
 
-    /// Hands over a message from a peer. One that is refused may be dropped, as if it had been lost.
+    /// Delivers a message from a peer. A rejected message is safe to drop.
     pub fn receive(&self, message: Message) -> std::result::Result<(), RequestError> {
         let is_proposal = message.r#type == MessageType::MsgProp as i32;
         let message = Box::new(message);
@@ -188,7 +198,7 @@ impl Node {
         }
     }
 
-    /// The transport has reached this member, and had not before. A new cluster elects its first leader then.
+    /// Reports that a member has become reachable, which speeds up a new cluster's first election.
     pub fn report_reached(&self, id: u64) {
         // Advice only: there is an election timeout besides.
         let _full = self.offer_inside(Event::Reached { id });
@@ -212,53 +222,54 @@ impl Node {
         self.offer_inside(Event::Export { done })
     }
 
-    /// The transport could not deliver something to this member.
+    /// Reports that a message to member `id` could not be delivered.
     pub fn report_unreachable(&self, id: u64) {
         // Advice only: raft finds out by itself if it is lost.
         let _full = self.offer_inside(Event::Unreachable { id });
     }
 
-    /// What became of the snapshot that was sent to this member; due once for each
-    /// [`Transport::send_snapshot`].
+    /// Reports the outcome of a snapshot transfer. Call it once for each [`Transport::send_snapshot`].
     pub fn report_snapshot(&self, id: u64, ok: bool) {
         self.shared.raft.push(Event::SnapshotSent { id, ok });
     }
 
-    /// Asks how far the members are; only their leader knows.
-    /// [`RequestError::TooMany`], [`RequestError::Stopped`].
+    /// Requests the members' replication progress, which only the leader tracks.
+    ///
+    /// # Errors
+    /// [`RequestError::TooMany`] or [`RequestError::Stopped`].
     pub fn progress(&self, done: Done<ClusterProgress>) -> std::result::Result<(), RequestError> {
         self.offer_inside(Event::Progress { done })
     }
 
-    /// For whoever may find out that this member cannot go on.
+    /// Returns a handle that can stop the node with a fatal error.
     pub fn ender(&self) -> Ender {
         Ender {
             raft: Arc::downgrade(&self.shared.raft),
         }
     }
 
-    /// Time since the last tick of the raft thread.
+    /// Time since the last tick of the Raft thread.
     pub fn tick_age(&self) -> Duration {
         self.published().tick_age()
     }
 
-    /// Whether this member leads and has not stood still; see [`Published::is_leader_fresh`].
+    /// Whether this member is the leader and has not stalled; see [`Published::is_leader_fresh`].
     pub fn is_leader_fresh(&self) -> bool {
         self.published().is_leader_fresh()
     }
 
-    /// The figures of this member.
+    /// Returns the current leader, term and log indexes.
     pub fn status(&self) -> Status {
         self.shared.published.status()
     }
 
-    /// What the threads publish.
+    /// The live status that the node's threads update.
     pub fn published(&self) -> &Arc<Published> {
         &self.shared.published
     }
 
-    /// Stops the threads: what was committed is applied as far as it got, the log is synced.
-    /// Waits for them; a second call returns at once.
+    /// Syncs the WAL, stops the threads and waits for them. Some committed entries may remain unapplied. Later
+    /// calls return immediately.
     pub fn stop(&self) {
         self.shared.raft.push(Event::Stop);
         let threads = std::mem::take(&mut *self.shared.threads.lock());

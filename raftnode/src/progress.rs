@@ -1,41 +1,41 @@
 //! How far the members of the cluster are, as their leader sees it.
 use varve_raft::{ProgressState, RawNode, StateRole, Storage};
 
-/// An answer to [`Node::progress`](crate::Node::progress).
+/// The result of [`Node::progress`](crate::Node::progress).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterProgress {
-    /// The leader as known here, 0 when none is.
+    /// The known leader's ID, or 0.
     pub leader: u64,
-    /// Current raft term.
+    /// Current Raft term.
     pub term: u64,
-    /// Whom this member voted for in that term, 0 for nobody.
+    /// This member's vote in the current term, or 0.
     pub vote: u64,
-    /// What this member is, as etcd names it: `Leader`, `Follower`, `Candidate` or `PreCandidate`.
+    /// The Raft role: `Leader`, `Follower`, `Candidate` or `PreCandidate`.
     pub role: &'static str,
-    /// Whom the leader hands over to, 0 for nobody.
+    /// The target of a leadership transfer, or 0.
     pub transferee: u64,
     /// Index of the last entry in the leader's log; 0 unless this member leads.
     pub last_index: u64,
-    /// The members, ascending by id, this one included; empty unless this member leads.
+    /// The members, ascending by ID, this one included; empty unless this member leads.
     pub members: Vec<MemberProgress>,
 }
 
-/// One member.
+/// The replication progress of one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemberProgress {
-    /// Its id.
+    /// The member's ID.
     pub id: u64,
-    /// Its log equals the leader's up to here.
+    /// The highest index known to match the leader's log.
     pub matched: u64,
-    /// The first entry it was not sent yet.
+    /// The next index to send.
     pub next: u64,
     /// Whether it was heard from within the last election timeout. Always true of the leader.
     pub recent_active: bool,
-    /// Whether it only learns.
+    /// Whether the member is a learner.
     pub is_learner: bool,
-    /// Whether a snapshot is on its way to it.
+    /// Whether a snapshot transfer is in progress.
     pub awaits_snapshot: bool,
-    /// Whether it gets entries as they come, rather than one message at a time to find out where it is.
+    /// Whether appends are pipelined, as opposed to probing.
     pub is_replicating: bool,
 }
 
@@ -45,8 +45,7 @@ impl ClusterProgress {
         self.members.iter().find(|m| m.id == id)
     }
 
-    /// Whether a learner is close enough behind the leader to become a voter: etcd asks for nine tenths
-    /// of the leader's own log (`server/etcdserver/server.go`, `isLearnerReady`).
+    /// Whether a learner can be promoted. As in etcd's `isLearnerReady`, it must have 90% of the leader's log.
     pub fn is_ready_to_vote(&self, learner: u64, leader: u64) -> bool {
         let (Some(learner), Some(leader)) = (self.member(learner), self.member(leader)) else {
             return false;

@@ -4,7 +4,7 @@
 //! 8-bit counter that carries into the milliseconds when more than 256 ids are drawn in one.
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Draws ids.
+/// A generator of request IDs.
 #[derive(Debug)]
 pub struct RequestIds {
     prefix: u64,
@@ -24,7 +24,7 @@ impl RequestIds {
         }
     }
 
-    /// The next id.
+    /// The next ID.
     pub fn next_id(&self) -> u64 {
         let suffix = self.suffix.fetch_add(1, Ordering::Relaxed).wrapping_add(1);
         self.prefix | (suffix & ((1 << SUFFIX_BITS) - 1))

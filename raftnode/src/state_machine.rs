@@ -7,28 +7,28 @@ use varve_proto::raftpb::{ConfChangeV2, ConfState, Entry, Message, Snapshot};
 /// An error after which the member must stop: its state could no longer be trusted.
 pub type Fatal = Box<dyn std::error::Error + Send + Sync>;
 
-/// Lets the apply thread change raft's configuration while it applies a conf change.
+/// Lets the apply thread change Raft's configuration while it applies a conf change.
 pub trait Reconfigure {
-    /// Makes the change of the entry at `index` take effect in the consensus core; returns the
-    /// configuration after it. A rejected change is passed with its node ids set to zero, which changes
-    /// nothing. Where the core has taken over a snapshot of that index or a later one meanwhile, it
-    /// leaves its configuration as it is.
+    /// Applies the conf change at `index` to Raft, and returns the new configuration. To reject a change, pass it
+    /// with its node IDs set to 0. The change is skipped if Raft has installed a snapshot at or after `index`.
     ///
-    /// A member that is no longer in the configuration afterwards stops a second later, see
-    /// [`Observer::removed`]: `apply` need not, and must not, fail because of it.
+    /// A member that is removed stops one second later; see [`Observer::removed`]. `apply` must not fail because of
+    /// the removal.
     fn apply_conf_change(&mut self, index: u64, change: ConfChangeV2) -> Result<ConfState, Fatal>;
 }
 
-/// The replicated state. All methods are called in log order, by one thread at a time: the apply thread, or
-/// the one that takes a turn of the raft role.
+/// A replicated state machine.
+///
+/// Its methods are called in log order by one thread at a time: the apply thread, or the thread that is running the
+/// Raft event loop.
 pub trait StateMachine: Send + 'static {
     /// Applies committed entries. Entries up to [`durable_index`](Self::durable_index) may come again
     /// after a restart and must not take effect twice. Every conf change, including a replayed one, must be
     /// passed to `raft`.
     fn apply(&mut self, entries: &[Entry], raft: &mut dyn Reconfigure) -> Result<(), Fatal>;
 
-    /// Whether applying these takes microseconds and waits for nothing: then they may be applied in a turn of
-    /// the raft role, where a wait would hold up heartbeats. `false` is always right.
+    /// Whether these entries apply in microseconds without blocking. If so, they may be applied inline in the Raft
+    /// event loop, where blocking would delay heartbeats. `false` is always safe.
     fn is_quick(&self, _entries: &[Entry]) -> bool {
         false
     }
@@ -45,24 +45,24 @@ pub trait StateMachine: Send + 'static {
         None
     }
 
-    /// Whether a raft snapshot is due now, however few entries there were since the last one. Asked after
-    /// entries were applied.
+    /// Whether to take a snapshot now, regardless of the snapshot interval. Called after applying entries.
     fn wants_snapshot(&self) -> bool {
         false
     }
 
-    /// What goes into the raft snapshot that covers everything applied so far.
+    /// Starts a snapshot of all applied entries.
     fn snapshot(&mut self) -> Result<PendingSnapshot, Fatal>;
 
-    /// The whole state at exactly the last applied entry, for a member that needs a snapshot. What the
-    /// export reads must not change while entries are applied further; it is read on another thread.
+    /// Exports the state at the last applied entry for a lagging follower. Another thread reads the export, so
+    /// later entries must not change it.
     fn export(&mut self) -> Result<StateExport, Fatal>;
 
-    /// Replaces the state by a received snapshot, which has become part of the log already: its `.snap`
-    /// file and the WAL record are durable. `database` is where the transport has put what the sender's
-    /// [`export`](Self::export) read, durably. When this returns, a restart must find the new state: one
-    /// that stops before is started with [`Bootstrapped::snapshot_index`](crate::Bootstrapped) above the
-    /// index of the state on disk, and the received database still in place.
+    /// Replaces the state with a received snapshot, whose `.snap` file and WAL record are already durable.
+    /// `database` is a durable file with the contents of the sender's [`export`](Self::export).
+    ///
+    /// A restart after this call must recover the new state. After a crash during the call,
+    /// [`Bootstrapped::snapshot_index`](crate::Bootstrapped) is above the state's index, and the received database
+    /// is still in place.
     ///
     /// Also called at startup if [`durable_index`](Self::durable_index) is below the newest snapshot. For a
     /// snapshot taken locally, `database` does not exist. An error fails the start.
@@ -78,14 +78,14 @@ pub trait CommitLimit: Send + Sync {
     fn finalize(&self);
 }
 
-/// The state at one index, on its way to another member.
+/// The state at one index, exported for another member.
 pub struct StateExport {
-    /// The payload of the snapshot message (etcd: the v2 store's JSON). Taken out and put into the message
-    /// before the transport gets both.
+    /// The snapshot message's payload, which in etcd is the v2 store's JSON. It is moved into the message before
+    /// the transport is called.
     pub data: Bytes,
-    /// Bytes that `reader` gives.
+    /// The number of bytes in `reader`.
     pub len: u64,
-    /// The database, in bbolt's format.
+    /// The database to stream after the message. etcd peers expect bbolt's format.
     pub reader: Box<dyn std::io::Read + Send>,
 }
 
@@ -102,16 +102,15 @@ impl std::fmt::Debug for StateExport {
 pub struct PendingSnapshot {
     /// The payload of the `.snap` file.
     pub data: Bytes,
-    /// Waits until the state that the snapshot stands for is durable. Runs on the snapshot thread, so
-    /// that applying goes on. The log is released only after it returned `Ok`.
+    /// Blocks until the snapshotted state is durable. It runs on the snapshot thread, concurrently with applying.
+    /// The log is compacted only after it returns `Ok`.
     pub make_durable: Box<dyn FnOnce() -> Result<(), Fatal> + Send>,
-    /// Runs after it on the same thread, when every later start begins from this snapshot or a newer one
-    /// and reads no entry before it.
+    /// Runs on the snapshot thread once the snapshot is saved, so that no restart will replay earlier entries.
     pub when_saved: Box<dyn FnOnce() -> Result<(), Fatal> + Send>,
 }
 
 impl PendingSnapshot {
-    /// A snapshot whose data is the whole state: nothing else has to become durable.
+    /// Creates a snapshot whose `data` is the complete state, with nothing else to sync.
     pub fn whole(data: impl Into<Bytes>) -> Self {
         Self {
             data: data.into(),
@@ -131,13 +130,14 @@ impl std::fmt::Debug for PendingSnapshot {
 
 /// Carries messages to the other members.
 pub trait Transport: Send + Sync + 'static {
-    /// Sends without blocking. What cannot be sent now may be dropped: raft repeats itself. Whoever drops
-    /// something says so with [`Node::report_unreachable`](crate::Node::report_unreachable).
+    /// Sends messages without blocking. They may be dropped, because Raft retransmits. Report drops with
+    /// [`Node::report_unreachable`](crate::Node::report_unreachable).
     fn send(&self, messages: Vec<Message>);
 
-    /// Sends a `MsgSnap`, complete with its metadata and data, followed by the database, without blocking.
-    /// The outcome must come back through [`Node::report_snapshot`](crate::Node::report_snapshot): until
-    /// then the receiver gets nothing else and the log is kept. Called on the apply thread.
+    /// Sends a `MsgSnap` followed by the database, without blocking. Called on the apply thread.
+    ///
+    /// Report the outcome with [`Node::report_snapshot`](crate::Node::report_snapshot). Until then, replication to
+    /// the receiver is paused and the log is retained.
     fn send_snapshot(&self, message: Message, state: StateExport);
 }
 
@@ -162,12 +162,13 @@ impl Transport for NoPeers {
     }
 }
 
-/// Told of what happens, for metrics, waiters and the log. Called on the member's threads: return soon.
+/// Receives node events, for metrics, logging and completing requests. Its methods run on the node's threads and
+/// must not block.
 pub trait Observer: Send + Sync + 'static {
-    /// A proposal was dropped before it reached the log; `id` is what it was proposed with.
+    /// The proposal `id` was dropped before it reached the log.
     fn proposal_dropped(&self, id: u64);
-    /// Whether anybody still waits for the proposal or the change of membership with this id. Asked before one
-    /// that had to wait for a leader goes on: where it is false the proposal vanishes, and never takes effect.
+    /// Whether a caller is still waiting for the proposal or membership change `id`. If not, a proposal that was
+    /// queued for a leader is discarded and never takes effect.
     fn is_awaited(&self, _id: u64) -> bool {
         true
     }
@@ -180,20 +181,20 @@ pub trait Observer: Send + Sync + 'static {
     fn disk_changed(&self, _state: DiskState) {}
     /// The node has acted on a fault.
     fn mitigated(&self, _action: Mitigation) {}
-    /// One batch went to the WAL.
+    /// A batch was written to the WAL.
     fn wal_written(&self, _write: WalWrite) {}
-    /// The leader as known here changed (0 = none).
+    /// The known leader changed. 0 means no leader.
     fn leader_changed(&self, _leader: u64, _term: u64) {}
-    /// The file of a raft snapshot was written and synced.
+    /// The file of a Raft snapshot was written and synced.
     fn snapshot_written(&self, _write: SnapshotWrite) {}
-    /// A raft snapshot was saved up to this index.
+    /// A Raft snapshot was saved up to this index.
     fn snapshot_saved(&self, _index: u64) {}
-    /// This leader sends a heartbeat later than it should, by this time after the interval had passed.
+    /// The leader exceeded the heartbeat interval by this duration.
     fn heartbeat_late(&self, _late: std::time::Duration) {}
-    /// A conf change that was just applied took this member out of the cluster. Its threads stop by
-    /// themselves one second later, so that the others still learn that the change is committed.
+    /// This member has applied its own removal. It stops one second later, so that its peers can learn that the
+    /// change is committed.
     fn removed(&self) {}
-    /// The member cannot go on and stops.
+    /// The node is stopping because of a fatal error.
     fn failed(&self, error: &(dyn std::error::Error + Send + Sync + 'static));
 }
 
@@ -222,26 +223,26 @@ pub enum Mitigation {
     ProposalRetry,
 }
 
-/// Times of putting one raft snapshot on disk.
+/// The timings of saving a Raft snapshot.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SnapshotWrite {
-    /// Encoding it.
+    /// The time to encode it.
     pub encode: std::time::Duration,
-    /// Writing and syncing its file.
+    /// The time to write and sync its file.
     pub write: std::time::Duration,
 }
 
-/// Figures of one WAL batch.
+/// The metrics of one WAL batch.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct WalWrite {
     /// Entries in the batch.
     pub entries: usize,
-    /// Time of the batch, the write and the sync together.
+    /// The total time to write and sync the batch.
     pub duration: std::time::Duration,
-    /// The part of it that the syncs took.
+    /// The time spent syncing.
     pub sync: std::time::Duration,
     /// Whether the batch was synced.
     pub synced: bool,
-    /// Bytes handed to the file.
+    /// Bytes written.
     pub bytes: u64,
 }

@@ -10,7 +10,7 @@ use crate::clock::Clock;
 /// `server/etcdserver/server.go` (`ensureLeadership`).
 const FRESH_TICKS: u32 = 3;
 
-/// Published by the raft and the apply thread, read by everybody.
+/// A node's live status, updated by the Raft and apply threads and readable from any thread.
 #[derive(Debug)]
 pub struct Published {
     clock: Arc<Clock>,
@@ -38,12 +38,12 @@ pub struct Published {
     last_tick: AtomicU64,
 }
 
-/// A copy of the figures; each is right by itself, they are not read at one instant.
+/// A copy of a node's status. The fields are not read atomically as a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// The leader as known here, 0 when none is.
+    /// The known leader's ID, or 0.
     pub leader: u64,
-    /// Current raft term.
+    /// Current Raft term.
     pub term: u64,
     /// Index of the last committed entry.
     pub commit: u64,
@@ -89,20 +89,21 @@ impl Published {
         self.last_tick.store(nanos, Ordering::SeqCst);
     }
 
-    /// Time since the last tick of the raft thread: more than a few ticks mean that it stands still, or
-    /// that the whole process did.
+    /// The time since the last Raft tick. More than a few ticks means that the Raft thread or the process has
+    /// stalled.
     pub fn tick_age(&self) -> Duration {
         let last = Duration::from_nanos(self.last_tick.load(Ordering::SeqCst));
         self.clock.now().saturating_sub(last)
     }
 
-    /// Whether this member leads and has not stood still: its last tick is at most three ticks old, and
-    /// if the process stood still before that for an election timeout or more, a quorum has confirmed
-    /// since that it leads. What etcd asks before a leader renews a lease without asking anybody; where
-    /// it is false, a ReadIndex round tells.
+    /// Whether this member is the leader and meets these conditions:
     ///
-    /// And it has applied an entry of its own term (which etcd does not ask): before, it may not know of
-    /// what is committed, and would renew a lease whose end is in its log.
+    /// - Its last tick is at most three ticks old.
+    /// - A quorum has confirmed it since any stall of an election timeout or more.
+    /// - It has applied an entry of its own term, and so knows of every earlier lease revocation.
+    ///
+    /// etcd makes a similar check, without the last condition, before renewing a lease locally. If it is false,
+    /// confirm leadership with ReadIndex.
     pub fn is_leader_fresh(&self) -> bool {
         self.is_leader.load(Ordering::SeqCst)
             && self.applied_term.load(Ordering::SeqCst) == self.term.load(Ordering::SeqCst)
@@ -152,7 +153,7 @@ impl Published {
         self.appended_bytes.load(Ordering::Relaxed)
     }
 
-    /// The figures now.
+    /// Returns the current leader, term and log indexes.
     pub fn status(&self) -> Status {
         Status {
             leader: self.leader.load(Ordering::Relaxed),

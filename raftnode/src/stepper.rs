@@ -24,7 +24,7 @@ use crate::raft_thread::Turn;
 use crate::roles::Roles;
 use crate::state_machine::{Fatal, Observer, Reconfigure, StateMachine, Transport};
 
-/// The four parts of a member that a [`Node`] runs in threads of their own.
+/// The four components that a [`Node`] runs on separate threads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
     /// The consensus core.
@@ -38,11 +38,11 @@ pub enum Role {
 }
 
 impl Role {
-    /// All of them.
+    /// All roles.
     pub const ALL: [Self; 4] = [Self::Raft, Self::Wal, Self::Apply, Self::Snapshot];
 }
 
-/// A member that moves only when it is told to. Dropping it is what `kill -9` is to a process.
+/// A node that the caller steps on one thread in virtual time. Dropping it simulates `kill -9`.
 pub struct Stepper {
     node: Node,
     clock: Arc<Clock>,
@@ -61,8 +61,7 @@ impl std::fmt::Debug for Stepper {
 }
 
 impl Stepper {
-    /// A member at time zero, whose disk state was opened or made as for [`Node::start`].
-    /// Errors: as for [`Node::start`].
+    /// Creates a node at time zero. The disk state and the errors are as for [`Node::start`].
     pub fn new(
         boot: Bootstrapped,
         config: &NodeConfig,
@@ -82,13 +81,12 @@ impl Stepper {
         Ok(stepper)
     }
 
-    /// The handle that the member's users have. [`Node::stop`] returns at once here: the member ends at
-    /// the next step of [`Role::Raft`].
+    /// The node's handle. [`Node::stop`] returns immediately, and takes effect at the next step of [`Role::Raft`].
     pub fn node(&self) -> &Node {
         &self.node
     }
 
-    /// Whether the member has not ended: by a stop, a failure, or its removal from the cluster.
+    /// Whether the node is running: it has not stopped, failed or been removed.
     pub fn is_alive(&self) -> bool {
         self.roles.is_some()
     }
@@ -98,8 +96,8 @@ impl Stepper {
         self.clock.now()
     }
 
-    /// Lets time pass. The next step of [`Role::Raft`] takes a tick if one is due; however much time
-    /// passed, it takes one, as a thread that was not run would.
+    /// Advances the virtual clock. Like a stalled thread, the next step of [`Role::Raft`] processes at most one
+    /// tick, however much time has passed.
     pub fn advance(&mut self, by: Duration) {
         self.clock.advance(by);
     }
@@ -131,7 +129,7 @@ impl Stepper {
         }
     }
 
-    /// Has one role do what waits for it: one turn, one batch. Of no effect where nothing waits.
+    /// Runs one event-loop iteration or batch of `role`, if it has pending work.
     pub fn step(&mut self, role: Role) {
         match role {
             Role::Raft => self.raft(|roles| roles.raft.take_turn(true)),

@@ -138,11 +138,11 @@ thread_local! {
     static BEFORE_SLEEP: RefCell<Option<Vec<Arc<Turns>>>> = const { RefCell::new(None) };
 }
 
-/// Works for the members that this thread has brought requests and messages. To be called by a thread
-/// whenever it is about to sleep (tokio: `on_thread_park` of a runtime's builder); its first call promises
-/// that it will be. From then on what it brings waits for the next call, which costs fewer thread switches
-/// than waking the raft thread. For threads that sleep soon again: what one brings waits for all that it
-/// does before.
+/// Runs the Raft event loop of each node to which this thread has submitted requests or messages. This needs fewer
+/// context switches than waking the Raft thread.
+///
+/// The first call opts the thread in. From then on, its submissions wait for the next call, so it must call this
+/// every time it parks, for example from tokio's `on_thread_park`. Use it only on threads that park frequently.
 pub fn work_before_sleep() {
     loop {
         let work = BEFORE_SLEEP.with_borrow_mut(|list| match list {

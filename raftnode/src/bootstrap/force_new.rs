@@ -21,14 +21,14 @@ use crate::membership::{ConfChangeContext, Member, to_json};
 type Members = BTreeMap<u64, bool>;
 
 impl Bootstrapped {
-    /// Makes this member the only one of its cluster, whose id stays. `own` describes this member, in case the log
-    /// does not have it. Returns the ids of the members that will be removed when the log is replayed.
+    /// Makes this member the only one in its cluster, keeping the cluster ID. `own` describes it in case the log
+    /// does not. Returns the IDs of the members that the replay will remove.
     ///
-    /// All that the log holds counts as committed. Clients were told so of entries behind the commit index on disk, which
-    /// is written late; of the others nobody was told anything.
+    /// All entries in the WAL become committed. The stored commit index can lag, so later entries may have been
+    /// acknowledged to clients.
     ///
     /// # Errors
-    /// The log could not be read or written, or a conf change in it does not decode.
+    /// The WAL could not be read or written, or a conf change could not be decoded.
     pub fn force_new_cluster(&mut self, own: &Member) -> Result<BTreeSet<u64>> {
         let last = self.last_index();
         let mut entries = self.entries_up_to(last)?;

@@ -14,17 +14,17 @@ use varve_proto::raftpb::{ConfChange, ConfChangeType};
 
 use super::member::{Attributes, ConfChangeContext, Member};
 
-/// Why a proposed change of membership does not apply. The texts are etcd's.
+/// Why a membership change is invalid. The messages match etcd's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MembershipError {
-    /// The id was a member once.
+    /// The ID belongs to a removed member.
     #[error("membership: ID removed")]
     IdRemoved,
-    /// The id is a member already.
+    /// The ID is a member already.
     #[error("membership: ID exists")]
     IdExists,
-    /// No member has this id.
+    /// No member has this ID.
     #[error("membership: ID not found")]
     IdNotFound,
     /// Another member listens on one of these URLs.
@@ -33,7 +33,7 @@ pub enum MembershipError {
     /// The member to promote is a voter.
     #[error("membership: can only promote a learner member")]
     MemberNotLearner,
-    /// One more learner than the cluster may have.
+    /// The change would exceed the learner limit.
     #[error("membership: too many learner members in cluster")]
     TooManyLearners,
     /// The conf change's type or context is not one that etcd writes.
@@ -41,31 +41,31 @@ pub enum MembershipError {
     Malformed,
 }
 
-/// Members, removed ids and the agreed cluster version.
+/// Members, removed IDs and the agreed cluster version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cluster {
     /// Fixed when the cluster was bootstrapped.
     pub cluster_id: u64,
-    /// The id of this member.
+    /// The ID of this member.
     pub local_id: u64,
-    /// Learners there may be at once; every member must be told the same number (`--max-learners`).
+    /// The maximum number of learners (`--max-learners`). It must be the same on all members.
     pub max_learners: usize,
     members: BTreeMap<u64, Member>,
     removed: BTreeSet<u64>,
     version: Option<String>,
 }
 
-/// What applying a conf change did; the caller stores it.
+/// The effect of a conf change, which the caller must persist.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MembershipChange {
-    /// This member now reads as given (added, promoted or updated).
+    /// The member was added, promoted or updated.
     Saved(Member),
-    /// This id is gone for good.
+    /// The member was permanently removed.
     Removed(u64),
 }
 
 impl Cluster {
-    /// An empty view for the given ids, in which there may be one learner.
+    /// Creates an empty cluster with a limit of one learner.
     pub fn new(cluster_id: u64, local_id: u64) -> Self {
         Self {
             cluster_id,
@@ -77,27 +77,27 @@ impl Cluster {
         }
     }
 
-    /// Members that vote, ascending by id.
+    /// Members that vote, ascending by ID.
     pub fn voters(&self) -> impl Iterator<Item = &Member> {
         self.members.values().filter(|m| !m.is_learner)
     }
 
-    /// All members, ascending by id.
+    /// All members, ascending by ID.
     pub fn members(&self) -> impl Iterator<Item = &Member> {
         self.members.values()
     }
 
-    /// One member.
+    /// Looks up a member by ID.
     pub fn member(&self, id: u64) -> Option<&Member> {
         self.members.get(&id)
     }
 
-    /// Whether the id was removed.
+    /// Whether the ID was removed.
     pub fn is_removed(&self, id: u64) -> bool {
         self.removed.contains(&id)
     }
 
-    /// Ids that were members once, ascending.
+    /// The IDs of removed members, in ascending order.
     pub fn removed(&self) -> impl Iterator<Item = u64> {
         self.removed.iter().copied()
     }
@@ -112,19 +112,19 @@ impl Cluster {
         self.version = Some(version.to_owned());
     }
 
-    /// Puts a member in as stored, without checks (boot).
+    /// Inserts a stored member at startup, without validation.
     pub fn restore_member(&mut self, member: Member) {
         self.members.insert(member.id, member);
     }
 
-    /// Puts a removed id in as stored (boot).
+    /// Inserts a stored removed ID at startup.
     pub fn restore_removed(&mut self, id: u64) {
         self.members.remove(&id);
         self.removed.insert(id);
     }
 
-    /// Records what a member published of itself. Unknown ids are ignored: the member may have been
-    /// removed between its proposal and now.
+    /// Records a member's published attributes. An unknown ID is ignored, because the member may have been removed
+    /// since it proposed them.
     pub fn set_attributes(&mut self, id: u64, attributes: Attributes) -> Option<&Member> {
         let member = self.members.get_mut(&id)?;
         member.name = attributes.name;

@@ -4,12 +4,11 @@
 //! data directories in `tests`.
 use sha1::{Digest, Sha1};
 
-/// The id of a member: the first eight bytes, big-endian, of SHA-1 over its peer URLs (sorted and
-/// joined without a separator), the cluster token, and, for members added at run time, the decimal
-/// time at which they were added.
+/// Computes a member ID: the first eight bytes, big-endian, of a SHA-1 hash. The input is the sorted, concatenated
+/// peer URLs, the cluster token and, for a member added at run time, `added_at` in decimal.
 ///
-/// An id that was removed never comes back. etcd takes whole seconds, so that a member which is removed and
-/// added again at the same URLs within one gets its old id and is refused; callers here give nanoseconds.
+/// Pass nanoseconds for `added_at`. etcd uses seconds, so a member that is re-added within a second gets its
+/// removed ID and is rejected.
 pub fn member_id(peer_urls: &[String], token: &str, added_at: Option<u128>) -> u64 {
     let mut sorted: Vec<&str> = peer_urls.iter().map(String::as_str).collect();
     sorted.sort_unstable();
@@ -24,7 +23,7 @@ pub fn member_id(peer_urls: &[String], token: &str, added_at: Option<u128>) -> u
     first_eight(&hash.finalize())
 }
 
-/// The id of a cluster: the first eight bytes, big-endian, of SHA-1 over the ids of its initial
+/// The ID of a cluster: the first eight bytes, big-endian, of SHA-1 over the IDs of its initial
 /// members, ascending, eight bytes big-endian each. It never changes afterwards.
 pub fn cluster_id(initial_members: impl IntoIterator<Item = u64>) -> u64 {
     let mut ids: Vec<u64> = initial_members.into_iter().collect();

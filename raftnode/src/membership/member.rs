@@ -9,18 +9,18 @@ use varve_proto::raftpb::ConfState;
 /// One member. Field order is the order of etcd's JSON.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// Member id; a JSON number that may exceed 2^53.
+    /// Member ID; a JSON number that may exceed 2^53.
     pub id: u64,
-    /// Where its peers reach it.
+    /// The advertised peer URLs.
     #[serde(rename = "peerURLs", default, deserialize_with = "null_as_empty")]
     pub peer_urls: Vec<String>,
     /// A learner receives the log but does not vote.
     #[serde(rename = "isLearner", default, skip_serializing_if = "is_false")]
     pub is_learner: bool,
-    /// Human name; empty until the member has published itself.
+    /// The member's name. Empty until it publishes its attributes.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub name: String,
-    /// Where clients reach it; empty until the member has published itself.
+    /// The advertised client URLs. Empty until the member publishes its attributes.
     #[serde(
         rename = "clientURLs",
         default,
@@ -30,10 +30,10 @@ pub struct Member {
     pub client_urls: Vec<String>,
 }
 
-/// What the consensus layer needs of a member: the `raftAttributes` node of the v2 store.
+/// A member's Raft settings, stored as `raftAttributes` in the v2 store.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RaftAttributes {
-    /// Where its peers reach it.
+    /// The advertised peer URLs.
     #[serde(rename = "peerURLs", default, deserialize_with = "null_as_empty")]
     pub peer_urls: Vec<String>,
     /// A learner receives the log but does not vote.
@@ -41,13 +41,13 @@ pub struct RaftAttributes {
     pub is_learner: bool,
 }
 
-/// What a member publishes of itself: the `attributes` node of the v2 store.
+/// A member's published name and client URLs, stored as `attributes` in the v2 store.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attributes {
-    /// Human name.
+    /// The member's name.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub name: String,
-    /// Where clients reach it.
+    /// The advertised client URLs.
     #[serde(
         rename = "clientURLs",
         default,
@@ -63,7 +63,7 @@ pub struct ConfChangeContext {
     /// The member that is added, promoted or updated.
     #[serde(flatten)]
     pub member: Member,
-    /// A learner that becomes a voter; only its id is given then.
+    /// Whether the change promotes a learner. If so, only the member's ID is set.
     #[serde(rename = "isPromote", default, skip_serializing_if = "is_false")]
     pub is_promote: bool,
 }
@@ -85,14 +85,14 @@ impl Member {
         }
     }
 
-    /// Whether the member has told the cluster its name and client URLs.
+    /// Whether the member has published its attributes.
     pub fn is_started(&self) -> bool {
         !self.name.is_empty()
     }
 }
 
-/// JSON text of a value that always serialises (plain structs of strings and numbers), with the escapes that Go
-/// writes: other members compare the bytes.
+/// Serializes a value as JSON with Go's escaping, because members compare the bytes. Serialization of the value
+/// must be infallible.
 pub fn to_json<T: Serialize>(value: &T) -> String {
     let json = serde_json::to_string(value).expect("a struct of strings and integers serialises");
     let mut out = String::with_capacity(json.len());
@@ -108,8 +108,8 @@ pub fn to_json<T: Serialize>(value: &T) -> String {
     out
 }
 
-/// A `ConfState` as Go writes it: empty lists left out, `auto_leave` always there. A database keeps the configuration as
-/// the text of this.
+/// Converts a `ConfState` to the JSON that etcd stores in its database. Empty lists are omitted, and `auto_leave`
+/// is always present.
 pub fn conf_state_json(state: &ConfState) -> serde_json::Value {
     let mut json = serde_json::Map::new();
     for (name, ids) in [

@@ -17,10 +17,10 @@ const VERSION: &str = "/0/version";
 const NO_TIME: Time = Time::UNIX_EPOCH;
 
 impl Cluster {
-    /// Membership and version as a v2 store holds them.
+    /// Loads the membership and cluster version from a v2 store.
     ///
     /// # Errors
-    /// A member's attributes are not the JSON that etcd writes.
+    /// A member's attributes are malformed.
     pub fn from_v2(
         store: &Store,
         cluster_id: u64,
@@ -47,11 +47,10 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Writes into a v2 store what it lacks of membership and version. Changes nothing in a store that was told of
-    /// every change.
+    /// Adds any missing membership and version records to a v2 store.
     ///
     /// # Errors
-    /// A key stands where the members belong: the store was damaged before.
+    /// The store is corrupt: a key conflicts with a membership directory.
     pub fn complete_v2(&self, store: &mut Store) -> Result<(), Error> {
         for id in ids(store, MEMBERS) {
             if self.member(id).is_none() {
@@ -82,10 +81,10 @@ impl Cluster {
     }
 }
 
-/// Writes into a v2 store what a conf change did.
+/// Records a membership change in a v2 store.
 ///
 /// # Errors
-/// A key stands where the members belong: the store was damaged before.
+/// The store is corrupt: a key conflicts with a membership directory.
 pub fn record_change(store: &mut Store, change: &MembershipChange) -> Result<(), Error> {
     match change {
         MembershipChange::Saved(member) => {
@@ -109,10 +108,10 @@ pub fn record_change(store: &mut Store, change: &MembershipChange) -> Result<(),
     Ok(())
 }
 
-/// Writes into a v2 store what a member has published of itself.
+/// Records a member's published attributes in a v2 store.
 ///
 /// # Errors
-/// As [`record_change`].
+/// As for [`record_change`].
 pub fn record_attributes(store: &mut Store, member: &Member) -> Result<(), Error> {
     let value = to_json(&member.attributes());
     let path = attributes_path(member.id);

@@ -49,7 +49,7 @@ impl PeerClient {
         }
     }
 
-    /// Connects from this address of the machine; `None` leaves the choice to the system.
+    /// Sets the source address for outgoing connections. With `None`, the OS chooses it.
     #[must_use]
     pub fn from_address(mut self, local_address: Option<IpAddr>) -> Self {
         self.local_address = local_address;
@@ -70,10 +70,11 @@ impl PeerClient {
         &self.timings
     }
 
-    /// Sends a request to the first of `urls` that answers at all, and gives that answer, whatever its
-    /// status. `request` has the path alone as its URI; Host is filled in. `timeout` is for each URL.
+    /// Tries `urls` in order and returns the first response, whatever its status. The request's URI must be only a
+    /// path; `Host` is added. `timeout` applies to each URL.
     ///
-    /// Errors: the last URL's, when none answers.
+    /// # Errors
+    /// The last URL's error, if none responds.
     pub async fn request(
         &self,
         urls: &[String],

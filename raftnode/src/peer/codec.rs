@@ -34,63 +34,63 @@ use varve_proto::raftpb::Message;
 /// Most bytes of one message (etcd's bound on both streams).
 pub(crate) const MAX_MESSAGE_BYTES: u64 = 512 << 20;
 
-/// What a stream carries.
+/// A frame of a peer stream.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Frame {
-    /// The link lives; raft hears nothing of it.
+    /// A link heartbeat, which is not passed to Raft.
     Heartbeat,
-    /// A message for raft.
+    /// A message for Raft.
     Message(Box<Message>),
 }
 
-/// Why a stream cannot be read on.
+/// Why a peer stream could not be decoded.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DecodeError {
-    /// A length beyond what any member sends.
+    /// A length exceeds its limit.
     #[error("{what} of {claimed} bytes at stream offset {offset} exceeds the limit of {limit}")]
     TooLong {
-        /// What the length is of.
+        /// The field that is too long.
         what: &'static str,
         /// Byte offset of the length.
         offset: u64,
-        /// The length that stands there.
+        /// The declared length.
         claimed: u64,
-        /// The most that is allowed.
+        /// The maximum length.
         limit: u64,
     },
-    /// A frame of the append stream whose kind is none.
+    /// An append stream frame has an unknown type.
     #[error("unknown frame type {found:#04x} at stream offset {offset}")]
     UnknownKind {
         /// Byte offset of the kind.
         offset: u64,
-        /// The kind that stands there.
+        /// The frame type.
         found: u8,
     },
     /// A message of another type on the append stream.
     #[error("unexpected message type {found} before offset {offset} of the append stream")]
     NotAnAppend {
-        /// Byte offset behind the message.
+        /// The byte offset of the end of the message.
         offset: u64,
-        /// Number of its type.
+        /// The message type.
         found: i32,
     },
-    /// Bytes that are not the protobuf message they should be.
+    /// A protobuf message could not be decoded.
     #[error("failed to decode {message} before stream offset {offset}: {source}")]
     Malformed {
         /// Name of the message.
         message: &'static str,
-        /// Byte offset behind the message.
+        /// The byte offset of the end of the message.
         offset: u64,
-        /// What the decoder met.
+        /// The decoding error.
         source: varve_proto::prost::DecodeError,
     },
-    /// An index that cannot be counted on.
+    /// The entry count would overflow the log index.
     #[error(
         "index overflow: {count} entries after index {index}, before offset {offset} of the append stream"
     )]
     IndexOverflow {
-        /// Byte offset behind the count.
+        /// The byte offset after the count.
         offset: u64,
         /// Index before the entries.
         index: u64,

@@ -7,26 +7,26 @@ use varve_snap::Snapshotter;
 use varve_tls::ClientTls;
 use varve_vfs::DynFs;
 
-/// What the transport must know of its member.
+/// The configuration of the peer transport.
 #[derive(Clone, Debug)]
 pub struct PeerConfig {
-    /// This member.
+    /// This member's ID.
     pub local_id: u64,
-    /// Its cluster.
+    /// The cluster ID.
     pub cluster_id: u64,
-    /// The release it declares, in full (`3.6.5`).
+    /// The full etcd version to advertise, such as `3.6.5`.
     pub server_version: String,
-    /// Its advertised peer URLs: members that do not know it yet answer there.
+    /// The advertised peer URLs, which let members respond before they know this one.
     pub advertised_urls: Vec<String>,
-    /// How it speaks TLS to members with https URLs.
+    /// The TLS configuration for connecting to `https` peers.
     pub tls: Option<ClientTls>,
-    /// Where connections to other members come from; `None` leaves it to the system.
+    /// The source address for outgoing connections. With `None`, the OS chooses it.
     pub local_address: Option<IpAddr>,
-    /// Times.
+    /// The timeouts.
     pub timings: PeerTimings,
     /// The file system of `snap_dir`.
     pub fs: DynFs,
-    /// Where databases that come with snapshots are put (`member/snap`).
+    /// The directory for received snapshot databases (`member/snap`).
     pub snap_dir: PathBuf,
 }
 
@@ -36,24 +36,23 @@ impl PeerConfig {
     }
 }
 
-/// How long what may take.
+/// The timeouts of the peer transport.
 #[derive(Clone, Copy, Debug)]
 pub struct PeerTimings {
-    /// Making a connection, TLS included.
+    /// The connection timeout, including the TLS handshake.
     pub dial: Duration,
-    /// A read on a link that brings nothing (etcd: `--raft-read-timeout`).
+    /// The idle read timeout (etcd's `--raft-read-timeout`).
     pub read: Duration,
-    /// A write that gets nowhere (etcd: `--raft-write-timeout`).
+    /// The timeout for a stalled write (etcd's `--raft-write-timeout`).
     pub write: Duration,
-    /// Between two attempts to open a stream.
+    /// The delay between attempts to open a stream.
     pub redial: Duration,
-    /// For the answer to a snapshot whose last byte is written: the receiver syncs all of it first. Half
-    /// a second for each mebibyte comes on top.
+    /// The response timeout after a snapshot is sent, during which the receiver syncs it. 0.5 s per MiB is added.
     pub snapshot_answer: Duration,
 }
 
 impl PeerTimings {
-    /// etcd's, which derives the time to connect from the election timeout.
+    /// Returns etcd's defaults, with a connection timeout derived from `election_timeout`.
     pub fn new(election_timeout: Duration) -> Self {
         Self {
             dial: Duration::from_secs(1) + election_timeout,

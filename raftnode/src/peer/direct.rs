@@ -21,15 +21,15 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
-/// A TCP connection whose other way to write is a [`DirectSocket`].
+/// A TCP connection that also accepts writes through a [`DirectSocket`].
 #[derive(Debug)]
 pub struct DirectIo {
     read: OwnedReadHalf,
     write: Arc<Mutex<Write>>,
 }
 
-/// The way past HTTP to a connection. Does not keep it open. As an extension of a request for a stream
-/// ([`Peers::handle`](super::Peers::handle)) it lets whoever sends write to the socket.
+/// A weak handle for writing directly to a socket, bypassing the HTTP layer. Pass it to
+/// [`Peers::handle`](super::Peers::handle) as a request extension.
 #[derive(Clone, Debug)]
 pub struct DirectSocket {
     write: Weak<Mutex<Write>>,
@@ -56,7 +56,7 @@ pub(crate) enum Direct {
 }
 
 impl DirectIo {
-    /// Takes over a connection.
+    /// Wraps a connection.
     pub fn new(stream: TcpStream) -> Self {
         let (read, half) = stream.into_split();
         Self {
@@ -69,7 +69,7 @@ impl DirectIo {
         }
     }
 
-    /// The way past it.
+    /// Returns a handle for direct writes.
     pub fn socket(&self) -> DirectSocket {
         DirectSocket {
             write: Arc::downgrade(&self.write),

@@ -4,34 +4,33 @@ use varve_tls::TlsError;
 
 use super::codec::DecodeError;
 
-/// Why something was not sent, received or set up.
+/// A peer transport error.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PeerError {
-    /// A URL that is not one of a peer.
+    /// A peer URL is invalid.
     #[error("invalid peer URL {url:?}: {what}")]
     Url {
-        /// The text.
+        /// The URL.
         url: String,
-        /// What is wrong with it.
+        /// Why it is invalid.
         what: &'static str,
     },
-    /// No URL at all.
+    /// The URL list is empty.
     #[error("the member has no peer URL")]
     NoUrls,
-    /// The version this member declares is not a semantic version. (Told to a real member, such a
-    /// version makes it panic.)
+    /// The advertised version is not a semantic version, which would make an etcd peer panic.
     #[error("invalid version {0:?}: expected MAJOR.MINOR.PATCH")]
     Version(String),
-    /// No connection.
+    /// The connection attempt failed.
     #[error("failed to connect to {url}: {source}")]
     Dial {
         /// The URL.
         url: String,
-        /// The system's answer.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
-    /// An https URL, and no TLS.
+    /// The URL is `https`, but TLS is not configured.
     #[error("{url} requires TLS, but peer TLS is not configured")]
     NoTls {
         /// The URL.
@@ -40,32 +39,32 @@ pub enum PeerError {
     /// TLS could not be set up.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// The exchange on a connection failed.
+    /// An HTTP request failed.
     #[error("{url}: {source}")]
     Http {
         /// The URL.
         url: String,
-        /// What hyper met.
+        /// The underlying error.
         source: hyper::Error,
     },
-    /// No answer in time.
+    /// The request timed out.
     #[error("{url}: no response within {seconds} s")]
     Timeout {
         /// The URL.
         url: String,
-        /// How long was waited.
+        /// The timeout in seconds.
         seconds: u64,
     },
-    /// The peer refuses our version.
+    /// The peer rejected this member's version.
     #[error("incompatible version")]
     IncompatibleVersion,
     /// The peer belongs to another cluster.
     #[error("cluster ID mismatch")]
     ClusterIdMismatch,
-    /// The peer says that this member was removed.
+    /// The peer reports that this member was removed.
     #[error("the member has been permanently removed from the cluster")]
     Removed,
-    /// The peer's release has no such stream.
+    /// The peer's version does not support this stream type.
     #[error("unsupported stream type")]
     UnsupportedStream,
     /// The peer does not know this member (yet).
@@ -76,17 +75,17 @@ pub enum PeerError {
         /// This member.
         local: u64,
     },
-    /// Any other answer.
+    /// The peer returned an unexpected HTTP status.
     #[error("unexpected HTTP status {status} from {url}: {body:?}")]
     Status {
         /// The URL.
         url: String,
         /// The status.
         status: StatusCode,
-        /// What was said.
+        /// The response body.
         body: String,
     },
-    /// The stream's bytes.
+    /// The stream could not be decoded.
     #[error(transparent)]
     Decode(#[from] DecodeError),
     /// The stream ended.

@@ -25,14 +25,13 @@ use super::stream::StreamKind;
 use super::{Hex, probing, respond};
 
 impl Peers {
-    /// Answers a request to the peer URL under `/raft`; 404 for any other path. `remote` is where it came
-    /// from, for the figures.
+    /// Handles a request under `/raft`, and returns 404 for other paths. `remote` is the source address, for
+    /// metrics.
     ///
-    /// The answer to a stream's request ends when the member goes or [`stop`](Self::stop) is called: the
-    /// server must limit neither how long it takes nor how long the connection's reads wait meanwhile.
-    /// Writes should have a deadline ([`DeadlineIo`](super::DeadlineIo)), so that a stream whose receiver
-    /// hangs is given up. Bodies are read with a limit on the wait for each piece. A server that gives the
-    /// request its connection's [`DirectSocket`] as an extension has short messages written past it.
+    /// A stream response lasts until the peer is removed or [`stop`](Self::stop) is called, so the HTTP server must
+    /// set no response or read timeout. It should set a write deadline ([`DeadlineIo`](super::DeadlineIo)) to close
+    /// streams to hung peers. Request bodies are read with a timeout per chunk. If the request has a
+    /// [`DirectSocket`] extension, short messages are written directly to the socket.
     pub async fn handle<B>(&self, request: Request<B>, remote: Option<IpAddr>) -> Response<PeerBody>
     where
         B: Body<Data = Bytes> + Unpin,

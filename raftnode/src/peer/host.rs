@@ -4,14 +4,15 @@ use std::time::Duration;
 
 use varve_proto::raftpb::Message;
 
-/// The member behind the transport. Called on tokio tasks and on whichever thread sends: must not block,
-/// and must not call [`Peers`](super::Peers) (a sender holds its lock meanwhile); another thread may.
+/// Callbacks from the transport to the local member.
+///
+/// They run on tokio tasks and on sending threads. They must not block or call [`Peers`](super::Peers), because the
+/// sender holds its lock.
 pub trait PeerHost: Send + Sync + 'static {
-    /// Takes a message from a peer (etcd: `Process`).
+    /// Delivers a message from a peer (etcd's `Process`).
     fn receive(&self, message: Message) -> Result<(), ReceiveError>;
 
-    /// Whether this member was removed from the cluster for good. Its streams are answered 410, upon
-    /// which a real member stops itself.
+    /// Whether member `id` was removed. Its stream requests get a 410 response, which makes it stop.
     fn is_removed(&self, id: u64) -> bool;
 
     /// Called when a peer becomes reachable. Forwarding this to the node speeds up a new cluster's first election.
@@ -21,10 +22,10 @@ pub trait PeerHost: Send + Sync + 'static {
     /// [`Node::report_down`](crate::Node::report_down).
     fn report_down(&self, _id: u64) {}
 
-    /// Something for this member was dropped, or could not be sent.
+    /// Called when a message to member `id` was dropped or could not be sent.
     fn report_unreachable(&self, id: u64);
 
-    /// The index of the last entry that this member applied: while it grows, snapshots leave more slowly.
+    /// The local applied index. Snapshot transfers are throttled while it advances.
     fn applied(&self) -> u64;
 
     /// [`Published::appended_bytes`](crate::Published::appended_bytes). Snapshots are never throttled to less than four
@@ -33,34 +34,33 @@ pub trait PeerHost: Send + Sync + 'static {
         0
     }
 
-    /// How sending a snapshot to this member ended. Until then raft sends it nothing else.
+    /// Called with the outcome of a snapshot transfer. Replication to that member is paused until then.
     fn report_snapshot(&self, id: u64, sent: bool);
 
-    /// Whether the database that came with a snapshot can be used; an error says why not, and the snapshot is refused.
-    /// Called on a thread that may block, before raft hears of the snapshot.
+    /// Validates a received database before Raft sees its snapshot. An error rejects the snapshot. This method may
+    /// block.
     fn check_database(&self, _path: &Path) -> Result<(), String> {
         Ok(())
     }
 
-    /// The database that came with a snapshot is on disk: the time from its first byte on, and the part of it
-    /// that making it durable took at the end.
+    /// Called when a received database is durable, with the total transfer time and the time of the final sync.
     fn database_received(&self, _took: Duration, _sync: Duration) {}
 
-    /// A peer says that this member was removed from the cluster.
+    /// Called when a peer reports that this member was removed.
     fn removed_from_cluster(&self);
 }
 
-/// Why a message was not taken.
+/// Why an incoming message was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReceiveError {
-    /// Its sender was removed. Answered 403, upon which a real sender stops itself.
+    /// The sender was removed. The response is 403, which makes it stop.
     #[error("cannot process message from removed member")]
     Removed,
-    /// It is for another member. Answered 403, upon which a real sender stops itself.
+    /// The message is for another member. The response is 403, which makes an etcd sender stop.
     #[error("cannot process message to mismatch member")]
     NotForUs,
-    /// Too much waits already, or the member is not ready.
+    /// The queue is full, or the member is not ready.
     #[error("the message queue is full")]
     Busy,
     /// Anything else.

@@ -20,24 +20,24 @@ type RoundTripHistogram = Histogram<16, 100>;
 /// Upper bounds from 0.1 s, doubling up to 51.2 s.
 type SnapshotHistogram = Histogram<10, 100_000>;
 
-/// All of the transport's figures.
+/// The peer transport's metrics.
 #[derive(Clone, Debug, Default)]
 pub struct PeerFigures {
-    /// By member, in the order of the ids.
+    /// The metrics of each peer, ordered by ID.
     pub members: Vec<MemberFigures>,
     /// `peer_received_failures_total` of requests that could not be read, by the sender's address.
     pub receive_failures: Vec<(String, u64)>,
 }
 
-/// The figures of one other member.
+/// The transport metrics for one peer.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct MemberFigures {
-    /// The member.
+    /// The member's ID.
     pub id: u64,
-    /// `active_peers`: whether it is reached.
+    /// `active_peers`: whether the peer is connected.
     pub active: i64,
-    /// Whether it ever was, without which etcd shows no `active_peers` of it.
+    /// Whether the peer was ever connected. etcd exports `active_peers` only for such peers.
     pub was_active: bool,
     /// `disconnected_peers_total`.
     pub disconnected: u64,
@@ -47,7 +47,7 @@ pub struct MemberFigures {
     pub received_bytes: u64,
     /// `peer_sent_failures_total`.
     pub sent_failures: u64,
-    /// `peer_received_failures_total`: messages that were dropped because too much waited.
+    /// `peer_received_failures_total`: messages dropped because the queue was full.
     pub received_failures: u64,
     /// `snapshot_send_success`.
     pub snapshot_sent: u64,
@@ -67,22 +67,22 @@ pub struct MemberFigures {
     pub snapshot_receive_seconds: HistogramFigures,
     /// `peer_round_trip_time_seconds`.
     pub round_trip_seconds: HistogramFigures,
-    /// The same, summed up.
+    /// Summary statistics of the round-trip time.
     pub latency: LatencyFigures,
-    /// Messages with entries, or with the question for them, sent to the member.
+    /// Append messages sent to the peer, including empty ones.
     pub sent_appends: u64,
-    /// The same, received from it.
+    /// Append messages received from the peer.
     pub received_appends: u64,
 }
 
 /// A histogram in seconds.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct HistogramFigures {
-    /// Upper bounds, and how many were at or below each.
+    /// Upper bounds and their cumulative counts.
     pub buckets: Vec<(f64, u64)>,
-    /// How many there were.
+    /// The number of observations.
     pub count: u64,
-    /// Their sum.
+    /// The sum of the observations.
     pub sum: f64,
 }
 

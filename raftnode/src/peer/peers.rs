@@ -153,9 +153,10 @@ impl fmt::Debug for Peers {
 }
 
 impl Peers {
-    /// A transport without members. Its tasks run on `runtime`, which needs I/O and time.
+    /// Creates a transport without peers. `runtime` must have I/O and timers enabled.
     ///
-    /// Errors: a version or an advertised URL that real members would stumble over.
+    /// # Errors
+    /// The version or an advertised URL is invalid.
     pub fn new(config: PeerConfig, runtime: Handle) -> Result<Self, PeerError> {
         let inner = Inner {
             identity: Arc::new(Identity::new(&config)?),
@@ -173,25 +174,25 @@ impl Peers {
         })
     }
 
-    /// Says who takes what arrives. Until then everything received is refused as too much.
+    /// Sets the receiver of incoming messages. Until then, they are rejected as busy.
     pub fn bind(&self, host: Arc<dyn PeerHost>) {
         *self.inner.host.host.write() = Some(host);
     }
 
-    /// What the server asks other members with.
+    /// The client for HTTP requests to peers.
     pub fn client(&self) -> &PeerClient {
         &self.inner.client
     }
 
-    /// What was counted so far.
+    /// Returns the current metrics.
     pub fn figures(&self) -> PeerFigures {
         self.inner.metrics.figures()
     }
 
-    /// A member joined, by applied configuration: opens its streams. One that is known already keeps
-    /// what it has.
+    /// Adds a peer and opens its streams. Call it when the conf change is applied. An existing peer is unchanged.
     ///
-    /// Errors: URLs that are none; the member is not added.
+    /// # Errors
+    /// The URLs are invalid. The peer is not added.
     pub fn add_peer(&self, id: u64, urls: &[String]) -> Result<(), PeerError> {
         let parsed = PeerUrl::parse_all(urls)?;
         let mut members = self.inner.members.write();
@@ -214,9 +215,10 @@ impl Peers {
         Ok(())
     }
 
-    /// A member has other URLs now. One that is not known stays unknown.
+    /// Updates a peer's URLs. An unknown ID is ignored.
     ///
-    /// Errors: URLs that are none; the member keeps the old ones.
+    /// # Errors
+    /// The URLs are invalid. The peer keeps its old ones.
     pub fn update_peer(&self, id: u64, urls: &[String]) -> Result<(), PeerError> {
         let parsed = PeerUrl::parse_all(urls)?;
         let members = self.inner.members.read();
@@ -232,7 +234,7 @@ impl Peers {
         Ok(())
     }
 
-    /// A member left: ends its streams and drops what waits for it.
+    /// Removes a peer, closes its streams and drops its queued messages.
     pub fn remove_peer(&self, id: u64) {
         let removed = self.inner.members.write().peers.remove(&id);
         if removed.is_some() {
@@ -244,15 +246,15 @@ impl Peers {
         }
     }
 
-    /// Forgets all members: others come in their place (a snapshot was applied).
+    /// Removes all peers, for example before loading the membership from a snapshot.
     pub fn remove_all_peers(&self) {
         // Dropped without the lock: what they report may come back here.
         let removed = std::mem::take(&mut self.inner.members.write().peers);
         drop(removed);
     }
 
-    /// An address that was heard of: a member that is not in the configuration (yet) can be answered
-    /// there. URLs that are none are ignored; so are more than a few such members.
+    /// Registers URLs for responding to a member that is not in the configuration yet. Invalid URLs are ignored,
+    /// and the number of such members is limited.
     pub fn add_remote(&self, id: u64, urls: &[String]) {
         {
             let members = self.inner.members.read();
@@ -295,20 +297,20 @@ impl Peers {
         );
     }
 
-    /// Since when a member is reached without a failure; `None` when it is not, or not known.
+    /// When the peer last became reachable, or `None` if it is unreachable or unknown.
     pub fn active_since(&self, id: u64) -> Option<Instant> {
         let members = self.inner.members.read();
         members.peers.get(&id)?.link.status.active_since()
     }
 
-    /// Members that are reached.
+    /// The number of reachable peers.
     pub fn active_peers(&self) -> usize {
         let members = self.inner.members.read();
         let is_active = |peer: &&Peer| peer.link.status.active_since().is_some();
         members.peers.values().filter(is_active).count()
     }
 
-    /// Ends all streams and tasks, for good, and lets go of the host.
+    /// Permanently stops all streams and tasks, and drops the host.
     pub fn stop(&self) {
         let (peers, remotes) = {
             let mut members = self.inner.members.write();

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 use super::error::PeerError;
 
-/// How a member is reached.
+/// The scheme of a peer URL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scheme {
     /// TCP.
@@ -30,7 +30,7 @@ pub struct PeerUrl {
 }
 
 impl PeerUrl {
-    /// Reads one URL by the rules of etcd's `types.NewURLs`.
+    /// Parses a URL by the rules of etcd's `types.NewURLs`.
     pub fn parse(text: &str) -> Result<Self, PeerError> {
         let text = text.trim();
         let error = |what| PeerError::Url {
@@ -79,7 +79,7 @@ impl PeerUrl {
         Err(PeerError::Url { url, what })
     }
 
-    /// Reads several, of which there must be one.
+    /// Parses a non-empty list of URLs.
     pub fn parse_all(texts: &[String]) -> Result<Vec<Self>, PeerError> {
         if texts.is_empty() {
             return Err(PeerError::NoUrls);
@@ -87,17 +87,17 @@ impl PeerUrl {
         texts.iter().map(|text| Self::parse(text)).collect()
     }
 
-    /// How the member is reached.
+    /// The scheme of a peer URL.
     pub fn scheme(&self) -> Scheme {
         self.scheme
     }
 
-    /// Whether there is TLS on the way.
+    /// Whether the scheme uses TLS.
     pub fn is_tls(&self) -> bool {
         matches!(self.scheme, Scheme::Https | Scheme::Unixs)
     }
 
-    /// What stands in the Host header: host and port, or a socket's path.
+    /// The value of the `Host` header: the host and port, or a socket path.
     pub fn authority(&self) -> &str {
         &self.authority
     }

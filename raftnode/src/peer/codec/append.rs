@@ -79,7 +79,7 @@ impl AppendEncoder {
         }
     }
 
-    /// Appends a sign of life.
+    /// Encodes a link heartbeat.
     pub fn encode_heartbeat(out: &mut Output) {
         out.put_u8(HEARTBEAT);
     }
@@ -118,7 +118,7 @@ struct Entries {
 }
 
 impl AppendDecoder {
-    /// Decodes what the member `remote` sends to this one, `local`: the short form names neither.
+    /// Creates a decoder for appends from `remote` to `local`. The compact encoding omits both IDs.
     pub fn new(local: u64, remote: u64) -> Self {
         Self {
             input: Input::default(),
@@ -129,12 +129,12 @@ impl AppendDecoder {
         }
     }
 
-    /// More of the stream has come.
+    /// Buffers received bytes.
     pub fn push(&mut self, piece: Bytes) {
         self.input.push(piece);
     }
 
-    /// The next frame, once it is there in full.
+    /// Returns the next frame, or `None` if it is incomplete.
     pub fn decode(&mut self) -> Result<Option<Frame>, DecodeError> {
         loop {
             let state = std::mem::replace(&mut self.state, State::Kind);

@@ -7,7 +7,7 @@ use super::input::Input;
 use super::output::Output;
 use super::{DecodeError, Frame, MAX_MESSAGE_BYTES, wire};
 
-/// Appends a message of a message stream.
+/// Encodes a message for a message stream, and appends it to `out`.
 pub fn encode_message(message: &Message, out: &mut Output) {
     out.put_u64(wire::message_len(message) as u64);
     wire::put_message(message, out);
@@ -22,7 +22,7 @@ pub(crate) fn encode_heartbeat(out: &mut Output) {
     encode_message(&heartbeat, out);
 }
 
-/// Takes messages out of received bytes.
+/// An incremental decoder for a message stream.
 #[derive(Debug)]
 pub struct MessageDecoder {
     input: Input,
@@ -47,12 +47,12 @@ impl MessageDecoder {
         }
     }
 
-    /// More of the stream has come.
+    /// Buffers received bytes.
     pub fn push(&mut self, piece: Bytes) {
         self.input.push(piece);
     }
 
-    /// The next message, once it is there in full.
+    /// Returns the next frame, or `None` if it is incomplete.
     pub fn decode(&mut self) -> Result<Option<Frame>, DecodeError> {
         Ok(self.decode_message()?.map(|message| {
             if is_heartbeat(&message) {
@@ -63,7 +63,7 @@ impl MessageDecoder {
         }))
     }
 
-    /// The next message, whatever it is.
+    /// Like [`decode`](Self::decode), but returns link heartbeats as ordinary messages.
     pub fn decode_message(&mut self) -> Result<Option<Message>, DecodeError> {
         let len = match self.len {
             Some(len) => len,
@@ -85,7 +85,7 @@ impl MessageDecoder {
         Ok(Some(message))
     }
 
-    /// What was received behind the last message that was taken out.
+    /// Returns the buffered bytes after the last decoded message.
     pub fn into_rest(mut self) -> Vec<Bytes> {
         self.input.take_rest()
     }

@@ -7,7 +7,7 @@ use bytes::{BufMut as _, Bytes, BytesMut};
 /// neighbours: below it a copy costs less than another piece in the socket's write.
 const SHARE_BYTES: usize = 8 << 10;
 
-/// A queue of pieces to send.
+/// A queue of encoded chunks to send.
 #[derive(Debug, Default)]
 pub struct Output {
     pieces: VecDeque<Bytes>,
@@ -17,17 +17,17 @@ pub struct Output {
 }
 
 impl Output {
-    /// Bytes that wait.
+    /// The number of queued bytes.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether nothing waits.
+    /// Whether the queue is empty.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// Takes the next piece.
+    /// Removes and returns the next chunk.
     pub fn pop(&mut self) -> Option<Bytes> {
         let piece = match self.pieces.pop_front() {
             Some(piece) => piece,
