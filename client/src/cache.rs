@@ -30,11 +30,11 @@ const LONGEST_PATIENCE: Duration = Duration::from_secs(1);
 
 type Callback = Arc<dyn Fn(&Change) + Send + Sync>;
 
-/// All keys of a prefix in memory. Reads take no lock, ask no server, and never go back in revision, whatever becomes of the
-/// servers. Clones share the memory; the last one ends the watch.
+/// An in-memory copy of a prefix, kept current by a watch.
 ///
-/// What it shows may be old by as long as news travels, and by any time while no server can be reached. Who has to see a
-/// certain write waits for its revision.
+/// Reads are local, lock-free and monotonic, even across a failover. They lag by the watch latency, and without
+/// bound while no server is reachable. To observe a specific write, [wait for](Self::wait_for) its revision. Clones
+/// share the data, and dropping the last one cancels the watch.
 ///
 /// ```no_run
 /// # async fn example(client: varve_client::Client) -> Result<(), varve_client::Error> {
@@ -72,7 +72,7 @@ struct Callbacks {
 }
 
 impl Cache {
-    /// Reads the prefix, and follows it from then on.
+    /// Loads the prefix and starts watching it.
     pub async fn new(client: &Client, prefix: impl Into<Bytes>) -> Result<Self, Error> {
         let prefix = prefix.into();
         let (snapshot, watcher) = writer::load(client, &prefix).await?;
@@ -97,20 +97,20 @@ impl Cache {
         self.shared.current.load().get(key).cloned()
     }
 
-    /// All keys as they are at one revision. It does not change any more.
+    /// Returns an immutable view of all keys at one revision.
     pub fn snapshot(&self) -> Arc<Snapshot> {
         self.shared.current.load_full()
     }
 
-    /// The revision that reads show. Keys outside the prefix may be further.
+    /// The cache's revision. Writes outside the prefix can put the store's revision ahead of it.
     pub fn revision(&self) -> i64 {
         self.shared.current.load().revision()
     }
 
-    /// Waits until reads show everything up to this revision, whether or not it changed the prefix.
+    /// Waits until the cache has reached `revision`, whether or not that revision changed the prefix.
     ///
     /// # Errors
-    /// If the store has to be asked and cannot be.
+    /// A necessary request to the server failed.
     pub async fn wait_for(&self, revision: i64) -> Result<(), Error> {
         let mut news = self.shared.revision.subscribe();
         let mut patience = PATIENCE;
@@ -132,10 +132,10 @@ impl Cache {
         self.snapshot()
     }
 
-    /// Calls back after every change from now on, in order, until the result is dropped. Reads show the change by then, or
-    /// what came after it. If the history was compacted before it could be read, only the difference is told.
+    /// Calls `callback` for each later change, in order, until the subscription is dropped. The change is already
+    /// visible to reads. If a compaction interrupts the watch, only the net difference is reported.
     ///
-    /// Callbacks hold up the cache, and must be quick.
+    /// Callbacks delay cache updates, so they must not block.
     pub fn on_change(&self, callback: impl Fn(&Change) + Send + Sync + 'static) -> Subscription {
         let callbacks = &self.shared.callbacks;
         let id = callbacks.next.fetch_add(1, Ordering::Relaxed);
@@ -196,7 +196,7 @@ impl Callbacks {
     }
 }
 
-/// Keeps a callback of a [`Cache`].
+/// A registered [`Cache`] callback. Dropping it unsubscribes.
 #[derive(Debug)]
 #[must_use = "dropping this unregisters the callback"]
 pub struct Subscription {

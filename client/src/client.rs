@@ -24,9 +24,9 @@ use crate::watch::{self, Watcher};
 /// Old answers in a row until nobody is thought to have a newer one.
 const STALE_ANSWERS: usize = 100;
 
-/// A client of one cluster. Clones share connections, token and streams.
+/// A client for one cluster. Clones share connections, streams and the auth token.
 ///
-/// Nothing is connected before the first call, and every call needs a tokio runtime.
+/// It connects on the first request. Requests need a tokio runtime.
 #[derive(Clone, Debug)]
 pub struct Client {
     calls: Arc<Calls>,
@@ -45,10 +45,10 @@ struct Hubs {
 }
 
 impl Client {
-    /// Reads the configuration and the certificates it names.
+    /// Validates the configuration and loads its certificates, without connecting.
     ///
     /// # Errors
-    /// [`Error::NoEndpoint`], [`Error::Endpoint`], [`Error::Tls`].
+    /// [`Error::NoEndpoint`], [`Error::Endpoint`] or [`Error::Tls`].
     pub fn new(config: &Config) -> Result<Self, Error> {
         Ok(Self {
             calls: Arc::new(Calls::new(config)?),
@@ -59,29 +59,30 @@ impl Client {
         })
     }
 
-    /// The same client, whose calls of one answer may take so long.
+    /// Sets the timeout for unary requests, including their retries.
     #[must_use]
     pub fn with_timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
         self
     }
 
-    /// The same client with a token that somebody else got: a proxy speaks for its clients. It is not renewed.
+    /// Uses an existing auth token, for example one that a proxy forwards. It is not refreshed.
     #[must_use]
     pub fn with_token(mut self, token: HeaderValue) -> Self {
         self.metadata.token = Some(token);
         self
     }
 
-    /// The same client; servers refuse its calls, and end its watches, while they have no leader.
+    /// Makes a member without a leader reject this client's requests and end its watches.
     #[must_use]
     pub fn requiring_leader(mut self) -> Self {
         self.metadata.requires_leader = true;
         self
     }
 
-    /// The same client in a part of the store: `prefix` is put before every key of its requests and watches, and taken from
-    /// the keys that come back. Locks, caches and everything else made with it are there, too. [`Self::call`] is not.
+    /// Confines the client to a namespace. `prefix` is prepended to the keys in requests and watches, and stripped
+    /// from responses. This also applies to locks, caches and other types built on the client, but not to
+    /// [`Self::call`].
     ///
     /// ```no_run
     /// # async fn example(client: varve_client::Client) -> Result<(), varve_client::Error> {
@@ -97,16 +98,15 @@ impl Client {
         self
     }
 
-    /// The same client, which never gives an answer about keys that is older than one it has given before. Serializable reads
-    /// ask another member then, and fail with [`Error::Stale`] if none is new enough. Clones of the result share what was
-    /// seen.
+    /// Enables monotonic reads. A serializable read that is older than an earlier response is retried on another
+    /// member, and fails with [`Error::Stale`] if none is recent enough. Clones share the highest revision seen.
     #[must_use]
     pub fn in_order(mut self) -> Self {
         self.scope.order = Some(Arc::default());
         self
     }
 
-    /// A client of one member alone, for what concerns a member: status, hash, defragmentation, snapshot.
+    /// Returns a client for one member, for status, hash, defragment and snapshot requests.
     ///
     /// # Errors
     /// [`Error::Endpoint`].
@@ -123,20 +123,20 @@ impl Client {
         self.calls.endpoints()
     }
 
-    /// Why the last call reached no server, if it did not: the reason behind a timeout.
+    /// The connection error if the last request reached no server. Use it to explain a timeout.
     pub fn unreachable(&self) -> Option<Status> {
         self.calls.unreachable()
     }
 
-    /// Uses these endpoints from now on.
+    /// Replaces the endpoints.
     ///
     /// # Errors
-    /// [`Error::NoEndpoint`], [`Error::Endpoint`]; the old ones stay then.
+    /// [`Error::NoEndpoint`] or [`Error::Endpoint`]. The endpoints are then unchanged.
     pub fn set_endpoints(&self, endpoints: &[String]) -> Result<(), Error> {
         self.calls.set_endpoints(endpoints)
     }
 
-    /// Asks the cluster for its members, and uses the client URLs of all that have started and vote.
+    /// Replaces the endpoints with the client URLs of all started voters in the member list.
     pub async fn sync(&self) -> Result<(), Error> {
         let members = self
             .member_list(MemberListRequest { linearizable: true })
@@ -147,12 +147,12 @@ impl Client {
         self.set_endpoints(&urls)
     }
 
-    /// Calls a method of any service with an encoded message, and returns the encoded answer.
+    /// Calls any unary method with an encoded request, and returns the encoded response.
     pub async fn call(&self, method: Method, message: &[u8]) -> Result<Bytes, Error> {
         self.send(method, wire::wrap(message)).await
     }
 
-    /// The same for a method of many answers.
+    /// Calls any server-streaming method with an encoded request.
     pub async fn call_for_many<T>(
         &self,
         method: Method,
@@ -166,8 +166,8 @@ impl Client {
         Ok(Answers::new(first, rest))
     }
 
-    /// Begins a call of many messages both ways. [`watch`](Self::watch) and [`keep_alive`](Self::keep_alive) do more: they
-    /// outlive their connections.
+    /// Opens a bidirectional stream. Unlike [`watch`](Self::watch) and [`keep_alive`](Self::keep_alive), it does
+    /// not reconnect.
     pub async fn exchange<T: Message + Default>(
         &self,
         method: Method,
@@ -178,7 +178,7 @@ impl Client {
         Ok(Exchange::new(stream))
     }
 
-    /// Makes a connection and logs in now, rather than with the first call. The first attempt decides.
+    /// Connects and authenticates now instead of on the first request. It does not retry.
     pub async fn connect(&self) -> Result<(), Error> {
         let connected = self.calls.connect(&self.metadata).await;
         Ok(connected.map_err(|failure| failure.status)?)
@@ -240,22 +240,21 @@ impl Client {
         Ok(answer?)
     }
 
-    /// Watches a key or a range. Returns once a server watches, so that no later change is missed.
+    /// Watches a key or a range. Returns once the server has created the watch, so no later change is missed.
     ///
     /// # Errors
-    /// [`Error::WatchCanceled`] with the server's reason, [`Error::Compacted`]. Unreachable servers are no error: the
-    /// client goes on trying.
+    /// [`Error::WatchCanceled`] or [`Error::Compacted`]. While no server is reachable, the client keeps retrying.
     pub async fn watch(&self, request: WatchCreateRequest) -> Result<Watcher, Error> {
         let id = self.hubs.next_watcher.fetch_add(1, Ordering::Relaxed);
         Watcher::create(id, request, self.scope.namespace.clone(), self.watch_hub()).await
     }
 
-    /// Asks the server how far all watchers of this client are; see [`Watcher::request_progress`].
+    /// Requests a progress notification for all of this client's watchers; see [`Watcher::request_progress`].
     pub fn request_progress(&self) {
         drop(self.watch_hub().send(watch::Command::RequestProgress));
     }
 
-    /// Keeps a lease alive for as long as the result lives.
+    /// Renews a lease until the returned handle is dropped.
     pub fn keep_alive(&self, lease: i64) -> KeepAlive {
         let hub = hub(&self.hubs.leases, &self.metadata, |commands| {
             let run = lease::run(Arc::clone(&self.calls), self.metadata.clone(), commands);

@@ -5,7 +5,7 @@ use varve_tls::TlsFiles;
 
 use crate::rpc::in_process::InProcess;
 
-/// Where the servers are, and how to talk to them. The defaults are those of etcd's Go client.
+/// A client's endpoints, credentials, timeouts and size limits.
 ///
 /// ```
 /// use varve_client::Config;
@@ -18,35 +18,36 @@ use crate::rpc::in_process::InProcess;
 /// ```
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Addresses as [`Endpoint`](crate::Endpoint) reads them. Calls take turns over them.
+    /// The server addresses, in the syntax of [`Endpoint`](crate::Endpoint). Requests are balanced round-robin.
     pub endpoints: Vec<String>,
-    /// Certificates. Without them `https` endpoints are verified with the system's authorities.
+    /// The TLS files. If `None`, `https` endpoints are verified against the system's CAs.
     pub tls: Option<TlsFiles>,
-    /// The server that the endpoint `in-process://` stands for.
+    /// The server for the endpoint `in-process://`.
     pub in_process: Option<InProcess>,
-    /// Name and password. A token is asked for at the first call, and again whenever the servers forget it.
+    /// The user name and password. The client authenticates on the first request, and again when its token is
+    /// rejected.
     pub user: Option<(String, String)>,
     /// Connection timeout. Zero means 20 s.
     pub dial_timeout: Duration,
-    /// How long a call of one answer may take with all its attempts; `None`: as long as the caller waits.
+    /// The timeout for a unary request, including its retries. `None` means no timeout.
     pub request_timeout: Option<Duration>,
-    /// Whether a call waits for a server that can be reached for as long as its timeout allows (gRPC's "wait for ready"),
-    /// rather than for some seconds.
+    /// Whether to retry until the request timeout while no server is reachable (gRPC's "wait for ready"), instead
+    /// of failing after 100 attempts.
     pub wait_for_ready: bool,
     /// Idle time before a keepalive ping, raised to at least 10 s. `None` or zero disables pings.
     pub keepalive_time: Option<Duration>,
     /// Time to wait for a ping response before closing the connection. Zero means 20 s.
     pub keepalive_timeout: Duration,
-    /// Whether connections without a call are probed, too.
+    /// Whether to send keepalive pings on connections without active requests.
     pub keepalive_without_stream: bool,
-    /// Longest request.
+    /// The maximum request size.
     pub max_send_bytes: usize,
-    /// Longest answer.
+    /// The maximum response size.
     pub max_receive_bytes: usize,
 }
 
 impl Config {
-    /// These endpoints, and defaults for everything else.
+    /// Returns the default configuration for these endpoints.
     pub fn new<E: Into<String>>(endpoints: impl IntoIterator<Item = E>) -> Self {
         Self {
             endpoints: endpoints.into_iter().map(Into::into).collect(),

@@ -11,24 +11,24 @@ use crate::rpc::status::{Code, Status};
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// An endpoint of the configuration cannot be read.
+    /// An endpoint is invalid.
     #[error("invalid endpoint {endpoint:?}: {reason}")]
     Endpoint {
-        /// As it was given.
+        /// The endpoint.
         endpoint: String,
-        /// What is wrong with it.
+        /// Why it is invalid.
         reason: &'static str,
     },
-    /// The configuration names no endpoint.
+    /// No endpoint is configured.
     #[error("no endpoints configured")]
     NoEndpoint,
     /// Certificates or keys cannot be used.
     #[error(transparent)]
     Tls(Arc<TlsError>),
-    /// The server, or the way to it, refused the call.
+    /// The request failed with a gRPC status from the server or the transport.
     #[error(transparent)]
     Status(#[from] Status),
-    /// A watch asked for revisions that a compaction has removed.
+    /// The watch needs a revision that has been compacted.
     #[error("the revisions up to {revision} have been compacted")]
     Compacted {
         /// The oldest revision that can be watched from.
@@ -40,22 +40,23 @@ pub enum Error {
     /// The lease has expired or was revoked.
     #[error("lease expired or was revoked")]
     LeaseGone,
-    /// The key of a lock or of a candidate is gone: its lease expired, or somebody deleted it.
+    /// A lock or election key was deleted, or its lease expired.
     #[error("key {} expired or was deleted by another client", String::from_utf8_lossy(.key))]
     KeyLost {
         /// The deleted key.
         key: Bytes,
     },
-    /// Every member that answers is behind what this client has seen; see [`Client::in_order`](crate::Client::in_order).
+    /// All responding members are behind a revision that this client has seen; see
+    /// [`Client::in_order`](crate::Client::in_order).
     #[error("all reachable members are behind a revision this client has already seen")]
     Stale,
-    /// The answer is not the message it should be.
+    /// The response could not be decoded.
     #[error("failed to decode response: {0}")]
     Undecodable(#[from] DecodeError),
 }
 
 impl Error {
-    /// The status, where a call failed.
+    /// The gRPC status, if this error has one.
     pub fn status(&self) -> Option<&Status> {
         match self {
             Self::Status(status) => Some(status),
@@ -63,7 +64,7 @@ impl Error {
         }
     }
 
-    /// The kind of failure, where a call failed.
+    /// The gRPC status code, if this error has one.
     pub fn code(&self) -> Option<Code> {
         self.status().map(|status| status.code)
     }

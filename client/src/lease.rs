@@ -8,10 +8,10 @@ use varve_proto::etcdserverpb::LeaseKeepAliveResponse;
 use crate::error::Error;
 pub(crate) use hub::{Beat, Keep, run};
 
-/// Keeps a lease alive until it is dropped. Made by [`Client::keep_alive`](crate::Client::keep_alive).
+/// Renews a lease until dropped. Returned by [`Client::keep_alive`](crate::Client::keep_alive).
 ///
-/// The lease itself then lives on for its time to live; [`Client::lease_revoke`](crate::Client::lease_revoke) ends it at
-/// once.
+/// The lease then expires after its TTL, unless [`Client::lease_revoke`](crate::Client::lease_revoke) ends it
+/// earlier.
 #[derive(Debug)]
 pub struct KeepAlive {
     beats: watch::Receiver<Beat>,
@@ -31,11 +31,11 @@ impl KeepAlive {
         Self { beats, _hub: hub }
     }
 
-    /// Waits for the server's next answer: it comes three times within the time to live. Nobody has to listen.
+    /// Waits for the next keep-alive response, which arrives three times per TTL. The lease is renewed even if this
+    /// is never called.
     ///
     /// # Errors
-    /// [`Error::LeaseGone`] once the lease has expired or was revoked, or when no server could be reached for its time to
-    /// live.
+    /// [`Error::LeaseGone`] if the lease has expired or was revoked, or if no server was reachable for its TTL.
     pub async fn next(&mut self) -> Result<LeaseKeepAliveResponse, Error> {
         loop {
             self.beats.changed().await.map_err(|_| Error::LeaseGone)?;
@@ -46,7 +46,7 @@ impl KeepAlive {
         }
     }
 
-    /// Returns once the lease has expired or was revoked, as far as this client can know.
+    /// Waits until the lease is revoked, has expired or may have expired.
     pub async fn ended(&self) {
         let mut beats = self.beats.clone();
         loop {

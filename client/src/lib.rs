@@ -1,42 +1,13 @@
-//! An async client for etcd and Varve.
+#![doc = include_str!("../README.md")]
 //!
-//! [`Client`] balances requests across endpoints, fails over, retries by etcd's rules and refreshes its auth token.
-//! A [`Watcher`] resumes after a failover with no gaps or duplicates, and a [`KeepAlive`] renews a lease. Requests and
-//! responses are `varve-proto` messages, so every field is accessible.
+//! # Invariants
 //!
-//! # Example
-//! To run this example, create a Cargo project next to a checkout of this repository named `varve`:
-//!
-//! ```toml
-//! [dependencies]
-//! varve-client = { path = "../varve/client" }
-//! tokio = { version = "1", features = ["macros", "rt-multi-thread"] }
-//! ```
-//!
-//! ```no_run
-//! use varve_client::{Client, Config, Error, watch_prefix};
-//!
-//! #[tokio::main]
-//! async fn main() -> Result<(), Error> {
-//!     let client = Client::new(&Config::new(["127.0.0.1:2379"]))?;
-//!     let mut colors = client.watch(watch_prefix("color/")).await?;
-//!     client.put("color/sky", "blue").await?;
-//!     let response = client.get("color/sky").await?;
-//!     assert_eq!(response.kvs[0].value, "blue");
-//!     if let Some(change) = colors.next().await {
-//!         assert_eq!(change?.events.len(), 1);
-//!     }
-//!     Ok(())
-//! }
-//! ```
-//!
-//! # Layout
-//! `client` is the entry point, `services` has one function per RPC, `requests` has request builders, and `rpc` is the
-//! transport. `watch` and `lease` each run one task (`hub`) that shares a stream among all callers. `scope` implements key
-//! namespaces and monotonic reads. `concurrency` (locks, elections and software transactions), `mirror`, `cache`,
-//! `naming` and [`undo`] are built on these.
-//!
-//! `docs/adr/0010-a-client-of-our-own.md` compares this crate with `etcd-client`.
+//! 1. A [`Client`] never retries a put, delete or transaction that may have been executed. After a timeout or a lost
+//!    connection, its outcome is unknown.
+//! 2. A [`Watcher`] delivers each change once and in revision order, or ends with an error such as [`Error::Compacted`].
+//! 3. A [`Cache`] can be stale, but its revision never decreases.
+//! 4. A lock or leadership lasts only as long as its [`Session`]. Guard writes with [`LockGuard::is_owner`] or
+//!    [`Leadership::is_leader`].
 #![forbid(unsafe_code)]
 
 mod cache;
@@ -74,5 +45,7 @@ pub use rpc::status::{Code, Status};
 pub use rpc::stream::Exchange;
 pub use watch::Watcher;
 
+pub use http;
+pub use serde_json;
 pub use varve_proto as proto;
 pub use varve_tls as tls;

@@ -11,7 +11,7 @@ use crate::watch::Watcher;
 /// Keys that are asked for at once.
 const PAGE: i64 = 1000;
 
-/// Reads all keys of a prefix as they are at one revision, then watches from there: nothing is missed in between.
+/// Lists a prefix at one revision, and then watches it from the next, so that no change is missed.
 ///
 /// ```no_run
 /// # async fn example(client: varve_client::Client) -> Result<(), varve_client::Error> {
@@ -38,12 +38,12 @@ pub struct Mirror {
 }
 
 impl Mirror {
-    /// Begins with the newest revision. Nothing is asked yet.
+    /// Creates a mirror at the latest revision, without sending a request.
     pub fn new(client: &Client, prefix: impl Into<Bytes>) -> Self {
         Self::at(client, prefix, 0)
     }
 
-    /// Begins with this revision; 0: the newest.
+    /// Creates a mirror at `revision`. 0 means the latest.
     pub fn at(client: &Client, prefix: impl Into<Bytes>, revision: i64) -> Self {
         let prefix = prefix.into();
         let next = RangeRequest {
@@ -59,15 +59,15 @@ impl Mirror {
         }
     }
 
-    /// The revision of the pages; 0 until the first one came, if none was given.
+    /// The revision of the listing. If none was specified, it is 0 until the first page arrives.
     pub fn revision(&self) -> i64 {
         self.revision
     }
 
-    /// The next keys in their order; `None` after the last.
+    /// Returns the next page in key order, or `None` after the last.
     ///
     /// # Errors
-    /// Also if the revision is compacted before the last page: a new mirror has to be begun then.
+    /// The request failed. If the revision has been compacted, start a new mirror.
     pub async fn next_page(&mut self) -> Result<Option<Vec<KeyValue>>, Error> {
         let Some(request) = &self.next else {
             return Ok(None);
@@ -85,7 +85,7 @@ impl Mirror {
         Ok(Some(answer.kvs))
     }
 
-    /// Watches everything behind the pages. Without any page read, that is behind the given revision, or from now on.
+    /// Watches the changes after [`revision`](Self::revision), or from now on if that is 0.
     pub async fn updates(&self) -> Result<Watcher, Error> {
         let request = WatchCreateRequest {
             start_revision: match self.revision {

@@ -15,14 +15,14 @@ use crate::concurrency::Session;
 use crate::error::Error;
 use crate::requests::range::{put, range_prefix};
 
-/// Where a service is offered.
+/// An instance of a service.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceEndpoint {
     /// The address to connect to.
     #[serde(deserialize_with = "or_default")]
     pub addr: String,
-    /// Anything that clients want to know of it.
+    /// Application-defined metadata.
     pub metadata: serde_json::Value,
 }
 
@@ -61,7 +61,7 @@ pub struct Services {
 }
 
 impl Services {
-    /// A service by its name, which Go's resolver calls the target.
+    /// Creates a handle for `service`, which Go's resolver calls the target.
     pub fn new(client: &Client, service: impl Into<String>) -> Self {
         Self {
             client: client.clone(),
@@ -73,7 +73,7 @@ impl Services {
         format!("{}/{name}", self.service)
     }
 
-    /// Offers the service for as long as the session lives. The name tells several endpoints apart.
+    /// Registers an endpoint until the session ends. `name` identifies it within the service.
     pub async fn register(
         &self,
         session: &Session,
@@ -90,7 +90,7 @@ impl Services {
         Ok(())
     }
 
-    /// Takes an offer back.
+    /// Removes the endpoint `name`.
     pub async fn deregister(&self, name: &str) -> Result<(), Error> {
         self.client.delete(self.key(name)).await?;
         Ok(())
@@ -102,14 +102,14 @@ impl Services {
         Ok(read(&answer.kvs))
     }
 
-    /// Follows the endpoints.
+    /// Watches the endpoints.
     pub async fn follow(&self) -> Result<Followed, Error> {
         let cache = Cache::new(&self.client, Bytes::from(self.key(""))).await?;
         Ok(Followed { cache, shown: 0 })
     }
 }
 
-/// The endpoints of a service as they come and go.
+/// A stream of updates to a service's endpoints.
 #[derive(Debug)]
 pub struct Followed {
     cache: Cache,
@@ -117,7 +117,7 @@ pub struct Followed {
 }
 
 impl Followed {
-    /// All endpoints by their keys: at once the first time, then whenever something has changed.
+    /// Returns all endpoints by key. The first call returns immediately, and later calls wait for a change.
     pub async fn next(&mut self) -> BTreeMap<String, ServiceEndpoint> {
         let snapshot = self.cache.changed(self.shown).await;
         self.shown = snapshot.revision();

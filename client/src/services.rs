@@ -59,25 +59,25 @@ macro_rules! keyed_calls {
 keyed_calls! { "KV" {
     /// Reads keys.
     repeatable range = "Range" (RangeRequest) -> RangeResponse;
-    /// Stores a key with all that can be said of it; [`Self::put`] is shorter.
+    /// Like [`Self::put`], with all request options.
     once put_with = "Put" (PutRequest) -> PutResponse;
     /// Deletes keys.
     once delete_range = "DeleteRange" (DeleteRangeRequest) -> DeleteRangeResponse;
-    /// Compares, then carries out one of two lists of requests, all at once.
+    /// Atomically evaluates the comparisons and runs the success or failure operations.
     once txn = "Txn" (TxnRequest) -> TxnResponse;
     /// Removes history up to a revision.
     once compact = "Compact" (CompactionRequest) -> CompactionResponse;
 } }
 
 keyed_calls! { "Lease" {
-    /// Tells what a lease has left, and its keys.
+    /// Returns a lease's remaining TTL and, optionally, its keys.
     repeatable lease_time_to_live = "LeaseTimeToLive" (LeaseTimeToLiveRequest) -> LeaseTimeToLiveResponse;
 } }
 
 calls! { "Lease" {
-    /// Makes a lease: keys put with it go when it expires.
+    /// Grants a lease. Attached keys are deleted when it expires.
     repeatable lease_grant = "LeaseGrant" (LeaseGrantRequest) -> LeaseGrantResponse;
-    /// Ends a lease and deletes its keys.
+    /// Revokes a lease and deletes its keys.
     repeatable lease_revoke = "LeaseRevoke" (LeaseRevokeRequest) -> LeaseRevokeResponse;
     /// Lists all leases.
     repeatable lease_leases = "LeaseLeases" (LeaseLeasesRequest) -> LeaseLeasesResponse;
@@ -92,37 +92,37 @@ calls! { "Cluster" {
     once member_remove = "MemberRemove" (MemberRemoveRequest) -> MemberRemoveResponse;
     /// Changes a member's peer URLs.
     once member_update = "MemberUpdate" (MemberUpdateRequest) -> MemberUpdateResponse;
-    /// Makes a learner a voter.
+    /// Promotes a learner to a voter.
     once member_promote = "MemberPromote" (MemberPromoteRequest) -> MemberPromoteResponse;
 } }
 
 calls! { "Maintenance" {
     /// Lists, raises or clears alarms.
     repeatable alarm = "Alarm" (AlarmRequest) -> AlarmResponse;
-    /// Tells about one member; see [`Self::at`].
+    /// Returns one member's status; see [`Self::at`].
     repeatable status = "Status" (StatusRequest) -> StatusResponse;
-    /// Gives unused space of one member back; see [`Self::at`].
+    /// Reclaims free space in one member's database; see [`Self::at`].
     once defragment = "Defragment" (DefragmentRequest) -> DefragmentResponse;
     /// Hash of one member's whole database.
     repeatable hash = "Hash" (HashRequest) -> HashResponse;
     /// Hash of one member's keys up to a revision.
     repeatable hash_kv = "HashKV" (HashKvRequest) -> HashKvResponse;
-    /// Hands the leadership from the member that is asked to another.
+    /// Transfers leadership. Send it to the current leader.
     repeatable move_leader = "MoveLeader" (MoveLeaderRequest) -> MoveLeaderResponse;
     /// Prepares, starts or cancels a downgrade of the cluster.
     once downgrade = "Downgrade" (DowngradeRequest) -> DowngradeResponse;
 } }
 
 calls! { "Auth" {
-    /// Makes the cluster ask who its clients are.
+    /// Enables authentication.
     once auth_enable = "AuthEnable" (AuthEnableRequest) -> AuthEnableResponse;
-    /// Makes it stop asking.
+    /// Disables authentication.
     once auth_disable = "AuthDisable" (AuthDisableRequest) -> AuthDisableResponse;
-    /// Whether it asks.
+    /// Returns whether authentication is enabled.
     once auth_status = "AuthStatus" (AuthStatusRequest) -> AuthStatusResponse;
     /// Adds a user.
     once user_add = "UserAdd" (AuthUserAddRequest) -> AuthUserAddResponse;
-    /// Tells a user's roles.
+    /// Returns a user's roles.
     repeatable user_get = "UserGet" (AuthUserGetRequest) -> AuthUserGetResponse;
     /// Lists all users.
     repeatable user_list = "UserList" (AuthUserListRequest) -> AuthUserListResponse;
@@ -130,21 +130,21 @@ calls! { "Auth" {
     once user_delete = "UserDelete" (AuthUserDeleteRequest) -> AuthUserDeleteResponse;
     /// Changes a password.
     once user_change_password = "UserChangePassword" (AuthUserChangePasswordRequest) -> AuthUserChangePasswordResponse;
-    /// Gives a user a role.
+    /// Grants a role to a user.
     once user_grant_role = "UserGrantRole" (AuthUserGrantRoleRequest) -> AuthUserGrantRoleResponse;
-    /// Takes a role from a user.
+    /// Revokes a role from a user.
     once user_revoke_role = "UserRevokeRole" (AuthUserRevokeRoleRequest) -> AuthUserRevokeRoleResponse;
     /// Adds a role.
     once role_add = "RoleAdd" (AuthRoleAddRequest) -> AuthRoleAddResponse;
-    /// Tells what a role may do.
+    /// Returns a role's permissions.
     repeatable role_get = "RoleGet" (AuthRoleGetRequest) -> AuthRoleGetResponse;
     /// Lists all roles.
     repeatable role_list = "RoleList" (AuthRoleListRequest) -> AuthRoleListResponse;
     /// Removes a role.
     once role_delete = "RoleDelete" (AuthRoleDeleteRequest) -> AuthRoleDeleteResponse;
-    /// Lets a role do more.
+    /// Grants a permission to a role.
     once role_grant_permission = "RoleGrantPermission" (AuthRoleGrantPermissionRequest) -> AuthRoleGrantPermissionResponse;
-    /// Lets a role do less.
+    /// Revokes a permission from a role.
     once role_revoke_permission = "RoleRevokePermission" (AuthRoleRevokePermissionRequest) -> AuthRoleRevokePermissionResponse;
 } }
 
@@ -169,7 +169,7 @@ impl Client {
         self.delete_range(range::delete(key)).await
     }
 
-    /// One member's whole database, piece by piece, with a hash at its end; see [`Self::at`].
+    /// Streams one member's database, followed by its hash; see [`Self::at`].
     pub async fn snapshot(&self) -> Result<Answers<SnapshotResponse>, Error> {
         let method = Method::repeatable("/etcdserverpb.Maintenance/Snapshot");
         let request = SnapshotRequest::default().encode_to_vec();

@@ -10,11 +10,11 @@ use crate::error::Error;
 use crate::scope::Keys as _;
 pub(crate) use hub::{Command, run};
 
-/// The changes of one key or range, in order, none missing and none twice, whatever becomes of the servers in between.
-/// Made by [`Client::watch`](crate::Client::watch); dropping it ends the watch.
+/// An ordered stream of changes to a key or range, with no gaps or duplicates across failovers. Returned by
+/// [`Client::watch`](crate::Client::watch). Dropping it cancels the watch.
 ///
-/// A watcher whose owner is slow costs bounded memory: what does not fit is read again from the store's history. If that
-/// was compacted meanwhile, the watch ends with [`Error::Compacted`].
+/// Its buffer is bounded. A slow consumer catches up from the server's history, and gets [`Error::Compacted`] if
+/// that has been compacted.
 #[derive(Debug)]
 pub struct Watcher {
     id: u64,
@@ -58,13 +58,13 @@ impl Watcher {
         Ok(watcher)
     }
 
-    /// The store's revision when the watch began. A watch without a start revision shows everything behind it.
+    /// The store's revision when the watch was created. Without a start revision, the watch delivers all later
+    /// changes.
     pub fn revision(&self) -> i64 {
         self.revision
     }
 
-    /// The next events. Answers without events tell of progress, where that was asked for.
-    /// `None` after an error.
+    /// Returns the next response, or `None` after an error. A response without events is a progress notification.
     pub async fn next(&mut self) -> Option<Result<WatchResponse, Error>> {
         let mut next = self.events.recv().await;
         if let Some(Ok(answer)) = &mut next
@@ -75,7 +75,8 @@ impl Watcher {
         next
     }
 
-    /// Asks the server how far the watchers of this client are. It answers once they have everything up to then.
+    /// Requests a progress notification for this client's watchers. The server sends it only when they are all
+    /// caught up.
     pub fn request_progress(&self) {
         drop(self.hub.send(Command::RequestProgress));
     }

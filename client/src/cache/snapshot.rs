@@ -45,7 +45,7 @@ impl PartialEq for ByKey {
 
 impl Eq for ByKey {}
 
-/// All keys of a [`Cache`](crate::Cache) as they are at one revision.
+/// An immutable view of a [`Cache`](crate::Cache) at one revision.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     pub(super) revision: i64,
@@ -54,14 +54,14 @@ pub struct Snapshot {
     len: usize,
 }
 
-/// What happened to a key.
+/// A change to one key.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Change {
-    /// When it happened.
+    /// The revision of the change.
     pub revision: i64,
-    /// The key before; `None` if there was none.
+    /// The previous key-value pair, or `None` if the key was created.
     pub before: Option<Arc<KeyValue>>,
-    /// The key after; `None` if it was deleted.
+    /// The new key-value pair, or `None` if the key was deleted.
     pub after: Option<Arc<KeyValue>>,
 }
 

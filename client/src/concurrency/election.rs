@@ -15,27 +15,28 @@ use crate::requests::range::{put, watch_prefix};
 use crate::requests::txn::Operation as _;
 use crate::watch::Watcher;
 
-/// Candidates for a name, one of which leads: also `etcdctl elect` and users of Go's `concurrency.Election`.
+/// A leader election, compatible with `etcdctl elect` and Go's `concurrency.Election`.
 #[derive(Clone, Debug)]
 pub struct Election(Queue);
 
-/// The election is won. Dropping this resigns in the background; [`Self::resign`] waits for that.
+/// The leadership of an election. Dropping it resigns in the background; [`Self::resign`] waits for completion.
 ///
-/// It is lost when its session ends, see [`Session::ended`].
+/// Leadership is lost when the [session ends](Session::ended).
 #[derive(Debug)]
 #[must_use = "dropping this resigns"]
 pub struct Leadership(Ticket);
 
 impl Election {
-    /// An election for this session. Nothing is asked yet.
+    /// Creates a handle for `name`, without sending a request.
     pub fn new(session: &Session, name: impl AsRef<[u8]>) -> Self {
         Self(Queue::new(session, name))
     }
 
-    /// Stands for election with a value that observers see, and returns once it is won. Giving up the wait withdraws.
+    /// Campaigns with `value`, which observers can read, and waits until elected. Dropping the future withdraws the
+    /// candidate.
     ///
     /// # Errors
-    /// [`Error::LeaseGone`] if the session ends meanwhile, [`Error::KeyLost`] if somebody deletes the candidate's key.
+    /// [`Error::LeaseGone`] if the session ends, or [`Error::KeyLost`] if the candidate's key is deleted.
     pub async fn campaign(&self, value: impl Into<Bytes>) -> Result<Leadership, Error> {
         let value = value.into();
         let mut entered = self.0.enter(value.clone()).await?;
@@ -50,12 +51,12 @@ impl Election {
         Ok(leadership)
     }
 
-    /// The leader's key and value, or no key if nobody leads.
+    /// Returns the leader's key and value. The response is empty if there is no leader.
     pub async fn leader(&self) -> Result<RangeResponse, Error> {
         self.0.session.client().range(self.0.first()).await
     }
 
-    /// Follows who leads, beginning with who does now.
+    /// Observes leader changes, starting with the current leader.
     pub fn observe(&self) -> Leaders {
         Leaders {
             election: self.clone(),
@@ -71,17 +72,17 @@ impl Leadership {
         &self.0.key
     }
 
-    /// When the key was created. It grows from leader to leader, so that others can refuse whoever comes with an old one.
+    /// The key's create revision. It increases with each leader, so it can serve as a fencing token.
     pub fn revision(&self) -> i64 {
         self.0.revision
     }
 
-    /// The header of the last answer.
+    /// The header of the last response.
     pub fn header(&self) -> &ResponseHeader {
         &self.0.header
     }
 
-    /// A condition for transactions that only the leader may carry out.
+    /// A transaction comparison that succeeds only while this candidate is the leader.
     pub fn is_leader(&self) -> Compare {
         self.0.is_owner()
     }
@@ -91,10 +92,10 @@ impl Leadership {
         self.0.session()
     }
 
-    /// Shows observers another value.
+    /// Updates the leader's value without a new election.
     ///
     /// # Errors
-    /// [`Error::KeyLost`] if somebody else leads by now.
+    /// [`Error::KeyLost`] if leadership was lost.
     pub async fn proclaim(&mut self, value: impl Into<Bytes>) -> Result<(), Error> {
         let put = PutRequest {
             lease: self.session().lease(),
@@ -113,16 +114,16 @@ impl Leadership {
         Ok(())
     }
 
-    /// Steps down, and returns once another one can lead.
+    /// Resigns, and waits until another candidate can be elected.
     ///
     /// # Errors
-    /// If no server can be reached; it is then tried again in the background.
+    /// No server is reachable. The request is then retried in the background.
     pub async fn resign(self) -> Result<(), Error> {
         self.0.leave().await
     }
 }
 
-/// Who leads, one after another. Every value of a leader is seen; leaders that came and went between two looks may be missed.
+/// A stream of leader changes. It reports every value of an observed leader, but can miss a short-lived leader.
 #[derive(Debug)]
 pub struct Leaders {
     election: Election,
@@ -168,7 +169,7 @@ impl Phase {
 }
 
 impl Leaders {
-    /// The next leader, or the same one with another value, in `kvs[0]`. Giving up the wait loses nothing.
+    /// Returns the next leader or proclaimed value, in `kvs[0]`. This method is cancel safe.
     pub async fn next(&mut self) -> Result<RangeResponse, Error> {
         loop {
             if let Some(found) = self.found.pop_front() {

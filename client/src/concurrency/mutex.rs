@@ -6,29 +6,28 @@ use super::queue::{Queue, Ticket};
 use super::session::Session;
 use crate::error::Error;
 
-/// A lock among all who use its name, in any process: also `etcdctl lock` and users of Go's `concurrency.Mutex`. Whoever asked
-/// first gets it first.
+/// A distributed FIFO lock, compatible with `etcdctl lock` and Go's `concurrency.Mutex`.
 #[derive(Clone, Debug)]
 pub struct Mutex(Queue);
 
-/// The lock is held. Dropping this releases it in the background; [`Self::unlock`] waits for that.
+/// A held lock. Dropping it unlocks in the background; [`Self::unlock`] waits for completion.
 ///
-/// The lock is lost when its session ends, see [`Session::ended`]. A process that was stopped for longer than its lease lives
-/// learns of that too late: writes that must not happen then carry [`Self::is_owner`] in their transaction.
+/// The lock is lost when the [session ends](Session::ended). A process that pauses for longer than the TTL notices
+/// too late, so guard its writes with [`Self::is_owner`].
 #[derive(Debug)]
 #[must_use = "the lock is released when this is dropped"]
 pub struct LockGuard(Ticket);
 
 impl Mutex {
-    /// A lock for this session. Nothing is asked yet.
+    /// Creates a handle for `name`, without sending a request.
     pub fn new(session: &Session, name: impl AsRef<[u8]>) -> Self {
         Self(Queue::new(session, name))
     }
 
-    /// Waits for the lock. Giving up the wait gives up the place in the queue.
+    /// Acquires the lock. Dropping the future leaves the queue.
     ///
     /// # Errors
-    /// [`Error::LeaseGone`] if the session ends meanwhile, [`Error::KeyLost`] if somebody deletes the key that waits.
+    /// [`Error::LeaseGone`] if the session ends, or [`Error::KeyLost`] if the waiter's key is deleted.
     pub async fn lock(&self) -> Result<LockGuard, Error> {
         let mut entered = self.0.enter(Bytes::new()).await?;
         if !entered.is_first {
@@ -37,7 +36,7 @@ impl Mutex {
         Ok(LockGuard(entered.ticket))
     }
 
-    /// Takes the lock if it is free; `None` if somebody has it.
+    /// Acquires the lock, or returns `None` if it is held.
     pub async fn try_lock(&self) -> Result<Option<LockGuard>, Error> {
         match self.0.try_enter(Bytes::new()).await? {
             Some(entered) if entered.is_first => Ok(Some(LockGuard(entered.ticket))),
@@ -51,22 +50,22 @@ impl Mutex {
 }
 
 impl LockGuard {
-    /// The key that stands for the lock.
+    /// The holder's key.
     pub fn key(&self) -> &Bytes {
         &self.0.key
     }
 
-    /// When the key was created. It grows from holder to holder, so that others can refuse whoever comes with an old one.
+    /// The key's create revision. It increases with each holder, so it can serve as a fencing token.
     pub fn revision(&self) -> i64 {
         self.0.revision
     }
 
-    /// The header of the answer that gave the lock.
+    /// The header of the response that granted the lock.
     pub fn header(&self) -> &ResponseHeader {
         &self.0.header
     }
 
-    /// A condition for transactions that only the holder may carry out.
+    /// A transaction comparison that succeeds only while this guard holds the lock.
     pub fn is_owner(&self) -> Compare {
         self.0.is_owner()
     }
@@ -76,10 +75,10 @@ impl LockGuard {
         self.0.session()
     }
 
-    /// Releases the lock, and returns once others can have it.
+    /// Releases the lock, and waits until other clients can acquire it.
     ///
     /// # Errors
-    /// If no server can be reached; it is then tried again in the background.
+    /// No server is reachable. The request is then retried in the background.
     pub async fn unlock(self) -> Result<(), Error> {
         self.0.leave().await
     }

@@ -19,7 +19,7 @@ use crate::lease::KeepAlive;
 /// let session = Session::new(&client, 10).await?;
 /// let lock = Mutex::new(&session, "jobs/nightly").lock().await?;
 /// tokio::select! {
-///     () = session.ended() => println!("the lock may belong to somebody else now"),
+///     () = session.ended() => println!("the lock may have been lost"),
 ///     () = work() => lock.unlock().await?,
 /// }
 /// # Ok(())
@@ -41,8 +41,8 @@ struct Inner {
 }
 
 impl Session {
-    /// Makes a lease and keeps it alive. When this process dies, the others wait for `ttl_seconds` (at least) until its locks are
-    /// free; 10 to 60 are usual.
+    /// Grants a lease and keeps it alive. If the process dies, its locks stay held until the lease expires. A
+    /// typical TTL is 10 to 60 seconds.
     pub async fn new(client: &Client, ttl_seconds: i64) -> Result<Self, Error> {
         let grant = LeaseGrantRequest {
             ttl: ttl_seconds,
@@ -52,7 +52,7 @@ impl Session {
         Ok(Self::with_lease(client, lease))
     }
 
-    /// Keeps a lease alive that exists.
+    /// Creates a session from an existing lease.
     pub fn with_lease(client: &Client, lease: i64) -> Self {
         Self(Arc::new(Inner {
             client: client.clone(),
@@ -63,18 +63,18 @@ impl Session {
         }))
     }
 
-    /// The client that was given.
+    /// The session's client.
     pub fn client(&self) -> &Client {
         &self.0.client
     }
 
-    /// The lease: keys put with it go with the session.
+    /// The lease ID. Keys attached to it are deleted when the lease ends.
     pub fn lease(&self) -> i64 {
         self.0.lease
     }
 
-    /// Returns once the lease has expired or was revoked, or when it may have expired for all that is known here. Others may
-    /// hold the session's locks from then on.
+    /// Waits until the lease is revoked, has expired or may have expired. Other clients may then hold the session's
+    /// locks.
     pub async fn ended(&self) {
         let mut closed = self.0.closed.subscribe();
         tokio::select! {
@@ -88,8 +88,8 @@ impl Session {
         *self.0.closed.borrow() || self.0.kept.is_ended()
     }
 
-    /// Revokes the lease: locks, candidates and keys of the session are gone at once. Without this they stay for the time to
-    /// live after the last clone was dropped.
+    /// Revokes the lease, which immediately deletes the session's locks, candidates and keys. If the session is
+    /// only dropped, they remain until the lease expires.
     pub async fn close(self) -> Result<(), Error> {
         let revoke = LeaseRevokeRequest { id: self.lease() };
         self.client().lease_revoke(revoke).await?;

@@ -15,7 +15,7 @@ use crate::error::Error;
 use crate::requests::range::{delete, get};
 use crate::requests::txn::{Operation as _, modified_at};
 
-/// What a transaction is sure of when it is committed. The names are those of etcd's Go client.
+/// The isolation level of a transaction. The names match etcd's Go client.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Isolation {
     /// Like [`Self::Serializable`], and keys that were written without being read have not changed since the first read.
@@ -23,14 +23,14 @@ pub enum Isolation {
     SerializableSnapshot,
     /// All reads are of one revision, and none of the keys read has changed since.
     Serializable,
-    /// A key that is read again shows the same, and none of the keys read has changed since.
+    /// Rereading a key returns the same value, and the commit fails if any key read has changed.
     RepeatableReads,
-    /// What was read may have changed.
+    /// Reads are not validated at commit.
     ReadCommitted,
 }
 
-/// A software transaction: reads come from the store, writes wait for [`Self::commit`], which carries them out only if what was
-/// read still holds.
+/// An optimistic transaction (software transactional memory). Writes are buffered until [`Self::commit`], which
+/// applies them only if there is no conflict.
 ///
 /// ```no_run
 /// # async fn example(client: varve_client::Client) -> Result<(), varve_client::Error> {
@@ -89,29 +89,29 @@ impl Stm {
         Ok(read.found.as_ref().map(|found| found.value.clone()))
     }
 
-    /// When a key was last put, without this transaction's writes; 0 if it does not exist.
+    /// Returns a key's mod revision, ignoring buffered writes, or 0 if it does not exist.
     pub async fn revision(&mut self, key: impl Into<Bytes>) -> Result<i64, Error> {
         let read = self.read(key.into()).await?;
         Ok(read.found.as_ref().map_or(0, |found| found.mod_revision))
     }
 
-    /// Stores a value with the commit.
+    /// Buffers a put.
     pub fn put(&mut self, key: impl Into<Bytes>, value: impl Into<Bytes>) {
         self.put_with(crate::requests::range::put(key, value));
     }
 
-    /// Stores a key with the commit, with a lease for example.
+    /// Buffers a put with options, such as a lease.
     pub fn put_with(&mut self, request: PutRequest) {
         self.writes.insert(request.key.clone(), Some(request));
     }
 
-    /// Deletes a key with the commit.
+    /// Buffers a delete.
     pub fn delete(&mut self, key: impl Into<Bytes>) {
         self.writes.insert(key.into(), None);
     }
 
-    /// Carries out the writes. `None`: what they rest on has changed. Nothing was written then, and the transaction begins
-    /// anew: its reads have to be made again.
+    /// Commits the buffered writes. On a conflict, it writes nothing, resets the transaction and returns `None`.
+    /// The caller must then repeat its reads and writes.
     pub async fn commit(&mut self) -> Result<Option<TxnResponse>, Error> {
         let read: Vec<Bytes> = self.reads.keys().cloned().collect();
         let writes = self.writes.iter().map(|(key, write)| match write {

@@ -2,7 +2,7 @@
 use bytes::Bytes;
 use varve_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, WatchCreateRequest};
 
-/// The end of the range of all keys that begin with `prefix`; an empty prefix stands for every key.
+/// Returns the `range_end` for `prefix`. An empty prefix matches every key.
 ///
 /// ```
 /// use varve_client::prefix_end;
@@ -30,7 +30,7 @@ fn start(prefix: Bytes) -> Bytes {
     }
 }
 
-/// Reads all keys that begin with `prefix`. Further fields are set by struct update:
+/// Builds a request that reads a prefix. Set other fields with struct update syntax:
 /// `RangeRequest { limit: 10, ..range_prefix("jobs/") }`.
 pub fn range_prefix(prefix: impl Into<Bytes>) -> RangeRequest {
     let prefix = prefix.into();
@@ -41,7 +41,7 @@ pub fn range_prefix(prefix: impl Into<Bytes>) -> RangeRequest {
     }
 }
 
-/// Deletes all keys that begin with `prefix`.
+/// Builds a request that deletes a prefix.
 pub fn delete_prefix(prefix: impl Into<Bytes>) -> DeleteRangeRequest {
     let prefix = prefix.into();
     DeleteRangeRequest {
@@ -51,7 +51,7 @@ pub fn delete_prefix(prefix: impl Into<Bytes>) -> DeleteRangeRequest {
     }
 }
 
-/// Watches all keys that begin with `prefix`.
+/// Builds a request that watches a prefix.
 pub fn watch_prefix(prefix: impl Into<Bytes>) -> WatchCreateRequest {
     let prefix = prefix.into();
     WatchCreateRequest {
@@ -61,7 +61,7 @@ pub fn watch_prefix(prefix: impl Into<Bytes>) -> WatchCreateRequest {
     }
 }
 
-/// Reads one key.
+/// Builds a request that reads one key.
 pub fn get(key: impl Into<Bytes>) -> RangeRequest {
     RangeRequest {
         key: key.into(),
@@ -69,7 +69,7 @@ pub fn get(key: impl Into<Bytes>) -> RangeRequest {
     }
 }
 
-/// Deletes one key.
+/// Builds a request that deletes one key.
 pub fn delete(key: impl Into<Bytes>) -> DeleteRangeRequest {
     DeleteRangeRequest {
         key: key.into(),
@@ -77,7 +77,7 @@ pub fn delete(key: impl Into<Bytes>) -> DeleteRangeRequest {
     }
 }
 
-/// Stores a value.
+/// Builds a put request.
 pub fn put(key: impl Into<Bytes>, value: impl Into<Bytes>) -> PutRequest {
     PutRequest {
         key: key.into(),

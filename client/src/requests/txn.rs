@@ -5,7 +5,7 @@ use varve_proto::etcdserverpb::{
     request_op,
 };
 
-/// A request that can stand in a transaction.
+/// A request that can be part of a transaction.
 ///
 /// ```
 /// use varve_client::{Operation, created_at, proto::etcdserverpb::TxnRequest, put};
@@ -40,7 +40,7 @@ operations! {
     TxnRequest => RequestTxn;
 }
 
-/// True if the key was created at this revision; 0: if it does not exist.
+/// Compares a key's create revision with `revision`. 0 matches a missing key.
 pub fn created_at(key: impl Into<Bytes>, revision: i64) -> Compare {
     compare(
         key,
@@ -49,7 +49,7 @@ pub fn created_at(key: impl Into<Bytes>, revision: i64) -> Compare {
     )
 }
 
-/// True if the key was last put at this revision; 0: if it does not exist.
+/// Compares a key's mod revision with `revision`. 0 matches a missing key.
 pub fn modified_at(key: impl Into<Bytes>, revision: i64) -> Compare {
     compare(
         key,

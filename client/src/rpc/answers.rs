@@ -7,7 +7,7 @@ use varve_proto::prost::Message;
 use crate::error::Error;
 use crate::rpc::http2::Incoming;
 
-/// The answers of a call, one after another. Dropping them ends the call.
+/// The responses of a server-streaming call. Dropping it cancels the call.
 #[derive(Debug)]
 pub struct Answers<T> {
     first: Option<Bytes>,
@@ -25,7 +25,7 @@ impl<T> Answers<T> {
         }
     }
 
-    /// The next answer as it came; `None` after the last.
+    /// Returns the next encoded response, or `None` at the end of the stream.
     pub async fn next_bytes(&mut self) -> Result<Option<Bytes>, Error> {
         if let Some(first) = self.first.take() {
             return Ok(Some(first));
@@ -42,7 +42,7 @@ impl<T> Answers<T> {
 }
 
 impl<T: Message + Default> Answers<T> {
-    /// The next answer; `None` after the last.
+    /// Returns the next response, or `None` at the end of the stream.
     pub async fn next(&mut self) -> Result<Option<T>, Error> {
         match self.next_bytes().await? {
             Some(answer) => Ok(Some(T::decode(answer)?)),

@@ -31,7 +31,7 @@ const NOT_ENABLED: &str = "etcdserver: authentication is not enabled";
 /// A learner answers little; another member will answer.
 const LEARNER: &str = "etcdserver: rpc not supported for learner";
 
-/// A method of any service.
+/// A gRPC method and its retry policy.
 #[derive(Clone, Copy, Debug)]
 pub struct Method {
     path: &'static str,
@@ -39,7 +39,7 @@ pub struct Method {
 }
 
 impl Method {
-    /// A method that may be carried out twice without harm. `path` is `/package.Service/Method`.
+    /// A method that is safe to retry. `path` is `/package.Service/Method`.
     pub const fn repeatable(path: &'static str) -> Self {
         Self {
             path,
@@ -51,7 +51,7 @@ impl Method {
         self.path
     }
 
-    /// A method that may be carried out only once.
+    /// A method that is retried only if it cannot have been executed.
     pub const fn once(path: &'static str) -> Self {
         Self {
             path,

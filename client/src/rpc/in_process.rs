@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::io::DuplexStream;
 
-/// A server in the same process. An endpoint `in-process://` stands for it, wherever else a client has endpoints.
+/// A connector for a server in the same process, addressed as `in-process://`.
 ///
 /// ```
 /// use varve_client::{Client, Config, InProcess};
@@ -27,11 +27,11 @@ use tokio::io::DuplexStream;
 pub struct InProcess(Arc<dyn Fn() -> DuplexStream + Send + Sync>);
 
 impl InProcess {
-    /// The endpoint that stands for it.
+    /// The endpoint that selects the in-process server.
     pub const ENDPOINT: &str = "in-process://";
 
-    /// `connect` returns the client's end of a new connection. It is called whenever there is none, and within a tokio
-    /// runtime.
+    /// `connect` returns the client's end of a new connection. It is called within a tokio runtime whenever a
+    /// connection is needed.
     pub fn new(connect: impl Fn() -> DuplexStream + Send + Sync + 'static) -> Self {
         Self(Arc::new(connect))
     }

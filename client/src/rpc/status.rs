@@ -30,28 +30,28 @@ macro_rules! define_code {
 varve_proto::with_status_codes!(define_code);
 
 impl Code {
-    /// The code of this number; [`Code::Unknown`] for numbers that gRPC does not have.
+    /// Converts a numeric code. Undefined values become [`Code::Unknown`].
     pub fn from_number(number: usize) -> Self {
         Self::ALL.get(number).copied().unwrap_or(Self::Unknown)
     }
 
-    /// The number that is sent.
+    /// The numeric code.
     pub const fn number(self) -> usize {
         self as usize
     }
 }
 
-/// Why a server, or the way to it, refused a call. Displays as the text alone.
+/// A gRPC error from the server or the transport. `Display` prints only the message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// Kind of failure.
+    /// The status code.
     pub code: Code,
-    /// Text for people. etcd's own texts begin with `etcdserver: ` and are stable.
+    /// The error message. etcd's messages start with `etcdserver: ` and are stable.
     pub message: Cow<'static, str>,
 }
 
 impl Status {
-    /// A failure of any kind.
+    /// Creates a status.
     pub fn new(code: Code, message: impl Into<Cow<'static, str>>) -> Self {
         Self {
             code,

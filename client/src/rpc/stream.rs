@@ -69,8 +69,8 @@ impl Stream {
     }
 }
 
-/// A call of many messages both ways, as it is: it ends with its connection, and nothing is repeated. Dropping it ends
-/// the call. [`Client::exchange`](crate::Client::exchange) begins one.
+/// A bidirectional stream, returned by [`Client::exchange`](crate::Client::exchange). It does not reconnect or
+/// retry. Dropping it cancels the call.
 #[derive(Debug)]
 pub struct Exchange<T> {
     stream: Stream,
@@ -85,12 +85,12 @@ impl<T: Message + Default> Exchange<T> {
         }
     }
 
-    /// Sends a message, as soon as somebody waits for [`next`](Self::next).
+    /// Queues a message, which is sent when [`next`](Self::next) is polled.
     pub fn send(&mut self, message: &impl Message) {
         self.stream.send(message);
     }
 
-    /// The next answer; `None` after the last. Giving up the wait loses nothing.
+    /// Returns the next response, or `None` at the end of the stream. This method is cancel safe.
     pub async fn next(&mut self) -> Result<Option<T>, Error> {
         match self.stream.next().await {
             Ok(Some(answer)) => Ok(Some(T::decode(answer)?)),
