@@ -1,6 +1,23 @@
-//! The assembled Varve server.
+#![doc = include_str!("../README.md")]
 //!
-//! [`Server`] runs members inside another program. [`run()`] runs one as the `varve` binary does.
+//! # Embedding API
+//!
+//! | Item | Purpose |
+//! |---|---|
+//! | [`ServerBuilder`], [`Server`] | Configure, start and stop members |
+//! | [`BoundServer`] | Reserve a member's ports before adding it to a cluster |
+//! | [`StartError`] | Why a member failed to start, or stopped |
+//! | [`client`] | The client and the protobuf messages |
+//! | [`EngineKind`], [`backend`] | Select or implement a storage engine |
+//!
+//! The other exports mainly serve the `varve` binary.
+//!
+//! # Invariants
+//!
+//! 1. An embedded member installs no logger, reads no `ETCD_*` variables and never exits the process. It installs a signal
+//!    handler only with [`ServerBuilder::memory_map`].
+//! 2. Each member owns its threads and tokio runtimes, so it can be started with or without an async runtime.
+//! 3. Dropping a [`Server`] stops the member, and blocks until its ports and files are free.
 #![forbid(unsafe_code)]
 
 // The floors of the house: each may use what stands below it (`cargo xtask tidy` checks).
@@ -27,7 +44,7 @@ mod config;
 mod notify;
 pub mod rpc;
 mod seeded;
-/// What the targets in `dev/fuzz/` call: parts that read what strangers send, without a member behind them.
+/// Entry points for the fuzz targets in `dev/fuzz/`. They parse untrusted input without a running member.
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing {
     pub use crate::config::fuzzing::{cgroup_limit, config_file, limit_flags};
@@ -50,6 +67,8 @@ pub use notify::notify;
 pub use observe::logging::init as init_logging;
 pub use run::{repair_is_scheduled, run};
 pub use varve_archive::{Archive, ArchiveError, Chain, Frame, Moment};
+/// The storage engine traits for [`ServerBuilder::custom_engine`].
+pub use varve_backend as backend;
 /// The client that [`Server::client`] returns.
 pub use varve_client as client;
 pub use varve_rpc::dns::client_urls;
@@ -61,6 +80,5 @@ pub use varve_telemetry::logging::{FATAL, LogGuard, fatal_line};
 pub use varve_telemetry::profile::heap;
 
 #[cfg(doctest)]
-#[doc = include_str!("../README.md")]
 #[doc = include_str!("../../docs/guide/src/embedding-the-server.md")]
 struct Pages;
