@@ -20,6 +20,8 @@
 #[cfg(test)]
 mod tests;
 
+use std::fmt;
+
 /// Bytes of a page header.
 pub const HEADER_LEN: usize = 16;
 /// Bytes of a leaf or branch element.
@@ -213,8 +215,7 @@ pub struct Meta {
 }
 
 /// Why a meta page is not valid.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{what} at offset {offset} of the meta page: expected {expected}, found {found}")]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetaFault {
     /// The field.
     pub what: &'static str,
@@ -225,6 +226,23 @@ pub struct MetaFault {
     /// What was found.
     pub found: String,
 }
+
+impl fmt::Display for MetaFault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            what,
+            offset,
+            expected,
+            found,
+        } = self;
+        write!(
+            f,
+            "{what} at offset {offset} of the meta page: expected {expected}, found {found}"
+        )
+    }
+}
+
+impl std::error::Error for MetaFault {}
 
 impl Meta {
     /// The page this meta is written to.

@@ -1,4 +1,5 @@
 //! The one error of this crate, and of every engine behind its trait.
+use std::fmt;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -8,16 +9,26 @@ pub type Result<T> = std::result::Result<T, Error>;
 
 /// Why an engine or the write-behind batch refused. Cheap to clone, because one failed commit is
 /// reported to everybody who waits for it.
-#[derive(Clone, Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct Error(#[source] Arc<ErrorKind>);
+#[derive(Clone, Debug)]
+pub struct Error(Arc<ErrorKind>);
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl std::error::Error for Error {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        Some(&self.0)
+    }
+}
 
 /// What happened.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug)]
 #[non_exhaustive]
 pub enum ErrorKind {
     /// The operating system refused an operation on a file.
-    #[error("failed to {op} {}: {source}", path.display())]
     Io {
         /// The operation, as a verb ("read", "sync").
         op: &'static str,
@@ -27,7 +38,6 @@ pub enum ErrorKind {
         source: io::Error,
     },
     /// Bytes of a file are not what its format demands.
-    #[error("{}: {what} at offset {offset}: expected {expected}, found {found}", path.display())]
     Corrupt {
         /// The file.
         path: PathBuf,
@@ -42,53 +52,92 @@ pub enum ErrorKind {
     },
     /// The format is right, and yet this cannot be what the store's user wrote. Only the user can tell
     /// ([`Backend::report_damage`](crate::Backend::report_damage)).
-    #[error("the database is corrupt: {what}")]
     Content {
         /// What was found, and where.
         what: String,
     },
     /// Another process or handle has the file.
-    #[error("{}: locked by another process or handle", path.display())]
     Locked {
         /// The file.
         path: PathBuf,
     },
     /// An earlier write failed; nothing is written any more until the engine is opened again.
-    #[error("rejected because of an earlier failure: {first}")]
     Poisoned {
         /// The failure that came first.
         first: Error,
     },
     /// The engine or backend was closed.
-    #[error("the database is closed")]
     Closed,
     /// The batch was dropped because another engine took the place of this one.
-    #[error("batch discarded: the engine was replaced before the batch was committed")]
     Superseded,
     /// Writes cannot be committed, because they are above the [commit limit](crate::Backend::set_commit_limit).
-    #[error("the log entries of pending writes are not durable yet")]
     AboveCommitLimit,
     /// The engine was opened for reading only.
-    #[error("{}: opened read-only", path.display())]
     ReadOnly {
         /// The file.
         path: PathBuf,
     },
     /// The caller asked for something the contract excludes; nothing was written.
-    #[error("invalid input: {what}")]
     Invalid {
         /// What was wrong, with the numbers.
         what: String,
     },
     /// The engine cannot do this.
-    #[error("not supported by this engine: {what}")]
     Unsupported {
         /// The operation.
         what: &'static str,
     },
     /// A failure only the engine itself can describe.
-    #[error("{0}")]
-    Engine(#[source] Box<dyn std::error::Error + Send + Sync>),
+    Engine(Box<dyn std::error::Error + Send + Sync>),
+}
+
+impl fmt::Display for ErrorKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Io { op, path, source } => {
+                write!(f, "failed to {op} {}: {source}", path.display())
+            }
+            Self::Corrupt {
+                path,
+                offset,
+                what,
+                expected,
+                found,
+            } => write!(
+                f,
+                "{}: {what} at offset {offset}: expected {expected}, found {found}",
+                path.display()
+            ),
+            Self::Content { what } => write!(f, "the database is corrupt: {what}"),
+            Self::Locked { path } => {
+                write!(f, "{}: locked by another process or handle", path.display())
+            }
+            Self::Poisoned { first } => {
+                write!(f, "rejected because of an earlier failure: {first}")
+            }
+            Self::Closed => f.write_str("the database is closed"),
+            Self::Superseded => f.write_str(
+                "batch discarded: the engine was replaced before the batch was committed",
+            ),
+            Self::AboveCommitLimit => {
+                f.write_str("the log entries of pending writes are not durable yet")
+            }
+            Self::ReadOnly { path } => write!(f, "{}: opened read-only", path.display()),
+            Self::Invalid { what } => write!(f, "invalid input: {what}"),
+            Self::Unsupported { what } => write!(f, "not supported by this engine: {what}"),
+            Self::Engine(error) => error.fmt(f),
+        }
+    }
+}
+
+impl std::error::Error for ErrorKind {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match self {
+            Self::Io { source, .. } => Some(source),
+            Self::Engine(error) => Some(&**error),
+            _ => None,
+        }
+    }
 }
 
 impl Error {

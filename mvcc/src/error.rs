@@ -1,5 +1,6 @@
 //! What can go wrong, one type for the crate.
 
+use std::fmt;
 use std::path::PathBuf;
 
 use bytes::Bytes;
@@ -11,20 +12,16 @@ use crate::engine_kind::EngineKind;
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// Errors of the store. The texts of the request errors are etcd's.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug)]
 #[non_exhaustive]
 pub enum Error {
     /// The revision asked for is older than the last compaction.
-    #[error("mvcc: required revision has been compacted")]
     Compacted,
     /// The revision asked for has not happened yet.
-    #[error("mvcc: required revision is a future revision")]
     FutureRevision,
     /// A pair needs a key.
-    #[error("key is not provided")]
     EmptyKey,
     /// A pair is larger than any engine stores.
-    #[error("key-value pair of {len} bytes exceeds the limit of {limit} bytes")]
     TooLarge {
         /// Bytes of key and value, and of the numbers stored with them.
         len: usize,
@@ -32,19 +29,14 @@ pub enum Error {
         limit: usize,
     },
     /// No such lease, or it has expired.
-    #[error("requested lease not found")]
     LeaseNotFound,
     /// The lease id is in use.
-    #[error("lease already exists")]
     LeaseExists,
     /// The time to live is above [`MAX_LEASE_TTL_SECONDS`](crate::MAX_LEASE_TTL_SECONDS).
-    #[error("too large lease TTL")]
     LeaseTtlTooLarge,
     /// Only the leader's lessor keeps time.
-    #[error("not a primary lessor")]
     NotPrimary,
     /// A key of the `key` bucket is not a revision.
-    #[error("row {key:?} of bucket key: {what}")]
     BadRowKey {
         /// The stored key.
         key: Bytes,
@@ -52,7 +44,6 @@ pub enum Error {
         what: &'static str,
     },
     /// A stored message cannot be read.
-    #[error("{message} at {row} of bucket {bucket}: byte {offset}: {what}")]
     BadRecord {
         /// Bucket of the row.
         bucket: &'static str,
@@ -66,7 +57,6 @@ pub enum Error {
         what: &'static str,
     },
     /// Bytes that were to be decoded are not the message they should be.
-    #[error("{message}: byte {offset}: {what}")]
     BadMessage {
         /// Name of the message that was expected.
         message: &'static str,
@@ -76,7 +66,6 @@ pub enum Error {
         what: &'static str,
     },
     /// A number in the `meta` bucket cannot be read.
-    #[error("{key} of bucket meta: expected {expected}, found {value:?}")]
     BadMeta {
         /// Name of the key.
         key: &'static str,
@@ -86,54 +75,33 @@ pub enum Error {
         value: Bytes,
     },
     /// The index names a revision whose row is not in the backend: the database is damaged.
-    #[error("revision {revision} is in the index but not in the backend")]
     MissingRow {
         /// The revision.
         revision: crate::Revision,
     },
     /// A watcher ended because the store is damaged where it has to read.
-    #[error("watcher canceled: the store is corrupt")]
     WatchFailed,
     /// The revision counter stands at its maximum.
-    #[error("the store has reached the maximum revision")]
     RevisionsExhausted,
     /// The background thread could not be started.
-    #[error("failed to start the background thread: {0}")]
-    Thread(#[source] std::io::Error),
+    Thread(std::io::Error),
     /// The storage engine failed; it refuses all further writes until it is reopened.
-    #[error(transparent)]
-    Backend(#[from] varve_backend::Error),
+    Backend(varve_backend::Error),
     /// The [`Db`](crate::Db) was closed.
-    #[error("the database is closed")]
     Closed,
     /// The calling thread holds a [`Transaction`](crate::Transaction), so another write would deadlock.
-    #[error(
-        "failed to start a write: this thread already has an open transaction; \
-         write through it, or commit or drop it first"
-    )]
     TransactionOpen,
     /// The database was opened with [`DbOptions::read_only`](crate::DbOptions::read_only).
-    #[error("the database is read-only")]
     ReadOnly,
     /// A time to live is zero.
-    #[error("failed to set the TTL: it must be greater than zero")]
     ZeroTtl,
     /// The database is open in this process or another one.
-    #[error(
-        "failed to open {}: the database is locked by another process, \
-         or by a Db, snapshot or iterator in this one",
-        path.display()
-    )]
     #[non_exhaustive]
     Locked {
         /// The path that was opened.
         path: PathBuf,
     },
     /// The database was created with a different engine from the requested one.
-    #[error(
-        "failed to open {}: the database uses the {found} engine, but {requested} was requested",
-        path.display()
-    )]
     #[non_exhaustive]
     WrongEngine {
         /// The path that was opened.
@@ -144,7 +112,6 @@ pub enum Error {
         requested: EngineKind,
     },
     /// The path cannot be opened as a database.
-    #[error("failed to open {}: {reason}", path.display())]
     #[non_exhaustive]
     Open {
         /// The path that was opened.
@@ -153,12 +120,101 @@ pub enum Error {
         reason: String,
     },
     /// The options of a watcher are invalid.
-    #[error("failed to create the watcher: {reason}")]
     #[non_exhaustive]
     InvalidWatch {
         /// The cause.
         reason: &'static str,
     },
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Compacted => f.write_str("mvcc: required revision has been compacted"),
+            Self::FutureRevision => f.write_str("mvcc: required revision is a future revision"),
+            Self::EmptyKey => f.write_str("key is not provided"),
+            Self::TooLarge { len, limit } => write!(
+                f,
+                "key-value pair of {len} bytes exceeds the limit of {limit} bytes"
+            ),
+            Self::LeaseNotFound => f.write_str("requested lease not found"),
+            Self::LeaseExists => f.write_str("lease already exists"),
+            Self::LeaseTtlTooLarge => f.write_str("too large lease TTL"),
+            Self::NotPrimary => f.write_str("not a primary lessor"),
+            Self::BadRowKey { key, what } => write!(f, "row {key:?} of bucket key: {what}"),
+            Self::BadRecord {
+                bucket,
+                row,
+                message,
+                offset,
+                what,
+            } => write!(
+                f,
+                "{message} at {row} of bucket {bucket}: byte {offset}: {what}"
+            ),
+            Self::BadMessage {
+                message,
+                offset,
+                what,
+            } => write!(f, "{message}: byte {offset}: {what}"),
+            Self::BadMeta {
+                key,
+                expected,
+                value,
+            } => write!(
+                f,
+                "{key} of bucket meta: expected {expected}, found {value:?}"
+            ),
+            Self::MissingRow { revision } => write!(
+                f,
+                "revision {revision} is in the index but not in the backend"
+            ),
+            Self::WatchFailed => f.write_str("watcher canceled: the store is corrupt"),
+            Self::RevisionsExhausted => f.write_str("the store has reached the maximum revision"),
+            Self::Thread(error) => write!(f, "failed to start the background thread: {error}"),
+            Self::Backend(error) => error.fmt(f),
+            Self::Closed => f.write_str("the database is closed"),
+            Self::TransactionOpen => f.write_str(
+                "failed to start a write: this thread already has an open transaction; \
+         write through it, or commit or drop it first",
+            ),
+            Self::ReadOnly => f.write_str("the database is read-only"),
+            Self::ZeroTtl => f.write_str("failed to set the TTL: it must be greater than zero"),
+            Self::Locked { path } => write!(
+                f,
+                "failed to open {}: the database is locked by another process, \
+         or by a Db, snapshot or iterator in this one",
+                path.display()
+            ),
+            Self::WrongEngine {
+                path,
+                found,
+                requested,
+            } => write!(
+                f,
+                "failed to open {}: the database uses the {found} engine, but {requested} was requested",
+                path.display()
+            ),
+            Self::Open { path, reason } => write!(f, "failed to open {}: {reason}", path.display()),
+            Self::InvalidWatch { reason } => write!(f, "failed to create the watcher: {reason}"),
+        }
+    }
+}
+
+impl std::error::Error for Error {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match self {
+            Self::Thread(error) => Some(error),
+            Self::Backend(error) => error.source(),
+            _ => None,
+        }
+    }
+}
+
+impl From<varve_backend::Error> for Error {
+    fn from(error: varve_backend::Error) -> Self {
+        Self::Backend(error)
+    }
 }
 
 impl Error {

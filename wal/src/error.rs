@@ -1,13 +1,13 @@
 //! What can go wrong with a log.
+use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
 /// A failure of the log; every variant that is about bytes names the file and the offset.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug)]
 #[non_exhaustive]
 pub enum Error {
     /// The operating system refused an operation.
-    #[error("failed to {op} {}: {source}", path.display())]
     Io {
         /// What was attempted, as a verb.
         op: &'static str,
@@ -17,7 +17,6 @@ pub enum Error {
         source: io::Error,
     },
     /// A read or write of bytes failed.
-    #[error("failed to {op} {} at offset {offset}: {source}", path.display())]
     IoAt {
         /// What was attempted, as a verb.
         op: &'static str,
@@ -29,19 +28,16 @@ pub enum Error {
         source: io::Error,
     },
     /// [`Wal::create`](crate::Wal::create) found a log in its place.
-    #[error("{} already contains a WAL", dir.display())]
     AlreadyExists {
         /// The directory.
         dir: PathBuf,
     },
     /// Another process, or another handle of this one, holds a segment.
-    #[error("{} is locked by another process", path.display())]
     Locked {
         /// The segment.
         path: PathBuf,
     },
     /// No segment can hold the entries after the start, or one between is missing.
-    #[error("{} is missing WAL segments needed to read from index {index}", dir.display())]
     NoSegment {
         /// The directory.
         dir: PathBuf,
@@ -49,7 +45,6 @@ pub enum Error {
         index: u64,
     },
     /// The log ends inside a record.
-    #[error("{} has an incomplete record at offset {offset}: {what}", file.display())]
     UnexpectedEof {
         /// The segment.
         file: PathBuf,
@@ -61,7 +56,6 @@ pub enum Error {
         last_segment: bool,
     },
     /// A record is not what was written.
-    #[error("checksum mismatch in the record at {}:{offset}: computed {found:08x}, stored {expected:08x}", file.display())]
     CrcMismatch {
         /// The segment.
         file: PathBuf,
@@ -73,7 +67,6 @@ pub enum Error {
         found: u32,
     },
     /// A record's bytes do not form what they should.
-    #[error("record at {}:{offset} is malformed: {what}", file.display())]
     Malformed {
         /// The segment.
         file: PathBuf,
@@ -83,7 +76,6 @@ pub enum Error {
         what: &'static str,
     },
     /// A record of a type no version of etcd writes.
-    #[error("record at {}:{offset} has unknown type {found}", file.display())]
     UnknownRecord {
         /// The segment.
         file: PathBuf,
@@ -93,7 +85,6 @@ pub enum Error {
         found: i64,
     },
     /// Two segments belong to different members.
-    #[error("metadata at {}:{offset} differs from that of the earlier segments", file.display())]
     MetadataConflict {
         /// The segment.
         file: PathBuf,
@@ -101,10 +92,6 @@ pub enum Error {
         offset: u64,
     },
     /// The start snapshot and the log disagree.
-    #[error(
-        "snapshot {index} has term {found} in the record at {}:{offset}, expected term {expected}",
-        file.display()
-    )]
     SnapshotMismatch {
         /// The segment.
         file: PathBuf,
@@ -118,7 +105,6 @@ pub enum Error {
         found: u64,
     },
     /// The log has no record of the start snapshot.
-    #[error("{} has no snapshot record for term {term}, index {index}", dir.display())]
     SnapshotNotFound {
         /// The directory.
         dir: PathBuf,
@@ -128,10 +114,6 @@ pub enum Error {
         term: u64,
     },
     /// An entry follows one that is missing.
-    #[error(
-        "gap in the WAL: entry at {}:{offset} has index {found}, expected at most {expected}",
-        file.display()
-    )]
     IndexGap {
         /// The segment.
         file: PathBuf,
@@ -143,13 +125,11 @@ pub enum Error {
         found: u64,
     },
     /// A snapshot record needs the members; only the very first, at index 0, has none.
-    #[error("the snapshot record at index {index} requires a conf state")]
     ConfStateMissing {
         /// Index of the snapshot.
         index: u64,
     },
     /// Appending this entry would make the WAL unreadable. Nothing in the batch was written.
-    #[error("failed to append entry {index} after index {previous}: {what}")]
     #[non_exhaustive]
     InvalidEntry {
         /// The entry's index.
@@ -160,16 +140,132 @@ pub enum Error {
         what: &'static str,
     },
     /// The hard state has a vote but no term. Nothing in the batch was written.
-    #[error("failed to save the hard state: a vote requires a term above 0")]
     VoteWithoutTerm,
     /// An earlier write or sync failed; what is on disk is unknown until the log is reopened.
-    #[error("the WAL in {} rejects writes after an earlier failure: {cause}", dir.display())]
     Poisoned {
         /// The directory.
         dir: PathBuf,
         /// The first failure.
         cause: String,
     },
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Io { op, path, source } => {
+                write!(f, "failed to {op} {}: {source}", path.display())
+            }
+            Self::IoAt {
+                op,
+                path,
+                offset,
+                source,
+            } => write!(
+                f,
+                "failed to {op} {} at offset {offset}: {source}",
+                path.display()
+            ),
+            Self::AlreadyExists { dir } => write!(f, "{} already contains a WAL", dir.display()),
+            Self::Locked { path } => write!(f, "{} is locked by another process", path.display()),
+            Self::NoSegment { dir, index } => write!(
+                f,
+                "{} is missing WAL segments needed to read from index {index}",
+                dir.display()
+            ),
+            Self::UnexpectedEof {
+                file, offset, what, ..
+            } => write!(
+                f,
+                "{} has an incomplete record at offset {offset}: {what}",
+                file.display()
+            ),
+            Self::CrcMismatch {
+                file,
+                offset,
+                expected,
+                found,
+            } => write!(
+                f,
+                "checksum mismatch in the record at {}:{offset}: computed {found:08x}, stored {expected:08x}",
+                file.display()
+            ),
+            Self::Malformed { file, offset, what } => write!(
+                f,
+                "record at {}:{offset} is malformed: {what}",
+                file.display()
+            ),
+            Self::UnknownRecord {
+                file,
+                offset,
+                found,
+            } => write!(
+                f,
+                "record at {}:{offset} has unknown type {found}",
+                file.display()
+            ),
+            Self::MetadataConflict { file, offset } => write!(
+                f,
+                "metadata at {}:{offset} differs from that of the earlier segments",
+                file.display()
+            ),
+            Self::SnapshotMismatch {
+                file,
+                offset,
+                index,
+                expected,
+                found,
+            } => write!(
+                f,
+                "snapshot {index} has term {found} in the record at {}:{offset}, expected term {expected}",
+                file.display()
+            ),
+            Self::SnapshotNotFound { dir, index, term } => write!(
+                f,
+                "{} has no snapshot record for term {term}, index {index}",
+                dir.display()
+            ),
+            Self::IndexGap {
+                file,
+                offset,
+                expected,
+                found,
+            } => write!(
+                f,
+                "gap in the WAL: entry at {}:{offset} has index {found}, expected at most {expected}",
+                file.display()
+            ),
+            Self::ConfStateMissing { index } => write!(
+                f,
+                "the snapshot record at index {index} requires a conf state"
+            ),
+            Self::InvalidEntry {
+                index,
+                previous,
+                what,
+            } => write!(
+                f,
+                "failed to append entry {index} after index {previous}: {what}"
+            ),
+            Self::VoteWithoutTerm => {
+                f.write_str("failed to save the hard state: a vote requires a term above 0")
+            }
+            Self::Poisoned { dir, cause } => write!(
+                f,
+                "the WAL in {} rejects writes after an earlier failure: {cause}",
+                dir.display()
+            ),
+        }
+    }
+}
+
+impl std::error::Error for Error {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match self {
+            Self::Io { source, .. } | Self::IoAt { source, .. } => Some(source),
+            _ => None,
+        }
+    }
 }
 
 /// Result of an operation on a log.

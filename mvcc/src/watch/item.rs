@@ -1,5 +1,7 @@
 //! What is watched, why that is refused, and what a watcher is told.
 
+use std::fmt;
+
 use bytes::Bytes;
 
 use crate::pair::Event;
@@ -66,22 +68,35 @@ impl WatchOptions {
 }
 
 /// Why a watcher was not created. The texts are the reasons etcd gives.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum WatchError {
     /// The range cannot contain a key.
-    #[error("mvcc: watcher range is empty")]
     EmptyRange,
     /// The id is in use on this stream.
-    #[error("mvcc: duplicate watch ID provided on the WatchStream")]
     DuplicateId,
     /// The start revision is negative.
-    #[error("etcdserver: mvcc: required revision has been compacted")]
     NegativeRevision,
     /// The store was closed or dropped.
-    #[error("mvcc: store is closed")]
     Closed,
 }
+
+impl fmt::Display for WatchError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::EmptyRange => f.write_str("mvcc: watcher range is empty"),
+            Self::DuplicateId => {
+                f.write_str("mvcc: duplicate watch ID provided on the WatchStream")
+            }
+            Self::NegativeRevision => {
+                f.write_str("etcdserver: mvcc: required revision has been compacted")
+            }
+            Self::Closed => f.write_str("mvcc: store is closed"),
+        }
+    }
+}
+
+impl std::error::Error for WatchError {}
 
 /// One thing to tell a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
