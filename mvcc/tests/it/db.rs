@@ -8,6 +8,7 @@ mod iterators;
 mod lifecycle;
 mod log;
 mod model;
+mod recovery;
 mod retention;
 mod support;
 mod transactions;

@@ -1,6 +1,7 @@
 //! The log of a B+tree database: a `varve-wal` directory with one etcd transaction request per revision.
 
 use std::collections::VecDeque;
+use std::hash::{BuildHasher as _, RandomState};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
@@ -18,8 +19,10 @@ use varve_wal::{Appender, RecordKind, SegmentSalvage, Wal, WalOptions};
 
 use super::{Contents, Log, Operation, Record};
 
-/// The WAL's metadata record. It is etcd's message with the format's version in field 15, which the dump tools skip.
-const FORMAT: &[u8] = b"\x7a\x0evarve-db-log 1";
+// The WAL's metadata record is etcd's message with extra fields, which the dump tools skip. Field 15 has the version.
+const VERSION_1: &[u8] = b"\x7a\x0evarve-db-log 1";
+/// Ends with the tag of field 14, a `fixed64` with the log's ID.
+const VERSION_2: &[u8] = b"\x7a\x0evarve-db-log 2\x71";
 
 const OPTIONS: WalOptions = WalOptions {
     segment_size_bytes: 2 << 20,
@@ -34,6 +37,8 @@ pub(in crate::db) struct WalLog {
     /// Weak, because a closed database must not stay locked.
     engine: Weak<BtreeEngine>,
     accepts_records: bool,
+    /// Random, and repeated in each new entry. It distinguishes them from another log's entries inside a value.
+    id: u64,
     queue: Mutex<Vec<Record>>,
     /// Held during a sync. The next thread to get it writes everything that was queued meanwhile.
     writer: Mutex<Writer>,
@@ -79,6 +84,7 @@ impl WalLog {
             dir: dir_of(engine.path()),
             engine: Arc::downgrade(engine),
             accepts_records,
+            id: RandomState::new().hash_one(()),
             queue: Mutex::default(),
             writer: Mutex::default(),
             progress: Mutex::default(),
@@ -102,10 +108,13 @@ impl WalLog {
         };
         let appender = match &mut writer.appender {
             Some(appender) => appender,
-            none => none.insert(Wal::create(&self.fs, &self.dir, FORMAT, OPTIONS)?),
+            none => {
+                let metadata = [VERSION_2, &self.id.to_le_bytes()].concat();
+                none.insert(Wal::create(&self.fs, &self.dir, &metadata, OPTIONS)?)
+            }
         };
         let synced = appender.last_index();
-        let entry = |(index, record)| encode(index, synced, in_engine, record);
+        let entry = |(index, record)| encode(self.id, index, synced, in_engine, record);
         let entries: Vec<_> = (synced + 1..).zip(records).map(entry).collect();
         let saved = appender.save(None, &entries, true)?;
         writer.synced = revision;
@@ -120,7 +129,9 @@ impl WalLog {
     }
 
     /// A corrupt record can look like a torn one. It is not if a later entry says that it was synced.
-    fn reject_synced_after(&self, last_read: u64) -> Result<()> {
+    ///
+    /// `id` is `None` if the metadata is unreadable, in which case any entry counts.
+    fn reject_synced_after(&self, last_read: u64, id: Option<u64>) -> Result<()> {
         let names = self.fs.read_dir(&self.dir);
         let names = names.map_err(|error| Error::io("list", &self.dir, error))?;
         let paths = names.iter().map(|name| self.dir.join(name));
@@ -130,7 +141,8 @@ impl WalLog {
                 .flatten()
                 .filter(|record| record.kind == RecordKind::Entry);
             let mut entries = entries.filter_map(|record| decode(record.data));
-            if entries.any(|entry| entry.synced > last_read) {
+            if entries.any(|entry| entry.synced > last_read && id.is_none_or(|id| id == entry.log))
+            {
                 return Err(self.corrupt(format_args!(
                     "the entry after index {last_read} was synced, but is unreadable"
                 )));
@@ -163,17 +175,19 @@ impl Log for WalLog {
             return Ok(Contents::default());
         }
         let wal = Wal::open_all_read_only(fs, dir).map_err(convert)?;
-        let (mut contents, mut last_read) = (Contents::default(), 0);
+        let (mut contents, mut last_read, mut id) = (Contents::default(), 0, None);
         for record in wal.records().map_err(convert)? {
             let record = match record {
                 Err(error) if error.is_repairable() => break,
                 record => record.map_err(convert)?,
             };
             match record.kind {
-                RecordKind::Metadata if record.data != FORMAT => {
-                    let found = record.data.escape_ascii();
-                    let what = format!("{}: unknown log format \"{found}\"", dir.display());
-                    return Err(Error::invalid(what));
+                RecordKind::Metadata => {
+                    let unknown = || {
+                        let found = record.data.escape_ascii();
+                        Error::invalid(format!("{}: unknown log format \"{found}\"", dir.display()))
+                    };
+                    id = Some(log_id(&record.data).ok_or_else(unknown)?);
                 }
                 RecordKind::Entry => {
                     let malformed = || {
@@ -183,7 +197,6 @@ impl Log for WalLog {
                         ))
                     };
                     let entry = decode(record.data.clone()).ok_or_else(malformed)?;
-                    // The WAL's checksum does not cover a record's type, so an entry can turn into another record.
                     if last_read > 0 && entry.index != last_read + 1 {
                         return Err(self.corrupt(format_args!(
                             "the entry after index {last_read} is missing"
@@ -193,10 +206,16 @@ impl Log for WalLog {
                     contents.records.push(entry.record);
                     last_read = entry.index;
                 }
+                // The WAL's checksum does not cover a record's type, so an entry can turn into another record.
+                _ if decode(record.data).is_some() => {
+                    return Err(self.corrupt(format_args!(
+                        "the entry after index {last_read} has the wrong record type"
+                    )));
+                }
                 _ => {}
             }
         }
-        self.reject_synced_after(last_read)?;
+        self.reject_synced_after(last_read, id)?;
         Ok(contents)
     }
 
@@ -258,7 +277,15 @@ impl Log for WalLog {
     }
 }
 
-fn encode(index: u64, synced: u64, in_engine: i64, record: Record) -> Entry {
+/// The ID in a metadata record, or `None` for an unknown format. Version 1 has the ID 0.
+fn log_id(metadata: &[u8]) -> Option<u64> {
+    match metadata.strip_prefix(VERSION_2) {
+        Some(id) => id.try_into().ok().map(u64::from_le_bytes),
+        None => (metadata == VERSION_1).then_some(0),
+    }
+}
+
+fn encode(log: u64, index: u64, synced: u64, in_engine: i64, record: Record) -> Entry {
     let operation = |Operation { key, value, lease }| RequestOp {
         request: Some(match value {
             Some(value) => Request::RequestPut(PutRequest {
@@ -277,6 +304,7 @@ fn encode(index: u64, synced: u64, in_engine: i64, record: Record) -> Entry {
         id: synced,
         header: Some(RequestHeader {
             id: in_engine.cast_unsigned(),
+            auth_revision: log,
             ..RequestHeader::default()
         }),
         txn: Some(TxnRequest {
@@ -294,6 +322,8 @@ fn encode(index: u64, synced: u64, in_engine: i64, record: Record) -> Entry {
 }
 
 struct Decoded {
+    /// The ID of its log.
+    log: u64,
     index: u64,
     /// The last index that was durable when this entry was written.
     synced: u64,
@@ -319,10 +349,12 @@ fn decode(entry: bytes::Bytes) -> Option<Decoded> {
     };
     let request = InternalRaftRequest::decode(entry.data?).ok()?;
     let operations = request.txn?.success.into_iter().map(operation);
+    let header = request.header.unwrap_or_default();
     Some(Decoded {
+        log: header.auth_revision,
         index: entry.index,
         synced: request.id,
-        in_engine: i64::try_from(request.header.map_or(0, |header| header.id)).ok()?,
+        in_engine: i64::try_from(header.id).ok()?,
         record: Record {
             revision: i64::try_from(entry.term).ok()?,
             operations: operations.collect::<Option<_>>()?,

@@ -365,10 +365,7 @@ fn a_flipped_record_type_does_not_drop_later_commits() {
         // An entry's frame is an 8-byte length, and then a record that begins with its type.
         let frames = (0..bytes.len() - 8).step_by(8);
         let entries = frames.filter(|at| bytes[*at..].starts_with(&[0x08, 2, 0x10]));
-        let mut types: Vec<_> = entries.map(|at| at + 1).collect();
-        // Damage to the newest commit can look like an interrupted write.
-        types.pop();
-        types
+        entries.map(|at| at + 1).collect()
     });
 }
 

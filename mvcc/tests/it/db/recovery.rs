@@ -1,0 +1,36 @@
+//! Opening a B+tree database after torn writes and corrupt meta pages.
+
+use std::path::Path;
+
+use varve_mvcc::{Db, EngineKind};
+use varve_vfs::{CrashRule, Fs as _, OpenOptions, SimFs};
+
+use super::support::{Fixture, PATH};
+
+fn overwrite(disk: &SimFs, path: &Path, offset: usize, bytes: &[u8]) {
+    let file = disk.open(path, OpenOptions::read_write()).unwrap();
+    file.write_all_at(bytes, offset as u64).unwrap();
+}
+
+#[test]
+fn a_torn_value_that_contains_another_log_is_dropped() {
+    let segment = Path::new(PATH).join("db.wal/0000000000000000-0000000000000000.wal");
+    let other = Fixture::new(EngineKind::Btree);
+    let db = other.open();
+    for n in 0..50_u8 {
+        db.put([n], "").unwrap();
+    }
+    let records = &other.disk.read(&segment).unwrap()[..4096];
+
+    let fixture = Fixture::new(EngineKind::Btree);
+    let db = fixture.open();
+    db.put("before", "").unwrap();
+    // One of the copies is aligned like a record.
+    let copies = [records, &[1]].concat().repeat(8);
+    db.put("torn", [&[1; 2048], &copies[..]].concat()).unwrap();
+    let disk = fixture.disk.crash_image(CrashRule::LoseUnsynced, 0);
+    overwrite(&disk, &segment, 1024, &[0; 512]);
+
+    let db = Db::options().file_system(disk.shared()).open(PATH).unwrap();
+    assert!(db.contains_key("before").unwrap());
+}
