@@ -124,6 +124,8 @@ impl Drop for Promise {
 pub(super) struct AsyncWriter {
     state: Mutex<State>,
     signal: Signal,
+    /// Held while batches have left the queue and are not committed yet, but not while their wakers run.
+    committing: Mutex<()>,
 }
 
 #[derive(Default)]
@@ -154,21 +156,19 @@ impl AsyncWriter {
         Commit(slot)
     }
 
-    /// Commits what is queued, and ends the thread.
+    /// Commits what is queued, and ends the thread. A waker may call this too, so the caller must not hold a lock that
+    /// closing needs.
     pub(super) fn stop(&self, shared: &Shared) {
         let mut state = self.state.lock();
         state.is_stopped = true;
         let thread = state.thread.take();
         drop(state);
         self.signal.stop();
-        match thread {
-            // A waker has dropped the last `Db`.
-            Some(thread) if thread.thread().id() == std::thread::current().id() => {
-                self.commit_queued(shared);
-            }
+        match thread.filter(|thread| thread.thread().id() != std::thread::current().id()) {
             // The panic hook has already reported any panic.
             Some(thread) => drop(thread.join()),
-            None => {}
+            // The caller is a waker, or another thread is closing too.
+            None => self.commit_queued(shared),
         }
     }
 
@@ -181,8 +181,11 @@ impl AsyncWriter {
 
     /// Commits each batch as a revision of its own, with one sync for all. Wakers run after all locks are released.
     fn commit_queued(&self, shared: &Shared) {
+        // Declared first, so that they are dropped last.
+        let (batches, mut promises): (Vec<_>, Vec<_>);
+        let _committing = self.committing.lock();
         let queue = std::mem::take(&mut self.state.lock().queue);
-        let (batches, mut promises): (Vec<_>, Vec<_>) = queue.into_iter().unzip();
+        (batches, promises) = queue.into_iter().unzip();
         if batches.is_empty() {
             return;
         }

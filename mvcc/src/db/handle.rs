@@ -45,7 +45,7 @@ impl RefUnwindSafe for Db {}
 struct Handle {
     shared: Arc<Shared>,
     writer: Arc<AsyncWriter>,
-    /// Locked during all of `close`, so that a concurrent call also returns only once the files are released.
+    /// Locked while the store closes, so that a concurrent call also returns only once the files are released.
     maintenance: Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -55,8 +55,8 @@ impl Handle {
         if self.shared.has_transaction_on_this_thread() {
             self.shared.maintenance.stop();
         }
-        let mut thread = self.maintenance.lock();
         self.writer.stop(&self.shared);
+        let mut thread = self.maintenance.lock();
         self.shared.maintenance.stop();
         if let Some(thread) = thread.take() {
             // The panic hook has already reported any panic, and the store must still be closed.

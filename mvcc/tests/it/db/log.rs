@@ -332,6 +332,51 @@ fn closing_commits_queued_batches_and_rejects_later_ones() {
     assert!(matches!(block_on(blocked), Err(Error::Closed)));
 }
 
+/// Closes the database from the writer thread, once another thread has begun to close it.
+struct CloseOnWake {
+    db: Db,
+    woken: Barrier,
+}
+
+impl Wake for CloseOnWake {
+    fn wake(self: Arc<Self>) {
+        drop(self.db.write_async(batch(5)));
+        self.woken.wait();
+        // This thread is busy, so a batch completes only by being rejected.
+        let mut context = Context::from_waker(Waker::noop());
+        while std::pin::pin!(self.db.write_async(WriteBatch::new()))
+            .poll(&mut context)
+            .is_pending()
+        {
+            std::thread::yield_now();
+        }
+        self.db.close().unwrap();
+    }
+}
+
+#[test]
+fn a_waker_can_close_the_database_during_another_close() {
+    let fixture = Fixture::new(EngineKind::Btree);
+    let db = fixture.open();
+    let closer = Arc::new(CloseOnWake {
+        db: db.clone(),
+        woken: Barrier::new(2),
+    });
+    let tx = db.begin().unwrap();
+    let commit =
+        std::thread::scope(|scope| scope.spawn(|| db.write_async(batch(1))).join().unwrap());
+    let waker = Waker::from(Arc::clone(&closer));
+    assert!(
+        std::pin::pin!(commit)
+            .poll(&mut Context::from_waker(&waker))
+            .is_pending()
+    );
+    drop(tx);
+    closer.woken.wait();
+    db.close().unwrap();
+    assert_eq!(fixture.open().len().unwrap(), 2);
+}
+
 /// Flips a bit at each offset of the file in turn, after a crash.
 fn assert_flips_lose_nothing(fixture: &Fixture, file: &str, offsets: fn(&[u8]) -> Vec<usize>) {
     let db = fixture.open();
