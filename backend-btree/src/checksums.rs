@@ -11,6 +11,7 @@ use groups::GroupCache;
 
 pub(crate) mod file;
 pub(crate) mod groups;
+mod meta_copy;
 #[cfg(test)]
 mod tests;
 

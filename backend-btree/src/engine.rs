@@ -43,6 +43,7 @@ use crate::walk::{PageSet, claim, each_run, freelist_run};
 mod checkpoint;
 mod integrity;
 mod reclaim;
+mod recovery;
 mod sidecar;
 mod write;
 
@@ -62,6 +63,14 @@ pub struct BtreeEngine {
     file_len: Arc<AtomicU64>,
     writer: Mutex<Writer>,
     checksum_file_error: Option<Error>,
+}
+
+/// The constructor that was called.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Plain,
+    Checksums,
+    Standalone,
 }
 
 /// Whether a commit that changes nothing is written all the same.
@@ -95,17 +104,23 @@ impl BtreeEngine {
     /// not a sound bbolt file, [`ErrorKind::Invalid`] for options that make no sense. Nothing is written
     /// to a file that is refused.
     pub fn open(fs: DynFs, path: impl AsRef<Path>, options: BtreeOptions) -> Result<Self> {
-        Self::open_as(fs, path.as_ref(), options, false)
+        Self::open_as(fs, path.as_ref(), options, Mode::Plain)
     }
 
-    fn open_as(
-        fs: DynFs,
-        path: &Path,
-        options: BtreeOptions,
-        with_checksums: bool,
-    ) -> Result<Self> {
+    fn open_as(fs: DynFs, path: &Path, options: BtreeOptions, mode: Mode) -> Result<Self> {
         let fs = varve_vfs::anchor(&fs, path);
-        let opened = open(&fs, path, &options)?;
+        let mut opened = open(&fs, path, &options)?;
+        let mut checksums = ChecksumFile::new(fs.clone(), sidecar::beside(path, ".sums"));
+        let token = match mode {
+            Mode::Plain => None,
+            Mode::Checksums => Some(recovery::read_token(&opened, path)?),
+            Mode::Standalone => Some(recovery::recover_meta(
+                &mut opened,
+                path,
+                &checksums,
+                options.read_only,
+            )?),
+        };
         let meta = opened.meta;
         let file: Arc<dyn File> = Arc::from(opened.file);
         let file_len = Arc::new(AtomicU64::new(opened.file_len));
@@ -125,12 +140,15 @@ impl BtreeEngine {
             checksums: None,
             defers_verification: false,
         };
-        let (checksums, checksum_file_error) = if with_checksums {
-            let (checksums, error) =
-                integrity::attach_checksums(&fs, &*file, &meta, &mut pages, options.read_only)?;
-            (Some(checksums), error)
-        } else {
-            (None, None)
+        let checksum_file_error = match token {
+            Some(token) => integrity::attach_checksums(
+                &mut checksums,
+                token,
+                &meta,
+                &mut pages,
+                options.read_only,
+            )?,
+            None => None,
         };
         let (mut free, mut freelist_page) = (FreeList::default(), None);
         let free_list = HintFile::new(&*fs, sidecar::beside(path, ".freelist"));
@@ -140,6 +158,9 @@ impl BtreeEngine {
                 Some(free) => (free, None),
                 None => find_free_pages(&pages, &meta, options.freelist_type)?,
             };
+        }
+        if mode == Mode::Standalone && !options.read_only {
+            checksums.start_copying_meta()?;
         }
         let state = State::new(meta, pages, free.free_pages());
         Ok(Self {
@@ -159,7 +180,7 @@ impl BtreeEngine {
                 search_below: None,
                 buffer: Vec::new(),
                 free_list,
-                checksums,
+                checksums: token.map(|_| checksums),
             }),
         })
     }

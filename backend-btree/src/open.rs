@@ -170,7 +170,7 @@ fn choose_meta(file: &dyn File, path: &Path, len: u64) -> Result<Meta> {
 }
 
 /// What a checksum does not promise: that the meta describes this file.
-fn check_meta(meta: &Meta, path: &Path, len: u64) -> Result<()> {
+pub(crate) fn check_meta(meta: &Meta, path: &Path, len: u64) -> Result<()> {
     let at = meta.slot() * u64::from(meta.page_size);
     if !valid_page_size(meta.page_size) {
         let expected = "a power of two from 512 to 65536";

@@ -5,9 +5,11 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use varve_backend::bbolt::Meta;
 use varve_backend::{Error, ErrorKind, Result};
 use varve_vfs::{DynFs, File, OpenOptions, parent_dir};
 
+use super::meta_copy::MetaCopy;
 use super::{RunChecksum, Table};
 use crate::freelist::Run;
 
@@ -27,6 +29,9 @@ pub(crate) struct ChecksumFile {
     log: Option<(Box<dyn File>, u64)>,
     /// The token of the newest commit; 0 if it has none.
     token: u64,
+    copies_meta: bool,
+    /// The newest copy, which a rewrite keeps.
+    meta_copy: Option<MetaCopy>,
 }
 
 impl ChecksumFile {
@@ -36,6 +41,8 @@ impl ChecksumFile {
             path,
             log: None,
             token: 0,
+            copies_meta: false,
+            meta_copy: None,
         }
     }
 
@@ -55,12 +62,14 @@ impl ChecksumFile {
         let mut rest = &bytes[..];
         loop {
             let (record_token, next) =
-                replay_record(rest, &table).map_err(|found| ErrorKind::Corrupt {
-                    path: self.path.clone(),
-                    offset: (bytes.len() - rest.len()) as u64,
-                    what: "checksum log",
-                    expected: "records up to the database's last commit".to_owned(),
-                    found: found.to_owned(),
+                read_record(rest, |entry| table.set(entry)).map_err(|found| {
+                    ErrorKind::Corrupt {
+                        path: self.path.clone(),
+                        offset: (bytes.len() - rest.len()) as u64,
+                        what: "checksum log",
+                        expected: "records up to the database's last commit".to_owned(),
+                        found: found.to_owned(),
+                    }
                 })?;
             rest = next;
             if record_token == token {
@@ -72,12 +81,47 @@ impl ChecksumFile {
         Ok(table)
     }
 
+    /// Adds a copy of the meta page to each further commit.
+    ///
+    /// The records of an interrupted commit are removed, because its pages are about to be reused.
+    pub(crate) fn start_copying_meta(&mut self) -> Result<()> {
+        self.copies_meta = true;
+        let truncate = |(file, end): &(Box<dyn File>, u64)| {
+            if file.len()? > *end {
+                file.set_len(*end)?;
+                file.sync_all()?;
+            }
+            Ok(())
+        };
+        let truncated = self.log.as_ref().map_or(Ok(()), truncate);
+        truncated.map_err(|error| Error::io("truncate", &self.path, error))
+    }
+
+    /// The meta page and token of the commit after `previous`, if the log has all its records and a copy.
+    pub(crate) fn commit_after(&self, previous: &Meta, token: u64) -> Result<Option<(Meta, u64)>> {
+        let bytes = match self.fs.read(&self.path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            read => read.map_err(|error| Error::io("read", &self.path, error))?,
+        };
+        let (mut rest, mut copy) = (&bytes[..], MetaCopy::default());
+        while let Ok((record_token, next)) = read_record(rest, |entry| copy.read(entry)) {
+            if record_token != 0
+                && let Some(meta) = copy.after(previous, token)
+            {
+                return Ok(Some((meta, record_token)));
+            }
+            rest = next;
+        }
+        Ok(None)
+    }
+
     /// Durably adds a commit and returns its token. `table` and `pages` describe the previous commit.
     pub(crate) fn commit(
         &mut self,
         table: &Table,
         pages: u64,
         written: &[RunChecksum],
+        meta: &Meta,
     ) -> Result<u64> {
         let limit = 2 * pages * ENTRY_LEN as u64 + SLACK_BYTES;
         let (file, end) = match self.log.take() {
@@ -87,11 +131,21 @@ impl ChecksumFile {
                 .map_err(|error| Error::io("rewrite", &self.path, error))?,
         };
         let token = next_token(self.token, written.iter().copied());
-        let end = append(&*file, end, token, written.iter().copied())
-            .map_err(|error| Error::io("write", &self.path, error))?;
+        self.meta_copy = self.copies_meta.then(|| MetaCopy::new(self.token, meta));
+        let end = append(
+            &*file,
+            end,
+            token,
+            written.iter().copied().chain(self.meta_entries()),
+        )
+        .map_err(|error| Error::io("write", &self.path, error))?;
         self.log = Some((file, end));
         self.token = token;
         Ok(token)
+    }
+
+    fn meta_entries(&self) -> impl Iterator<Item = RunChecksum> {
+        self.meta_copy.into_iter().flat_map(MetaCopy::entries)
     }
 
     fn rewrite(&mut self, table: &Table, pages: u64) -> io::Result<(Box<dyn File>, u64)> {
@@ -100,7 +154,12 @@ impl ChecksumFile {
         }
         let temporary = temporary(&self.path);
         let file = self.fs.open(&temporary, OpenOptions::create_truncate())?;
-        let end = append(&*file, 0, self.token, table.entries(pages))?;
+        let end = append(
+            &*file,
+            0,
+            self.token,
+            table.entries(pages).chain(self.meta_entries()),
+        )?;
         self.fs.rename(&temporary, &self.path)?;
         self.fs.sync_dir(&parent_dir(&self.path))?;
         Ok((file, end))
@@ -161,11 +220,12 @@ fn append(
     }
 }
 
-/// Applies the first record in `bytes`. Returns its token and the remaining bytes, or what was found instead of a record.
-fn replay_record<'b>(
-    bytes: &'b [u8],
-    table: &Table,
-) -> std::result::Result<(u64, &'b [u8]), &'static str> {
+/// Passes the entries of the first record to `each`. Returns its token and the remaining bytes, or what was found instead
+/// of a record.
+fn read_record(
+    bytes: &[u8],
+    mut each: impl FnMut(RunChecksum),
+) -> std::result::Result<(u64, &[u8]), &'static str> {
     const TRUNCATED: &str = "a truncated record";
     let (len, rest) = bytes.split_first_chunk().ok_or("the end of the file")?;
     let (crc, rest) = rest.split_first_chunk().ok_or(TRUNCATED)?;
@@ -180,7 +240,7 @@ fn replay_record<'b>(
             start: u64::from_le_bytes(start),
             len: u32::from_le_bytes([l0, l1, l2, l3]).into(),
         };
-        table.set((run, u32::from_le_bytes([c0, c1, c2, c3])));
+        each((run, u32::from_le_bytes([c0, c1, c2, c3])));
     }
     Ok((u64::from_le_bytes(*token), rest))
 }

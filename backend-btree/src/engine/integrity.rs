@@ -1,11 +1,11 @@
 //! Opening a file with checksums, and scrubbing it.
 use std::path::Path;
 
-use varve_backend::bbolt::{META_LEN, Meta, PageHeader};
+use varve_backend::bbolt::{Meta, PageHeader};
 use varve_backend::{Error, Result, ScrubPosition};
-use varve_vfs::{DynFs, File, read_uncached};
+use varve_vfs::{DynFs, read_uncached};
 
-use super::{BtreeEngine, sidecar};
+use super::{BtreeEngine, Mode};
 use crate::checksums::file::ChecksumFile;
 use crate::checksums::{Table, checksum};
 use crate::options::BtreeOptions;
@@ -22,7 +22,19 @@ impl BtreeEngine {
         path: impl AsRef<Path>,
         options: BtreeOptions,
     ) -> Result<Self> {
-        Self::open_as(fs, path.as_ref(), options, true)
+        Self::open_as(fs, path.as_ref(), options, Mode::Checksums)
+    }
+
+    /// Like [`open_with_checksums`](Self::open_with_checksums), for a file whose commits cannot be replayed from elsewhere.
+    ///
+    /// Each commit also stores a copy of its meta page in `<path>.sums`, without an extra sync. If the newest meta page is
+    /// corrupt, opening uses that copy instead of falling back to the previous commit.
+    pub fn open_standalone(
+        fs: DynFs,
+        path: impl AsRef<Path>,
+        options: BtreeOptions,
+    ) -> Result<Self> {
+        Self::open_as(fs, path.as_ref(), options, Mode::Standalone)
     }
 
     /// Why [`open_with_checksums`](Self::open_with_checksums) could not use `<path>.sums`, although the database was
@@ -106,19 +118,15 @@ impl BtreeEngine {
     }
 }
 
-/// Gives `pages` their stored checksums, or computes new ones. Also returns why stored checksums were unusable.
+/// Gives `pages` their stored checksums, or computes new ones. Returns why stored checksums were unusable.
 pub(super) fn attach_checksums(
-    fs: &DynFs,
-    file: &dyn File,
+    checksums: &mut ChecksumFile,
+    token: u64,
     meta: &Meta,
     pages: &mut Pages,
     read_only: bool,
-) -> Result<(ChecksumFile, Option<Error>)> {
-    let mut token = [0; 8];
-    file.read_exact_at(&mut token, pages.offset(meta.slot()) + META_LEN as u64)
-        .map_err(|error| Error::io("read", &*pages.path, error))?;
-    let mut checksums = ChecksumFile::new(fs.clone(), sidecar::beside(&pages.path, ".sums"));
-    let (table, error) = match u64::from_le_bytes(token) {
+) -> Result<Option<Error>> {
+    let (table, error) = match token {
         0 => (None, None),
         token => match checksums.load(token, meta.high_water, read_only) {
             Ok(table) => (Some(table), None),
@@ -129,7 +137,7 @@ pub(super) fn attach_checksums(
         None if !read_only => Some(compute_checksums(pages, meta.root)?),
         loaded => loaded,
     };
-    Ok((checksums, error))
+    Ok(error)
 }
 
 /// Computes the checksums of a tree that has none.

@@ -37,7 +37,7 @@ impl BtreeEngine {
         let image = meta.encode(slot);
         page[..image.len()].copy_from_slice(&image);
         if let Some((file, table)) = checksums.zip(state.pages.checksums.as_ref()) {
-            let token = file.commit(table, state.meta.high_water, written)?;
+            let token = file.commit(table, state.meta.high_water, written, meta)?;
             page[META_LEN..META_LEN + 8].copy_from_slice(&token.to_le_bytes());
         }
         target.write("write the meta page of", &page, slot * self.page_size)?;

@@ -16,6 +16,7 @@ mod damage;
 mod dump;
 mod golden;
 mod lookups;
+mod meta_copy;
 mod model;
 mod readers;
 mod salvage;

@@ -121,11 +121,7 @@ fn opener(kind: EngineKind) -> Option<Opener> {
                 lock_wait: LOCK_WAIT,
                 ..BtreeOptions::default()
             };
-            let engine = Arc::new(BtreeEngine::open_with_checksums(
-                Arc::clone(fs),
-                path,
-                options,
-            )?);
+            let engine = Arc::new(BtreeEngine::open_standalone(Arc::clone(fs), path, options)?);
             // A single file stays complete by itself, because it may be meant for etcd.
             let log = super::log::wal::WalLog::new(Arc::clone(fs), &engine, !is_file);
             Ok((engine, Some(Box::new(log))))

@@ -34,3 +34,27 @@ fn a_torn_value_that_contains_another_log_is_dropped() {
     let db = Db::options().file_system(disk.shared()).open(PATH).unwrap();
     assert!(db.contains_key("before").unwrap());
 }
+
+#[test]
+fn a_corrupt_meta_page_loses_no_commit_that_bypassed_the_log() {
+    let fixture = Fixture::new(EngineKind::Btree);
+    let db = fixture.open();
+    db.put("large", vec![7; 2 << 20]).unwrap();
+    let crashed = fixture.disk.crash_image(CrashRule::LoseUnsynced, 0);
+    let path = Path::new(PATH).join("db");
+    let bytes = crashed.read(&path).unwrap();
+    for page in [0, 4096] {
+        let flips = (page..page + 88)
+            .step_by(4)
+            .map(|at| (at, vec![bytes[at] ^ 1]));
+        for (at, corrupt) in flips.chain([(page, vec![0; 4096])]) {
+            let disk = crashed.crash_image(CrashRule::KeepAll, 0);
+            overwrite(&disk, &path, at, &corrupt);
+            for read_only in [true, false, true] {
+                let options = Db::options().file_system(disk.shared());
+                let db = options.read_only(read_only).open(PATH).unwrap();
+                assert!(db.get("large").unwrap().is_some(), "offset {at}");
+            }
+        }
+    }
+}

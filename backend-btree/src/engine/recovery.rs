@@ -1,0 +1,54 @@
+//! Recovers the newest commit when its meta page is corrupt.
+//!
+//! A corrupt meta page cannot be distinguished from a torn one. Completing the commit is right in both cases, because its
+//! pages were durable before the checksum record with the copy of its meta page was written.
+use std::path::Path;
+
+use varve_backend::bbolt::{META_LEN, Meta};
+use varve_backend::{Error, Result};
+
+use crate::checksums::file::ChecksumFile;
+use crate::open::{Opened, check_meta};
+
+/// The checksum token in the meta page that was opened.
+pub(super) fn read_token(opened: &Opened, path: &Path) -> Result<u64> {
+    let (mut token, page) = (
+        [0; 8],
+        opened.meta.slot() * u64::from(opened.meta.page_size),
+    );
+    let read = opened
+        .file
+        .read_exact_at(&mut token, page + META_LEN as u64);
+    read.map_err(|error| Error::io("read", path, error))?;
+    Ok(u64::from_le_bytes(token))
+}
+
+/// Advances `opened` by one commit if the other meta page is invalid and has a copy. Returns the resulting commit's token.
+pub(super) fn recover_meta(
+    opened: &mut Opened,
+    path: &Path,
+    checksums: &ChecksumFile,
+    read_only: bool,
+) -> Result<u64> {
+    let token = read_token(opened, path)?;
+    let slot = 1 - opened.meta.slot();
+    let (mut page, offset) = ([0; META_LEN], slot * u64::from(opened.meta.page_size));
+    let read = opened.file.read_exact_at(&mut page, offset);
+    read.map_err(|error| Error::io("read", path, error))?;
+    if token == 0 || Meta::decode(&page).is_ok() {
+        return Ok(token);
+    }
+    let Some((meta, token)) = checksums.commit_after(&opened.meta, token)? else {
+        return Ok(token);
+    };
+    check_meta(&meta, path, opened.file_len)?;
+    if !read_only {
+        // The next commit overwrites the only valid meta page.
+        let page = [&meta.encode(slot)[..], &token.to_le_bytes()].concat();
+        let written = opened.file.write_all_at(&page, offset);
+        let synced = written.and_then(|()| opened.file.sync_data());
+        synced.map_err(|error| Error::io("repair the meta page of", path, error))?;
+    }
+    opened.meta = meta;
+    Ok(token)
+}

@@ -1,0 +1,95 @@
+//! A standalone file survives the loss of either meta page, also after a crash.
+use varve_backend::{Engine, Result};
+use varve_backend_btree::BtreeEngine;
+use varve_vfs::{CrashRule, Fault, Fs as _, OpenOptions, SimFs};
+
+use crate::common::{KEY, content, revisions, small_pages};
+
+fn open(fs: &SimFs) -> Result<BtreeEngine> {
+    BtreeEngine::open_standalone(fs.shared(), "/db", small_pages())
+}
+
+fn rows(fs: &SimFs) -> usize {
+    let db = open(fs).unwrap();
+    assert!(db.check().is_sound());
+    content(&*db.snapshot().unwrap()).unwrap()[KEY.as_bytes()].len()
+}
+
+fn without_meta(fs: &SimFs, slot: u64) -> SimFs {
+    let fs = fs.crash_image(CrashRule::LoseUnsynced, 0);
+    let file = fs.open("/db".as_ref(), OpenOptions::read_write()).unwrap();
+    file.write_all_at(&[0; 512], slot * 512).unwrap();
+    file.sync_data().unwrap();
+    fs
+}
+
+/// Two commits of ten rows.
+fn sample() -> SimFs {
+    let fs = SimFs::new();
+    let db = open(&fs).unwrap();
+    db.commit(&revisions(0, 10, 60)).unwrap();
+    db.commit(&revisions(10, 20, 60)).unwrap();
+    fs
+}
+
+/// Crashes at each operation of an opening and a commit. `check` gets the disk and the number of acknowledged rows.
+fn each_crash(base: &SimFs, check: impl Fn(&SimFs, usize)) {
+    for op in 0.. {
+        let fs = base.crash_image(CrashRule::KeepAll, 0);
+        fs.fail_at(op, Fault::Crash);
+        if open(&fs)
+            .and_then(|db| db.commit(&revisions(20, 30, 60)))
+            .is_ok()
+        {
+            return check(&fs, 30);
+        }
+        check(&fs, 20);
+    }
+}
+
+#[test]
+fn a_crash_and_a_lost_meta_page_lose_no_commit() {
+    each_crash(&sample(), |fs, acknowledged| {
+        for slot in 0..2 {
+            assert!([acknowledged, 30].contains(&rows(&without_meta(fs, slot))));
+        }
+    });
+}
+
+#[test]
+fn a_crash_during_the_repair_loses_no_commit() {
+    for slot in 0..2 {
+        each_crash(&without_meta(&sample(), slot), |fs, acknowledged| {
+            for (rule, seed) in CrashRule::ALL.into_iter().cycle().zip(0..16) {
+                assert!([acknowledged, 30].contains(&rows(&fs.crash_image(rule, seed))));
+            }
+        });
+    }
+}
+
+#[test]
+fn a_commit_that_an_opening_has_dropped_does_not_return() {
+    each_crash(&sample(), |fs, _| {
+        let fs = fs.crash_image(CrashRule::LoseUnsynced, 0);
+        let seen = rows(&fs);
+        for slot in 0..2 {
+            assert_eq!(rows(&without_meta(&fs, slot)), seen);
+        }
+    });
+}
+
+#[test]
+fn the_copy_survives_a_rewrite_of_the_checksum_file() {
+    let fs = sample();
+    let db = open(&fs).unwrap();
+    let len = || fs.metadata("/db.sums".as_ref()).unwrap().len_bytes;
+    let (mut longest, mut count) = (0, 20);
+    while len() > longest {
+        longest = len();
+        db.commit(&revisions(count, count + 1, 60)).unwrap();
+        count += 1;
+    }
+    for slot in 0..2 {
+        assert_eq!(rows(&without_meta(&fs, slot)) as u64, count);
+    }
+}
