@@ -15,6 +15,7 @@ mod buckets;
 mod check;
 mod decode;
 mod diff;
+mod embedded;
 mod file;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
@@ -44,14 +45,15 @@ use args::Command;
 /// file faster than it can be read.
 pub fn run(cli: &Cli, console: &mut Console<'_>) -> Result<bool> {
     let watched = console.is_watched();
-    let open = |path| DbFile::locate(path, cli.timeout, watched);
+    let open = |path| DbFile::locate_with_log(path, cli.timeout, watched);
+    let open_pages = |path| DbFile::locate(path, cli.timeout, watched);
     match &cli.command {
         Command::ListBucket { path, json } => buckets::list(&open(path)?, *json, console),
         Command::IterateBucket(args) => buckets::iterate(&open(&args.path)?, args, console),
         Command::ScanKeys {
             path,
             start_revision,
-        } => scan::run(&open(path)?, *start_revision, console),
+        } => scan::run(&open_pages(path)?, *start_revision, console),
         Command::Get(args) => get::get(&open(&args.keys.path)?, args, console),
         Command::History(args) => get::history(&open(&args.path)?, args, console),
         Command::Size(args) => size::run(&open(&args.path)?, args, console),
@@ -60,10 +62,12 @@ pub fn run(cli: &Cli, console: &mut Console<'_>) -> Result<bool> {
         }
         Command::Hash { path } => hash::all(&open(path)?, console),
         Command::HashKv { path, rev } => hash::kv(&open(path)?, *rev, console),
-        Command::Info { path, json } => summary::run(&open(path)?, *json, console),
-        Command::Check { path, json } => check::run(&open(path)?, *json, console),
-        Command::Pages { path } => pages::list(&open(path)?, console),
-        Command::Page { path, ids } => pages::show(&open(path)?, ids, console),
-        Command::Tree { path, bucket } => pages::tree(&open(path)?, bucket.as_deref(), console),
+        Command::Info { path, json } => summary::run(&open_pages(path)?, *json, console),
+        Command::Check { path, json } => check::run(&open_pages(path)?, *json, console),
+        Command::Pages { path } => pages::list(&open_pages(path)?, console),
+        Command::Page { path, ids } => pages::show(&open_pages(path)?, ids, console),
+        Command::Tree { path, bucket } => {
+            pages::tree(&open_pages(path)?, bucket.as_deref(), console)
+        }
     }
 }

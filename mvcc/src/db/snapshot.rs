@@ -105,6 +105,11 @@ impl Snapshot {
     pub fn history(&self, key: impl AsRef<[u8]>) -> History {
         History::new(self.0.clone(), key.as_ref())
     }
+
+    /// The stored rows in etcd's [`schema`](crate::schema), for inspection tools. They can include later revisions.
+    pub fn backend_view(&self) -> &varve_backend::View {
+        self.0.view.backend_view()
+    }
 }
 
 impl fmt::Debug for Snapshot {

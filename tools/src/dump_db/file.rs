@@ -4,7 +4,7 @@
 //! 1. What [`DbFile::consistent`] gives was read from one commit. A commit writes only to pages that the
 //!    commit before it does not use, and its meta last; as long as a commit is the newest in the file,
 //!    nothing it uses has been written to. bbolt and `varve-backend-btree` both keep to this.
-use std::io::Write as _;
+use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -16,6 +16,7 @@ use varve_backend_btree::{BtreeEngine, BtreeOptions, BtreeSnapshot};
 use varve_backend_lsm::LsmEngine;
 use varve_vfs::{File, OpenOptions};
 
+use super::embedded::{self, Replayed, warn_of_log};
 use super::store::{Store, newest_store};
 use crate::console::Progress;
 use crate::look_fs::LookFs;
@@ -32,6 +33,8 @@ pub(crate) struct DbFile {
     watched: bool,
     /// None for a file.
     pub(super) store: Option<Store>,
+    /// An embedded database with its log applied, and the commit of the tree on which that is based.
+    replayed: RefCell<Option<(varve_mvcc::Snapshot, Fingerprint)>>,
 }
 
 /// A value that changes whenever a member commits to the database.
@@ -70,28 +73,38 @@ impl Reading<'_> {
     }
 }
 
-/// An embedded `Db` that is open or has crashed keeps its newest commits in a log beside the file.
-fn warn_of_log(file: &Path) {
-    let log = file.with_added_extension("wal");
-    if log.is_dir() {
-        // A closed stderr must not stop the dump.
-        drop(writeln!(
-            std::io::stderr(),
-            "warning: {} may have newer commits, which this tool does not read; open and close the database to apply them",
-            log.display()
-        ));
-    }
-}
-
 impl DbFile {
     /// Finds the database of a data directory or snapshot directory; a file is one itself.
     pub(crate) fn locate(path: &Path, timeout: Duration, watched: bool) -> Result<Self> {
+        let file = Self::find(path, timeout, watched)?;
+        warn_of_log(
+            &file.path,
+            "this command reads only the tree; open and close the database to apply them",
+        );
+        Ok(file)
+    }
+
+    /// Like [`locate`](Self::locate), but [`look`](Self::look) includes the commits in an embedded database's log.
+    pub(super) fn locate_with_log(path: &Path, timeout: Duration, watched: bool) -> Result<Self> {
+        let mut file = Self::find(path, timeout, watched)?;
+        if !file.is_lsm() && embedded::log_of(&file.path).is_some() {
+            let base = file.fingerprint();
+            match embedded::replay(&file.path) {
+                Ok(snapshot) => *file.replayed.get_mut() = Some((snapshot, base)),
+                Err(error) => warn_of_log(&file.path, error),
+            }
+        }
+        Ok(file)
+    }
+
+    fn find(path: &Path, timeout: Duration, watched: bool) -> Result<Self> {
         if let Some(found) = newest_store(path)? {
             return Ok(Self {
                 path: found.clone(),
                 timeout,
                 watched,
                 store: Some(Store::new(found, timeout, watched)),
+                replayed: RefCell::default(),
             });
         }
         let places = [
@@ -105,15 +118,13 @@ impl DbFile {
             Ok(meta) => meta.is_file(),
             Err(_) => false,
         });
-        if let Some(path) = &found {
-            warn_of_log(path);
-        }
         match found {
             Some(path) => Ok(Self {
                 path,
                 timeout,
                 watched,
                 store: None,
+                replayed: RefCell::default(),
             }),
             None if given.is_dir() => {
                 let below = path.join("member/snap/db");
@@ -141,7 +152,17 @@ impl DbFile {
     ) -> Result<T> {
         match &self.store {
             Some(store) => Ok(read(&*store.snapshot()?)?),
-            None => self.consistent(|reading| read(&reading.snapshot)),
+            None => self.consistent(|reading| {
+                let (tree, mut replayed) = (&reading.snapshot, self.replayed.borrow_mut());
+                let current = Fingerprint::Commit(Some(tree.txid()));
+                if replayed.take_if(|(_, base)| *base != current).is_some() {
+                    warn_of_log(&self.path, "the database changed during the read");
+                }
+                match replayed.as_ref().map(|(db, _)| db.backend_view()) {
+                    Some(view) => read(&Replayed { view, tree }),
+                    None => read(tree),
+                }
+            }),
         }
     }
 

@@ -334,7 +334,32 @@ fn the_log_of_an_embedded_database_is_listed_and_the_tree_warns_of_it() {
     assert!(listed.status.success(), "{}", stderr(&listed));
     assert!(stdout(&listed).contains("color"), "{}", stdout(&listed));
     db.flush().unwrap();
-    let tree = crate::tool::run("etcd-dump-db", &["list-bucket"], dir.path());
+    let tree = crate::tool::run("etcd-dump-db", &["pages"], dir.path());
     assert_eq!(tree.code, Some(0), "{}", tree.err);
     assert!(tree.err.contains("may have newer commits"), "{}", tree.err);
+}
+
+#[test]
+fn the_rows_of_a_crashed_embedded_database_include_its_log() {
+    let [source, crashed] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let (source, crashed) = (source.path(), crashed.path());
+    let db = varve_mvcc::Db::open(source).unwrap();
+    for name in ["db", "db.sums"] {
+        std::fs::copy(source.join(name), crashed.join(name)).unwrap();
+    }
+    db.put("color", "red").unwrap();
+    let segment = "db.wal/0000000000000000-0000000000000000.wal";
+    std::fs::create_dir(crashed.join("db.wal")).unwrap();
+    std::fs::copy(source.join(segment), crashed.join(segment)).unwrap();
+    db.close().unwrap();
+
+    let before = crate::tool::state_of(crashed);
+    for command in ["hash", "hash-kv"] {
+        let [expected, found] =
+            [source, crashed].map(|dir| crate::tool::run("etcd-dump-db", &[command], dir));
+        assert_eq!((found.code, &*found.err), (Some(0), ""));
+        let hash = |out: &str| out.split_once("Hash: ").unwrap().1.to_owned();
+        assert_eq!(hash(&found.out), hash(&expected.out));
+    }
+    assert!(crate::tool::state_of(crashed) == before);
 }

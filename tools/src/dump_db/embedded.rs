@@ -1,0 +1,75 @@
+//! An embedded `Db` that is open or has crashed keeps its newest commits in a log, `db.wal`.
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use varve_backend::{Bucket, Direction, KeyRange, Result, Scan, Snapshot, View, ViewScan};
+use varve_mvcc::Db;
+use varve_mvcc::schema::ALL_BUCKETS;
+
+use crate::look_fs::LookFs;
+
+/// The log of a B+tree file, if it has one.
+pub(super) fn log_of(file: &Path) -> Option<PathBuf> {
+    Some(file.with_added_extension("wal")).filter(|log| log.is_dir())
+}
+
+/// Warns if the file has a log, which is left out for the given reason.
+pub(super) fn warn_of_log(file: &Path, reason: impl std::fmt::Display) {
+    if let Some(log) = log_of(file) {
+        // A closed stderr must not stop the dump.
+        drop(writeln!(
+            std::io::stderr(),
+            "warning: {} may have newer commits, which are not shown: {reason}",
+            log.display()
+        ));
+    }
+}
+
+/// Applies the log in memory, with the database's own recovery code.
+pub(super) fn replay(file: &Path) -> varve_mvcc::Result<varve_mvcc::Snapshot> {
+    let options = Db::options().file_system(LookFs::shared());
+    options.read_only(true).open(file)?.snapshot()
+}
+
+/// A commit of the tree with the log applied.
+#[derive(Debug)]
+pub(super) struct Replayed<'a> {
+    pub(super) view: &'a View,
+    /// For the buckets outside etcd's schema, which the log never changes.
+    pub(super) tree: &'a dyn Snapshot,
+}
+
+impl Snapshot for Replayed<'_> {
+    fn buckets(&self) -> Result<Vec<Bytes>> {
+        self.view.buckets()
+    }
+
+    fn has_bucket(&self, bucket: Bucket) -> Result<bool> {
+        self.view.has_bucket(bucket)
+    }
+
+    fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Bytes>> {
+        self.view.get(bucket, key)
+    }
+
+    fn scan_bucket_name(
+        &self,
+        name: &[u8],
+        range: &KeyRange,
+        direction: Direction,
+    ) -> Result<Box<dyn Scan + '_>> {
+        match ALL_BUCKETS.iter().find(|bucket| bucket.as_bytes() == name) {
+            Some(bucket) => Ok(Box::new(Rows(self.view.scan(*bucket, range, direction)?))),
+            None => self.tree.scan_bucket_name(name, range, direction),
+        }
+    }
+}
+
+struct Rows<'a>(ViewScan<'a>);
+
+impl Scan for Rows<'_> {
+    fn next(&mut self) -> Result<Option<(Bytes, Bytes)>> {
+        self.0.next()
+    }
+}
