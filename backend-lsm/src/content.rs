@@ -15,15 +15,17 @@ use varve_backend::Result;
 
 use crate::file::DataFile;
 use crate::format::cells::head;
-use crate::format::packed::Cache;
+use caches::Caches;
 use memory::{Change, Memory};
 use part::{Access, Added, Hit, Part, Probe};
 use run::{LastBlock, Run, Slot};
 
+pub(crate) mod caches;
 pub(crate) mod cursor;
 pub(crate) mod dead;
 pub(crate) mod memory;
 pub(crate) mod part;
+mod row_cache;
 mod rows;
 pub(crate) mod run;
 pub(crate) mod scan;
@@ -174,7 +176,7 @@ impl Content {
     pub(crate) fn append(
         &mut self,
         file: &Arc<DataFile>,
-        cache: &Arc<Cache>,
+        cache: &Arc<Caches>,
         blocks: &[Added<'_>],
     ) {
         let Some(last) = blocks.last() else { return };

@@ -163,6 +163,17 @@ impl LsmEngine {
         }
         noted
     }
+
+    /// Limits the row cache, which lets a lookup verify one row instead of its block. It needs about 10 bytes per row, and the
+    /// default is 128 MiB.
+    pub fn set_row_cache_limit(&self, bytes: usize) {
+        self.store.cache.rows.set_limit(bytes);
+    }
+
+    /// The current size of the [row cache](Self::set_row_cache_limit).
+    pub fn row_cache_bytes(&self) -> usize {
+        self.store.cache.rows.used()
+    }
 }
 
 impl Engine for LsmEngine {

@@ -15,7 +15,7 @@ use varve_backend::{Error, Result};
 use varve_vfs::{DynFs, File};
 
 use crate::append::Appender;
-use crate::format::packed::Cache;
+use crate::content::caches::Caches;
 use crate::options::LsmOptions;
 use crate::version::{Buckets, Version};
 
@@ -26,7 +26,7 @@ pub(crate) struct Store {
     pub(crate) fs: DynFs,
     pub(crate) dir: PathBuf,
     pub(crate) options: LsmOptions,
-    pub(crate) cache: Arc<Cache>,
+    pub(crate) cache: Arc<Caches>,
     /// Keeps others away; goes with the store.
     pub(crate) _lock: Option<Box<dyn File>>,
     pub(crate) newest: RwLock<Arc<Version>>,

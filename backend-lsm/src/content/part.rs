@@ -14,11 +14,11 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use varve_backend::Result;
 
-use crate::content::rows::RowCache;
+use crate::content::caches::Caches;
+use crate::content::row_cache::RowCache;
 use crate::file::{Buf, DataFile};
 use crate::format::block::{HEADER_LEN, Header, Kind, Place, verify};
 use crate::format::cells::{Cells, Spot};
-use crate::format::packed::Cache;
 use crate::format::pairs::{Pair, Pairs};
 
 mod lookup;
@@ -46,7 +46,7 @@ struct Index {
 #[derive(Clone, Debug)]
 pub(crate) struct Part {
     pub(crate) file: Arc<DataFile>,
-    pub(crate) cache: Arc<Cache>,
+    pub(crate) cache: Arc<Caches>,
     pub(crate) bucket: u32,
     pub(crate) first: Bytes,
     pub(crate) last: Bytes,
@@ -97,7 +97,7 @@ pub(crate) struct Block<'a> {
 
 impl Part {
     /// A part without pairs, to be made longer.
-    pub(crate) fn empty(file: &Arc<DataFile>, cache: &Arc<Cache>, bucket: u32) -> Self {
+    pub(crate) fn empty(file: &Arc<DataFile>, cache: &Arc<Caches>, bucket: u32) -> Self {
         let mut part = Self::stored(file, cache, bucket, Summary::default(), None);
         part.index = OnceLock::from(Index::default());
         part
@@ -106,7 +106,7 @@ impl Part {
     /// A part whose index is read when it is needed.
     pub(crate) fn stored(
         file: &Arc<DataFile>,
-        cache: &Arc<Cache>,
+        cache: &Arc<Caches>,
         bucket: u32,
         summary: Summary,
         extent: Option<Extent>,
@@ -122,7 +122,7 @@ impl Part {
             stored_bytes: summary.stored_bytes,
             index: OnceLock::new(),
             extent: extent.map_or_else(OnceLock::new, OnceLock::from),
-            rows: Arc::new(RowCache::new(&cache.row_budget)),
+            rows: RowCache::new(&cache.rows),
         }
     }
 
@@ -371,7 +371,7 @@ impl<'a> Group<'a> {
         })?;
         let cached = header
             .is_packed
-            .then(|| self.part.cache.cached(place))
+            .then(|| self.part.cache.blocks.cached(place))
             .flatten();
         if cached.is_none() {
             verify(block, place).map_err(|(found, expected)| {
@@ -380,7 +380,7 @@ impl<'a> Group<'a> {
             })?;
         }
         let body = if header.is_packed {
-            let body = cached.or_else(|| self.part.cache.get(place, &block[HEADER_LEN..]));
+            let body = cached.or_else(|| self.part.cache.blocks.get(place, &block[HEADER_LEN..]));
             Buf::Kept(body.ok_or_else(|| {
                 file.corrupt(
                     place.offset,

@@ -17,9 +17,9 @@ use varve_vfs::{DynFs, File, LockKind, OpenOptions, durable};
 
 use crate::append::Appender;
 use crate::content::Content;
+use crate::content::caches::Caches;
 use crate::engine::recovery::{Replay, restore};
 use crate::file::{DataFile, file_path, parse_name};
-use crate::format::packed::Cache;
 use crate::keeper::Keeper;
 use crate::log::{Head, Log};
 use crate::manifest::{FileState, Loaded, Manifest, NAME, State};
@@ -38,7 +38,7 @@ struct Opening<'a> {
     fs: &'a DynFs,
     dir: &'a Path,
     options: &'a LsmOptions,
-    cache: Arc<Cache>,
+    cache: Arc<Caches>,
 }
 
 /// A log that is read.
@@ -72,7 +72,7 @@ pub(crate) fn open(
         fs,
         dir,
         options,
-        cache: Arc::new(Cache::new(options.cache_bytes)),
+        cache: Arc::new(Caches::new(options.cache_bytes)),
     };
     let names = fs.read_dir(dir).map_err(|e| Error::io("list", dir, e))?;
     let present: BTreeMap<u64, bool> = names.iter().filter_map(|name| parse_name(name)).collect();

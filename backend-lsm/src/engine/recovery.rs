@@ -9,13 +9,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use varve_backend::Result;
 
+use crate::content::caches::Caches;
 use crate::content::part::{Added, Part, Summary};
 use crate::content::run::{Run, Slot};
 use crate::content::{Content, Edit};
 use crate::file::{DataFile, corrupt};
 use crate::format::block::Kind;
 use crate::format::gone;
-use crate::format::packed::Cache;
 use crate::format::pairs::{OVERHEAD, Pairs};
 use crate::format::wire::Reader;
 use crate::log::{Log, Record};
@@ -27,7 +27,7 @@ pub(crate) fn restore(
     loaded: &mut Loaded,
     dir: &Path,
     files: &BTreeMap<u64, Arc<DataFile>>,
-    cache: &Arc<Cache>,
+    cache: &Arc<Caches>,
 ) -> Result<Buckets> {
     let mut buckets = Buckets::default();
     for bucket in &loaded.state.buckets {
@@ -59,7 +59,7 @@ fn slot(
     loaded: &Loaded,
     dir: &Path,
     files: &BTreeMap<u64, Arc<DataFile>>,
-    cache: &Arc<Cache>,
+    cache: &Arc<Caches>,
 ) -> Result<Slot> {
     let file = files.get(&state.file).ok_or_else(|| {
         let found = format!("file {}", state.file);
@@ -81,7 +81,7 @@ fn slot(
 pub(crate) struct Replay<'a> {
     pub(crate) buckets: Buckets,
     pub(crate) next_bucket: u32,
-    pub(crate) cache: &'a Arc<Cache>,
+    pub(crate) cache: &'a Arc<Caches>,
 }
 
 impl Replay<'_> {

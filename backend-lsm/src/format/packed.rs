@@ -9,8 +9,6 @@
 //! 1. The cache holds at most as many bytes as it was told, and forgets first what was not asked for since it was
 //!    last looked at.
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -66,8 +64,6 @@ struct Entries {
 pub(crate) struct Cache {
     limit_bytes: usize,
     entries: Mutex<Entries>,
-    /// The bytes that the row caches of the same store use.
-    pub(crate) row_budget: Arc<AtomicUsize>,
 }
 
 impl Cache {
@@ -75,7 +71,6 @@ impl Cache {
         Self {
             limit_bytes,
             entries: Mutex::default(),
-            row_budget: Arc::default(),
         }
     }
 

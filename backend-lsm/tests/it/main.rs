@@ -12,6 +12,7 @@ mod crash;
 mod damage;
 mod defaults;
 mod golden;
+mod lookups;
 mod model;
 mod mutations;
 mod salvage;

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use varve_backend::Result;
 
 use super::{Block, Group, Part};
+use crate::content::row_cache::CachedRows;
 use crate::content::rows::{CellRows, Row, fingerprint};
 use crate::file::{Buf, DataFile};
 use crate::format::block::HEADER_LEN;
@@ -88,7 +89,7 @@ impl Part {
             Access::Row => self.cell_rows(cell),
             Access::Block => self.rows.get(cell),
         };
-        match rows.map(|rows| self.probe_rows(cell, rows, key)) {
+        match rows.map(|rows| self.probe_rows(cell, &rows, key)) {
             Some(Probe::Found(hit)) => Ok(Some(hit)),
             Some(Probe::Missing) => Ok(None),
             Some(Probe::Unknown) | None => self.search_blocks(cell, key),
@@ -99,7 +100,7 @@ impl Part {
     pub(crate) fn probe(&self, cell: usize, key: &[u8]) -> Probe<'_> {
         match self.rows.get(cell) {
             // A later version of the part may have added to the cell.
-            Some(rows) if key <= &self.last[..] => self.probe_rows(cell, rows, key),
+            Some(rows) if key <= &self.last[..] => self.probe_rows(cell, &rows, key),
             _ => Probe::Unknown,
         }
     }
@@ -173,14 +174,14 @@ impl Part {
         Ok(None)
     }
 
-    /// `None` if the cell can still grow or is corrupt, or if the cache is full.
-    fn cell_rows(&self, cell: usize) -> Option<&CellRows> {
+    /// `None` if the cell can still grow or is corrupt, or if the cache does not admit it.
+    fn cell_rows(&self, cell: usize) -> Option<CachedRows<'_>> {
         self.rows.get(cell).or_else(|| {
             let index = self.index.get()?;
             let is_complete = self.extent().is_some() || index.spot(cell + 1).is_some();
             let spot = index
                 .spot(cell)
-                .filter(|_| is_complete && self.rows.has_room())?;
+                .filter(|_| is_complete && self.cache.rows.admits())?;
             self.rows.insert(cell, self.summarize(spot)?)
         })
     }

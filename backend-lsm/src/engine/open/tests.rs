@@ -35,7 +35,7 @@ fn a_sorted_file_that_the_manifest_forgot_to_list_is_found_and_kept() {
         fs: &fs,
         dir: &dir,
         options: &tiny(),
-        cache: Arc::new(Cache::new(0)),
+        cache: Arc::new(Caches::new(0)),
     };
     let files = opening.closed_files(&loaded.state).unwrap();
     let buckets = restore(&mut loaded, &dir, &files, &opening.cache).unwrap();

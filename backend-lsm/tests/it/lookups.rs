@@ -1,0 +1,52 @@
+//! Lookups of present and missing keys in many sorted runs, with a row cache at its limit.
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use varve_backend::{Batch, Engine as _};
+use varve_vfs::SimFs;
+
+use crate::common::{KEY, Numbers, content, open, revision, tiny};
+
+#[test]
+fn concurrent_lookups_agree_with_the_model_at_the_row_cache_limit() {
+    const LIMIT: usize = 4000;
+    let db = open(&SimFs::new().shared(), "/db".as_ref(), tiny());
+    db.set_row_cache_limit(LIMIT);
+    let (mut model, mut numbers) = (BTreeMap::new(), Numbers(1));
+    let read_all = |model: &BTreeMap<Bytes, Bytes>| {
+        let snapshot = db.snapshot().unwrap();
+        for key in (0..3000).map(revision) {
+            assert_eq!(snapshot.get(KEY, &key).unwrap().as_ref(), model.get(&key));
+        }
+    };
+    for _ in 0..20 {
+        let mut batch = Batch::new();
+        for _ in 0..150 {
+            let key = revision(numbers.below(3000));
+            let value: Bytes = (0..200)
+                .map(|_| numbers.below(256).to_le_bytes()[0])
+                .collect();
+            batch.put(KEY, key.clone(), value.clone());
+            model.insert(key, value);
+        }
+        db.commit(&batch).unwrap();
+        std::thread::scope(|scope| {
+            scope.spawn(|| read_all(&model));
+            read_all(&model);
+        });
+    }
+    // An overwrite that missed its old row would leave a duplicate.
+    assert_eq!(
+        content(&*db.snapshot().unwrap()).unwrap()[KEY.as_bytes()],
+        model
+    );
+    read_all(&model);
+    assert!((1..=LIMIT).contains(&db.row_cache_bytes()));
+
+    db.set_row_cache_limit(usize::MAX);
+    read_all(&model);
+    assert!(db.row_cache_bytes() > 2 * LIMIT);
+    db.set_row_cache_limit(0);
+    read_all(&model);
+    assert_eq!(db.row_cache_bytes(), 0);
+}
