@@ -23,6 +23,7 @@ use run::{LastBlock, Run, Slot};
 pub(crate) mod caches;
 pub(crate) mod cursor;
 pub(crate) mod dead;
+mod key_filter;
 pub(crate) mod memory;
 pub(crate) mod part;
 mod row_cache;

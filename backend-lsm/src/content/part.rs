@@ -15,6 +15,7 @@ use bytes::Bytes;
 use varve_backend::Result;
 
 use crate::content::caches::Caches;
+use crate::content::key_filter::KeyFilter;
 use crate::content::row_cache::RowCache;
 use crate::file::{Buf, DataFile};
 use crate::format::block::{HEADER_LEN, Header, Kind, Place, verify};
@@ -58,6 +59,8 @@ pub(crate) struct Part {
     index: OnceLock<Index>,
     extent: OnceLock<Extent>,
     rows: Arc<RowCache>,
+    /// Earlier versions of a part share it, because they have a subset of its keys.
+    filter: Arc<KeyFilter>,
 }
 
 /// What is known of a part without a look into it.
@@ -123,6 +126,7 @@ impl Part {
             index: OnceLock::new(),
             extent: extent.map_or_else(OnceLock::new, OnceLock::from),
             rows: RowCache::new(&cache.rows),
+            filter: Arc::default(),
         }
     }
 

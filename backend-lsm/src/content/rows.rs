@@ -1,4 +1,4 @@
-//! In-memory key filters and row checksums, computed from verified blocks when a cell is first searched.
+//! In-memory key fingerprints and row checksums, computed from verified blocks when a cell is first searched.
 //!
 //! With them, a lookup reads only the row that it returns, and nothing for a missing key. The row is verified on every
 //! read, because the kernel may reload a mapped page at any time.
@@ -40,8 +40,13 @@ impl CellRows {
     }
 }
 
-/// A hash that is never stored. A collision only costs the read of a row.
+/// A collision only costs the read of a row.
 pub(crate) fn fingerprint(key: &[u8]) -> u16 {
+    (hash(key) >> 48) as u16
+}
+
+/// A hash that is never stored. Its high bits are the best.
+pub(crate) fn hash(key: &[u8]) -> u64 {
     let mix =
         |hash: u64, word: u64| (hash.rotate_left(29) ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     let (words, rest) = key.as_chunks();
@@ -52,7 +57,7 @@ pub(crate) fn fingerprint(key: &[u8]) -> u16 {
         .iter()
         .map(|word| u64::from_be_bytes(*word))
         .fold(0, mix);
-    (mix(hash, rest) >> 48) as u16
+    mix(hash, rest)
 }
 
 #[cfg(test)]

@@ -81,7 +81,7 @@ impl Part {
 
     /// The pair under a key, dead or alive.
     pub(crate) fn find(&self, key: &[u8], access: Access) -> Result<Option<Hit<'_>>> {
-        if key < &self.first[..] || key > &self.last[..] {
+        if !self.filter.may_contain(key) || key < &self.first[..] || key > &self.last[..] {
             return Ok(None);
         }
         let cell = self.cell_for(key)?;
@@ -89,11 +89,40 @@ impl Part {
             Access::Row => self.cell_rows(cell),
             Access::Block => self.rows.get(cell),
         };
-        match rows.map(|rows| self.probe_rows(cell, &rows, key)) {
-            Some(Probe::Found(hit)) => Ok(Some(hit)),
-            Some(Probe::Missing) => Ok(None),
-            Some(Probe::Unknown) | None => self.search_blocks(cell, key),
+        let hit = match rows.map(|rows| self.probe_rows(cell, &rows, key)) {
+            Some(Probe::Found(hit)) => Some(hit),
+            Some(Probe::Missing) => None,
+            Some(Probe::Unknown) | None => self.search_blocks(cell, key)?,
+        };
+        if hit.is_none() && self.extent().is_some() {
+            let (keys, cells) = (self.entries as usize, self.cell_count()?);
+            self.filter
+                .extend(keys, cells, |cell, add| self.visit_keys(cell, add));
         }
+        Ok(hit)
+    }
+
+    /// `None` if the cell is corrupt.
+    fn visit_keys(&self, cell: usize, visit: &mut dyn FnMut(&[u8])) -> Option<()> {
+        self.visit_blocks(self.index.get()?.spot(cell)?, |block| {
+            let pairs = block.pairs()?;
+            (0..pairs.len()).try_for_each(|at| pairs.key(at).map(&mut *visit))
+        })
+    }
+
+    /// Verifies the blocks again after `visit`, or a bit that flipped in the map meanwhile would be cached as valid.
+    fn visit_blocks(
+        &self,
+        spot: Spot,
+        mut visit: impl FnMut(&Block<'_>) -> Option<()>,
+    ) -> Option<()> {
+        let mut group = Group::new(self, spot).ok()?;
+        while let Some(block) = group.next().ok()? {
+            visit(&block)?;
+        }
+        group.rewind(spot);
+        while group.next().ok()?.is_some() {}
+        Some(())
     }
 
     /// Looks for the key in one cell, without reading its blocks.
@@ -189,8 +218,7 @@ impl Part {
     #[inline(never)]
     fn summarize(&self, spot: Spot) -> Option<CellRows> {
         let (mut first_key, mut fingerprints, mut rows) = (None, Vec::new(), Vec::new());
-        let mut group = Group::new(self, spot).ok()?;
-        while let Some(block) = group.next().ok()? {
+        self.visit_blocks(spot, |block| {
             let pairs = block.pairs()?;
             let body_start = usize::try_from(block.offset - spot.offset).ok()? + HEADER_LEN;
             fingerprints.reserve_exact(pairs.len());
@@ -211,10 +239,8 @@ impl Part {
                     });
                 }
             }
-        }
-        // A bit that flipped in the map after the first verification would be cached as valid.
-        group.rewind(spot);
-        while group.next().ok()?.is_some() {}
+            Some(())
+        })?;
         if rows.len() < fingerprints.len() {
             rows.clear();
         }
