@@ -31,6 +31,7 @@ use crate::checksums::file::ChecksumFile;
 use crate::commit::{Move, Tx};
 use crate::export::FileExport;
 use crate::freelist::{FreeList, Run};
+use crate::generations::Generations;
 use crate::open::open;
 use crate::options::{BtreeOptions, FreelistType};
 use crate::out::Out;
@@ -138,6 +139,7 @@ impl BtreeEngine {
             page_size: usize::try_from(meta.page_size).unwrap_or(usize::MAX),
             high_water: meta.high_water,
             checksums: None,
+            generations: None,
             defers_verification: false,
         };
         let checksum_file_error = match token {
@@ -162,6 +164,8 @@ impl BtreeEngine {
         if mode == Mode::Standalone && !options.read_only {
             checksums.start_copying_meta()?;
         }
+        pages.generations = (mode == Mode::Standalone)
+            .then(|| Generations::new(meta.txid, meta.high_water, free.runs()));
         let state = State::new(meta, pages, free.free_pages());
         Ok(Self {
             checksum_file_error,
@@ -344,13 +348,16 @@ impl BtreeEngine {
         });
         let (written, freed) = (tx.written, tx.freed);
         writer.buffer = tx.out.into_buffer();
-        let (meta, pages) = match on_disk {
+        let (meta, mut pages) = match on_disk {
             Ok(on_disk) => on_disk,
             Err(error) => {
                 writer.failure = Some(error.clone());
                 return Err(error);
             }
         };
+        if let Some(generations) = &mut pages.generations {
+            generations.commit(meta.txid, meta.high_water, &written, &freed);
+        }
         writer.free.commit(meta.txid, &written, &freed);
         writer.freelist_page = (meta.freelist != NO_FREELIST)
             .then(|| {

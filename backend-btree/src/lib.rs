@@ -50,6 +50,8 @@ mod dump;
 mod engine;
 mod export;
 mod freelist;
+mod generations;
+mod located;
 mod open;
 mod options;
 mod out;

@@ -20,6 +20,7 @@ use varve_backend::{Error, ErrorKind, Result};
 
 use crate::checksums::groups::GROUPS;
 use crate::checksums::{Table, checksum};
+use crate::generations::Generations;
 use crate::slice::Slice;
 use crate::source::{PageBuf, PageSource};
 
@@ -45,6 +46,8 @@ pub(crate) struct Pages {
     /// First page that does not belong to the file's content.
     pub(crate) high_water: u64,
     pub(crate) checksums: Option<Table>,
+    /// Only in an engine that uses row locators.
+    pub(crate) generations: Option<Generations>,
     /// Whether the caller verifies the elements that it uses; see [`State::lookup`](crate::readers::State::lookup).
     pub(crate) defers_verification: bool,
 }

@@ -179,7 +179,7 @@ impl Pages {
         Ok((child, id))
     }
 
-    /// Calls `found` with the number that `keys` gives each existing key, its leaf and its verified element.
+    /// Calls `found` with the number that `keys` gives each existing key, its leaf, its index there and its verified element.
     ///
     /// The pages of a large store are in no CPU cache. The search therefore goes down level by level, and waits for
     /// many pages together.
@@ -187,7 +187,7 @@ impl Pages {
         &'a self,
         root: &Node<'a>,
         mut keys: Vec<(usize, Wanted<'_>)>,
-        mut found: impl FnMut(usize, &Node<'a>, LeafEntry),
+        mut found: impl FnMut(usize, &Node<'a>, usize, LeafEntry),
     ) -> Result<()> {
         // Keys that were written together usually ascend already, so the second sort has little to do.
         keys.sort_unstable_by_key(|(at, wanted)| {
@@ -203,7 +203,7 @@ impl Pages {
     fn search_pages<'a>(
         &'a self,
         ways: &mut Vec<Way<'_, '_>>,
-        found: &mut impl FnMut(usize, &Node<'a>, LeafEntry),
+        found: &mut impl FnMut(usize, &Node<'a>, usize, LeafEntry),
         depth: usize,
     ) -> Result<()> {
         if ways.is_empty() {
@@ -227,7 +227,7 @@ impl Pages {
         mut keys: &'s [(usize, Wanted<'k>)],
         between: Between,
         below: &mut Vec<Way<'s, 'k>>,
-        found: &mut impl FnMut(usize, &Node<'a>, LeafEntry),
+        found: &mut impl FnMut(usize, &Node<'a>, usize, LeafEntry),
         depth: usize,
     ) -> Result<()> {
         if !node.is_branch() {
@@ -293,7 +293,7 @@ impl Node<'_> {
         &self,
         keys: &[(usize, Wanted<'_>)],
         between: &Between,
-        found: &mut impl FnMut(usize, &Self, LeafEntry),
+        found: &mut impl FnMut(usize, &Self, usize, LeafEntry),
     ) -> Result<()> {
         let (mut next, mut verified) = (None, 0..0);
         for (at, wanted) in keys {
@@ -309,7 +309,7 @@ impl Node<'_> {
                 self.verify_element(index)?;
                 verified = index..self.group_end(index);
             }
-            found(*at, self, entry);
+            found(*at, self, index, entry);
             next = Some(index + 1);
         }
         Ok(())

@@ -2,16 +2,19 @@
 //!
 //! Made by [`BtreeEngine::snapshot`](crate::BtreeEngine), used on any thread.
 use std::borrow::Cow;
-use std::ops::Range;
 
 use bytes::Bytes;
-use varve_backend::{Bucket, Direction, KeyRange, Result, Scan, Snapshot};
+use varve_backend::{Bucket, Direction, KeyRange, Locator, Result, Scan, Snapshot};
 
 use crate::cursor::Cursor;
-use crate::page::Node;
+use crate::located::LocatedRows;
+use crate::page::{LeafEntry, Node};
 use crate::scan::{NoScan, TreeScan};
 use crate::search::Wanted;
 use crate::view::BtreeSnapshot;
+
+/// Rows whose cache misses overlap.
+const PREFETCH_ROWS: usize = 16;
 
 /// One element of a bucket, as tools that walk a whole file need it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,14 +25,14 @@ pub enum Element {
     Bucket(Bytes),
 }
 
-/// Passes the value of a leaf element to `read` and verifies the element; `None` for a nested bucket.
+/// Passes a leaf element to `read` and verifies it; `None` for a nested bucket.
 fn read_value<'a, T>(
     leaf: &Node<'a>,
     index: usize,
-    read: impl FnOnce(&Node<'a>, Range<usize>) -> T,
+    read: impl FnOnce(&Node<'a>, LeafEntry) -> T,
 ) -> Result<Option<T>> {
     let entry = leaf.leaf(index)?;
-    let value = (!entry.is_bucket()).then(|| read(leaf, entry.value));
+    let value = (!entry.is_bucket()).then(|| read(leaf, entry));
     leaf.verify_element(index)?;
     Ok(value)
 }
@@ -44,7 +47,7 @@ impl BtreeSnapshot {
         &'a self,
         bucket: Bucket,
         key: &[u8],
-        read: impl Fn(&Node<'a>, Range<usize>) -> T,
+        read: impl Fn(&Node<'a>, LeafEntry) -> T,
     ) -> Result<Option<T>> {
         self.state.lookup(bucket, |pages, root| {
             let (leaf, place) = pages.find(root, key)?;
@@ -52,27 +55,63 @@ impl BtreeSnapshot {
         })
     }
 
-    /// Passes the position and the verified value of each existing key to `read`, once.
+    /// Passes the position, leaf, index and verified element of each existing key to `read`, once.
     fn find_values(
         &self,
         bucket: Bucket,
         keys: &[&[u8]],
-        mut read: impl FnMut(usize, &Node<'_>, Range<usize>),
+        mut read: impl FnMut(usize, &Node<'_>, usize, LeafEntry),
     ) -> Result<()> {
         let mut is_found = vec![false; keys.len()];
         self.state.lookup(bucket, |pages, root| {
             let mut missing = Vec::with_capacity(keys.len());
             let indices = (0..keys.len()).filter(|at| !is_found[*at]);
             missing.extend(indices.map(|at| (at, Wanted::new(keys[at]))));
-            pages.find_each(&root, missing, |at, leaf, entry| {
+            pages.find_each(&root, missing, |at, leaf, index, entry| {
                 if !entry.is_bucket() {
                     is_found[at] = true;
-                    read(at, leaf, entry.value);
+                    read(at, leaf, index, entry);
                 }
             })?;
             Ok(is_found.iter().all(|found| *found).then_some(()))
         })?;
         Ok(())
+    }
+
+    /// Searches for the keys at `positions`, and updates their locators.
+    ///
+    /// A locator is computed before its element is verified, or it could cover a bit that flipped in between.
+    fn find_and_locate(
+        &self,
+        bucket: Bucket,
+        keys: &[(&[u8], &Locator)],
+        positions: &[usize],
+        look: &mut dyn FnMut(usize, &[u8]),
+    ) -> Result<()> {
+        let rows = LocatedRows::new(&self.state, bucket);
+        let locate = |leaf: &Node<'_>, entry: &LeafEntry| rows.as_ref()?.locate(leaf, entry);
+        if let [at] = *positions {
+            let (key, locator) = keys[at];
+            let found = self.find_value(bucket, key, |leaf, entry| {
+                (leaf.slice(&entry.value), locate(leaf, &entry))
+            })?;
+            if let Some((value, words)) = found {
+                if let Some(words) = words {
+                    locator.set(words);
+                }
+                look(at, &value);
+            }
+            return Ok(());
+        }
+        let wanted: Vec<_> = positions.iter().map(|at| keys[*at].0).collect();
+        self.find_values(bucket, &wanted, |at, leaf, index, entry| {
+            if let Some(words) = locate(leaf, &entry)
+                && leaf.verify_element(index).is_ok()
+            {
+                keys[positions[at]].1.set(words);
+            }
+            look(positions[at], leaf.bytes(&entry.value));
+        })
     }
 
     /// Number of the commit this snapshot shows.
@@ -139,20 +178,20 @@ impl Snapshot for BtreeSnapshot {
     }
 
     fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Bytes>> {
-        self.find_value(bucket, key, |leaf, value| self.take(leaf, &value))
+        self.find_value(bucket, key, |leaf, entry| self.take(leaf, &entry.value))
     }
 
     fn get_with(&self, bucket: Bucket, key: &[u8], look: &mut dyn FnMut(&[u8])) -> Result<bool> {
         Ok(self
-            .find_value(bucket, key, |leaf, value| leaf.slice(&value))?
+            .find_value(bucket, key, |leaf, entry| leaf.slice(&entry.value))?
             .map(|value| look(&value))
             .is_some())
     }
 
     fn get_many(&self, bucket: Bucket, keys: &[&[u8]]) -> Result<Vec<Option<Bytes>>> {
         let mut values = vec![None; keys.len()];
-        self.find_values(bucket, keys, |at, leaf, value| {
-            values[at] = Some(self.take(leaf, &value));
+        self.find_values(bucket, keys, |at, leaf, _, entry| {
+            values[at] = Some(self.take(leaf, &entry.value));
         })?;
         Ok(values)
     }
@@ -163,7 +202,44 @@ impl Snapshot for BtreeSnapshot {
         keys: &[&[u8]],
         look: &mut dyn FnMut(usize, &[u8]),
     ) -> Result<()> {
-        self.find_values(bucket, keys, |at, leaf, value| look(at, leaf.bytes(&value)))
+        self.find_values(bucket, keys, |at, leaf, _, entry| {
+            look(at, leaf.bytes(&entry.value))
+        })
+    }
+
+    fn uses_locators(&self) -> bool {
+        self.state.pages.generations.is_some()
+    }
+
+    fn visit_located(
+        &self,
+        bucket: Bucket,
+        keys: &[(&[u8], &Locator)],
+        look: &mut dyn FnMut(usize, &[u8]),
+    ) -> Result<()> {
+        let mut missed = Vec::new();
+        if let Some(rows) = LocatedRows::new(&self.state, bucket) {
+            let mut ahead = keys.iter().map(|(_, locator)| *locator);
+            ahead
+                .by_ref()
+                .take(PREFETCH_ROWS)
+                .for_each(|locator| rows.prefetch(locator));
+            for (at, (key, locator)) in keys.iter().enumerate() {
+                if let Some(locator) = ahead.next() {
+                    rows.prefetch(locator);
+                }
+                match rows.read(key, locator) {
+                    Some(row) => look(at, &row[key.len()..]),
+                    None => missed.push(at),
+                }
+            }
+        } else {
+            missed.extend(0..keys.len());
+        }
+        if missed.is_empty() {
+            return Ok(());
+        }
+        self.find_and_locate(bucket, keys, &missed, look)
     }
 
     fn scan_bucket_name(

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::{Batch, Bucket, Direction, ErrorKind, KeyRange, Result};
+use crate::{Batch, Bucket, Direction, ErrorKind, KeyRange, Locator, Result};
 
 /// How much room an engine takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -185,6 +185,27 @@ pub trait Snapshot: Send + Sync + Debug {
             }
         }
         Ok(())
+    }
+
+    /// Whether [`visit_located`](Self::visit_located) uses its locators, so that keeping them is worth the memory.
+    fn uses_locators(&self) -> bool {
+        false
+    }
+
+    /// Like [`visit_many`](Self::visit_many), with a [`Locator`] for each key. The result never depends on the locators.
+    fn visit_located(
+        &self,
+        bucket: Bucket,
+        keys: &[(&[u8], &Locator)],
+        look: &mut dyn FnMut(usize, &[u8]),
+    ) -> Result<()> {
+        if let [(key, _)] = keys {
+            return self
+                .get_with(bucket, key, &mut |value| look(0, value))
+                .map(drop);
+        }
+        let keys: Vec<_> = keys.iter().map(|(key, _)| *key).collect();
+        self.visit_many(bucket, &keys, look)
     }
 
     /// The pairs of a range in order; none when the bucket is missing.

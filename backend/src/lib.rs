@@ -68,6 +68,7 @@ mod engine;
 mod error;
 mod image;
 mod limits;
+mod locator;
 mod memory;
 mod op;
 mod ordered;
@@ -87,6 +88,7 @@ pub use engine::{
 pub use error::{Error, ErrorKind, Result};
 pub use image::ImageExport;
 pub use limits::{MAX_KEY_LEN, MAX_VALUE_LEN};
+pub use locator::Locator;
 pub use memory::MemoryEngine;
 pub use op::Op;
 pub use puts::Puts;

@@ -29,6 +29,8 @@ impl BtreeEngine {
     ///
     /// Each commit also stores a copy of its meta page in `<path>.sums`, without an extra sync. If the newest meta page is
     /// corrupt, opening uses that copy instead of falling back to the previous commit.
+    ///
+    /// Its snapshots also use [row locators](varve_backend::Locator), for 8 bytes of memory per page.
     pub fn open_standalone(
         fs: DynFs,
         path: impl AsRef<Path>,

@@ -46,6 +46,7 @@ fn page_of(keys: &[Vec<u8>], branch: bool) -> Pages {
         page_size: PAGE,
         high_water: 3,
         checksums: None,
+        generations: None,
         defers_verification: false,
     }
 }

@@ -15,6 +15,7 @@ mod crash;
 mod damage;
 mod dump;
 mod golden;
+mod locators;
 mod lookups;
 mod meta_copy;
 mod model;

@@ -5,7 +5,7 @@ use bytes::Bytes;
 
 use super::Published;
 use super::layer::{Layer, Resume, Source};
-use crate::{Bucket, Direction, KeyRange, Op, Result, Scan};
+use crate::{Bucket, Direction, KeyRange, Locator, Op, Result, Scan};
 
 /// Everything that was written before it was taken, and nothing after (keys written with
 /// [`Guard::put_latest`](super::Guard::put_latest) excepted). May be kept and sent across threads; while
@@ -116,6 +116,50 @@ impl View {
             .snapshot
             .visit_many(bucket, &unanswered, &mut look);
         self.published.owner.heard(visited)
+    }
+
+    /// See [`Snapshot::uses_locators`](crate::Snapshot::uses_locators).
+    pub fn uses_locators(&self) -> bool {
+        self.published.snapshot.uses_locators()
+    }
+
+    /// See [`Snapshot::visit_located`](crate::Snapshot::visit_located).
+    pub fn visit_located(
+        &self,
+        bucket: Bucket,
+        keys: &[(&[u8], &Locator)],
+        look: &mut dyn FnMut(usize, &[u8]),
+    ) -> Result<()> {
+        let Published {
+            layers,
+            snapshot,
+            owner,
+            ..
+        } = &*self.published;
+        let mut pending = Vec::new();
+        for (at, (key, _)) in keys.iter().enumerate() {
+            if let Some(op) = layers
+                .iter()
+                .find_map(|layer| layer.get(bucket, key, self.seq))
+            {
+                pending.push(at);
+                if let Op::Put(value) = op {
+                    look(at, &value);
+                }
+            }
+        }
+        if pending.is_empty() {
+            return owner.heard(snapshot.visit_located(bucket, keys, look));
+        }
+        let stored = keys
+            .iter()
+            .copied()
+            .enumerate()
+            .filter(|(at, _)| pending.binary_search(at).is_err());
+        let (positions, keys): (Vec<_>, Vec<_>) = stored.unzip();
+        owner.heard(
+            snapshot.visit_located(bucket, &keys, &mut |at, value| look(positions[at], value)),
+        )
     }
 
     /// The pairs of a range in order. No lock is held between two calls of

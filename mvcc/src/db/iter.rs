@@ -9,13 +9,15 @@ use std::iter::FusedIterator;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
+use smallvec::{SmallVec, smallvec};
 use varve_backend::Direction;
 
 use super::bounds::Interval;
+use super::rows::Row;
 use super::shared::PinnedView;
 use crate::error::{Error, Result};
 use crate::record::Record;
-use crate::revision::{Revision, RowKey};
+use crate::revision::RowKey;
 use crate::schema::KEY;
 
 /// Chunks start small, so that reading only the first or last pair is cheap.
@@ -23,6 +25,9 @@ const FIRST_CHUNK_PAIRS: usize = 3;
 const MAX_CHUNK_PAIRS: usize = 256;
 /// A chunk ends early once its estimated size reaches this. A key or value that is kept holds on to its chunk.
 const MAX_CHUNK_BYTES: u64 = 32 << 10;
+
+/// One item per pair of a chunk. Short ranges need no allocation for it.
+type PerPair<T> = SmallVec<[T; 16]>;
 
 /// A lazy, double-ended iterator over `(key, value)` pairs in key order.
 ///
@@ -114,26 +119,32 @@ impl Iter {
         let reads_rows = !self.keys_only || self.view.overdue.is_some();
 
         let mut chunk = Chunk::default();
-        let mut rows = Vec::with_capacity(if reads_rows { limit } else { 0 });
+        let uses_locators = self.view.view.view.uses_locators();
+        let mut rows = PerPair::with_capacity(if reads_rows { limit } else { 0 });
         let (mut count, mut bytes, mut stopped_at) = (0, 0, None);
         let (index, at) = (&self.view.view.published.index, self.view.revision);
         let mut key_buffer = Vec::new();
-        index.scan(unread.bounds(), at, direction, |key, revision, size| {
-            if self.keys_only {
-                key.copy_to(&mut key_buffer);
-                chunk.set(count, &key_buffer[self.prefix_len..], &[]);
-            }
-            if reads_rows {
-                rows.push(revision);
-                bytes += u64::from(size);
-            }
-            count += 1;
-            if count < limit && bytes < MAX_CHUNK_BYTES {
-                return ControlFlow::Continue(());
-            }
-            stopped_at = Some(key);
-            ControlFlow::Break(())
-        });
+        index.scan(
+            unread.bounds(),
+            at,
+            direction,
+            |key, revision, locator, size| {
+                if self.keys_only {
+                    key.copy_to(&mut key_buffer);
+                    chunk.set(count, &key_buffer[self.prefix_len..], &[]);
+                }
+                if reads_rows {
+                    rows.push((revision, locator.get(uses_locators)));
+                    bytes += u64::from(size);
+                }
+                count += 1;
+                if count < limit && bytes < MAX_CHUNK_BYTES {
+                    return ControlFlow::Continue(());
+                }
+                stopped_at = Some(key);
+                ControlFlow::Break(())
+            },
+        );
         match (stopped_at, direction) {
             (None, _) => self.unread = None,
             (Some(key), Direction::Forward) => {
@@ -158,18 +169,24 @@ impl Iter {
     }
 
     /// Copies the pairs of `rows` into `chunk`, except for overdue ones.
-    fn load(&self, rows: &[Revision], bytes: u64, chunk: &mut Chunk) -> Result<()> {
+    fn load(&self, rows: &[Row<'_>], bytes: u64, chunk: &mut Chunk) -> Result<()> {
         let view = &self.view.view.view;
-        let keys: Vec<_> = rows
+        let keys: PerPair<_> = rows
             .iter()
-            .map(|row| RowKey::put(*row).to_array())
+            .map(|(revision, _)| RowKey::put(*revision).to_array())
+            .collect();
+        let keys: PerPair<_> = keys
+            .iter()
+            .zip(rows)
+            .map(|(key, (_, locator))| (key.as_ref(), *locator))
             .collect();
         chunk.bytes.reserve(usize::try_from(bytes).unwrap_or(0));
         chunk.pairs.resize(rows.len(), None);
-        let (mut is_found, mut result) = (vec![false; rows.len()], Ok(()));
-        view.visit_many(KEY, &keys, &mut |at, row| {
+        let mut is_found: PerPair<_> = smallvec![false; rows.len()];
+        let mut result = Ok(());
+        view.visit_located(KEY, &keys, &mut |at, row| {
             is_found[at] = true;
-            match Record::of_row(RowKey::put(rows[at]), row) {
+            match Record::of_row(RowKey::put(rows[at].0), row) {
                 Ok(record) if self.view.hides(record.lease) => chunk.pairs[at] = None,
                 Ok(_) if self.keys_only => {}
                 Ok(record) => {
@@ -180,7 +197,9 @@ impl Iter {
             }
         })?;
         if let Some(at) = is_found.iter().position(|found| !found) {
-            result = Err(Error::MissingRow { revision: rows[at] });
+            result = Err(Error::MissingRow {
+                revision: rows[at].0,
+            });
         }
         Error::heard(view, result)
     }
@@ -191,7 +210,7 @@ impl Iter {
 struct Chunk {
     bytes: Vec<u8>,
     /// Where each key starts, where its value starts, and where that ends.
-    pairs: Vec<Option<[usize; 3]>>,
+    pairs: PerPair<Option<[usize; 3]>>,
 }
 
 impl Chunk {
@@ -199,7 +218,9 @@ impl Chunk {
         let start = self.bytes.len();
         self.bytes.extend_from_slice(key);
         self.bytes.extend_from_slice(value);
-        self.pairs.resize(self.pairs.len().max(at + 1), None);
+        if at >= self.pairs.len() {
+            self.pairs.resize(at + 1, None);
+        }
         self.pairs[at] = Some([start, start + key.len(), self.bytes.len()]);
     }
 
@@ -209,7 +230,7 @@ impl Chunk {
             (bytes.slice(start..middle), bytes.slice(middle..end))
         };
         buffer.reserve(self.pairs.len());
-        buffer.extend(self.pairs.into_iter().flatten().map(pair));
+        buffer.extend(self.pairs.iter().copied().flatten().map(pair));
     }
 }
 

@@ -31,6 +31,23 @@ impl Db {
         self.read(|reader| reader.get(key.as_ref()))
     }
 
+    /// Lends the value of a key to `read`, which saves [`get`](Self::get)'s copy. No lock is held during the call.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// db.put("color", "red")?;
+    /// assert_eq!(db.get_with("color", <[u8]>::len)?, Some(3));
+    /// assert_eq!(db.get_with("shape", <[u8]>::len)?, None);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn get_with<T>(
+        &self,
+        key: impl AsRef<[u8]>,
+        read: impl FnOnce(&[u8]) -> T,
+    ) -> Result<Option<T>> {
+        self.snapshot()?.get_with(key, read)
+    }
+
     /// Returns the value of a key with its revisions and version.
     ///
     /// ```

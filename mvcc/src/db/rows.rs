@@ -2,7 +2,7 @@
 //! block the reuse of disk space, and keep the database locked after it is closed.
 
 use bytes::Bytes;
-use varve_backend::View;
+use varve_backend::{Locator, View};
 
 use super::shared::Reader;
 use crate::error::{Error, Result};
@@ -11,28 +11,40 @@ use crate::record::Record;
 use crate::revision::{Revision, RowKey};
 use crate::schema::KEY;
 
-/// Passes the row of a put and its fields to `read`.
-fn with_row<T>(view: &View, revision: Revision, read: impl Fn(&[u8], Record) -> T) -> Result<T> {
+/// The row of a put.
+pub(super) type Row<'a> = (Revision, &'a Locator);
+
+/// Passes a row and its fields to `read`.
+fn with_row<T>(
+    view: &View,
+    (revision, locator): Row<'_>,
+    read: impl FnOnce(&[u8], Record) -> T,
+) -> Result<T> {
     let key = RowKey::put(revision);
-    let mut result = None;
-    view.get_with(KEY, key.to_array().as_ref(), &mut |row| {
-        result = Some(Record::of_row(key, row).map(|record| read(row, record)));
+    let (mut read, mut result) = (Some(read), None);
+    view.visit_located(KEY, &[(key.to_array().as_ref(), locator)], &mut |_, row| {
+        result = read
+            .take()
+            .map(|read| Ok(read(row, Record::of_row(key, row)?)));
     })?;
     Error::heard(view, result.unwrap_or(Err(Error::MissingRow { revision })))
 }
 
-pub(super) fn load(view: &View, revision: Revision) -> Result<Pair> {
-    with_row(view, revision, |row, _| {
+fn load_pair(view: &View, row: Row<'_>) -> Result<Pair> {
+    with_row(view, row, |row, _| {
         Pair::decode(&Bytes::copy_from_slice(row))
     })?
 }
 
+pub(super) fn load(view: &View, revision: Revision) -> Result<Pair> {
+    load_pair(view, (revision, &Locator::new()))
+}
+
 impl Reader {
-    fn find(&self, key: &[u8]) -> Option<Revision> {
-        let found = self.view.published.index.get(key, self.revision);
-        found
-            .filter(|_| !key.is_empty())
-            .map(|found| found.revision)
+    fn find(&self, key: &[u8]) -> Option<Row<'_>> {
+        let found = self.view.published.index.locate(key, self.revision);
+        let (revision, locator) = found.filter(|_| !key.is_empty())?;
+        Some((revision, locator.get(self.view.view.uses_locators())))
     }
 
     pub(super) fn hides(&self, lease: i64) -> bool {
@@ -42,27 +54,30 @@ impl Reader {
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
+        self.get_with(key, Bytes::copy_from_slice)
+    }
+
+    pub(super) fn get_with<T>(
+        &self,
+        key: &[u8],
+        read: impl FnOnce(&[u8]) -> T,
+    ) -> Result<Option<T>> {
         let value = |row: &[u8], record: Record| {
-            (!self.hides(record.lease)).then(|| Bytes::copy_from_slice(&row[record.value]))
+            (!self.hides(record.lease)).then(|| read(&row[record.value]))
         };
-        self.find(key).map_or(Ok(None), |revision| {
-            with_row(&self.view.view, revision, value)
-        })
+        self.find(key)
+            .map_or(Ok(None), |row| with_row(&self.view.view, row, value))
     }
 
     pub(super) fn get_pair(&self, key: &[u8]) -> Result<Option<Pair>> {
-        let pair = self
-            .find(key)
-            .map(|revision| load(&self.view.view, revision));
+        let pair = self.find(key).map(|row| load_pair(&self.view.view, row));
         Ok(pair.transpose()?.filter(|pair| !self.hides(pair.lease)))
     }
 
     pub(super) fn contains_key(&self, key: &[u8]) -> Result<bool> {
         match self.find(key) {
-            Some(revision) if self.overdue.is_some() => {
-                with_row(&self.view.view, revision, |_, record| {
-                    !self.hides(record.lease)
-                })
+            Some(row) if self.overdue.is_some() => {
+                with_row(&self.view.view, row, |_, record| !self.hides(record.lease))
             }
             found => Ok(found.is_some()),
         }

@@ -47,6 +47,15 @@ impl Snapshot {
         self.0.get(key.as_ref())
     }
 
+    /// Lends the value of a key to `read`, like [`Db::get_with`](crate::Db::get_with).
+    pub fn get_with<T>(
+        &self,
+        key: impl AsRef<[u8]>,
+        read: impl FnOnce(&[u8]) -> T,
+    ) -> Result<Option<T>> {
+        self.0.get_with(key.as_ref(), read)
+    }
+
     /// Returns the value of a key with its revisions and version.
     ///
     /// ```

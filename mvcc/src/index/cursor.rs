@@ -6,20 +6,26 @@ use varve_backend::Direction;
 
 use super::IndexView;
 use super::slot::Slot;
-use super::tree::{Bounds, KeyParts, Order, Subtree};
+use super::tree::{Bounds, KeyParts, LazyLocator, Order, Subtree};
 use crate::key_history::Entry;
 use crate::revision::Revision;
 
 impl IndexView {
+    /// The row of `key` at revision `at`, and its locator.
+    pub(crate) fn locate(&self, key: &[u8], at: i64) -> Option<(Revision, LazyLocator<'_>)> {
+        let (slot, locator) = self.tree.get_located(key)?;
+        Some((slot.get(at)?.revision, locator))
+    }
+
     /// Calls `f` with each key in `bounds` that exists at revision `at`, until it breaks.
     ///
-    /// `f` also receives the key's row and a size estimate: the size of its newest record.
+    /// `f` also receives the key's row, its locator and a size estimate: the size of its newest record.
     pub(crate) fn scan<'t>(
         &'t self,
         bounds: Bounds<'_>,
         at: i64,
         direction: Direction,
-        mut f: impl FnMut(KeyParts<'t>, Revision, u32) -> ControlFlow<()>,
+        mut f: impl FnMut(KeyParts<'t>, Revision, LazyLocator<'t>, u32) -> ControlFlow<()>,
     ) {
         let order = match direction {
             Direction::Forward => Order::Forward,
@@ -28,7 +34,7 @@ impl IndexView {
         let enter = |subtree: &Subtree| subtree.may_exist_at(at);
         self.tree
             .walk(bounds, order, enter, |entry| match entry.value.get(at) {
-                Some(found) => f(entry.key, found.revision, entry.weight),
+                Some(found) => f(entry.key, found.revision, entry.locator, entry.weight),
                 None => ControlFlow::Continue(()),
             });
     }

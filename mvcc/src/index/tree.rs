@@ -20,6 +20,7 @@ use std::sync::Arc;
 
 use super::keys::{Keys, Parts, common_parts_len, make_room};
 
+mod locators;
 mod merge;
 mod remove;
 mod retire;
@@ -29,6 +30,8 @@ mod tests;
 mod walk;
 mod weight;
 
+pub(crate) use locators::LazyLocator;
+use locators::Locators;
 pub(crate) use stamps::Span;
 pub(super) use stamps::Stamped;
 use stamps::Stamps;
@@ -110,6 +113,7 @@ struct Leaf<V> {
     values: Vec<V>,
     /// What each entry weighs.
     weights: Vec<Weight>,
+    locators: Locators,
     stamps: Stamps,
 }
 
@@ -196,6 +200,7 @@ impl<V: Clone + Stamped> Tree<V> {
                 keys: Keys::default(),
                 values: Vec::new(),
                 weights: Vec::new(),
+                locators: Locators::default(),
                 stamps: Stamps::default(),
             })),
             reweighed: Newest::default(),
@@ -209,14 +214,23 @@ impl<V: Clone + Stamped> Tree<V> {
 
     /// The value of `key` and what it weighs.
     pub(super) fn get(&self, key: &[u8]) -> Option<(&V, u32)> {
+        let (leaf, i) = self.entry(key)?;
+        Some((&leaf.values[i], leaf.weights[i].get()))
+    }
+
+    /// The value of `key` and its row locator.
+    pub(super) fn get_located(&self, key: &[u8]) -> Option<(&V, LazyLocator<'_>)> {
+        let (leaf, i) = self.entry(key)?;
+        Some((&leaf.values[i], leaf.locators.at(i)))
+    }
+
+    #[inline]
+    fn entry(&self, key: &[u8]) -> Option<(&Leaf<V>, usize)> {
         let mut node = &*self.root;
         loop {
             match node {
                 Node::Inner(inner) => node = &inner.children[inner.child_of(key)].node,
-                Node::Leaf(leaf) => {
-                    let i = leaf.keys.search(key).ok()?;
-                    return Some((&leaf.values[i], leaf.weights[i].get()));
-                }
+                Node::Leaf(leaf) => return Some((leaf, leaf.keys.search(key).ok()?)),
             }
         }
     }
@@ -332,6 +346,7 @@ impl<V: Stamped> Leaf<V> {
             keys,
             values,
             weights,
+            locators: Locators::default(),
         }
     }
 
@@ -345,6 +360,7 @@ impl<V: Stamped> Leaf<V> {
     fn insert(&mut self, i: usize, key: &[u8], value: V, weight: u32) {
         self.stamps.widen(value.span());
         self.keys.insert(i, key);
+        self.locators.insert(i);
         make_room(&mut self.values, 1, ROOM_ENTRIES);
         self.values.insert(i, value);
         make_room(&mut self.weights, 1, ROOM_ENTRIES);
@@ -451,6 +467,7 @@ impl<V> Node<V> {
             Self::Leaf(leaf) => {
                 leaf.values.capacity() * size_of::<V>()
                     + leaf.weights.capacity() * size_of::<Weight>()
+                    + leaf.locators.heap_bytes()
             }
             Self::Inner(inner) => {
                 let below: usize = inner.children.iter().map(|c| c.node.heap_bytes()).sum();

@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use super::{Bounds, Inner, KeyParts, Leaf, MAX_CHILDREN, Node, Span, Tree};
+use super::{Bounds, Inner, KeyParts, LazyLocator, Leaf, MAX_CHILDREN, Node, Span, Tree};
 
 /// The order of a walk.
 #[derive(Clone, Copy)]
@@ -30,6 +30,7 @@ pub(in crate::index) struct Visited<'t, V> {
     pub key: KeyParts<'t>,
     pub value: &'t V,
     pub weight: u32,
+    pub locator: LazyLocator<'t>,
     /// The number of entries before it in the tree.
     pub position: usize,
 }
@@ -114,6 +115,7 @@ impl<E: FnMut(&Subtree) -> bool, F> Walk<'_, E, F> {
                 key: leaf.key(i),
                 value: &leaf.values[i],
                 weight: leaf.weights[i].get(),
+                locator: leaf.locators.at(i),
                 position: position + i,
             })?;
         }
