@@ -40,13 +40,14 @@ use prost::encoding::{decode_varint, encode_varint};
 use varve_backend::{Direction, Hint, KeyRange, View};
 
 use crate::core::Core;
-use crate::index::{IndexView, Indexed, Loader};
+use crate::index::{IndexView, Indexed};
 use crate::key_history::Entry;
 use crate::record::Record;
 use crate::revision::{Revision, RowKey};
 use crate::rows::load;
 use crate::schema::KEY;
 
+mod decode;
 pub(crate) mod keeper;
 pub(crate) mod state;
 #[cfg(test)]
@@ -254,26 +255,16 @@ pub(crate) fn read(hint: Hint, view: &View, compacted: i64) -> Option<Hinted> {
     if version != Some(VERSION) || compacted > revision {
         return None;
     }
-    let mut loading = Loading {
-        loader: Loader::new(),
-        revision,
-        last_key: None,
-        keys: 0,
-        leased: Vec::new(),
-    };
-    let mut last = blocks.next()??;
-    for block in blocks {
-        loading.add(&last)?;
-        last = block?;
-    }
-    is_of(view, &last, revision, loading.keys)?;
+    let (decoded, last) = decode::keys(blocks, revision)?;
+    let index = decoded.loader.finish();
+    is_of(view, &last, revision, index.view().keys() as u64)?;
     Some(Hinted {
         indexed: Indexed {
-            index: loading.loader.finish(),
+            index,
             newest: revision,
         },
         compacted: finished?.wrapping_sub(1).cast_signed(),
-        leased: loading.leased,
+        leased: decoded.leased,
     })
 }
 
@@ -309,94 +300,4 @@ fn is_of(view: &View, mut end: &[u8], revision: i64, keys: u64) -> Option<()> {
         }
     }
     end.is_empty().then_some(())
-}
-
-struct Loading {
-    loader: Loader,
-    /// That of the hint: nothing is newer.
-    revision: i64,
-    last_key: Option<Vec<u8>>,
-    keys: u64,
-    leased: Vec<(Vec<u8>, i64)>,
-}
-
-impl Loading {
-    /// Takes in the keys of a block. `None` if they are none.
-    fn add(&mut self, mut rest: &[u8]) -> Option<()> {
-        let (mut bytes, mut entries) = (Vec::new(), Vec::new());
-        // Where the bytes and the writes of each key end, and what it weighs.
-        let mut ends: Vec<(usize, usize, u32)> = Vec::new();
-        let mut last = 0..0;
-        while !rest.is_empty() {
-            let (shared, more) = (length(&mut rest)?, length(&mut rest)?);
-            let own = rest.split_off(..more)?;
-            let start = bytes.len();
-            if shared > last.len() {
-                return None;
-            }
-            bytes.extend_from_within(last.start..last.start + shared);
-            bytes.extend_from_slice(own);
-            if !ends.is_empty() && bytes[last.clone()] >= bytes[start..] {
-                return None;
-            }
-            last = start..bytes.len();
-            let lease = decode_varint(&mut rest).ok()?.cast_signed();
-            if lease != 0 {
-                self.leased.push((bytes[last.clone()].to_vec(), lease));
-            }
-            let weight = u32::try_from(decode_varint(&mut rest).ok()?).ok()?;
-            get_entries(&mut rest, &mut entries)?;
-            let newest = entries.last_mut()?;
-            // If the lease is that of a later write, restoring that write clears the flag.
-            *newest = newest.with_unleased(lease == 0);
-            if newest.is_tombstone() != (weight == 0) || newest.revision.main > self.revision {
-                return None;
-            }
-            ends.push((bytes.len(), entries.len(), weight));
-        }
-        let mut from = (0, 0);
-        let keys = ends.iter().map(|(key_end, end, weight)| {
-            let key = (&bytes[from.0..*key_end], &entries[from.1..*end], *weight);
-            from = (*key_end, *end);
-            key
-        });
-        let keys: Vec<(&[u8], &[Entry], u32)> = keys.collect();
-        let (first, ..) = keys.first()?;
-        if self
-            .last_key
-            .as_ref()
-            .is_some_and(|last| last[..] >= **first)
-        {
-            return None;
-        }
-        self.last_key = Some(bytes[last].to_vec());
-        self.keys += keys.len() as u64;
-        self.loader.add(&keys);
-        Some(())
-    }
-}
-
-fn length(rest: &mut &[u8]) -> Option<usize> {
-    usize::try_from(decode_varint(rest).ok()?).ok()
-}
-
-/// The writes of a key: at least one, ascending.
-fn get_entries(rest: &mut &[u8], entries: &mut Vec<Entry>) -> Option<()> {
-    let count = length(rest)?;
-    let mut before: Option<Revision> = None;
-    for _ in 0..count {
-        let mut number = || decode_varint(rest).ok().map(u64::cast_signed);
-        let main = before.map_or(0, |b| b.main).checked_add(number()?)?;
-        let revision = Revision::new(main, number()?);
-        if main < 0 || revision.sub < 0 || before.is_some_and(|before| before >= revision) {
-            return None;
-        }
-        before = Some(revision);
-        entries.push(match number()? {
-            0 => Entry::tombstone(revision),
-            version if version < 0 => return None,
-            version => Entry::put(revision, main.wrapping_sub(number()?), version - 1),
-        });
-    }
-    before.map(drop)
 }

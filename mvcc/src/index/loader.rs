@@ -3,12 +3,13 @@
 use crate::key_history::Entry;
 
 use super::slot::Slot;
+use super::tree::Builder;
 use super::{Index, supersedes};
 
 /// Puts together what [`IndexView::visit_histories`](super::IndexView::visit_histories) showed.
 #[derive(Debug)]
 pub(crate) struct Loader {
-    index: Index,
+    tree: Builder<Slot>,
     /// The keys that have a queue entry, once each.
     keys: Vec<Box<[u8]>>,
     /// The entries of the index's queues, unsorted: a main revision and a position in `keys`.
@@ -19,50 +20,62 @@ pub(crate) struct Loader {
 impl Loader {
     pub(crate) fn new() -> Self {
         Self {
-            index: Index::new(),
+            tree: Builder::new(),
             keys: Vec::new(),
             superseding: Vec::new(),
             tombstones: Vec::new(),
         }
     }
 
-    /// Adds keys that ascend and are greater than all before. Each has at least one write, these ascend, and the newest
-    /// has its weight.
-    pub(crate) fn add(&mut self, keys: &[(&[u8], &[Entry], u32)]) {
-        let only_keys: Vec<&[u8]> = keys.iter().map(|(key, ..)| *key).collect();
-        self.index.tree.merge(&only_keys, &mut |number, _| {
-            let (_, entries, weight) = keys[number];
-            (Slot::with(None, entries.iter().copied()), weight)
-        });
-        for (key, entries, _) in keys {
-            let mut was_live = None;
-            let position = self.keys.len();
-            if entries.len() > 1 || entries.iter().any(Entry::is_tombstone) {
-                self.keys.push((*key).into());
+    /// Adds a key that is greater than all earlier ones, with its ascending writes and the weight of the newest.
+    #[inline]
+    pub(crate) fn push(&mut self, key: &[u8], entries: &[Entry], weight: u32) {
+        if let [put] = entries
+            && !put.is_tombstone()
+        {
+            return self.tree.push(key, Slot::of(*put), weight);
+        }
+        self.tree
+            .push(key, Slot::with(None, entries.iter().copied()), weight);
+        let (mut was_live, position) = (None, self.keys.len());
+        self.keys.push(key.into());
+        for entry in entries {
+            let live = !entry.is_tombstone();
+            if !live {
+                self.tombstones.push((entry.revision.main, position));
             }
-            for entry in *entries {
-                let live = !entry.is_tombstone();
-                if !live {
-                    self.tombstones.push((entry.revision.main, position));
-                }
-                if supersedes(was_live, live) {
-                    self.superseding.push((entry.revision.main, position));
-                }
-                was_live = Some(live);
+            if supersedes(was_live, live) {
+                self.superseding.push((entry.revision.main, position));
             }
+            was_live = Some(live);
         }
     }
 
-    pub(crate) fn finish(mut self) -> Index {
+    /// Adds the keys of `next`. `None` if it has none, or if they do not follow the keys so far.
+    pub(crate) fn append(&mut self, next: Self) -> Option<()> {
+        let moved = |(main, position)| (main, self.keys.len() + position);
+        self.superseding
+            .extend(next.superseding.into_iter().map(moved));
+        self.tombstones
+            .extend(next.tombstones.into_iter().map(moved));
+        self.keys.extend(next.keys);
+        self.tree.append(next.tree)
+    }
+
+    pub(crate) fn finish(self) -> Index {
+        let mut index = Index {
+            tree: self.tree.finish(),
+            ..Index::new()
+        };
         for (mut due, queue) in [
-            (self.superseding, &mut self.index.superseding),
-            (self.tombstones, &mut self.index.tombstones),
+            (self.superseding, &mut index.superseding),
+            (self.tombstones, &mut index.tombstones),
         ] {
             due.sort_unstable();
             for (main, key) in due {
                 queue.push(main, &self.keys[key]);
             }
         }
-        self.index
+        index
     }
 }

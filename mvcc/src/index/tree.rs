@@ -20,6 +20,7 @@ use std::sync::Arc;
 
 use super::keys::{Keys, Parts, common_parts_len, make_room};
 
+mod build;
 mod locators;
 mod merge;
 mod remove;
@@ -30,6 +31,7 @@ mod tests;
 mod walk;
 mod weight;
 
+pub(super) use build::Builder;
 pub(crate) use locators::LazyLocator;
 use locators::Locators;
 pub(crate) use stamps::Span;

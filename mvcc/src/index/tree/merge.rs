@@ -125,7 +125,13 @@ impl<V: Clone + Stamped> Tree<V> {
         if keys.is_empty() {
             return;
         }
-        let mut right = Node::merge(&mut self.root, Part { keys, first: 0 }, make);
+        let right = Node::merge(&mut self.root, Part { keys, first: 0 }, make);
+        self.grow(right.keys, right.nodes);
+    }
+
+    /// Adds `nodes` to the right of the root, each after its separator in `keys`, and the levels above them.
+    pub(super) fn grow(&mut self, keys: Vec<Vec<u8>>, nodes: Vec<Child<V>>) {
+        let mut right = Siblings { keys, nodes };
         while !right.nodes.is_empty() {
             let separators: Vec<Parts<'_>> = right.keys.iter().map(|key| [&key[..], &[]]).collect();
             let mut children = vec![Child::of(Arc::clone(&self.root))];
