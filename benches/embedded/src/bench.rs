@@ -82,9 +82,11 @@ fn main() -> Result<()> {
         let [micros, memory] = load_in_child(&dir)?;
         let start = Instant::now();
         let db = open(&dir)?;
-        setups.push([micros, memory, start.elapsed().as_secs_f64() * 1e3]);
+        let opened = start.elapsed();
         // Fills the caches and faults the mapped pages in.
         db.scan(&[0; 24], usize::MAX)?;
+        let scan = (start.elapsed() - opened).as_secs_f64() * 1e6 / data.keys as f64;
+        setups.push([micros, memory, opened.as_secs_f64() * 1e3, scan]);
         databases.push((name, db));
     }
 
@@ -98,6 +100,7 @@ fn main() -> Result<()> {
         "Bulk load, \u{b5}s per key",
         "Peak memory of that load, MiB",
         "Open after a close, ms",
+        "First scan after opening, \u{b5}s per key",
     ];
     for (row, name) in names.into_iter().enumerate() {
         print_row(name, setups.iter().map(|setup| setup[row]));
