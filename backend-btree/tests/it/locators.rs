@@ -38,7 +38,7 @@ fn stale_and_mixed_locators_agree_with_a_search_in_every_snapshot() {
     for step in 0..400 {
         let (mut batch, bucket) = (Batch::new(), [KEY, KEY, KEY, LEASE][pick(4)]);
         if pick(40) == 0 {
-            batch.remove_bucket(bucket);
+            batch.delete_bucket(bucket);
         }
         for _ in 0..pick(8) {
             let key = revision(pick(KEYS) as u64);

@@ -312,3 +312,37 @@ fn a_key_whose_lease_is_missing_keeps_its_lease_id_after_a_restart() {
     assert_eq!(crate::Pair::decode(&found.kvs[0]).unwrap().lease, 3);
     assert_eq!(store.lessor().lease_of(&key(1)), None);
 }
+
+#[test]
+fn a_hint_of_many_blocks_matches_the_rows_unless_a_block_is_wrong() {
+    let engine = Arc::new(MemoryEngine::new());
+    let store = open(&engine);
+    written(&store, 1);
+    for step in [1, 7, 11] {
+        let mut txn = store.write();
+        for n in (0..20_000).step_by(step) {
+            txn.put(format!("{n:.<100}").into(), Bytes::new(), 0)
+                .unwrap();
+        }
+        txn.end();
+    }
+    keeper::keep(store.core(), || true);
+    let [mut hinted, mut scanned] = [engine.hint(), None].map(|hint| restored(&engine, hint));
+    assert_eq!(hinted.hinted, Some(store.revision()));
+    assert!(histories(&hinted) == histories(&scanned));
+    let at = store.revision() - 1;
+    assert!(compacted(&mut hinted, at) == compacted(&mut scanned, at));
+
+    let good: Vec<_> = engine.hint().unwrap().map(Result::unwrap).collect();
+    let (mut swapped, mut cut) = (good.clone(), good.clone());
+    swapped.swap(24, 25);
+    cut[25].pop();
+    assert_eq!(read_blocks(&swapped, &store, -1), None);
+    assert_eq!(read_blocks(&cut, &store, -1), None);
+    let broken = good
+        .into_iter()
+        .take(25)
+        .map(Ok)
+        .chain([Err(std::io::Error::other("unreadable"))]);
+    assert!(read(Box::new(broken), &store.backend().view(), -1).is_none());
+}

@@ -95,7 +95,12 @@ impl Part {
             Some(Probe::Unknown) | None => self.search_blocks(cell, key)?,
         };
         if hit.is_none() && self.extent().is_some() {
-            let (keys, cells) = (self.entries as usize, self.cell_count()?);
+            // A corrupt count must not cause a huge allocation.
+            let keys = self
+                .entries
+                .min(u32::try_from(self.file.len()).unwrap_or(u32::MAX))
+                as usize;
+            let cells = self.cell_count()?;
             self.filter
                 .extend(keys, cells, |cell, add| self.visit_keys(cell, add));
         }

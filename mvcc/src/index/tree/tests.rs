@@ -259,3 +259,31 @@ fn keys_that_only_grow_fill_their_leaves() {
     assert!(leaves <= 10_000 / 60, "{leaves} leaves");
     check_node(&tree.root, None, None, true);
 }
+
+#[test]
+fn a_tree_that_was_built_in_pieces_is_valid_and_can_be_emptied() {
+    for (count, piece) in [
+        (0, 1),
+        (1, 1),
+        (65, 100),
+        (1025, 2000),
+        (257, 1),
+        (3000, 129),
+    ] {
+        let (mut builder, numbers) = (Builder::new(), Vec::from_iter(0..count));
+        for numbers in numbers.chunks(piece) {
+            let mut next = Builder::new();
+            for n in numbers {
+                next.push(&u32::to_be_bytes(*n), *n, 1);
+            }
+            builder.append(next).unwrap();
+        }
+        let mut tree = builder.finish();
+        for n in (0..count).rev() {
+            check_node(&tree.root, None, None, true);
+            assert_eq!(tree.get(&n.to_be_bytes()), Some((&n, 1)));
+            remove(&mut tree, &n.to_be_bytes());
+        }
+        assert_eq!(tree.counts().keys, 0);
+    }
+}
