@@ -203,7 +203,7 @@ impl Snapshot for BtreeSnapshot {
         look: &mut dyn FnMut(usize, &[u8]),
     ) -> Result<()> {
         self.find_values(bucket, keys, |at, leaf, _, entry| {
-            look(at, leaf.bytes(&entry.value))
+            look(at, leaf.bytes(&entry.value));
         })
     }
 

@@ -86,6 +86,6 @@ fn a_located_read_verifies_its_row_and_reads_nothing_else() {
             .iter()
             .flatten()
             .map(|value| revision(0).len() + value.len());
-        assert_eq!(detected, row_bytes.sum());
+        assert_eq!(detected, row_bytes.sum::<usize>());
     }
 }

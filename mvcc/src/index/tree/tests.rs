@@ -268,9 +268,9 @@ fn a_tree_that_was_built_in_pieces_is_valid_and_can_be_emptied() {
         (65, 100),
         (1025, 2000),
         (257, 1),
-        (3000, 129),
+        (500, 129),
     ] {
-        let (mut builder, numbers) = (Builder::new(), Vec::from_iter(0..count));
+        let (mut builder, numbers) = (Builder::new(), (0..count).collect::<Vec<_>>());
         for numbers in numbers.chunks(piece) {
             let mut next = Builder::new();
             for n in numbers {

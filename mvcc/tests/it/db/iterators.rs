@@ -70,6 +70,8 @@ fn an_iterator_ends_after_a_read_error() {
     let fixture = Fixture::new(ENGINES[0]);
     let db = fixture.open();
     fill(&db, "v");
+    // Otherwise, the rows are read from memory.
+    db.flush().unwrap();
     let mut tx = db.begin().unwrap();
     tx.put("9999", "v").unwrap();
     let (plain, merged) = (db.range(..).unwrap(), tx.range(..).unwrap());
