@@ -25,11 +25,13 @@ fn a_torn_value_that_contains_another_log_is_dropped() {
     let fixture = Fixture::new(EngineKind::Btree);
     let db = fixture.open();
     db.put("before", "").unwrap();
+    let old = fixture.disk.read(&segment).unwrap();
     // One of the copies is aligned like a record.
     let copies = [records, &[1]].concat().repeat(8);
     db.put("torn", [&[1; 2048], &copies[..]].concat()).unwrap();
     let disk = fixture.disk.crash_image(CrashRule::LoseUnsynced, 0);
-    overwrite(&disk, &segment, 1024, &[0; 512]);
+    // The sector with the entry's header did not reach the disk.
+    overwrite(&disk, &segment, 0, &old[..512]);
 
     let db = Db::options().file_system(disk.shared()).open(PATH).unwrap();
     assert!(db.contains_key("before").unwrap());
