@@ -31,6 +31,7 @@ use crate::checksums::file::ChecksumFile;
 use crate::commit::{Move, Tx};
 use crate::export::FileExport;
 use crate::freelist::{FreeList, Run};
+use crate::generations::Generations;
 use crate::open::open;
 use crate::options::{BtreeOptions, FreelistType};
 use crate::out::Out;
@@ -43,6 +44,7 @@ use crate::walk::{PageSet, claim, each_run, freelist_run};
 mod checkpoint;
 mod integrity;
 mod reclaim;
+mod recovery;
 mod sidecar;
 mod write;
 
@@ -62,6 +64,14 @@ pub struct BtreeEngine {
     file_len: Arc<AtomicU64>,
     writer: Mutex<Writer>,
     checksum_file_error: Option<Error>,
+}
+
+/// The constructor that was called.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Plain,
+    Checksums,
+    Standalone,
 }
 
 /// Whether a commit that changes nothing is written all the same.
@@ -95,17 +105,23 @@ impl BtreeEngine {
     /// not a sound bbolt file, [`ErrorKind::Invalid`] for options that make no sense. Nothing is written
     /// to a file that is refused.
     pub fn open(fs: DynFs, path: impl AsRef<Path>, options: BtreeOptions) -> Result<Self> {
-        Self::open_as(fs, path.as_ref(), options, false)
+        Self::open_as(fs, path.as_ref(), options, Mode::Plain)
     }
 
-    fn open_as(
-        fs: DynFs,
-        path: &Path,
-        options: BtreeOptions,
-        with_checksums: bool,
-    ) -> Result<Self> {
+    fn open_as(fs: DynFs, path: &Path, options: BtreeOptions, mode: Mode) -> Result<Self> {
         let fs = varve_vfs::anchor(&fs, path);
-        let opened = open(&fs, path, &options)?;
+        let mut opened = open(&fs, path, &options)?;
+        let mut checksums = ChecksumFile::new(fs.clone(), sidecar::beside(path, ".sums"));
+        let token = match mode {
+            Mode::Plain => None,
+            Mode::Checksums => Some(recovery::read_token(&opened, path)?),
+            Mode::Standalone => Some(recovery::recover_meta(
+                &mut opened,
+                path,
+                &checksums,
+                options.read_only,
+            )?),
+        };
         let meta = opened.meta;
         let file: Arc<dyn File> = Arc::from(opened.file);
         let file_len = Arc::new(AtomicU64::new(opened.file_len));
@@ -123,14 +139,18 @@ impl BtreeEngine {
             page_size: usize::try_from(meta.page_size).unwrap_or(usize::MAX),
             high_water: meta.high_water,
             checksums: None,
+            generations: None,
             defers_verification: false,
         };
-        let (checksums, checksum_file_error) = if with_checksums {
-            let (checksums, error) =
-                integrity::attach_checksums(&fs, &*file, &meta, &mut pages, options.read_only)?;
-            (Some(checksums), error)
-        } else {
-            (None, None)
+        let checksum_file_error = match token {
+            Some(token) => integrity::attach_checksums(
+                &mut checksums,
+                token,
+                &meta,
+                &mut pages,
+                options.read_only,
+            )?,
+            None => None,
         };
         let (mut free, mut freelist_page) = (FreeList::default(), None);
         let free_list = HintFile::new(&*fs, sidecar::beside(path, ".freelist"));
@@ -141,6 +161,11 @@ impl BtreeEngine {
                 None => find_free_pages(&pages, &meta, options.freelist_type)?,
             };
         }
+        if mode == Mode::Standalone && !options.read_only {
+            checksums.start_copying_meta()?;
+        }
+        pages.generations = (mode == Mode::Standalone)
+            .then(|| Generations::new(meta.txid, meta.high_water, free.runs()));
         let state = State::new(meta, pages, free.free_pages());
         Ok(Self {
             checksum_file_error,
@@ -159,7 +184,7 @@ impl BtreeEngine {
                 search_below: None,
                 buffer: Vec::new(),
                 free_list,
-                checksums,
+                checksums: token.map(|_| checksums),
             }),
         })
     }
@@ -323,13 +348,16 @@ impl BtreeEngine {
         });
         let (written, freed) = (tx.written, tx.freed);
         writer.buffer = tx.out.into_buffer();
-        let (meta, pages) = match on_disk {
+        let (meta, mut pages) = match on_disk {
             Ok(on_disk) => on_disk,
             Err(error) => {
                 writer.failure = Some(error.clone());
                 return Err(error);
             }
         };
+        if let Some(generations) = &mut pages.generations {
+            generations.commit(meta.txid, meta.high_water, &written, &freed);
+        }
         writer.free.commit(meta.txid, &written, &freed);
         writer.freelist_page = (meta.freelist != NO_FREELIST)
             .then(|| {

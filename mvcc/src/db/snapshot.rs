@@ -47,6 +47,15 @@ impl Snapshot {
         self.0.get(key.as_ref())
     }
 
+    /// Lends the value of a key to `read`, like [`Db::get_with`](crate::Db::get_with).
+    pub fn get_with<T>(
+        &self,
+        key: impl AsRef<[u8]>,
+        read: impl FnOnce(&[u8]) -> T,
+    ) -> Result<Option<T>> {
+        self.0.get_with(key.as_ref(), read)
+    }
+
     /// Returns the value of a key with its revisions and version.
     ///
     /// ```
@@ -104,6 +113,11 @@ impl Snapshot {
     /// ```
     pub fn history(&self, key: impl AsRef<[u8]>) -> History {
         History::new(self.0.clone(), key.as_ref())
+    }
+
+    /// The stored rows in etcd's [`schema`](crate::schema), for inspection tools. They can include later revisions.
+    pub fn backend_view(&self) -> &varve_backend::View {
+        self.0.view.backend_view()
     }
 }
 

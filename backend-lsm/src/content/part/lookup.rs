@@ -5,6 +5,7 @@ use bytes::Bytes;
 use varve_backend::Result;
 
 use super::{Block, Group, Part};
+use crate::content::row_cache::CachedRows;
 use crate::content::rows::{CellRows, Row, fingerprint};
 use crate::file::{Buf, DataFile};
 use crate::format::block::HEADER_LEN;
@@ -80,7 +81,7 @@ impl Part {
 
     /// The pair under a key, dead or alive.
     pub(crate) fn find(&self, key: &[u8], access: Access) -> Result<Option<Hit<'_>>> {
-        if key < &self.first[..] || key > &self.last[..] {
+        if !self.filter.may_contain(key) || key < &self.first[..] || key > &self.last[..] {
             return Ok(None);
         }
         let cell = self.cell_for(key)?;
@@ -88,18 +89,52 @@ impl Part {
             Access::Row => self.cell_rows(cell),
             Access::Block => self.rows.get(cell),
         };
-        match rows.map(|rows| self.probe_rows(cell, rows, key)) {
-            Some(Probe::Found(hit)) => Ok(Some(hit)),
-            Some(Probe::Missing) => Ok(None),
-            Some(Probe::Unknown) | None => self.search_blocks(cell, key),
+        let hit = match rows.map(|rows| self.probe_rows(cell, &rows, key)) {
+            Some(Probe::Found(hit)) => Some(hit),
+            Some(Probe::Missing) => None,
+            Some(Probe::Unknown) | None => self.search_blocks(cell, key)?,
+        };
+        if hit.is_none() && self.extent().is_some() {
+            // A corrupt count must not cause a huge allocation.
+            let keys = self
+                .entries
+                .min(u32::try_from(self.file.len()).unwrap_or(u32::MAX))
+                as usize;
+            let cells = self.cell_count()?;
+            self.filter
+                .extend(keys, cells, |cell, add| self.visit_keys(cell, add));
         }
+        Ok(hit)
+    }
+
+    /// `None` if the cell is corrupt.
+    fn visit_keys(&self, cell: usize, visit: &mut dyn FnMut(&[u8])) -> Option<()> {
+        self.visit_blocks(self.index.get()?.spot(cell)?, |block| {
+            let pairs = block.pairs()?;
+            (0..pairs.len()).try_for_each(|at| pairs.key(at).map(&mut *visit))
+        })
+    }
+
+    /// Verifies the blocks again after `visit`, or a bit that flipped in the map meanwhile would be cached as valid.
+    fn visit_blocks(
+        &self,
+        spot: Spot,
+        mut visit: impl FnMut(&Block<'_>) -> Option<()>,
+    ) -> Option<()> {
+        let mut group = Group::new(self, spot).ok()?;
+        while let Some(block) = group.next().ok()? {
+            visit(&block)?;
+        }
+        group.rewind(spot);
+        while group.next().ok()?.is_some() {}
+        Some(())
     }
 
     /// Looks for the key in one cell, without reading its blocks.
     pub(crate) fn probe(&self, cell: usize, key: &[u8]) -> Probe<'_> {
         match self.rows.get(cell) {
             // A later version of the part may have added to the cell.
-            Some(rows) if key <= &self.last[..] => self.probe_rows(cell, rows, key),
+            Some(rows) if key <= &self.last[..] => self.probe_rows(cell, &rows, key),
             _ => Probe::Unknown,
         }
     }
@@ -173,14 +208,14 @@ impl Part {
         Ok(None)
     }
 
-    /// `None` if the cell can still grow or is corrupt, or if the cache is full.
-    fn cell_rows(&self, cell: usize) -> Option<&CellRows> {
+    /// `None` if the cell can still grow or is corrupt, or if the cache does not admit it.
+    fn cell_rows(&self, cell: usize) -> Option<CachedRows<'_>> {
         self.rows.get(cell).or_else(|| {
             let index = self.index.get()?;
             let is_complete = self.extent().is_some() || index.spot(cell + 1).is_some();
             let spot = index
                 .spot(cell)
-                .filter(|_| is_complete && self.rows.has_room())?;
+                .filter(|_| is_complete && self.cache.rows.admits())?;
             self.rows.insert(cell, self.summarize(spot)?)
         })
     }
@@ -188,8 +223,7 @@ impl Part {
     #[inline(never)]
     fn summarize(&self, spot: Spot) -> Option<CellRows> {
         let (mut first_key, mut fingerprints, mut rows) = (None, Vec::new(), Vec::new());
-        let mut group = Group::new(self, spot).ok()?;
-        while let Some(block) = group.next().ok()? {
+        self.visit_blocks(spot, |block| {
             let pairs = block.pairs()?;
             let body_start = usize::try_from(block.offset - spot.offset).ok()? + HEADER_LEN;
             fingerprints.reserve_exact(pairs.len());
@@ -210,10 +244,8 @@ impl Part {
                     });
                 }
             }
-        }
-        // A bit that flipped in the map after the first verification would be cached as valid.
-        group.rewind(spot);
-        while group.next().ok()?.is_some() {}
+            Some(())
+        })?;
         if rows.len() < fingerprints.len() {
             rows.clear();
         }
