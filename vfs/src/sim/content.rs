@@ -13,6 +13,7 @@ pub const SECTOR_BYTES: u64 = 512;
 
 const PAGE: usize = 4096;
 const PAGE_U64: u64 = PAGE as u64;
+static ZEROS: [u8; PAGE] = [0; PAGE];
 
 /// A sparse byte string.
 #[derive(Clone, Debug, Default)]
@@ -54,7 +55,7 @@ impl Content {
             let n = (PAGE - within).min(bytes.len() - done);
             let piece = &bytes[done..done + n];
             // Zeros onto a hole stay a hole: prefilled log segments are 64 MB of them.
-            if self.pages.contains_key(&page) || piece.iter().any(|b| *b != 0) {
+            if self.pages.contains_key(&page) || piece != &ZEROS[..n] {
                 let slot = self
                     .pages
                     .entry(page)

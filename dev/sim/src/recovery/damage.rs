@@ -24,10 +24,8 @@ fn find(disk: &SimFs, dir: &Path, text: &str) -> Vec<(PathBuf, u64)> {
     let mut found = Vec::new();
     for path in files(disk, dir) {
         let bytes = disk.read(&path).unwrap_or_default();
-        let windows = (text.len() as u64 - 1..).zip(bytes.windows(text.len()));
-        let matches = windows
-            .filter(|(_, bytes)| bytes[0] == text.as_bytes()[0] && *bytes == text.as_bytes());
-        found.extend(matches.map(|(offset, _)| (path.clone(), offset)));
+        let starts = memchr::memmem::find_iter(&bytes, text);
+        found.extend(starts.map(|start| (path.clone(), (start + text.len() - 1) as u64)));
     }
     found
 }
