@@ -110,6 +110,13 @@ fn write_project(root: &Path, project: &Path, programs: &[Program], endpoint: &s
     let members: Vec<&str> = programs.iter().map(|program| &*program.name).collect();
     let mut workspace = format!("[workspace]\nresolver = \"3\"\nmembers = {members:?}\n");
     workspace += &dev_profile(&manifest);
+    // Only third-party crates can be reused from the workspace's build, and the examples need no speed.
+    for name in CRATES.iter().chain(&["rpc", "tls"]) {
+        writeln!(
+            workspace,
+            "[profile.dev.package.varve-{name}]\nopt-level = 0"
+        )?;
+    }
     write(&project.join("Cargo.toml"), &workspace)?;
     // The versions that the workspace was tested with; they are at hand without a network.
     write(
