@@ -203,7 +203,7 @@ pub(crate) fn recover_membership(
     start_log_at(boot, durable_index, &cluster)
 }
 
-pub(super) fn conf_state(cluster: &Cluster) -> ConfState {
+fn conf_state(cluster: &Cluster) -> ConfState {
     let learners = cluster.members().filter(|member| member.is_learner);
     ConfState {
         voters: cluster.voters().map(|member| member.id).collect(),

@@ -5,7 +5,6 @@ use std::time::Duration;
 use varve_proto::raftpb::Snapshot;
 use varve_raftnode::membership::{Cluster, Member};
 use varve_state::StartError;
-use varve_state::apply::v2_store::has_user_data;
 use varve_state::database::Database;
 use varve_wal::WalOptions;
 
@@ -14,7 +13,7 @@ use super::evidence::{Db, Finding, Flags, Local, Log, Restore, Source};
 use super::identity::Volumes;
 use super::journal::Journal;
 use super::stored::StoredState;
-use crate::member::history::{Depth, FIRST_TERM, LogScan, follow};
+use crate::member::history::{Depth, LogScan, follow};
 use crate::peers::routes::{Early, Origin, Starting};
 use crate::seeded::RecoveryBug;
 use crate::start::dry_run_fs::DryRunFs;
@@ -35,6 +34,8 @@ pub(crate) struct Case {
     pub(super) commit: u64,
     /// The highest index that this member is known to have applied or seen committed.
     pub(super) acknowledged: u64,
+    /// The index of the Raft snapshot that the WAL continues.
+    pub(super) snapshot_index: u64,
     /// The term of the last entry that the database has applied, or 0.
     pub(super) applied_term: u64,
     /// The index and the membership that a rebuild must reproduce.
@@ -177,20 +178,10 @@ impl Repair<'_> {
             Some(last) if log == Log::Intact || last.term == stored.term => commit.max(last.index),
             _ => commit,
         };
-        let uses_v2 = || {
-            let json = snapshot.and_then(|snapshot| snapshot.data.as_ref());
-            let v2 = json.and_then(|json| varve_v2store::Store::from_json(json).ok());
-            self.config.enable_v2
-                || self.config.depends_on_compat.enable_v2
-                || v2.is_some_and(|v2| has_user_data(&v2))
-        };
-        // etcd 3.4 does not update the term.
-        let min_term = scan.at(commit).map_or(FIRST_TERM + 1, |last| last.term);
+        let snapshot_index = snapshot.map_or(0, |snapshot| snapshot.metadata.index);
         let local = Local {
-            can_resume: stored.corruption.is_none()
-                && (target.0, target.1.voters().count()) == (applied, 2)
-                && stored.term >= min_term
-                && !uses_v2(),
+            is_one_of_two: stored.corruption.is_none()
+                && (target.0, target.1.voters().count()) == (applied, 2),
             finding,
             log,
             database: match (&stored.corruption, stored.index) {
@@ -232,6 +223,7 @@ impl Repair<'_> {
             peers: self.peers_of(&target, &scan, commit, &journal),
             acknowledged: commit.max(applied),
             applied_term: stored.term,
+            snapshot_index,
             is_target_current: stored.index.is_some_and(|index| index <= target.0),
             volumes,
             local,

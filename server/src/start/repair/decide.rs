@@ -21,9 +21,7 @@ pub(crate) enum Plan {
     Adopt,
     /// Start with an empty log, and get the restored database from the leader.
     Join(usize),
-    /// Continue the log from this member's database, beside its partner.
-    Resume(usize),
-    /// Begin the log of an empty member at its partner's database.
+    /// Replace the database with the partner's, and continue the log from there under the old ID.
     Fetch(usize),
     /// Move a restored WAL to `--wal-dir`, and examine the files again.
     MoveLog,
@@ -192,14 +190,14 @@ impl Evidence {
         }
         let etcd_starts = self.local.log == Log::Shortened
             || self.local.log == Log::Missing && !self.flags.founds_cluster;
-        if etcd_starts && self.local.can_resume {
-            // A database that is ahead of the partner's log may be from another history, and would overwrite the partner's.
-            match self.partner() {
-                Some((at, peer)) if peer.has_lost_entries && peer.log != Match::Different => {
-                    return Plan::Resume(at);
-                }
-                None if self.awaits_peer() && self.waited < PEER_WAIT => return Plan::Wait,
-                _ => {}
+        if etcd_starts && self.local.is_one_of_two && self.flags.auto_repair {
+            let may_improve = match self.partner() {
+                Some((at, peer)) if self.may_fetch_from(peer) => return Plan::Fetch(at),
+                Some((_, peer)) => peer.has_failed,
+                None => self.awaits_peer(),
+            };
+            if may_improve && self.waited < PEER_WAIT {
+                return Plan::Wait;
             }
         }
         if !self.flags.auto_rejoin {
@@ -207,6 +205,18 @@ impl Evidence {
         }
         let has_everything = |peer: Running| matches!(peer.log, Match::Same | Match::Purged);
         self.rejoin(|peer| has_everything(peer) && !is_gone(peer), Reason::Log)
+    }
+
+    /// Whether the partner has everything that this member's database has, and is not from before its restore.
+    fn may_fetch_from(&self, partner: Running) -> bool {
+        let is_same_history = match partner.log {
+            Match::Same | Match::Behind => true,
+            Match::Purged | Match::Unknown => {
+                self.local.restore == Restore::None || partner.is_restored
+            }
+            Match::Different | Match::Unreported => false,
+        };
+        is_same_history && partner.has_lost_entries && !partner.has_failed
     }
 
     fn rejoin(&self, is_host: impl Fn(Running) -> bool, reason: Reason) -> Plan {

@@ -30,9 +30,8 @@ pub(crate) struct Local {
     pub(crate) restore: Restore,
     /// Whether it is known how far the database had come. If not, it could have entries that the WAL has lost.
     pub(crate) knows_extent: bool,
-    /// Whether the log can continue from the database, as one of two voters. It is intact, records its term, and no v2
-    /// keys are in use, which it would lack.
-    pub(crate) can_resume: bool,
+    /// Whether the database is intact and lists two voters.
+    pub(crate) is_one_of_two: bool,
     /// The next source for a rebuild that has not failed yet.
     pub(crate) source: Option<Source>,
 }

@@ -127,16 +127,10 @@ impl Repair<'_> {
                 self.note_database();
             }
             Plan::Join(peer) => recovered.first = self.join_restored(survey.reached(peer)),
-            Plan::Resume(peer) => {
-                self.begin_repair(case)?;
-                self.resume_from_database(case, survey.reached(peer))?;
-                return self.recovered_with_partner(case).map(Ok);
-            }
             Plan::Fetch(peer) => {
-                return match self.fetch_from_partner(survey.reached(peer), network)? {
-                    Ok(()) => self.recovered_with_partner(case).map(Ok),
-                    Err(failure) => Ok(Err(failure)),
-                };
+                self.ensure_log(survey.reached(peer))?;
+                let fetch = |case: &Case| self.fetch(case, survey.reached(peer), network);
+                return self.replace_database(case, Action::RepairFromPeer, fetch);
             }
             Plan::Copy(peer) => {
                 let fetch = |case: &Case| self.copy(case, survey.reached(peer), network);
@@ -160,17 +154,6 @@ impl Repair<'_> {
             self.save(&case.journal)?;
         }
         Ok(Ok(recovered))
-    }
-
-    fn recovered_with_partner(&self, case: &mut Case) -> Result<Recovered, StartError> {
-        case.journal.close_finding();
-        case.journal.completed = Some(Action::RepairFromPeer);
-        case.journal.attempts += 1;
-        self.save(&case.journal)?;
-        Ok(Recovered {
-            first: None,
-            is_repaired: true,
-        })
     }
 
     fn join_restored(&self, peer: &Reached) -> Option<FirstStart> {

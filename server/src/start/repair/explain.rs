@@ -41,7 +41,7 @@ impl Case {
             Some(_) if reason == Reason::OtherHistory => advice::OTHER_HISTORY_OF_TWO,
             Some(Some(history))
                 if history.last_index < self.acknowledged
-                    || self.local.can_resume
+                    || self.local.is_one_of_two
                         && !history.reaches(self.target.0, self.applied_term) =>
             {
                 advice::PARTNER_BEHIND
@@ -207,14 +207,9 @@ impl Repair<'_> {
                 "join the restored cluster of {} and get its database",
                 url(peer)
             ),
-            Plan::Resume(peer) => format!(
-                "continue from its database, beside the only other voter, {}",
-                url(peer)
-            ),
-            Plan::Fetch(peer) => {
-                format!("copy the database of the only other voter, {}", url(peer))
+            Plan::Fetch(peer) | Plan::Copy(peer) => {
+                format!("move the database aside and copy it from {}", url(peer))
             }
-            Plan::Copy(peer) => format!("move the database aside and copy it from {}", url(peer)),
             Plan::Rebuild(Source::Wal) => {
                 "move the database aside and rebuild it from the WAL".to_owned()
             }

@@ -96,6 +96,8 @@ fn one_of_two_voters_gets_the_entries_that_its_wal_lacks() {
     std::fs::remove_dir_all(group.seats[1].data_dir.join("member/wal")).unwrap();
     start_beside_follower(&mut group, "existing");
     assert_recovers(&mut group, &id);
+    // Nothing proves the history of a database without its WAL, so it is not served.
+    assert!(group.seats[1].data_dir.join("member/corrupt/2").exists());
 }
 
 #[test]

@@ -52,13 +52,13 @@ fn members() -> Vec<(Flags, Local)> {
             database: d.pick(&[Db::Empty, Db::Intact, Db::Corrupt, Db::Swapped]),
             restore: d.pick(&[Restore::None, Restore::Fresh, Restore::Earlier]),
             knows_extent: d.pick(&BOOLS),
-            can_resume: d.pick(&BOOLS),
+            is_one_of_two: d.pick(&BOOLS),
             source: d.pick(&[None, Some(Source::Wal), Some(Source::Archive)]),
         };
         (flags, local)
     });
     members.retain(|(_, local)| {
-        !local.can_resume || local.database == Db::Intact && local.knows_extent
+        !local.is_one_of_two || local.database == Db::Intact && local.knows_extent
     });
     members
 }
@@ -196,23 +196,18 @@ fn follows_the_rules(e: &Evidence, plan: Plan) -> bool {
             has_no_data && running(at).is_restored && running(at).listing == Listing::Unstarted
         }
         Plan::Fetch(at) => {
-            has_no_data
-                && has_partner
-                && running(at).is_partner
-                && flags.auto_rejoin
-                && !flags.founds_cluster
-                && !running(at).has_failed
-        }
-        Plan::Resume(at) => {
             let peer = running(at);
-            !flags.force_new_cluster
+            let may_replace = flags.auto_repair
                 && matches!(local.log, Log::Shortened | Log::Missing)
-                && local.can_resume
+                && local.database == Db::Intact
                 && local.restore != Restore::Fresh
+                && peer.has_lost_entries
+                && peer.log != Match::Different;
+            !flags.force_new_cluster
                 && has_partner
                 && peer.is_partner
-                && peer.has_lost_entries
-                && peer.log != Match::Different
+                && !peer.has_failed
+                && (may_replace || has_no_data && flags.auto_rejoin && !flags.founds_cluster)
         }
         Plan::MoveLog => false,
         Plan::Adopt => has_log && local.database == Db::Swapped,
@@ -337,7 +332,7 @@ fn damage_is_repaired_when_a_healthy_peer_proves_the_history() {
                 database,
                 restore: Restore::None,
                 knows_extent: true,
-                can_resume: false,
+                is_one_of_two: false,
                 source: Some(Source::Wal),
             },
             peers: vec![Peer::Silent, peer],
