@@ -28,7 +28,7 @@
 //!
 //! There is one module per protobuf package. The sources are `proto/proto/*/*.proto`; `src/gen` holds what
 //! `cargo xtask codegen` makes of them and is committed. The package `versionpb` consists of options only;
-//! its module tells what they say; `json` has the messages of the client API as JSON. Fields of type `bytes` are
+//! its module tells what they say; [`json`] has the messages of the client API as JSON. Fields of type `bytes` are
 //! [`Bytes`](bytes::Bytes): decoding from a `Bytes` borrows from it instead of copying. [`wire`] is for the few
 //! places where even decoding would be too much.
 //!
@@ -43,7 +43,6 @@
 #![warn(unnameable_types)]
 
 mod error;
-#[cfg(feature = "json")]
 pub mod json;
 pub mod rpc;
 pub mod versionpb;
