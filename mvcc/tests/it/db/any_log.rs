@@ -34,7 +34,11 @@ pub(crate) fn try_log(mut data: &[u8]) -> bool {
     };
     let format = &b"\x7a\x0evarve-db-log 1"[..];
     let mut log = Wal::create(&fs, Path::new("/db/db.wal"), format, options).unwrap();
-    log.save(None, &entries, true).unwrap();
+    match log.save(None, &entries, true) {
+        // The WAL does not write an entry with the revision 0.
+        Err(varve_wal::Error::InvalidEntry { .. }) => return false,
+        saved => saved.unwrap(),
+    };
     log.close().unwrap();
 
     // Read-only, with the recovery, and after it.
