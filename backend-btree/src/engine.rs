@@ -112,15 +112,11 @@ impl BtreeEngine {
         let fs = varve_vfs::anchor(&fs, path);
         let mut opened = open(&fs, path, &options)?;
         let mut checksums = ChecksumFile::new(fs.clone(), sidecar::beside(path, ".sums"));
+        let stored_txid = opened.meta.txid;
         let token = match mode {
             Mode::Plain => None,
             Mode::Checksums => Some(recovery::read_token(&opened, path)?),
-            Mode::Standalone => Some(recovery::recover_meta(
-                &mut opened,
-                path,
-                &checksums,
-                options.read_only,
-            )?),
+            Mode::Standalone => Some(recovery::recover_meta(&mut opened, path, &checksums)?),
         };
         let meta = opened.meta;
         let file: Arc<dyn File> = Arc::from(opened.file);
@@ -156,10 +152,15 @@ impl BtreeEngine {
         let free_list = HintFile::new(&*fs, sidecar::beside(path, ".freelist"));
         if !options.read_only {
             let listed = sidecar::read(&fs, &*file, &options, &free_list, &meta, &pages);
-            (free, freelist_page) = match listed {
+            // Reading the pages of a recovered commit shows that this file has them.
+            let is_recovered = meta.txid != stored_txid;
+            (free, freelist_page) = match listed.filter(|_| !is_recovered) {
                 Some(free) => (free, None),
                 None => find_free_pages(&pages, &meta, options.freelist_type)?,
             };
+            if let Some(token) = token.filter(|_| is_recovered) {
+                recovery::write_meta(&*file, path, &meta, token)?;
+            }
         }
         if mode == Mode::Standalone && !options.read_only {
             checksums.start_copying_meta()?;
@@ -258,8 +259,13 @@ impl BtreeEngine {
                 Meta::decode(&page[..META_LEN]).is_ok_and(|other| other.root == meta.root);
             Ok::<_, Error>(has_root && has_checksums == (page[META_LEN..] != [0; 8]))
         };
+        // Recomputed checksums are not stored yet, and both pages have the token of the lost ones.
+        let is_stale = writer
+            .checksums
+            .as_ref()
+            .is_some_and(|file| !file.is_stored());
         for _ in 0..2 {
-            if !is_mirror(0)? || !is_mirror(1)? {
+            if is_stale || !is_mirror(0)? || !is_mirror(1)? {
                 self.commit_with(&mut writer, &Batch::new(), Vec::new(), Write::Always)?;
             }
         }

@@ -81,6 +81,11 @@ impl ChecksumFile {
         Ok(table)
     }
 
+    /// Whether the file has the checksums of the newest commit.
+    pub(crate) fn is_stored(&self) -> bool {
+        self.log.is_some()
+    }
+
     /// Adds a copy of the meta page to each further commit.
     ///
     /// The records of an interrupted commit are removed, because its pages are about to be reused.

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use varve_backend::bbolt::{META_LEN, Meta};
 use varve_backend::{Error, Result};
+use varve_vfs::File;
 
 use crate::checksums::file::ChecksumFile;
 use crate::open::{Opened, check_meta};
@@ -24,11 +25,11 @@ pub(super) fn read_token(opened: &Opened, path: &Path) -> Result<u64> {
 }
 
 /// Advances `opened` by one commit if the other meta page is invalid and has a copy. Returns the resulting commit's token.
+/// Writes nothing, because the copy may be from a newer version of the file.
 pub(super) fn recover_meta(
     opened: &mut Opened,
     path: &Path,
     checksums: &ChecksumFile,
-    read_only: bool,
 ) -> Result<u64> {
     let token = read_token(opened, path)?;
     let slot = 1 - opened.meta.slot();
@@ -42,13 +43,14 @@ pub(super) fn recover_meta(
         return Ok(token);
     };
     check_meta(&meta, path, opened.file_len)?;
-    if !read_only {
-        // The next commit overwrites the only valid meta page.
-        let page = [&meta.encode(slot)[..], &token.to_le_bytes()].concat();
-        let written = opened.file.write_all_at(&page, offset);
-        let synced = written.and_then(|()| opened.file.sync_data());
-        synced.map_err(|error| Error::io("repair the meta page of", path, error))?;
-    }
     opened.meta = meta;
     Ok(token)
+}
+
+/// Writes a recovered meta page, because the next commit overwrites the only valid one.
+pub(super) fn write_meta(file: &dyn File, path: &Path, meta: &Meta, token: u64) -> Result<()> {
+    let page = [&meta.encode(meta.slot())[..], &token.to_le_bytes()].concat();
+    let written = file.write_all_at(&page, meta.slot() * u64::from(meta.page_size));
+    let synced = written.and_then(|()| file.sync_data());
+    synced.map_err(|error| Error::io("repair the meta page of", path, error))
 }

@@ -93,3 +93,35 @@ fn the_copy_survives_a_rewrite_of_the_checksum_file() {
         assert_eq!(rows(&without_meta(&fs, slot)) as u64, count);
     }
 }
+
+#[test]
+fn the_first_commit_after_lost_checksums_has_a_copy() {
+    let fs = sample();
+    open(&fs).unwrap().mirror_meta().unwrap();
+    fs.remove_file("/db.sums".as_ref()).unwrap();
+    let db = open(&fs).unwrap();
+    db.mirror_meta().unwrap();
+    db.commit(&revisions(20, 30, 60)).unwrap();
+    for slot in 0..2 {
+        assert_eq!(rows(&without_meta(&fs, slot)), 30);
+    }
+}
+
+#[test]
+fn a_copy_from_a_newer_version_of_the_file_is_not_written() {
+    let fs = sample();
+    let mut old = fs.read("/db".as_ref()).unwrap();
+    let db = open(&fs).unwrap();
+    db.commit(&revisions(20, 30, 60)).unwrap();
+    let slot = db.btree_snapshot().txid() % 2;
+    drop(db);
+    old.resize(fs.read("/db".as_ref()).unwrap().len(), 0);
+    let file = fs.open("/db".as_ref(), OpenOptions::read_write()).unwrap();
+    file.write_all_at(&old, 0).unwrap();
+    file.sync_data().unwrap();
+
+    let fs = without_meta(&fs, slot);
+    assert!(open(&fs).unwrap_err().is_corruption());
+    fs.remove_file("/db.sums".as_ref()).unwrap();
+    assert_eq!(rows(&fs), 20);
+}
