@@ -26,6 +26,15 @@ pub(super) fn warn_of_log(file: &Path, reason: impl std::fmt::Display) {
     }
 }
 
+/// `Db` recovers a corrupt meta page from its copy, but the tools read the other page.
+pub(super) fn warn_of_meta(file: &Path) {
+    drop(writeln!(
+        std::io::stderr(),
+        "warning: a meta page of {} is invalid, so the newest commit may not be shown",
+        file.display()
+    ));
+}
+
 /// Applies the log in memory, with the database's own recovery code.
 pub(super) fn replay(file: &Path) -> varve_mvcc::Result<varve_mvcc::Snapshot> {
     let options = Db::options().file_system(LookFs::shared());

@@ -10,8 +10,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, bail};
-use varve_backend::Snapshot;
+use bytes::Bytes;
 use varve_backend::bbolt::{META_LEN, Meta, MetaFault};
+use varve_backend::{Direction, KeyRange, Snapshot};
 use varve_backend_btree::{BtreeEngine, BtreeOptions, BtreeSnapshot};
 use varve_backend_lsm::LsmEngine;
 use varve_vfs::{File, OpenOptions};
@@ -93,8 +94,40 @@ impl DbFile {
                 Ok(snapshot) => *file.replayed.get_mut() = Some((snapshot, base)),
                 Err(error) => warn_of_log(&file.path, error),
             }
+        } else if file.has_lost_meta() {
+            embedded::warn_of_meta(&file.path);
         }
         Ok(file)
+    }
+
+    /// Whether Varve wrote this file, and exactly one of its meta pages is invalid.
+    fn has_lost_meta(&self) -> bool {
+        let is_lost = |file: Arc<dyn File>| {
+            let page_size = meta(&*file, 0).map_or(4096, |meta| meta.page_size.into());
+            metas(&*file, page_size).iter().flatten().count() == 1
+        };
+        self.path.with_added_extension("sums").exists() && self.open().is_ok_and(is_lost)
+    }
+
+    /// The rows of the `key` bucket after `revision`, if an embedded database's log was applied.
+    pub(super) fn logged_rows(&self, revision: i64) -> Result<Vec<(Bytes, Bytes)>> {
+        let mut rows = Vec::new();
+        if self.replayed.borrow().is_none() {
+            return Ok(rows);
+        }
+        // A row's key begins with its big-endian revision.
+        let later = KeyRange::from(Bytes::copy_from_slice(
+            &revision.saturating_add(1).to_be_bytes(),
+        ));
+        self.look(|snapshot| {
+            rows.clear();
+            let mut scan = snapshot.scan(varve_mvcc::schema::KEY, &later, Direction::Forward)?;
+            while let Some(row) = scan.next()? {
+                rows.push(row);
+            }
+            Ok(())
+        })?;
+        Ok(rows)
     }
 
     fn find(path: &Path, timeout: Duration, watched: bool) -> Result<Self> {

@@ -130,7 +130,7 @@ pub(crate) fn read(
     recovered.compacted = scheduled
         .max(compaction(schema::META_FINISHED_COMPACT))
         .unwrap_or(0);
-    read_rows(&mut source, &mut recovered, visit)?;
+    read_rows(db, &mut source, &mut recovered, visit)?;
     Ok(recovered)
 }
 
@@ -154,13 +154,14 @@ fn read_records(source: &mut Source, bucket: Bucket, recovered: &mut Recovered) 
 }
 
 fn read_rows(
+    db: &DbFile,
     source: &mut Source,
     recovered: &mut Recovered,
     visit: &mut dyn FnMut(Row) -> Result<()>,
 ) -> Result<()> {
     let mut revisions = Revisions::new(recovered.compacted);
     let is_checksummed = source.is_checksummed;
-    source.read_bucket(schema::KEY, &mut |pair| {
+    let mut add = |revisions: &mut Revisions, pair: Result<(Bytes, Bytes), String>| {
         let row = pair.and_then(|(key, value)| {
             Row::decode(&key, value, is_checksummed)
                 .ok_or_else(|| format!("dropped the invalid row \"{}\"", key.escape_ascii()))
@@ -171,7 +172,14 @@ fn read_rows(
             Err(cause) => revisions.gap(cause),
         }
         Ok(())
-    })?;
+    };
+    source.read_bucket(schema::KEY, &mut |pair| add(&mut revisions, pair))?;
+    match db.logged_rows(revisions.latest()) {
+        Ok(rows) => rows
+            .into_iter()
+            .try_for_each(|row| add(&mut revisions, Ok(row)))?,
+        Err(error) => revisions.gap(error.to_string()),
+    }
     // A revision's row never changes, so an unreferenced copy can fill a gap. It may have been
     // compacted, though, which is why filling a gap does not make any key certain.
     recovered.uncertain_before = revisions.finish();

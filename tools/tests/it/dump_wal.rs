@@ -361,5 +361,17 @@ fn the_rows_of_a_crashed_embedded_database_include_its_log() {
         let hash = |out: &str| out.split_once("Hash: ").unwrap().1.to_owned();
         assert_eq!(hash(&found.out), hash(&expected.out));
     }
+    let [source_path, crashed_path] = [source, crashed].map(|dir| dir.to_str().unwrap());
+    let dump = |args: &[&str]| crate::tool::run_in(source, "etcd-dump-db", args);
+    for command in ["get", "history"] {
+        let found = dump(&[command, crashed_path, "color"]);
+        assert!(found.out.contains("red"), "{}{}", found.out, found.err);
+    }
+    assert_eq!(dump(&["diff", source_path, crashed_path]).code, Some(0));
     assert!(crate::tool::state_of(crashed) == before);
+
+    let mut file = std::fs::read(source.join("db")).unwrap();
+    file[40] ^= 1;
+    std::fs::write(source.join("db"), file).unwrap();
+    assert!(dump(&["hash-kv", source_path]).err.contains("a meta page"));
 }
