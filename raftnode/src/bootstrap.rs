@@ -316,11 +316,11 @@ pub fn open_with_durable_state(
     let from_file = snapshotter.load_newest_valid(&known)?;
     let file_index = from_file.as_ref().map_or(0, |s| s.metadata.index);
     let snapshot = known
-        .into_iter()
+        .iter()
         .filter(|record| record.index > file_index && is_durable(record.index))
         .filter_map(|record| {
             Some(SnapshotMetadata {
-                conf_state: record.conf_state?,
+                conf_state: record.conf_state.clone()?,
                 index: record.index,
                 term: record.term,
             })
@@ -358,6 +358,19 @@ pub fn open_with_durable_state(
         |first: &Entry| first.term < metadata.term && first.index > hard_state.commit;
     if replay.entries.first().is_some_and(is_superseded) {
         replay.entries.clear();
+    }
+    // A snapshot from another member raises the commit index over the entries that it replaces.
+    let contradicts = |record: &&walpb::Snapshot| {
+        let at = replay
+            .entries
+            .binary_search_by_key(&record.index, |entry| entry.index);
+        at.is_ok_and(|at| replay.entries[at].term != record.term)
+    };
+    if let Some(record) = known.iter().find(contradicts) {
+        return Err(Error::SupersededEntries {
+            dir: wal_dir.to_owned(),
+            index: record.index,
+        });
     }
     let last = replay.entries.last().map_or(metadata.index, |e| e.index);
     if hard_state.commit > last {

@@ -91,6 +91,15 @@ pub enum Error {
     /// A thread could not be started.
     #[error("failed to start a thread: {0}")]
     Thread(#[source] std::io::Error),
+    /// A snapshot has replaced entries that are still in the WAL, and that snapshot is missing.
+    #[error("the snapshot at index {index} is missing, and the entries that it replaced in {} were never committed", dir.display())]
+    #[non_exhaustive]
+    SupersededEntries {
+        /// The WAL directory.
+        dir: PathBuf,
+        /// The index of the snapshot.
+        index: u64,
+    },
 }
 
 /// Why a request to the node was rejected or failed.

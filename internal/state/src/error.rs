@@ -140,7 +140,9 @@ impl StartError {
     /// Whether the database is corrupt or missing.
     pub fn is_database_damage(&self) -> bool {
         match self {
-            Self::Damaged(_) | Self::DatabaseBehind { .. } => true,
+            Self::Damaged(_)
+            | Self::DatabaseBehind { .. }
+            | Self::Raft(varve_raftnode::Error::SupersededEntries { .. }) => true,
             Self::Unrecovered { cause, .. } => {
                 cause.as_deref().is_some_and(Self::is_database_damage)
             }

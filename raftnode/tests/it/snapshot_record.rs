@@ -77,3 +77,20 @@ fn a_crash_leaves_the_old_log_or_one_that_ends_at_the_snapshot() {
         }
     }
 }
+
+#[test]
+fn entries_that_a_lost_snapshot_replaced_are_not_replayed() {
+    let disk = disk();
+    continue_at(open(&disk), 5).unwrap();
+    disk.create_dir_all("/empty".as_ref(), 0o700).unwrap();
+    let opened = varve_raftnode::open(
+        &disk.shared(),
+        "/wal".as_ref(),
+        "/empty".as_ref(),
+        options(),
+    );
+    assert!(matches!(
+        opened,
+        Err(Error::SupersededEntries { index: 5, .. })
+    ));
+}
