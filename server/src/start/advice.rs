@@ -88,8 +88,8 @@ pub(super) const ONE_OF_TWO_BESIDE_ETCD: &str = concat!(
      database may be from before a restore. ",
     if_quorum_is_lost!()
 );
-pub(super) const PARTNER_BEHIND: &str = concat!(
-    "the other of the two voters lacks entries that this member has applied. Either it has lost them, or this database is \
+pub(super) const PARTNER_DIFFERS: &str = concat!(
+    "the other of the two voters lacks entries that this member has applied. Either it is damaged, or this database is \
      from before a restore. Keep both data directories, check that each member has the right volumes, and compare the \
      databases (etcd-dump-db diff). If the other voter has the right data, ",
     start_empty!(),
@@ -157,3 +157,6 @@ pub(super) const CHECK_DISK: &str = "check the disk with dmesg and smartctl, and
     the first repair are in member/corrupt";
 pub(super) const STOP_OLD_MEMBERS: &str = "to finish the restore, stop the members that were not restored, restore the same snapshot \
     on each, and then start all members. A new --initial-cluster-token keeps restored members apart from old ones";
+pub(super) const FINISH_CATCH_UP: &str = "start both voters without --force-new-cluster. If the other one is lost, the most \
+    recent database is in the newest set in member/corrupt: restore it (varveutl snapshot restore) with --skip-hash-check. To \
+    force a cluster without its last writes, delete member/repair";

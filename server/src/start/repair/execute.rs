@@ -128,9 +128,13 @@ impl Repair<'_> {
             }
             Plan::Join(peer) => recovered.first = self.join_restored(survey.reached(peer)),
             Plan::Fetch(peer) => {
+                let image = match self.fetch(case, survey.reached(peer), network)? {
+                    Ok(image) => image,
+                    Err(failure) => return Ok(Err(failure)),
+                };
                 self.ensure_log(survey.reached(peer))?;
-                let fetch = |case: &Case| self.fetch(case, survey.reached(peer), network);
-                return self.replace_database(case, Action::RepairFromPeer, fetch);
+                case.journal.replaced_index = case.acknowledged;
+                return self.replace_database(case, Action::RepairFromPeer, |_| Ok(image));
             }
             Plan::Copy(peer) => {
                 let fetch = |case: &Case| self.copy(case, survey.reached(peer), network);
@@ -410,6 +414,9 @@ impl Repair<'_> {
             return Ok(self.config.force_new_cluster);
         }
         let journal = self.journal()?;
+        if !journal.was_forced {
+            self.reject_force_during_catch_up(&journal)?;
+        }
         Ok(!journal.was_forced || !journal.is_for_member(&self.scan(Depth::Beginning)?))
     }
 

@@ -44,7 +44,7 @@ impl Case {
                     || self.local.is_one_of_two
                         && !history.reaches(self.target.0, self.applied_term) =>
             {
-                advice::PARTNER_BEHIND
+                advice::PARTNER_DIFFERS
             }
             Some(Some(_)) => advice::ONE_OF_TWO,
             Some(None) => advice::ONE_OF_TWO_BESIDE_ETCD,

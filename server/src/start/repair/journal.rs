@@ -65,6 +65,8 @@ pub(super) struct Journal {
     pub(super) installing: Option<Image>,
     /// Whether the cluster has replaced the member `lost_id`, and its files are being moved aside.
     pub(super) abandoning: bool,
+    /// The applied index of a database that was replaced with the other voter's.
+    pub(super) replaced_index: u64,
     pub(super) completed: Option<Action>,
     pub(super) uses_lsm: bool,
     /// Restarts and repairs since the member was last ready, or last gave up.

@@ -2,13 +2,22 @@
 //!
 //! It must not replay the log from the beginning: an earlier membership can make it the only voter, and it would then
 //! elect itself. Nor can it keep its own database, whose history nothing proves without the lost entries.
+use std::path::Path;
+
+use varve_backend::{Direction, Engine as _, KeyRange};
+use varve_mvcc::schema;
 use varve_state::StartError;
+use varve_state::data_dir::unusable;
+use varve_state::database::Database;
 
 use super::Repair;
 use super::case::Case;
 use super::image::Image;
+use super::journal::Journal;
 use super::survey::{Network, Reached};
 use crate::member::copy;
+use crate::member::history::Depth;
+use crate::start::advice;
 
 impl Repair<'_> {
     /// Creates an empty WAL under the listed ID, unless there is one.
@@ -21,20 +30,73 @@ impl Repair<'_> {
         Ok(())
     }
 
+    /// The inner error is a failed download, which can be retried.
     pub(super) fn fetch(
         &self,
         case: &Case,
         partner: &Reached,
         network: &dyn Network,
-    ) -> Result<Image, String> {
-        let image = Image::received(network.download(partner, listed_id(partner))?);
-        if image.index < case.snapshot_index {
-            drop(self.fs.remove_file(&self.image_path(&image)));
-            return Err("its database is older than this member's Raft snapshot".to_owned());
-        }
-        copy::mark(&self.fs, &self.dir.snap).map_err(|error| error.to_string())?;
-        Ok(image)
+    ) -> Result<Result<Image, String>, StartError> {
+        let image = match network.download(partner, listed_id(partner)) {
+            Ok(snapshot) => Image::received(snapshot),
+            Err(failure) => return Ok(Err(failure)),
+        };
+        let path = self.image_path(&image);
+        let refusal = if image.index < case.snapshot_index {
+            "the other voter's database is older than this member's Raft snapshot"
+        } else if !case.has_no_data() && contradicts(&case.database, &path)? {
+            "the other voter's database has other contents at the same revision"
+        } else {
+            copy::mark(&self.fs, &self.dir.snap).map_err(unusable(&self.dir.snap))?;
+            return Ok(Ok(image));
+        };
+        self.fs.remove_file(&path).map_err(unusable(&path))?;
+        let reason = format!("this member has lost WAL entries, and {refusal}");
+        Err(StartError::unrecovered(
+            None,
+            reason,
+            advice::PARTNER_DIFFERS,
+        ))
     }
+
+    /// The partner's database can be older than this member's was, until the partner's log has filled the gap.
+    pub(super) fn reject_force_during_catch_up(&self, journal: &Journal) -> Result<(), StartError> {
+        if journal.replaced_index == 0 {
+            return Ok(());
+        }
+        let scan = self.scan(Depth::Fingerprints)?;
+        if journal.is_for_member(&scan)
+            && scan.has_run
+            && scan.hard_state.commit < journal.replaced_index
+        {
+            let reason = "failed to force a new cluster: a repair has not caught up with the database that it replaced";
+            return Err(StartError::unrecovered(
+                None,
+                reason.to_owned(),
+                advice::FINISH_CATCH_UP,
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// Whether a revision differs between the database and the file. A revision never changes, but may have been compacted.
+fn contradicts(database: &Database, file: &Path) -> Result<bool, StartError> {
+    let Some(own) = database.inspect()? else {
+        return Ok(false);
+    };
+    let other = database.open_read_only(file)?;
+    let (own, other) = (own.snapshot()?, other.snapshot()?);
+    let mut rows = own.scan(schema::KEY, &KeyRange::all(), Direction::Forward)?;
+    while let Some((revision, row)) = rows.next()? {
+        if other
+            .get(schema::KEY, &revision)?
+            .is_some_and(|theirs| theirs != row)
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn listed_id(partner: &Reached) -> u64 {

@@ -5,7 +5,7 @@ use varve_proto::prost::Message as _;
 use varve_proto::raftpb::{ConfChange, Entry, EntryType};
 
 use super::group::{Group, wait_for};
-use super::operator::{copy_dir, restore, save, value, wait_logged, wipe};
+use super::operator::{alter, copy_dir, restore, save, value, wait_logged, wipe};
 use super::repair::cluster;
 
 const BOTH: [usize; 2] = [0, 1];
@@ -154,6 +154,34 @@ fn a_database_from_before_a_restore_does_not_overwrite_the_other_voter() {
     group.seats[1].flags = vec!["--auto-rejoin".into()];
     group.start(1, &BOTH, "existing");
     assert_recovers(&mut group, &id);
+}
+
+#[test]
+fn an_intact_database_is_not_exchanged_for_a_forged_one() {
+    let mut group = cluster(2, &["--backend=btree"]);
+    let copy = back_up(&mut group, 1);
+    group.ctl_at_last(&[1], &["put", "later", "genuine"]);
+    group.equal_hashes();
+    roll_back(&mut group, 1, &copy, "member/wal");
+    group.seats[0].stop();
+    let database = group.seats[0].data_dir.join("member/snap/db");
+    alter(&database, "genuine", "forgery");
+    std::fs::remove_file(database.with_extension("sums")).unwrap();
+    start_beside_follower(&mut group, "new");
+    assert!(!group.seats[1].wait_end().success());
+    wait_logged(&group, 1, "other contents at the same revision");
+}
+
+#[test]
+fn a_member_that_is_behind_its_old_database_is_not_forced() {
+    let mut group = cluster(1, &[]);
+    group.seats[0].stop();
+    let journal = group.seats[0].data_dir.join("member/repair");
+    std::fs::write(journal, r#"{"replaced_index":1000}"#).unwrap();
+    group.seats[0].flags = vec!["--force-new-cluster".into()];
+    group.start(0, &[0], "new");
+    assert!(!group.seats[0].wait_end().success());
+    wait_logged(&group, 0, "member/corrupt");
 }
 
 /// The log begins with a membership in which the founder is the only voter.
