@@ -68,7 +68,8 @@ impl Comparison {
 
     /// Whether this member's database is a copy that now counts as its own.
     pub(crate) fn confirms_copy(&self) -> bool {
-        self.own.is_copy && self.standing() == Standing::Confirmed
+        // The only other voter may be the copy's source.
+        self.own.is_copy && self.peers.len() > 1 && self.standing() == Standing::Confirmed
     }
 
     /// Describes the difference if a quorum of `voters` agrees on a state other than this member's.

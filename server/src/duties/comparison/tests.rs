@@ -51,3 +51,10 @@ fn a_database_is_confirmed_only_by_agreement() {
         );
     }
 }
+
+#[test]
+fn a_copy_is_not_confirmed_by_its_source_alone() {
+    let same = Some((1, false));
+    assert!(!comparison(true, &[same]).confirms_copy());
+    assert!(comparison(true, &[same, same]).confirms_copy());
+}
