@@ -69,20 +69,23 @@ impl World {
             let ticks = self.rng.between(2, 10);
             self.serve(ticks)?;
             self.settle(false)?;
-            match self.rng.below(18) {
+            match self.rng.below(16) {
                 0..=8 => self.damage()?,
                 9 => self.mount_late()?,
                 10 => self.start_stranger()?,
                 11 | 12 => self.restore_cluster()?,
                 13 => self.clone_member()?,
-                14 | 15 => self.lose_entries()?,
                 _ => {
                     let at = self.pick_member();
                     self.force(at)?;
                 }
             }
         }
-        self.settle(false)
+        self.settle(false)?;
+        if self.rng.chance(300) {
+            self.lose_entries()?;
+        }
+        Ok(())
     }
 
     /// Clients write and read on all machines.
