@@ -190,6 +190,18 @@ fn a_renewal_makes_a_checkpoint_void() {
 }
 
 #[test]
+fn a_checkpoint_that_the_log_has_cleared_is_not_cleared_again() {
+    let Bench { lessor, .. } = primary();
+    lessor.grant(1, 1000);
+    lessor.checkpoint(1, 700);
+    lessor.renew(1).unwrap();
+    assert!(lessor.has_checkpoint(1));
+    lessor.checkpoint(1, 0);
+    assert!(!lessor.has_checkpoint(1));
+    assert!(lessor.due_checkpoints(10).is_empty());
+}
+
+#[test]
 fn a_checkpoint_that_is_cleared_after_the_promotion_does_not_end_the_lease() {
     let Bench { clock, lessor } = bench();
     lessor.grant(1, 1000);
@@ -475,6 +487,9 @@ proptest! {
                             lease.offer = lease.expiry;
                         }
                         lease.remaining = left;
+                        if left == 0 {
+                            cleared.remove(&id);
+                        }
                     }
                 }
                 Step::Promote(extend) => {
