@@ -6,6 +6,10 @@ use std::path::{Path, PathBuf};
 
 use crate::fs::{Fs, OpenOptions, parent_dir};
 
+mod staged;
+
+pub use staged::StagedDir;
+
 /// The name prefix of the temporary files of [`write_file`]. etcd and Varve delete such files from the snapshot
 /// directory at startup.
 pub const TEMPORARY_PREFIX: &str = "tmp";
@@ -58,7 +62,8 @@ pub fn create_dir_all(fs: &dyn Fs, path: &Path, mode: u32) -> io::Result<()> {
 }
 
 /// Creates a staging directory next to `path`, with permission bits `mode`. Fill it, and then call [`place_dir`] to
-/// create `path` atomically. Leftovers from an interrupted attempt are removed.
+/// create `path` atomically. Leftovers from an interrupted attempt are removed, so use [`StagedDir`] if another attempt
+/// may still be running.
 ///
 /// # Errors
 /// `AlreadyExists` if `path` exists, or another I/O error.

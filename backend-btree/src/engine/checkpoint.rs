@@ -17,20 +17,12 @@ impl BtreeEngine {
     /// Copies the newest commit into the directory `to`, as a file with the name of this one.
     pub(super) fn copy_to(&self, to: &Path) -> Result<Checkpoint> {
         let mut image = self.export()?;
-        let staged = durable::stage_dir(&*self.fs, to, 0o700);
+        let staged = durable::StagedDir::create(&*self.fs, to, 0o700);
         let staged = staged.map_err(|e| Error::io("create", to, e))?;
         let name = self.path.file_name().unwrap_or("db".as_ref());
-        let copied = self
-            .write_image(&mut *image, &staged.join(name))
-            .and_then(|()| {
-                let placed = durable::place_dir(&*self.fs, &staged, to);
-                placed.map_err(|e| Error::io("install checkpoint", to, e))
-            });
-        if copied.is_err() {
-            // The first error is the one that matters.
-            drop(self.fs.remove_dir_all(&staged));
-        }
-        copied?;
+        self.write_image(&mut *image, &staged.path().join(name))?;
+        let placed = staged.place();
+        placed.map_err(|e| Error::io("install checkpoint", to, e))?;
         Ok(Checkpoint {
             total_bytes: image.len(),
             shared_bytes: 0,

@@ -23,21 +23,15 @@ impl Keeper {
     /// Makes a directory `to` with the newest commit.
     pub(crate) fn copy_to(&mut self, store: &Store, to: &Path) -> Result<Checkpoint> {
         let fs = &store.fs;
-        let staged = durable::stage_dir(&**fs, to, 0o700);
+        let staged = durable::StagedDir::create(&**fs, to, 0o700);
         let staged = staged.map_err(|e| Error::io("create", to, e))?;
         // A failure here is the store's. What fails below is the copy's alone.
         let recorded = self.record_newest(store);
         recorded.inspect_err(|error| store.fail(error))?;
-        let copy = self.fill(store, &staged).and_then(|copy| {
-            let placed = durable::place_dir(&**fs, &staged, to);
-            placed.map_err(|e| Error::io("install checkpoint", to, e))?;
-            Ok(copy)
-        });
-        if copy.is_err() {
-            // The first error is the one that matters.
-            drop(fs.remove_dir_all(&staged));
-        }
-        copy
+        let copy = self.fill(store, staged.path())?;
+        let placed = staged.place();
+        placed.map_err(|e| Error::io("install checkpoint", to, e))?;
+        Ok(copy)
     }
 
     fn fill(&self, store: &Store, staged: &Path) -> Result<Checkpoint> {

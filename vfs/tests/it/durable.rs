@@ -133,3 +133,23 @@ fn a_crash_anywhere_leaves_a_whole_new_directory_or_none() {
         assert!(finished);
     }
 }
+
+#[test]
+fn a_staged_directory_excludes_other_attempts_and_drops_leftovers() {
+    let dir = tempfile::tempdir().unwrap();
+    let (target, leftover) = (dir.path().join("copy"), dir.path().join("tmp.copy"));
+    let stage = || durable::StagedDir::create(&varve_vfs::RealFs, &target, 0o700);
+    std::os::unix::fs::symlink(dir.path(), &leftover).unwrap();
+    assert!(stage().unwrap_err().to_string().contains("symbolic link"));
+    std::fs::remove_file(&leftover).unwrap();
+    drop(stage().unwrap());
+    assert!(!leftover.exists());
+
+    std::fs::create_dir_all(leftover.join("old")).unwrap();
+    let first = stage().unwrap();
+    std::fs::write(first.path().join("data"), "first").unwrap();
+    assert!(stage().unwrap_err().to_string().contains("another attempt"));
+    first.place().unwrap();
+    assert_eq!(varve_vfs::RealFs.read_dir(&target).unwrap(), ["data"]);
+    assert!(stage().is_err() && !leftover.exists());
+}
