@@ -81,6 +81,14 @@ impl ChecksumFile {
         Ok(table)
     }
 
+    /// Reads the file as the next opening would.
+    pub(crate) fn verify(&self, pages: u64) -> Result<()> {
+        if self.is_stored() {
+            Self::new(self.fs.clone(), self.path.clone()).load(self.token, pages, true)?;
+        }
+        Ok(())
+    }
+
     /// Whether the file has the checksums of the newest commit.
     pub(crate) fn is_stored(&self) -> bool {
         self.log.is_some()

@@ -66,6 +66,13 @@ impl BtreeEngine {
         else {
             return Ok(None);
         };
+        // A standalone file has no other copy to be compared with once its checksums are lost.
+        if from.offset == 0
+            && pages.generations.is_some()
+            && let Some(checksums) = &writer.checksums
+        {
+            checksums.verify(pages.high_water)?;
+        }
         let end = first
             .saturating_add((max_bytes / self.page_size).max(1))
             .min(limit);

@@ -235,6 +235,7 @@ impl Shared {
                 "the database had committed revision {in_engine}, but it and its log end at {reached}"
             )));
         }
+        reject_other_history(&store, &records)?;
         for Record {
             revision,
             operations,
@@ -259,6 +260,24 @@ impl Shared {
         self.subscriptions.advance(store.revision());
         Ok(())
     }
+}
+
+/// The engine has other writes at a logged revision if it was changed without the log, as an older release would do.
+fn reject_other_history(store: &Store, records: &[Record]) -> Result<()> {
+    let view = store.read();
+    let readable = view.compact_revision().max(1)..=view.revision();
+    for record in records.iter().filter(|r| readable.contains(&r.revision)) {
+        for operation in &record.operations {
+            let stored = view.get_at(&operation.key, record.revision)?;
+            if stored.map(|pair| pair.value) != operation.value {
+                return Err(corrupt(format!(
+                    "the log and the database have different writes at revision {}; to keep the database's, move db.wal aside",
+                    record.revision
+                )));
+            }
+        }
+    }
+    Ok(())
 }
 
 fn corrupt(what: String) -> Error {

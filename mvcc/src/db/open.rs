@@ -7,7 +7,7 @@
 //! | A directory that contains `manifest` | LSM |
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -71,14 +71,15 @@ pub(super) fn engine(options: &DbOptions, path: &Path) -> Result<Opened> {
         let reason = format!("the {kind} engine needs the `{kind}` feature of varve-mvcc");
         return Err(open_error(path, reason));
     };
-    let target = match kind {
-        EngineKind::Btree if !is_file => path.join(BTREE_FILE),
-        _ => path.to_owned(),
-    };
     let file = if is_file {
-        path.to_owned()
+        beside_sidecars(&options.fs, path)
     } else {
-        path.join(BTREE_FILE)
+        beside_sidecars(&options.fs, &path.join(BTREE_FILE))
+    };
+    let target = if kind == EngineKind::Btree {
+        file.as_path()
+    } else {
+        path
     };
     reject_lost_file(fs, &file)?;
     if found.is_none() {
@@ -90,7 +91,7 @@ pub(super) fn engine(options: &DbOptions, path: &Path) -> Result<Opened> {
         create_dir(fs, path)?;
     }
     let (engine, log) =
-        open(fs, &target, options.is_read_only, is_file).map_err(|error| match error.kind() {
+        open(fs, target, options.is_read_only, is_file).map_err(|error| match error.kind() {
             ErrorKind::Locked { .. } => Error::Locked {
                 path: path.to_owned(),
             },
@@ -122,6 +123,7 @@ fn opener(kind: EngineKind) -> Option<Opener> {
                 ..BtreeOptions::default()
             };
             let engine = Arc::new(BtreeEngine::open_standalone(Arc::clone(fs), path, options)?);
+            reject_unusable_checksums(&engine)?;
             // A single file stays complete by itself, because it may be meant for etcd.
             let log = super::log::wal::WalLog::new(Arc::clone(fs), &engine, !is_file);
             Ok((engine, Some(Box::new(log))))
@@ -141,6 +143,37 @@ fn opener(kind: EngineKind) -> Option<Opener> {
         }),
         #[cfg(not(all(feature = "btree", feature = "lsm")))]
         _ => None,
+    }
+}
+
+/// Resolves a symbolic link to a B+tree file, so that all its names share one log and one set of checksums.
+fn beside_sidecars(fs: &DynFs, file: &Path) -> PathBuf {
+    // The file may have been moved and replaced by the link.
+    let has_own = || {
+        fs.exists(&file.with_added_extension("sums"))
+            .unwrap_or(true)
+    };
+    let is_real = fs.working_dir().is_some();
+    let resolved = (is_real && file.is_symlink() && !has_own()).then(|| file.canonicalize().ok());
+    resolved.flatten().unwrap_or_else(|| file.to_owned())
+}
+
+/// New checksums would make any corruption in the tree look intact. A file that was copied alone has none to lose.
+#[cfg(feature = "btree")]
+fn reject_unusable_checksums(
+    engine: &varve_backend_btree::BtreeEngine,
+) -> varve_backend::Result<()> {
+    let Some(error) = engine.checksum_file_error() else {
+        return Ok(());
+    };
+    match error.kind() {
+        ErrorKind::Io { source, .. } if source.kind() == io::ErrorKind::NotFound => Ok(()),
+        ErrorKind::Io { .. } => Err(error.clone()),
+        _ => {
+            let what =
+                format!("{error}; to accept the data without verifying it, delete that file");
+            Err(ErrorKind::Content { what }.into())
+        }
     }
 }
 
@@ -240,15 +273,10 @@ impl Location {
         if self.is_lsm {
             return Ok(engine.checkpoint(to).map(drop)?);
         }
-        let fs = &*self.fs;
-        let staged = durable::stage_dir(fs, to, 0o700).map_err(io_error("create", to))?;
-        let copied = self
-            .write_image(engine, &staged.join(BTREE_FILE))
-            .and_then(|()| durable::place_dir(fs, &staged, to).map_err(io_error("create", to)));
-        if copied.is_err() {
-            drop(fs.remove_dir_all(&staged));
-        }
-        copied
+        let staged = durable::StagedDir::create(&*self.fs, to, 0o700);
+        let staged = staged.map_err(io_error("create", to))?;
+        self.write_image(engine, &staged.path().join(BTREE_FILE))?;
+        staged.place().map_err(io_error("create", to))
     }
 
     fn write_image(&self, engine: &dyn Engine, path: &Path) -> Result<()> {

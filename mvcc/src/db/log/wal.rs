@@ -1,6 +1,6 @@
 //! The log of a B+tree database: a `varve-wal` directory with one etcd transaction request per revision.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::hash::{BuildHasher as _, RandomState};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
@@ -128,31 +128,40 @@ impl WalLog {
         Ok(())
     }
 
-    /// A corrupt record can look like a torn one. It is not if a later entry says that it was synced.
-    ///
-    /// `id` is `None` if the metadata is unreadable, in which case any entry counts.
-    fn reject_synced_after(&self, last_read: u64, id: Option<u64>) -> Result<()> {
+    /// The last index that any readable entry reports as synced, by log ID.
+    fn synced_indexes(&self) -> Result<BTreeMap<u64, u64>> {
         let names = self.fs.read_dir(&self.dir);
-        let names = names.map_err(|error| Error::io("list", &self.dir, error))?;
-        let paths = names.iter().map(|name| self.dir.join(name));
-        for path in paths.filter(|path| path.extension() == Some("wal".as_ref())) {
-            let segment = SegmentSalvage::open(&self.fs, &path).map_err(|e| self.convert(e))?;
-            let entries = segment
-                .flatten()
-                .filter(|record| record.kind == RecordKind::Entry);
-            let mut entries = entries.filter_map(|record| decode(record.data));
-            if entries.any(|entry| entry.synced > last_read && id.is_none_or(|id| id == entry.log))
-            {
-                return Err(self.corrupt(format_args!(
-                    "the entry after index {last_read} was synced, but is unreadable"
-                )));
+        let mut names = names.map_err(|error| Error::io("list", &self.dir, error))?;
+        names.retain(|name| Path::new(name).extension() == Some("wal".as_ref()));
+        if names.is_empty() {
+            return Err(self.corrupt("it has no segment"));
+        }
+        let mut synced = BTreeMap::new();
+        for name in names {
+            let segment = SegmentSalvage::open(&self.fs, &self.dir.join(&name));
+            let mut has_header = false;
+            for record in segment.map_err(|error| self.convert(error))?.flatten() {
+                has_header |= record.kind == RecordKind::Metadata;
+                if record.kind == RecordKind::Entry
+                    && let Some(entry) = decode(record.data)
+                {
+                    let index = synced.entry(entry.log).or_default();
+                    *index = entry.synced.max(*index);
+                }
+            }
+            // A segment gets its name only after its header is synced.
+            if !has_header {
+                return Err(self.corrupt(format_args!("{name} has no header")));
             }
         }
-        Ok(())
+        Ok(synced)
     }
 
     fn corrupt(&self, what: impl std::fmt::Display) -> Error {
-        let what = format!("{}: {what}", self.dir.display());
+        let what = format!(
+            "{}: {what}; to open the database without its newest commits, move that directory aside",
+            self.dir.display()
+        );
         ErrorKind::Content { what }.into()
     }
 
@@ -171,9 +180,11 @@ impl WalLog {
 impl Log for WalLog {
     fn read(&self) -> Result<Contents> {
         let (fs, dir, convert) = (&self.fs, &self.dir, |error| self.convert(error));
-        if !self.is_present()? || !Wal::exists(fs, dir).map_err(convert)? {
+        if !self.is_present()? {
             return Ok(Contents::default());
         }
+        // This pass comes first, because a tool may read the log while it grows.
+        let synced = self.synced_indexes()?;
         let wal = Wal::open_all_read_only(fs, dir).map_err(convert)?;
         let (mut contents, mut last_read, mut id) = (Contents::default(), 0, None);
         for record in wal.records().map_err(convert)? {
@@ -215,7 +226,13 @@ impl Log for WalLog {
                 _ => {}
             }
         }
-        self.reject_synced_after(last_read, id)?;
+        let id = id.ok_or_else(|| self.corrupt("its header is unreadable"))?;
+        // A corrupt record can look like a torn one. It is not if a later entry says that it was synced.
+        if synced.get(&id).is_some_and(|index| *index > last_read) {
+            return Err(self.corrupt(format_args!(
+                "the entry after index {last_read} was synced, but is unreadable"
+            )));
+        }
         Ok(contents)
     }
 

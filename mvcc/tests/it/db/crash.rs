@@ -69,7 +69,7 @@ fn work(fixture: &Fixture) -> i64 {
         if !batched {
             durable = n;
         }
-        if n % 5 == 0 && db.compact(n).is_err() {
+        if n % 5 == 0 && db.compact(n).is_err() || n == 10 && db.reclaim().is_err() {
             break;
         }
     }
@@ -91,10 +91,18 @@ fn verify(crashed: &Fixture, rule: CrashRule, seed: u64, durable: i64) {
         ..Fixture::new(crashed.engine)
     };
     let what = format!("{rule:?} after operation {seed}");
+    let read_only = (durable > 0).then(|| {
+        let db = fixture.options().read_only(true).open(PATH).expect(&what);
+        texts(db.range(..).unwrap())
+    });
     let db = fixture.options().open(PATH).expect(&what);
     let recovered = db.revision() - 1;
     assert!(recovered >= durable, "{what}: {recovered} of {durable}");
     assert_eq!(texts(db.range(..).unwrap()), expected(recovered), "{what}");
+    assert!(
+        read_only.is_none_or(|pairs| pairs == expected(recovered)),
+        "{what}"
+    );
     assert_eq!(db.history("aborted").unwrap().len(), 0, "{what}");
     assert_eq!(db.ttl("session").unwrap(), (recovered > 0).then_some(TTL));
 

@@ -348,3 +348,50 @@ fn a_relative_path_survives_a_change_of_directory() {
         }
     }
 }
+
+#[test]
+fn corrupt_checksums_are_not_replaced_unnoticed() {
+    let fixture = Fixture::new(EngineKind::Btree);
+    let (db, sums) = (fixture.open(), Path::new(PATH).join("db.sums"));
+    let expected = fill(&db);
+    fixture.disk.spoil(&sums, 20).unwrap();
+    let copy = image(&fixture);
+    assert!(db.verify().unwrap_err().is_corruption());
+    for read_only in [false, true, false] {
+        let error = copy.options().read_only(read_only).open(PATH).unwrap_err();
+        assert!(error.is_corruption() && error.to_string().contains("db.sums"));
+    }
+    copy.disk.remove_file(&sums).unwrap();
+    assert_eq!(texts(copy.open().range(..).unwrap()), expected);
+}
+
+#[test]
+fn a_symbolic_link_shares_the_checksums_of_its_target() {
+    let dir = tempfile::tempdir().unwrap();
+    let (data, link) = (dir.path().join("data"), dir.path().join("db"));
+    Db::open(&data).unwrap().put("account", "balance").unwrap();
+    std::os::unix::fs::symlink(data.join("db"), &link).unwrap();
+    let mut bytes = std::fs::read(&link).unwrap();
+    while let Some(at) = bytes.windows(7).position(|text| text == b"balance") {
+        bytes[at] ^= 1;
+    }
+    std::fs::write(&link, bytes).unwrap();
+    for path in [link.as_path(), dir.path()] {
+        let read = Db::open(path).and_then(|db| db.get("account"));
+        assert!(read.unwrap_err().is_corruption());
+    }
+}
+
+#[test]
+fn a_backup_does_not_disturb_a_running_one_to_the_same_path() {
+    for engine in ENGINES {
+        let dir = tempfile::tempdir().unwrap();
+        let db = Db::options().engine(engine).open(dir.path().join("data"));
+        let (db, copy) = (db.unwrap(), dir.path().join("copy"));
+        let running = varve_vfs::durable::StagedDir::create(&varve_vfs::RealFs, &copy, 0o700);
+        let error = db.backup(&copy).unwrap_err();
+        assert!(error.to_string().contains("another attempt"), "{error}");
+        assert!(running.unwrap().path().exists());
+        db.backup(&copy).unwrap();
+    }
+}

@@ -88,6 +88,38 @@ fn a_log_that_continues_a_newer_database_is_rejected() {
     );
 }
 
+#[test]
+fn an_emptied_or_deleted_segment_is_not_taken_for_a_torn_one() {
+    let fixture = Fixture::new(EngineKind::Btree);
+    let db = fixture.open();
+    db.put("a", "1").unwrap();
+    let disk = fixture.disk.crash_image(CrashRule::LoseUnsynced, 0);
+    let open = || Db::options().file_system(disk.shared()).open(PATH);
+    let path = Path::new(PATH).join("db.wal/0000000000000000-0000000000000000.wal");
+    let file = disk.open(&path, OpenOptions::read_write()).unwrap();
+    file.write_all_at(&[0; 512], 0).unwrap();
+    assert!(open().unwrap_err().is_corruption());
+    file.set_len(0).unwrap();
+    assert!(open().unwrap_err().is_corruption());
+    disk.remove_file(&path).unwrap();
+    assert!(open().unwrap_err().is_corruption());
+}
+
+#[test]
+fn a_log_is_not_applied_to_a_tree_that_was_written_without_it() {
+    let fixture = Fixture::new(EngineKind::Btree);
+    let db = fixture.open();
+    db.put("a", "logged").unwrap();
+    db.put("b", "logged").unwrap();
+    let disk = fixture.disk.crash_image(CrashRule::LoseUnsynced, 0);
+    let open = || Db::options().file_system(disk.shared()).open("/other");
+    open().unwrap().put("z", "other").unwrap();
+    let log = Path::new(PATH).join("db.wal");
+    disk.rename(&log, "/other/db.wal".as_ref()).unwrap();
+    let error = open().unwrap_err().to_string();
+    assert!(error.contains("different writes at revision 2"), "{error}");
+}
+
 /// A sector of zeros makes a corrupt record look torn.
 #[test]
 fn a_corrupt_record_before_synced_ones_is_not_taken_for_a_torn_one() {

@@ -10,12 +10,13 @@ use bytes::Bytes;
 use fastrand::Rng;
 use varve_mvcc::{
     Clock, Db, Durability, EngineKind, Error, Result, Snapshot, Transaction, WatchOptions, Watcher,
+    WriteBatch,
 };
 
-use super::support::{Change, Fixture, change, ready};
+use super::support::{Change, Fixture, PATH, change, ready};
 
 const SEEDS: u64 = 6;
-const STEPS: usize = 200;
+const STEPS: usize = 240;
 
 /// Value and deadline by key.
 type State = BTreeMap<Bytes, (Bytes, Option<u64>)>;
@@ -288,6 +289,59 @@ fn single_operation(db: &Db, rng: &mut Rng, draft: &mut Draft) {
     }
 }
 
+/// A batch, or a removal from the whole database or from one keyspace.
+fn collection_operation(db: &Db, rng: &mut Rng, draft: &mut Draft) {
+    let space = db.keyspace(["a", "ab"][rng.usize(..2)]);
+    let (prefix, state) = (space.key(""), draft.state.clone());
+    let all = select(&state, |_| true);
+    let inside = select(&state, |key| key.starts_with(&prefix));
+    let strip = |(key, value): &(Bytes, Bytes)| (key.slice(prefix.len()..), value.clone());
+    assert_eq!(db.len().unwrap(), all.len());
+    assert_eq!(db.last().unwrap().as_ref(), all.last());
+    assert_eq!(space.len().unwrap(), inside.len());
+    assert_same(
+        rng,
+        space.range(..).unwrap(),
+        inside.iter().map(strip).collect(),
+    );
+    let keep = |_: &[u8], value: &[u8]| value.len() > 3;
+    let is_dropped = |key: &Bytes| !keep(key, &state[key].0);
+    match rng.u8(..8) {
+        0 => {
+            assert_eq!(db.pop_first().unwrap().as_ref(), all.first());
+            draft.delete(|key| *key == all[0].0);
+        }
+        1 => {
+            assert_eq!(space.pop_first().unwrap(), inside.first().map(strip));
+            draft.delete(|key| inside.first().is_some_and(|first| first.0 == key));
+        }
+        2 => assert_eq!(db.retain(keep).unwrap(), draft.delete(is_dropped)),
+        3 => {
+            let expected = draft.delete(|key| key.starts_with(&prefix) && is_dropped(key));
+            assert_eq!(space.retain(keep).unwrap(), expected);
+        }
+        _ => {
+            let mut batch = WriteBatch::new();
+            for _ in 0..rng.usize(..12) {
+                let (key, value) = (key(rng), value(rng));
+                let key = if rng.bool() {
+                    space.key(key).into()
+                } else {
+                    key
+                };
+                if rng.u8(..4) == 0 {
+                    batch.delete(&key);
+                    draft.delete(|other| *other == key);
+                } else {
+                    batch.put(&key, &value).unwrap();
+                    draft.put(key, value, None);
+                }
+            }
+            db.write(batch).unwrap();
+        }
+    }
+}
+
 /// Returns the number of rolled-back transactions that had written something.
 #[expect(clippy::print_stdout, reason = "identifies the failing seed")]
 fn run(engine: EngineKind, seed: u64) -> usize {
@@ -311,7 +365,7 @@ fn run(engine: EngineKind, seed: u64) -> usize {
         let now_ms = fixture.clock.now_ms();
         let mut logged = model.log.len();
         let mut draft = model.draft();
-        match rng.u8(..100) {
+        match rng.u8(..120) {
             0..60 => {
                 if transaction(&db, rng, &mut draft, now_ms) {
                     model.commit(draft);
@@ -337,10 +391,20 @@ fn run(engine: EngineKind, seed: u64) -> usize {
                 let revision = rng.i64(model.oldest..=model.revision());
                 held = Some((db.snapshot_at(revision).unwrap(), model.oldest));
             }
+            97..114 => {
+                collection_operation(&db, rng, &mut draft);
+                model.commit(draft);
+            }
+            114..117 => {
+                db.reclaim().unwrap();
+            }
             _ => {
                 held = None;
                 db.close().unwrap();
                 assert!(watcher.next().is_none());
+                let reader = fixture.options().read_only(true).open(PATH).unwrap();
+                model.check(rng, &reader.snapshot().unwrap(), model.oldest);
+                reader.close().unwrap();
                 fixture.clock.advance_ms(rng.u64(0..6) * 100);
                 (db, watcher) = open();
                 model.expire(fixture.clock.now_ms());
