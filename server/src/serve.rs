@@ -204,6 +204,8 @@ async fn serve(
         if joined.is_err() {
             // The member is stopping. The cause decides whether it is repaired, so let the branch below report it.
             tokio::time::sleep(CAUSE_TIMEOUT).await;
+        } else {
+            running.wait_for_archive().await;
         }
         joined
     };

@@ -116,6 +116,12 @@ impl Running {
         self.core.waiters().fail_all(RpcError::Stopped);
     }
 
+    pub(crate) async fn wait_for_archive(&self) {
+        if let Some(archiver) = &self.archiver {
+            archiving::wait_for_first_base(archiver).await;
+        }
+    }
+
     /// What a restart needs to know about this run's failure.
     pub(crate) fn ended(&self) -> Ended {
         let is_outvoted = self.core.is_outvoted.load(Ordering::SeqCst);

@@ -1,5 +1,6 @@
 //! Starts the archiver of a member that runs with `--archive`.
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use varve_archive::{ArchiveError, ArchiveThreads, Archiver, Local, Policy, Repository, Writer};
 use varve_raftnode::Node;
@@ -11,6 +12,9 @@ use varve_vfs::DynFs;
 use crate::config::Config;
 use crate::duties::archive::ArchiveTap;
 use crate::observe::metrics::Metrics;
+
+const FIRST_BASE_TIMEOUT: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The archive's settings, checked before the data directory is touched.
 pub(super) struct Archiving {
@@ -66,4 +70,12 @@ pub(super) fn nonce() -> Result<u64, StartError> {
 
 fn failed(error: ArchiveError) -> StartError {
     StartError::Other(error.to_string())
+}
+
+/// Delays clients briefly, so that the first writes after a creation or a restore are recovery points too.
+pub(super) async fn wait_for_first_base(archiver: &ArchiveThreads) {
+    let began = Instant::now();
+    while archiver.awaits_first_base() && began.elapsed() < FIRST_BASE_TIMEOUT {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
 }

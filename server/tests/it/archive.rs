@@ -301,6 +301,26 @@ fn a_busy_member_writes_no_more_files_than_its_lag_asks_for() {
 }
 
 #[test]
+fn the_first_write_is_a_recovery_point() {
+    require_varve();
+    let dir = scratch();
+    let archive = Archive {
+        varveutl: varve_testkit::program("varveutl"),
+        dir: scratch(),
+    };
+    std::fs::create_dir(archive.dir.path().join("archive")).unwrap();
+    let server = archived(dir.path(), &archive.url(), &[]).start();
+    block_on(async {
+        let mut client = Client::connect(&server).await;
+        client.put("first", "v").await;
+        client.put("second", "v").await;
+    });
+    recovery::put_verified(&server, "third");
+    server.stop();
+    assert_eq!(archive.restore("--to-revision=2").unwrap().kvs.len(), 1);
+}
+
+#[test]
 fn a_directory_that_goes_away_costs_a_metric_and_nothing_else() {
     require_varve();
     let dir = scratch();

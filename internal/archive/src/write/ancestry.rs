@@ -70,6 +70,11 @@ impl Discovery {
     }
 }
 
+/// Whether this data directory has never been archived.
+pub(super) fn is_first_timeline(context: &Context) -> bool {
+    matches!(read_local(context, TIMELINE_FILE), Ok(None))
+}
+
 fn discover(
     context: &Context,
     started: Confirmed,

@@ -1,5 +1,6 @@
 //! Uploads base snapshots and reads them back.
 use std::io::{self, Read as _};
+use std::sync::atomic::Ordering;
 
 use aws_lc_rs::digest::{Context as Digest, SHA256};
 
@@ -70,6 +71,7 @@ fn capture(context: &Context, sequence: u64) -> Result<Option<BaseReceipt>> {
     };
     let (size, mut database) = database
         .map_err(|error| ArchiveError::Other(format!("failed to export the database: {error}")))?;
+    context.health.has_base.store(true, Ordering::Relaxed);
     let state = manifest::encode(&BaseState {
         extra,
         checkpoint: source.checkpoint(position.revision),

@@ -1,6 +1,6 @@
 //! The archiver's state for monitoring.
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -16,6 +16,8 @@ pub struct Health {
     started_ms: u64,
     pub(super) verified: Mutex<Option<Confirmed>>,
     pub(super) failures: AtomicU64,
+    /// Whether a base snapshot has been taken. Its upload may still be running.
+    pub(super) has_base: AtomicBool,
 }
 
 impl Health {
@@ -25,6 +27,7 @@ impl Health {
             clock,
             verified: Mutex::default(),
             failures: AtomicU64::default(),
+            has_base: AtomicBool::default(),
         }
     }
 

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use super::ancestry::is_first_timeline;
 use super::archiver::{Archiver, Task};
 use crate::error::{ArchiveError, Result};
 
@@ -20,6 +21,7 @@ const CANCEL_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub struct ArchiveThreads {
     archiver: Arc<Archiver>,
+    is_first_timeline: bool,
     is_stopping: Arc<AtomicBool>,
     threads: Vec<(Task, JoinHandle<()>)>,
 }
@@ -28,6 +30,7 @@ impl ArchiveThreads {
     /// Starts the threads.
     pub fn start(archiver: Archiver) -> Result<Self> {
         let mut this = Self {
+            is_first_timeline: is_first_timeline(&archiver.context),
             archiver: Arc::new(archiver),
             is_stopping: Arc::default(),
             threads: Vec::new(),
@@ -44,6 +47,12 @@ impl ArchiveThreads {
             this.threads.push((task, thread));
         }
         Ok(this)
+    }
+
+    /// Whether the data directory's first base snapshot is about to be taken. Revisions before it are not restorable.
+    pub fn awaits_first_base(&self) -> bool {
+        let health = self.archiver.health();
+        self.is_first_timeline && !health.has_base.load(Ordering::Relaxed) && health.failures() == 0
     }
 
     /// Asks for one more quorum confirmation and waits briefly for it. Call this before stopping the member.
