@@ -69,7 +69,9 @@ impl Comparison {
     /// Whether this member's database is a copy that now counts as its own.
     pub(crate) fn confirms_copy(&self) -> bool {
         // The only other voter may be the copy's source.
-        self.own.is_copy && self.peers.len() > 1 && self.standing() == Standing::Confirmed
+        self.own.is_copy
+            && self.peers.len() > 1
+            && (self.is_unanimous() || self.standing() == Standing::Confirmed)
     }
 
     /// Describes the difference if a quorum of `voters` agrees on a state other than this member's.
@@ -81,10 +83,15 @@ impl Comparison {
         ))
     }
 
+    /// A donor needs two databases that are not copies, because the member that it would overwrite is not compared.
     pub(crate) fn standing(&self) -> Standing {
         let votes = self.votes_for(self.own.digest) + usize::from(!self.own.is_copy);
         let different = self.different().count();
-        if self.is_unanimous() || votes >= 2 && votes > different {
+        if votes >= 2 && votes > different
+            || RecoveryBug::UncomparedAgrees.is_enabled()
+                && self.uncompared() > 0
+                && self.is_unanimous()
+        {
             Standing::Confirmed
         } else if different > 0 {
             Standing::Disputed
@@ -227,9 +234,6 @@ pub(crate) fn other_voters(core: &Core, excluded: Option<u64>) -> Vec<Member> {
 /// This member's response to [`routes::CONFIRM`].
 pub(crate) async fn confirm(core: &Arc<Core>, recipient: u64) -> Standing {
     let voters = other_voters(core, Some(recipient));
-    if voters.is_empty() {
-        return Standing::Confirmed;
-    }
     if let Some(compared) = compare(core, Some(recipient)).await {
         return compared.standing();
     }
@@ -237,6 +241,7 @@ pub(crate) async fn confirm(core: &Arc<Core>, recipient: u64) -> Standing {
     let revision = core.store().revision();
     let hashes = join_all(voters.iter().map(|voter| peer_hash(core, voter, revision))).await;
     if hashes.iter().any(Option::is_some)
+        && !core.database_is_copy()
         && let Ok(own) = super::corruption::hash(core, revision).await
         && hashes.iter().flatten().any(|theirs| {
             (theirs.hash, theirs.compact_revision) == (own.hash, own.compact_revision)

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use varve_backend::{Bucket, Direction, KeyRange};
@@ -51,31 +52,8 @@ impl Pinned {
     }
 
     fn compute(&self) -> varve_mvcc::Result<Digest> {
-        let unchanged = |value: &[u8]| Some(value.to_vec());
-        // etcd 3.4 hashes a password on each member, with a random salt.
-        let without_password = |value: &[u8]| {
-            let user = User::decode(value).ok()?;
-            Some(
-                User {
-                    password: bytes::Bytes::new(),
-                    ..user
-                }
-                .encode_to_vec(),
-            )
-        };
-        // Whether checkpoints are stored depends on a member's flags.
-        let granted_ttl = |value: &[u8]| {
-            Some(
-                Lease::decode(value)
-                    .ok()?
-                    .ttl
-                    .max(HIGHEST_MINIMUM_TTL)
-                    .to_be_bytes()
-                    .to_vec(),
-            )
-        };
-        let auth = self.hash_bucket(0, schema::AUTH, unchanged)?;
-        let auth = self.hash_bucket(auth, schema::AUTH_ROLES, unchanged)?;
+        let auth = self.hash_bucket(0, schema::AUTH)?;
+        let auth = self.hash_bucket(auth, schema::AUTH_ROLES)?;
         let members = self.cluster.members().fold(0, |hash, member| {
             let mut urls = member.peer_urls.clone();
             urls.sort_unstable();
@@ -86,19 +64,13 @@ impl Pinned {
             revision: self.view.revision(),
             compact_revision: self.view.compact_revision(),
             keys: self.view.hash_kv()?.hash,
-            auth: self.hash_bucket(auth, schema::AUTH_USERS, without_password)?,
-            leases: self.hash_bucket(0, schema::LEASE, granted_ttl)?,
+            auth: self.hash_bucket(auth, schema::AUTH_USERS)?,
+            leases: self.hash_bucket(0, schema::LEASE)?,
             members,
         })
     }
 
-    /// Hashes the part of each value that all members must agree on, or the whole value if it does not decode.
-    fn hash_bucket(
-        &self,
-        mut hash: u32,
-        bucket: Bucket,
-        replicated: impl Fn(&[u8]) -> Option<Vec<u8>>,
-    ) -> varve_mvcc::Result<u32> {
+    fn hash_bucket(&self, mut hash: u32, bucket: Bucket) -> varve_mvcc::Result<u32> {
         let view = self.view.backend_view();
         let mut rows = view.scan(bucket, &KeyRange::all(), Direction::Forward)?;
         while let Some((key, value)) = rows.next()? {
@@ -107,9 +79,27 @@ impl Pinned {
                 continue;
             }
             hash = crc32c::crc32c_append(hash, &key);
-            hash = crc32c::crc32c_append(hash, replicated(&value).as_deref().unwrap_or(&value));
+            hash = crc32c::crc32c_append(hash, &replicated(bucket, value));
         }
         Ok(hash)
+    }
+}
+
+/// The part of a row's value that all members must agree on, or the whole value if it does not decode.
+pub(crate) fn replicated(bucket: Bucket, value: Bytes) -> Bytes {
+    if bucket == schema::AUTH_USERS
+        && let Ok(mut user) = User::decode(&value[..])
+    {
+        // etcd 3.4 hashes a password on each member, with a random salt.
+        user.password.clear();
+        user.encode_to_vec().into()
+    } else if bucket == schema::LEASE
+        && let Ok(lease) = Lease::decode(&value[..])
+    {
+        // Whether checkpoints are stored depends on a member's flags.
+        Bytes::copy_from_slice(&lease.ttl.max(HIGHEST_MINIMUM_TTL).to_be_bytes())
+    } else {
+        value
     }
 }
 

@@ -52,6 +52,31 @@ macro_rules! if_unmounted {
     };
 }
 
+macro_rules! force_another {
+    () => {
+        "if another member is intact, start that one with --force-new-cluster instead. The rest applies only if none is. "
+    };
+}
+
+macro_rules! without_database {
+    () => {
+        "Copy the data directory first. If --auto-repair is off, restart with --auto-repair=true. Otherwise, restore a recent \
+         backup (varveutl snapshot restore), or recover the readable keys with varveutl salvage. If the database still opens, \
+         --auto-repair=false starts with it as it is"
+    };
+}
+
+macro_rules! without_log {
+    () => {
+        concat!(
+            "Keep the data directory. If the WAL is on another volume, mount it and start again. Otherwise, the database has \
+             all but the last moments of data. ",
+            restore_database!(),
+            ". If the database is corrupt too, recover its readable keys with varveutl salvage"
+        )
+    };
+}
+
 macro_rules! other_history {
     () => {
         "the cluster was restored or forced without this member, or this directory is a copy. To keep this member's data, \
@@ -96,15 +121,26 @@ pub(super) const PARTNER_DIFFERS: &str = concat!(
     ". ",
     if_none_is_intact!()
 );
-pub(super) const SOLE_DATABASE: &str = "this member's database is unusable, and there is no other member. Copy the data directory \
-    first. If --auto-repair is off, restart with --auto-repair=true. Otherwise, restore a recent backup (varveutl snapshot \
-    restore), or recover the readable keys with varveutl salvage. If the database still opens, \
-    --auto-repair=false starts with it as it is";
+pub(super) const DONOR_DIFFERS: &str = concat!(
+    "this member's database is corrupt, and its intact part differs from a peer's. Keep all data directories, and compare \
+     the databases (etcd-dump-db diff). If the peer has the right data, ",
+    replace!(),
+    ". Otherwise, recover this member's readable keys with varveutl salvage, and restore the result on all members"
+);
+pub(super) const SOLE_DATABASE: &str = concat!(
+    "this member's database is unusable, and there is no other member. ",
+    without_database!()
+);
+pub(super) const FORCED_DATABASE: &str = concat!(force_another!(), without_database!());
 pub(super) const SOLE_LOG: &str = concat!(
-    "this member's WAL is corrupt or incomplete, and no other member can replace it. Keep the data directory. If the WAL is \
-     on another volume, mount it and start again. Otherwise, the database has all but the last moments of data. ",
-    restore_database!(),
-    ". If the database is corrupt too, recover its readable keys with varveutl salvage"
+    "this member's WAL is corrupt or incomplete, and no other member can replace it. ",
+    without_log!()
+);
+pub(super) const FORCED_LOG: &str = concat!(force_another!(), without_log!());
+pub(super) const ONLY_VOTER: &str = concat!(
+    if_unmounted!(),
+    "Otherwise, this member is the only voter and its database is intact. Start it with --force-new-cluster, or a learner \
+     instead if that has a later revision (etcd-dump-db info). Then add the others back with empty directories"
 );
 pub(super) const RESTORE_AGAIN: &str = "this member was restored, but its files are incomplete. If a volume is not mounted, mount it \
     and start again. Otherwise, move its data directory aside and repeat the restore (varveutl snapshot restore), with the \

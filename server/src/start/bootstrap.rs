@@ -303,7 +303,7 @@ pub(crate) fn continue_behind(
     if !sole && !config.force_new_cluster {
         return Err(StartError::LogLost(format!(
             "{}: the database is at raft index {index}, but the WAL in {} ends at {}: this member lost entries \
-                 that it acknowledged to its cluster",
+                 that it acknowledged to its cluster, or its database was replaced by a newer one",
             database.path().display(),
             dir.wal.display(),
             // Any later entries were replaced.

@@ -10,6 +10,7 @@
 mod case;
 mod cross_check;
 mod decide;
+mod donor_check;
 mod evidence;
 mod execute;
 mod explain;

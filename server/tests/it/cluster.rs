@@ -10,6 +10,7 @@ mod bootstrap;
 mod catch_up;
 mod changes;
 mod disturbed;
+mod donors;
 mod downgrade;
 mod engines;
 mod failover;

@@ -47,6 +47,8 @@ pub(crate) struct Case {
     /// Why the WAL and the archive have failed as sources, and why peers have in the latest round.
     pub(super) source_failures: Vec<String>,
     pub(super) peer_failures: Vec<String>,
+    /// Whether a peer's database was rejected because it differs from this member's.
+    pub(super) contradicts_donor: bool,
     /// Whether the start of the repair was logged.
     pub(super) has_begun: bool,
     /// When to log again that the member is waiting.
@@ -234,6 +236,7 @@ impl Repair<'_> {
             target,
             source_failures: Vec::new(),
             peer_failures: Vec::new(),
+            contradicts_donor: false,
             has_begun: false,
             next_log: Duration::ZERO,
         }))

@@ -15,7 +15,7 @@ use varve_state::database::{Database, consistent_index};
 
 use super::stored::{number, salvage, salvage_index, salvage_unreferenced};
 
-const AUTH_REVISION: &[u8] = b"authRevision";
+pub(super) const AUTH_REVISION: &[u8] = b"authRevision";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
@@ -100,7 +100,12 @@ fn lacks_lease(old: &Database, path: &Path, rebuilt: &dyn Snapshot) -> Result<bo
     Ok(false)
 }
 
-fn revision(row: &[u8]) -> Option<i64> {
+pub(super) fn newest_revision(snapshot: &dyn Snapshot) -> Result<Option<i64>, StartError> {
+    let mut rows = snapshot.scan(schema::KEY, &KeyRange::all(), Direction::Backward)?;
+    Ok(rows.next()?.and_then(|(row, _)| revision(&row)))
+}
+
+pub(super) fn revision(row: &[u8]) -> Option<i64> {
     RowKey::decode(row).ok().map(|row| row.revision.main)
 }
 
@@ -120,8 +125,7 @@ struct Tally<'a> {
 
 impl<'a> Tally<'a> {
     fn new(rebuilt: &'a dyn Snapshot) -> Result<Self, StartError> {
-        let mut rows = rebuilt.scan(schema::KEY, &KeyRange::all(), Direction::Backward)?;
-        let newest = rows.next()?.and_then(|(row, _)| revision(&row));
+        let newest = newest_revision(rebuilt)?;
         let compacted = rebuilt.get(schema::META, schema::META_SCHEDULED_COMPACT.as_bytes())?;
         Ok(Self {
             rebuilt,

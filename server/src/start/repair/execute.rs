@@ -17,7 +17,7 @@ use crate::member::events::Ending;
 use crate::member::history::{Depth, LogScan};
 use crate::member::replace::{is_replacement, placeholder};
 use crate::observe::metrics::{Action, Metrics};
-use crate::peers::routes::{Origin, RejoinRequest, RejoinResponse};
+use crate::peers::routes::{Origin, RejoinRequest, RejoinResponse, Standing};
 use crate::seeded::RecoveryBug;
 use crate::start::join::FirstStart;
 
@@ -128,6 +128,9 @@ impl Repair<'_> {
             }
             Plan::Join(peer) => recovered.first = self.join_restored(survey.reached(peer)),
             Plan::Fetch(peer) => {
+                // A new WAL changes what the next start does, so these checks precede it.
+                self.begin_repair(case)?;
+                self.plan_quarantine(&case.database.files())?;
                 let image = match self.fetch(case, survey.reached(peer), network)? {
                     Ok(image) => image,
                     Err(failure) => return Ok(Err(failure)),
@@ -137,7 +140,10 @@ impl Repair<'_> {
                 return self.replace_database(case, Action::RepairFromPeer, |_| Ok(image));
             }
             Plan::Copy(peer) => {
-                let fetch = |case: &Case| self.copy(case, survey.reached(peer), network);
+                let is_confirmed = matches!(survey.evidence.peers[peer],
+                    Peer::Running(peer) if peer.standing == Some(Standing::Confirmed));
+                let fetch =
+                    |case: &mut Case| self.copy(case, survey.reached(peer), is_confirmed, network);
                 return self.replace_database(case, Action::RepairFromPeer, fetch);
             }
             Plan::Rebuild(source) => {
@@ -174,7 +180,7 @@ impl Repair<'_> {
         &self,
         case: &mut Case,
         action: Action,
-        fetch: impl FnOnce(&Case) -> Result<Image, String>,
+        fetch: impl FnOnce(&mut Case) -> Result<Image, String>,
     ) -> Result<Result<Recovered, String>, StartError> {
         self.begin_repair(case)?;
         // The lock keeps another process from starting on this directory.
@@ -226,7 +232,7 @@ impl Repair<'_> {
                 if index < case.target.0 && !(accepts_older && is_in_wal) {
                     return Ok(false);
                 }
-                let fetch = |case: &Case| self.catch_up(case, Image::received(snapshot));
+                let fetch = |case: &mut Case| self.catch_up(case, Image::received(snapshot));
                 self.replace_database(&mut case, Action::RepairFromPeer, fetch)
             }
         };

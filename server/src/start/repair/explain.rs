@@ -6,7 +6,7 @@ use varve_state::StartError;
 use super::Repair;
 use super::case::Case;
 use super::decide::{Plan, Reason, decide};
-use super::evidence::{Evidence, Listing, Log, Match, Peer, Restore, Source};
+use super::evidence::{Db, Evidence, Listing, Log, Match, Peer, Restore, Source};
 use super::survey::{Network, Response, Survey};
 use crate::peers::routes::Standing;
 use crate::start::advice;
@@ -35,12 +35,14 @@ impl Case {
     }
 
     fn explain(&self, reason: Reason, survey: &Survey) -> (String, &'static str) {
-        let is_alone = self.peers.is_empty() || self.flags.force_new_cluster;
+        let is_alone = self.peers.is_empty();
+        let is_forced = self.flags.force_new_cluster;
         let partner = survey.evidence.partner().map(|(at, _)| survey.reached(at));
         let by_quorum = |advice| match partner.map(|partner| &partner.history) {
             Some(_) if reason == Reason::OtherHistory => advice::OTHER_HISTORY_OF_TWO,
             Some(Some(history))
-                if history.last_index < self.acknowledged
+                if self.contradicts_donor
+                    || history.last_index < self.acknowledged
                     || self.local.is_one_of_two
                         && !history.reaches(self.target.0, self.applied_term) =>
             {
@@ -64,17 +66,27 @@ impl Case {
                 match (is_fresh, is_alone) {
                     (true, _) => advice::RESTORE_AGAIN,
                     (_, true) => advice::SOLE_DATABASE,
+                    _ if is_forced => advice::FORCED_DATABASE,
+                    _ if self.contradicts_donor => by_quorum(advice::DONOR_DIFFERS),
                     _ => by_quorum(advice::REPLACE_DATABASE),
                 },
             ),
             Reason::Log => (
                 match self.local.log {
                     Log::Shortened => "the WAL ends before entries that the member has applied",
+                    Log::Missing => "the member has a database, but no WAL",
                     _ => "the member cannot start from this WAL",
                 },
                 match (is_fresh, is_alone) {
                     (true, _) => advice::RESTORE_AGAIN,
                     (_, true) => advice::SOLE_LOG,
+                    _ if is_forced => advice::FORCED_LOG,
+                    _ if self.can_continue_alone()
+                        && partner.is_none()
+                        && !survey.peers_have_quorum() =>
+                    {
+                        advice::ONLY_VOTER
+                    }
                     _ => by_quorum(advice::REPLACE_LOG),
                 },
             ),
@@ -121,6 +133,13 @@ impl Case {
             text = format!("{text}; {}", self.override_advice());
         }
         (text, advice)
+    }
+
+    /// Whether the database is intact and ahead of the WAL, and lists this member as the only voter.
+    fn can_continue_alone(&self) -> bool {
+        let voters = self.target.1.voters().map(|voter| voter.id);
+        (self.local.log, self.local.database) == (Log::Shortened, Db::Intact)
+            && voters.eq(self.member_id())
     }
 
     fn details(&self, survey: &Survey) -> String {
@@ -207,7 +226,11 @@ impl Repair<'_> {
                 "join the restored cluster of {} and get its database",
                 url(peer)
             ),
-            Plan::Fetch(peer) | Plan::Copy(peer) => {
+            Plan::Fetch(peer) => format!(
+                "move the database aside and copy it from {}, unless the two differ at a revision",
+                url(peer)
+            ),
+            Plan::Copy(peer) => {
                 format!("move the database aside and copy it from {}", url(peer))
             }
             Plan::Rebuild(Source::Wal) => {

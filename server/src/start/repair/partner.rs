@@ -2,16 +2,12 @@
 //!
 //! It must not replay the log from the beginning: an earlier membership can make it the only voter, and it would then
 //! elect itself. Nor can it keep its own database, whose history nothing proves without the lost entries.
-use std::path::Path;
-
-use varve_backend::{Direction, Engine as _, KeyRange};
-use varve_mvcc::schema;
 use varve_state::StartError;
 use varve_state::data_dir::unusable;
-use varve_state::database::Database;
 
 use super::Repair;
 use super::case::Case;
+use super::donor_check::contradicts;
 use super::image::Image;
 use super::journal::Journal;
 use super::survey::{Network, Reached};
@@ -78,25 +74,6 @@ impl Repair<'_> {
         }
         Ok(())
     }
-}
-
-/// Whether a revision differs between the database and the file. A revision never changes, but may have been compacted.
-fn contradicts(database: &Database, file: &Path) -> Result<bool, StartError> {
-    let Some(own) = database.inspect()? else {
-        return Ok(false);
-    };
-    let other = database.open_read_only(file)?;
-    let (own, other) = (own.snapshot()?, other.snapshot()?);
-    let mut rows = own.scan(schema::KEY, &KeyRange::all(), Direction::Forward)?;
-    while let Some((revision, row)) = rows.next()? {
-        if other
-            .get(schema::KEY, &revision)?
-            .is_some_and(|theirs| theirs != row)
-        {
-            return Ok(true);
-        }
-    }
-    Ok(false)
 }
 
 fn listed_id(partner: &Reached) -> u64 {

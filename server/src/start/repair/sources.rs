@@ -10,6 +10,7 @@ use varve_vfs::durable;
 use super::Repair;
 use super::case::Case;
 use super::cross_check::{self, Verdict};
+use super::donor_check::contradicts;
 use super::evidence::{Db, Source};
 use super::image::Image;
 use super::survey::{Network, Reached, Response};
@@ -29,8 +30,9 @@ enum Base<'a> {
 impl Repair<'_> {
     pub(super) fn copy(
         &self,
-        case: &Case,
+        case: &mut Case,
         peer: &Reached,
+        is_confirmed: bool,
         network: &dyn Network,
     ) -> Result<Image, String> {
         let id = case.member_id().ok_or("the WAL has no member ID")?;
@@ -47,7 +49,12 @@ impl Repair<'_> {
         };
         let result =
             if anchor.map(|anchor| case.scan.compare(anchor)) == Some(Overlap::EqualTo(common)) {
-                self.catch_up(case, image)
+                let checked = if is_confirmed {
+                    Ok(())
+                } else {
+                    check_donor(case, &path)
+                };
+                checked.and_then(|()| self.catch_up(case, image))
             } else {
                 Err("the downloaded database is not proven to match this member's WAL".to_owned())
             };
@@ -176,4 +183,12 @@ impl Repair<'_> {
             Some(&history.name),
         )?)
     }
+}
+
+fn check_donor(case: &mut Case, file: &Path) -> Result<(), String> {
+    if contradicts(&case.database, file).map_err(|error| error.to_string())? {
+        case.contradicts_donor = true;
+        return Err("its database differs from the intact part of this member's".to_owned());
+    }
+    Ok(())
 }

@@ -101,6 +101,21 @@ fn one_of_two_voters_gets_the_entries_that_its_wal_lacks() {
 }
 
 #[test]
+fn no_wal_is_created_if_the_database_cannot_be_moved() {
+    let mut group = cluster(2, &[]);
+    write(&group);
+    group.seats[1].stop();
+    let member = group.seats[1].data_dir.join("member");
+    std::fs::remove_dir_all(member.join("wal")).unwrap();
+    std::fs::write(member.join("corrupt"), "").unwrap();
+    start_beside_follower(&mut group, "existing");
+    assert!(!group.seats[1].wait_end().success());
+    wait_logged(&group, 1, "member/corrupt");
+    assert!(!member.join("wal").exists());
+    assert!(!member.join("snap/db.copied").exists());
+}
+
+#[test]
 fn an_empty_one_of_two_voters_starts_only_where_etcd_would() {
     let mut group = cluster(2, &["--auto-rejoin"]);
     let id = group.id(0, 1);

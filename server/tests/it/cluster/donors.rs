@@ -1,0 +1,74 @@
+//! A peer whose database is wrong, and that no third member can contradict.
+use super::group::Group;
+use super::operator::{alter, value, wait_logged};
+use super::repair::{assert_serves_the_value, cluster, failed_start, stop_and_corrupt};
+
+/// Changes member 0's database under valid checksums, and starts it without waiting for a quorum.
+fn forge(group: &mut Group) {
+    group.seats[0].stop();
+    let database = group.seats[0].data_dir.join("member/snap/db");
+    alter(&database, "genuine", "forgery");
+    std::fs::remove_file(database.with_extension("sums")).unwrap();
+    std::fs::write(group.seats[0].log(), "").unwrap();
+    group.start(0, &[0, 1], "new");
+    wait_logged(group, 0, "became pre-candidate");
+}
+
+/// The key `other` is on another page than the one that `stop_and_corrupt` damages.
+fn beside_wrong_donor() -> Group {
+    let mut group = cluster(2, &["--backend=btree"]);
+    for n in 0..8 {
+        group.ctl(&[0], &["put", &format!("filler{n}"), &"x".repeat(1500)]);
+    }
+    group.ctl(&[0], &["put", "other", "genuine"]);
+    group.equal_hashes();
+    stop_and_corrupt(&mut group, 1);
+    forge(&mut group);
+    group
+}
+
+#[test]
+fn the_own_wal_comes_before_an_unconfirmed_donor() {
+    let mut group = beside_wrong_donor();
+    group.restart(1);
+    assert_serves_the_value(&group, 1);
+    assert_eq!(value(&group, 1, "other"), "genuine");
+}
+
+#[test]
+fn an_unconfirmed_donor_must_match_the_intact_rows() {
+    let mut group = beside_wrong_donor();
+    // Several corrupt rows rule out a rebuild from the WAL.
+    let member = group.seats[1].data_dir.join("member");
+    alter(&member.join("snap/db"), "before", "bEfore");
+    group.start(1, &[0, 1], "new");
+    wait_logged(&group, 1, "differs from the intact part of this member's");
+    assert!(!member.join("corrupt/1").exists());
+}
+
+#[test]
+fn the_other_voter_must_have_the_same_roles() {
+    let mut group = cluster(2, &["--backend=btree"]);
+    group.ctl(&[0], &["role", "add", "tenant"]);
+    group.ctl(
+        &[0],
+        &["role", "grant-permission", "tenant", "read", "genuine"],
+    );
+    group.ctl(&[0], &["put", "later", "x"]);
+    group.equal_hashes();
+    group.seats[1].stop();
+    std::fs::remove_dir_all(group.seats[1].data_dir.join("member/wal")).unwrap();
+    forge(&mut group);
+    let output = failed_start(&mut group, 1);
+    assert!(output.contains("has other contents"), "{output}");
+}
+
+#[test]
+fn a_failed_forced_start_points_to_the_other_members() {
+    let mut group = cluster(2, &[]);
+    group.seats[1].stop();
+    std::fs::remove_dir_all(group.seats[1].data_dir.join("member/wal")).unwrap();
+    group.flags.push("--force-new-cluster".to_owned());
+    let output = failed_start(&mut group, 1);
+    assert!(output.contains("if another member is intact"), "{output}");
+}
