@@ -247,7 +247,23 @@ impl Part {
     }
 
     /// The key of a pair by its number.
-    pub(crate) fn key_of(&self, ordinal: u32) -> Result<Option<Bytes>> {
+    ///
+    /// `last` keeps the block between calls, so that neighboring pairs need one checksum.
+    pub(crate) fn key_of<'a, 'b>(
+        &'a self,
+        ordinal: u32,
+        last: &'b mut Option<Block<'a>>,
+    ) -> Result<Option<&'b [u8]>> {
+        let has_it = |block: &Block<'_>| ordinal.wrapping_sub(block.ordinal) < block.count;
+        if !last.as_ref().is_some_and(has_it) {
+            *last = self.block_of(ordinal)?;
+        }
+        let Some(block) = last else { return Ok(None) };
+        let at = ordinal.saturating_sub(block.ordinal);
+        self.key_in(block, at as usize).map(Some)
+    }
+
+    fn block_of(&self, ordinal: u32) -> Result<Option<Block<'_>>> {
         let index = self.index()?;
         let (cells, base) =
             if index.old.len() > 0 && index.recent.spot(0).is_none_or(|s| s.ordinal > ordinal) {
@@ -263,8 +279,7 @@ impl Part {
         while let Some(block) = group.next()? {
             let at = ordinal.saturating_sub(block.ordinal);
             if at < block.count {
-                let key = self.key_in(&block, at as usize)?;
-                return Ok(Some(Bytes::copy_from_slice(key)));
+                return Ok(Some(block));
             }
         }
         Ok(None)

@@ -42,9 +42,10 @@ impl Replacement {
             let Some(old) = self.old.iter().find(|old| same(&old.part, &slot.part)) else {
                 continue;
             };
+            let mut old_block = None;
             for ordinal in slot.dead.newer(&old.dead) {
-                if let Some(key) = old.part.key_of(ordinal)? {
-                    new.kill(&key, Access::Block, &mut last)?;
+                if let Some(key) = old.part.key_of(ordinal, &mut old_block)? {
+                    new.kill(key, Access::Block, &mut last)?;
                     count += 1;
                 }
             }

@@ -87,7 +87,7 @@ impl Part {
         let cell = self.cell_for(key)?;
         let rows = match access {
             Access::Row => self.cell_rows(cell),
-            Access::Block => self.rows.get(cell),
+            Access::Block => None,
         };
         let hit = match rows.map(|rows| self.probe_rows(cell, &rows, key)) {
             Some(Probe::Found(hit)) => Some(hit),
