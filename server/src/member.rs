@@ -2,6 +2,7 @@
 //!
 //! Runs on the tokio runtime. Changes go through the log only.
 mod backlog;
+mod changes;
 pub(crate) mod checkpoints;
 pub(crate) mod copy;
 pub(crate) mod core;

@@ -1,9 +1,7 @@
-//! Notes every second which revision the store has ([`Times`]), also in `member/times`, so that a restart forgets nothing.
+//! Samples the cluster's revision every second ([`Times`]), and stores the samples in `member/times`.
 //!
-//! The file has a line for each sample, milliseconds since 1970 and a revision, and an empty line for each start. It is not
-//! synced: what a crash of the machine takes is asked for less exactly.
-//!
-//! [`Times`]: crate::member::times::Times
+//! Each line is `TIME REVISION AFTER`, the fields of a [`Sample`]. Older releases omit `AFTER`. An empty line marks a
+//! gap. The file is not synced, so a crash of the machine widens the gap before the next start.
 use std::fmt::Write as _;
 use std::io;
 use std::path::Path;
@@ -13,74 +11,84 @@ use std::time::Duration;
 use tokio::task::spawn_blocking;
 use tokio::time::{MissedTickBehavior, interval};
 use varve_archive::unix_ms;
+use varve_rpc::Status;
 use varve_vfs::{File, Fs as _, OpenOptions, RealFs, durable};
 
 use crate::member::core::Core;
-use crate::member::times::Sample;
+use crate::member::reads::read_index;
+use crate::member::times::{Sample, Times};
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// In the member's directory.
+/// Relative to the data directory.
 const NAME: &str = "member/times";
 
-/// The duty.
-pub(crate) async fn run(core: Arc<Core>) {
+/// Loads the samples and returns the background task. Call it before serving clients, so that a sample precedes every
+/// audit record.
+pub(crate) fn run(core: Arc<Core>) -> impl Future<Output = ()> {
+    let revision = core.store().revision();
+    let stored = read(&core.config().data_dir.join(NAME), revision);
+    let is_usable = stored.as_ref().inspect_err(|error| warn(error)).is_ok();
+    core.times().load(stored.unwrap_or_default());
+    let now_ms = unix_ms();
+    let is_current = core.node().published().reads_are_linearizable();
+    core.times()
+        .record(is_current.then_some(now_ms), now_ms, revision);
+    sample(core, is_usable)
+}
+
+async fn sample(core: Arc<Core>, mut has_file: bool) {
     let mut ticks = interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut file = None;
     loop {
         ticks.tick().await;
-        let (theirs, mut open) = (Arc::clone(&core), file.take());
-        // Disks keep no worker waiting.
-        let noted = spawn_blocking(move || note(&theirs, &mut open).map(|()| open));
-        match noted.await {
-            Ok(Ok(open)) => file = open,
-            Ok(Err(error)) => {
-                tracing::warn!(%error, "failed to write {NAME}; revision timestamps are kept in memory only");
-                break;
-            }
-            // The runtime ends.
-            Err(_) => return,
+        let read_ms = unix_ms();
+        if catch_up(&core).await.is_err() {
+            continue;
         }
-    }
-    loop {
-        ticks.tick().await;
-        core.times().note(unix_ms(), core.store().revision());
-        drop(core.times().thin());
+        let revision = core.store().revision();
+        let sample = core.times().record(Some(read_ms), unix_ms(), revision);
+        if core.times().thin() {
+            file = None;
+        }
+        if !has_file || (sample.is_none() && file.is_some()) {
+            continue;
+        }
+        let (core, open) = (Arc::clone(&core), file.take());
+        let stored = spawn_blocking(move || match open {
+            Some(open) => append(open, sample.as_slice()),
+            None => rewrite(&core.config().data_dir.join(NAME), core.times()),
+        });
+        // The task fails only when the runtime shuts down.
+        let Ok(stored) = stored.await else { return };
+        file = stored.inspect_err(warn).ok();
+        has_file = file.is_some();
     }
 }
 
-/// The file, open for more lines, and its length.
+/// A linearizable read that waits out an outage, and does not count in the metrics of client reads.
+async fn catch_up(core: &Core) -> Result<(), Status> {
+    if core.node().published().reads_are_linearizable() {
+        return Ok(());
+    }
+    core.wait_applied(read_index(core.node()).await?).await
+}
+
+fn warn(error: &io::Error) {
+    tracing::warn!(%error, "failed to write {NAME}; revision timestamps are kept in memory only");
+}
+
+/// The file and its length.
 type Open = (Box<dyn File>, u64);
 
-fn note(core: &Core, file: &mut Option<Open>) -> io::Result<()> {
-    let (times, path) = (core.times(), core.config().data_dir.join(NAME));
-    let revision = core.store().revision();
-    let Some((open, at)) = file else {
-        let mut samples = read(&path, revision)?;
-        if samples.last().is_none_or(|last| last.revision < revision) {
-            samples.push(Sample {
-                time_ms: unix_ms(),
-                revision,
-                is_start: true,
-            });
-        }
-        *file = Some(rewrite(&path, &samples)?);
-        times.load(samples);
-        return Ok(());
-    };
-    if let Some(sample) = times.note(unix_ms(), revision) {
-        let line = lines(&[sample]);
-        open.write_all_at(line.as_bytes(), *at)?;
-        *at += line.len() as u64;
-    }
-    if let Some(samples) = times.thin() {
-        *file = Some(rewrite(&path, &samples)?);
-    }
-    Ok(())
+fn append((file, len): Open, samples: &[Sample]) -> io::Result<Open> {
+    let text = lines(samples);
+    file.write_all_at(text.as_bytes(), len)?;
+    Ok((file, len + text.len() as u64))
 }
 
-fn rewrite(path: &Path, samples: &[Sample]) -> io::Result<Open> {
-    let text = lines(samples);
+fn rewrite(path: &Path, times: &Times) -> io::Result<Open> {
+    let text = lines(&times.samples());
     durable::write_file(&RealFs, path, text.as_bytes(), 0o600)?;
     let file = RealFs.open(path, OpenOptions::read_write())?;
     Ok((file, text.len() as u64))
@@ -89,16 +97,19 @@ fn rewrite(path: &Path, samples: &[Sample]) -> io::Result<Open> {
 fn lines(samples: &[Sample]) -> String {
     let mut text = String::new();
     for sample in samples {
-        if sample.is_start {
+        if sample.follows_gap {
             text.push('\n');
         }
-        writeln!(text, "{} {}", sample.time_ms, sample.revision)
-            .expect("a String takes everything");
+        let _infallible = writeln!(
+            text,
+            "{} {} {}",
+            sample.time_ms, sample.revision, sample.after_ms
+        );
     }
     text
 }
 
-/// What an earlier run has noted of revisions up to this one. A line that is none ends it.
+/// The stored samples up to the revision `newest` or the first invalid line.
 fn read(path: &Path, newest: i64) -> io::Result<Vec<Sample>> {
     let text = match RealFs.read(path) {
         Ok(text) => text,
@@ -110,27 +121,28 @@ fn read(path: &Path, newest: i64) -> io::Result<Vec<Sample>> {
 
 fn parse(text: &str, newest: i64) -> Vec<Sample> {
     let mut samples: Vec<Sample> = Vec::new();
-    let mut is_start = false;
+    let mut follows_gap = false;
     // The last line may be torn.
     for line in text
         .split_inclusive('\n')
         .filter_map(|line| line.strip_suffix('\n'))
     {
         if line.is_empty() {
-            is_start = true;
+            follows_gap = true;
             continue;
         }
-        let numbers = line.split_once(' ');
-        let sample = numbers.and_then(|(time_ms, revision)| {
-            Some(Sample {
-                time_ms: time_ms.parse().ok()?,
-                revision: revision.parse().ok()?,
-                is_start: std::mem::take(&mut is_start),
-            })
-        });
         let last = samples
             .last()
             .map_or((0, 0), |last| (last.time_ms, last.revision));
+        let mut fields = line.splitn(3, ' ');
+        let sample = fields.next().and_then(|time_ms| {
+            Some(Sample {
+                time_ms: time_ms.parse().ok()?,
+                revision: fields.next()?.parse().ok()?,
+                after_ms: fields.next().map_or(Ok(last.0), str::parse).ok()?,
+                follows_gap: std::mem::take(&mut follows_gap),
+            })
+        });
         let follows = |sample: &Sample| {
             sample.time_ms >= last.0 && (last.1 + 1..=newest).contains(&sample.revision)
         };
@@ -147,22 +159,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_noted_is_read_again_up_to_what_is_no_line() {
-        let sample = |time_ms, revision, is_start| Sample {
-            time_ms,
-            revision,
-            is_start,
-        };
-        let samples = [
-            sample(1000, 1, true),
-            sample(2000, 7, false),
-            sample(9000, 8, true),
-        ];
+    fn both_line_formats_are_read_up_to_an_invalid_line() {
+        let samples = parse("\n1000 1\n2000 7\n\n9000 8 5000\n", 8);
         let text = lines(&samples);
-        assert_eq!(text, "\n1000 1\n2000 7\n\n9000 8\n");
-        assert_eq!(parse(&text, 8), samples);
+        assert_eq!(text, "\n1000 1 0\n2000 7 1000\n\n9000 8 5000\n");
         assert_eq!(parse(&text, 7), samples[..2]);
-        for more in ["99", "9000 9 9\n", "x\n", "8999 9\n", "9001 8\n"] {
+        for more in ["", "99", "9000 9 9 9\n", "x\n", "8999 9\n", "9001 8\n"] {
             assert_eq!(parse(&format!("{text}{more}"), 99), samples, "{more}");
         }
     }

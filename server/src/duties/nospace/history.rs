@@ -1,7 +1,7 @@
 //! Finds the newest revision whose history is known to be older than a minimum age.
 use std::time::{Duration, Instant};
 
-use crate::member::times::{Times, Unknown};
+use crate::member::times::Times;
 
 /// Smaller differences between the wall clock and the monotonic clock are rounding and scheduling noise.
 const MIN_CLOCK_STEP: Duration = Duration::from_millis(100);
@@ -48,37 +48,19 @@ impl History {
     /// Returns a revision that this member had already applied `min_age` ago.
     pub(super) fn newest_old_revision(&self, times: &Times, now_ms: u64) -> Option<i64> {
         let age = self.min_age.saturating_add(self.jumped());
-        let mut time_ms = now_ms.checked_sub(u64::try_from(age.as_millis()).ok()?)?;
-        loop {
-            match times.at(time_ms, now_ms) {
-                Ok(sample) => return Some(sample.revision),
-                // The member was down at that time. Anything it saw earlier is older still.
-                Err(Unknown::Away { from_ms, .. }) => time_ms = from_ms.checked_sub(1)?,
-                Err(Unknown::Earlier { .. } | Unknown::Later) => return None,
-            }
-        }
+        times.applied_by(now_ms.checked_sub(u64::try_from(age.as_millis()).ok()?)?)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::member::times::Sample;
 
     fn times() -> Times {
         let times = Times::default();
-        let samples = [
-            (10_000, 1, true),
-            (11_000, 5, false),
-            (12_000, 9, false),
-            (50_000, 30, true),
-        ];
-        let sample = |(time_ms, revision, is_start)| Sample {
-            time_ms,
-            revision,
-            is_start,
-        };
-        times.load(samples.map(sample).into());
+        for (time_ms, revision) in [(10_000, 1), (11_000, 5), (12_000, 9), (50_000, 30)] {
+            times.record(Some(time_ms), time_ms, revision);
+        }
         times
     }
 
@@ -87,7 +69,7 @@ mod tests {
         let history = History::new(Duration::from_secs(10));
         let at = |now_ms| history.newest_old_revision(&times(), now_ms);
         assert_eq!([5_000, 19_999].map(at), [None, None]);
-        assert_eq!([21_000, 59_999, 60_000].map(at), [5, 5, 30].map(Some));
+        assert_eq!([21_000, 59_999, 60_000].map(at), [5, 9, 30].map(Some));
     }
 
     #[test]
@@ -96,7 +78,7 @@ mod tests {
         let start = Instant::now();
         history.observe_clocks(start, 51_000);
         history.observe_clocks(start + Duration::from_secs(1), 900_000);
-        assert_eq!(history.newest_old_revision(&times(), 900_000), Some(5));
+        assert_eq!(history.newest_old_revision(&times(), 900_000), Some(9));
         history.observe_clocks(start + Duration::from_secs(11), 910_000);
         assert_eq!(history.newest_old_revision(&times(), 910_000), Some(30));
     }
