@@ -1,7 +1,7 @@
 //! Reads what is left of a corrupt file, for inspection and recovery tools.
 //!
-//! The format has no page checksums. Structural corruption is reported as a gap, but a changed byte
-//! inside a key or value is returned as if it were valid.
+//! Structural corruption is reported as a gap. A changed byte inside a key or value is returned as if it were valid, and
+//! only [`BtreeSalvage::mismatches`] reveals it.
 //!
 //! # Invariants
 //! 1. A walk enters each page at most once, so it ends on any input.
@@ -49,7 +49,11 @@ pub struct BtreeSalvage {
     file: PageFile,
     /// Pages whose pairs `read_bucket` has returned in full.
     consumed: HashSet<u64>,
+    mismatches: Mismatches,
 }
+
+/// Pages with a wrong checksum, and their keys.
+type Mismatches = Vec<(Error, Vec<Bytes>)>;
 
 /// The key range that a branch assigns to a child.
 #[derive(Clone, Default)]
@@ -70,6 +74,7 @@ struct Walk<'a, E> {
     file: &'a PageFile,
     entered: HashSet<u64>,
     intact: Vec<std::ops::Range<u64>>,
+    mismatches: Mismatches,
     last_key: Bytes,
     visit: &'a mut dyn FnMut(Result<Item, Error>) -> Result<(), E>,
 }
@@ -80,7 +85,26 @@ impl BtreeSalvage {
         Ok(Self {
             file: PageFile::open(fs, path)?,
             consumed: HashSet::new(),
+            mismatches: Vec::new(),
         })
+    }
+
+    /// Like [`open`](Self::open), and compares pages with the checksums in `<path>.sums`.
+    pub fn open_with_checksums(fs: &DynFs, path: &Path) -> Result<Self, Error> {
+        let mut this = Self::open(fs, path)?;
+        this.file.checksums = this.file.load_checksums(fs);
+        Ok(this)
+    }
+
+    /// Whether pages are compared with checksums. Fails if the file was written with checksums that are now unusable.
+    pub fn has_checksums(&self) -> Result<bool, Error> {
+        Ok(self.file.checksums.clone().transpose()?.is_some())
+    }
+
+    /// The pages with a wrong checksum that the last complete [`read_bucket`](Self::read_bucket) depended on, each with
+    /// the keys that it holds. A branch or a root page has no keys, and puts the whole bucket in doubt.
+    pub fn mismatches(&self) -> &[(Error, Vec<Bytes>)] {
+        &self.mismatches
     }
 
     /// The valid meta pages, newest first. With fewer than two, the newest commit may be missing.
@@ -107,7 +131,7 @@ impl BtreeSalvage {
 
     /// The bucket names under a root page, and an error for each part that is unreadable.
     pub fn buckets(&self, root: u64) -> Vec<Result<Bytes, Error>> {
-        let items = self.root_items(root).into_iter();
+        let items = self.root_items(root).0.into_iter();
         let name = |item: Item| match item.target {
             Target::Bucket(_) => Ok(item.key),
             _ => Err(self
@@ -126,7 +150,12 @@ impl BtreeSalvage {
         visit: &mut impl FnMut(Result<(Bytes, Bytes), Error>) -> Result<(), E>,
     ) -> Result<(), E> {
         let file = &self.file;
-        let mut items = self.root_items(root).into_iter().flatten();
+        let (items, mut root_mismatches) = self.root_items(root);
+        root_mismatches
+            .retain(|(_, names)| names.is_empty() || names.iter().any(|held| held == name));
+        let errors = root_mismatches.into_iter();
+        self.mismatches = errors.map(|(error, _)| (error, Vec::new())).collect();
+        let mut items = items.into_iter().flatten();
         let Some(Item {
             offset,
             target: Target::Bucket(value),
@@ -158,6 +187,7 @@ impl BtreeSalvage {
                 Err(gap) => (walk.visit)(Err(gap))?,
             },
         }
+        self.mismatches.extend(walk.mismatches);
         self.consumed.extend(walk.intact.into_iter().flatten());
         Ok(())
     }
@@ -189,14 +219,16 @@ impl BtreeSalvage {
         Ok(())
     }
 
-    fn root_items(&self, root: u64) -> Vec<Result<Item, Error>> {
+    fn root_items(&self, root: u64) -> (Vec<Result<Item, Error>>, Mismatches) {
         let mut items = Vec::new();
         let mut collect = |item| {
             items.push(item);
             Ok::<(), std::convert::Infallible>(())
         };
-        let Ok(()) = Walk::new(&self.file, &mut collect).page(root, &Bounds::default(), 0);
-        items
+        let mut walk = Walk::new(&self.file, &mut collect);
+        let Ok(()) = walk.page(root, &Bounds::default(), 0);
+        let mismatches = walk.mismatches;
+        (items, mismatches)
     }
 }
 
@@ -209,6 +241,7 @@ impl<'a, E> Walk<'a, E> {
             file,
             entered: HashSet::new(),
             intact: Vec::new(),
+            mismatches: Vec::new(),
             last_key: Bytes::new(),
             visit,
         }
@@ -224,6 +257,11 @@ impl<'a, E> Walk<'a, E> {
             Ok(node) => node,
             Err(gap) => return (self.visit)(Err(gap)),
         };
+        if let Err(error) = file.verify(id, node.overflow) {
+            let held = node.items.iter().flatten().filter(|_| !node.is_branch);
+            let keys = held.map(|item| Bytes::copy_from_slice(&item.key));
+            self.mismatches.push((error, keys.collect()));
+        }
         if node.items.is_empty() && (depth > 0 || node.is_branch) {
             let gap = file.corrupt(file.offset(id), "page", "at least one element", "none");
             return (self.visit)(Err(gap));

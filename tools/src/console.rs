@@ -43,6 +43,19 @@ impl<'a> Console<'a> {
         self.tell("31", "error", what)
     }
 
+    /// Warns on standard error that the output may be outdated or unverified.
+    pub(crate) fn warn(&mut self, what: &dyn std::fmt::Display) -> Result<()> {
+        self.tell("33", "warning", what)
+    }
+
+    /// Prints a decoded Kubernetes object, indented.
+    pub(crate) fn object(&mut self, decoded: &str) -> Result<()> {
+        for line in decoded.lines() {
+            writeln!(self.out, "  {line}")?;
+        }
+        Ok(())
+    }
+
     /// Says on standard error something worth knowing.
     pub(crate) fn note(&mut self, what: &dyn std::fmt::Display) -> Result<()> {
         self.tell("33", "note", what)

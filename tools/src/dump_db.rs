@@ -6,12 +6,15 @@
 //!
 //! `list-bucket`, `iterate-bucket`, `scan-keys` and `hash` print what etcd's tool of that name prints;
 //! `page` and `pages` what bbolt's do. The pages are read by `varve-backend-btree`.
-use anyhow::Result;
+use std::path::Path;
+
+use anyhow::{Result, ensure};
 
 use crate::console::Console;
 
 mod args;
 mod buckets;
+mod caveats;
 mod check;
 mod decode;
 mod diff;
@@ -45,24 +48,49 @@ use args::Command;
 /// file faster than it can be read.
 pub fn run(cli: &Cli, console: &mut Console<'_>) -> Result<bool> {
     let watched = console.is_watched();
-    let open = |path| DbFile::locate_with_log(path, cli.timeout, watched);
     let open_pages = |path| DbFile::locate(path, cli.timeout, watched);
     match &cli.command {
-        Command::ListBucket { path, json } => buckets::list(&open(path)?, *json, console),
-        Command::IterateBucket(args) => buckets::iterate(&open(&args.path)?, args, console),
+        Command::ListBucket { path, json } => {
+            read(cli, path, console, |db, out| buckets::list(db, *json, out))
+        }
+        Command::IterateBucket(args) => read(cli, &args.path, console, |db, out| {
+            buckets::iterate(db, args, out)
+        }),
         Command::ScanKeys {
             path,
             start_revision,
-        } => scan::run(&open_pages(path)?, *start_revision, console),
-        Command::Get(args) => get::get(&open(&args.keys.path)?, args, console),
-        Command::History(args) => get::history(&open(&args.path)?, args, console),
-        Command::Size(args) => size::run(&open(&args.path)?, args, console),
-        Command::Diff(args) => {
-            diff::run([&open(&args.first)?, &open(&args.second)?], args, console)
+        } => {
+            let db = open_pages(path)?;
+            db.warn_of_caveats(cli.wal_dir.as_deref(), console)?;
+            scan::run(&db, *start_revision, console)
         }
-        Command::Hash { path } => hash::all(&open(path)?, console),
-        Command::HashKv { path, rev } => hash::kv(&open(path)?, *rev, console),
-        Command::Info { path, json } => summary::run(&open_pages(path)?, *json, console),
+        Command::Get(args) => read(cli, &args.keys.path, console, |db, out| {
+            get::get(db, args, out)
+        }),
+        Command::History(args) => read(cli, &args.path, console, |db, out| {
+            get::history(db, args, out)
+        }),
+        Command::Size(args) => read(cli, &args.path, console, |db, out| size::run(db, args, out)),
+        Command::Diff(args) => {
+            ensure!(
+                cli.wal_dir.is_none(),
+                "diff reads two databases, so it does not accept --wal-dir"
+            );
+            read(cli, &args.first, console, |first, out| {
+                read(cli, &args.second, out, |second, out| {
+                    diff::run([first, second], args, out)
+                })
+            })
+        }
+        Command::Hash { path } => read(cli, path, console, hash::all),
+        Command::HashKv { path, rev } => {
+            read(cli, path, console, |db, out| hash::kv(db, *rev, out))
+        }
+        Command::Info { path, json } => {
+            let db = open_pages(path)?;
+            db.warn_of_caveats(cli.wal_dir.as_deref(), console)?;
+            summary::run(&db, *json, console)
+        }
         Command::Check { path, json } => check::run(&open_pages(path)?, *json, console),
         Command::Pages { path } => pages::list(&open_pages(path)?, console),
         Command::Page { path, ids } => pages::show(&open_pages(path)?, ids, console),
@@ -70,4 +98,21 @@ pub fn run(cli: &Cli, console: &mut Console<'_>) -> Result<bool> {
             pages::tree(&open_pages(path)?, bucket.as_deref(), console)
         }
     }
+}
+
+/// Runs a command on the newest contents of a database, and reports what they may lack.
+fn read(
+    cli: &Cli,
+    path: &Path,
+    console: &mut Console<'_>,
+    command: impl FnOnce(&DbFile, &mut Console<'_>) -> Result<bool>,
+) -> Result<bool> {
+    let db = DbFile::locate_with_log(path, cli.timeout, console.is_watched())?;
+    db.warn_of_caveats(cli.wal_dir.as_deref(), console)?;
+    let outcome = command(&db, console);
+    if let Err(error) = db.check_log_was_applied() {
+        console.complain(&error)?;
+        return outcome.map(|_| false);
+    }
+    outcome
 }

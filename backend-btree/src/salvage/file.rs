@@ -6,11 +6,15 @@ use varve_backend::bbolt::{BRANCH, HEADER_LEN, LEAF, META_LEN, Meta, PageHeader}
 use varve_backend::{Error, Result};
 use varve_vfs::{DynFs, File, OpenOptions};
 
+use crate::checksums::Table;
+use crate::checksums::file::ChecksumFile;
 use crate::page::corrupt;
 
 const PAGE_SIZES: [u64; 8] = [512, 1024, 2048, 4096, 8192, 16384, 32768, 65536];
 /// Pages sampled for each page size when no meta page is valid.
 const PROBED_PAGES: u64 = 4096;
+/// A corrupt overflow count can span the whole file, so nodes are hashed in pieces.
+const HASHED_BYTES: u64 = 1 << 20;
 
 #[derive(Debug)]
 pub(super) struct PageFile {
@@ -21,6 +25,7 @@ pub(super) struct PageFile {
     /// Newest first.
     pub(super) metas: Vec<Meta>,
     pub(super) errors: Vec<Error>,
+    pub(super) checksums: Option<Result<Table>>,
 }
 
 impl PageFile {
@@ -34,6 +39,7 @@ impl PageFile {
             page_size: 0,
             metas: Vec::new(),
             errors: Vec::new(),
+            checksums: None,
         };
         let page_size = this.recorded_page_size().or_else(|| this.probe_page_size());
         this.page_size = page_size
@@ -50,6 +56,34 @@ impl PageFile {
             this.errors.push(this.truncated(this.len, needed));
         }
         Ok(this)
+    }
+
+    /// Loads the checksums of the newest commit, if it was written with checksums.
+    pub(super) fn load_checksums(&self, fs: &DynFs) -> Option<Result<Table>> {
+        let meta = self.metas.first()?;
+        let token = self.read(self.offset(meta.slot()) + META_LEN as u64, 8);
+        let token = u64::from_le_bytes(token.ok()?.try_into().ok()?);
+        let mut log = ChecksumFile::new(fs.clone(), self.path.with_added_extension("sums"));
+        (token != 0).then(|| log.load(token, self.ids().end, true))
+    }
+
+    /// Compares the node at `id` with its checksum, if there are checksums.
+    pub(super) fn verify(&self, id: u64, overflow: u32) -> Result<()> {
+        let Some(Ok(table)) = &self.checksums else {
+            return Ok(());
+        };
+        let (mut hasher, mut at) = (crc32fast::Hasher::new(), self.offset(id));
+        let end = self.offset(id + u64::from(overflow) + 1).min(self.len);
+        while at < end {
+            hasher.update(&self.read(at, HASHED_BYTES.min(end - at))?);
+            at += HASHED_BYTES;
+        }
+        let (expected, found) = (table.get(id), hasher.finalize().max(1));
+        if expected == found {
+            return Ok(());
+        }
+        let [expected, found] = [expected, found].map(|sum| format!("{sum:#010x}"));
+        Err(self.corrupt(self.offset(id), "page checksum", expected, &found))
     }
 
     fn meta(&self, offset: u64) -> Result<Meta> {

@@ -34,6 +34,7 @@ pub(super) struct Node {
     pub(super) is_branch: bool,
     /// The pages that its data occupies.
     pub(super) pages: u64,
+    pub(super) overflow: u32,
     pub(super) items: Vec<Result<Item>>,
 }
 
@@ -138,6 +139,7 @@ impl Node {
         Self {
             is_branch,
             pages: (page.len() as u64).div_ceil(file.page_size),
+            overflow: header.overflow,
             items,
         }
     }

@@ -36,6 +36,11 @@ pub struct Cli {
     #[arg(long, global = true, value_name = "DURATION", default_value = "10s", value_parser = duration)]
     pub(super) timeout: Duration,
 
+    /// WAL directory to check for writes that the database lacks [default: member/wal in the data
+    /// directory]
+    #[arg(long, global = true, value_name = "DIR")]
+    pub(super) wal_dir: Option<PathBuf>,
+
     #[command(subcommand)]
     pub(super) command: Command,
 }
@@ -158,6 +163,9 @@ pub(super) struct Keys {
     /// Read KEY as hexadecimal, for binary keys
     #[arg(long)]
     pub(super) hex: bool,
+    /// Print Kubernetes objects field by field
+    #[arg(long, conflicts_with = "json")]
+    pub(super) decode: bool,
     /// Print one JSON object per revision
     #[arg(long)]
     pub(super) json: bool,
@@ -172,7 +180,7 @@ pub(super) struct Get {
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(i64).range(0..))]
     pub(super) rev: i64,
     /// Print only the value's exact bytes, without a newline
-    #[arg(long, conflicts_with_all = ["prefix", "json"])]
+    #[arg(long, conflicts_with_all = ["prefix", "json", "decode"])]
     pub(super) raw: bool,
 }
 

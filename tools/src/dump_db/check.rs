@@ -1,8 +1,7 @@
 //! Whether a database is sound: its pages and trees as `bbolt check` sees them, both meta pages, the rows of
 //! bucket `key`, and the digest behind a file that `snapshot save` wrote.
 //!
-//! bbolt's format has checksums in its meta pages only: a bit that flips inside a key or value shows here
-//! when the key's order, its form or that of the row suffers, and otherwise nowhere.
+//! Only the page checksums in `db.sums` or a snapshot's digest reveal a flipped bit inside a value.
 use anyhow::Result;
 use prost::Message as _;
 use serde_json::json;
@@ -40,10 +39,20 @@ pub(super) fn run(file: &DbFile, json: bool, console: &mut Console<'_>) -> Resul
     if let Some(store) = &file.store {
         return stored::run(file, store, json, console);
     }
+    file.warn_of_checksums(console)?;
     let checked = file.consistent(|reading| {
         let report = reading.engine.check();
         let mut faults: Vec<_> = report.errors.iter().map(ToString::to_string).collect();
         meta_faults(file, reading, &mut faults);
+        // A copy of the database without its checksum file is not corrupt.
+        if file.has_checksum_file() {
+            faults.extend(
+                reading
+                    .engine
+                    .checksum_file_error()
+                    .map(ToString::to_string),
+            );
+        }
         // In a damaged tree the walk over its rows would only repeat what is known.
         if report.is_sound() {
             row_faults(file, reading, &mut faults)?;

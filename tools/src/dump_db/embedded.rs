@@ -26,19 +26,14 @@ pub(super) fn warn_of_log(file: &Path, reason: impl std::fmt::Display) {
     }
 }
 
-/// `Db` recovers a corrupt meta page from its copy, but the tools read the other page.
-pub(super) fn warn_of_meta(file: &Path) {
-    drop(writeln!(
-        std::io::stderr(),
-        "warning: a meta page of {} is invalid, so the newest commit may not be shown",
-        file.display()
-    ));
-}
-
 /// Applies the log in memory, with the database's own recovery code.
 pub(super) fn replay(file: &Path) -> varve_mvcc::Result<varve_mvcc::Snapshot> {
-    let options = Db::options().file_system(LookFs::shared());
-    options.read_only(true).open(file)?.snapshot()
+    let attempt = || {
+        let options = Db::options().file_system(LookFs::shared());
+        options.read_only(true).open(file)?.snapshot()
+    };
+    // An open database may append to its log or purge it during an attempt.
+    attempt().or_else(|_| attempt()).or_else(|_| attempt())
 }
 
 /// A commit of the tree with the log applied.

@@ -15,7 +15,7 @@ use varve_backend::bbolt::{META_LEN, Meta, MetaFault};
 use varve_backend::{Direction, KeyRange, Snapshot};
 use varve_backend_btree::{BtreeEngine, BtreeOptions, BtreeSnapshot};
 use varve_backend_lsm::LsmEngine;
-use varve_vfs::{File, OpenOptions};
+use varve_vfs::{File, OpenOptions, parent_dir};
 
 use super::embedded::{self, Replayed, warn_of_log};
 use super::store::{Store, newest_store};
@@ -29,13 +29,25 @@ const META_ATTEMPTS: usize = 3;
 #[derive(Debug)]
 pub(crate) struct DbFile {
     pub(crate) path: PathBuf,
+    /// The path before a symbolic link was resolved.
+    given: PathBuf,
     timeout: Duration,
     /// Whether somebody watches a terminal for progress.
     watched: bool,
     /// None for a file.
     pub(super) store: Option<Store>,
-    /// An embedded database with its log applied, and the commit of the tree on which that is based.
-    replayed: RefCell<Option<(varve_mvcc::Snapshot, Fingerprint)>>,
+    /// Set if an embedded database's log is applied.
+    log: Option<RefCell<Log>>,
+}
+
+/// An embedded database with its log applied.
+#[derive(Debug, Default)]
+struct Log {
+    /// The commit of the tree to which it was applied.
+    txid: Option<u64>,
+    replayed: Option<varve_mvcc::Snapshot>,
+    /// Why a read had to leave the log out.
+    error: Option<String>,
 }
 
 /// A value that changes whenever a member commits to the database.
@@ -88,31 +100,55 @@ impl DbFile {
     /// Like [`locate`](Self::locate), but [`look`](Self::look) includes the commits in an embedded database's log.
     pub(super) fn locate_with_log(path: &Path, timeout: Duration, watched: bool) -> Result<Self> {
         let mut file = Self::find(path, timeout, watched)?;
-        if !file.is_lsm() && embedded::log_of(&file.path).is_some() {
-            let base = file.fingerprint();
-            match embedded::replay(&file.path) {
-                Ok(snapshot) => *file.replayed.get_mut() = Some((snapshot, base)),
-                Err(error) => warn_of_log(&file.path, error),
-            }
-        } else if file.has_lost_meta() {
-            embedded::warn_of_meta(&file.path);
-        }
+        file.log = file.embedded_log().map(|_| RefCell::default());
         Ok(file)
     }
 
+    /// The log of an embedded database that is open or has crashed.
+    pub(crate) fn embedded_log(&self) -> Option<PathBuf> {
+        embedded::log_of(&self.path).filter(|_| !self.is_lsm())
+    }
+
+    /// Fails if a read had to leave out an embedded database's log.
+    pub(super) fn check_log_was_applied(&self) -> Result<()> {
+        match self.log.as_ref().and_then(|log| log.borrow().error.clone()) {
+            Some(error) => bail!(
+                "failed to apply {}.wal, so its newer commits are not shown: {error}",
+                self.path.display()
+            ),
+            None => Ok(()),
+        }
+    }
+
+    /// The data directory that holds `member/snap/FILE` or `member/snap/lsm/STORE`.
+    pub(crate) fn data_dir(&self) -> Option<PathBuf> {
+        let above = |path: &Path| {
+            let mut dirs = path.ancestors().take(3);
+            Some(parent_dir(
+                dirs.find(|dir| dir.ends_with("member/snap"))?.parent()?,
+            ))
+        };
+        // `member` or the file may be a symbolic link, so the given path is tried first.
+        above(&self.given).or_else(|| above(&self.path.canonicalize().ok()?))
+    }
+
+    pub(super) fn has_checksum_file(&self) -> bool {
+        self.path.with_added_extension("sums").exists()
+    }
+
     /// Whether Varve wrote this file, and exactly one of its meta pages is invalid.
-    fn has_lost_meta(&self) -> bool {
+    pub(super) fn has_lost_meta(&self) -> bool {
         let is_lost = |file: Arc<dyn File>| {
             let page_size = meta(&*file, 0).map_or(4096, |meta| meta.page_size.into());
             metas(&*file, page_size).iter().flatten().count() == 1
         };
-        self.path.with_added_extension("sums").exists() && self.open().is_ok_and(is_lost)
+        self.has_checksum_file() && self.open().is_ok_and(is_lost)
     }
 
     /// The rows of the `key` bucket after `revision`, if an embedded database's log was applied.
     pub(super) fn logged_rows(&self, revision: i64) -> Result<Vec<(Bytes, Bytes)>> {
         let mut rows = Vec::new();
-        if self.replayed.borrow().is_none() {
+        if self.log.is_none() {
             return Ok(rows);
         }
         // A row's key begins with its big-endian revision.
@@ -134,10 +170,11 @@ impl DbFile {
         if let Some(found) = newest_store(path)? {
             return Ok(Self {
                 path: found.clone(),
+                given: found.clone(),
                 timeout,
                 watched,
                 store: Some(Store::new(found, timeout, watched)),
-                replayed: RefCell::default(),
+                log: None,
             });
         }
         let places = [
@@ -153,11 +190,12 @@ impl DbFile {
         });
         match found {
             Some(path) => Ok(Self {
-                path,
+                path: beside_side_files(&path),
+                given: path,
                 timeout,
                 watched,
                 store: None,
-                replayed: RefCell::default(),
+                log: None,
             }),
             None if given.is_dir() => {
                 let below = path.join("member/snap/db");
@@ -186,12 +224,25 @@ impl DbFile {
         match &self.store {
             Some(store) => Ok(read(&*store.snapshot()?)?),
             None => self.consistent(|reading| {
-                let (tree, mut replayed) = (&reading.snapshot, self.replayed.borrow_mut());
-                let current = Fingerprint::Commit(Some(tree.txid()));
-                if replayed.take_if(|(_, base)| *base != current).is_some() {
-                    warn_of_log(&self.path, "the database changed during the read");
+                let tree = &reading.snapshot;
+                let Some(mut log) = self.log.as_ref().map(RefCell::borrow_mut) else {
+                    return read(tree);
+                };
+                if log.txid.replace(tree.txid()) != Some(tree.txid()) {
+                    let replayed = embedded::replay(&self.path);
+                    // After a concurrent commit, the whole read is repeated.
+                    if let Err(error) = &replayed
+                        && self.fingerprint() == Fingerprint::Commit(log.txid)
+                    {
+                        log.error = Some(error.to_string());
+                    }
+                    log.replayed = replayed.ok();
                 }
-                match replayed.as_ref().map(|(db, _)| db.backend_view()) {
+                match log
+                    .replayed
+                    .as_ref()
+                    .map(varve_mvcc::Snapshot::backend_view)
+                {
                     Some(view) => read(&Replayed { view, tree }),
                     None => read(tree),
                 }
@@ -294,6 +345,13 @@ impl DbFile {
         let file = file.with_context(|| format!("failed to open {}", self.path.display()))?;
         Ok(file.into())
     }
+}
+
+/// Resolves a symbolic link, unless the database's checksums are next to the link.
+fn beside_side_files(path: &Path) -> PathBuf {
+    let follows = path.is_symlink() && !path.with_added_extension("sums").exists();
+    let target = follows.then(|| path.canonicalize().ok()).flatten();
+    target.unwrap_or_else(|| path.to_owned())
 }
 
 /// Both meta pages.

@@ -18,6 +18,14 @@ pub(crate) fn pair(bucket: usize, key: &[u8], value: &[u8]) {
     for bucket in schema::ALL_BUCKETS {
         let _is_valid = super::recover::is_valid(bucket, key, &value.to_vec().into());
     }
+    for value in [value, &[b"k8s\0", value].concat()] {
+        let text = varve_console::decode_kubernetes(value).unwrap_or_default();
+        assert!(
+            !text.contains(|c: char| c.is_control() && c != '\n'),
+            "unescaped: {text:?}"
+        );
+        let _is_object = varve_client::undo::is_kubernetes_object(value);
+    }
     let bucket = BUCKETS[bucket % BUCKETS.len()];
     let text = decode::text(bucket, key, value);
     let json = decode::json(bucket, key, value);

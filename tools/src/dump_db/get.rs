@@ -5,6 +5,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
 use prost::Message as _;
+use varve_console::decode_kubernetes;
 use varve_mvcc::{RowKey, schema};
 use varve_proto::mvccpb::KeyValue;
 
@@ -68,12 +69,13 @@ pub(super) fn get(db: &DbFile, args: &Get, console: &mut Console<'_>) -> Result<
     let is_intact = recovered.report(console)?;
     recovered.check_revision(db, args.rev)?;
     for (_, (row, stored)) in latest.live() {
+        warn_if_suspect(*row, stored, &recovered, console)?;
         if args.raw {
             console
                 .out
                 .write_all(&KeyValue::decode(stored.clone())?.value)?;
         } else {
-            print(*row, stored, args.keys.json, console)?;
+            print(*row, stored, &args.keys, console)?;
         }
     }
     if latest.live().next().is_none() {
@@ -125,9 +127,26 @@ pub(super) fn history(db: &DbFile, args: &Keys, console: &mut Console<'_>) -> Re
         );
     }
     for (row, stored) in &rows {
-        print(*row, stored, args.json, console)?;
+        warn_if_suspect(*row, stored, &recovered, console)?;
+        print(*row, stored, args, console)?;
     }
     Ok(is_intact)
+}
+
+fn warn_if_suspect(
+    row: RowKey,
+    stored: &Bytes,
+    recovered: &Recovered,
+    console: &mut Console<'_>,
+) -> Result<()> {
+    if !recovered.is_suspect(row.revision) {
+        return Ok(());
+    }
+    console.warn(&format_args!(
+        "key {} at revision {} may be corrupt: a page checksum does not match",
+        go_quoted(&KeyValue::decode(stored.clone())?.key),
+        row.revision.main
+    ))
 }
 
 fn absence(recovered: &Recovered) -> &'static str {
@@ -138,8 +157,8 @@ fn absence(recovered: &Recovered) -> &'static str {
     }
 }
 
-fn print(row: RowKey, stored: &Bytes, json: bool, console: &mut Console<'_>) -> Result<()> {
-    if json {
+fn print(row: RowKey, stored: &Bytes, args: &Keys, console: &mut Console<'_>) -> Result<()> {
+    if args.json {
         let object = decode::json(schema::KEY.as_bytes(), &row.encode(), stored);
         writeln!(console.out, "{}", object.context("failed to decode a row")?)?;
         return Ok(());
@@ -162,6 +181,10 @@ fn print(row: RowKey, stored: &Bytes, json: bool, console: &mut Console<'_>) -> 
     )?;
     if kv.lease != 0 {
         write!(console.out, " lease={:x}", kv.lease)?;
+    }
+    if let Some(object) = args.decode.then(|| decode_kubernetes(&kv.value)).flatten() {
+        writeln!(console.out)?;
+        return console.object(&object);
     }
     writeln!(console.out, " value={}", go_quoted(&kv.value))?;
     Ok(())

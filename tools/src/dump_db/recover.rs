@@ -2,7 +2,7 @@
 //!
 //! `get`, `history`, `size`, `diff` and `varveutl salvage` all read through this module, so they agree
 //! on what a corrupt database contains.
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use anyhow::{Result, bail};
@@ -21,6 +21,7 @@ mod source;
 pub(crate) use loss::{Loss, LossKind, plural};
 pub(crate) use records::Row;
 pub(super) use records::is_valid;
+pub(crate) use revisions::END;
 
 use revisions::Revisions;
 use source::Source;
@@ -41,6 +42,12 @@ pub(crate) struct Recovered {
     pub(crate) losses: Vec<Loss>,
     /// Whether a checksum covers every record that was returned.
     pub(crate) is_checksummed: bool,
+    /// Whether the pages of a B+tree were compared with their checksums. Each mismatch is a loss.
+    pub(crate) has_page_checksums: bool,
+    /// The rows that were returned from pages with a wrong checksum.
+    suspect_rows: BTreeSet<Revision>,
+    /// Whether such a page may have affected any row.
+    is_all_suspect: bool,
     pub(crate) rows: usize,
     /// The store's revision, as a member would restore it.
     pub(crate) revision: i64,
@@ -53,6 +60,34 @@ pub(crate) struct Recovered {
 impl Recovered {
     pub(crate) fn record(&self, bucket: Bucket, key: &[u8]) -> Option<&Bytes> {
         self.records.get(&bucket)?.get(key)
+    }
+
+    /// Whether a checksum shows that this row's key or value may have changed bytes.
+    pub(crate) fn is_suspect(&self, row: Revision) -> bool {
+        self.is_all_suspect || self.suspect_rows.contains(&row)
+    }
+
+    /// The index of the last Raft entry that the database has applied.
+    pub(crate) fn consistent_index(&self) -> Option<u64> {
+        let index = self.record(schema::META, schema::META_CONSISTENT_INDEX.as_bytes())?;
+        index[..].try_into().ok().map(u64::from_be_bytes)
+    }
+
+    /// Records the checksum mismatches of the bucket that was just read.
+    fn add_mismatches(&mut self, source: &Source, bucket: Bucket) {
+        for (error, keys) in source.mismatches(bucket) {
+            let affected = match keys.len() {
+                0 => "any record".to_owned(),
+                count => plural(count, "record"),
+            };
+            let cause = format!("{affected} may be corrupt: {error}");
+            self.losses.push(Loss::in_bucket(bucket, &cause));
+            if bucket == schema::KEY {
+                let rows = keys.iter().filter_map(|key| RowKey::decode(key).ok());
+                self.suspect_rows.extend(rows.map(|row| row.revision));
+                self.is_all_suspect |= keys.is_empty();
+            }
+        }
     }
 
     /// Prints each loss as an error. Returns whether there was none.
@@ -114,12 +149,14 @@ pub(crate) fn read(
     losses.retain(|loss| scope == Scope::All || loss.kind != LossKind::UnknownBucket);
     let mut recovered = Recovered {
         is_checksummed: source.is_checksummed,
+        has_page_checksums: source.has_page_checksums(),
         losses,
         ..Recovered::default()
     };
     for bucket in schema::ALL_BUCKETS {
         if bucket == schema::META || (scope == Scope::All && bucket != schema::KEY) {
             read_records(&mut source, bucket, &mut recovered)?;
+            recovered.add_mismatches(&source, bucket);
         }
     }
     let compaction = |name: &str| {
@@ -132,6 +169,14 @@ pub(crate) fn read(
         .unwrap_or(0);
     read_rows(db, &mut source, &mut recovered, visit)?;
     Ok(recovered)
+}
+
+/// Reads only the consistent index of a corrupt database.
+pub(super) fn consistent_index(db: &DbFile, console: &Console<'_>) -> Option<u64> {
+    let mut recovered = Recovered::default();
+    let mut source = Source::open(db, console, &mut Vec::new()).ok()?;
+    read_records(&mut source, schema::META, &mut recovered).ok()?;
+    recovered.consistent_index()
 }
 
 fn read_records(source: &mut Source, bucket: Bucket, recovered: &mut Recovered) -> Result<()> {
@@ -174,6 +219,7 @@ fn read_rows(
         Ok(())
     };
     source.read_bucket(schema::KEY, &mut |pair| add(&mut revisions, pair))?;
+    recovered.add_mismatches(source, schema::KEY);
     match db.logged_rows(revisions.latest()) {
         Ok(rows) => rows
             .into_iter()
@@ -188,6 +234,13 @@ fn read_rows(
             Some(row) if revisions.fill(row.key.revision) => visit(row),
             _ => Ok(()),
         })?;
+    }
+    // A changed byte in a key hides that row from the key that it belongs to.
+    if recovered.is_all_suspect {
+        recovered.uncertain_before = END;
+    } else if let Some(last) = recovered.suspect_rows.last() {
+        let next = Revision::new(last.main, last.sub.saturating_add(1));
+        recovered.uncertain_before = recovered.uncertain_before.max(next);
     }
     recovered.rows = revisions.len();
     recovered.revision = revisions.latest().max(recovered.compacted).max(1);

@@ -7,13 +7,15 @@ use prost::Message as _;
 use varve_backend::bbolt::{
     BUCKET_FLAG, BUCKET_LEN, ELEMENT_LEN, HEADER_LEN, LEAF, LeafElement, PageHeader,
 };
-use varve_mvcc::RowKey;
+use varve_backend_btree::BtreeSalvage;
+use varve_mvcc::{RowKey, schema};
 use varve_proto::mvccpb::KeyValue;
 use varve_vfs::File;
 
 use super::decode::row_text;
 use super::file::{DbFile, metas};
 use crate::console::Console;
+use crate::look_fs::LookFs;
 
 mod lsm;
 
@@ -59,7 +61,26 @@ pub(super) fn run(db: &DbFile, start: i64, console: &mut Console<'_>) -> Result<
         progress.advance(run * page_size);
         id += run;
     }
-    Ok(true)
+    report_mismatches(db, console)
+}
+
+/// Reports the live pages of the `key` bucket that have a wrong checksum, and returns whether there was none.
+fn report_mismatches(db: &DbFile, console: &mut Console<'_>) -> Result<bool> {
+    let before = db.fingerprint();
+    let tree = BtreeSalvage::open_with_checksums(&LookFs::shared(), &db.path).ok();
+    let Some(mut tree) = tree.filter(|tree| tree.has_checksums().unwrap_or(false)) else {
+        return Ok(true);
+    };
+    let root = tree.metas().first().map_or(0, |meta| meta.root);
+    tree.read_bucket(root, schema::KEY.as_bytes(), &mut |_| anyhow::Ok(()))?;
+    if !tree.mismatches().is_empty() && db.fingerprint() != before {
+        console.warn(&"keys and values are not verified: the database changed during the read")?;
+        return Ok(true);
+    }
+    for (error, _) in tree.mismatches() {
+        console.complain(error)?;
+    }
+    Ok(tree.mismatches().is_empty())
 }
 
 fn page_size(file: &dyn File) -> Option<u64> {

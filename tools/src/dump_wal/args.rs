@@ -70,6 +70,10 @@ pub struct Cli {
     #[arg(long, value_name = "COMMAND", conflicts_with = "json")]
     pub(super) stream_decoder: Option<String>,
 
+    /// Print the Kubernetes objects that each entry writes, field by field
+    #[arg(long, conflicts_with_all = ["raw", "json", "stat", "verify"])]
+    pub(super) decode: bool,
+
     /// Show member details with each configuration change
     #[arg(long, conflicts_with_all = ["raw", "json", "stat", "verify"])]
     pub(super) members: bool,

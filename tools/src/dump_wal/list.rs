@@ -1,6 +1,7 @@
 //! The listing of etcd-dump-logs 3.6, line for line.
 use anyhow::Result;
 
+use varve_console::decode_kubernetes;
 use varve_raftnode::membership::conf_state_json;
 
 use super::Place;
@@ -54,6 +55,9 @@ pub(super) fn run(cli: &Cli, place: &Place, console: &mut Console<'_>) -> Result
                 writeln!(console.out, "\t{}\t{}", answer.status, answer.text)?;
             }
         }
+        if cli.decode {
+            print_objects(&request, console)?;
+        }
     }
     if let Some(decoder) = decoder {
         decoder.finish()?;
@@ -64,6 +68,21 @@ pub(super) fn run(cli: &Cli, place: &Place, console: &mut Console<'_>) -> Result
         cli.entry_type
     )?;
     log.report_stop(false, console)
+}
+
+/// Prints the Kubernetes objects in a request's puts, including those in transactions.
+fn print_objects(request: &Request<'_>, console: &mut Console<'_>) -> Result<()> {
+    let mut objects = Vec::new();
+    if let Request::Internal(tree) = request {
+        tree.walk(&mut |message| {
+            if let Some(Value::Message(put)) = message.get("put").or(message.get("request_put"))
+                && let Some(object) = decode_kubernetes(put.bytes("value"))
+            {
+                objects.push(format!("key={}\n{object}", go_quoted(put.bytes("key"))));
+            }
+        });
+    }
+    objects.iter().try_for_each(|object| console.object(object))
 }
 
 fn print_head(start: &Start, log: &Log, console: &mut Console<'_>) -> Result<()> {

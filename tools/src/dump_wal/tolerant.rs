@@ -107,8 +107,8 @@ impl fmt::Display for Gap {
     }
 }
 
-/// The segments of a WAL directory, oldest first.
-fn segments(dir: &Path) -> Result<Vec<PathBuf>> {
+/// The segments of a WAL directory, oldest first, from the one that holds the entry `first_index`.
+fn segments(dir: &Path, first_index: u64) -> Result<Vec<PathBuf>> {
     let context = || format!("failed to read the WAL in {}", dir.display());
     let names = LookFs::shared().read_dir(dir).with_context(context)?;
     let mut segments: Vec<_> = names
@@ -117,20 +117,29 @@ fn segments(dir: &Path) -> Result<Vec<PathBuf>> {
         .collect();
     ensure!(!segments.is_empty(), "{}: it has no segments", context());
     segments.sort_unstable();
-    Ok(segments.iter().map(|name| name.path_in(dir)).collect())
+    let holds_it = |name: &SegmentName| first_index > 0 && name.index <= first_index;
+    let first = segments.iter().rposition(holds_it).unwrap_or(0);
+    Ok(segments[first..]
+        .iter()
+        .map(|name| name.path_in(dir))
+        .collect())
 }
 
 /// Calls `visit` with every intact record and every gap, in WAL order.
 pub(super) fn read(place: &Place, visit: &mut dyn FnMut(Item) -> Result<()>) -> Result<()> {
     match &place.segment {
         Some(segment) => read_segments(std::slice::from_ref(segment), visit),
-        None => read_dir(&place.wal, visit),
+        None => read_dir(&place.wal, 0, visit),
     }
 }
 
-/// Like [`read`], for a WAL directory.
-pub(super) fn read_dir(dir: &Path, visit: &mut dyn FnMut(Item) -> Result<()>) -> Result<()> {
-    read_segments(&segments(dir)?, visit)
+/// Like [`read`], for a WAL directory. It skips the segments before the entry `first_index`.
+pub(super) fn read_dir(
+    dir: &Path,
+    first_index: u64,
+    visit: &mut dyn FnMut(Item) -> Result<()>,
+) -> Result<()> {
+    read_segments(&segments(dir, first_index)?, visit)
 }
 
 fn read_segments(segments: &[PathBuf], visit: &mut dyn FnMut(Item) -> Result<()>) -> Result<()> {

@@ -1,4 +1,4 @@
-//! Finds the writes in a WAL that a database has not applied, for `varveutl salvage`.
+//! Finds the writes in a WAL that a database has not applied.
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -36,7 +36,7 @@ impl Unapplied {
     pub(crate) fn read(dir: &Path, applied: u64) -> Result<Self> {
         let mut this = Self::default();
         let (mut commit, mut last_entry) = (0, 0);
-        tolerant::read_dir(dir, &mut |item| {
+        tolerant::read_dir(dir, applied.saturating_sub(1), &mut |item| {
             let record = match item {
                 Item::Record(record) => record,
                 Item::Gap(gap) => {

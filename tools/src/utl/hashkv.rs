@@ -17,6 +17,7 @@ pub(super) fn run(
     console: &mut Console<'_>,
 ) -> Result<()> {
     let file = DbFile::locate(path, timeout, console.is_watched())?;
+    file.warn_of_caveats(None, console)?;
     let found = hash_kv(&file, revision)?;
     let column = |title, field, key, value| Column {
         title,

@@ -20,6 +20,8 @@ pub(super) fn run(args: &Restore, console: &mut Console<'_>) -> Result<()> {
     let place = MemberPlace::new(data_dir.clone(), args.member.wal_dir.as_deref());
 
     let source = DbFile::locate(from, std::time::Duration::ZERO, false)?;
+    source.check_is_restorable()?;
+    source.warn_of_caveats(None, console)?;
     let fs = RealFs::shared();
     place.check_is_empty(&fs)?;
     create(&fs, &place, &identity, changes, |database| {

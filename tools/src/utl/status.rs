@@ -36,6 +36,7 @@ pub(super) fn run(
     console: &mut Console<'_>,
 ) -> Result<()> {
     let file = DbFile::locate(path, timeout, console.is_watched())?;
+    file.warn_of_caveats(None, console)?;
     let status = read(&file)?;
     let columns = vec![
         Column {

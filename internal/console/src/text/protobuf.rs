@@ -108,17 +108,29 @@ impl Line {
 /// The fields of a message and of those in it, as far as `max_lines` go. `None` if the bytes are no message.
 pub(crate) fn outline(message: &[u8], max_lines: usize) -> Option<Vec<Line>> {
     let mut lines = Vec::new();
-    add(message, 0, max_lines, &mut lines)?;
+    add(message, 0, Some(max_lines), &mut lines)?;
     Some(lines)
 }
 
-fn add(message: &[u8], depth: usize, max_lines: usize, lines: &mut Vec<Line>) -> Option<()> {
+/// Like [`outline`], but omits nothing, so that every change shows in a diff. Text keeps its line breaks.
+pub(crate) fn full_outline(message: &[u8]) -> Option<Vec<Line>> {
+    let mut lines = Vec::new();
+    add(message, 0, None, &mut lines)?;
+    Some(lines)
+}
+
+fn add(
+    message: &[u8],
+    depth: usize,
+    max_lines: Option<usize>,
+    lines: &mut Vec<Line>,
+) -> Option<()> {
     // All of it has to be a message before any of it is believed.
     if Fields::of(message).any(|field| field.is_err()) {
         return None;
     }
     for (number, content) in Fields::of(message).map_while(Result::ok) {
-        if lines.len() >= max_lines {
+        if max_lines.is_some_and(|max| lines.len() >= max) {
             break;
         }
         let mut line = |text| {
@@ -130,6 +142,11 @@ fn add(message: &[u8], depth: usize, max_lines: usize, lines: &mut Vec<Line>) ->
         };
         match content {
             Content::Varint(value) | Content::Fixed(value) => line(value.to_string()),
+            Content::Bytes(bytes) if is_text(bytes) && max_lines.is_none() => {
+                let text: Vec<_> = bytes.split(|byte| *byte == b'\n').map(plain).collect();
+                let line_break = format!("\n{}| ", "  ".repeat(depth + 1));
+                line(format!("\"{}\"", text.join(&line_break)));
+            }
             Content::Bytes(bytes) if is_text(bytes) => line(shortened(bytes)),
             Content::Bytes(bytes) => {
                 line(String::new());
@@ -139,7 +156,10 @@ fn add(message: &[u8], depth: usize, max_lines: usize, lines: &mut Vec<Line>) ->
                 if !is_message
                     && let Some(line) = at.checked_sub(1).and_then(|at| lines.get_mut(at))
                 {
-                    line.text = format!("{} bytes", bytes.len());
+                    line.text = match max_lines {
+                        Some(_) => format!("{} bytes", bytes.len()),
+                        None => format!("\"{}\"", bytes.escape_ascii()),
+                    };
                 }
             }
         }

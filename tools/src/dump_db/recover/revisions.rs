@@ -9,7 +9,7 @@ use varve_mvcc::{Revision, schema};
 
 use super::loss::{Loss, LossKind, plural};
 
-const END: Revision = Revision::new(i64::MAX, i64::MAX);
+pub(crate) const END: Revision = Revision::new(i64::MAX, i64::MAX);
 
 /// Unreadable data between two rows, both exclusive.
 #[derive(Debug)]

@@ -23,7 +23,7 @@ type Visitor<'a> = &'a mut dyn FnMut(Result<(Bytes, Bytes), String>) -> Result<(
 
 #[derive(Debug)]
 enum Engine {
-    Btree(BtreeSalvage),
+    Btree(Box<BtreeSalvage>),
     Lsm(Box<LsmSalvage>),
 }
 
@@ -61,7 +61,7 @@ impl Source {
             let stored = stored.collect();
             (Engine::Lsm(Box::new(lsm)), stored, true)
         } else {
-            let mut btree = BtreeSalvage::open(&fs, &db.path).map_err(failed)?;
+            let mut btree = BtreeSalvage::open_with_checksums(&fs, &db.path).map_err(failed)?;
             losses.extend(btree.errors().iter().map(file_loss));
             let stored = btree_buckets(&mut btree, losses);
             let digest = digest(&*db.open()?, console).unwrap_or(Some(false));
@@ -70,7 +70,7 @@ impl Source {
                 let message = format!("{path}: SHA-256 mismatch; any key or value may be corrupt");
                 losses.push(Loss::new(LossKind::Checksum, message));
             }
-            (Engine::Btree(btree), stored, digest == Some(true))
+            (Engine::Btree(Box::new(btree)), stored, digest == Some(true))
         };
         let mut source = Self {
             engine,
@@ -146,6 +146,18 @@ impl Source {
             .doubt
             .clone()
             .map_or(Ok(()), |doubt| visit(Err(doubt)))
+    }
+
+    pub(super) fn has_page_checksums(&self) -> bool {
+        matches!(&self.engine, Engine::Btree(btree) if btree.has_checksums().unwrap_or(false))
+    }
+
+    /// The pages with a wrong checksum in the bucket that was just read. See [`BtreeSalvage::mismatches`].
+    pub(super) fn mismatches(&self, bucket: Bucket) -> &[(varve_backend::Error, Vec<Bytes>)] {
+        match &self.engine {
+            Engine::Btree(btree) if self.buckets.contains_key(&bucket) => btree.mismatches(),
+            _ => &[],
+        }
     }
 
     pub(super) fn read_unreferenced(

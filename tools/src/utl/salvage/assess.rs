@@ -8,7 +8,7 @@ use varve_proto::authpb::User;
 
 use super::input::Input;
 use crate::dump_db::Latest;
-use crate::dump_db::recover::{Loss, LossKind, Recovered, plural};
+use crate::dump_db::recover::{END, Loss, LossKind, Recovered, plural};
 use crate::dump_wal::Unapplied;
 
 pub(super) const AUTH_ENABLED: &[u8] = b"authEnabled";
@@ -28,6 +28,8 @@ pub(super) struct Assessment<'a> {
     pub(super) keys: usize,
     /// Live keys that a lost write may have changed or deleted.
     pub(super) uncertain_keys: Vec<&'a [u8]>,
+    /// Live keys that were read through a page with a wrong checksum.
+    pub(super) suspect_keys: Vec<&'a [u8]>,
     /// Deleted keys that a lost write may have created again.
     pub(super) uncertain_deletions: Vec<&'a [u8]>,
     /// Keys whose lease is lost.
@@ -51,6 +53,7 @@ impl<'a> Assessment<'a> {
         let mut this = Self {
             keys: leases.live().count(),
             uncertain_keys: Vec::new(),
+            suspect_keys: Vec::new(),
             uncertain_deletions: Vec::new(),
             unleased_keys: Vec::new(),
             auth_enabled: was_enabled.is_some_and(|value| value[..] == [1]) && !disable_auth,
@@ -58,7 +61,7 @@ impl<'a> Assessment<'a> {
             warnings: Vec::new(),
             recovered,
         };
-        if !this.recovered.is_checksummed {
+        if !this.is_verified() {
             this.doubts.push(
                 "no valid checksum covers the bbolt pages, so a changed byte in a key or value is \
                  undetectable; compare the snapshot with a backup or another member using `etcd-dump-db diff`"
@@ -93,6 +96,11 @@ impl<'a> Assessment<'a> {
         self.recovered.records.get(&bucket).map_or(0, BTreeMap::len)
     }
 
+    /// Whether a changed byte would have been reported.
+    fn is_verified(&self) -> bool {
+        self.recovered.is_checksummed || self.recovered.has_page_checksums
+    }
+
     fn has_loss(&self, matches: impl Fn(&LossKind) -> bool) -> bool {
         self.recovered.losses.iter().any(|loss| matches(&loss.kind))
     }
@@ -105,15 +113,20 @@ impl<'a> Assessment<'a> {
     /// The database is committed after writes are acknowledged, so only the WAL shows whether it has
     /// all of them. This also detects a database that lost its newest commits without a trace.
     fn check_wal(&mut self, input: &Input) {
+        if let Some(log) = input.db.embedded_log() {
+            let message = format!(
+                "the newest commits may be in {0}; list them with `etcd-dump-wal --skip-corrupt --wal-dir {0}`",
+                log.display()
+            );
+            self.recovered.uncertain_before = END;
+            let loss = Loss::new(LossKind::Bucket(schema::KEY), message);
+            return self.recovered.losses.push(loss);
+        }
         let Some(dir) = &input.wal_dir else {
             let doubt = "without a WAL, the newest writes may be missing; specify --wal-dir";
             return self.doubts.push(doubt.to_owned());
         };
-        let applied = self
-            .recovered
-            .record(schema::META, schema::META_CONSISTENT_INDEX.as_bytes());
-        let applied = applied.and_then(|index| index[..].try_into().ok());
-        let applied = applied.map_or(0, u64::from_be_bytes);
+        let applied = self.recovered.consistent_index().unwrap_or(0);
         let wal = match Unapplied::read(dir, applied) {
             Ok(wal) => wal,
             Err(error) => {
@@ -163,6 +176,9 @@ impl<'a> Assessment<'a> {
     fn check_keys(&mut self, leases: &'a Latest<i64>) {
         let is_global = self.has_global_loss();
         for (key, revision, lease) in leases.all() {
+            if lease.is_some() && self.recovered.is_suspect(revision) {
+                self.suspect_keys.push(key);
+            }
             if is_global || revision < self.recovered.uncertain_before {
                 match lease {
                     Some(_) => self.uncertain_keys.push(key),
@@ -202,7 +218,7 @@ impl<'a> Assessment<'a> {
             self.has_loss(|kind| matches!(kind, LossKind::Bucket(b) if AUTH_BUCKETS.contains(b)));
         let has_users = self.count(schema::AUTH_USERS) > 0;
         // Without a checksum, a flipped bit in the one-byte flag looks like `auth disable`.
-        let may_be_wrong = is_affected || self.has_global_loss() || !self.recovered.is_checksummed;
+        let may_be_wrong = is_affected || self.has_global_loss() || !self.is_verified();
         if disable_auth {
             self.warnings
                 .push("authentication is disabled in the snapshot (--disable-auth)".to_owned());

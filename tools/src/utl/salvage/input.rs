@@ -28,8 +28,7 @@ impl Input {
         };
         let mut protected = vec![canonical(path)?, canonical(&db.path)?];
         protected.extend(wal_dir.map(canonical).transpose()?);
-        // `member` may be a symbolic link, so the given path is tried first.
-        let data_dir = data_dir(&db.path).or_else(|| data_dir(&protected[1]));
+        let data_dir = db.data_dir();
         let wal_dir = wal_dir.map(Path::to_owned);
         let wal_dir = wal_dir.or_else(|| data_dir.as_ref().map(|dir| dir.join("member/wal")));
         if let Some(dir) = data_dir {
@@ -88,13 +87,4 @@ impl Input {
             }
         }
     }
-}
-
-/// The data directory that holds `member/snap/FILE` or `member/snap/lsm/STORE`.
-fn data_dir(db: &Path) -> Option<PathBuf> {
-    let snap = db
-        .ancestors()
-        .take(3)
-        .find(|dir| dir.ends_with("member/snap"))?;
-    Some(parent_dir(snap.parent()?))
 }

@@ -34,6 +34,10 @@ pub(super) fn text(assessment: &Assessment<'_>, console: &mut Console<'_>) -> Re
     list("Lost or corrupt", recovered.losses.iter(), console)?;
     for (title, keys) in [
         (
+            "Keys whose name or value may be corrupt",
+            &assessment.suspect_keys,
+        ),
+        (
             "Keys that may be stale or deleted",
             &assessment.uncertain_keys,
         ),
@@ -108,6 +112,7 @@ pub(super) fn json(
         "roles": assessment.count(schema::AUTH_ROLES),
         "auth_enabled": assessment.auth_enabled,
         "losses": recovered.losses.iter().map(Loss::json).collect::<Vec<_>>(),
+        "suspect_keys": keys(&assessment.suspect_keys),
         "uncertain_keys": keys(&assessment.uncertain_keys),
         "uncertain_deletions": keys(&assessment.uncertain_deletions),
         "keys_without_lease": keys(&assessment.unleased_keys),

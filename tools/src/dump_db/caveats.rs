@@ -1,0 +1,99 @@
+//! Finds out whether a member or an embedded database would know more than an offline read of its database shows.
+use std::path::Path;
+
+use anyhow::{Result, bail};
+use varve_backend_btree::BtreeSalvage;
+use varve_mvcc::schema;
+
+use super::file::DbFile;
+use super::recover::{self, plural};
+use crate::console::Console;
+use crate::dump_wal::Unapplied;
+use crate::look_fs::LookFs;
+
+impl DbFile {
+    /// Warns of each reason why the contents may be outdated or unverified.
+    pub(crate) fn warn_of_caveats(
+        &self,
+        wal_dir: Option<&Path>,
+        console: &mut Console<'_>,
+    ) -> Result<()> {
+        if self.has_lost_meta() {
+            console.warn(&format_args!(
+                "a meta page of {} is invalid, so the newest commit may not be shown",
+                self.path.display()
+            ))?;
+        }
+        self.warn_of_checksums(console)?;
+        match self.unapplied_writes(wal_dir, console) {
+            Some(warning) => console.warn(&warning),
+            None => Ok(()),
+        }
+    }
+
+    /// Warns if the database was written with page checksums that are now missing or corrupt.
+    pub(crate) fn warn_of_checksums(&self, console: &mut Console<'_>) -> Result<()> {
+        let before = self.fingerprint();
+        if !self.is_lsm()
+            && let Ok(tree) = BtreeSalvage::open_with_checksums(&LookFs::shared(), &self.path)
+            && let Err(error) = tree.has_checksums()
+            && self.fingerprint() == before
+        {
+            console.warn(&format_args!("keys and values are not verified: {error}"))?;
+        }
+        Ok(())
+    }
+
+    /// Fails if a copy of the tree would drop commits that an embedded database recovers when it opens.
+    pub(crate) fn check_is_restorable(&self) -> Result<()> {
+        let is_member = self.data_dir().is_some()
+            || self
+                .path
+                .ancestors()
+                .any(|dir| dir.ends_with("member/corrupt"));
+        let cause = match self.embedded_log() {
+            Some(log) => format!("its newest commits may be in {}", log.display()),
+            None if !is_member && self.has_lost_meta() => "a meta page is invalid".to_owned(),
+            None => return Ok(()),
+        };
+        bail!(
+            "failed to restore {}: {cause}; open and close it with `Db` to recover its newest commits, or use \
+             `varveutl salvage` to go without them",
+            self.path.display()
+        )
+    }
+
+    /// A member acknowledges a write before its database commits it, so only the WAL has the newest writes.
+    fn unapplied_writes(&self, wal_dir: Option<&Path>, console: &Console<'_>) -> Option<String> {
+        let is_current = self.is_lsm() || self.path.extension().is_none();
+        let own = || Some(self.data_dir().filter(|_| is_current)?.join("member/wal"));
+        let dir = wal_dir.map(Path::to_owned).or_else(own)?;
+        let key = schema::META_CONSISTENT_INDEX.as_bytes();
+        let applied = match self.look(|snapshot| snapshot.get(schema::META, key)) {
+            Ok(index) => index
+                .and_then(|index| index[..].try_into().ok())
+                .map(u64::from_be_bytes),
+            Err(_) => recover::consistent_index(self, console),
+        };
+        let applied = applied.unwrap_or(0);
+        let cause = match Unapplied::read(&dir, applied) {
+            Err(error) => format!("{error:#}; check with `etcd-dump-db info --wal-dir DIR`"),
+            Ok(wal) => match wal.requests.first() {
+                _ if wal.compacted > applied => format!(
+                    "it has applied Raft entry {applied}, but the WAL's latest snapshot is at {}",
+                    wal.compacted
+                ),
+                Some(first) => format!(
+                    "the WAL is {} ahead; list them with `etcd-dump-wal --skip-corrupt --start-index {first} --wal-dir {}`",
+                    plural(wal.requests.len(), "request"),
+                    dir.display()
+                ),
+                None => format!("the WAL is incomplete: {}", wal.gap?),
+            },
+        };
+        Some(format!(
+            "{} may lack the newest writes: {cause}",
+            self.path.display()
+        ))
+    }
+}
