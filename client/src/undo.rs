@@ -34,8 +34,14 @@
 //! # Limits
 //! A run is a series of transactions, so other clients can see a partly restored prefix. A guard cannot distinguish a
 //! key that stayed missing from one that was created and deleted again, so both are restored.
+//!
+//! Other clients may delete restored keys again, which [`ReadBack`] detects. For Kubernetes, whose garbage collector does
+//! so, set [`Options::order_kubernetes`].
 mod error;
+mod object;
+mod order;
 mod plan;
+mod read_back;
 mod source;
 mod write;
 
@@ -44,8 +50,11 @@ use std::collections::VecDeque;
 use varve_proto::etcdserverpb::RangeRequest;
 
 pub use self::error::Error;
-use self::plan::Planner;
+pub use self::object::is_kubernetes_object;
+use self::order::Order;
 pub use self::plan::{Action, Conflict, Options, Step};
+use self::plan::{Filter, Planner};
+pub use self::read_back::ReadBack;
 use self::source::Cursor;
 pub use self::source::{Selection, Source};
 use self::write::Writer;
@@ -99,6 +108,9 @@ pub struct Undo {
     /// `None` in a preview.
     writer: Option<Writer>,
     pending: VecDeque<Step>,
+    order: Option<Order>,
+    /// The writes that `order` has released.
+    ordered: VecDeque<Step>,
     as_of: i64,
     summary: Summary,
     /// Returned by every further call, because a failed or canceled call may have consumed keys.
@@ -162,10 +174,21 @@ impl Undo {
             planner,
             writer: options.apply.then(|| Writer::new(client, options)),
             pending: VecDeque::new(),
+            order: options
+                .order_kubernetes
+                .then(|| Order::new(options.controllers_stopped)),
+            ordered: VecDeque::new(),
             as_of,
             summary: Summary::default(),
             failure: None,
         })
+    }
+
+    /// Ignores the selected keys for which `keep` returns false. Call it before [`Self::next`].
+    #[must_use]
+    pub fn filter(mut self, keep: impl Fn(&[u8]) -> bool + Send + Sync + 'static) -> Self {
+        self.planner.filters.push(Filter(Box::new(keep)));
+        self
     }
 
     /// The revision that the plan treats as the current state. Pass it in [`Options::as_of`] to apply a preview.
@@ -179,6 +202,7 @@ impl Undo {
     }
 
     /// Returns the next steps in key order, or `None` after the last. With [`Options::apply`], they are committed.
+    /// [`Options::order_kubernetes`] changes the order.
     ///
     /// # Errors
     /// Earlier steps stay committed. After a timeout or a lost connection, one more transaction may have committed.
@@ -199,12 +223,24 @@ impl Undo {
 
     async fn advance(&mut self) -> Result<Vec<Step>, Error> {
         let mut bytes: usize = self.pending.iter().map(Step::bytes).sum();
-        while self.pending.len() < BATCH_STEPS && bytes < BATCH_BYTES {
-            let Some(step) = self.planner.next().await? else {
+        while self.ordered.is_empty() && self.pending.len() < BATCH_STEPS && bytes < BATCH_BYTES {
+            let mut step = self.planner.next().await?;
+            let is_last = step.is_none();
+            if let Some(order) = &mut self.order {
+                step = step.and_then(|step| order.hold(step));
+                if is_last || order.is_full() {
+                    self.ordered = order.release()?;
+                }
+            }
+            if is_last {
                 break;
-            };
-            bytes += step.bytes();
-            self.pending.push_back(step);
+            }
+            bytes += step.as_ref().map_or(0, Step::bytes);
+            self.pending.extend(step);
+        }
+        // A Kubernetes watch resumes after the last revision that it saw, so it could miss objects that share one.
+        if self.pending.is_empty() {
+            self.pending.extend(self.ordered.pop_front());
         }
         let done = match &mut self.writer {
             Some(writer) => writer.commit(self.pending.make_contiguous()).await?,

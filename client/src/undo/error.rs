@@ -35,4 +35,21 @@ pub enum Error {
     /// The future of an earlier call was dropped.
     #[error("the undo was interrupted; start it again")]
     Interrupted,
+    /// The old state is from after the deletion of a Kubernetes namespace began.
+    #[error(
+        "the namespace was already being deleted at that revision; choose one before \"{key}\" got its deletionTimestamp"
+    )]
+    NamespaceWasTerminating {
+        /// The namespace's key, escaped.
+        key: String,
+    },
+    /// Kubernetes would delete the restored objects with their namespace.
+    #[error("namespace {name:?} is still being deleted; wait until it is gone")]
+    NamespaceIsTerminating {
+        /// The namespace.
+        name: String,
+    },
+    /// The objects can be restored only with [`Options::controllers_stopped`](super::Options::controllers_stopped).
+    #[error("the Kubernetes objects cannot be put in a safe order: {0}")]
+    NoSafeOrder(String),
 }

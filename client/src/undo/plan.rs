@@ -29,6 +29,22 @@ pub struct Options {
     pub as_of: Option<i64>,
     /// The most writes per transaction; 128 by default. It is lowered automatically if the server rejects it.
     pub max_txn_ops: Option<usize>,
+    /// Writes Kubernetes objects last, one per revision, in an order that survives running controllers. If there is no
+    /// such order, the undo fails before it writes one. Up to 128 MiB of them are held in memory.
+    pub order_kubernetes: bool,
+    /// Kubernetes' controllers are not running, so any order is safe.
+    pub controllers_stopped: bool,
+}
+
+type Predicate = dyn Fn(&[u8]) -> bool + Send + Sync;
+
+/// Returns whether a key takes part in the undo.
+pub(super) struct Filter(pub(super) Box<Predicate>);
+
+impl std::fmt::Debug for Filter {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Filter")
+    }
 }
 
 /// What an undo does with one key.
@@ -157,6 +173,7 @@ pub(super) struct Planner {
     until: Option<Cursor>,
     current: Cursor,
     options: Options,
+    pub(super) filters: Vec<Filter>,
     /// Whether each lease exists.
     leases: HashMap<i64, bool>,
 }
@@ -175,22 +192,29 @@ impl Planner {
             until,
             current,
             options,
+            filters: Vec::new(),
             leases: HashMap::new(),
         }
     }
 
     pub(super) async fn next(&mut self) -> Result<Option<Step>, Error> {
-        let old_key = self.old.peek().await?;
-        let until_key = match &mut self.until {
-            Some(until) => until.peek().await?,
-            None => None,
+        let (key, old, until, current) = loop {
+            let old_key = self.old.peek().await?;
+            let until_key = match &mut self.until {
+                Some(until) => until.peek().await?,
+                None => None,
+            };
+            let keys = [old_key, until_key, self.current.peek().await?];
+            let Some(key) = keys.into_iter().flatten().min() else {
+                return Ok(None);
+            };
+            let (old, current) = (self.old.take(&key), self.current.take(&key));
+            let until = self.until.as_mut().map(|until| until.take(&key));
+            if self.filters.iter().all(|filter| (filter.0)(&key)) {
+                break (key, old, until, current);
+            }
         };
-        let keys = [old_key, until_key, self.current.peek().await?];
-        let Some(key) = keys.into_iter().flatten().min() else {
-            return Ok(None);
-        };
-        let (old, current) = (self.old.take(&key), self.current.take(&key));
-        let incident = match self.until.as_mut().map(|until| until.take(&key)) {
+        let incident = match until {
             None => Incident::Unbounded,
             Some(until) => Incident::classify(old.as_ref(), until.as_ref(), current.as_ref()),
         };

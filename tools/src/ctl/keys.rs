@@ -6,6 +6,7 @@ pub(crate) mod del;
 pub(crate) mod get;
 pub(crate) mod history;
 pub(crate) mod lease;
+mod members;
 pub(crate) mod mirror;
 pub(crate) mod put;
 pub(crate) mod txn;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 use varve_client::proto::etcdserverpb::{LeaseGrantRequest, PutRequest, TxnRequest};
 use varve_client::proto::mvccpb::KeyValue;
-use varve_client::undo::{Action, Conflict, Error, Options, Selection, Source, Undo};
+use varve_client::undo::{Action, Conflict, Error, Options, ReadBack, Selection, Source, Undo};
 use varve_client::{Client, Config, Operation as _, put, range_prefix};
 use varve_server::Server;
 
@@ -18,14 +18,14 @@ const VARVECTL: &str = env!("CARGO_BIN_EXE_varvectl");
 const CONFLICTS: i32 = 6;
 
 /// Runs varvectl and a client against one endpoint.
-struct Operator {
+pub(crate) struct Operator {
     endpoint: String,
     client: Client,
     runtime: tokio::runtime::Runtime,
 }
 
 impl Operator {
-    fn new(endpoint: String) -> Self {
+    pub(crate) fn new(endpoint: String) -> Self {
         let mut runtime = tokio::runtime::Builder::new_multi_thread();
         Self {
             client: Client::new(&Config::new([endpoint.clone()])).unwrap(),
@@ -34,13 +34,13 @@ impl Operator {
         }
     }
 
-    fn of(server: &Server) -> Self {
+    pub(crate) fn of(server: &Server) -> Self {
         server.wait_ready(Duration::from_mins(1)).unwrap();
         Self::new(server.client_addr().unwrap().to_string())
     }
 
     /// Runs a shell script in which `varvectl` is the binary under test.
-    fn shell(&self, script: &str) -> tool::Run {
+    pub(crate) fn shell(&self, script: &str) -> tool::Run {
         let prelude = r#"varvectl() { "$CTL" "$@"; }; ctl() { "$CTL" --endpoints "$URL" "$@"; }"#;
         let output = Command::new("bash")
             .args(["-ec", &format!("{prelude}; {script}")])
@@ -55,34 +55,34 @@ impl Operator {
     }
 
     #[track_caller]
-    fn expect(&self, code: i32, script: &str) -> tool::Run {
+    pub(crate) fn expect(&self, code: i32, script: &str) -> tool::Run {
         let run = self.shell(script);
         assert_eq!(run.code, Some(code), "{script}: {run:?}");
         run
     }
 
     #[track_caller]
-    fn ok(&self, script: &str) -> String {
+    pub(crate) fn ok(&self, script: &str) -> String {
         self.expect(0, script).out
     }
 
     #[track_caller]
-    fn fails(&self, code: i32, script: &str, message: &str) {
+    pub(crate) fn fails(&self, code: i32, script: &str, message: &str) {
         let run = self.expect(code, script);
         assert!(run.err.contains(message), "{script}: {run:?}");
     }
 
     #[track_caller]
-    fn json(&self, code: i32, command: &str) -> Value {
+    pub(crate) fn json(&self, code: i32, command: &str) -> Value {
         serde_json::from_str(&self.expect(code, &format!("ctl -w json {command}")).out).unwrap()
     }
 
-    fn revision(&self) -> i64 {
+    pub(crate) fn revision(&self) -> i64 {
         let response = self.runtime.block_on(self.client.get("any")).unwrap();
         response.header.unwrap().revision
     }
 
-    fn put(&self, request: PutRequest) {
+    pub(crate) fn put(&self, request: PutRequest) {
         self.runtime
             .block_on(self.client.put_with(request))
             .unwrap();
@@ -106,7 +106,7 @@ impl Operator {
     }
 
     /// The keys under `prefix` as `key=value` words.
-    fn listing(&self, prefix: &'static str) -> String {
+    pub(crate) fn listing(&self, prefix: &'static str) -> String {
         let pairs = self.contents(prefix).into_iter();
         let words = pairs.map(|(k, v, _)| format!("{}={}", k.escape_ascii(), v.escape_ascii()));
         words.collect::<Vec<_>>().join(" ")
@@ -142,7 +142,7 @@ impl Operator {
 }
 
 /// Each listed key with its conflict, or else its action.
-fn outcomes(report: &Value) -> String {
+pub(crate) fn outcomes(report: &Value) -> String {
     let keys = report["keys"].as_array().unwrap().iter().map(|key| {
         let outcome = key["conflict"].as_str().or(key["action"].as_str());
         format!("{}:{}", key["key_text"].as_str().unwrap(), outcome.unwrap())
@@ -151,7 +151,7 @@ fn outcomes(report: &Value) -> String {
 }
 
 #[track_caller]
-fn eventually(what: &str, mut is_done: impl FnMut() -> bool) {
+pub(crate) fn eventually(what: &str, mut is_done: impl FnMut() -> bool) {
     varve_testkit::wait_for(what, || is_done().then_some(()));
 }
 
@@ -163,6 +163,8 @@ fn check_all(server: &Etcd) {
     check_until(&operator);
     check_leases(&operator);
     check_mistakes(&operator);
+    check_prefix_history(&operator);
+    check_filters(&operator);
     check_permissions(&operator);
 }
 
@@ -210,6 +212,57 @@ fn check_history_after_compaction(operator: &Operator) {
     assert_eq!(history["Events"], events);
     assert_eq!(history["Header"]["revision"], 6);
     assert!(history["Changes"].is_array(), "{history}");
+}
+
+fn check_prefix_history(operator: &Operator) {
+    operator.ok("ctl put h/b 1; ctl put h/a 2");
+    operator.ok(&format!("ctl compaction {}", operator.revision()));
+    operator.ok("ctl put h/b 3; ctl del h/ --prefix; ctl put h0 outside");
+    let brief = |args: &str| {
+        let script = format!(
+            "ctl history {args} | sed -E 's/revision [0-9]+: //; s/ (at|.older) .*//' | xargs"
+        );
+        operator.ok(&script)
+    };
+    let newest = "h/b version 2 - 1 + 3 h/a deleted h/b deleted\n";
+    assert_eq!(
+        brief("h/ --prefix"),
+        format!("h/b version 1 + 1 h/a version 1 + 2 {newest}")
+    );
+    assert_eq!(brief("h/ --prefix --limit 3"), newest);
+    assert_eq!(brief("'' --prefix --limit 1"), "h0 version 1 + outside\n");
+    operator.fails(0, "ctl history h/b --limit 1", "omitted by --limit: 2");
+}
+
+fn check_filters(operator: &Operator) {
+    operator.ok("for key in a,1 a,2 b c; do ctl put f/$key old; done");
+    let undo = format!(
+        "undo f/ --prefix --rev {} --delete-new",
+        operator.revision()
+    );
+    operator.ok("ctl del f/ --prefix; ctl put f/new v");
+    operator.fails(
+        1,
+        &format!("ctl {undo} --match b"),
+        "no key passes the filter",
+    );
+    let flags = "--match '*a,*' --match f/b --exclude '*2' --exclude=-x --read-back-after 1500us";
+    let preview = operator.json(0, &format!("{undo} {flags}"));
+    operator.ok(preview["apply_command"].as_str().unwrap());
+    assert_eq!(operator.listing("f/"), "f/a,1=old f/b=old f/new=v");
+
+    let old = Source::revision(operator.revision());
+    operator.ok("ctl del f/ --prefix");
+    let mut undo = operator.start("f/", old, 128);
+    let mut read_back = ReadBack::default();
+    read_back.record(&operator.runtime.block_on(undo.next()).unwrap().unwrap());
+    operator.ok("ctl del f/a f/c; ctl put f/b recreated; ctl put f/new updated");
+    let keys = Selection::Prefix("f/".into());
+    let vanished = read_back.vanished(&operator.client, &keys, None);
+    assert_eq!(
+        operator.runtime.block_on(vanished).unwrap(),
+        ["f/a,1", "f/b"]
+    );
 }
 
 fn check_conflicts(operator: &Operator) {
@@ -521,4 +574,35 @@ fn history_finds_an_author_on_another_member() {
         history.ends_with("(DeleteRange) (older revisions are compacted)\n"),
         "{history}"
     );
+}
+
+#[test]
+fn history_ignores_audit_records_from_before_a_restore() {
+    let dir = tempfile::tempdir().unwrap();
+    let member = |name: &str| Server::builder().data_dir(dir.path().join(name));
+    let audited = |name| member(name).flag("audit-log", dir.path().join("audit").display());
+    let original = audited("original").start().unwrap();
+    Operator::of(&original).ok("ctl put other 1; ctl put other 2");
+    drop(original);
+
+    // The same revisions are written again while this audit log is not in use.
+    let restored = member("restored").start().unwrap();
+    Operator::of(&restored).ok("ctl put k 1; ctl put k 2");
+    drop(restored);
+    for has_times in [true, false] {
+        if !has_times {
+            std::fs::write(dir.path().join("restored/member/times"), "").unwrap();
+        }
+        let restored = audited("restored").start().unwrap();
+        let operator = Operator::of(&restored);
+        let history = operator.ok("ctl history k");
+        assert!(
+            history.contains("+ 2") && !history.contains("(Put)"),
+            "{history}"
+        );
+        operator.ok("ctl put own 1");
+        eventually("the author of a new write", || {
+            operator.ok("ctl history own --limit 1").contains("(Put)")
+        });
+    }
 }

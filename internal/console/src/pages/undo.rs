@@ -5,7 +5,7 @@ use http::{Response, StatusCode};
 use varve_client::Client;
 use varve_client::proto::mvccpb::KeyValue;
 use varve_client::undo::{
-    Action, Conflict, Error, Options, Selection, Source, Step, Summary, Undo,
+    Action, Conflict, Error, Options, ReadBack, Selection, Source, Step, Summary, Undo,
 };
 use varve_diagnosis::reports::{key_bytes, key_text};
 
@@ -53,6 +53,7 @@ struct Outcome {
     summary: Summary,
     writes: Vec<Row>,
     conflicts: Vec<Row>,
+    read_back: ReadBack,
 }
 
 struct Row {
@@ -91,18 +92,23 @@ impl Form {
         ]
     }
 
+    fn keys(&self) -> Result<Selection, Failure> {
+        let name = Bytes::from(key_bytes(&self.name));
+        if self.is_prefix {
+            Ok(Selection::Prefix(name))
+        } else if name.is_empty() {
+            Err(Failure::Wrong("The key must not be empty.".to_owned()))
+        } else {
+            Ok(Selection::Key(name))
+        }
+    }
+
     /// Starts a preview, or applies the one that was computed at the revision `confirmed`.
     async fn start(&self, client: &Client, confirmed: Option<i64>) -> Result<Undo, Failure> {
-        let name = Bytes::from(key_bytes(&self.name));
-        let keys = if self.is_prefix {
-            Selection::Prefix(name)
-        } else if name.is_empty() {
-            return Err(Failure::Wrong("The key must not be empty.".to_owned()));
-        } else {
-            Selection::Key(name)
-        };
+        let keys = self.keys()?;
         let mut options = Options::default();
         options.apply = confirmed.is_some();
+        options.order_kubernetes = true;
         options.as_of = confirmed;
         options.overwrite = self.overwrite;
         options.delete_new = self.delete_new;
@@ -130,6 +136,9 @@ fn failure(error: Error) -> Failure {
         Error::Compacted { revision } => Failure::Wrong(format!(
             "Revision {revision} has been compacted. `varvectl undo` can restore from an archive."
         )),
+        error @ Error::NoSafeOrder(_) => Failure::Wrong(format!(
+            "Failed to undo: {error}. Stop the controller managers and use `varvectl undo --controllers-stopped`."
+        )),
         error => Failure::Wrong(format!("Failed to undo: {error}.")),
     }
 }
@@ -138,12 +147,14 @@ impl Outcome {
     /// Runs `undo` until it ends or fails. The outcome includes the steps before a failure.
     async fn of(mut undo: Undo) -> (Self, Option<Failure>) {
         let (mut writes, mut conflicts) = (Vec::new(), Vec::new());
+        let mut read_back = ReadBack::default();
         let failed = loop {
             let steps = match undo.next().await {
                 Ok(Some(steps)) => steps,
                 Ok(None) => break None,
                 Err(error) => break Some(failure(error)),
             };
+            read_back.record(&steps);
             for step in &steps {
                 let rows = match step.action {
                     Action::Conflict(_) => &mut conflicts,
@@ -160,6 +171,7 @@ impl Outcome {
             summary: undo.summary(),
             writes,
             conflicts,
+            read_back,
         };
         (outcome, failed)
     }
@@ -234,7 +246,20 @@ pub(crate) async fn apply(site: &Site, visit: &Visit) -> Shown {
     let as_of = visit.form.number("as_of").ok_or_else(invalid)?;
     let form = Form::parse(&visit.form);
     let undo = Box::pin(form.start(&visit.client, Some(as_of))).await?;
-    let (outcome, failed) = Box::pin(Outcome::of(undo)).await;
+    let (mut outcome, mut failed) = Box::pin(Outcome::of(undo)).await;
+    if failed.is_none() {
+        let (read_back, keys) = (std::mem::take(&mut outcome.read_back), form.keys()?);
+        failed = match Box::pin(read_back.vanished(&visit.client, &keys, None)).await {
+            Ok(keys) => keys.first().map(|first| {
+                Failure::Wrong(format!(
+                    "Another client deleted {} of the restored keys again, starting with {}.",
+                    keys.len(),
+                    key_text(first)
+                ))
+            }),
+            Err(error) => Some(failure(error)),
+        };
+    }
     Ok(render(site, visit, form, true, Some(outcome), failed))
 }
 

@@ -1,11 +1,14 @@
 //! `--at-time`: the revision that a store had at a time.
 //!
-//! No etcd knows it. Each Varve notes every second which revision it has.
+//! Each Varve member samples the revision every second, and rejects a time at which it was not current.
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use serde::Deserialize;
 
+use super::members::Members;
 use crate::ctl::context::Context;
 use crate::ctl::failure::{Exit, Failure};
-use crate::ctl::http::Http;
+use crate::ctl::output::text;
 use crate::flags::time::PointInTime;
 
 /// What a member answers.
@@ -14,24 +17,28 @@ struct Found {
     revision: i64,
 }
 
-/// Asks one endpoint after the other for the newest revision of a time: `2026-12-24T18:00:00Z`, or `-10m` from now.
+/// Returns the first revision that any member reports for a time: `2026-12-24T18:00:00Z`, or `-10m` from now.
 pub(super) async fn revision_at(context: &Context, when: &str) -> Result<i64, Failure> {
-    let http = Http::new(&context.global)?;
     let path = format!("/varve/revision?{}", query(when)?);
-    let mut refusals = Vec::new();
-    for endpoint in &context.global.endpoints {
-        let reply = http.get(endpoint, &path).await.and_then(|reply| {
-            let found = serde_json::from_str::<Found>(&reply.body);
-            found.map_err(|error| error.to_string())
-        });
-        match reply {
+    let (client, timeout) = (context.client()?, context.global.command_timeout);
+    let members = Box::pin(Members::find(context, &client, timeout)).await?;
+    let (members, path) = (&members, &path);
+    let mut lookups: FuturesUnordered<_> = (members.urls.iter())
+        .map(|url| async move { (url, members.report::<Found>(url, path).await) })
+        .collect();
+    let mut failures = Vec::new();
+    while let Some((url, found)) = lookups.next().await {
+        match found {
             Ok(found) => return Ok(found.revision),
-            Err(why) => refusals.push(format!("{endpoint}: {why}")),
+            Err((_, reason)) => failures.push(format!("{url}: {reason}")),
         }
     }
-    let text = "failed to find the revision for --at-time";
-    let refusals = refusals.join("; ");
-    Err(Failure::new(Exit::Error, format!("{text}: {refusals}")))
+    failures.sort();
+    let failures = text::line(&failures.join("; "));
+    Err(Failure::new(
+        Exit::Error,
+        format!("failed to find the revision for --at-time: {failures}"),
+    ))
 }
 
 /// Servers count by their own clock what is relative.

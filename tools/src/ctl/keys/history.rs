@@ -1,4 +1,4 @@
-//! `history`: the uncompacted revisions of a key, with their changes, times and authors.
+//! `history`: the uncompacted revisions of a key or prefix, with their changes, times and authors.
 mod authors;
 mod events;
 
@@ -13,13 +13,14 @@ use clap::Args;
 use serde_json::{Value, json};
 use varve_client::proto::etcdserverpb::WatchResponse;
 use varve_client::proto::json::{method, write_struct};
+use varve_client::proto::mvccpb::KeyValue;
 use varve_client::proto::mvccpb::event::EventType;
-use varve_client::proto::mvccpb::{Event, KeyValue};
 use varve_client::proto::prost::Message as _;
-use varve_console::{Side, changed_lines};
+use varve_console::{Side, changed_lines, decode_kubernetes};
 use varve_diagnosis::reports::Change;
 
-use self::events::revision_of;
+use self::events::{Query, revision_of};
+use super::get::is_serializable;
 use crate::console::terminal_shows_colours;
 use crate::ctl::context::Context;
 use crate::ctl::failure::{Exit, Failure};
@@ -29,12 +30,22 @@ use crate::go_text::{Signed, go_quoted, printable};
 /// How long a server may scan its history without finding an event, unless `--command-timeout` is set.
 const STALL_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// Shows the uncompacted revisions of a key.
+/// Shows the uncompacted revisions of a key or prefix.
 #[derive(Debug, Args)]
 pub(crate) struct History {
-    /// Key whose revisions to show.
+    /// Key whose revisions to show, or the prefix with --prefix.
     #[arg(value_name = "KEY", required = true, num_args = 1, action = clap::ArgAction::Set)]
     args: Vec<OsString>,
+    /// Show the changes of all keys that start with KEY.
+    #[arg(long)]
+    prefix: bool,
+    /// Show only the newest N changes (0 is no limit).
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    limit: usize,
+    /// Read consistency: linearizable (l), or serializable (s), which needs no quorum but may miss
+    /// the newest changes.
+    #[arg(long, default_value = "l", value_name = "l|s")]
+    consistency: String,
 }
 
 impl History {
@@ -43,24 +54,45 @@ impl History {
             return Err(Failure::arguments("history command needs exactly one key"));
         };
         let key = Bytes::from(key.into_vec());
+        let mut range = if self.prefix {
+            varve_client::range_prefix(key)
+        } else {
+            varve_client::get(key)
+        };
+        range.serializable = is_serializable(&self.consistency)?;
+        let query = Query {
+            range,
+            limit: if self.limit == 0 {
+                usize::MAX
+            } else {
+                self.limit
+            },
+            stall_timeout: context.long_timeout().unwrap_or(STALL_TIMEOUT),
+        };
         let client = context.client()?;
-        let stall_timeout = context.long_timeout().unwrap_or(STALL_TIMEOUT);
-        let found = Box::pin(events::read(&client, &key, stall_timeout)).await?;
-        let has_base = found.base.is_some();
-        let base = found.base.map(|pair| Event {
-            kv: Some(pair),
-            ..Event::default()
-        });
+        let mut found = Box::pin(events::read(&client, &query)).await?;
+        if found.omitted > 0 {
+            tell(format_args!(
+                "Older changes omitted by --limit: {}",
+                found.omitted
+            ))?;
+        }
+        let previous: Vec<_> = found
+            .events
+            .iter_mut()
+            .map(|event| event.prev_kv.take())
+            .collect();
         let response = WatchResponse {
             header: Some(found.header),
-            events: base.into_iter().chain(found.events).collect(),
+            events: found.events.into(),
             ..WatchResponse::default()
         };
         let format = context.form.format;
         if !matches!(format, Format::Simple | Format::Json) {
             return context.print(&Answer::Watch(response));
         }
-        let revisions: Vec<_> = response.events.iter().map(revision_of).collect();
+        let mut revisions: Vec<_> = response.events.iter().map(revision_of).collect();
+        revisions.dedup();
         let known = Box::pin(authors::find(context, &client, &revisions)).await?;
         if format == Format::Json {
             return say_json(&to_json(&response, &known.values().collect::<Vec<_>>())?);
@@ -74,8 +106,7 @@ impl History {
             };
         }
         let colours = std::io::stdout().is_terminal() && terminal_shows_colours();
-        let mut before = None;
-        for (index, event) in response.events.into_iter().enumerate() {
+        for (event, before) in response.events.into_iter().zip(previous) {
             let is_deletion = event.r#type() == EventType::Delete;
             let pair = event.kv.unwrap_or_default();
             let revision = pair.mod_revision;
@@ -83,19 +114,23 @@ impl History {
                 .get(&revision)
                 .map(authors::describe)
                 .unwrap_or_default();
-            let is_oldest = index == 0 && (has_base || is_deletion) && found.compacted.is_some();
-            let note = if is_oldest {
+            let key = if self.prefix {
+                go_quoted(&pair.key) + " "
+            } else {
+                String::new()
+            };
+            let note = if Some(revision) <= found.compacted {
                 " (older revisions are compacted)"
             } else {
                 ""
             };
             if is_deletion {
-                say(format_args!("revision {revision}: deleted{origin}{note}"))?;
-                before = None;
+                say(format_args!(
+                    "{key}revision {revision}: deleted{origin}{note}"
+                ))?;
             } else {
-                say(format_args!("{}{origin}{note}", heading(&pair)))?;
+                say(format_args!("{key}{}{origin}{note}", heading(&pair)))?;
                 say(changes(before.as_ref(), &pair, colours).trim_end())?;
-                before = Some(pair);
             }
         }
         Ok(())
@@ -134,7 +169,7 @@ fn heading(pair: &KeyValue) -> String {
     format!("revision {revision}: version {version}{lease}")
 }
 
-/// The lines of a value that are new, gone, or near those; of a value that is no text, the value.
+/// A diff of two values. Kubernetes objects are decoded, and other binary values are quoted.
 fn changes(before: Option<&KeyValue>, pair: &KeyValue, colours: bool) -> String {
     let text = |pair: &KeyValue| {
         let lines = pair.value.split(|byte| *byte == b'\n');
@@ -144,7 +179,12 @@ fn changes(before: Option<&KeyValue>, pair: &KeyValue, colours: bool) -> String 
             go_quoted(&pair.value)
         }
     };
-    let (old, new) = (before.map(text).unwrap_or_default(), text(pair));
+    let decoded = |pair: &KeyValue| decode_kubernetes(&pair.value).unwrap_or_else(|| text(pair));
+    let (mut old, mut new) = (before.map(decoded).unwrap_or_default(), decoded(pair));
+    // Different bytes can decode to the same text.
+    if old == new {
+        (old, new) = (before.map(text).unwrap_or_default(), text(pair));
+    }
     let mut out = String::new();
     for (side, line) in changed_lines(&old, &new, 1) {
         let (sign, colour) = match side {

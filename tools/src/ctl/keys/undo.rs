@@ -1,6 +1,7 @@
 //! `undo`: restores a key or prefix from the server's history or from an archive.
 mod archive;
 mod args;
+mod filter;
 mod follow_up;
 mod report;
 
@@ -9,7 +10,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use bytes::Bytes;
 use tokio::signal::unix::{SignalKind, signal};
 use varve_client::Client;
-use varve_client::undo::{self, Options, Selection, Source};
+use varve_client::undo::{self, Options, ReadBack, Selection, Source, Summary};
 
 use self::args::UndoArgs;
 use self::report::{Header, Report};
@@ -20,6 +21,8 @@ use crate::ctl::output::Format;
 
 /// The exit status when some keys are not restored because of conflicts.
 const EXIT_CONFLICTS: u8 = 6;
+/// The exit status when restored keys were deleted again.
+const EXIT_VANISHED: u8 = 7;
 
 /// Restores a key or prefix to an earlier revision or time.
 #[derive(Debug, clap::Args)]
@@ -57,23 +60,16 @@ impl Undo {
             _ = terminate.recv() => interrupted(),
             _ = hangup.recv() => interrupted(),
         };
-        match outcome.map_err(|failure| report.abort(failure))? {
-            0 => Ok(()),
-            conflicts => Err(Failure {
-                code: EXIT_CONFLICTS,
-                message: Some(format!("unresolved conflicts: {conflicts}")),
-            }),
-        }
+        outcome.map_err(|failure| report.abort(failure.explained()))
     }
 }
 
-/// Returns the number of conflicts.
 async fn execute(
     args: &UndoArgs,
     context: &Context,
     client: &Client,
     report: &mut Report,
-) -> Result<u64, Failure> {
+) -> Result<(), Failure> {
     let key = Bytes::copy_from_slice(args.key().as_bytes());
     let keys = if args.prefix {
         Selection::Prefix(key)
@@ -87,18 +83,32 @@ async fn execute(
     options.delete_new = args.delete_new;
     options.detach_expired_leases = args.detach_expired_leases;
     options.foreign_leases = sources.is_foreign;
+    options.order_kubernetes = true;
+    options.controllers_stopped = args.controllers_stopped;
     options.as_of = args.as_of_rev;
     options.max_txn_ops = Some(args.max_txn_ops.get());
 
     let revision = sources.revision;
     let explain = |error| explain(error, args, revision, client);
     let started = match sources.until {
-        Some(until) => undo::Undo::start_until(client, keys, sources.old, until, options).await,
-        None => undo::Undo::start(client, keys, sources.old, options).await,
+        Some(until) => {
+            undo::Undo::start_until(client, keys.clone(), sources.old, until, options).await
+        }
+        None => undo::Undo::start(client, keys.clone(), sources.old, options).await,
     };
-    let mut undo = started.map_err(explain)?;
+    let (filter, prefix) = (args.filter.clone(), args.key().to_owned());
+    let mut undo = started
+        .map_err(explain)?
+        .filter(move |key| filter.keeps(prefix.as_bytes(), key));
     // The first page detects a compacted revision before anything is printed.
     let mut page = undo.next().await.map_err(explain)?;
+    if args.filter.is_set() && undo.summary() == Summary::default() {
+        let text = format!(
+            "failed to undo: no key passes the filter now or at revision {revision}; check the prefix and the filter, \
+             and choose a revision before the delete"
+        );
+        return Err(Failure::new(Exit::Error, text));
+    }
     report.begin(Header {
         apply: args.apply,
         revision,
@@ -106,7 +116,9 @@ async fn execute(
         as_of_revision: undo.as_of(),
         timeline: sources.timeline.clone(),
     })?;
+    let mut read_back = ReadBack::default();
     while let Some(steps) = page {
+        read_back.record(&steps);
         report.steps(&steps, undo.summary())?;
         page = undo.next().await.map_err(explain)?;
     }
@@ -115,8 +127,24 @@ async fn execute(
         let timeline = sources.timeline.as_deref();
         follow_up::apply_command(&context.global, args, revision, undo.as_of(), timeline)
     });
-    report.finish(command.as_deref())?;
-    Ok(summary.conflicts)
+    let vanished = read_back.vanished(client, &keys, args.read_back_after);
+    let vanished = vanished.await.map_err(explain)?;
+    report.finish(command.as_deref(), &vanished)?;
+    let (code, message) = match (vanished.len(), summary.conflicts) {
+        (0, 0) => return Ok(()),
+        (0, conflicts) => (EXIT_CONFLICTS, format!("unresolved conflicts: {conflicts}")),
+        (count, _) => (
+            EXIT_VANISHED,
+            format!(
+                "{count} of the restored keys vanished again, and more may follow; stop the client that deletes them \
+                 (in Kubernetes, restore their owners too), then run undo again"
+            ),
+        ),
+    };
+    Err(Failure {
+        code,
+        message: Some(message),
+    })
 }
 
 async fn sources(
@@ -160,6 +188,13 @@ fn explain(error: undo::Error, args: &UndoArgs, old: i64, client: &Client) -> Fa
             let outcome = checked::<()>(client, Err(error.clone()));
             return outcome.err().unwrap_or_else(|| error.clone().into());
         }
+        undo::Error::NoSafeOrder(_) => {
+            "; stop every controller manager and operator, then add --controllers-stopped"
+        }
+        undo::Error::NamespaceIsTerminating { .. } => {
+            ", or stop every controller manager and add --controllers-stopped --overwrite"
+        }
+        undo::Error::NamespaceWasTerminating { .. } => ", which `varvectl history` shows",
         undo::Error::Compacted { revision }
             if args.archive.is_none() && [Some(old), args.until_rev].contains(&Some(*revision)) =>
         {

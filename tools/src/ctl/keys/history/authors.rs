@@ -2,18 +2,19 @@
 //!
 //! Only the member that received a write knows its author, so all members are queried. This is best effort: etcd has
 //! no such report, and an unreachable member costs one short timeout.
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use varve_archive::format_time;
 use varve_client::Client;
-use varve_client::proto::etcdserverpb::{MemberListRequest, MemberListResponse};
 use varve_diagnosis::reports::{Change, Changes};
 
 use crate::ctl::context::Context;
 use crate::ctl::failure::Failure;
-use crate::ctl::http::{Http, HttpError};
+use crate::ctl::http::HttpError;
+use crate::ctl::keys::members::Members;
 use crate::ctl::output::{tell, text};
 use crate::go_text::go_quoted;
 
@@ -32,29 +33,9 @@ pub(super) async fn find(
         return Ok(found);
     }
     let timeout = TIMEOUT.min(context.global.command_timeout);
-    let http = Http::new(&context.global)?.with_timeout(timeout);
-    let client = client.clone().with_timeout(timeout);
-    let members = members(&client).await.unwrap_or_default();
-    let given = &context.global.endpoints;
-    let uses_tls = context.global.tls()?.is_some() || given.iter().any(|url| is_tls(url));
-    let advertised = members
-        .members
-        .iter()
-        .flat_map(|member| &member.client_urls);
-    // Never send credentials in plain text if the user chose TLS.
-    let others = advertised.filter(|url| {
-        (is_tls(url) || !uses_tls) && !given.iter().any(|known| address(known) == address(url))
-    });
-    let cluster_id = members.header.map(|header| header.cluster_id);
-    let (http, client) = (&http, &client);
-    let queries = given.iter().chain(others).map(|url| async move {
-        let mut changes = query(http, url, revisions).await;
-        // An advertised URL such as localhost may lead to another cluster from here.
-        if changes.is_ok() && !given.contains(url) && cluster_at(client, url).await != cluster_id {
-            changes = Err((None, "failed to confirm its cluster ID".to_owned()));
-        }
-        (url, changes)
-    });
+    let members = &Members::find(context, client, timeout).await?;
+    let urls = members.urls.iter();
+    let queries = urls.map(|url| async move { (url, query(members, url, revisions).await) });
     let mut failures = Vec::new();
     for (url, changes) in join_all(queries).await {
         match changes {
@@ -75,37 +56,27 @@ pub(super) async fn find(
     Ok(found)
 }
 
-fn is_tls(url: &str) -> bool {
-    url.starts_with("https:") || url.starts_with("unixs:")
-}
-
-fn address(url: &str) -> &str {
-    url.split_once("://").map_or(url, |(_, address)| address)
-}
-
-async fn members(client: &Client) -> Option<MemberListResponse> {
-    client.member_list(MemberListRequest::default()).await.ok()
-}
-
-async fn cluster_at(client: &Client, url: &str) -> Option<u64> {
-    Some(members(&client.at(url).ok()?).await?.header?.cluster_id)
-}
-
-async fn query(http: &Http, url: &str, revisions: &[i64]) -> Result<Vec<Change>, HttpError> {
+async fn query(
+    members: &Members<'_>,
+    url: &str,
+    revisions: &[i64],
+) -> Result<Vec<Change>, HttpError> {
     let mut changes = Vec::new();
     for revisions in revisions.chunks(REVISIONS_PER_REQUEST) {
         let revisions: Vec<_> = revisions.iter().map(i64::to_string).collect();
         let path = format!("/varve/changes?revisions={}", revisions.join(","));
-        changes.extend(http.report_or_status::<Changes>(url, &path).await?.changes);
+        changes.extend(members.report::<Changes>(url, &path).await?.changes);
     }
     Ok(changes)
 }
 
-/// Prefers an audit record, and then the earliest time, because a lagging member applies a revision late.
+/// Prefers an audit record. Of two, the older one is from before a restore. Of two sampled times, the earlier is closer.
 fn merge(found: &mut BTreeMap<i64, Change>, change: Change) {
-    let rank = |change: &Change| (change.author.is_none(), change.time_ms.unwrap_or(u64::MAX));
-    let known = found.get(&change.revision);
-    if rank(&change) < known.map_or((true, u64::MAX), rank) {
+    let rank = |change: &Change| {
+        let audited = change.author.as_ref().and(change.time_ms);
+        (audited, change.time_ms.map(Reverse))
+    };
+    if rank(&change) > found.get(&change.revision).map_or((None, None), rank) {
         found.insert(change.revision, change);
     }
 }
@@ -156,5 +127,7 @@ mod tests {
             add(json!({"revision": 7, "time_ms": 1600, "author": author})).unwrap(),
             r#" at 1970-01-01T00:00:01.600Z by "a\x1bb" from 10.0.0.7:1 (Put)"#
         );
+        let newer = add(json!({"revision": 7, "time_ms": 8000, "author": {"user": "bob"}}));
+        assert!(newer.unwrap().contains("bob"));
     }
 }

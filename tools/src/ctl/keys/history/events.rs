@@ -1,14 +1,16 @@
-//! Reads the uncompacted events of one key.
+//! Reads the uncompacted events of a key or prefix.
+use std::collections::VecDeque;
 use std::time::Duration;
 
-use bytes::Bytes;
 use tokio::time::{Instant, sleep, timeout};
 use varve_client::proto::etcdserverpb::{RangeRequest, ResponseHeader, WatchCreateRequest};
-use varve_client::proto::mvccpb::{Event, KeyValue};
+use varve_client::proto::mvccpb::Event;
+use varve_client::proto::mvccpb::event::EventType;
 use varve_client::{Client, Code, Error, Status};
 
 use crate::ctl::context::checked;
 use crate::ctl::failure::{Exit, Failure};
+use crate::ctl::output::tell;
 
 /// The interval between progress requests.
 const PAUSE: Duration = Duration::from_millis(120);
@@ -17,31 +19,51 @@ const PAUSE: Duration = Duration::from_millis(120);
 const QUIET_RESPONSES: usize = 3;
 /// Each compaction during the read restarts it.
 const ATTEMPTS: usize = 10;
+const PAGE_KEYS: i64 = 256;
+const OUTAGE_ADVICE: &str = "Note: --consistency s reads one member's history without a quorum, and \
+    `etcd-dump-db history` reads a data directory without logging in";
 
-/// What the server still has of a key.
+#[derive(Debug)]
+pub(super) struct Query {
+    /// The keys and the read consistency.
+    pub(super) range: RangeRequest,
+    /// The number of newest events to keep.
+    pub(super) limit: usize,
+    /// How long the watch may make no progress.
+    pub(super) stall_timeout: Duration,
+}
+
+/// What the server still has of the keys.
 #[derive(Debug)]
 pub(super) struct KeyHistory {
     pub(super) header: ResponseHeader,
     /// The compaction revision, if there is one.
     pub(super) compacted: Option<i64>,
-    /// The key at the compaction revision.
-    pub(super) base: Option<KeyValue>,
-    /// Later events, oldest first.
-    pub(super) events: Vec<Event>,
+    /// A put for each key at the compaction revision, and the later events with their previous values, oldest first.
+    pub(super) events: VecDeque<Event>,
+    /// The number of older events beyond the limit.
+    pub(super) omitted: usize,
 }
 
-/// Fails if the watch makes no progress for `stall_timeout`.
-pub(super) async fn read(
-    client: &Client,
-    key: &Bytes,
-    stall_timeout: Duration,
-) -> Result<KeyHistory, Failure> {
+impl KeyHistory {
+    fn truncate(&mut self, limit: usize) {
+        let excess = self.events.len().saturating_sub(limit);
+        self.events.drain(..excess);
+        self.omitted += excess;
+    }
+}
+
+pub(super) async fn read(client: &Client, query: &Query) -> Result<KeyHistory, Failure> {
     let mut compacted = None;
     for _ in 0..ATTEMPTS {
-        match read_since(client, key, compacted, stall_timeout).await {
+        match read_since(client, query, compacted).await {
             Err(Error::Compacted { revision }) => compacted = Some(revision),
             // Only a watch reports the new compaction revision.
             Err(error) if error.code() == Some(Code::OutOfRange) => compacted = None,
+            Err(error) if error.code() == Some(Code::DeadlineExceeded) => {
+                tell(OUTAGE_ADVICE)?;
+                return checked(client, Err(error));
+            }
             outcome => return checked(client, outcome),
         }
     }
@@ -51,66 +73,98 @@ pub(super) async fn read(
 
 async fn read_since(
     client: &Client,
-    key: &Bytes,
+    query: &Query,
     compacted: Option<i64>,
-    stall_timeout: Duration,
 ) -> Result<KeyHistory, Error> {
-    let now = client.get(key.clone()).await?;
-    let header = now.header.unwrap_or_default();
-    let current = now.kvs.first().map(|pair| pair.mod_revision);
-    let mut base = None;
-    if let Some(revision) = compacted {
-        let request = RangeRequest {
-            revision,
-            ..varve_client::get(key.clone())
-        };
-        base = client.range(request).await?.kvs.pop();
-    }
-    let base_revision = base.as_ref().map(|pair| pair.mod_revision);
-    let mut events = Vec::new();
-    if current.is_none() || current != base_revision {
-        // Starting after the compaction revision would miss a deletion at that revision. It could also be in the
-        // future, and servers send no progress notifications to such a watcher.
-        let request = WatchCreateRequest {
-            key: key.clone(),
-            start_revision: compacted.unwrap_or(1),
-            ..WatchCreateRequest::default()
-        };
-        events = follow(client, request, current, header.revision, stall_timeout).await?;
-        let wanted = base_revision.unwrap_or(0) + 1..=header.revision;
-        events.retain(|event| wanted.contains(&revision_of(event)));
-    }
-    Ok(KeyHistory {
-        header,
+    let now = client
+        .range(RangeRequest {
+            limit: 1,
+            ..query.range.clone()
+        })
+        .await?;
+    // The last event is known in advance only for a single key that exists.
+    let only_key = now.kvs.first().filter(|_| query.range.range_end.is_empty());
+    let current = only_key.map(|pair| pair.mod_revision);
+    let mut history = KeyHistory {
+        header: now.header.unwrap_or_default(),
         compacted,
-        base,
-        events,
-    })
+        events: VecDeque::new(),
+        omitted: 0,
+    };
+    if let Some(revision) = compacted {
+        read_base(client, query, revision, &mut history).await?;
+    }
+    if current.is_none() || current > compacted {
+        follow(client, query, current, &mut history).await?;
+    }
+    Ok(history)
+}
+
+/// Adds the keys at the compaction revision.
+async fn read_base(
+    client: &Client,
+    query: &Query,
+    revision: i64,
+    history: &mut KeyHistory,
+) -> Result<(), Error> {
+    let mut request = RangeRequest {
+        revision,
+        limit: PAGE_KEYS,
+        ..query.range.clone()
+    };
+    loop {
+        let page = client.range(request.clone()).await?;
+        let next = page.kvs.last().filter(|_| page.more);
+        let next = next.map(|last| [&last.key[..], b"\0"].concat());
+        let puts = page.kvs.into_iter().map(|pair| Event {
+            kv: Some(pair),
+            ..Event::default()
+        });
+        history.events.extend(puts);
+        if next.is_none() || history.events.len() / 2 > query.limit {
+            history.events.make_contiguous().sort_by_key(revision_of);
+            history.truncate(query.limit);
+        }
+        let Some(next) = next else { return Ok(()) };
+        request.key = next.into();
+    }
 }
 
 pub(super) fn revision_of(event: &Event) -> i64 {
     event.kv.as_ref().map_or(0, |pair| pair.mod_revision)
 }
 
-/// Collects events up to the key's `current` mod revision, or, if the key is missing, up to the store's `last` one.
+/// Adds the events up to the key's `current` mod revision, or else up to the revision in the header.
 async fn follow(
     client: &Client,
-    request: WatchCreateRequest,
+    query: &Query,
     current: Option<i64>,
-    last: i64,
-    stall_timeout: Duration,
-) -> Result<Vec<Event>, Error> {
+    history: &mut KeyHistory,
+) -> Result<(), Error> {
     let stalled = || {
-        let text = "the watch on the key's history made no progress; raise --command-timeout";
+        let text = "the watch on the history made no progress; raise --command-timeout";
         Error::from(Status::new(Code::Unavailable, text))
     };
-    let watcher = timeout(stall_timeout, client.watch(request)).await;
+    let (compacted, last) = (history.compacted, history.header.revision);
+    // Starting after the compaction revision would miss a deletion at that revision. It could also be in the
+    // future, and servers send no progress notifications to such a watcher.
+    let request = WatchCreateRequest {
+        key: query.range.key.clone(),
+        range_end: query.range.range_end.clone(),
+        start_revision: compacted.unwrap_or(1),
+        prev_kv: true,
+        ..WatchCreateRequest::default()
+    };
+    let is_new = |event: &Event| {
+        let revision = revision_of(event);
+        revision <= last && (Some(revision) > compacted || event.r#type() == EventType::Delete)
+    };
+    let watcher = timeout(query.stall_timeout, client.watch(request)).await;
     let mut watcher = watcher.map_err(|_| stalled())??;
-    let mut found: Vec<Event> = Vec::new();
-    let (mut quiet, mut progressed) = (0, Instant::now());
-    while quiet < QUIET_RESPONSES && found.last().map_or(0, revision_of) < current.unwrap_or(last) {
+    let (mut seen, mut quiet, mut progressed) = (0, 0, Instant::now());
+    while quiet < QUIET_RESPONSES && seen < current.unwrap_or(last) {
         let Ok(response) = timeout(PAUSE, watcher.next()).await else {
-            if progressed.elapsed() > stall_timeout {
+            if progressed.elapsed() > query.stall_timeout {
                 return Err(stalled());
             }
             watcher.request_progress();
@@ -118,14 +172,17 @@ async fn follow(
         };
         let closed = || Error::WatchCanceled("the watch ended unexpectedly".to_owned());
         let response = response.ok_or_else(closed)??;
-        if !response.events.is_empty() {
-            (quiet, progressed) = (0, Instant::now());
-            found.extend(response.events);
+        if let Some(newest) = response.events.last() {
+            (seen, quiet, progressed) = (revision_of(newest), 0, Instant::now());
+            history
+                .events
+                .extend(response.events.into_iter().filter(is_new));
+            history.truncate(query.limit);
         } else if current.is_none() && response.header.is_some_and(|h| h.revision >= last) {
             (quiet, progressed) = (quiet + 1, Instant::now());
             sleep(PAUSE).await;
             watcher.request_progress();
         }
     }
-    Ok(found)
+    Ok(())
 }

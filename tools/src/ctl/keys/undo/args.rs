@@ -2,11 +2,14 @@
 use std::ffi::{OsStr, OsString};
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{Args, value_parser};
 
+use super::filter::Filter;
 use crate::ctl::failure::Failure;
 use crate::flags::time::PointInTime;
+use crate::flags::values::duration;
 
 #[derive(Debug, Args)]
 pub(super) struct UndoArgs {
@@ -16,6 +19,8 @@ pub(super) struct UndoArgs {
     /// Restore all keys that start with KEY.
     #[arg(long)]
     pub(super) prefix: bool,
+    #[command(flatten)]
+    pub(super) filter: Filter,
     /// Revision to restore: the last one before the mistake.
     #[arg(long, value_name = "N", value_parser = value_parser!(i64).range(1..))]
     pub(super) rev: Option<i64>,
@@ -43,6 +48,14 @@ pub(super) struct UndoArgs {
     /// Restore keys whose lease has expired or was revoked. They get no lease and never expire.
     #[arg(long)]
     pub(super) detach_expired_leases: bool,
+    /// Confirm that Kubernetes' controller managers and operators are stopped. Required if the
+    /// objects cannot be put in a safe order.
+    #[arg(long)]
+    pub(super) controllers_stopped: bool,
+    /// Time to wait before checking that the restored keys still exist (default 5s for Kubernetes
+    /// objects, otherwise 0s).
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    pub(super) read_back_after: Option<Duration>,
     /// Maximum number of keys per transaction. Lowered automatically to fit the server's limit.
     #[arg(long, value_name = "N", default_value = "128")]
     pub(super) max_txn_ops: NonZeroUsize,
@@ -84,6 +97,8 @@ impl UndoArgs {
             "undo command needs exactly one key"
         } else if self.key().is_empty() && !self.prefix {
             "the key is empty; add --prefix to select all keys"
+        } else if self.filter.is_set() && !self.prefix {
+            "--match, --exclude and --kubernetes-namespace need --prefix"
         } else if self.time()?.is_none() && self.rev.is_none() {
             "undo command needs --rev or --at-time; `varvectl history KEY` lists a key's revisions"
         } else if self.until_rev.is_some() && self.until_rev <= self.rev {

@@ -27,11 +27,28 @@ pub(super) fn apply_command(
         line.word(key);
     }
     line.switch("prefix", args.prefix);
+    line.flag(
+        "kubernetes-namespace",
+        args.filter.kubernetes_namespace.as_ref(),
+    );
+    for (name, patterns) in [
+        ("match", &args.filter.include),
+        ("exclude", &args.filter.exclude),
+    ] {
+        for pattern in patterns {
+            line.flag(name, Some(pattern));
+        }
+    }
     line.flag("rev", Some(revision.to_string()));
     line.flag("until-rev", args.until_rev.map(|rev| rev.to_string()));
     line.switch("overwrite", args.overwrite);
     line.switch("delete-new", args.delete_new);
     line.switch("detach-expired-leases", args.detach_expired_leases);
+    line.switch("controllers-stopped", args.controllers_stopped);
+    line.flag(
+        "read-back-after",
+        args.read_back_after.map(|delay| format!("{delay:?}")),
+    );
     let max_ops = Some(args.max_txn_ops.get()).filter(|ops| *ops != 128);
     line.flag("max-txn-ops", max_ops.map(|ops| ops.to_string()));
     line.flag("archive", args.archive.as_ref());

@@ -3,6 +3,7 @@ use std::io::{BufWriter, Write as _};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD as BASE64;
+use bytes::Bytes;
 use serde::Serialize;
 use serde_json::{Value, json};
 use varve_client::undo::{Action, Conflict, Step, Summary};
@@ -87,10 +88,21 @@ impl Report {
         Ok(out.flush()?)
     }
 
-    /// Prints the totals, and the command that applies a preview.
-    pub(super) fn finish(&mut self, command: Option<&str>) -> Result<(), Failure> {
-        let is_applied = self.header.take().is_some_and(|header| header.apply);
+    /// Prints the totals, the keys that have vanished again, and the command that applies a preview.
+    pub(super) fn finish(
+        &mut self,
+        command: Option<&str>,
+        vanished: &[Bytes],
+    ) -> Result<(), Failure> {
+        let header = self.header.take();
+        let (is_applied, revision) =
+            header.map_or((false, 0), |header| (header.apply, header.revision));
         if self.is_json {
+            let describe = |key: &Bytes| {
+                json!({"key": BASE64.encode(key), "key_text": key_text(key)}).to_string()
+            };
+            let keys: Vec<_> = vanished.iter().map(describe).collect();
+            write!(std::io::stdout(), "],\"vanished\":[{}", keys.join(","))?;
             return self.close_json("apply_command", command);
         }
         let Summary {
@@ -103,7 +115,17 @@ impl Report {
             ..
         } = self.summary;
         if self.summary == Summary::default() {
-            return say("No key matches at either revision. For a prefix, use --prefix.");
+            return say(format_args!(
+                "No key matches at either revision. For a prefix, use --prefix. If revision {revision} is the delete \
+                 itself, use --rev {}.",
+                revision - 1
+            ));
+        }
+        for key in vanished {
+            say(format_args!(
+                "vanished  {}: deleted again after it was restored",
+                go_quoted(key)
+            ))?;
         }
         let writes = if is_applied {
             format!("{restored} restored, {overwritten} overwritten, {deleted} deleted")

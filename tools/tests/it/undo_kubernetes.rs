@@ -1,0 +1,184 @@
+//! Kubernetes objects in `undo`, `history` and the dump tools. `tests/undo_namespace.sh` uses a real control plane.
+use prost::encoding::bytes::encode;
+use serde_json::{Value, json};
+use varve_client::put;
+use varve_server::Server;
+
+use crate::against_etcd::Etcd;
+use crate::tool::run_in;
+use crate::undo::{Operator, outcomes};
+
+const ENCRYPTED: &[u8] = b"k8s:enc:aescbc:v1:key:\x8f";
+const DELETION_TIMESTAMP: (u32, &[u8]) = (9, b"\x08\x01");
+
+fn message(fields: &[(u32, &[u8])]) -> Vec<u8> {
+    let mut message = Vec::new();
+    for (number, bytes) in fields {
+        encode(*number, &bytes.to_vec(), &mut message);
+    }
+    message
+}
+
+/// An object in the namespace `shop`, whose UID is its name.
+fn object(kind: &str, name: &str, more_metadata: &[(u32, &[u8])]) -> Vec<u8> {
+    let name = name.as_bytes();
+    let metadata = [
+        message(&[(1, name), (3, b"shop"), (5, name)]),
+        message(more_metadata),
+    ]
+    .concat();
+    let kind = message(&[(1, b"v1"), (2, kind.as_bytes())]);
+    [
+        b"k8s\0".to_vec(),
+        message(&[(1, &kind), (2, &message(&[(1, &metadata)]))]),
+    ]
+    .concat()
+}
+
+fn owned(kind: &str, name: &str, owner: &str) -> Vec<u8> {
+    object(kind, name, &[(13, &message(&[(4, owner.as_bytes())]))])
+}
+
+fn store(operator: &Operator, path: &str, value: &[u8]) {
+    operator.put(put(format!("/registry/{path}"), value.to_vec()));
+}
+
+/// The command that restores the namespace's current state.
+fn undo_command(operator: &Operator) -> String {
+    let revision = operator.revision();
+    format!(
+        "undo /registry --prefix --kubernetes-namespace shop --rev {revision} --read-back-after 0s"
+    )
+}
+
+#[test]
+fn a_namespace_is_restored_with_owners_first_and_itself_last() {
+    let server = Etcd::varve();
+    let operator = Operator::new(server.endpoint());
+    let custom = json!({"apiVersion": "x.io/v1", "kind": "App", "metadata": {"uid": "app"}});
+    let ordered = [
+        (
+            "serviceaccounts/shop/default",
+            object("ServiceAccount", "default", &[]),
+        ),
+        ("x.io/apps/shop/app", custom.to_string().into_bytes()),
+        ("replicasets/shop/web", owned("ReplicaSet", "web", "app")),
+        ("pods/shop/web-0", owned("Pod", "web-0", "web")),
+        ("services/specs/shop/b", owned("Service", "b", "a")),
+        ("services/specs/shop/a", owned("Service", "a", "b")),
+        ("secrets/shop/token", ENCRYPTED.to_vec()),
+        ("namespaces/shop", object("Namespace", "shop", &[])),
+    ];
+    for (path, value) in &ordered {
+        store(&operator, path, value);
+    }
+    for outside in [
+        "namespaces/shop2",
+        "pods/other/shop",
+        "minions/shop",
+        "x.io/shop/global",
+        "x.io/shop/other/a",
+    ] {
+        store(&operator, outside, b"v");
+    }
+    let undo = undo_command(&operator);
+    operator.ok("ctl del /registry/ --prefix");
+    let deleted = operator.revision();
+
+    let preview = operator.json(0, &undo);
+    let applied = operator.ok(&format!(
+        "{} -w json",
+        preview["apply_command"].as_str().unwrap()
+    ));
+    let applied: Value = serde_json::from_str(&applied).unwrap();
+    let expected = ordered.map(|(path, _)| format!("/registry/{path}:restore"));
+    assert_eq!(outcomes(&applied), expected.join(" "));
+    assert_eq!(applied["vanished"], json!([]));
+    assert_eq!(operator.revision(), deleted + 8, "one revision per object");
+}
+
+#[test]
+fn an_undo_that_kubernetes_would_revert_fails() {
+    let server = Etcd::varve();
+    let operator = Operator::new(server.endpoint());
+    let is_refused = |undo: &str, reason| {
+        let before = operator.revision();
+        operator.fails(1, &format!("ctl {undo} --apply"), reason);
+        assert_eq!(operator.revision(), before);
+    };
+    store(
+        &operator,
+        "namespaces/shop",
+        &object("Namespace", "shop", &[]),
+    );
+    store(&operator, "deployments/shop/web", ENCRYPTED);
+    store(
+        &operator,
+        "pods/shop/web",
+        &object("Pod", "web", &[DELETION_TIMESTAMP]),
+    );
+    let good = undo_command(&operator);
+    store(
+        &operator,
+        "namespaces/shop",
+        &object("Namespace", "shop", &[DELETION_TIMESTAMP]),
+    );
+    let late = undo_command(&operator);
+    operator.ok("ctl del /registry/deployments/shop/web");
+    is_refused(&good, "still being deleted");
+    operator.ok("ctl del /registry/ --prefix");
+    is_refused(&late, "already being deleted");
+    is_refused(&undo_command(&operator), "no key passes the filter");
+    is_refused(&good, "add --controllers-stopped");
+
+    let report = operator.json(7, &format!("{good} --apply --controllers-stopped"));
+    assert_eq!(report["summary"]["restored"], 3);
+    assert_eq!(report["vanished"][0]["key_text"], "/registry/pods/shop/web");
+}
+
+#[test]
+fn history_and_the_dump_tools_decode_objects_in_full() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::builder()
+        .data_dir(dir.path().join("data"))
+        .start()
+        .unwrap();
+    let operator = Operator::of(&server);
+    for color in ["blue", "black"] {
+        // The change is beyond the limits of the console's outline.
+        let note = format!("{}\n{color}", "x".repeat(300));
+        let mut fields = vec![(14, &b"\x1b[2J"[..]); 500];
+        fields.push((14, note.as_bytes()));
+        store(&operator, "pod", &object("Pod", "web", &fields));
+        let custom = json!({"apiVersion": "x.io/v1", "kind": "App", "color": color});
+        store(&operator, "app", custom.to_string().as_bytes());
+    }
+    let history = operator.ok("ctl history /registry/ --prefix --limit 2");
+    let added: Vec<_> = history
+        .lines()
+        .filter(|line| line.starts_with('+'))
+        .collect();
+    assert_eq!(added, ["+     | black\"", "+   \"color\": \"black\""]);
+    drop(server);
+
+    for (tool, args) in [
+        (
+            "etcd-dump-db",
+            &["get", "--decode", "data", "/registry/pod"][..],
+        ),
+        (
+            "etcd-dump-db",
+            &["history", "--decode", "data", "/registry/pod"],
+        ),
+        ("etcd-dump-wal", &["--decode", "--start-index=1", "data"]),
+    ] {
+        let run = run_in(dir.path(), tool, args);
+        assert_eq!((run.code, &*run.err), (Some(0), ""));
+        assert!(
+            run.out
+                .contains("\n  kind: Pod\n  metadata:\n    name: \"web\"\n"),
+            "{run:?}"
+        );
+        assert!(!run.out.contains('\x1b'));
+    }
+}

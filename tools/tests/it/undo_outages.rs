@@ -1,0 +1,94 @@
+//! `undo`, `history` and `--at-time` with passwords, separate HTTP ports, a frozen member and no quorum.
+use std::process::Command;
+use std::time::Duration;
+
+use varve_archive::{format_time, unix_ms};
+use varve_testkit::{
+    CLIENT_PORT, ClusterPermit, HttpRequest, PEER_PORT, Process, Signal, TIMEOUT, is_healthy,
+    loopback_address, member_args, program, wait_for,
+};
+
+use crate::undo::{Operator, eventually};
+
+const HTTP_PORT: u16 = CLIENT_PORT + 10;
+
+#[test]
+fn a_time_at_which_a_member_was_frozen_is_resolved_by_the_others() {
+    let (_permit, dir) = (ClusterPermit::acquire(), tempfile::tempdir().unwrap());
+    let ips = [(); 3].map(|()| loopback_address());
+    let cluster = ips
+        .map(|ip| format!("{ip}=http://{ip}:{PEER_PORT}"))
+        .join(",");
+    let mut members = ips.map(|ip| {
+        let (name, url) = (ip.to_string(), |port| format!("http://{ip}:{port}"));
+        let mut command = Command::new(program("varve"));
+        command
+            .args(member_args(
+                &name,
+                &dir.path().join(&name),
+                &url(CLIENT_PORT),
+                &url(PEER_PORT),
+            ))
+            .args(["--initial-cluster", &cluster, "--bcrypt-cost=4"])
+            .args(["--listen-client-http-urls", &url(HTTP_PORT)]);
+        Process::spawn(&mut command, dir.path().join(name + ".log")).unwrap()
+    });
+    for (member, ip) in members.iter_mut().zip(ips) {
+        member
+            .wait_until(TIMEOUT, |_| is_healthy((ip, HTTP_PORT)))
+            .unwrap();
+    }
+    let [frozen, healthy, _] = ips.map(|ip| Operator::new(format!("{ip}:{CLIENT_PORT}")));
+    let status = |query: &str| {
+        let request = HttpRequest::get(&format!("/varve/revision{query}"));
+        request.send((ips[0], HTTP_PORT)).unwrap().status()
+    };
+    frozen.ok("ctl put k old");
+    assert_eq!(["", "?at=x", "?at=-1", "?at=1&ago=1"].map(status), [400; 4]);
+
+    members[0].signal(Signal::STOP).unwrap();
+    eventually("a leader", || {
+        healthy.shell("ctl put k good").code == Some(0)
+    });
+    // Shorter pauses are within the resolution of the samples.
+    std::thread::sleep(Duration::from_secs(2));
+    let time_ms = wait_for("a sample of the write", || {
+        let now = unix_ms();
+        let get = healthy.shell(&format!("ctl get k --at-time {}", format_time(now)));
+        (get.out == "k\ngood\n").then_some(now)
+    });
+    healthy.ok("ctl del k");
+    healthy.fails(0, "ctl history k", "times or users may be missing");
+    members[0].signal(Signal::CONT).unwrap();
+    eventually("the member to catch up", || status("?ago=0") == 200);
+    assert_eq!(status(&format!("?at={time_ms}")), 416);
+
+    frozen.ok("ctl user add root:pw; ctl user grant-role root root; ctl user add alice:pw
+        ctl role add team; ctl user grant-role alice team; ctl role grant-permission team readwrite k
+        ctl auth enable");
+    assert_eq!(status("?ago=0"), 401);
+    let undo = format!("ctl undo k --at-time {} --apply", format_time(time_ms));
+    frozen.fails(1, &undo, "--user");
+    frozen.ok(&format!("{undo} --user alice:pw"));
+    assert!(
+        frozen
+            .ok("ctl history k --user alice:pw")
+            .ends_with("+ good\n")
+    );
+    frozen.ok("ctl auth disable --user root:pw");
+
+    for member in &mut members[1..] {
+        member.kill().unwrap();
+    }
+    frozen.fails(1, "ctl undo k --rev 2 --command-timeout 300ms", "quorum");
+    frozen.fails(
+        1,
+        "ctl history k --command-timeout 300ms",
+        "--consistency s",
+    );
+    assert!(
+        frozen
+            .ok("ctl history k --prefix --consistency s")
+            .ends_with("+ good\n")
+    );
+}
