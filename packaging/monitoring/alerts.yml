@@ -16,7 +16,7 @@ groups:
           summary: "Alarm {{ $labels.alarm_type }} is active and the cluster is rejecting writes"
           action: "Follow the steps for this alarm in the guide's Troubleshooting page."
       - alert: VarveDatabaseNearlyFull
-        expr: etcd_mvcc_db_total_size_in_bytes > 0.8 * etcd_server_quota_backend_bytes > 0
+        expr: etcd_mvcc_db_total_size_in_bytes > 0.8 * (etcd_server_quota_backend_bytes > 0)
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -21,7 +21,14 @@ const MINUTES: u64 = 240;
 type Series = (&'static str, fn(u64) -> u64);
 
 /// The member is repaired in minutes 10 and 100, and restarts without a repair in minute 180.
-const SERIES: [Series; 7] = [
+const SERIES: [Series; 9] = [
+    ("etcd_mvcc_db_total_size_in_bytes", |_| 900),
+    // The quota is disabled until minute 20.
+    ("etcd_server_quota_backend_bytes", |minute| match minute {
+        0..20 => 0,
+        20..40 => 1000,
+        _ => 2000,
+    }),
     // A deadline in 1970 has passed, and one in the year 2286 has not.
     (
         "varve_scrub_deadline_timestamp_seconds",
@@ -52,7 +59,8 @@ const SERIES: [Series; 7] = [
 ];
 
 /// An alert, the minutes in which it fires, and minutes in which it must not.
-const EXPECTED: [(&str, &[u64], &[u64]); 5] = [
+const EXPECTED: [(&str, &[u64], &[u64]); 6] = [
+    ("VarveDatabaseNearlyFull", &[35], &[15, 55]),
     ("VarveScrubOverdue", &[22], &[19, 31]),
     (
         "VarveMemberRepaired",
