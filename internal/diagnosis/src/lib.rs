@@ -4,6 +4,7 @@
 #![forbid(unsafe_code)]
 
 mod metrics;
+pub mod prefixes;
 pub mod reports;
 mod rules;
 pub mod units;

@@ -10,13 +10,14 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use varve_diagnosis::prefixes::{group_of, merge_small};
 use varve_diagnosis::reports::{ClientLoad, Load, PrefixLoad, Usage, key_text};
 
 use super::top;
 
 const PERIOD: Duration = Duration::from_secs(10);
 const PERIODS: u32 = 6;
-/// Clients, and prefixes, that one period keeps when it is pruned. It holds up to twice as many.
+/// Clients that one period keeps when it is pruned. It holds up to twice as many clients, and as many prefixes.
 const TRACKED: usize = 512;
 const REPORTED: usize = 100;
 /// A client's first changes of prefix in a period are recorded exactly. Later ones are sampled by cost.
@@ -111,7 +112,7 @@ impl Client {
         }
         let is_sampled = pending.switches >= EXACT_SWITCHES;
         if !is_sampled || pending.usage.cost + usage.cost >= SAMPLE_COST {
-            let prefix = top::prefix(key, 0);
+            let prefix = group_of(key, 0);
             if is_sampled {
                 // The request that crosses the threshold stands for those since the last one that did.
                 prefix.clone_into(&mut pending.prefix);
@@ -176,7 +177,7 @@ struct Totals {
 impl Totals {
     fn prune(&mut self) {
         if self.prefixes.len() > 2 * TRACKED {
-            top::evict(&mut self.prefixes, TRACKED, |usage| usage.cost);
+            self.prefixes = merge_small(self.prefixes.drain(), 0).into_iter().collect();
         }
         if self.clients.len() > 2 * TRACKED {
             // A flood of short connections still shows up under its user and host.
@@ -300,7 +301,6 @@ impl Ledger {
             *sum.clients.entry((user, host)).or_default() += usage;
         }
         top::evict(&mut sum.clients, 2 * REPORTED, |usage| usage.cost);
-        top::evict(&mut sum.prefixes, REPORTED, |usage| usage.cost);
 
         let mut load = Load::default();
         load.window_seconds = now
@@ -313,7 +313,7 @@ impl Ledger {
             entry.usage = usage;
             load.clients.push(entry);
         }
-        for (prefix, usage) in sum.prefixes {
+        for (prefix, usage) in merge_small(sum.prefixes, 0) {
             let mut entry = PrefixLoad::default();
             (entry.prefix, entry.usage) = (key_text(&prefix), usage);
             load.prefixes.push(entry);
@@ -358,8 +358,9 @@ mod tests {
             (load.total.requests, load.clients[0].usage.requests),
             (200_000, 200_000)
         );
-        assert_eq!(load.prefixes[0].prefix, "/hot/a/");
-        assert!((60_000..74_000).contains(&load.prefixes[0].usage.requests));
+        assert_eq!(load.prefixes[0].prefix, "key");
+        assert_eq!(load.prefixes[1].prefix, "/hot/a/");
+        assert!((60_000..74_000).contains(&load.prefixes[1].usage.requests));
         assert!(ledger.periods.lock()[0].1.prefixes.len() <= 2 * TRACKED);
         assert_eq!(
             ledger.report(now + PERIOD * PERIODS).total,

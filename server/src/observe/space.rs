@@ -3,15 +3,12 @@ use std::collections::HashMap;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
+use varve_diagnosis::prefixes::{Group, group_of, merge_small};
 use varve_diagnosis::reports::{PrefixSpace, Space, key_text};
 use varve_mvcc::{ReadView, StoredVersion};
 
-use super::top;
-
-/// Prefixes that are kept when the table is pruned. It holds up to twice as many.
-const TRACKED: usize = 16_384;
-/// Entries that are reported by size, and again by growth.
-const REPORTED: usize = 50;
+/// Small groups are merged during the scan once there are more than this.
+const TRACKED: usize = 32_768;
 
 /// What to scan.
 #[derive(Debug)]
@@ -56,15 +53,17 @@ impl Totals {
     }
 }
 
-/// Keeps the `count` largest prefixes and the `count` fastest-growing of the others.
-fn keep(groups: &mut HashMap<Vec<u8>, Totals>, count: usize) {
-    let smaller = top::evict(groups, count, |totals| totals.live + totals.history);
-    let mut growing = smaller
-        .into_iter()
-        .filter(|(_, totals)| totals.recent > 0)
-        .collect();
-    top::evict(&mut growing, count, |totals: &Totals| totals.recent);
-    groups.extend(growing);
+impl Group for Totals {
+    fn weights(&self) -> [u64; 2] {
+        [self.live + self.history, self.recent]
+    }
+
+    fn absorb(&mut self, other: Self) {
+        self.keys += other.keys;
+        self.live += other.live;
+        self.history += other.history;
+        self.recent += other.recent;
+    }
 }
 
 impl Scan {
@@ -80,7 +79,7 @@ impl Scan {
         let since = if self.only_recent { self.recent } else { 0 };
         view.visit_versions(&self.prefix, since, &mut |version| {
             total.add(&version, self.recent);
-            let prefix = top::prefix(version.key, self.prefix.len());
+            let prefix = group_of(version.key, self.prefix.len());
             match groups.get_mut(prefix) {
                 Some(totals) => totals.add(&version, self.recent),
                 None => groups
@@ -88,8 +87,10 @@ impl Scan {
                     .or_default()
                     .add(&version, self.recent),
             }
-            if groups.len() > 2 * TRACKED {
-                keep(&mut groups, TRACKED / 2);
+            if groups.len() > TRACKED {
+                groups = merge_small(groups.drain(), self.prefix.len())
+                    .into_iter()
+                    .collect();
                 space.approximate = true;
             }
             if is_wanted() {
@@ -98,7 +99,7 @@ impl Scan {
                 ControlFlow::Break(())
             }
         })?;
-        keep(&mut groups, REPORTED);
+        let groups = merge_small(groups, self.prefix.len());
         space.revision = view.revision();
         space.window_seconds = self.window.as_secs_f64();
         space.total = total.entry(&self.prefix, self.window);

@@ -8,6 +8,7 @@ use varve_client::proto::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
 use varve_client::proto::etcdserverpb::{request_op::Request, response_op::Response};
 use varve_client::{Client, Error, range_prefix};
 use varve_diagnosis::Finding;
+use varve_diagnosis::prefixes::{self, group_of, merge_small};
 use varve_diagnosis::reports::{Space, key_bytes};
 use varve_diagnosis::units::{size, size_per_second};
 
@@ -30,7 +31,8 @@ struct Group {
     key_bytes: usize,
     /// How often its keys were written since they were created.
     writes: i64,
-    samples: Vec<Vec<u8>>,
+    /// The keys with the lowest random ranks, so that every key has the same chance.
+    samples: Vec<(u32, Vec<u8>)>,
     sampled_bytes: usize,
 }
 
@@ -39,6 +41,21 @@ impl Group {
     fn bytes(&self) -> usize {
         let sampled = self.samples.len().max(1);
         self.key_bytes + self.keys * self.sampled_bytes / sampled
+    }
+}
+
+impl prefixes::Group for Group {
+    fn weights(&self) -> [u64; 2] {
+        [self.keys as u64, self.writes.unsigned_abs()]
+    }
+
+    fn absorb(&mut self, other: Self) {
+        self.keys += other.keys;
+        self.key_bytes += other.key_bytes;
+        self.writes += other.writes;
+        self.samples.extend(other.samples);
+        self.samples.sort_unstable();
+        self.samples.truncate(SAMPLES);
     }
 }
 
@@ -114,7 +131,7 @@ fn describe_report(space: &Space) -> Vec<Finding> {
     let rows = space.prefixes.iter().take(SHOWN).map(|entry| {
         format!(
             "  {}: {} live, {} history, key count {}, growth {}",
-            go_quoted(&key_bytes(&entry.prefix)),
+            prefix_name(&key_bytes(&entry.prefix)),
             size(entry.live_bytes),
             size(entry.history_bytes),
             entry.keys,
@@ -137,7 +154,7 @@ fn describe_estimate(groups: HashMap<Vec<u8>, Group>, is_whole: bool) -> Vec<Fin
     let rows = groups.iter().take(SHOWN).map(|(name, group)| {
         let (keys, bytes) = (group.keys, size(group.bytes() as u64));
         let each = group.writes / i64::try_from(keys.max(1)).unwrap_or(1);
-        let name = go_quoted(name);
+        let name = prefix_name(name);
         format!("  {name}: {bytes}, key count {keys}, average version {each}")
     });
     std::iter::once(heading)
@@ -159,19 +176,15 @@ async fn groups(client: &Client, limit: usize) -> Result<(HashMap<Vec<u8>, Group
     let is_whole = loop {
         let page = client.range(request.clone()).await?;
         for pair in &page.kvs {
-            let group = groups.entry(beginning(&pair.key).to_vec()).or_default();
-            group.keys += 1;
-            group.key_bytes += pair.key.len();
-            group.writes += pair.version;
-            // Every key has the same chance to be among the samples.
-            if group.samples.len() < SAMPLES {
-                group.samples.push(pair.key.to_vec());
-            } else {
-                let place = fastrand::usize(..group.keys);
-                if let Some(sample) = group.samples.get_mut(place) {
-                    *sample = pair.key.to_vec();
-                }
-            }
+            let one = Group {
+                keys: 1,
+                key_bytes: pair.key.len(),
+                writes: pair.version,
+                samples: vec![(fastrand::u32(..), pair.key.to_vec())],
+                sampled_bytes: 0,
+            };
+            let group = groups.entry(group_of(&pair.key, 0).to_vec()).or_default();
+            prefixes::Group::absorb(group, one);
         }
         read += page.kvs.len();
         match page.kvs.last() {
@@ -181,6 +194,7 @@ async fn groups(client: &Client, limit: usize) -> Result<(HashMap<Vec<u8>, Group
             _ => break !page.more,
         }
     };
+    groups = merge_small(groups, 0).into_iter().collect();
     for group in groups.values_mut() {
         weigh(client, group).await?;
     }
@@ -189,7 +203,7 @@ async fn groups(client: &Client, limit: usize) -> Result<(HashMap<Vec<u8>, Group
 
 /// Reads the values of the samples.
 async fn weigh(client: &Client, group: &mut Group) -> Result<(), Error> {
-    let reads = group.samples.iter().map(|key| RequestOp {
+    let reads = group.samples.iter().map(|(_, key)| RequestOp {
         request: Some(Request::RequestRange(RangeRequest {
             key: key.clone().into(),
             serializable: true,
@@ -209,12 +223,11 @@ async fn weigh(client: &Client, group: &mut Group) -> Result<(), Error> {
     Ok(())
 }
 
-/// What a key is grouped by: `jobs/` of `jobs/7`, `/registry/pods/` of `/registry/pods/default/web`.
-fn beginning(key: &[u8]) -> &[u8] {
-    let parts = if key.first() == Some(&b'/') { 3 } else { 1 };
-    let slashes = key.iter().enumerate().filter(|(_, byte)| **byte == b'/');
-    let end = slashes.map(|(at, _)| at + 1).take(parts).last();
-    &key[..end.unwrap_or(0)]
+fn prefix_name(prefix: &[u8]) -> String {
+    match prefix {
+        [] => "other keys".to_owned(),
+        prefix => go_quoted(prefix),
+    }
 }
 
 #[cfg(test)]
