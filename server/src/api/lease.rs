@@ -23,6 +23,7 @@ use super::{admit, header};
 use crate::admission::cost::Demand;
 use crate::member::core::Core;
 use crate::member::work::Work;
+use crate::observe::audit::Subject;
 
 pub(super) async fn grant(
     core: &Arc<Core>,
@@ -33,7 +34,11 @@ pub(super) async fn grant(
     core.check_quota(quota::LEASE_COST).await?;
     let who = admit::enter(work, ctx).await?;
     work.admit_write(Demand::write(work.request_bytes)).await?;
-    let proposal = core.propose_for(&who, RequestKind::LeaseGrant, &with_id(core, request))?;
+    let request = with_id(core, request);
+    if let Some(Subject::Call(_, audited)) = &mut work.audit {
+        audited.clone_from(&request);
+    }
+    let proposal = core.propose_for(&who, RequestKind::LeaseGrant, &request)?;
     let granted = granted(core, work.apply(proposal).await?)?;
     Ok(EncodedMessage::encode(&granted))
 }

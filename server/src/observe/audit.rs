@@ -2,12 +2,15 @@
 //!
 //! A request formats its record while its data is in the CPU cache, and appends the text to a bounded queue. A dedicated
 //! thread writes the text, so a slow disk drops records and never delays a client.
+//!
+//! Records that need no permission get a bounded share of the log. The excess goes to a second log with its own queue
+//! and rotation, so that a rejected client cannot displace the records of changes.
 mod record;
 mod search;
 
 use std::io::{self, Write};
 use std::os::unix::fs::FileExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,6 +28,10 @@ const FLUSH_INTERVAL: Duration = Duration::from_millis(100);
 const WRITE_BYTES: usize = 32 << 10;
 /// How long a shutdown waits for the last records.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Records that need no permission may use one byte for this many bytes of other records.
+const SHARE_DIVISOR: usize = 4;
+/// The most that they may use at once.
+const MAX_BURST_BYTES: usize = 4 << 20;
 
 #[derive(Debug)]
 pub(crate) struct AuditLog {
@@ -32,12 +39,22 @@ pub(crate) struct AuditLog {
     changed: Condvar,
     max_queued_bytes: usize,
     metrics: AuditMetrics,
+    overflow: Option<Overflow>,
+}
+
+#[derive(Debug)]
+struct Overflow {
+    log: Arc<AuditLog>,
+    /// The excess that the main log accepts.
+    burst_bytes: usize,
 }
 
 #[derive(Debug, Default)]
 struct Queue {
     batches: Vec<Batch>,
     bytes: usize,
+    /// The bytes by which the records that need no permission exceed their share.
+    excess_bytes: usize,
     timestamp: record::Timestamp,
     /// Records that were dropped since the writer last looked.
     dropped: u64,
@@ -62,7 +79,30 @@ impl AuditLog {
         let mut rotation = LogRotation::default();
         (rotation.max_bytes, rotation.max_backups) = (max_bytes, max_files);
         let file = RotatingFile::open(path, rotation)?;
-        Self::start(file, has_torn_line(path)?, MAX_QUEUED_BYTES, metrics)
+        // A pipe or a terminal has no older records to protect.
+        let overflow = if path.is_file() {
+            rotation.max_backups = 1;
+            let output = LazyFile {
+                path: path.with_added_extension("overflow"),
+                rotation,
+                file: None,
+            };
+            let is_torn = has_torn_line(&output.path).unwrap_or(false);
+            let file_bytes = usize::try_from(max_bytes).unwrap_or(usize::MAX);
+            Some(Overflow {
+                log: Self::start(output, is_torn, MAX_BURST_BYTES, metrics.clone(), None)?,
+                burst_bytes: MAX_BURST_BYTES.min(file_bytes / SHARE_DIVISOR),
+            })
+        } else {
+            None
+        };
+        Self::start(
+            file,
+            has_torn_line(path)?,
+            MAX_QUEUED_BYTES,
+            metrics,
+            overflow,
+        )
     }
 
     fn start(
@@ -70,12 +110,14 @@ impl AuditLog {
         is_torn: bool,
         max_queued_bytes: usize,
         metrics: AuditMetrics,
+        overflow: Option<Overflow>,
     ) -> io::Result<Arc<Self>> {
         let log = Arc::new(Self {
             queue: Mutex::default(),
             changed: Condvar::new(),
             max_queued_bytes,
             metrics,
+            overflow,
         });
         let writer = Writer {
             log: Arc::clone(&log),
@@ -92,6 +134,21 @@ impl AuditLog {
     pub(crate) fn record(&self, time_ms: u64, record: &Record<'_>) {
         let fields = record.fields();
         let queue = &mut *self.queue.lock();
+        if let Some(Overflow { log, burst_bytes }) = &self.overflow {
+            if !record.needs_no_permission() {
+                queue.excess_bytes = queue
+                    .excess_bytes
+                    .saturating_sub(fields.len() / SHARE_DIVISOR);
+            } else if queue.excess_bytes + fields.len() <= *burst_bytes {
+                queue.excess_bytes += fields.len();
+            } else {
+                return log.push(&mut log.queue.lock(), time_ms, &fields);
+            }
+        }
+        self.push(queue, time_ms, &fields);
+    }
+
+    fn push(&self, queue: &mut Queue, time_ms: u64, fields: &[u8]) {
         if queue.bytes > self.max_queued_bytes || queue.is_closed {
             queue.dropped += 1;
             return self.metrics.dropped.inc();
@@ -102,13 +159,13 @@ impl AuditLog {
         match queue.batches.last_mut() {
             Some(batch) if batch.text.len() + len <= WRITE_BYTES => {
                 batch.text.extend_from_slice(start);
-                batch.text.extend_from_slice(&fields);
+                batch.text.extend_from_slice(fields);
                 batch.records += 1;
             }
             _ => {
                 let mut text = Vec::with_capacity(WRITE_BYTES.max(len));
                 text.extend_from_slice(start);
-                text.extend_from_slice(&fields);
+                text.extend_from_slice(fields);
                 queue.batches.push(Batch { text, records: 1 });
                 if queue.batches.len() == 1 || self.is_filling_up(queue) {
                     self.changed.notify_all();
@@ -124,6 +181,9 @@ impl AuditLog {
 
     /// Writes the queued records and ends the writer.
     pub(crate) fn close(&self) {
+        if let Some(overflow) = &self.overflow {
+            overflow.log.close();
+        }
         let mut queue = self.queue.lock();
         queue.is_closing = true;
         self.changed.notify_all();
@@ -140,6 +200,28 @@ fn has_torn_line(path: &Path) -> io::Result<bool> {
     let mut last = [0];
     std::fs::File::open(path)?.read_exact_at(&mut last, end)?;
     Ok(last != *b"\n")
+}
+
+/// A rotating file that is created by the first write.
+struct LazyFile {
+    path: PathBuf,
+    rotation: LogRotation,
+    file: Option<RotatingFile>,
+}
+
+impl Write for LazyFile {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match &mut self.file {
+            Some(file) => file.write(bytes),
+            none => none
+                .insert(RotatingFile::open(&self.path, self.rotation)?)
+                .write(bytes),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.as_mut().map_or(Ok(()), Write::flush)
+    }
 }
 
 struct Writer<W> {

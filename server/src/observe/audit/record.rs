@@ -4,16 +4,20 @@ use std::io::Write as _;
 use bytes::Bytes;
 use varve_archive::{format_time, unix_ms};
 use varve_diagnosis::reports::key_text;
+use varve_proto::authpb::permission;
+use varve_proto::etcdserverpb::AlarmType;
+use varve_proto::etcdserverpb::alarm_request::AlarmAction;
+use varve_proto::etcdserverpb::downgrade_request::DowngradeAction;
 use varve_proto::wire::{Field, Fields};
 use varve_rpc::{Method, Status};
 use varve_state::apply::{FlatTxn, Op};
 
 use crate::observe::load::Client;
 
-/// Longer keys are cut, and a failed transaction lists only so many, so that a rejected client cannot quickly rotate
-/// the earlier records away.
+/// These bound the size of a record that a rejected client can cause.
 const MAX_KEY_BYTES: usize = 1024;
 const MAX_FAILED_OPERATIONS: usize = 8;
+const MAX_PEER_URLS: usize = 16;
 
 /// Whether calls of this method are recorded. A transaction is recorded only if it can write.
 pub(crate) fn is_audited(method: Method) -> bool {
@@ -86,6 +90,17 @@ pub(crate) enum Outcome {
 }
 
 impl Record<'_> {
+    /// Whether a client without any permission could have caused this record. An empty transaction needs none.
+    pub(super) fn needs_no_permission(&self) -> bool {
+        match self.outcome {
+            Outcome::Ok => false,
+            Outcome::Failed(_) => true,
+            Outcome::Txn(..) | Outcome::Unknown => {
+                self.revision.is_none() && self.client.is_none_or(|client| client.user().is_empty())
+            }
+        }
+    }
+
     /// Formats the line after its timestamp. `search` relies on the revision coming first.
     pub(super) fn fields(&self) -> Vec<u8> {
         let mut text = Vec::with_capacity(256);
@@ -180,6 +195,19 @@ fn plain_field(out: &mut Vec<u8>, name: &str, value: &[u8]) {
     out.push(b'"');
 }
 
+/// Writes the name of an enum value, or its number if it has none.
+fn enum_field<E: TryFrom<i32>>(
+    out: &mut Vec<u8>,
+    name: &str,
+    value: u64,
+    text: fn(&E) -> &'static str,
+) {
+    match i32::try_from(value).map(E::try_from) {
+        Ok(Ok(known)) => field(out, name, text(&known)),
+        _ => field(out, name, &value.to_string()),
+    }
+}
+
 fn key_field(out: &mut Vec<u8>, name: &str, key: &[u8]) {
     let is_plain = |byte: &u8| byte.is_ascii_graphic() && !matches!(byte, b'\\' | b'"');
     if key.len() > MAX_KEY_BYTES {
@@ -234,9 +262,21 @@ fn arguments(out: &mut Vec<u8>, method: Method, message: &Bytes, outcome: &Outco
             .unwrap_or_default()
     };
     // Protobuf merges the occurrences of a nested message.
-    let leader_key = || {
-        let leaders = numbered(message, 1).filter_map(|field| field.bytes().ok());
-        last_bytes(leaders.flat_map(|leader| numbered(leader, 2)))
+    let nested = |outer, inner| {
+        let messages = numbered(message, outer).filter_map(|field| field.bytes().ok());
+        messages.flat_map(move |message| numbered(message, inner))
+    };
+    let leader_key = || last_bytes(nested(1, 2));
+    let member = |out: &mut Vec<u8>, at| field(out, "member", &format!("{:x}", number(at)));
+    let lease = |out: &mut Vec<u8>, at| field(out, "lease", &format!("{:016x}", number(at)));
+    let peer_urls = |out: &mut Vec<u8>, at| {
+        let urls = numbered(message, at).filter_map(|field| field.bytes().ok());
+        let urls = urls.map(|url| key_text(&url[..url.len().min(MAX_KEY_BYTES)]));
+        field(
+            out,
+            "peer_urls",
+            &urls.take(MAX_PEER_URLS).collect::<Vec<_>>(),
+        );
     };
     match method {
         M::Put => keys(out, [("put", bytes(1), &[][..])]),
@@ -249,25 +289,61 @@ fn arguments(out: &mut Vec<u8>, method: Method, message: &Bytes, outcome: &Outco
             Err(_) => keys(out, []),
         },
         M::Compact => field(out, "compact_revision", &number(1)),
-        M::LeaseGrant => field(out, "ttl", &number(1)),
-        M::LeaseRevoke => field(out, "lease", &format!("{:016x}", number(1))),
-        M::MemberRemove | M::MemberUpdate | M::MemberPromote | M::MoveLeader => {
-            field(out, "member", &format!("{:x}", number(1)));
+        M::LeaseGrant => {
+            lease(out, 2);
+            field(out, "ttl", &number(1));
+        }
+        M::LeaseRevoke => lease(out, 1),
+        M::Lock | M::Campaign => {
+            key_field(out, "name", bytes(1));
+            lease(out, 2);
+        }
+        M::MemberAdd => {
+            peer_urls(out, 1);
+            field(out, "learner", &(number(2) != 0));
+        }
+        M::MemberUpdate => {
+            member(out, 1);
+            peer_urls(out, 2);
+        }
+        M::MemberRemove | M::MemberPromote | M::MoveLeader => member(out, 1),
+        M::Alarm => {
+            enum_field(out, "action", number(1), AlarmAction::as_str_name);
+            member(out, 2);
+            enum_field(out, "alarm", number(3), AlarmType::as_str_name);
+        }
+        M::Downgrade => {
+            enum_field(out, "action", number(1), DowngradeAction::as_str_name);
+            key_field(out, "version", bytes(2));
+        }
+        M::RoleGrantPermission => {
+            key_field(out, "name", bytes(1));
+            let kind = nested(2, 1).last().and_then(|field| field.uint64().ok());
+            enum_field(
+                out,
+                "permission",
+                kind.unwrap_or(0),
+                permission::Type::as_str_name,
+            );
+            keys(
+                out,
+                [("grant", last_bytes(nested(2, 2)), last_bytes(nested(2, 3)))],
+            );
+        }
+        M::RoleRevokePermission => {
+            key_field(out, "name", bytes(1));
+            keys(out, [("revoke", bytes(2), bytes(3))]);
         }
         M::UserGrantRole | M::UserRevokeRole => {
             key_field(out, "name", bytes(1));
             key_field(out, "role", bytes(2));
         }
-        M::Lock
-        | M::Campaign
-        | M::Authenticate
+        M::Authenticate
         | M::UserAdd
         | M::UserDelete
         | M::UserChangePassword
         | M::RoleAdd
-        | M::RoleDelete
-        | M::RoleGrantPermission
-        | M::RoleRevokePermission => key_field(out, "name", bytes(1)),
+        | M::RoleDelete => key_field(out, "name", bytes(1)),
         _ => {}
     }
 }

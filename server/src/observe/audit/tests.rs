@@ -175,6 +175,7 @@ fn a_hung_disk_drops_and_counts_records_instead_of_blocking() {
         false,
         2000,
         metrics.clone(),
+        None,
     )
     .unwrap();
     for revision in 0..100 {
@@ -197,4 +198,36 @@ fn a_hung_disk_drops_and_counts_records_instead_of_blocking() {
             .sum::<u64>(),
         dropped
     );
+}
+
+#[test]
+fn rejected_requests_cannot_rotate_a_change_away() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("audit");
+    let log = AuditLog::open(&path, 64 << 10, 1, AuditMetrics::new(&Registrar::default())).unwrap();
+    log_put(&log, "ada", 2);
+    for _ in 0..300 {
+        let denied = Outcome::Failed(Status::unknown("denied"));
+        for outcome in [denied, Outcome::Unknown, Outcome::Txn(true, Vec::new())] {
+            let subject = call(Method::Put, &put(&[b'k'; 1000], Bytes::new()));
+            log.record(
+                1_000,
+                &Record {
+                    client: None,
+                    subject,
+                    revision: None,
+                    outcome,
+                },
+            );
+        }
+    }
+    while !log.queue.lock().is_closed || !log.overflow.as_ref().unwrap().log.queue.lock().is_closed
+    {
+        log.close();
+    }
+    let text = std::fs::read_to_string(&path).unwrap();
+    assert!(text.contains("ada") && text.contains("denied"));
+    assert!(RotatingFile::rotated(&path).unwrap().is_empty());
+    let overflow = std::fs::read_to_string(dir.path().join("audit.overflow")).unwrap();
+    assert!(overflow.contains("kkk"));
 }
