@@ -13,6 +13,7 @@ mod admit;
 mod auth;
 mod blocking;
 mod call;
+mod client_versions;
 mod cluster;
 mod concurrency;
 mod encode;
@@ -53,6 +54,7 @@ use crate::member::identity::MetadataCache;
 use crate::member::work::Work;
 use crate::observe::audit::{Subject, is_audited};
 use call::Call;
+use client_versions::ClientVersions;
 use concurrency::Queues;
 use outbound::Outbound;
 pub(crate) use probe::CoreProbe;
@@ -67,6 +69,7 @@ pub(crate) struct Api {
     tracer: Option<Tracer>,
     /// Each one occupies a thread for as long as its client takes.
     snapshots: Semaphore,
+    versions: ClientVersions,
 }
 
 /// Snapshots that are sent to clients at once.
@@ -79,6 +82,7 @@ impl Api {
             queues: Queues::default(),
             tracer: None,
             snapshots: Semaphore::new(MAX_SNAPSHOTS),
+            versions: ClientVersions::default(),
         }
     }
 
@@ -110,7 +114,7 @@ impl Api {
     fn count(&self, ctx: &RequestCtx) -> Result<(), Status> {
         let counter = &ctx.headers.cache::<MetadataCache>().counter;
         if counter.get().is_none() {
-            let version = ctx.client_api_version()?;
+            let version = self.versions.label(ctx.client_api_version()?);
             let kind = if ctx.method.kind() == Kind::Unary {
                 "unary"
             } else {

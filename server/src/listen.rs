@@ -1,4 +1,5 @@
 //! The ports of a member, and what they answer beside gRPC.
+mod budget;
 pub(crate) mod console;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;

@@ -3,8 +3,8 @@
 //! The transport implements no service. It passes each call to a [`Services`] implementation as a [`Method`], a
 //! [`RequestCtx`] and the request's bytes, and passes other HTTP requests on the same port to an [`HttpHandler`].
 //!
-//! Without the default feature `server`, the crate provides only the connection timers, [`KeepaliveTimer`] and
-//! [`DeadlineIo`].
+//! Without the default feature `server`, the crate provides only [`connect_tcp`] and the connection timers,
+//! [`KeepaliveTimer`] and [`DeadlineIo`].
 //!
 //! # Invariants
 //!
@@ -14,12 +14,13 @@
 //!    have in flight is bounded together ([`Budget`]).
 //! 3. Codes and texts are those of etcd under grpc-go, also for what etcd never sees (unknown
 //!    methods, oversized messages, deadlines).
-#![forbid(unsafe_code)]
 
 mod deadline;
+mod dial;
 mod keepalive;
 
 pub use deadline::DeadlineIo;
+pub use dial::connect_tcp;
 pub use keepalive::KeepaliveTimer;
 pub use varve_proto::rpc::{Code, Kind, Method, RpcError, Status};
 
@@ -54,9 +55,13 @@ mod memory;
 #[cfg(feature = "server")]
 mod message;
 #[cfg(feature = "server")]
+mod nss;
+#[cfg(feature = "server")]
 mod options;
 #[cfg(feature = "server")]
 mod port;
+#[cfg(feature = "server")]
+mod read_budget;
 #[cfg(feature = "server")]
 mod reply;
 #[cfg(feature = "server")]
@@ -83,8 +88,10 @@ pub use self::{
     message::{
         EncodedMessage, MAX_SEND_BYTES, MessageBuilder, PREFIX_BYTES, decode, too_long, undecodable,
     },
+    nss::disable_nss_modules,
     options::ConnOptions,
     port::{Port, Serving},
+    read_budget::ReadBudget,
     reply::{Parts, Reply},
     service::Services,
     socket::{Io, Stream},

@@ -27,10 +27,11 @@ use http::{Method as HttpMethod, Request, Response, StatusCode};
 use http_body_util::BodyExt as _;
 use varve_proto::json::{self, Dialect};
 use varve_rpc::{
-    Account, Budget, Code, HttpBody, HttpHandler, Kind, Peer, RequestCtx, RequestStream, Services,
-    Status, call_stream, call_unary, discard, should_drain,
+    Account, Budget, Code, HttpBody, HttpHandler, Kind, Peer, ReadBudget, RequestCtx,
+    RequestStream, Services, Status, call_stream, call_unary, discard, should_drain,
 };
 
+use super::budget::max_body_bytes;
 use crate::config::CompatVersion;
 use answer::Answer;
 use texts::Texts;
@@ -112,19 +113,22 @@ impl<S: Services> Gateway<S> {
             Ok(ctx) => ctx,
             Err(status) => return answer::refused(&status, dialect).into_response(),
         };
+        let limit_bytes = texts::limit(self.limit_bytes);
         if upgrades {
-            let limit_bytes = texts::limit(self.limit_bytes);
-            let call = move |pieces| self.call(ctx, pieces, false);
-            return websocket::upgrade(request, limit_bytes, call);
+            let budget = ReadBudget::new(held, limit_bytes);
+            let shared = budget.clone();
+            let call = move |pieces| self.call(ctx, pieces, shared, false);
+            return websocket::upgrade(request, limit_bytes, budget, call);
         }
+        let budget = ReadBudget::new(Arc::clone(&held), max_body_bytes(&request, limit_bytes));
         let pieces = request.into_body().into_data_stream();
-        self.call(ctx, pieces, drain)
+        self.call(ctx, pieces, budget, drain)
             .await
             .into_response_held_by(held)
     }
 
     /// Carries out a call whose JSON arrives in `pieces`. With `drain`, a unary call first reads them to the end.
-    async fn call<P, E>(self, ctx: RequestCtx, pieces: P, drain: bool) -> Answer
+    async fn call<P, E>(self, ctx: RequestCtx, pieces: P, budget: ReadBudget, drain: bool) -> Answer
     where
         P: Stream<Item = Result<Bytes, E>> + Send + Unpin + 'static,
         E: Send + 'static,
@@ -144,7 +148,14 @@ impl<S: Services> Gateway<S> {
         } else {
             Code::InvalidArgument
         };
-        let mut texts = Texts::new(pieces, messages.request, dialect, refusal, self.limit_bytes);
+        let mut texts = Texts::new(
+            pieces,
+            messages.request,
+            dialect,
+            refusal,
+            self.limit_bytes,
+            budget,
+        );
         let first = match texts.next().await {
             Ok(first) => first,
             Err(status) => return answer::refused(&status, dialect),
@@ -154,11 +165,14 @@ impl<S: Services> Gateway<S> {
                 if drain {
                     texts.discard_rest().await;
                 }
+                // The response may need the memory that is reserved for the request.
+                drop(texts);
                 let message = first.unwrap_or_default();
                 let outcome = call_unary(&*self.services, ctx, message).await;
                 return answer::unary(outcome, messages.response, dialect);
             }
             Kind::ServerStream => {
+                drop(texts);
                 RequestStream::other(stream::iter([Ok(first.unwrap_or_default())]))
             }
             Kind::BidiStream => {

@@ -21,8 +21,10 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use http::{HeaderName, Method, Request, Response, StatusCode};
+use hyper::body::Body as _;
 use varve_rpc::{HttpBody, HttpHandler, Peer};
 
+use super::budget;
 use crate::member::core::Core;
 use crate::observe::load::Client;
 use answer::Answer;
@@ -101,8 +103,15 @@ impl V2Api {
         if let Some(redirect) = redirect::clean(&request) {
             return redirect.into_response();
         }
+        let max_bytes = budget::max_body_bytes(&request, self.limit_bytes);
+        let mut budget = budget::of(&request, max_bytes);
         let (head, body) = request.into_parts();
-        let asked = match body::read(body, self.limit_bytes).await {
+        if let Some(budget) = &mut budget
+            && !body.is_end_stream()
+        {
+            budget.reserve().await;
+        }
+        let asked = match body::read(body, max_bytes).await {
             Ok(body) => Asked { head, body, peer },
             Err(answer) => return answer.into_response(),
         };

@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use futures_util::{Stream, StreamExt as _};
 use varve_proto::json::{self, Dialect, JsonError, Message, Scanner};
-use varve_rpc::{Code, Status, discard};
+use varve_rpc::{Code, ReadBudget, Status, discard};
 
 /// Bytes of JSON that a byte of a message may take. Bytes take four thirds of their length, and some blanks are fine.
 const BLOWN_UP: usize = 2;
@@ -24,6 +24,7 @@ pub(super) struct Texts<P> {
     limit_bytes: usize,
     /// Bytes that no message was made of yet.
     buffer: BytesMut,
+    budget: ReadBudget,
 }
 
 impl<P, E> Texts<P>
@@ -36,6 +37,7 @@ where
         dialect: Dialect,
         refusal: Code,
         limit_bytes: usize,
+        budget: ReadBudget,
     ) -> Self {
         Self {
             pieces,
@@ -44,6 +46,7 @@ where
             refusal,
             limit_bytes,
             buffer: BytesMut::new(),
+            budget,
         }
     }
 
@@ -82,6 +85,7 @@ where
             if scanned > limit(self.limit_bytes) {
                 return Err(too_long(scanned, self.limit_bytes));
             }
+            self.budget.before_read(&mut self.buffer).await;
             match self.pieces.next().await {
                 Some(Ok(piece)) => self.buffer.extend_from_slice(&piece),
                 // Only the client, or the loss of the connection, breaks a request off.

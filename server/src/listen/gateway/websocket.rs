@@ -23,7 +23,7 @@ use http_body_util::{BodyExt as _, Full};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::mpsc;
-use varve_rpc::HttpBody;
+use varve_rpc::{HttpBody, ReadBudget};
 
 use super::answer::Answer;
 use frame::Frame;
@@ -58,6 +58,7 @@ fn names(headers: &HeaderMap, name: &HeaderName, word: &str) -> bool {
 pub(super) fn upgrade<C, F>(
     request: Request<HttpBody>,
     limit_bytes: usize,
+    budget: ReadBudget,
     call: C,
 ) -> Response<HttpBody>
 where
@@ -80,7 +81,7 @@ where
     let upgraded = hyper::upgrade::on(request);
     tokio::spawn(async move {
         let ended = match upgraded.await {
-            Ok(io) => serve(TokioIo::new(io), limit_bytes, call).await,
+            Ok(io) => serve(TokioIo::new(io), limit_bytes, budget, call).await,
             Err(error) => Err(io::Error::other(error)),
         };
         if let Err(error) = ended {
@@ -127,6 +128,7 @@ fn respond(status: StatusCode, text: &'static str) -> Response<HttpBody> {
 async fn serve<C, F>(
     io: impl AsyncRead + AsyncWrite + Send,
     limit_bytes: usize,
+    budget: ReadBudget,
     call: C,
 ) -> io::Result<()>
 where
@@ -159,7 +161,8 @@ where
         };
         tokio::select! {
             ended = sending => ended,
-            ended = receive(&mut from_client, limit_bytes, &pieces, &pongs) => ended,
+            ended = receive(&mut from_client, limit_bytes, budget.clone(), &pieces, &pongs) => ended,
+            () = budget.revoked() => return Err(io::ErrorKind::TimedOut.into()),
         }
     };
     to_client.write_all(&frame::close(ended.is_ok())).await?;
@@ -171,6 +174,7 @@ where
 async fn receive(
     client: &mut (impl AsyncRead + Unpin),
     limit_bytes: usize,
+    mut budget: ReadBudget,
     pieces: &mpsc::Sender<Bytes>,
     pongs: &mpsc::Sender<Bytes>,
 ) -> io::Result<()> {
@@ -183,9 +187,15 @@ async fn receive(
                 Frame::Ping(payload) => drop(pongs.try_send(payload)),
                 Frame::Pong => {}
                 // A call that wants no more requests goes on answering.
-                Frame::Data(payload) => drop(pieces.send(payload).await),
+                Frame::Data(payload) => {
+                    // In small pieces, so that the call takes over the reservation before this loop gives it up.
+                    for piece in payload.chunks(ReadBudget::FREE_BYTES) {
+                        drop(pieces.send(Bytes::copy_from_slice(piece)).await);
+                    }
+                }
             }
         }
+        budget.before_read(&mut buffer).await;
         if client.read_buf(&mut buffer).await? == 0 {
             return Ok(());
         }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::{Response, StatusCode};
 use varve_telemetry::profile::{cpu, heap};
 
-use super::{Query, response};
+use super::{Query, command_line, response};
 
 /// Time of a profile for which none is asked, in seconds: Go's.
 const SECONDS: u64 = 30;
@@ -29,11 +29,7 @@ pub(super) async fn answer(path: &str, query: Query<'_>) -> Response<Bytes> {
              command line\n"
                 .to_owned(),
         ),
-        "cmdline" => {
-            let arguments =
-                std::env::args_os().map(|argument| argument.to_string_lossy().into_owned());
-            response::text(StatusCode::OK, arguments.collect::<Vec<_>>().join("\0"))
-        }
+        "cmdline" => response::text(StatusCode::OK, command_line::redacted().join("\0")),
         "profile" => profile(query).await,
         "heap" => file(
             tokio::task::spawn_blocking(heap::profile)

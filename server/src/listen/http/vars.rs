@@ -6,16 +6,12 @@ use serde_json::{Map, Value, json};
 use varve_raftnode::MemberProgress;
 use varve_telemetry::{fd_limit, resident_bytes};
 
-use super::{Probe, response};
+use super::{Probe, command_line, response};
 
 /// Answers in etcd's shape: one variable a line, in the order of their names.
 pub(super) async fn vars<P: Probe>(probe: &P) -> Response<Bytes> {
-    let arguments = std::env::args_os();
-    let arguments: Vec<_> = arguments
-        .map(|argument| argument.to_string_lossy().into_owned())
-        .collect();
     let all = [
-        ("cmdline", json!(arguments)),
+        ("cmdline", json!(command_line::redacted())),
         ("file_descriptor_limit", json!(fd_limit().unwrap_or(0))),
         ("memstats", memory()),
         ("raft.status", raft(probe).await),

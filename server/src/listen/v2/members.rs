@@ -1,13 +1,19 @@
 //! `/v2/members` and `/v2/machines`: who belongs to the cluster, and changes of that.
+use std::time::Instant;
+
 use http::{Method, StatusCode};
 use serde::{Deserialize, Serialize};
+use varve_proto::etcdserverpb::{MemberAddRequest, MemberRemoveRequest, MemberUpdateRequest};
+use varve_proto::prost::Message;
 use varve_raftnode::membership::Member;
-use varve_rpc::{RpcError, Status};
+use varve_rpc::{Method as Rpc, RpcError, Status};
 use varve_syntax::parse_digits;
 
 use super::answer::Answer;
 use super::{Asked, CLUSTER_ID, V2Api, body};
 use crate::config::Url;
+use crate::member::work::Work;
+use crate::observe::audit::Subject;
 
 /// A member as the API shows it.
 #[derive(Serialize)]
@@ -46,14 +52,15 @@ impl From<&Member> for Shown {
 /// `rest` is the path below `/v2/members/`.
 pub(super) async fn answer(api: &V2Api, asked: &Asked, rest: &str) -> Result<Answer, Answer> {
     asked.allow(&["GET", "POST", "DELETE", "PUT"])?;
-    if asked.method() != Method::GET {
-        api.users.check_root(asked).await?;
-    }
+    let user = match *asked.method() {
+        Method::GET => String::new(),
+        _ => api.users.check_root(asked).await?,
+    };
     let answer = match *asked.method() {
         Method::GET => show(api, rest),
-        Method::POST => add(api, asked).await,
-        Method::DELETE => remove(api, rest).await,
-        _ => update(api, asked, rest).await,
+        Method::POST => add(api, asked, &user).await,
+        Method::DELETE => remove(api, asked, &user, rest).await,
+        _ => update(api, asked, &user, rest).await,
     };
     let answer = answer.unwrap_or_else(|refusal| refusal);
     Ok(answer.with(CLUSTER_ID, api.cluster_id()))
@@ -87,27 +94,60 @@ fn show(api: &V2Api, rest: &str) -> Result<Answer, Answer> {
     }
 }
 
-async fn add(api: &V2Api, asked: &Asked) -> Result<Answer, Answer> {
+/// Runs a membership change, and audits it as the equivalent gRPC request.
+async fn change<T>(
+    api: &V2Api,
+    asked: &Asked,
+    user: &str,
+    (method, request): (Rpc, impl Message),
+    run: impl Future<Output = Result<T, Status>>,
+) -> Result<T, Status> {
+    let mut work = Work::new(&api.core, Instant::now());
+    work.client = Some(api.client(asked, user));
+    work.audit = api
+        .core
+        .audit()
+        .map(|_| Subject::Call(method, request.encode_to_vec().into()));
+    // As in etcd, v3 authentication protects the membership, and a v2 request has no v3 user.
+    let outcome = if api.core.auth().is_enabled() {
+        Err(RpcError::UserEmpty.into())
+    } else {
+        run.await
+    };
+    work.finish(outcome.as_ref().err());
+    outcome
+}
+
+async fn add(api: &V2Api, asked: &Asked, user: &str) -> Result<Answer, Answer> {
     let urls = described(asked)?;
-    let added = api.core.add_member(&urls, false).await;
+    let request = MemberAddRequest {
+        peer_urls: urls.clone(),
+        is_learner: false,
+    };
+    let run = api.core.add_member(&urls, false);
+    let added = change(api, asked, user, (Rpc::MemberAdd, request), run).await;
     let (member, _) = added.map_err(|status| refused(&status, ""))?;
     Ok(Answer::json(StatusCode::CREATED, &Shown::from(&member)))
 }
 
-async fn remove(api: &V2Api, id: &str) -> Result<Answer, Answer> {
+async fn remove(api: &V2Api, asked: &Asked, user: &str, id: &str) -> Result<Answer, Answer> {
     let (id, name) = parse_id(id)?;
     if api.core.cluster().read().is_removed(id) {
         let text = format!("Member permanently removed: {name}");
         return Err(Answer::message(StatusCode::GONE, &text));
     }
-    let removed = api.core.remove_member(id).await;
+    let request = (Rpc::MemberRemove, MemberRemoveRequest { id });
+    let removed = change(api, asked, user, request, api.core.remove_member(id)).await;
     removed.map_err(|status| refused(&status, &name))?;
     Ok(Answer::empty(StatusCode::NO_CONTENT))
 }
 
-async fn update(api: &V2Api, asked: &Asked, id: &str) -> Result<Answer, Answer> {
+async fn update(api: &V2Api, asked: &Asked, user: &str, id: &str) -> Result<Answer, Answer> {
     let (id, name) = parse_id(id)?;
-    let updated = api.core.update_member(id, described(asked)?).await;
+    let peer_urls = described(asked)?;
+    let run = api.core.update_member(id, peer_urls.clone());
+    let request = (Rpc::MemberUpdate, MemberUpdateRequest { id, peer_urls });
+    let updated = change(api, asked, user, request, run).await;
     updated.map_err(|status| refused(&status, &name))?;
     Ok(Answer::empty(StatusCode::NO_CONTENT))
 }
@@ -154,6 +194,9 @@ fn refused(status: &Status, id: &str) -> Answer {
         Answer::message(StatusCode::CONFLICT, "membership: peerURL exists")
     } else if is(RpcError::MemberNotFound) {
         no_such(id)
+    } else if is(RpcError::UserEmpty) {
+        let text = "v3 authentication is enabled; change the membership through the v3 API";
+        Answer::message(StatusCode::INTERNAL_SERVER_ERROR, text)
     } else {
         tracing::warn!(error = status.message(), "v2 response error");
         Answer::message(StatusCode::INTERNAL_SERVER_ERROR, "Internal Server Error")

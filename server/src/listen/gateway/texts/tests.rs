@@ -22,6 +22,10 @@ fn read(text: &str, piece: usize, limit_bytes: usize) -> Vec<Outcome> {
         Dialect::Jsonpb,
         Code::InvalidArgument,
         limit_bytes,
+        ReadBudget::new(
+            std::sync::Arc::new(varve_rpc::Budget::default()).account(),
+            limit_bytes,
+        ),
     );
     let mut outcomes = Vec::new();
     loop {

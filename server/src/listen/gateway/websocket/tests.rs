@@ -29,6 +29,13 @@ fn a_web_socket_is_asked_for_in_two_headers() {
     assert!(!is_asked_for(&headers("upgrade", "h2c")));
 }
 
+fn budget() -> ReadBudget {
+    ReadBudget::new(
+        std::sync::Arc::new(varve_rpc::Budget::default()).account(),
+        100,
+    )
+}
+
 fn run<T>(test: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -62,7 +69,7 @@ async fn echo(mut pieces: Pieces) -> Answer {
 fn messages_go_both_ways_until_the_call_ends() {
     run(async {
         let (mut client, server) = tokio::io::duplex(1 << 16);
-        let serving = tokio::spawn(serve(server, 100, echo));
+        let serving = tokio::spawn(serve(server, 100, budget(), echo));
         client.write_all(&masked(0x81, b"a")).await.unwrap();
         client.write_all(&masked(0x89, b"ping")).await.unwrap();
         assert_eq!(next(&mut client).await, (0x8a, b"ping".to_vec()));
@@ -79,7 +86,7 @@ fn a_client_ends_the_call_by_closing_or_by_a_mistake() {
     run(async {
         for (sent, reason) in [(masked(0x88, &[]), 0xe8), (vec![0x81, 0, 0, 0, 0, 0], 0xea)] {
             let (mut client, server) = tokio::io::duplex(1 << 16);
-            let serving = tokio::spawn(serve(server, 100, echo));
+            let serving = tokio::spawn(serve(server, 100, budget(), echo));
             client.write_all(&sent).await.unwrap();
             assert_eq!(next(&mut client).await, (0x88, vec![3, reason]));
             assert_eq!(serving.await.unwrap().is_ok(), reason == 0xe8);
