@@ -11,7 +11,6 @@ use tokio::io::DuplexStream;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use varve_client::InProcess;
 use varve_raftnode::work_before_sleep;
 use varve_rpc::{Budget, ConnOptions, Endpoint, HttpHandler, Peer, Port, RpcError, Stream};
 use varve_state::StartError;
@@ -20,10 +19,10 @@ use varve_telemetry::spans::Tracer;
 use crate::api::{Api, CoreProbe};
 use crate::config::{CompatVersion, Config};
 use crate::duties::{
-    Duties, compactor, corruption, lease_expiry, nospace, promotion, publish, quota_alarm, scrub,
-    shedding, times, v2_expiry, versions,
+    Duties, compactor, corruption, lease_expiry, limits_file, nospace, promotion, publish,
+    quota_alarm, scrub, shedding, times, v2_expiry, versions,
 };
-use crate::listen::console::ConsoleHttp;
+use crate::listen::console::{ConsoleHttp, Dial};
 use crate::listen::gateway::Gateway;
 use crate::listen::http::{HttpListener, Listener, Operations};
 use crate::listen::own_certificates;
@@ -194,6 +193,7 @@ async fn serve(
         tasks.duties.start(lease_expiry::run(Arc::clone(&core)));
         tasks.duties.start(quota_alarm::run(Arc::clone(&core)));
         tasks.duties.start(v2_expiry::run(Arc::clone(&core)));
+        tasks.duties.start(limits_file::run(Arc::clone(&core)));
         // A new member has nothing to compare.
         if core.config().corruption.initial && !running.is_new {
             corruption::initial(&core)
@@ -351,17 +351,19 @@ fn accept(
         .enable_v2
         .then(|| Arc::new(V2Api::new(Arc::clone(core), options.max_receive_bytes)));
     let stop = || running.shutdown.subscribe();
-    let connector = {
+    let dial = {
         let http = HttpListener::new(Arc::clone(&operations), Listener::GrpcOnly);
         let endpoint = Endpoint::new(Arc::clone(&api), Arc::new(http), options.clone());
         in_process(endpoint, stop())
     };
-    let connect = Arc::clone(&connector);
-    let within = InProcess::new(move || connect());
-    let reports = Arc::new(Reports::new(Arc::clone(core)));
+    let connect = Arc::clone(&dial);
+    let connector: Connector = Arc::new(move || connect(Peer::default()));
+    let scraped = Arc::clone(&operations);
+    let scrape = Box::new(move || scraped.metrics_text());
+    let reports = Arc::new(Reports::new(Arc::clone(core), scrape));
     let console = ConsoleHttp::new(
         config,
-        within,
+        dial,
         Arc::clone(&operations),
         Arc::clone(&reports),
         stop(),
@@ -400,12 +402,12 @@ fn accept(
     connector
 }
 
-fn in_process(endpoint: Arc<Endpoint<Api>>, stop: watch::Receiver<bool>) -> Connector {
+fn in_process(endpoint: Arc<Endpoint<Api>>, stop: watch::Receiver<bool>) -> Dial {
     let runtime = Handle::current();
-    Arc::new(move || {
+    Arc::new(move |peer| {
         let (near, far) = tokio::io::duplex(IN_PROCESS_BYTES);
         let (endpoint, far) = (Arc::clone(&endpoint), Stream::other(far));
-        drop(runtime.spawn(endpoint.serve_stream(far, Peer::default(), stop.clone())));
+        drop(runtime.spawn(endpoint.serve_stream(far, peer, stop.clone())));
         near
     })
 }

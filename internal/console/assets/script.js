@@ -18,6 +18,23 @@ function whileSeen(work, every) {
   go();
 }
 
+// Fetches fresh data for `parts`. If that fails, they are marked as out of date, and the banner gives the reason.
+async function refresh(url, banner, parts) {
+  let problem = "The server did not respond. Run varvectl doctor, or open another member's console.";
+  let text;
+  try {
+    const answer = await fetch(url, { signal: AbortSignal.timeout(10000) });
+    const body = await answer.text();
+    if (answer.redirected) problem = "The session has expired. Reload the page to sign in.";
+    else if (answer.ok) text = body;
+    else problem = one(".lead", new DOMParser().parseFromString(body, "text/html"))?.textContent ?? body;
+  } catch { /* The banner reports it. */ }
+  banner.hidden = text !== undefined;
+  banner.textContent = banner.hidden ? "" : `The data below is out of date. ${problem}`;
+  for (const part of parts) part.classList.toggle("stale", !banner.hidden);
+  return text;
+}
+
 // "/" goes to the field for keys.
 document.addEventListener("keydown", (event) => {
   const field = one("[data-find]");
@@ -34,9 +51,12 @@ if (live.length) {
   let isFirst = true;
   whileSeen(async () => {
     if (isFirst) { isFirst = false; return; }
-    const answer = await fetch(location.href);
-    if (!answer.ok || answer.redirected) return;
-    const page = new DOMParser().parseFromString(await answer.text(), "text/html");
+    const text = await refresh(location.href, one("[data-stale=page]"), all("[data-live]"));
+    if (text === undefined) {
+      for (const state of all(".state")) state.textContent = "The cluster's state is unknown";
+      return;
+    }
+    const page = new DOMParser().parseFromString(text, "text/html");
     for (const old of all("[data-live]")) {
       const fresh = one(`[data-live="${old.dataset.live}"]`, page);
       // Whoever is on a link in it is not interrupted.
@@ -59,12 +79,18 @@ const bytes = (n) => {
   return `${n < 10 && unit ? n.toFixed(1) : n.toFixed(0)} ${units[unit]}`;
 };
 const seconds = (s) => s >= 1 ? `${s.toFixed(1)} s` : s >= 0.001 ? `${(s * 1e3).toFixed(1)} ms` : `${(s * 1e6).toFixed(0)} us`;
+const AXES = { calls: (n) => `${short(n)}/s`, times: seconds, sizes: bytes };
 
 // Draws lines that have one value for each interval between `times`. A null value is a gap.
-function draw(svg, times, lines) {
+function draw(figure, times, lines, format) {
   const span = Math.max(40000, times.at(-1) - times[0]);
   const x = (time) => (300 * (1 - (times.at(-1) - time) / span)).toFixed(1);
   const most = Math.max(...lines.flat().filter((y) => y !== null), 0) || 1;
+  one(".axis.y span", figure).textContent = format(most);
+  const clock = (time) => new Date(time).toISOString().slice(11, 19);
+  const [from, to] = all(".axis.x span", figure);
+  from.textContent = clock(times.at(-1) - span);
+  to.textContent = `${clock(times.at(-1))} UTC`;
   const path = (d, name) => {
     const element = document.createElementNS(SVG, "path");
     element.setAttribute("d", d);
@@ -78,7 +104,7 @@ function draw(svg, times, lines) {
     const start = (points[at - 1] ?? null) === null ? `M${x(times[at])} ${height}` : "";
     return `${start}L${x(times[at + 1])} ${height}`;
   }).join("");
-  svg.replaceChildren(path("M0 79H300", "base"), ...lines.map((points, at) => path(trace(points), `s${at + 1}`)).reverse());
+  one("svg", figure).replaceChildren(path("M0 3H300M0 79H300", "base"), ...lines.map((points, at) => path(trace(points), `s${at + 1}`)).reverse());
 }
 
 function figures(root) {
@@ -102,15 +128,16 @@ function figures(root) {
     one(".figure b", figure).textContent = text;
     one(".figure span", figure).textContent = unit;
     all(".key b", figure).forEach((element, at) => { element.textContent = now[at]; });
-    draw(one("svg", figure), samples.map((sample) => sample.at), lines);
+    draw(figure, samples.map((sample) => sample.at), lines, AXES[name]);
   };
 
   whileSeen(async () => {
-    const answer = await fetch(`${root.dataset.pulse}?after=${samples.at(-1)?.at ?? 0}`);
-    if (!answer.ok) return;
-    const fresh = await answer.json();
+    const text = await refresh(`${root.dataset.pulse}?after=${samples.at(-1)?.at ?? 0}`, one("[data-stale=charts]"), [root]);
+    if (text === undefined) return;
+    const fresh = JSON.parse(text);
     const now = fresh.at(-1);
-    samples = [...samples.filter((sample) => sample.at < fresh[0].at), ...fresh].filter((sample) => sample.at >= now.at - WINDOW);
+    samples = [...samples.filter((sample) => sample.at < fresh[0].at), ...fresh]
+      .filter((sample) => sample.at >= now.at - WINDOW && sample.started === now.started);
     const calls = ["reads", "writes", "others"].map(rate);
     show("calls", short(calls.reduce((sum, line) => sum + last(line), 0)), "per second", calls, calls.map((line) => short(last(line))));
     const times = ["read_times", "write_times", "sync_times"].map(mean);

@@ -28,6 +28,8 @@ use crate::web::visit::{Visit, is_same_origin};
 const ROOT: &str = "/console";
 /// Longest form: a value of the greatest length that etcd takes by default, every byte of it as three characters.
 const FORM_BYTES: usize = 5 << 20;
+/// Longest form that carries no key or value.
+const SMALL_FORM_BYTES: usize = 16 << 10;
 
 /// What a console is told.
 pub struct Options {
@@ -102,7 +104,17 @@ impl Console {
             .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     }
 
+    /// The most bytes that [`Console::answer`] reads from a form that is posted to this path.
+    pub fn max_form_bytes(&self, path: &str) -> usize {
+        match path.strip_prefix(ROOT) {
+            Some("/review" | "/write" | "/delete" | "/undo") if self.site.may_write => FORM_BYTES,
+            _ => SMALL_FORM_BYTES,
+        }
+    }
+
     /// Answers a request, which came over TLS or not.
+    ///
+    /// A [`Client`] in the request's extensions replaces [`Options::client`] for this request.
     pub async fn answer(&self, request: Request<Body>, is_secure: bool) -> Response<Body> {
         let (parts, body) = request.into_parts();
         let authority = authority(&parts.headers, &parts.uri);
@@ -118,7 +130,7 @@ impl Console {
         }
         let form = match parts.method {
             Method::GET | Method::HEAD => Bytes::new(),
-            Method::POST => match read(body).await {
+            Method::POST => match read(body, self.max_form_bytes(parts.uri.path())).await {
                 Some(form) => form,
                 None => return plain(StatusCode::PAYLOAD_TOO_LARGE, "request body too large\n"),
             },
@@ -131,7 +143,7 @@ impl Console {
         };
         let cookie = cookie(&parts.headers, &authority).to_owned();
         let session = Session::parse(&cookie);
-        let client = self.site.client.clone();
+        let client = parts.extensions.get().unwrap_or(&self.site.client).clone();
         let query = parts.uri.query().unwrap_or_default();
         let visit = Visit {
             target: if query.is_empty() {
@@ -143,8 +155,8 @@ impl Console {
             form: Parameters::parse(&form),
             is_secure,
             client: match &session {
-                Some(session) => client.with_token(session.token.clone()),
-                None => client,
+                Some(session) if name != "sign-in" => client.with_token(session.token.clone()),
+                _ => client,
             },
             may_write: self.site.may_write,
             cookie,
@@ -221,11 +233,11 @@ impl Console {
 }
 
 /// What a form sends; `None` if that is too much, or ends too early.
-async fn read(mut body: Body) -> Option<Bytes> {
+async fn read(mut body: Body, max_bytes: usize) -> Option<Bytes> {
     let mut form = BytesMut::new();
     while let Some(frame) = body.frame().await {
         let data = frame.ok()?.into_data().unwrap_or_default();
-        if form.len() + data.len() > FORM_BYTES {
+        if form.len() + data.len() > max_bytes {
             return None;
         }
         form.extend_from_slice(&data);

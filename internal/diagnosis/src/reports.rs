@@ -4,6 +4,8 @@
 //! authentication is enabled, every report except [`Changes`] requires the `root` role. The status is 401 for missing
 //! or invalid credentials and 403 for insufficient ones. etcd responds with 404.
 //!
+//! `GET /varve/metrics` returns the text of `/metrics` as a JSON string, for client URLs that serve no other HTTP.
+//!
 //! Keys and prefixes are rendered by [`key_text`]. User names are not escaped.
 use serde::{Deserialize, Serialize};
 
@@ -73,7 +75,7 @@ pub struct ClientLoad {
 #[serde(default)]
 #[non_exhaustive]
 pub struct PrefixLoad {
-    /// The directory part of the keys, up to two levels deep. A key that is in no directory is its own prefix.
+    /// See [`PrefixSpace::prefix`].
     pub prefix: String,
     /// Its totals.
     pub usage: Usage,
@@ -100,6 +102,23 @@ pub struct Space {
     pub prefixes: Vec<PrefixSpace>,
     /// Whether there were too many prefixes to count them all. The entries are then lower bounds, but `total` is exact.
     pub approximate: bool,
+    /// This member's prefix quotas, in live bytes, whatever prefix was requested.
+    pub prefix_quotas: Vec<LimitUse>,
+    /// This member's rate limits, in requests per second.
+    pub rate_limits: Vec<LimitUse>,
+}
+
+/// A limit and its current use.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct LimitUse {
+    /// The prefix or user as configured, not escaped. For the user `*`, `used` is that of the busiest identity.
+    pub name: String,
+    /// The current use.
+    pub used: u64,
+    /// The limit.
+    pub limit: u64,
 }
 
 /// The storage of one prefix.
@@ -107,7 +126,7 @@ pub struct Space {
 #[serde(default)]
 #[non_exhaustive]
 pub struct PrefixSpace {
-    /// A directory, or a key that is in none.
+    /// A [group of keys](crate::prefixes) or a single key. It excludes the keys of longer prefixes in the same report.
     pub prefix: String,
     /// Keys that exist now.
     pub keys: u64,

@@ -179,6 +179,11 @@ fn growth(space: &Space) -> Option<String> {
             .total_cmp(&b.growth_bytes_per_second)
     })?;
     let rate = size_per_second(fastest.growth_bytes_per_second);
+    if fastest.prefix.is_empty() {
+        return Some(format!(
+            " Most growth is in keys without a common prefix ({rate})."
+        ));
+    }
     Some(format!(
         " The fastest-growing prefix is \"{}\" ({rate}).",
         fastest.prefix

@@ -39,8 +39,8 @@ pub(crate) struct Flags {
     #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub version: Option<bool>,
 
-    /// Path to an etcd configuration file (YAML or JSON). If set, other etcd flags and environment variables are
-    /// ignored
+    /// Path to an etcd configuration file (YAML or JSON). If set, etcd's other flags and their environment variables
+    /// are ignored. Varve-only flags and their variables still apply
     #[arg(long, value_name = "FILE")]
     pub config_file: Option<String>,
 
@@ -89,7 +89,7 @@ pub(crate) struct Flags {
     /// Comma-separated URLs to listen on for client traffic (default http://localhost:2379)
     #[arg(long, value_parser = UrlList::from_flag, value_name = "URLS", help_heading = "Member")]
     pub listen_client_urls: Option<UrlList>,
-    /// Comma-separated URLs to listen on for HTTP client traffic. If set, --listen-client-urls serves only gRPC
+    /// Comma-separated URLs to listen on for HTTP client traffic. If set, --listen-client-urls serves only gRPC and the /varve/ reports
     #[arg(long, value_parser = UrlList::from_flag, value_name = "URLS", help_heading = "Member")]
     pub listen_client_http_urls: Option<UrlList>,
     /// Read timeout for peer connections, at least 5s (default 5s)

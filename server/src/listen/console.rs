@@ -5,22 +5,39 @@
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
-use http::{Request, Response};
+use bytes::Bytes;
+use http::{Method, Request, Response, StatusCode, header};
+use http_body_util::Full;
+use tokio::io::DuplexStream;
 use tokio::sync::watch;
 use varve_client::{Client, InProcess};
 use varve_console::{Console, Options, SlowRequest, Source, Told};
+use varve_rpc::fetch::{Dialing, Fetcher};
 use varve_rpc::{HttpBody, HttpHandler, Peer};
 use varve_tls::TlsFiles;
 
+use super::budget;
 use super::http::{Operations, Probe, missing};
 use super::reports::Reports;
 use crate::config::{Access, Config, ConsoleMode, Url};
+
+/// The timeout of each request that a page makes. It is `varvectl`'s default.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// A form is held as it was received, while it is decoded, and decoded.
+const FORM_COPIES: usize = 3;
+/// About what the in-process connection of a form uses.
+const CONNECTION_BYTES: usize = 128 << 10;
+
+/// Opens an in-process connection to this member on behalf of a peer.
+pub(crate) type Dial = Arc<dyn Fn(Peer) -> DuplexStream + Send + Sync>;
 
 /// What the console learns beside the services.
 struct Here<P> {
     operations: Arc<Operations<P>>,
     reports: Arc<Reports>,
+    members: Fetcher<Full<Bytes>>,
 }
 
 impl<P: Probe> Source for Here<P> {
@@ -45,12 +62,39 @@ impl<P: Probe> Source for Here<P> {
             report.map_err(|(status, reason)| (status.as_u16(), reason))
         })
     }
+
+    fn member_report<'a>(
+        &'a self,
+        url: &'a str,
+        path: &'a str,
+        token: Option<&'a str>,
+    ) -> Told<'a, Result<String, (u16, String)>> {
+        Box::pin(async move {
+            // The request carries this member's certificate, which must never replace a missing token.
+            let known = self.reports.is_root(token, None).await;
+            known.map_err(|(status, reason)| (status.as_u16(), reason))?;
+            let failed = |reason| (StatusCode::BAD_GATEWAY.as_u16(), reason);
+            let mut request = Request::get(format!("{url}{path}"));
+            if let Some(token) = token {
+                request = request.header(header::AUTHORIZATION, token);
+            }
+            let request = request.body(Bytes::new());
+            let request = request.map_err(|error| failed(error.to_string()))?;
+            let response = self.members.ask(request).await.map_err(failed)?;
+            let body = String::from_utf8_lossy(&response.body).into_owned();
+            match response.status {
+                StatusCode::OK => Ok(body),
+                status => Err((status.as_u16(), body)),
+            }
+        })
+    }
 }
 
 /// The console of one member.
 pub(crate) struct ConsoleHttp {
     console: Console,
     reach: Reach,
+    dial: Dial,
 }
 
 /// Which listeners have it.
@@ -100,10 +144,10 @@ fn is_loopback(url: &Url) -> bool {
 }
 
 impl ConsoleHttp {
-    /// The console that the configuration asks for. `server` makes connections to this member.
+    /// The console that the configuration asks for. `dial` makes connections to this member.
     pub(crate) fn new<P: Probe>(
         config: &Config,
-        server: InProcess,
+        dial: Dial,
         operations: Arc<Operations<P>>,
         reports: Arc<Reports>,
         stop: watch::Receiver<bool>,
@@ -118,8 +162,11 @@ impl ConsoleHttp {
         }
         let client = Client::new(&varve_client::Config {
             tls: to_members(config),
-            in_process: Some(server),
-            ..varve_client::Config::new([InProcess::ENDPOINT])
+            ..client_config(&dial, None)
+        });
+        let members = Fetcher::new(&Dialing {
+            tls: to_members(config),
+            ..Dialing::default()
         });
         let client =
             client.inspect_err(|error| tracing::warn!(%error, "failed to start the web console"));
@@ -128,17 +175,33 @@ impl ConsoleHttp {
             source: Arc::new(Here {
                 operations,
                 reports,
+                members: members.ok()?,
             }),
             may_write: config.console == ConsoleMode::Write,
             hosts,
             stop,
         })?;
-        Some(Self { console, reach })
+        Some(Self {
+            console,
+            reach,
+            dial,
+        })
     }
 
     /// Samples the history of the console's charts until the member stops.
     pub(crate) fn record(&self) -> impl Future<Output = ()> + Send + 'static + use<> {
         self.console.record()
+    }
+}
+
+/// The configuration of a client whose requests this member attributes to `address`.
+fn client_config(dial: &Dial, address: Option<SocketAddr>) -> varve_client::Config {
+    let dial = Arc::clone(dial);
+    let peer = address.map(Peer::at).unwrap_or_default();
+    varve_client::Config {
+        in_process: Some(InProcess::new(move || dial(peer.clone()))),
+        request_timeout: Some(REQUEST_TIMEOUT),
+        ..varve_client::Config::new([InProcess::ENDPOINT])
     }
 }
 
@@ -157,15 +220,28 @@ fn to_members(config: &Config) -> Option<TlsFiles> {
 impl HttpHandler for ConsoleHttp {
     fn handle(
         &self,
-        request: Request<HttpBody>,
+        mut request: Request<HttpBody>,
         peer: Peer,
     ) -> Pin<Box<dyn Future<Output = Response<HttpBody>> + Send + '_>> {
         Box::pin(async move {
-            if self.reach.includes(peer.local) {
-                self.console.answer(request, peer.secure).await
-            } else {
-                missing()
+            if !self.reach.includes(peer.local) {
+                return missing();
             }
+            if request.method() != Method::POST {
+                return self.console.answer(request, peer.secure).await;
+            }
+            let limit_bytes = self.console.max_form_bytes(request.uri().path());
+            let form_bytes = budget::max_body_bytes(&request, limit_bytes);
+            let mut budget = budget::of(&request, FORM_COPIES * form_bytes + CONNECTION_BYTES);
+            if let Some(budget) = &mut budget {
+                budget.reserve().await;
+            }
+            // A separate connection puts the browser's address in the audit log.
+            let client = Client::new(&client_config(&self.dial, peer.address));
+            request
+                .extensions_mut()
+                .insert(client.expect("the endpoint is valid, and there are no TLS files"));
+            self.console.answer(request, peer.secure).await
         })
     }
 }

@@ -8,12 +8,12 @@
 
 mod access;
 mod checks;
+mod command_line;
 mod gzip;
 mod health;
 mod path;
 mod pprof;
 mod response;
-mod times;
 mod vars;
 
 use std::borrow::Cow;
@@ -27,7 +27,9 @@ use http_body_util::{BodyExt as _, Full};
 use percent_encoding::percent_decode_str;
 use varve_console::Console;
 use varve_raftnode::ClusterProgress;
-use varve_rpc::{HttpBody, HttpHandler, Peer, ShortWay, discard, should_drain};
+use varve_rpc::{
+    Account, HttpBody, HttpHandler, Peer, ReadBudget, ShortWay, discard, should_drain,
+};
 use varve_syntax::split_host_port;
 
 use super::v2::{self, V2Api};
@@ -35,7 +37,6 @@ use super::{gateway, reports};
 use crate::config::{CompatVersion, Config};
 use crate::observe::metrics::{Metrics, Sample};
 use access::AccessControl;
-pub(crate) use times::When;
 
 /// What the endpoints ask the member.
 pub(crate) trait Probe: Send + Sync + 'static {
@@ -53,8 +54,6 @@ pub(crate) trait Probe: Send + Sync + 'static {
     fn progress(&self) -> impl Future<Output = Option<ClusterProgress>> + Send;
     /// Whether users have to say who they are.
     fn is_auth_enabled(&self) -> bool;
-    /// The revision that the store had at a time, and when that was noted, in milliseconds since 1970; or why nobody knows.
-    fn revision_at(&self, when: When) -> Result<(i64, u64), String>;
     /// State for the metrics.
     fn sample(&self) -> Sample;
     /// Reads one key, with a round to the leader or without.
@@ -68,7 +67,7 @@ pub(crate) enum Listener {
     Client,
     /// A metrics URL: metrics and health only.
     Metrics,
-    /// A client URL for gRPC alone: nothing.
+    /// A client URL for gRPC: only the reports, because `varvectl` knows no other URL of the member.
     GrpcOnly,
 }
 
@@ -133,13 +132,13 @@ impl<P: Probe> Operations<P> {
         peer: &Peer,
     ) -> Option<Response<Bytes>> {
         match listener {
-            Listener::GrpcOnly => {
+            Listener::GrpcOnly if !reports::serves(request.uri().path()) => {
                 let text = "this URL serves only gRPC; HTTP is served on --listen-client-http-urls";
                 Some(response::error(StatusCode::NOT_FOUND, text))
             }
             // There is no check in etcd.
             Listener::Metrics => path::redirect(request, false, self.compat),
-            Listener::Client => {
+            Listener::Client | Listener::GrpcOnly => {
                 // A name that was resolved to our address by somebody else is on no certificate of ours.
                 if !peer.secure
                     && let Some(refusal) = self.access.refuse(request)
@@ -185,9 +184,6 @@ impl<P: Probe> Operations<P> {
             "/debug/vars" if listener == Listener::Client => {
                 get(method, vars::vars(&*self.probe)).await
             }
-            "/varve/revision" if listener == Listener::Client => {
-                get(method, async { times::answer(&*self.probe, query) }).await
-            }
             "/debug/requests" | "/debug/events" if listener == Listener::Client => response::error(
                 StatusCode::NOT_FOUND,
                 "request traces are not recorded; use --enable-distributed-tracing",
@@ -214,7 +210,7 @@ impl<P: Probe> Operations<P> {
     }
 
     /// The text of `/metrics`, or why there is none.
-    pub(super) fn metrics_text(&self) -> Result<Vec<u8>, String> {
+    pub(crate) fn metrics_text(&self) -> Result<Vec<u8>, String> {
         let text = self.metrics.render(&self.probe.sample());
         text.map_err(|error| error.to_string())
     }
@@ -339,10 +335,10 @@ impl<P: Probe> HttpListener<P> {
         self
     }
 
-    /// Adds the diagnosis reports, if this listener serves HTTP to clients.
+    /// Adds the diagnosis reports, if this listener serves clients.
     #[must_use]
     pub(crate) fn with_reports(mut self, reports: Arc<dyn HttpHandler>) -> Self {
-        self.reports = Some(reports).filter(|_| self.listener == Listener::Client);
+        self.reports = Some(reports).filter(|_| self.listener != Listener::Metrics);
         self
     }
 
@@ -383,8 +379,16 @@ impl<P: Probe> HttpListener<P> {
             if should_drain(&request) {
                 discard(body.into_data_stream()).await;
             }
+            // These routes need no credentials, so unread responses must not pile up.
+            let account = request.extensions().get::<Arc<Account>>();
+            if let Some(account) = account {
+                account.room().await;
+            }
             let response = operations.respond(&request, self.listener, &peer).await;
-            return response.map(whole);
+            return response.map(|body| match account {
+                Some(account) => whole(account.hold(body)),
+                None => whole(body),
+            });
         };
         let mut headers: HeaderMap = operations.access.marks(&request).into_iter().collect();
         let mut response = match operations.early(&request, self.listener, &peer) {
@@ -436,7 +440,9 @@ impl<P: Probe> ShortWay for HttpListener<P> {
     }
 
     fn limit_bytes(&self) -> usize {
-        self.v2.as_ref().map_or(0, |v2| v2.limit_bytes())
+        // A longer body takes the normal path, which counts it against the memory budget.
+        let limit_bytes = self.v2.as_ref().map_or(0, |v2| v2.limit_bytes());
+        limit_bytes.min(ReadBudget::FREE_BYTES)
     }
 
     fn answer<'a>(

@@ -24,20 +24,24 @@ type Failure = (StatusCode, String);
 pub(super) fn serves(path: &str) -> bool {
     matches!(
         path.strip_prefix("/varve/"),
-        Some("load" | "space" | "slow" | "watchers" | "changes")
+        Some("metrics" | "load" | "space" | "slow" | "watchers" | "changes" | "revision")
     )
 }
 
-#[derive(Debug)]
+/// Renders the text of `/metrics`.
+type Scrape = Box<dyn Fn() -> Result<Vec<u8>, String> + Send + Sync>;
+
 pub(crate) struct Reports {
+    scrape: Scrape,
     core: Arc<Core>,
     /// Reports that scan the database or the audit log run one at a time.
     scans: Arc<Semaphore>,
 }
 
 impl Reports {
-    pub(crate) fn new(core: Arc<Core>) -> Self {
+    pub(crate) fn new(core: Arc<Core>, scrape: Scrape) -> Self {
         Self {
+            scrape,
             core,
             scans: Arc::new(Semaphore::new(1)),
         }
@@ -52,7 +56,7 @@ impl Reports {
     ) -> Result<String, Failure> {
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let is_root = self.is_root(token, certified).await?;
-        if !is_root && path != "/varve/changes" {
+        if !is_root && !matches!(path, "/varve/changes" | "/varve/revision") {
             return Err((
                 StatusCode::FORBIDDEN,
                 "permission denied: this report requires the root role".to_owned(),
@@ -60,6 +64,9 @@ impl Reports {
         }
         let core = Arc::clone(&self.core);
         match path {
+            "/varve/metrics" => json(&String::from_utf8_lossy(
+                &(self.scrape)().map_err(internal)?,
+            )),
             "/varve/load" => json(&core.ledger().report(Instant::now())),
             "/varve/slow" => {
                 let mut log = SlowLog::default();
@@ -100,12 +107,17 @@ impl Reports {
                     })?,
                 )
             }
+            "/varve/revision" => {
+                let found = core.revision_at(time_ms(query)?).await;
+                let found = found.map_err(|reason| (StatusCode::RANGE_NOT_SATISFIABLE, reason))?;
+                json(&serde_json::json!({ "revision": found.revision, "time": found.time_ms }))
+            }
             _ => Err((StatusCode::NOT_FOUND, "404 page not found".to_owned())),
         }
     }
 
     /// Whether the caller may see everything. Fails unless it is a known user, or authentication is disabled.
-    async fn is_root(
+    pub(super) async fn is_root(
         &self,
         token: Option<&str>,
         certified: Option<&Arc<str>>,
@@ -176,6 +188,19 @@ fn parameter(query: &str, name: &str) -> Vec<u8> {
         .split('&')
         .find_map(|part| part.strip_prefix(name)?.strip_prefix('='));
     percent_decode_str(value.unwrap_or_default()).collect()
+}
+
+/// The Unix time in `?at=`, or the time that `?ago=` means on this member's clock.
+fn time_ms(query: &str) -> Result<u64, Failure> {
+    let number = |name| String::from_utf8(parameter(query, name)).ok()?.parse().ok();
+    match (number("at"), number("ago")) {
+        (Some(at), None) => Ok(at),
+        (None, Some(ago)) => Ok(varve_archive::unix_ms().saturating_sub(ago)),
+        _ => Err((
+            StatusCode::BAD_REQUEST,
+            "expected ?at=MILLISECONDS (Unix time) or ?ago=MILLISECONDS".to_owned(),
+        )),
+    }
 }
 
 fn revisions(list: &[u8]) -> Result<BTreeSet<i64>, Failure> {

@@ -145,10 +145,25 @@ impl Core {
                     let patience = self.config().request_timeout();
                     tokio::time::timeout(patience, applied).await.ok()?.ok()?;
                 }
+                // The index in a token is that of the entry before the login. Some etcd releases use the login's own,
+                // and then an idle cluster has no next entry to wait for.
+                let login = index.saturating_add(1);
+                if !self.has_applied(login) && self.auth().tokens().holder(prefix).is_none() {
+                    // Boxed to keep every request's future small.
+                    Box::pin(self.wait_for_token_index(login)).await;
+                }
                 self.auth().tokens().holder(prefix)
             }
             TokenProvider::Jwt(jwt) => jwt.holder(token).map(Arc::new),
             TokenProvider::None => None,
+        }
+    }
+
+    /// Waits until the entry at `index` is applied, this member is known to be up to date, or the request times out.
+    async fn wait_for_token_index(&self, index: u64) {
+        tokio::select! {
+            _ = self.wait_applied(index) => {}
+            _ = self.linearizable_read() => {}
         }
     }
 

@@ -1,19 +1,16 @@
 //! The reports that need the store or the revision times.
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::task::spawn_blocking;
 use varve_archive::unix_ms;
-use varve_diagnosis::reports::{Change, Changes, Space, Watchers};
+use varve_diagnosis::reports::{LimitUse, Space, Watchers};
 
 use super::core::Core;
-use crate::observe::audit;
+use crate::observe::metrics::LimitUsage;
 use crate::observe::space::Scan;
 
 const GROWTH_WINDOW_MS: u64 = 5 * 60 * 1000;
-/// How much older than the previous time sample a valid audit record can seem.
-const CLOCK_SLACK_MS: u64 = 2000;
 
 impl Core {
     /// Scans the versions under a prefix. Dropping the future ends the scan.
@@ -35,6 +32,15 @@ impl Core {
             .map_err(|error| error.to_string())?;
         (space.database_bytes, space.quota_bytes) =
             (self.quota_used_bytes(), self.config().quota_bytes());
+        let limit_use = |usage: LimitUsage| {
+            let mut entry = LimitUse::default();
+            (entry.name, entry.used, entry.limit) = (usage.name, usage.used, usage.limit);
+            entry
+        };
+        let quotas = self.admission().prefixes.usage(self.store());
+        space.prefix_quotas = quotas.into_iter().map(limit_use).collect();
+        let rates = self.admission().rates.usage(Instant::now());
+        space.rate_limits = rates.into_iter().map(limit_use).collect();
         Ok(space)
     }
 
@@ -49,37 +55,7 @@ impl Core {
 
     pub(crate) fn lagging_watchers(&self) -> Watchers {
         let now = unix_ms();
-        let age = |revision| Some(now.saturating_sub(self.times().written(revision, now)?.1));
+        let age = |revision| Some(now.saturating_sub(self.times().written(revision, now)?.time_ms));
         self.watches().report(self.store().revision(), age)
-    }
-
-    /// Looks up the times of revisions, and optionally their authors. This reads files.
-    pub(crate) fn changes(
-        &self,
-        revisions: &BTreeSet<i64>,
-        with_authors: bool,
-    ) -> std::io::Result<Changes> {
-        let mut authors = match &self.config().limits.audit_log {
-            Some(path) if with_authors => audit::search(path, revisions)?,
-            _ => BTreeMap::new(),
-        };
-        let (newest, now) = (self.store().revision(), unix_ms());
-        let mut changes = Changes::default();
-        for &revision in revisions {
-            let mut change = Change::default();
-            change.revision = revision;
-            if revision <= newest {
-                let written = self.times().written(revision, now);
-                change.time_ms = written.map(|(_, latest)| latest);
-                // A restore reuses revisions, so an older record can describe another write.
-                if let Some((time_ms, author)) = authors.remove(&revision)
-                    && written.is_none_or(|(earliest, _)| time_ms + CLOCK_SLACK_MS >= earliest)
-                {
-                    (change.time_ms, change.author) = (Some(time_ms), Some(author));
-                }
-            }
-            changes.changes.push(change);
-        }
-        Ok(changes)
     }
 }

@@ -71,7 +71,7 @@ pub(crate) enum Command {
     /// ETCD_WATCH_KEY and ETCD_WATCH_VALUE set. Omit KEY when using --interactive, or when
     /// ETCDCTL_WATCH_KEY (and optionally ETCDCTL_WATCH_RANGE_END) is set.
     Watch(Watch),
-    /// Show the uncompacted revisions of a key as diffs.
+    /// Show the uncompacted revisions of a key or prefix as diffs.
     History(History),
     /// Restore a key or prefix to an earlier revision or time.
     Undo(Undo),
@@ -185,15 +185,15 @@ impl Command {
             Self::MoveLeader(move_leader) => move_leader.run(context).await,
             Self::Downgrade(downgrade) => downgrade.run(context).await,
             Self::Check(check) => check.run(context).await,
-            Self::History(history) => history.run(context).await,
-            Self::Undo(undo) => undo.run(context).await,
+            Self::History(history) => history.run(context).await.map_err(Failure::explained),
+            Self::Undo(undo) => undo.run(context).await.map_err(Failure::explained),
             Self::MakeMirror(mirror) => mirror.run(context).await,
             Self::Doctor(doctor) => doctor.run(context).await,
-            Self::Top(top) => top.run(context).await,
-            Self::Load(load) => load.run(context).await,
-            Self::Space(space) => space.run(context).await,
-            Self::Slow(slow) => slow.run(context).await,
-            Self::Watchers(watchers) => watchers.run(context).await,
+            Self::Top(top) => top.run(context).await.map_err(Failure::explained),
+            Self::Load(load) => load.run(context).await.map_err(Failure::explained),
+            Self::Space(space) => space.run(context).await.map_err(Failure::explained),
+            Self::Slow(slow) => slow.run(context).await.map_err(Failure::explained),
+            Self::Watchers(watchers) => watchers.run(context).await.map_err(Failure::explained),
             Self::Console(console) => console.run(context).await,
             Self::Auth(auth) => auth.run(context).await,
             Self::User(user) => user.run(context).await,

@@ -5,7 +5,7 @@ use futures_util::future::join_all;
 use varve_client::proto::etcdserverpb::MemberListRequest;
 use varve_client::{Client, Code, Error};
 
-use super::failure::{Exit, Failure, words};
+use super::failure::{Exit, Failure, TIMEOUT_HINT, words};
 use super::line::global::{Global, connect};
 use super::output::{Answer, Form, tell};
 
@@ -98,6 +98,10 @@ impl Context {
         for (endpoint, answer, reason) in join_all(asked).await {
             if let Some(reason) = reason {
                 tell(format_args!("failed to connect to {endpoint}: {reason}"))?;
+            } else if !self.global.user.is_empty()
+                && answer.as_ref().err().and_then(Error::code) == Some(Code::DeadlineExceeded)
+            {
+                tell(format_args!("no response from {endpoint}: {TIMEOUT_HINT}"))?;
             }
             answers.push((endpoint, answer));
         }

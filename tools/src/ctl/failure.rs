@@ -9,6 +9,10 @@ const BROKEN_PIPE: u8 = 128 + 13;
 
 const LOGIN_FAILED: &str = "etcdserver: authentication failed, invalid user ID or password";
 
+/// The advice after a timeout.
+pub(crate) const TIMEOUT_HINT: &str = "a member may be unreachable, or the cluster may have lost quorum, which password \
+    logins and linearizable reads require; run varvectl doctor with the endpoints of all members";
+
 /// etcdctl's exit codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exit {
@@ -41,6 +45,17 @@ impl Failure {
     /// The command line is wrong.
     pub(crate) fn arguments(message: impl Display) -> Self {
         Self::new(Exit::Arguments, message)
+    }
+
+    /// Adds advice to a timeout. The commands that etcdctl has keep its exact error instead.
+    pub(crate) fn explained(mut self) -> Self {
+        if let Some(message) = &mut self.message
+            && (message.ends_with("context deadline exceeded")
+                || message.ends_with("etcdserver: request timed out"))
+        {
+            message.extend(["; ", TIMEOUT_HINT]);
+        }
+        self
     }
 
     /// The reason is on standard error already.

@@ -9,7 +9,7 @@ use hyper_util::rt::TokioIo;
 use prost::Message as _;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::UnixStream;
 use tokio::sync::OnceCell;
 use varve_client::proto::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
 use varve_client::tls::{ClientTls, TlsFiles};
@@ -22,6 +22,10 @@ use super::output::text;
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
 /// The length to which the body of an error response is truncated.
 const MAX_REASON_CHARS: usize = 500;
+/// The interval between the checks that a member still responds during a long request.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+const TIMED_OUT: &str = "request timed out; check that the member is running and reachable";
+const HTTP_URLS_FLAG: &str = "--listen-client-http-urls";
 
 /// Sends requests according to the global flags.
 #[derive(Debug)]
@@ -86,6 +90,20 @@ impl Http {
         reply.map_err(|(status, reason)| describe(status, reason))
     }
 
+    /// Gets a member's metrics. A URL that serves only gRPC has them as a report, which needs credentials.
+    pub(crate) async fn metrics(&self, endpoint: &str) -> Result<Reply, String> {
+        match self.send(endpoint, "/metrics", None).await {
+            Err((Some(404), reason)) if reason.contains(HTTP_URLS_FLAG) => {
+                let reply = Box::pin(self.get_authenticated(endpoint, "/varve/metrics")).await;
+                let mut reply =
+                    reply.map_err(|(_, cause)| format!("{reason} (/varve/metrics: {cause})"))?;
+                reply.body = serde_json::from_str(&reply.body).map_err(|_| reason)?;
+                Ok(reply)
+            }
+            reply => reply.map_err(|(status, reason)| describe(status, reason)),
+        }
+    }
+
     /// Gets the body of `path` with the caller's token. Never uses `--user`.
     pub(crate) async fn get_as(
         &self,
@@ -113,43 +131,43 @@ impl Http {
         path: &str,
     ) -> Result<T, HttpError> {
         // Boxed to keep the callers' futures small.
-        let body = Box::pin(self.get_authenticated(endpoint, path)).await;
-        let body = body.map_err(|(status, reason)| {
+        let reply = Box::pin(self.get_authenticated(endpoint, path)).await;
+        let reply = reply.map_err(|(status, reason)| {
             let reason = match status {
                 Some(401) => format!("authentication is required (HTTP 401: {reason}); specify valid credentials with --user"),
                 Some(403) => format!("permission denied (HTTP 403: {reason}); use a user with the root role"),
-                Some(404) => format!("{reason}; the member runs etcd or an older Varve release"),
+                Some(404) if !reason.contains(HTTP_URLS_FLAG) => format!("{reason}; the member runs etcd or an older Varve release"),
                 _ => describe(status, reason),
             };
             (status, reason)
         })?;
         let invalid = |error| text::line(&format!("failed to parse the response: {error}"));
-        serde_json::from_str(&body).map_err(|error| (None, invalid(error)))
+        serde_json::from_str(&reply.body).map_err(|error| (None, invalid(error)))
     }
 
-    async fn get_authenticated(&self, endpoint: &str, path: &str) -> Result<String, HttpError> {
+    async fn get_authenticated(&self, endpoint: &str, path: &str) -> Result<Reply, HttpError> {
         let global = &self.global;
         if !global.auth_jwt_token.is_empty() {
             return self
-                .get_as(endpoint, path, Some(&global.auth_jwt_token))
+                .send(endpoint, path, Some(&global.auth_jwt_token))
                 .await;
         }
         if global.user.is_empty() {
-            return self.get_as(endpoint, path, None).await;
+            return self.send(endpoint, path, None).await;
         }
         // Logging in needs quorum even if authentication is disabled, so wait until the server requires it.
         // With a client certificate, it would respond to the certificate's user instead of to --user.
         if global.cert.is_none() && !self.login.initialized() {
-            match self.get_as(endpoint, path, None).await {
+            match self.send(endpoint, path, None).await {
                 Err((Some(401 | 403), _)) => {}
                 outcome => return outcome,
             }
         }
         match self.login.get_or_init(|| log_in(global)).await {
-            Login::Token(token) => self.get_as(endpoint, path, Some(token)).await,
-            Login::NotNeeded => self.get_as(endpoint, path, None).await,
+            Login::Token(token) => self.send(endpoint, path, Some(token)).await,
+            Login::NotNeeded => self.send(endpoint, path, None).await,
             Login::Rejected(reason) => Err((None, format!("failed to log in: {reason}"))),
-            Login::Unavailable(reason) => match self.get_as(endpoint, path, None).await {
+            Login::Unavailable(reason) => match self.send(endpoint, path, None).await {
                 Err((Some(401 | 403), _)) => Err((
                     None,
                     format!(
@@ -168,18 +186,41 @@ impl Http {
         token: Option<&str>,
     ) -> Result<Reply, HttpError> {
         let exchange = Box::pin(self.exchange(endpoint, path, token));
-        let outcome = tokio::time::timeout(self.timeout, exchange).await;
-        let outcome = outcome.unwrap_or_else(|_| Err("request timed out".into()));
-        let (status, reply) = outcome.map_err(|error| (None, error.to_string()))?;
+        let outcome = tokio::select! {
+            outcome = exchange => outcome,
+            () = tokio::time::sleep(self.timeout) => Err(TIMED_OUT.into()),
+            () = self.unresponsive(endpoint) => Err(TIMED_OUT.into()),
+        };
+        let (status, reply) = outcome.map_err(|error| {
+            if error.is::<hyper::Error>() {
+                (None, format!("{error}; check whether this URL requires TLS, or serves only gRPC ({HTTP_URLS_FLAG})"))
+            } else { (None, error.to_string()) }
+        })?;
         let reason = match status {
             StatusCode::OK => return Ok(reply),
-            StatusCode::NOT_FOUND => "not supported by this server (HTTP 404)".to_owned(),
+            StatusCode::NOT_FOUND if !reply.body.contains(HTTP_URLS_FLAG) => {
+                "not supported by this server (HTTP 404)".to_owned()
+            }
             _ => {
                 let body = reply.body.trim_end().chars().take(MAX_REASON_CHARS);
                 text::line(&body.collect::<String>())
             }
         };
         Err((Some(status.as_u16()), reason))
+    }
+
+    /// Resolves when a trivial request times out, which distinguishes a frozen member from a long scan.
+    async fn unresponsive(&self, endpoint: &str) {
+        loop {
+            tokio::time::sleep(PROBE_INTERVAL).await;
+            let probe = Box::pin(self.exchange(endpoint, "/version", None));
+            if tokio::time::timeout(self.global.command_timeout, probe)
+                .await
+                .is_err()
+            {
+                return;
+            }
+        }
     }
 
     async fn exchange(
@@ -214,7 +255,7 @@ impl Http {
             let stream = UnixStream::connect(&address).await?;
             self.exchange_on(stream, host, request).await
         } else {
-            let stream = TcpStream::connect(&address).await?;
+            let stream = varve_rpc::connect_tcp(&address, None).await?;
             self.exchange_on(stream, host, request).await
         }
     }

@@ -1,5 +1,8 @@
 //! Leases: how long they have, and which keys go with them.
+use std::time::Duration;
+
 use futures_util::{StreamExt as _, stream};
+use tokio::time::{Instant, timeout_at};
 use varve_client::proto::etcdserverpb::{
     LeaseLeasesRequest, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
@@ -7,6 +10,8 @@ use varve_client::{Client, Error};
 
 /// Leases that are asked about at once.
 const AT_ONCE: usize = 8;
+/// The timeout for all leases of a page together.
+const TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A part of all leases.
 #[derive(Clone, Debug)]
@@ -26,7 +31,14 @@ pub(crate) async fn list(client: &Client, after: i64, limit: usize) -> Result<Pa
     let from = ids.partition_point(|id| *id <= after);
     let here = ids.iter().copied().skip(from).take(limit);
     let here: Vec<i64> = here.collect();
-    let looks: Vec<_> = here.iter().map(|id| look(client, *id)).collect();
+    let deadline = Instant::now() + TIMEOUT;
+    let looks = here.iter().copied().map(|id| async move {
+        let response = timeout_at(deadline, look(client, id)).await;
+        response.unwrap_or_else(|_| {
+            Err("timed out; only the leader knows the TTL, so check for quorum loss".to_owned())
+        })
+    });
+    let looks: Vec<_> = looks.collect();
     let looks: Vec<_> = stream::iter(looks).buffered(AT_ONCE).collect().await;
     let leases: Vec<_> = here.into_iter().zip(looks).collect();
     let has_more = from + leases.len() < ids.len();

@@ -7,7 +7,7 @@ use varve_client::{Client, Error};
 use varve_diagnosis::name_of;
 
 /// How long a member may take before its page is shown without it.
-const PATIENCE: Duration = Duration::from_millis(500);
+const PATIENCE: Duration = Duration::from_secs(2);
 
 /// A member as it shows itself.
 #[derive(Clone, Debug)]

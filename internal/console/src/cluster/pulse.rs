@@ -21,6 +21,8 @@ pub(crate) struct Pulse {
     watchers: f64,
     memory: f64,
     cpu: f64,
+    /// Totals of different processes cannot be compared.
+    started: f64,
 }
 
 /// The totals of a histogram.
@@ -74,6 +76,7 @@ impl Pulse {
             watchers: sum("etcd_debugging_mvcc_watcher_total"),
             memory: sum("process_resident_memory_bytes"),
             cpu: sum("process_cpu_seconds_total"),
+            started: sum("process_start_time_seconds"),
         }
     }
 }

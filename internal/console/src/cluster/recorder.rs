@@ -24,14 +24,13 @@ pub(crate) struct Sample {
 }
 
 impl Sample {
-    /// Reads the current metrics.
-    pub(crate) async fn take(source: &dyn Source) -> Result<Self, String> {
-        let text = source.metrics().await?;
+    /// Reads a scrape that was just taken.
+    pub(crate) fn new(text: &str) -> Self {
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        Ok(Self {
+        Self {
             at: u64::try_from(now.unwrap_or_default().as_millis()).unwrap_or(u64::MAX),
-            pulse: Pulse::parse(&text),
-        })
+            pulse: Pulse::parse(text),
+        }
     }
 }
 
@@ -43,8 +42,8 @@ impl Recorder {
     /// Samples `source` until the future is dropped. A failed scrape leaves a gap.
     pub(crate) async fn run(&self, source: &dyn Source) {
         loop {
-            if let Ok(sample) = Sample::take(source).await {
-                self.push(sample);
+            if let Ok(text) = source.metrics().await {
+                self.push(Sample::new(&text));
             }
             tokio::time::sleep(INTERVAL).await;
         }

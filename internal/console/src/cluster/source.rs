@@ -26,6 +26,18 @@ pub trait Source: Send + Sync + 'static {
         let _ = token;
         Box::pin(async move { Err((404, format!("{path} is not available"))) })
     }
+
+    /// Like [`Source::report`], from another member. `url` is a client URL from the member list. The default returns
+    /// status 501.
+    fn member_report<'a>(
+        &'a self,
+        url: &'a str,
+        path: &'a str,
+        token: Option<&'a str>,
+    ) -> Told<'a, Result<String, (u16, String)>> {
+        let _ = token;
+        Box::pin(async move { Err((501, format!("this console cannot query {url}{path}"))) })
+    }
 }
 
 /// A request that took longer than it should.

@@ -10,7 +10,7 @@ use varve_diagnosis::reports::Changes;
 use varve_diagnosis::units::{number, size};
 
 use super::Shown;
-use super::report::{Absent, Caller, fetch};
+use super::report::{Absent, Caller, Gathered, gather};
 use crate::cluster::history::{self, Before, History};
 use crate::site::Site;
 use crate::text::bytes::{Markup, key, parameter, plain};
@@ -110,7 +110,7 @@ impl Timeline {
         Ok(timeline)
     }
 
-    /// Adds the times and authors that the member knows and this user may see.
+    /// Adds the times and authors that the members know and this user may see.
     async fn attribute(&mut self, site: &Site, visit: &Visit) -> Result<(), Failure> {
         let revisions = self
             .entries
@@ -119,8 +119,8 @@ impl Timeline {
             .map(|entry| entry.number.to_string());
         let revisions = revisions.collect::<Vec<_>>().join(",");
         let path = format!("/varve/changes?revisions={revisions}");
-        let changes = match fetch::<Changes>(site, visit, &path).await? {
-            Ok(report) => report.changes,
+        let Gathered { reports, coverage } = match gather::<Changes>(site, visit, &path).await? {
+            Ok(gathered) => gathered,
             Err(Absent::Unsupported | Absent::Denied) => return Ok(()),
             Err(Absent::Failed(text)) => {
                 self.note = Some(text);
@@ -128,23 +128,31 @@ impl Timeline {
             }
         };
         for entry in &mut self.entries {
-            let Some(change) = changes
-                .iter()
-                .find(|change| change.revision == entry.number)
-            else {
+            let changes = reports.iter().filter_map(|(member, report)| {
+                let mut changes = report.changes.iter();
+                Some((
+                    member,
+                    changes.find(|change| change.revision == entry.number)?,
+                ))
+            });
+            // An audit record is exact. Otherwise the earliest time is best, because a member can only be late.
+            let best = changes.min_by_key(|(_, change)| {
+                (change.author.is_none(), change.time_ms.unwrap_or(u64::MAX))
+            });
+            let Some((member, change)) = best else {
                 continue;
             };
             entry.time = change.time_ms.map(timestamp);
             if let Some(author) = &change.author {
                 entry.method = Some(key(author.method.as_bytes()));
                 entry.sender = (author.method != "LeaseExpiry")
-                    .then(|| Caller::new(&author.user, &author.address));
+                    .then(|| Caller::new(&author.user, &author.address, member));
             }
         }
         if self.entries.iter().any(|entry| entry.method.is_none()) {
-            let note = "Users are shown to the root role, for writes in the audit log of this member only. \
-                        `varvectl history` can query the other members.";
-            self.note = Some(note.to_owned());
+            let note =
+                "Users are shown to the root role, for writes that are in a member's audit log.";
+            self.note = Some(format!("{note} {}", coverage.gaps.join(" ")));
         }
         Ok(())
     }

@@ -1,12 +1,15 @@
 //! The first page: how the cluster is, who belongs to it, and what it does right now.
+use std::time::Duration;
+
 use askama::Template;
 use http::{Response, StatusCode};
 use varve_client::proto::etcdserverpb::{AlarmMember, AlarmRequest};
 use varve_diagnosis::Metrics;
 use varve_diagnosis::units::{number, signed_size, time};
-use varve_diagnosis::{Examined, Finding, Weight, diagnose};
+use varve_diagnosis::{Examined, Finding, Weight, diagnose, lacks_quorum};
 
 use super::Shown;
+use super::report::metrics;
 use crate::cluster::members::{self, Seen};
 use crate::cluster::recorder::Sample;
 use crate::site::Site;
@@ -14,6 +17,9 @@ use crate::web::answer::{Body, page, whole};
 use crate::web::failure::Failure;
 use crate::web::frame::{Frame, Place};
 use crate::web::visit::Visit;
+
+/// Listing alarms goes through Raft, so it also shows whether the cluster can commit.
+const ALARM_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Template)]
 #[template(path = "overview.html")]
@@ -43,10 +49,9 @@ struct Row {
 /// Shows the page.
 pub(crate) async fn show(site: &Site, visit: &Visit) -> Shown {
     let seen = members::look(&visit.client).await?;
-    let alarms = alarms(visit).await?;
-    let metrics = site.source.metrics().await;
+    let metrics = metrics(site, visit).await;
     let metrics = metrics.ok().map(|text| Metrics::parse(&text));
-    let findings = findings(&seen, alarms.as_deref(), metrics.as_ref());
+    let findings = findings(visit, &seen, metrics.as_ref()).await?;
     let newest = seen.iter().filter_map(|member| member.status.as_ref().ok());
     let newest = newest.map(|status| status.raft_index).max().unwrap_or(0);
     let here = seen.iter().find(|member| member.is_here);
@@ -62,31 +67,46 @@ pub(crate) async fn show(site: &Site, visit: &Visit) -> Shown {
 }
 
 /// What is not as it should be. The metrics are those of the member that is asked.
-fn findings(
+async fn findings(
+    visit: &Visit,
     seen: &[Seen],
-    alarms: Option<&[AlarmMember]>,
     metrics: Option<&Metrics>,
-) -> Vec<Finding> {
+) -> Result<Vec<Finding>, Failure> {
     let examined = seen.iter().map(|seen| Examined {
         member: &seen.member,
         status: seen.status.as_ref().map_err(String::as_str),
         metrics: metrics.filter(|_| seen.is_here),
     });
-    let mut findings = diagnose(&examined.collect::<Vec<_>>(), alarms);
+    let examined: Vec<_> = examined.collect();
+    let mut findings = if lacks_quorum(&examined) {
+        diagnose(&examined, None)
+    } else {
+        let alarms = alarms(visit).await?;
+        let mut findings = diagnose(&examined, alarms.as_deref().ok());
+        findings.extend(alarms.err());
+        findings
+    };
     findings.retain(|finding| finding.weight != Weight::Good);
-    findings
+    findings.sort_by_key(|finding| finding.weight);
+    Ok(findings)
 }
 
-/// The active alarms; `None` for a user who may not ask.
-async fn alarms(visit: &Visit) -> Result<Option<Vec<AlarmMember>>, Failure> {
-    match visit.client.alarm(AlarmRequest::default()).await {
-        Ok(answer) => Ok(Some(answer.alarms)),
-        Err(error) => match Failure::from(error) {
-            Failure::SignIn => Err(Failure::SignIn),
-            // Without a leader nobody can say. That there is none is said already.
-            _ => Ok(None),
-        },
-    }
+/// The active alarms, or a finding that explains why they are unknown.
+async fn alarms(visit: &Visit) -> Result<Result<Vec<AlarmMember>, Finding>, Failure> {
+    let client = visit.client.clone().with_timeout(ALARM_TIMEOUT);
+    let error = match client.alarm(AlarmRequest::default()).await {
+        Ok(response) => return Ok(Ok(response.alarms)),
+        Err(error) => error,
+    };
+    let why = format!("Failed to list alarms: {error}.");
+    Ok(Err(match Failure::from(error) {
+        Failure::SignIn => return Err(Failure::SignIn),
+        Failure::Unavailable(_) => {
+            Finding::bad("The cluster did not commit a request in time", why)
+                .step("varvectl doctor")
+        }
+        _ => Finding::note("Alarms were not checked", why),
+    }))
 }
 
 fn headline(findings: &[Finding], members: usize) -> String {
@@ -117,11 +137,9 @@ fn row(member: &Seen, newest: u64) -> Row {
 
 /// The chart samples after the Unix time `after`, in milliseconds. The last one is current.
 pub(crate) async fn pulse(site: &Site, visit: &Visit) -> Result<Response<Body>, Failure> {
-    let current = Sample::take(&*site.source).await;
+    let current = Sample::new(&metrics(site, visit).await?);
     let after = visit.query.text("after").parse().unwrap_or(0);
-    let series = site
-        .recorder
-        .series(after, current.map_err(Failure::Unavailable)?);
+    let series = site.recorder.series(after, current);
     let json = serde_json::to_string(&series);
     let json = json.map_err(|error| Failure::Unavailable(error.to_string()))?;
     Ok(whole(StatusCode::OK, "application/json", json))

@@ -1,4 +1,5 @@
 //! What was asked since the server's start, how long it took, and which requests were slow.
+use std::cmp::Reverse;
 use std::time::{Duration, SystemTime};
 
 use askama::Template;
@@ -9,7 +10,7 @@ use varve_diagnosis::reports::{SlowEntry, SlowLog};
 use varve_diagnosis::units::{number, size, time};
 
 use super::Shown;
-use super::report::{Absent, Caller, fetch};
+use super::report::{Absent, Caller, Coverage, Gathered, gather, metrics};
 use crate::cluster::pulse::{MethodTimes, by_method};
 use crate::cluster::source::SlowRequest;
 use crate::site::Site;
@@ -33,7 +34,7 @@ struct Requests {
 /// The slow requests, in as much detail as the server and the user's role allow.
 enum SlowList {
     /// The threshold and the entries of `/varve/slow`.
-    Detailed(String, Vec<(Caller, Detail)>),
+    Detailed(String, Vec<(Caller, Detail)>, Coverage),
     /// From `Source::slow_requests`.
     Basic(Vec<Slow>),
     /// The reason why there is no list.
@@ -70,7 +71,7 @@ struct Slow {
 
 /// Shows the page.
 pub(crate) async fn show(site: &Site, visit: &Visit) -> Shown {
-    let metrics = site.source.metrics().await.map_err(Failure::Unavailable)?;
+    let metrics = metrics(site, visit).await?;
     let methods = by_method(&Metrics::parse(&metrics));
     let slow = slow_list(site, visit).await?;
     let requests = Requests {
@@ -85,10 +86,20 @@ pub(crate) async fn show(site: &Site, visit: &Visit) -> Shown {
 async fn slow_list(site: &Site, visit: &Visit) -> Result<SlowList, Failure> {
     let denied =
         || SlowList::Unavailable("Viewing slow requests requires the root role.".to_owned());
-    match fetch::<SlowLog>(site, visit, "/varve/slow").await? {
-        Ok(log) => {
-            let entries = log.requests.iter().map(detail).collect();
-            return Ok(SlowList::Detailed(micros(log.threshold_micros), entries));
+    match gather::<SlowLog>(site, visit, "/varve/slow").await? {
+        Ok(Gathered { reports, coverage }) => {
+            let (mut threshold, mut entries) = (u64::MAX, Vec::new());
+            for (member, log) in &reports {
+                threshold = threshold.min(log.threshold_micros);
+                entries.extend(log.requests.iter().map(|entry| (member, entry)));
+            }
+            entries.sort_by_key(|(_, entry)| Reverse(entry.time_ms));
+            let entries = entries.iter().map(|(member, entry)| detail(member, entry));
+            return Ok(SlowList::Detailed(
+                micros(threshold),
+                entries.collect(),
+                coverage,
+            ));
         }
         Err(Absent::Denied) => return Ok(denied()),
         Err(Absent::Failed(text)) => return Ok(SlowList::Unavailable(text)),
@@ -113,7 +124,7 @@ async fn slow_list(site: &Site, visit: &Visit) -> Result<SlowList, Failure> {
     ))
 }
 
-fn detail(entry: &SlowEntry) -> (Caller, Detail) {
+fn detail(member: &str, entry: &SlowEntry) -> (Caller, Detail) {
     let detail = Detail {
         time: timestamp(entry.time_ms),
         method: key(entry.method.as_bytes()),
@@ -133,7 +144,7 @@ fn detail(entry: &SlowEntry) -> (Caller, Detail) {
             ("Apply", micros(entry.apply_micros)),
         ],
     };
-    (Caller::new(&entry.user, &entry.address), detail)
+    (Caller::new(&entry.user, &entry.address, member), detail)
 }
 
 fn row(method: &MethodTimes) -> Row {

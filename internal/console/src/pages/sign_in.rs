@@ -71,11 +71,8 @@ pub(crate) async fn sign_in(site: &Site, visit: &Visit) -> Shown {
         name: user.clone(),
         password: visit.form.text("password").to_owned(),
     };
-    let answer = match site
-        .client
-        .call(AUTHENTICATE, &request.encode_to_vec())
-        .await
-    {
+    let client = visit.client.clone().requiring_leader();
+    let answer = match client.call(AUTHENTICATE, &request.encode_to_vec()).await {
         Ok(answer) => answer,
         Err(error) if error.to_string() == NOT_ENABLED => return Ok(see(&next(visit))),
         Err(error)

@@ -2,12 +2,12 @@
 use askama::Template;
 use bytes::Bytes;
 use http::{Response, StatusCode};
-use varve_diagnosis::reports::{self, PrefixSpace, key_bytes};
+use varve_diagnosis::reports::{self, LimitUse, PrefixSpace, key_bytes};
 use varve_diagnosis::units::{keys, number, signed_size, size};
 
 use super::Shown;
 use super::keys::{Crumb, Separator, crumbs, link};
-use super::report::{Absent, fetch};
+use super::report::{Absent, fetch, reported_prefix};
 use crate::cluster::space::{self, Share};
 use crate::site::Site;
 use crate::text::bytes::{Markup, key, parameter};
@@ -53,6 +53,27 @@ struct Measured {
     total: MeasuredRow,
     rows: Vec<MeasuredRow>,
     is_approximate: bool,
+    limits: Vec<LimitRow>,
+}
+
+struct LimitRow {
+    kind: &'static str,
+    name: Markup,
+    used: String,
+    limit: String,
+    share: u8,
+}
+
+impl LimitRow {
+    fn new(kind: &'static str, entry: &LimitUse, format: fn(u64) -> String) -> Self {
+        Self {
+            kind,
+            name: key(entry.name.as_bytes()),
+            used: format(entry.used),
+            limit: format(entry.limit),
+            share: percent(entry.used, entry.limit),
+        }
+    }
 }
 
 struct MeasuredRow {
@@ -92,12 +113,16 @@ fn measured(site: &Site, visit: &Visit, prefix: &[u8], report: &reports::Space) 
     let row = |entry: &PrefixSpace| {
         let name = key_bytes(&entry.prefix);
         MeasuredRow {
-            link: if name.ends_with(b"/") {
+            link: if name.is_empty()
+                || name.ends_with(b"/")
+                || name.ends_with(b":")
+                || entry.keys > 1
+            {
                 (name != prefix).then(|| link("space", &name, separator))
             } else {
                 Some(format!("key?key={}", parameter(&name)))
             },
-            name: key(&name),
+            name: reported_prefix(&entry.prefix),
             share: percent(bytes(entry), bytes(&report.total)),
             keys: count(entry.keys),
             live: size(entry.live_bytes),
@@ -105,6 +130,10 @@ fn measured(site: &Site, visit: &Visit, prefix: &[u8], report: &reports::Space) 
             growth: growth(entry.growth_bytes_per_second),
         }
     };
+    let quotas = report.prefix_quotas.iter();
+    let quotas = quotas.map(|entry| LimitRow::new("Prefix quota", entry, size));
+    let rates = report.rate_limits.iter();
+    let rates = rates.map(|entry| LimitRow::new("Requests per second", entry, count));
     let measured = Measured {
         frame: site.frame(visit, Place::Space, "Space"),
         crumbs: crumbs("space", prefix, separator),
@@ -116,6 +145,7 @@ fn measured(site: &Site, visit: &Visit, prefix: &[u8], report: &reports::Space) 
         total: row(&report.total),
         rows: report.prefixes.iter().map(row).collect(),
         is_approximate: report.approximate,
+        limits: quotas.chain(rates).collect(),
     };
     page(StatusCode::OK, &measured)
 }

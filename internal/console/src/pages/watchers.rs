@@ -1,4 +1,5 @@
-//! This member's watchers and how far each one lags.
+//! The members' watchers and how far each one lags.
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use askama::Template;
@@ -8,7 +9,7 @@ use varve_diagnosis::reports::{WatcherLag, Watchers, key_bytes};
 use varve_diagnosis::units::{number, size, time};
 
 use super::Shown;
-use super::report::{Caller, require};
+use super::report::{Caller, Coverage, Gathered, require};
 use crate::site::Site;
 use crate::text::bytes::{Markup, key};
 use crate::text::units::count;
@@ -20,6 +21,7 @@ use crate::web::visit::Visit;
 #[template(path = "watchers.html")]
 struct WatchersPage {
     frame: Frame,
+    coverage: Coverage,
     revision: String,
     total: String,
     is_truncated: bool,
@@ -39,15 +41,24 @@ struct Row {
 
 /// Renders the page.
 pub(crate) async fn show(site: &Site, visit: &Visit) -> Shown {
-    let report: Watchers = require(site, visit, "/varve/watchers").await?;
-    let watchers = report.watchers.iter();
+    let Gathered { reports, coverage } =
+        require::<Watchers>(site, visit, "/varve/watchers").await?;
+    let (mut revision, mut total, mut watchers) = (0, 0_u64, Vec::new());
+    for (member, report) in &reports {
+        revision = report.revision.max(revision);
+        total = total.saturating_add(report.total);
+        watchers.extend(report.watchers.iter().map(|watcher| (member, watcher)));
+    }
+    watchers.sort_by_key(|(_, one)| Reverse((one.lag_revisions, one.queued_bytes)));
     let watchers_page = WatchersPage {
         frame: site.frame(visit, Place::Watchers, "Watchers"),
-        revision: number(report.revision),
-        total: count(report.total),
-        is_truncated: report.total > report.watchers.len() as u64,
+        coverage,
+        revision: number(revision),
+        total: count(total),
+        is_truncated: total > watchers.len() as u64,
         rows: watchers
-            .map(|one| (Caller::new(&one.user, &one.address), row(one)))
+            .iter()
+            .map(|(member, one)| (Caller::new(&one.user, &one.address, member), row(one)))
             .collect(),
     };
     Ok(page(StatusCode::OK, &watchers_page))

@@ -40,6 +40,11 @@ impl From<Error> for Failure {
             Some(Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange) => {
                 Self::Wrong(text)
             }
+            Some(Code::DeadlineExceeded | Code::Unavailable) => Self::Unavailable(format!(
+                "The request failed: {text}. The member may be unreachable, or the cluster may have lost quorum, \
+                 which signing in, leases and changes require. Run `varvectl doctor`. A change that timed out may \
+                 still take effect."
+            )),
             _ => Self::Unavailable(text),
         }
     }

@@ -2,17 +2,20 @@
 use bytes::Bytes;
 use percent_encoding::percent_decode;
 
+/// No page has this many. Each one takes far more memory than its two bytes of input.
+const MAX_PARAMETERS: usize = 64;
+
 /// Names and values, decoded.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Parameters(Vec<(String, Bytes)>);
 
 impl Parameters {
-    /// Reads `name=value&name=value`.
+    /// Reads `name=value&name=value`, and ignores any parameters beyond the limit.
     pub(crate) fn parse(text: &[u8]) -> Self {
         let pairs = text
             .split(|byte| *byte == b'&')
             .filter(|pair| !pair.is_empty());
-        let pairs = pairs.map(|pair| {
+        let pairs = pairs.take(MAX_PARAMETERS).map(|pair| {
             let (name, value) = match pair.iter().position(|byte| *byte == b'=') {
                 Some(at) => (&pair[..at], &pair[at + 1..]),
                 None => (pair, &[][..]),

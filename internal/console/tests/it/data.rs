@@ -133,19 +133,19 @@ pub(crate) const INCIDENT_VIEWS: [(&str, &str, &[&str]); 7] = [
             "Raft",
             "Fsync",
             "Apply",
-            "this member only",
+            "Members included",
         ],
     ),
-    ("load", "load", &[CULPRIT, SECRETS, "this member only"]),
+    ("load", "load", &[CULPRIT, SECRETS, "Members included"]),
     (
         "watchers",
         "watchers",
-        &[CULPRIT, SECRETS, "this member only"],
+        &[CULPRIT, SECRETS, "Members included"],
     ),
     (
         "space",
         "space?prefix=secrets/",
-        &[SECRETS, "History", "Growth", "this member only"],
+        &[SECRETS, "History", "Growth", "connected member"],
     ),
     (
         "history",

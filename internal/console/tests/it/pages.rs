@@ -365,3 +365,23 @@ async fn pages_of_other_sites_cannot_read_it() {
         "{answer}"
     );
 }
+
+#[tokio::test]
+#[ignore = "needs Chromium and ChromeDriver"]
+async fn an_open_overview_has_axes_and_notices_that_its_member_is_gone() {
+    let server = Server::start().await;
+    let browser = Browser::start().await.unwrap();
+    browser.page.goto(&server.page("")).await.unwrap();
+    let text = |selector: &str| format!("document.querySelector('{selector}').textContent");
+    browser
+        .until(&(text(".axis.y span") + ".endsWith('/s')"))
+        .await;
+    browser.until(&(text(".axis.x") + ".endsWith('UTC')")).await;
+    drop(server);
+    browser
+        .until(&(text(".state") + ".endsWith('unknown')"))
+        .await;
+    browser
+        .until("document.querySelector('[data-live=members].stale') !== null")
+        .await;
+}

@@ -23,7 +23,7 @@ pub(super) fn lacks_quorum(members: &[Examined<'_>]) -> bool {
 fn count_voters(members: &[Examined<'_>]) -> (usize, usize, usize) {
     let voters = || members.iter().filter(|member| !member.member.is_learner);
     let count = voters().count();
-    let silent = voters().filter(|it| it.status.is_err() && !is_untrusted(it));
+    let silent = voters().filter(|it| is_unreachable(it));
     (count, silent.count(), count.saturating_sub(count / 2 + 1))
 }
 
@@ -44,12 +44,30 @@ pub(super) fn diagnose(members: &[Examined<'_>], cluster: &Cluster) -> Vec<Findi
     found
 }
 
+fn is_unreachable(member: &Examined<'_>) -> bool {
+    member.status.is_err() && !is_untrusted(member) && !rejects_credentials(member)
+}
+
 /// Whether nobody could ask it, which says nothing about the member.
 fn is_untrusted(member: &Examined<'_>) -> bool {
     // The error for a closed connection mentions certificates only as a hint.
     member
         .status
         .is_err_and(|why| why.contains("certificate") && !why.contains("HTTP/2 handshake"))
+}
+
+/// Whether it responded, but not to this user.
+fn rejects_credentials(member: &Examined<'_>) -> bool {
+    let errors = [
+        "invalid auth token",
+        "user name is empty",
+        "permission denied",
+    ];
+    let error = member
+        .status
+        .err()
+        .and_then(|why| why.strip_prefix("etcdserver: "));
+    error.is_some_and(|error| errors.contains(&error))
 }
 
 /// Without the frame that clients of gRPC put around the reason.
@@ -69,6 +87,13 @@ fn absent(member: &Examined<'_>, cluster: &Cluster) -> Option<Finding> {
         return Some(found.step(
             "Specify the members' CA bundle with --trusted-ca-file (built-in console) or --cacert (varvectl).",
         ));
+    }
+    if rejects_credentials(member) {
+        let found = Finding::note(
+            format!("Member {name} could not be checked"),
+            format!("It rejected the credentials, so its health is unknown: {why}."),
+        );
+        return Some(found.step("Log in again as a user with the root role."));
     }
     let (found, removal) = if urls.is_empty() {
         let why = if member.member.is_learner {
@@ -125,7 +150,7 @@ fn majority(members: &[Examined<'_>]) -> Vec<Finding> {
             .step("If they are permanently lost, restart one surviving member with --force-new-cluster, or restore a snapshot."),
         ),
         // Without a leader, the cluster is not available.
-        _ if lacks_quorum(members) => {}
+        _ if lacks_quorum(members) || leader(members).is_some_and(|it| it.is_bad()) => {}
         (silent, spare) if silent == spare => found.push(Finding::note(
             "The cluster is available, but one more failure will lose quorum",
             "",
@@ -156,7 +181,17 @@ fn leader(members: &[Examined<'_>]) -> Option<Finding> {
         [leader] => {
             let led = members.iter().find(|it| it.member.id == leader);
             let name = led.map_or_else(|| format!("{leader:x}"), Examined::name);
-            Finding::good(format!("Member {name} is the leader"))
+            if led.is_some_and(is_unreachable) {
+                Finding::bad(
+                    format!("The leader, member {name}, is unreachable"),
+                    "If it has failed, writes stall until the others elect a new leader.",
+                )
+                .step("Retry in a few seconds. If it stays the leader, check its client URLs.")
+            } else if lacks_quorum(members) {
+                return None;
+            } else {
+                Finding::good(format!("Member {name} is the leader"))
+            }
         }
         _ => Finding::bad(
             "Members report different leaders",

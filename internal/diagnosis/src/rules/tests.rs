@@ -106,6 +106,17 @@ fn each_trouble_is_found() {
         &["Member m2 could not be checked"],
     );
     check(
+        |a| a[0].status = Err(REFUSED),
+        &[
+            "The leader, member m1, is unreachable",
+            "Member m1 is unreachable",
+        ],
+    );
+    check(
+        |a| a[0].status = Err("etcdserver: invalid auth token"),
+        &["Member m1 could not be checked"],
+    );
+    check(
         |a| status(a).leader = 2,
         &["Members report different leaders"],
     );

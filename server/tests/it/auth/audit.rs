@@ -2,11 +2,13 @@
 use serde_json::{Value, json};
 use varve_proto::authpb::permission::Type;
 use varve_proto::etcdserverpb::{LeaseGrantRequest, PutRequest};
+use varve_testkit::{CLIENT_PORT, HttpRequest};
 
 use super::users::{log_in, user};
 use super::{Api, populate};
 use crate::client::{block_on, delete, get, op_range, put, txn};
 use crate::cluster::group::wait_for;
+use crate::diagnosis::browser::Browser;
 use crate::harness::{Member, require_varve, scratch};
 
 #[test]
@@ -93,4 +95,77 @@ fn writes_are_recorded_with_their_user_and_without_secrets() {
         ["Authenticate", "", null, null, "ok"],
     ]);
     assert_eq!(Value::from(summary), expected);
+}
+
+#[test]
+fn records_name_their_target_and_the_console_users_address() {
+    require_varve();
+    let dir = scratch();
+    let path = dir.path().join("audit.log");
+    let mut member = Member::new(dir.path());
+    member.flags = vec![
+        "--console=write".to_owned(),
+        format!("--audit-log={}", path.display()),
+    ];
+    let server = member.start();
+    let address = (member.address, CLIENT_PORT);
+    let post = |path: &str, body: &str| {
+        let request = HttpRequest::new("POST", &format!("/v3/{path}")).body(body);
+        serde_json::from_slice::<Value>(request.send(address).unwrap().body()).unwrap()
+    };
+    let cases = [
+        (
+            "cluster/member/add",
+            r#"{"peerURLs":["bad"],"isLearner":true}"#,
+            r#""peer_urls":["bad"],"learner":true"#,
+        ),
+        (
+            "cluster/member/update",
+            r#"{"ID":10,"peerURLs":["bad"]}"#,
+            r#""member":"a","peer_urls":["bad"]"#,
+        ),
+        (
+            "maintenance/alarm",
+            r#"{"action":2,"memberID":10,"alarm":1}"#,
+            r#""action":"DEACTIVATE","member":"a","alarm":"NOSPACE""#,
+        ),
+        (
+            "maintenance/downgrade",
+            r#"{"action":1,"version":"1.0"}"#,
+            r#""action":"ENABLE","version":"1.0""#,
+        ),
+        (
+            "auth/role/grant",
+            r#"{"name":"r","perm":{"permType":1,"key":"YQ==","range_end":"Yg=="}}"#,
+            r#""permission":"WRITE","keys":[{"op":"grant","key":"a","range_end":"b"}]"#,
+        ),
+        (
+            "auth/role/revoke",
+            r#"{"role":"r","key":"YQ=="}"#,
+            r#""name":"r","keys":[{"op":"revoke","key":"a"}]"#,
+        ),
+    ];
+    for (path, body, _) in cases {
+        post(path, body);
+    }
+    let lease = post("lease/grant", r#"{"TTL":600}"#);
+    let lease: u64 = lease["ID"].as_str().unwrap().parse().unwrap();
+    assert_eq!(
+        Browser::new(address, "/")
+            .post("write", "key64=YWJj&seen=0")
+            .0,
+        303
+    );
+    server.stop();
+
+    let text = std::fs::read_to_string(&path).unwrap();
+    for (_, _, target) in cases {
+        assert!(text.contains(target), "{target}: {text}");
+    }
+    assert!(
+        text.contains(&format!(r#""lease":"{lease:016x}""#)),
+        "{text}"
+    );
+    let write = text.lines().find(|line| line.contains("\"abc\"")).unwrap();
+    assert!(write.contains(r#""address":"127."#), "{write}");
 }

@@ -1,11 +1,15 @@
 //! `console`: the cluster in a browser.
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
+use futures_util::future::join_all;
+use parking_lot::Mutex;
 use tokio::net::TcpListener;
-use varve_client::Config;
+use varve_client::proto::etcdserverpb::MemberListRequest;
+use varve_client::{Client, Code, Config};
 use varve_console::{AccessToken, Options, SlowRequest, Source, Told, serve_with_token};
 
 use crate::ctl::context::Context;
@@ -20,6 +24,9 @@ const BAD_GATEWAY: u16 = http::StatusCode::BAD_GATEWAY.as_u16();
 /// The minimum timeout for a report. `/varve/space` scans the database.
 const REPORT_TIMEOUT: Duration = Duration::from_mins(1);
 
+/// The interval between the checks of the connected member, and their timeout.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
 /// Serves the web console for an etcd or Varve cluster.
 #[derive(Debug, Args)]
 pub(crate) struct Console {
@@ -31,17 +38,63 @@ pub(crate) struct Console {
     write: bool,
 }
 
-/// Fetches metrics and reports from the first endpoint.
-struct FirstEndpoint {
+/// Keeps the console's requests, metrics and reports on one endpoint, so that they describe the same member.
+struct Connection {
+    client: Client,
     metrics: Http,
     reports: Http,
-    endpoint: String,
+    endpoints: Vec<String>,
+    current: Mutex<String>,
 }
 
-impl Source for FirstEndpoint {
+impl Connection {
+    fn endpoint(&self) -> String {
+        self.current.lock().clone()
+    }
+
+    /// Whether a voting member responds at the endpoint, if only to demand credentials.
+    async fn is_usable(&self, endpoint: &str) -> bool {
+        let Ok(client) = self.client.at(endpoint) else {
+            return false;
+        };
+        let client = client.with_timeout(CHECK_INTERVAL);
+        let list = client
+            .member_list(MemberListRequest {
+                linearizable: false,
+            })
+            .await;
+        !matches!(
+            list.err().and_then(|error| error.code()),
+            Some(Code::DeadlineExceeded | Code::Unavailable | Code::FailedPrecondition)
+        )
+    }
+
+    /// Switches to the first usable endpoint, if there is one.
+    async fn select(&self) {
+        let usable = join_all(self.endpoints.iter().map(|it| self.is_usable(it))).await;
+        if let Some(at) = usable.iter().position(|is_usable| *is_usable)
+            && self.client.set_endpoints(&self.endpoints[at..=at]).is_ok()
+        {
+            self.current.lock().clone_from(&self.endpoints[at]);
+        }
+    }
+
+    /// Selects another endpoint whenever the current one stops accepting connections.
+    async fn supervise(&self) -> Infallible {
+        loop {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            if let Ok(client) = self.client.at(&self.endpoint())
+                && client.connect().await.is_err()
+            {
+                self.select().await;
+            }
+        }
+    }
+}
+
+impl Source for Connection {
     fn metrics(&self) -> Told<'_, Result<String, String>> {
-        let reply = self.metrics.get(&self.endpoint, "/metrics");
-        Box::pin(async { Ok(reply.await?.body) })
+        Box::pin(async { Ok(self.metrics.get(&self.endpoint(), "/metrics").await?.body) })
     }
 
     fn slow_requests(&self) -> Option<Vec<SlowRequest>> {
@@ -53,9 +106,18 @@ impl Source for FirstEndpoint {
         path: &'a str,
         token: Option<&'a str>,
     ) -> Told<'a, Result<String, (u16, String)>> {
+        Box::pin(async move { self.member_report(&self.endpoint(), path, token).await })
+    }
+
+    fn member_report<'a>(
+        &'a self,
+        url: &'a str,
+        path: &'a str,
+        token: Option<&'a str>,
+    ) -> Told<'a, Result<String, (u16, String)>> {
         Box::pin(async move {
             // Without a token, the member identifies the user by the client certificate.
-            let body = self.reports.get_as(&self.endpoint, path, token).await;
+            let body = self.reports.get_as(url, path, token).await;
             body.map_err(|(status, reason)| (status.unwrap_or(BAD_GATEWAY), reason))
         })
     }
@@ -69,14 +131,24 @@ impl Console {
             ..context.global.config()?
         };
         let (_keep, stop) = tokio::sync::watch::channel(false);
+        let client = connect(&config)?.with_timeout(context.global.command_timeout);
+        let first = config.endpoints.first().cloned().unwrap_or_default();
+        client.set_endpoints(std::slice::from_ref(&first))?;
+        let connection = Arc::new(Connection {
+            client: client.clone(),
+            metrics: Http::new(&context.global)?,
+            reports: Http::new(&context.global)?
+                .with_timeout(context.global.command_timeout.max(REPORT_TIMEOUT)),
+            endpoints: config.endpoints,
+            current: Mutex::new(first),
+        });
+        let can_fail_over = connection.endpoints.len() > 1;
+        if can_fail_over {
+            connection.select().await;
+        }
         let console = varve_console::Console::new(Options {
-            client: connect(&config)?.with_timeout(context.global.command_timeout),
-            source: Arc::new(FirstEndpoint {
-                metrics: Http::new(&context.global)?,
-                reports: Http::new(&context.global)?
-                    .with_timeout(context.global.command_timeout.max(REPORT_TIMEOUT)),
-                endpoint: config.endpoints.first().cloned().unwrap_or_default(),
-            }),
+            client,
+            source: Arc::clone(&connection) as _,
             may_write: self.write,
             hosts: Vec::new(),
             stop,
@@ -92,6 +164,7 @@ impl Console {
         say("Keep this URL private: it contains the access token. Press Ctrl-C to stop.")?;
         tokio::select! {
             interrupted = tokio::signal::ctrl_c() => Ok(interrupted?),
+            never = Box::pin(connection.supervise()), if can_fail_over => match never {},
             failure = serve_with_token(console, listener, token) => match failure {
                 Err(error) => Err(failed(&error)),
                 Ok(never) => match never {},

@@ -56,7 +56,7 @@ impl Doctor {
             Ok(_) => {}
             Err(why) if has_quorum => report.add(
                 Finding::bad("Failed to list alarms", format!("{why}."))
-                    .step("If authentication is enabled, use --user root."),
+                    .step("After a timeout, retry once there is a leader. If permission was denied, use --user root."),
             ),
             Err(_) => report.add(Finding::note(
                 "Alarms were not checked",
@@ -90,23 +90,42 @@ async fn report_without_members(
 ) -> Result<(), Failure> {
     let endpoints = context.global.endpoints.iter();
     let replies = join_all(endpoints.map(|endpoint| http.get(endpoint, "/metrics"))).await;
-    let has_leader = |body: &str| Metrics::parse(body).sum("etcd_server_has_leader");
-    let gauges: Vec<f64> = replies
-        .iter()
-        .flatten()
-        .filter_map(|reply| has_leader(&reply.body))
-        .collect();
-    if gauges.is_empty() || gauges.iter().any(|gauge| *gauge > 0.0) {
-        return Err(failure);
-    }
     let mut report = Report::default();
-    report.add(
-        Finding::bad(
-            "The cluster has no leader",
-            "Writes, linearizable reads and password logins fail.",
-        )
-        .step("Make sure a quorum of members is running and can connect through their peer URLs."),
-    );
+    let mut gauges = Vec::new();
+    for (endpoint, reply) in context.global.endpoints.iter().zip(replies) {
+        match reply.map(|reply| Metrics::parse(&reply.body)) {
+            Ok(metrics) => {
+                gauges.extend(metrics.sum("etcd_server_has_leader"));
+                if let Some(index) = metrics.sum("etcd_server_proposals_committed_total") {
+                    report.good(format!(
+                        "Endpoint {endpoint} is running, at Raft index {index}"
+                    ));
+                }
+            }
+            Err(why) => report.add(
+                Finding::bad(
+                    format!("Endpoint {endpoint}: failed to read metrics"),
+                    format!("{why}."),
+                )
+                .step("Check that the process is running, and read its log."),
+            ),
+        }
+    }
+    let has_timed_out = failure.message.as_deref() == Some("context deadline exceeded");
+    let summary = if !gauges.is_empty() && gauges.iter().all(|gauge| *gauge < 1.0) {
+        "The cluster has no leader"
+    } else if has_timed_out {
+        "The cluster did not respond in time"
+    } else {
+        return Err(failure);
+    };
+    let outage = Finding::bad(
+        summary,
+        "Without a leader, writes, linearizable reads and password logins fail.",
+    )
+    .step("Make sure a quorum of members is running and can connect through their peer URLs.")
+    .step("If a quorum is permanently lost, follow \"Recovering from quorum loss\" in the guide.");
+    report.findings.insert(0, outage);
     report.add(
         Finding::note(
             "The other checks were skipped",

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use varve_client::proto::etcdserverpb::{Member, MemberListRequest, MemberListResponse};
 use varve_client::{Client, Code, Config, Endpoint, Error};
 use varve_diagnosis::name_of;
+use varve_diagnosis::reports::key_bytes;
 
 use crate::ctl::context::{Context, checked};
 use crate::ctl::failure::{Exit, Failure};
@@ -69,6 +70,14 @@ pub(super) struct OnMember<'a, T> {
 pub(super) enum Section {
     Text(String),
     Rows(Columns),
+}
+
+/// A report's prefix as a table cell.
+pub(super) fn prefix_cell(prefix: &str) -> String {
+    match prefix {
+        "" => "(other keys)".to_owned(),
+        prefix => word(key_bytes(prefix)),
+    }
 }
 
 impl Selection {

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use clap::Args;
 use serde::Serialize;
 use serde_json::json;
-use varve_diagnosis::reports::{self, Usage, key_bytes};
+use varve_diagnosis::reports::{self, Usage};
 use varve_diagnosis::units::size_per_second;
 
-use super::gather::{MemberReport, Section, Selection};
+use super::gather::{MemberReport, Section, Selection, prefix_cell};
 use crate::ctl::context::Context;
 use crate::ctl::failure::Failure;
 use crate::ctl::output::Columns;
@@ -191,7 +191,7 @@ fn sections(merged: &Merged<'_>, window_seconds: f64) -> Vec<Section> {
     let prefixes = merged
         .prefixes
         .iter()
-        .map(|it| it.rates.row(&[word(key_bytes(it.prefix))], total));
+        .map(|it| it.rates.row(&[prefix_cell(it.prefix)], total));
     vec![
         summary,
         Section::Rows(Columns::new(

@@ -7,10 +7,10 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use serde_json::json;
-use varve_diagnosis::reports::{self, PrefixSpace, key_bytes};
+use varve_diagnosis::reports::{self, LimitUse, PrefixSpace};
 use varve_diagnosis::units::{size, size_per_second};
 
-use super::gather::{MemberReport, Section, Selection};
+use super::gather::{MemberReport, Section, Selection, prefix_cell};
 use crate::ctl::context::Context;
 use crate::ctl::failure::Failure;
 use crate::ctl::output::Columns;
@@ -74,6 +74,8 @@ impl Space {
                 "revision": it.report.revision,
                 "database_bytes": it.report.database_bytes,
                 "quota_bytes": it.report.quota_bytes,
+                "prefix_quotas": it.report.prefix_quotas,
+                "rate_limits": it.report.rate_limits,
             })
         });
         let json = json!({
@@ -106,23 +108,54 @@ fn sections(space: &reports::Space, members: &[MemberReport<reports::Space>]) ->
     }
     let prefix = |entry: &PrefixSpace| {
         vec![
-            word(key_bytes(&entry.prefix)),
+            prefix_cell(&entry.prefix),
             entry.keys.to_string(),
             size(entry.live_bytes),
             size(entry.history_bytes),
             size_per_second(entry.growth_bytes_per_second),
         ]
     };
+    let limits: Vec<_> = members.iter().flat_map(limit_rows).collect();
     let members = members.iter().map(|it| {
         let quota = it.report.quota_bytes.map_or_else(|| "-".to_owned(), size);
         vec![word(&it.member), size(it.report.database_bytes), quota]
     });
-    vec![
+    let mut sections = vec![
         Section::Text(summary),
         Section::Rows(Columns::new(
             &["prefix", "keys", "live", "history", "growth"],
             space.prefixes.iter().map(prefix),
         )),
         Section::Rows(Columns::new(&["member", "database", "quota"], members)),
-    ]
+    ];
+    if !limits.is_empty() {
+        let titles = &["member", "limit on", "name", "used", "limit", "share"];
+        sections.push(Section::Rows(Columns::new(titles, limits)));
+    }
+    sections
+}
+
+fn limit_rows(
+    MemberReport { member, report, .. }: &MemberReport<reports::Space>,
+) -> Vec<Vec<String>> {
+    let row = |kind: &str, entry: &LimitUse, format: fn(u64) -> String| {
+        let percent = entry.used.saturating_mul(100) / entry.limit.max(1);
+        vec![
+            word(member),
+            kind.to_owned(),
+            word(&entry.name),
+            format(entry.used),
+            format(entry.limit),
+            format!("{percent}%"),
+        ]
+    };
+    let quotas = report
+        .prefix_quotas
+        .iter()
+        .map(|it| row("prefix", it, size));
+    let rates = report
+        .rate_limits
+        .iter()
+        .map(|it| row("user", it, |rate| format!("{rate}/s")));
+    quotas.chain(rates).collect()
 }

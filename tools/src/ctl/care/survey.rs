@@ -49,10 +49,8 @@ pub(super) async fn look(
     let timeout = context.global.command_timeout.min(Duration::from_secs(2));
     let looks = members.iter().map(|member| async move {
         let endpoint = member.client_urls.first().cloned().unwrap_or_default();
-        let (status, reply) = futures_util::join!(
-            status(client, &endpoint, timeout),
-            http.get(&endpoint, "/metrics")
-        );
+        let (status, reply) =
+            futures_util::join!(status(client, &endpoint, timeout), http.metrics(&endpoint));
         let metrics = reply.as_ref().map(|reply| Metrics::parse(&reply.body));
         let (status, answers_in) = match status {
             Ok((status, took)) => (Ok(status), Some(took)),

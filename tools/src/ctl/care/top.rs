@@ -63,7 +63,7 @@ impl Top {
             if is_json {
                 return say_json(&json!({"interval_seconds": seconds, "members": rows}));
             }
-            let text = table(&rows);
+            let text = format!("{}{}", table(&rows), errors(&rows));
             let mut out = std::io::stdout();
             if screen.is_some() {
                 // From the upper left corner, clearing what stood there.
@@ -126,6 +126,15 @@ impl Serialize for P99 {
         json!({"lower_seconds": lower, "upper_seconds": upper, "samples": samples})
             .serialize(serializer)
     }
+}
+
+/// A line for each member whose row is incomplete.
+fn errors(rows: &[Row]) -> String {
+    let lines = rows.iter().filter_map(|row| {
+        let (member, error) = (&row.member, row.error.as_ref()?);
+        Some(line(&format!("Member {member}: {error}. Run varvectl doctor.")) + "\n")
+    });
+    lines.collect()
 }
 
 fn table(rows: &[Row]) -> Table {
@@ -221,6 +230,11 @@ fn row(member: &Seen, before: &Metrics, seconds: f64, newest: u64) -> Row {
         database_bytes: status.map(|status| size(status.db_size)),
         memory_bytes: memory.map(size),
         cpu_cores: per_second("process_cpu_seconds_total", ""),
-        error: member.status.as_ref().err().cloned(),
+        error: member
+            .status
+            .as_ref()
+            .err()
+            .or(member.reply.as_ref().err())
+            .cloned(),
     }
 }

@@ -12,3 +12,11 @@ fn values_are_the_bytes_that_were_meant() {
     assert_eq!((read.number("n"), read.number("key")), (Some(-3), None));
     assert_eq!(read.text("broken"), "%zz");
 }
+
+#[test]
+fn the_number_of_parameters_is_bounded() {
+    assert_eq!(
+        Parameters::parse(&b"a&".repeat(100_000)).0.len(),
+        super::MAX_PARAMETERS
+    );
+}
