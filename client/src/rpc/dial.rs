@@ -6,7 +6,7 @@ use std::io;
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::UnixStream;
 use varve_tls::{ClientTls, TlsFiles};
 use varve_wire::Keepalive;
 
@@ -98,7 +98,7 @@ impl Dialer {
         let tls = self.tls_for(endpoint)?;
         match &endpoint.place {
             Place::Tcp { host, port } => {
-                let stream = TcpStream::connect((host.as_str(), *port)).await?;
+                let stream = varve_rpc::connect_tcp((host.as_str(), *port), None).await?;
                 stream.set_nodelay(true)?;
                 self.secure(tls, host, stream).await
             }

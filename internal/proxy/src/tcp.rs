@@ -87,7 +87,7 @@ async fn pass(client: TcpStream, remotes: Arc<Remotes>, retry_delay: Duration) {
 }
 
 async fn dial(address: &str) -> std::io::Result<TcpStream> {
-    match tokio::time::timeout(DIAL_TIMEOUT, TcpStream::connect(address)).await {
+    match tokio::time::timeout(DIAL_TIMEOUT, varve_rpc::connect_tcp(address, None)).await {
         Ok(connected) => connected,
         Err(_) => Err(std::io::ErrorKind::TimedOut.into()),
     }

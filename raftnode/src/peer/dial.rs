@@ -1,11 +1,11 @@
 //! Making a connection to a member.
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::time::Duration;
 
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpSocket, TcpStream, UnixStream};
+use tokio::net::{TcpStream, UnixStream};
 use varve_tls::ClientTls;
 
 use super::error::PeerError;
@@ -54,10 +54,7 @@ async fn connect(
 
 async fn tcp(url: &PeerUrl, from: Option<IpAddr>) -> io::Result<TcpStream> {
     let address = url.host_port().ok_or(io::ErrorKind::InvalidInput)?;
-    let stream = match from {
-        Some(from) => connect_from(from, address).await?,
-        None => TcpStream::connect(address).await?,
-    };
+    let stream = varve_rpc::connect_tcp(address, from).await?;
     set_socket_options(&stream)?;
     Ok(stream)
 }
@@ -68,27 +65,6 @@ pub(crate) fn set_socket_options(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let keepalive = TcpKeepalive::new().with_time(TCP_KEEPALIVE);
     SockRef::from(stream).set_tcp_keepalive(&keepalive)
-}
-
-/// Connects to the first address of a host that answers, among those of the same family as `from`.
-async fn connect_from(from: IpAddr, to: (&str, u16)) -> io::Result<TcpStream> {
-    let mut last = io::Error::new(
-        io::ErrorKind::AddrNotAvailable,
-        format!("{} has no address reachable from {from}", to.0),
-    );
-    for address in tokio::net::lookup_host(to).await? {
-        let socket = match (from, address) {
-            (IpAddr::V4(_), SocketAddr::V4(_)) => TcpSocket::new_v4()?,
-            (IpAddr::V6(_), SocketAddr::V6(_)) => TcpSocket::new_v6()?,
-            _ => continue,
-        };
-        socket.bind(SocketAddr::new(from, 0))?;
-        match socket.connect(address).await {
-            Ok(stream) => return Ok(stream),
-            Err(error) => last = error,
-        }
-    }
-    Err(last)
 }
 
 async fn secure<S: Io + 'static>(

@@ -66,7 +66,7 @@ async fn validate(
     let mut last = Ok(());
     for name in [domain, &target.host] {
         let handshake = async {
-            let stream = tokio::net::TcpStream::connect(target.address()).await?;
+            let stream = varve_rpc::connect_tcp(target.address(), None).await?;
             tls.connect(name, stream).await.map(drop)
         };
         last = match tokio::time::timeout(HANDSHAKE, handshake).await {

@@ -18,6 +18,7 @@ use varve_tls::{ClientTls, TlsError, TlsFiles};
 
 use crate::DeadlineIo;
 use crate::Io;
+use crate::connect_tcp;
 
 /// Longest head of a proxy's answer.
 const MAX_HEAD_BYTES: usize = 16 << 10;
@@ -64,8 +65,8 @@ impl Connector {
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let port = uri.port_u16().unwrap_or(if is_secure { 443 } else { 80 });
         let mut stream = match &self.via {
-            Some(proxy) => TcpStream::connect(&**proxy).await?,
-            None => TcpStream::connect((host, port)).await?,
+            Some(proxy) => connect_tcp(&**proxy, None).await?,
+            None => connect_tcp((host, port), None).await?,
         };
         stream.set_nodelay(true)?;
         if self.via.is_some() && is_secure {

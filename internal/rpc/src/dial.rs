@@ -1,0 +1,111 @@
+//! TCP connections to a host with several addresses, some of which may not respond (Happy Eyeballs, RFC 8305).
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use tokio::net::{TcpSocket, TcpStream, ToSocketAddrs, lookup_host};
+use tokio::task::JoinSet;
+
+/// The head start of each attempt.
+const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
+
+/// Connects to the first address of `target` that accepts, from the local address `from` if there is one.
+///
+/// The next attempt starts after 250 ms or when one fails, and earlier attempts continue. If all fail, the last error
+/// is returned. The caller sets the timeout.
+pub async fn connect_tcp(
+    target: impl ToSocketAddrs,
+    from: Option<IpAddr>,
+) -> io::Result<TcpStream> {
+    let addresses = lookup_host(target)
+        .await?
+        .filter(|to| from.is_none_or(|from| from.is_ipv4() == to.is_ipv4()))
+        .collect();
+    let mut addresses = alternate_families(addresses).into_iter();
+    if let &[only] = addresses.as_slice() {
+        return attempt(only, from).await;
+    }
+    let mut attempts = JoinSet::new();
+    let mut last_error = io::Error::new(
+        io::ErrorKind::AddrNotAvailable,
+        match from {
+            Some(from) => format!("the host has no address reachable from {from}"),
+            None => "the host has no address".to_owned(),
+        },
+    );
+    loop {
+        if let Some(to) = addresses.next() {
+            attempts.spawn(attempt(to, from));
+        }
+        match tokio::time::timeout(ATTEMPT_DELAY, attempts.join_next()).await {
+            Ok(Some(ended)) => match ended? {
+                Ok(stream) => return Ok(stream),
+                Err(error) => last_error = error,
+            },
+            Ok(None) => return Err(last_error),
+            Err(_still_connecting) => {}
+        }
+    }
+}
+
+/// Keeps the resolver's first choice, and its order within each family.
+fn alternate_families(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
+    let mut counts = [0_usize; 2];
+    let ranked = addresses.into_iter().map(|address| {
+        let count = &mut counts[usize::from(address.is_ipv4())];
+        *count += 1;
+        (*count, address)
+    });
+    let mut ranked: Vec<_> = ranked.collect();
+    ranked.sort_by_key(|(rank, _)| *rank);
+    ranked.into_iter().map(|(_, address)| address).collect()
+}
+
+async fn attempt(to: SocketAddr, from: Option<IpAddr>) -> io::Result<TcpStream> {
+    let socket = match to {
+        SocketAddr::V4(_) => TcpSocket::new_v4()?,
+        SocketAddr::V6(_) => TcpSocket::new_v6()?,
+    };
+    if let Some(from) = from {
+        socket.bind(SocketAddr::new(from, 0))?;
+    }
+    socket.connect(to).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn bound() -> (TcpSocket, SocketAddr) {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let address = socket.local_addr().unwrap();
+        (socket, address)
+    }
+
+    #[tokio::test]
+    async fn silent_and_closed_addresses_are_skipped() {
+        let [(a, silent), (_b, closed), (c, open)] = [(); 3].map(|()| bound());
+        let _listeners = (a.listen(0).unwrap(), c.listen(8).unwrap());
+        // A listener with a full backlog drops further attempts.
+        let _queued = TcpStream::connect(silent).await.unwrap();
+        let addresses = [silent, closed, silent, open];
+        for from in [None, Some(open.ip())] {
+            let connected =
+                tokio::time::timeout(varve_testkit::TIMEOUT, connect_tcp(&addresses[..], from))
+                    .await;
+            assert_eq!(connected.unwrap().unwrap().peer_addr().unwrap(), open);
+        }
+        let error = connect_tcp(&[closed, closed][..], None).await.unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused);
+        let error = connect_tcp(open, "::1".parse().ok()).await.unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::AddrNotAvailable);
+    }
+
+    #[test]
+    fn the_other_family_is_tried_second() {
+        let [a, b, c, d] =
+            ["[::1]:3", "[::1]:2", "[::1]:1", "127.0.0.1:1"].map(|text| text.parse().unwrap());
+        assert_eq!(alternate_families(vec![a, b, c, d]), [a, d, b, c]);
+    }
+}
