@@ -34,6 +34,15 @@ apiVersion: kubeadm.k8s.io/v1beta4
 kind: ClusterConfiguration
 kubernetesVersion: v1.34.0
 """
+STATIC_LOOKUP = """\
+mod nss;
+fn main() {
+    if std::env::args().any(|arg| arg == "disable") {
+        nss::disable_nss_modules();
+    }
+    std::net::ToSocketAddrs::to_socket_addrs("localhost:1").unwrap();
+}
+"""
 
 
 def run(*command: str | Path, **env: str) -> str:
@@ -178,6 +187,35 @@ class Packages(unittest.TestCase):
         path = f"{host}:{os.environ['PATH']}"
         run("sh", ROOT / "packaging/debian/postinst", "configure", "0.1.0", DPKG_ROOT=str(host), PATH=path)
         self.assertEqual(settings.stat().st_mode & 0o777, 0o640)
+
+    def test_debian_upgrade_ends_although_the_member_never_becomes_ready(self) -> None:
+        stubs = Path(tempfile.mkdtemp(dir=self.work))
+        scripts = dict.fromkeys(["adduser", "dpkg-statoverride", "systemctl"], "true")
+        scripts["deb-systemd-invoke"] = "exec sleep 600"
+        scripts["timeout"] = f'shift; exec {shutil.which("timeout")} 0.1 "$@"'
+        for name, script in scripts.items():
+            (stubs / name).write_text(f"#!/bin/sh\n{script}\n")
+            (stubs / name).chmod(0o755)
+        postinst = (ROOT / "packaging/debian/postinst").read_text().replace("/run/systemd/system", str(stubs))
+        command = ["/bin/sh", "-c", postinst, "postinst", "configure", "0.1.0"]
+        env = {"PATH": f"{stubs}:{os.environ['PATH']}"}
+        output = subprocess.check_output(command, env=env, stderr=subprocess.STDOUT, text=True, timeout=60)
+        self.assertIn("varve is not ready", output)
+
+    def test_static_programs_do_not_load_nss_modules(self) -> None:
+        # A static build of the real programs takes too long. The etcd-dump tools resolve no names.
+        for main in [ROOT / "server/src/bin/varve.rs", *ROOT.glob("tools/src/bin/varve*.rs")]:
+            self.assertEqual(find(r"^fn main.*\n +(.*)", main.read_text()), "varve_rpc::disable_nss_modules();")
+        work = Path(tempfile.mkdtemp(dir=self.work))
+        shutil.copy(ROOT / "internal/rpc/src/nss.rs", work)
+        (work / "lookup.rs").write_text(STATIC_LOOKUP)
+        run("rustc", "--edition=2024", "-Ctarget-feature=+crt-static", "--out-dir", work, work / "lookup.rs")
+        (work / "module.c").write_text("void _exit(int); __attribute__((constructor)) void load() { _exit(42); }")
+        run("cc", "-shared", "-fPIC", "-o", work / "libnss_exits.so.2", work / "module.c")
+        (work / "nsswitch.conf").write_text("hosts: exits files\n")
+        script = 'mount --bind nsswitch.conf /etc/nsswitch.conf && LD_LIBRARY_PATH=. ./lookup "$0"'
+        for mode, status in [("default", 42), ("disable", 0)]:
+            self.assertEqual(subprocess.call(["unshare", "--mount", "sh", "-c", script, mode], cwd=work), status)
 
 
 if __name__ == "__main__":

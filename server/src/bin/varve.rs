@@ -61,6 +61,7 @@ mod allocator {
 }
 
 fn main() -> ExitCode {
+    varve_rpc::disable_nss_modules();
     let args: Vec<OsString> = std::env::args_os().skip(1).collect();
     if let Some(status) = varve_server::commands::run(&args) {
         return status;

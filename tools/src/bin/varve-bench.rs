@@ -9,6 +9,7 @@ use std::process::ExitCode;
 static GLOBAL: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    varve_rpc::disable_nss_modules();
     let cli = varve_tools::BenchCli::parse_go_style(std::env::args_os())
         .unwrap_or_else(|error| error.exit());
     let mut out = std::io::stdout().lock();

@@ -3,5 +3,6 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
+    varve_rpc::disable_nss_modules();
     varve_tools::ctl(std::env::args_os().collect())
 }
