@@ -53,21 +53,23 @@ impl Repository {
 
     /// Prepares to restore from `url`. Failed requests are retried for 30 seconds.
     pub fn for_reading(url: &str) -> Result<Self> {
-        Self::open(url, Duration::from_secs(30))
+        Self::open(url, Duration::from_secs(30), 2)
     }
 
     /// Prepares to archive to `url`. Requests fail sooner, because the archiver reports the failure and then retries.
     pub fn for_writing(url: &str) -> Result<Self> {
-        Self::open(url, Duration::from_secs(3))
+        Self::open(url, Duration::from_secs(3), 0)
     }
 
-    fn open(url: &str, retry_timeout: Duration) -> Result<Self> {
+    fn open(url: &str, retry_timeout: Duration, stall_retries: u32) -> Result<Self> {
         check_url(url).map_err(ArchiveError::Other)?;
         Ok(Self::new(match url.strip_prefix("file://") {
             Some(root) => Arc::new(Directory::new(RealFs::shared(), root)),
-            None => Arc::new(Bucket::new(url, retry_timeout).map_err(|error| {
-                ArchiveError::Other(format!("failed to open archive {url}: {error}"))
-            })?),
+            None => Arc::new(
+                Bucket::new(url, retry_timeout, stall_retries).map_err(|error| {
+                    ArchiveError::Other(format!("failed to open archive {url}: {error}"))
+                })?,
+            ),
         }))
     }
 

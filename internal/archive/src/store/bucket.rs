@@ -1,4 +1,5 @@
 //! An archive in S3, Google Cloud Storage or Azure Blob Storage, configured by the environment.
+use std::error::Error;
 use std::io::{self, Write};
 use std::ops::Range;
 use std::time::Duration;
@@ -7,6 +8,7 @@ use bytes::Bytes;
 use futures_util::TryStreamExt as _;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::azure::MicrosoftAzureBuilder;
+use object_store::client::{HttpError, HttpErrorKind};
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::path::Path;
 use object_store::{BackoffConfig, MultipartUpload, ObjectStore, ObjectStoreExt as _, RetryConfig};
@@ -26,11 +28,13 @@ pub(crate) struct Bucket {
     prefix: Path,
     client: Box<dyn ObjectStore>,
     runtime: Runtime,
+    stall_retries: u32,
 }
 
 impl Bucket {
-    /// Builds a client that retries each request for up to `retry_timeout`.
-    pub(crate) fn new(url: &str, retry_timeout: Duration) -> io::Result<Self> {
+    /// Builds a client that retries each request for up to `retry_timeout`, and repeats a stalled read `stall_retries`
+    /// times.
+    pub(crate) fn new(url: &str, retry_timeout: Duration, stall_retries: u32) -> io::Result<Self> {
         let url = url.trim_end_matches('/');
         let (scheme, rest) = url.split_once("://").unwrap_or_default();
         let (_bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
@@ -68,6 +72,7 @@ impl Bucket {
             url: url.to_owned(),
             prefix: Path::from_url_path(prefix).map_err(io::Error::other)?,
             client,
+            stall_retries,
             runtime: Builder::new_multi_thread()
                 .worker_threads(1)
                 .thread_name("archive-io")
@@ -80,13 +85,29 @@ impl Bucket {
         path.split('/').fold(self.prefix.clone(), Path::join)
     }
 
+    /// Repeats a read that times out. `object_store` does not, because one stall uses up its retry timeout.
+    fn run_read<T, F>(&self, request: impl Fn() -> F) -> io::Result<T>
+    where
+        F: Future<Output = object_store::Result<T>>,
+    {
+        self.run(async {
+            for _ in 0..self.stall_retries {
+                match request().await {
+                    Err(error) if is_timeout(&error) => {
+                        tracing::warn!(%error, "retrying a stalled archive request");
+                    }
+                    result => return result,
+                }
+            }
+            request().await
+        })
+    }
+
     fn run<T>(&self, request: impl Future<Output = object_store::Result<T>>) -> io::Result<T> {
         self.runtime.block_on(request).map_err(|error| {
             // The HTTP client names the cause, such as an untrusted certificate, only in the innermost error.
             let mut text = error.to_string();
-            let causes =
-                std::iter::successors(std::error::Error::source(&error), |error| error.source());
-            if let Some(cause) = causes
+            if let Some(cause) = causes(&error)
                 .last()
                 .map(ToString::to_string)
                 .filter(|cause| !text.contains(cause))
@@ -96,6 +117,16 @@ impl Bucket {
             io::Error::new(io::Error::from(error).kind(), text)
         })
     }
+}
+
+fn causes(error: &object_store::Error) -> impl Iterator<Item = &(dyn Error + 'static)> {
+    std::iter::successors(error.source(), |&error| error.source())
+}
+
+fn is_timeout(error: &object_store::Error) -> bool {
+    causes(error)
+        .filter_map(<dyn Error>::downcast_ref::<HttpError>)
+        .any(|error| error.kind() == HttpErrorKind::Timeout)
 }
 
 fn s3() -> AmazonS3Builder {
@@ -123,7 +154,7 @@ impl Store for Bucket {
 
     fn directories(&self) -> io::Result<Vec<String>> {
         let prefix = Some(&self.prefix).filter(|prefix| !prefix.as_ref().is_empty());
-        let listed = self.run(self.client.list_with_delimiter(prefix))?;
+        let listed = self.run_read(|| self.client.list_with_delimiter(prefix))?;
         Ok(listed
             .common_prefixes
             .iter()
@@ -134,21 +165,23 @@ impl Store for Bucket {
 
     fn list(&self, directory: &str, after: &str) -> io::Result<Vec<(String, u64)>> {
         let prefix = self.key(directory);
-        let objects = match after {
+        let objects = || match after {
             "" => self.client.list(Some(&prefix)),
             after => self
                 .client
                 .list_with_offset(Some(&prefix), &prefix.clone().join(after)),
         };
         let depth = prefix.parts().count() + 1;
-        let children = objects.try_filter_map(|object| {
-            let name = object
-                .location
-                .filename()
-                .filter(|_| object.location.parts().count() == depth);
-            std::future::ready(Ok(name.map(|name| (name.to_owned(), object.size))))
-        });
-        self.run(children.try_collect())
+        let children = || {
+            objects().try_filter_map(move |object| {
+                let name = object
+                    .location
+                    .filename()
+                    .filter(|_| object.location.parts().count() == depth);
+                std::future::ready(Ok(name.map(|name| (name.to_owned(), object.size))))
+            })
+        };
+        self.run_read(|| children().try_collect())
     }
 
     fn write(&self, path: &str, size_hint: u64, content: Content<'_>) -> io::Result<()> {
@@ -172,7 +205,8 @@ impl Store for Bucket {
         if range.is_empty() {
             return Ok(Bytes::new());
         }
-        self.run(self.client.get_range(&self.key(path), range))
+        let key = self.key(path);
+        self.run_read(|| self.client.get_range(&key, range.clone()))
     }
 
     fn remove(&self, path: &str) -> io::Result<()> {

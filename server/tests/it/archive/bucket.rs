@@ -33,6 +33,9 @@ struct State {
     interceptor: Option<Interceptor>,
 }
 
+/// An interceptor returns this instead of a status to get a response whose body never arrives.
+pub(super) const STALL: u16 = 0;
+
 type Interceptor = Box<dyn FnMut(&Request) -> Option<u16> + Send>;
 
 #[derive(Default)]
@@ -161,9 +164,14 @@ fn serve(stream: &TcpStream, shared: &Shared) {
         if mood == Mood::Forgetful {
             return;
         }
+        let (status, missing) = if status == STALL {
+            (200, 1)
+        } else {
+            (status, 0)
+        };
         let head = format!(
             "HTTP/1.1 {status} .\r\netag: \"1\"\r\nlast-modified: Thu, 24 Dec 2026 00:00:00 GMT\r\n{headers}content-length: {}\r\n\r\n",
-            body.len()
+            body.len() + missing
         );
         let mut stream = stream;
         if stream

@@ -79,6 +79,9 @@ fn a_restore_retries_and_uses_the_proxy_settings() {
         (request.key.contains("/log-") && failures.next().is_some()).then_some(503)
     });
     assert!(verify(&[]).unwrap().contains("restored revision 3"));
+    let mut stall = Some(bucket::STALL);
+    bucket.intercept(move |request| stall.take_if(|_| request.query.contains_key("list-type")));
+    verify(&["AWS_TIMEOUT=2s".to_owned()]).unwrap();
     let unused = format!("AWS_ENDPOINT_URL=http://{}:1", bucket.address.ip());
     verify(&[
         unused,
