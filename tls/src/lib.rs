@@ -15,11 +15,13 @@ mod error;
 mod files;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
+mod hello;
 mod own;
 mod pem;
 mod sessions;
 mod settings;
 mod sides;
+mod sni;
 mod suites;
 mod trust;
 mod verifier;

@@ -11,6 +11,7 @@ use super::check::{Allowed, Checks};
 use super::error::TlsError;
 use super::files::CertifiedFiles;
 use super::sides::{ClientTls, Listener, ServerTls};
+use super::sni;
 use super::suites::{self, TlsVersion};
 use super::trust::TrustStore;
 
@@ -97,14 +98,17 @@ impl TlsFiles {
         };
         let certificate = CertifiedFiles::new(&self.cert, &self.key, &provider)?;
         let versions = suites::versions(self.min_version, self.max_version);
-        let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
-            .with_protocol_versions(&versions)
-            .map_err(TlsError::Setup)?;
+        let builder = |provider| {
+            ServerConfig::builder_with_provider(provider)
+                .with_protocol_versions(&versions)
+                .map_err(TlsError::Setup)
+        };
         let trust = (self.trusted_ca.is_some() || self.client_cert_auth)
             .then(|| TrustStore::open(self.trusted_ca.as_deref()))
             .transpose()?;
         let listener = Listener {
-            builder,
+            restoring_builder: builder(Arc::new(sni::restoring(&provider)))?,
+            builder: builder(provider)?,
             certificate: Arc::new(certificate),
             protocols: protocols
                 .iter()

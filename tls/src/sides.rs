@@ -5,14 +5,15 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use rustls::pki_types::ServerName;
-use rustls::server::StoresServerSessions;
+use rustls::server::{NoServerSessionStorage, StoresServerSessions};
 use rustls::{ClientConfig, ConfigBuilder, ServerConfig, WantsVerifier};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
+use tokio_rustls::{TlsConnector, client, server};
 
 use super::check::{Allowed, Checks};
 use super::error::TlsError;
 use super::files::CertifiedFiles;
+use super::hello;
 use super::sessions::Sessions;
 use super::trust::TrustStore;
 use super::verifier::{ClientVerifier, RejectionSlot, ServerVerifier};
@@ -78,6 +79,8 @@ impl ClientTls {
 /// The state that a listener's handshakes share.
 pub(super) struct Listener {
     pub(super) builder: ConfigBuilder<ServerConfig, WantsVerifier>,
+    /// For clients whose server name is hidden from rustls.
+    pub(super) restoring_builder: ConfigBuilder<ServerConfig, WantsVerifier>,
     pub(super) certificate: Arc<CertifiedFiles>,
     pub(super) protocols: Vec<Vec<u8>>,
     /// `None` if clients need no certificate.
@@ -87,9 +90,16 @@ pub(super) struct Listener {
 
 impl Listener {
     /// Configures one handshake with the current CA bundle.
-    fn acceptor(&self, rejection: RejectionSlot) -> TlsAcceptor {
-        let builder = self.builder.clone();
-        let mut storage = Arc::clone(&self.sessions);
+    fn config(&self, rejection: RejectionSlot, is_name_hidden: bool) -> Arc<ServerConfig> {
+        let (builder, mut storage): (_, Arc<dyn StoresServerSessions>) = if is_name_hidden {
+            // Resumption hashes a truncated ClientHello, which cannot be restored.
+            (
+                self.restoring_builder.clone(),
+                Arc::new(NoServerSessionStorage {}),
+            )
+        } else {
+            (self.builder.clone(), Arc::clone(&self.sessions))
+        };
         let builder = match self.trust.as_ref().map(TrustStore::current) {
             Some(roots) => {
                 let sessions = Arc::new(Sessions::new(storage, roots.generation));
@@ -98,6 +108,7 @@ impl Listener {
                     roots,
                     sessions,
                     rejection,
+                    is_name_hidden,
                 }))
             }
             None => builder.with_no_client_auth(),
@@ -105,7 +116,7 @@ impl Listener {
         let mut config = builder.with_cert_resolver(self.certificate.clone());
         config.session_storage = storage;
         config.alpn_protocols.clone_from(&self.protocols);
-        Arc::new(config).into()
+        Arc::new(config)
     }
 }
 
@@ -135,11 +146,8 @@ impl ServerTls {
         S: AsyncRead + AsyncWrite + Unpin,
     {
         let rejection = RejectionSlot::default();
-        let accepted = self
-            .listener
-            .acceptor(rejection.clone())
-            .accept(stream)
-            .await;
+        let configure = |is_name_hidden| self.listener.config(rejection.clone(), is_name_hidden);
+        let accepted = hello::accept(stream, configure).await;
         let stream = accepted.map_err(|error| rejection.explain(error))?;
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
         self.checks.check(chain, remote).await?;

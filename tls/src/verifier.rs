@@ -8,6 +8,7 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
 use super::sessions::Sessions;
+use super::sni;
 use super::suites::TlsVersion;
 use super::trust::Roots;
 use super::x509::certificate::Certificate;
@@ -49,21 +50,12 @@ pub(super) struct ClientVerifier {
     pub(super) roots: Arc<Roots>,
     pub(super) sessions: Arc<Sessions>,
     pub(super) rejection: RejectionSlot,
+    pub(super) is_name_hidden: bool,
 }
 
 /// The methods that both rustls traits require.
 macro_rules! signature_methods {
     () => {
-        fn verify_tls12_signature(
-            &self,
-            message: &[u8],
-            leaf: &CertificateDer<'_>,
-            signed: &DigitallySignedStruct,
-        ) -> Result<HandshakeSignatureValid, Error> {
-            verify_signature(TlsVersion::V12, message, leaf, signed)
-                .map_err(|rejection| self.rejection.record(rejection))
-        }
-
         fn verify_tls13_signature(
             &self,
             message: &[u8],
@@ -97,6 +89,16 @@ impl ServerCertVerifier for ServerVerifier {
         Ok(ServerCertVerified::assertion())
     }
 
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_signature(TlsVersion::V12, message, leaf, signed)
+            .map_err(|rejection| self.rejection.record(rejection))
+    }
+
     signature_methods!();
 }
 
@@ -115,6 +117,22 @@ impl ClientCertVerifier for ClientVerifier {
             .map_err(|rejection| self.rejection.record(rejection))?;
         self.sessions.expire_at(u64::try_from(expires).unwrap_or(0));
         Ok(ClientCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        // In TLS 1.2, the client signs the transcript itself.
+        let message = if self.is_name_hidden {
+            sni::restore(message)
+        } else {
+            message.into()
+        };
+        verify_signature(TlsVersion::V12, &message, leaf, signed)
+            .map_err(|rejection| self.rejection.record(rejection))
     }
 
     signature_methods!();

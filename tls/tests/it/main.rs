@@ -3,4 +3,5 @@
 
 mod pki;
 mod rotation;
+mod server_name;
 mod verification;
