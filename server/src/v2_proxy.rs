@@ -50,7 +50,7 @@ pub(crate) fn run(mut config: Config) -> Result<(), StartError> {
     let runtime = runtime.map_err(|error| failed(&error))?;
     runtime.block_on(async {
         own_certificates::complete(&mut config)?;
-        let ports = ports::bind_clients(&mut config)?;
+        let ports = ports::bind_clients(&mut config, false)?;
         let members = Arc::new(open_members(&config).await?);
         let handler = Handler::new(
             Arc::clone(&members),

@@ -44,7 +44,7 @@ pub(crate) fn run(args: &[OsString]) -> ExitCode {
 async fn serve(start: Start, mut listening: Config) -> Result<(), String> {
     let failed = |error: &dyn std::fmt::Display| error.to_string();
     own_certificates::complete(&mut listening).map_err(|e| failed(&e))?;
-    let ports = ports::bind_clients(&mut listening).map_err(|e| failed(&e))?;
+    let ports = ports::bind_clients(&mut listening, true).map_err(|e| failed(&e))?;
     let client = start.client().await?;
     let proxy_options = start.options();
     let proxy = Arc::new(Proxy::new(&proxy_options, client));

@@ -40,8 +40,18 @@ pub(crate) struct ClientPorts {
 }
 
 /// Binds what clients use. Must be called within a tokio runtime.
-pub(crate) fn bind_clients(config: &mut Config) -> Result<ClientPorts, StartError> {
-    let tls = server(client_tls(config), HTTP)?;
+///
+/// With `from_anywhere`, the client ports do not compare a client's certificate with its address.
+pub(crate) fn bind_clients(
+    config: &mut Config,
+    from_anywhere: bool,
+) -> Result<ClientPorts, StartError> {
+    let files = client_tls(config).cloned().map(|mut files| {
+        files.skip_client_san_verification |= from_anywhere;
+        files
+    });
+    let tls = server(files.as_ref(), HTTP)?;
+    let metrics_tls = server(client_tls(config), HTTP)?;
     let max_connections = max_connections();
     let client = bind(
         &mut config.listen_client_urls,
@@ -53,7 +63,7 @@ pub(crate) fn bind_clients(config: &mut Config) -> Result<ClientPorts, StartErro
         client: client.map(|port| port.limited(max_connections)).collect(),
         metrics: bind(
             &mut config.listen_metrics_urls,
-            tls.as_ref(),
+            metrics_tls.as_ref(),
             config.socket_reuse_port,
         )?,
     })

@@ -269,3 +269,26 @@ fn health_and_metrics_are_served_beside_grpc() {
     drop(proxied.server);
     assert_eq!(get("/health").0, 503);
 }
+
+#[test]
+fn a_client_certificate_may_name_another_address() {
+    let dir = scratch();
+    let authority = crate::certificates::Authority::new(dir.path());
+    let server = authority.issue("", 1, &[[127, 0, 0, 1].into()]);
+    let user = authority.issue("user", 2, &[[192, 0, 2, 1].into()]);
+    let proxied = proxied(&[
+        &format!("--cert-file={}", server.cert),
+        &format!("--key-file={}", server.key),
+        &format!("--trusted-ca-file={}", authority.ca()),
+    ]);
+    let mut config = Config::new([format!("https://{}", proxied.address)]);
+    config.tls = Some(TlsFiles {
+        cert: user.cert.into(),
+        key: user.key.into(),
+        skip_server_verification: true,
+        ..TlsFiles::default()
+    });
+    block_on(async {
+        Client::new(&config).unwrap().put("k", "v").await.unwrap();
+    });
+}
