@@ -7,6 +7,8 @@
 //! 1. Input of any kind gives a value or an error, never a panic.
 //! 2. The memory used is bounded by the length of the text: aliases may copy [`MAX_COPIES`] values in all.
 
+mod spacing;
+
 use std::collections::BTreeMap;
 
 use saphyr_parser::{Event, Parser, ScalarStyle, Tag};
@@ -61,8 +63,9 @@ struct Reader {
 /// # Errors
 /// What is wrong, and in which line.
 pub(super) fn parse(text: &str) -> Result<Value, String> {
+    let text = spacing::normalize(text);
     let mut reader = Reader::default();
-    let mut parser = Parser::new_from_str(text);
+    let mut parser = Parser::new_from_str(&text);
     while let Some(event) = parser.next_event() {
         let (event, span) =
             event.map_err(|e| format!("line {}: {}", e.marker().line(), e.info()))?;

@@ -119,3 +119,42 @@ fn what_cannot_be_read_is_refused_with_its_line() {
         );
     }
 }
+
+#[test]
+fn spacing_is_as_lenient_as_in_etcd() {
+    for (lenient, strict) in [
+        ("a: \"b,\\\nc\"", "a: b,c"),
+        (
+            "a: \"b\\\"\r\n\r\nc\\\\\"\r\nd: e",
+            "a: \"b\\\"\\nc\\\\\"\nd: e",
+        ),
+        ("a:\n  b: 'c''\nd\n\te'\n  f: g", "a: {b: c' d e, f: g}"),
+        (
+            "a: \"b\"# c\nd: '\u{e9}#'#\ne: [f]# g\nh: i#j",
+            "{a: b, d: \u{e9}#, e: [f], h: i#j}",
+        ),
+        ("a: >-# b\n  c\n  'd'#", "a: c 'd'#"),
+        (
+            "a:\n  b: [\nc,# x\n\"d\",\n\te\n]\nf: g",
+            "{a: {b: [c, d, e]}, f: g}",
+        ),
+        ("a: {\nb: c,\n\td: e\n}", "a: {b: c, d: e}"),
+    ] {
+        let before = "# gr\u{f6}\u{df}e\nx: \u{e9} # \u{fc}\ny: |\n  \u{f6}\nz: \u{e4}\n";
+        let Value::Map(expected) = parse(strict).unwrap() else {
+            panic!("{strict}")
+        };
+        match parse(&format!("{before}{lenient}")) {
+            Ok(Value::Map(entries)) => assert_eq!(entries[3..], expected, "{lenient}"),
+            other => panic!("{lenient}: {other:?}"),
+        }
+    }
+    for invalid in [
+        "a: 'b\nc: d",
+        "a: [b,\nc: d",
+        "a:\n\tb: c",
+        "a:\n  b: 'c'\n d: e",
+    ] {
+        assert!(parse(invalid).is_err(), "{invalid}");
+    }
+}
