@@ -1,8 +1,7 @@
 //! `--config-file`: a member configured by a file instead of flags and variables.
 //!
-//! As in etcd, a file replaces them all: whatever else was typed or stands in the environment has no effect, save a few
-//! flags that etcd's file has no keys for ([`applies_with_file`]). [`settings`] turns keys into flags, so that both ways share every
-//! check.
+//! As in etcd, a file replaces etcd's flags and variables. Varve's own flags and their variables still apply
+//! ([`applies_with_file`]). [`settings`] turns keys into flags, so that both ways share every check.
 
 pub(super) mod settings;
 mod yaml;
@@ -18,7 +17,7 @@ use super::error::ConfigError;
 use super::flags::Flags;
 use super::known::Refusal;
 use super::warning::Warning;
-use super::{Run, build, known};
+use super::{Run, build, known, variables};
 use settings::{CLIENT_ALLOWED_CN, CLIENT_SKIP_SAN, Setting};
 
 /// Whether a flag still applies when a file is used: Varve's own flags, and two that etcd has no keys for.
@@ -148,6 +147,11 @@ pub(super) fn configure(
             },
         }
     }
+    args.extend(variables::read_own(
+        &environment.variables,
+        given.union(&typed.given),
+        &mut warnings,
+    )?);
     args.extend(typed.args.iter().filter(|arg| is_beside(arg)).cloned());
     let mut flags = Flags::read(&args).map_err(|e| wrong(reason(&e)))?;
     flags.inherited = given;
@@ -176,7 +180,9 @@ fn ignored(typed: &Typed, environment: &Environment) -> Vec<String> {
         .iter()
         .map(|(name, _)| name)
         .filter(|name| name.starts_with("ETCD_") && *name != "ETCD_CONFIG_FILE")
-        .filter(|name| !known::FOREIGN_VARIABLES.contains(&name.as_str()));
+        .filter(|name| {
+            !variables::is_own(name) && !known::FOREIGN_VARIABLES.contains(&name.as_str())
+        });
     flags.chain(variables.cloned()).collect()
 }
 

@@ -90,6 +90,32 @@ pub(super) fn read(
     Ok((args, inherited))
 }
 
+/// Whether a variable belongs to a flag that only Varve has.
+pub(super) fn is_own(name: &str) -> bool {
+    known::OWN.iter().any(|flag| variable_of(flag) == name)
+}
+
+/// Returns only the variables of Varve's own flags as arguments. The flags in `given` take precedence.
+pub(super) fn read_own<'a>(
+    variables: &[(String, String)],
+    given: impl Iterator<Item = &'a String>,
+    warnings: &mut Vec<Warning>,
+) -> Result<Vec<String>, ConfigError> {
+    let own: Vec<_> = variables
+        .iter()
+        .filter(|(name, _)| is_own(name))
+        .cloned()
+        .collect();
+    let mut typed = argv::typed(&[]);
+    typed.given = given
+        .filter(|flag| known::OWN.contains(&flag.as_str()))
+        .cloned()
+        .collect();
+    let (args, _) = read(&own, &mut typed)?;
+    warnings.append(&mut typed.warnings);
+    Ok(args)
+}
+
 /// Explains why a variable cannot be meant for the Varve flag of the same name.
 fn collision(flag: &str, value: &str, set: &BTreeSet<&str>) -> Option<String> {
     match flag {

@@ -159,3 +159,29 @@ fn a_file_is_named_by_flag_or_variable() {
         parse(&[], missing.to_str().unwrap()).contains("failed to read the configuration file")
     );
 }
+
+#[test]
+fn varve_only_variables_apply_unless_the_file_or_a_flag_sets_them() {
+    let variables = [
+        ("ETCD_ARCHIVE", "file:///archive"),
+        ("ETCD_AUDIT_LOG_MAX_FILES", "3"),
+        ("ETCD_AUTO_REJOIN", "true"),
+        ("ETCD_AUTO_REPAIR", "false"),
+        ("ETCD_BACKEND", "http://unrelated"),
+    ];
+    let Run { config, warnings } = beside(
+        "audit-log: a.log\nauto-repair: true",
+        &["--auto-rejoin=false"],
+        &variables,
+    )
+    .unwrap();
+    assert!(config.archive.is_some() && config.auto_repair && !config.auto_rejoin);
+    assert_eq!(config.limits.audit_log_max_files, 3);
+    assert_eq!(warnings[0].to_string(), "read the configuration file f");
+    for (name, _) in &variables[2..] {
+        assert!(
+            format!("{warnings:?}").contains(&format!("ignoring {name}: ")),
+            "{warnings:?}"
+        );
+    }
+}
