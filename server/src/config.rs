@@ -3,7 +3,7 @@
 //! Called once by `main` before anything is opened; everything else reads the resulting [`Config`].
 //!
 //! # Invariants
-//! 1. Parsing is a function of its arguments and of the configuration file they name: no process state, no clock.
+//! 1. Parsing is a function of its arguments and of the files they name: no process state, no clock.
 //!    The exceptions: an invalid `--initial-cluster` is accepted if the member already has a WAL, the directory of
 //!    `--audit-log` must exist, and the default of `--max-in-flight-bytes` follows the cgroup's memory limit.
 //! 2. Nothing accepted is ignored. A flag of etcd without an implementation is refused by name,
@@ -34,6 +34,7 @@ mod http_proxy;
 mod known;
 mod limits;
 pub(crate) mod log_text;
+mod proxy_variables;
 mod tls;
 mod traces;
 mod url_list;
@@ -59,6 +60,7 @@ use flags::Flags;
 pub(crate) use gates::Gate;
 use gates::Gates;
 pub use http_proxy::{HttpProxyConfig, ProxyMode};
+pub(crate) use limits::LimitLists;
 pub use varve_state::{
     AuthConfig, CompatVersion, EngineKind, InitialCluster, JwtConfig, TokenKind,
 };
@@ -335,7 +337,11 @@ impl Config {
             )));
         }
         if let Some(path) = file::named(&flags, environment) {
-            let run = file::load(&path, &typed, environment)?;
+            let mut run = file::load(&path, &typed, environment)?;
+            run.warnings.extend(proxy_variables::warning(
+                &run.config.initial_cluster,
+                environment,
+            ));
             return Ok(Parsed::Run(Box::new(run)));
         }
         let (mut all, inherited) = variables::read(&environment.variables, &mut typed)?;
@@ -345,6 +351,10 @@ impl Config {
         flags.unsupported = typed.not_yet;
         let mut warnings = typed.warnings;
         let config = build::build(flags, environment.default_host, &mut warnings)?;
+        warnings.extend(proxy_variables::warning(
+            &config.initial_cluster,
+            environment,
+        ));
         Ok(Parsed::Run(Box::new(Run { config, warnings })))
     }
 

@@ -31,6 +31,7 @@ pub(crate) mod comparison;
 pub(crate) mod corruption;
 pub(crate) mod lease_expiry;
 pub(crate) mod lease_keeper;
+pub(crate) mod limits_file;
 pub(crate) mod nospace;
 pub(crate) mod promotion;
 pub(crate) mod publish;

@@ -3,17 +3,20 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::SeqCst;
 
+use arc_swap::ArcSwap;
 use bytes::Bytes;
 use varve_mvcc::{RangeOptions, Store};
 use varve_proto::etcdserverpb::PutRequest;
 use varve_rpc::{Code, Status};
 use varve_state::apply::{FlatTxn, Op};
 
+use crate::observe::metrics::LimitUsage;
+
 /// About what a stored key adds to its name and value: revisions, version and field tags.
 const KEY_OVERHEAD: usize = 16;
 
-#[derive(Debug)]
-pub(crate) struct PrefixQuotas(Vec<Arc<Quota>>);
+#[derive(Debug, Default)]
+pub(crate) struct PrefixQuotas(ArcSwap<Vec<Quota>>);
 
 #[derive(Debug)]
 struct Quota {
@@ -22,35 +25,60 @@ struct Quota {
     end: Bytes,
     limit: u64,
     /// Bytes that this member has admitted but not yet applied.
-    in_flight: AtomicU64,
+    in_flight: Arc<AtomicU64>,
+}
+
+impl Quota {
+    fn used(&self, store: &Store) -> u64 {
+        store.read().range_size(&self.start, &self.end).bytes
+    }
 }
 
 /// Counts a write against a quota until it has been applied.
 #[derive(Debug)]
 pub(crate) struct Reservation {
-    quota: Arc<Quota>,
+    in_flight: Arc<AtomicU64>,
     bytes: u64,
 }
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        self.quota.in_flight.fetch_sub(self.bytes, SeqCst);
+        self.in_flight.fetch_sub(self.bytes, SeqCst);
     }
 }
 
 impl PrefixQuotas {
     pub(crate) fn new(limits: &[(String, u64)]) -> Self {
+        let quotas = Self::default();
+        quotas.set(limits);
+        quotas
+    }
+
+    /// Replaces the quotas. A prefix that still has one keeps its reservations.
+    pub(crate) fn set(&self, limits: &[(String, u64)]) {
+        let old = self.0.load();
         let quotas = limits.iter().map(|(prefix, limit)| {
             let range = RangeOptions::prefix(prefix.clone());
-            Arc::new(Quota {
+            let old = old.iter().find(|quota| quota.prefix == *prefix);
+            Quota {
                 prefix: prefix.clone(),
                 start: range.key,
                 end: range.end,
                 limit: *limit,
-                in_flight: AtomicU64::new(0),
-            })
+                in_flight: old.map_or_else(Arc::default, |old| Arc::clone(&old.in_flight)),
+            }
         });
-        Self(quotas.collect())
+        self.0.store(Arc::new(quotas.collect()));
+    }
+
+    /// Each quota with the live bytes under its prefix.
+    pub(crate) fn usage(&self, store: &Store) -> Vec<LimitUsage> {
+        let usage = |quota: &Quota| LimitUsage {
+            name: quota.prefix.clone(),
+            limit: quota.limit,
+            used: quota.used(store),
+        };
+        self.0.load().iter().map(usage).collect()
     }
 
     /// Reserves what the puts add under each prefix. A put that does not grow its key is always allowed.
@@ -60,7 +88,7 @@ impl PrefixQuotas {
         puts: &(impl Iterator<Item = &'a PutRequest> + Clone),
     ) -> Result<Vec<Reservation>, Status> {
         let mut reservations = Vec::new();
-        for quota in &self.0 {
+        for quota in self.0.load().iter() {
             let mut bytes = 0;
             for put in puts
                 .clone()
@@ -77,11 +105,11 @@ impl PrefixQuotas {
             // Reserve before reading the store, so that a write that is applied in between is not missed.
             let in_flight = quota.in_flight.fetch_add(bytes, SeqCst) + bytes;
             reservations.push(Reservation {
-                quota: Arc::clone(quota),
+                in_flight: Arc::clone(&quota.in_flight),
                 bytes,
             });
-            if store.read().range_size(&quota.start, &quota.end).bytes + in_flight > quota.limit {
-                let Quota { prefix, limit, .. } = &**quota;
+            if quota.used(store) + in_flight > quota.limit {
+                let Quota { prefix, limit, .. } = quota;
                 return Err(Status::new(
                     Code::ResourceExhausted,
                     format!(

@@ -8,6 +8,7 @@ use varve_state::auth::Identity;
 
 use crate::admission::cost::{Demand, READ_SLOT};
 use crate::admission::gate::Permit;
+use crate::member::core::Core;
 use crate::member::quota::COMPACTOR_KEY;
 use crate::member::work::Work;
 
@@ -23,8 +24,22 @@ const WATCHER_SAMPLING: u32 = 64;
 pub(super) const MAX_EXEMPT_BYTES: usize = 4096;
 
 /// Whether a read is the health check of `etcdctl endpoint health` or of Kubernetes.
-pub(super) fn is_health_check(range: &RangeRequest) -> bool {
-    range.range_end.is_empty() && matches!(&range.key[..], b"health" | b"/registry/health")
+///
+/// Kubernetes reads `health` under its `--etcd-prefix` and never writes it. An existing key of that form belongs to an
+/// application.
+fn is_health_check(core: &Core, who: &Identity, range: &RangeRequest) -> bool {
+    let key = &range.key[..];
+    let is_unused_probe_key = || {
+        key.starts_with(b"/")
+            && key.ends_with(b"/health")
+            && key.len() <= MAX_EXEMPT_BYTES
+            && range.revision == 0
+            // The exemption must not reveal whether a forbidden key exists.
+            && core.auth().check_read(who, &range.key, &range.range_end).is_ok()
+            && matches!(core.store().read().get(&range.key), Ok(None))
+    };
+    range.range_end.is_empty()
+        && (matches!(key, b"health" | b"/registry/health") || is_unused_probe_key())
 }
 
 /// Whether a transaction is the one that Kubernetes' compactor sends before it compacts.
@@ -50,6 +65,23 @@ pub(super) async fn enter(work: &mut Work, ctx: &RequestCtx) -> Result<Identity,
     let who = work.core.identify(ctx).await?;
     work.enter(work.core.client(ctx, &who.user)).await?;
     Ok(who)
+}
+
+/// Like [`enter`], except that a health check is exempt. Also returns whether the read is one.
+pub(super) async fn enter_read(
+    work: &mut Work,
+    ctx: &RequestCtx,
+    range: &RangeRequest,
+) -> Result<(Identity, bool), Status> {
+    let who = work.core.identify(ctx).await?;
+    let client = work.core.client(ctx, &who.user);
+    let is_exempt = is_health_check(&work.core, &who, range);
+    if is_exempt {
+        work.client = Some(client);
+    } else {
+        work.enter(client).await?;
+    }
+    Ok((who, is_exempt))
 }
 
 /// Adds the watchers of the keys and ranges that a write changes to its demand.

@@ -49,12 +49,7 @@ async fn read(
         check_voter(core)?;
         work.linearizable_read().await?;
     }
-    let is_exempt = admit::is_health_check(request);
-    let who = if is_exempt {
-        admit::exempt(work, ctx).await?
-    } else {
-        admit::enter(work, ctx).await?
-    };
+    let (who, is_exempt) = admit::enter_read(work, ctx, request).await?;
     core.auth()
         .check_read(&who, &request.key, &request.range_end)?;
     let began = Instant::now();

@@ -1,15 +1,13 @@
 //! What the operational endpoints learn about the member.
 use std::sync::Arc;
 
-use varve_archive::{format_time, unix_ms};
 use varve_mvcc::RangeOptions;
 use varve_proto::etcdserverpb::{AlarmMember, AlarmType};
 use varve_raftnode::ClusterProgress;
 use varve_rpc::{Budget, Status};
 
-use crate::listen::http::{Probe, When};
+use crate::listen::http::Probe;
 use crate::member::core::Core;
-use crate::member::times::Unknown;
 use crate::observe::metrics::{AlarmSample, Sample, StoreSample};
 
 fn kind(alarm: &AlarmMember) -> &'static str {
@@ -54,28 +52,6 @@ impl Probe for CoreProbe {
         self.core.schema_version()
     }
 
-    fn revision_at(&self, when: When) -> Result<(i64, u64), String> {
-        let (now, times) = (unix_ms(), self.core.times());
-        let time = match when {
-            When::At(time) => time,
-            When::Ago(ago) => now.saturating_sub(ago),
-        };
-        let found = times.at(time, now).map_err(|unknown| match unknown {
-            Unknown::Later => format!("{} is in the future", format_time(time)),
-            Unknown::Earlier { first_ms } => format!(
-                "this member's revision timestamps start at {}; for earlier times, restore from an archive with \
-             varveutl restore --to-time",
-                format_time(first_ms)
-            ),
-            Unknown::Away { from_ms, to_ms } => format!(
-                "this member was down or lagging between {} and {}; try another member",
-                format_time(from_ms),
-                format_time(to_ms)
-            ),
-        })?;
-        Ok((found.revision, found.time_ms))
-    }
-
     fn sample(&self) -> Sample {
         let core = &self.core;
         let raft = core.raft_status();
@@ -106,6 +82,8 @@ impl Probe for CoreProbe {
             },
             peers: core.links().figures(),
             clients: self.budget.stats(),
+            rates: core.admission().rates.usage(std::time::Instant::now()),
+            quotas: core.admission().prefixes.usage(core.store()),
             store: store_sample(core),
         }
     }

@@ -179,8 +179,15 @@ async fn may_watch(
 ) -> Result<Option<Arc<Client>>, Status> {
     let mut work = Work::new(core, Instant::now());
     (work.key, work.request_bytes) = (options.key.clone(), options.key.len() + options.end.len());
-    let who = admit::enter(&mut work, ctx).await?;
-    core.access(&who).range(&options.key, &options.end)?;
+    let who = admit::exempt(&mut work, ctx).await?;
+    // Checked first, because the credentials can become outdated during a long wait.
+    let permitted = core.access(&who).range(&options.key, &options.end);
+    let rates = &core.admission().rates;
+    if let Some(client) = work.client.as_ref().filter(|_| !rates.is_empty()) {
+        let _waiting = core.metrics().admission().waiting();
+        Box::pin(rates.admit_watch(&client.principal)).await;
+    }
+    permitted?;
     if options.start_revision > 0 {
         let view = core.store().read();
         let missed = view.revision() - options.start_revision.max(view.compact_revision());

@@ -42,6 +42,7 @@ pub fn cgroup_limit(data: &[u8]) -> Option<u64> {
 
 /// Reads `data` as a configuration file. Returns whether it is valid, and panics if a setting has no key or no flag.
 pub fn config_file(data: &[u8]) -> bool {
+    drop(limits::LimitLists::parse(&String::from_utf8_lossy(data)));
     let Ok(read) = settings::read(&String::from_utf8_lossy(data)) else {
         return false;
     };
@@ -74,6 +75,7 @@ fn parse<'a>(args: impl Iterator<Item = &'a str>) -> Option<LimitConfig> {
     let mut flags = LimitFlags::from_arg_matches(&command.try_get_matches_from(args).ok()?).ok()?;
     // The result must not depend on the files of the host.
     flags.audit_log = flags.audit_log.map(|_| "audit.log".to_owned());
+    flags.limits_file = None;
     limits::read(&flags).ok()
 }
 

@@ -143,6 +143,7 @@ pub(crate) const OWN: &[&str] = &[
     "console",
     "disable-actions",
     "fair-admission",
+    "limits-file",
     "max-in-flight-bytes",
     "nospace-auto-compact",
     "prefix-quota",

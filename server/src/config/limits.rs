@@ -6,6 +6,7 @@ use std::time::Duration;
 use varve_syntax::{parse_bool, parse_days, parse_digits, parse_uint};
 
 use super::error::ConfigError;
+use super::file::settings::{self, Setting};
 
 const DEFAULT_AUDIT_LOG_BYTES: u64 = 100 << 20;
 const DEFAULT_AUDIT_LOG_FILES: usize = 5;
@@ -45,6 +46,10 @@ pub(crate) struct LimitFlags {
     /// that would exceed it. Can be repeated (default: unlimited)
     #[arg(long, value_name = "PREFIX=SIZE,...", value_parser = parse_quotas)]
     pub prefix_quota: Vec<Pairs<u64>>,
+    /// YAML file with the keys user-rate-limit and prefix-quota, used instead of those flags. Changes to the file take
+    /// effect without a restart
+    #[arg(long, value_name = "PATH")]
+    pub limits_file: Option<String>,
     /// Write an audit log to this file, as JSON lines without values or secrets. Its directory must exist (default:
     /// disabled)
     #[arg(long, value_name = "PATH")]
@@ -74,6 +79,8 @@ pub(crate) struct LimitConfig {
     pub user_rate_limits: Vec<(String, u32)>,
     /// Maximum live bytes by key prefix.
     pub prefix_quotas: Vec<(String, u64)>,
+    /// If set, the two lists above are this file's contents at startup.
+    pub limits_file: Option<PathBuf>,
     /// The audit log file; `None` disables auditing.
     pub audit_log: Option<PathBuf>,
     /// Size at which the audit log is rotated.
@@ -82,6 +89,49 @@ pub(crate) struct LimitConfig {
     pub audit_log_max_files: usize,
     /// Minimum age of the history that is compacted when the database is nearly full; `None` disables this.
     pub nospace_auto_compact: Option<Duration>,
+}
+
+/// The limits that can change while a member runs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct LimitLists {
+    pub rates: Vec<(String, u32)>,
+    pub quotas: Vec<(String, u64)>,
+}
+
+impl LimitLists {
+    /// Reads `--limits-file`.
+    pub(crate) fn load(path: &Path) -> Result<Self, String> {
+        std::fs::read_to_string(path)
+            .map_err(|error| error.to_string())
+            .and_then(|text| Self::parse(&text))
+            .map_err(|why| format!("failed to load the limits file {}: {why}", path.display()))
+    }
+
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
+        let unknown =
+            |key| format!("expected user-rate-limit or prefix-quota, found the key {key:?}");
+        let read = settings::read(text.trim_start_matches('\u{feff}'))?;
+        let stale = read.stale.into_iter().map(|(key, _)| key);
+        if let Some(key) = stale.chain(read.unknown).next() {
+            return Err(unknown(key));
+        }
+        let mut flags = LimitFlags::default();
+        for Setting { key, flag, value } in read.known {
+            match flag {
+                "user-rate-limit" => flags.user_rate_limit.push(parse_rates(&value)?),
+                "prefix-quota" => flags.prefix_quota.push(parse_quotas(&value)?),
+                _ => return Err(unknown(key)),
+            }
+        }
+        Self::from_flags(&flags).map_err(|error| error.to_string())
+    }
+
+    fn from_flags(flags: &LimitFlags) -> Result<Self, ConfigError> {
+        Ok(Self {
+            rates: merge("--user-rate-limit", &flags.user_rate_limit)?,
+            quotas: merge("--prefix-quota", &flags.prefix_quota)?,
+        })
+    }
 }
 
 pub(super) fn read(flags: &LimitFlags) -> Result<LimitConfig, ConfigError> {
@@ -95,10 +145,21 @@ pub(super) fn read(flags: &LimitFlags) -> Result<LimitConfig, ConfigError> {
         }
         None => {}
     }
+    let mut lists = LimitLists::from_flags(flags)?;
+    let limits_file = flags.limits_file.as_deref().filter(|path| !path.is_empty());
+    if let Some(path) = limits_file {
+        if !(lists.rates.is_empty() && lists.quotas.is_empty()) {
+            return Err(ConfigError::Invalid(
+                "--limits-file cannot be combined with --user-rate-limit or --prefix-quota; move them into the file".to_owned(),
+            ));
+        }
+        lists = LimitLists::load(Path::new(path)).map_err(ConfigError::Invalid)?;
+    }
     Ok(LimitConfig {
         fair_admission: flags.fair_admission.unwrap_or(true),
-        user_rate_limits: merge("--user-rate-limit", &flags.user_rate_limit)?,
-        prefix_quotas: merge("--prefix-quota", &flags.prefix_quota)?,
+        user_rate_limits: lists.rates,
+        prefix_quotas: lists.quotas,
+        limits_file: limits_file.map(PathBuf::from),
         audit_log: audit_log.map(PathBuf::from),
         audit_log_max_bytes: flags.audit_log_max_bytes.unwrap_or(DEFAULT_AUDIT_LOG_BYTES),
         audit_log_max_files: flags.audit_log_max_files.unwrap_or(DEFAULT_AUDIT_LOG_FILES),
@@ -170,11 +231,24 @@ fn parse_pairs<T>(
             .map(|(name, limit)| (name.trim(), limit.trim()))
             .filter(|(name, _)| !name.is_empty())
             .ok_or_else(|| format!("expected {form}, found {item:?}"))?;
+        if contains_item(name) {
+            return Err(format!(
+                "expected {form} items separated by commas, found {item:?}"
+            ));
+        }
         let limit = parse_limit(limit).map_err(|why| format!("{name:?}: {why}"))?;
         Ok((name.to_owned(), limit))
     };
     let items: Result<_, String> = text.split(',').map(parse).collect();
     items.map(Pairs)
+}
+
+/// Whether a name contains a limit that is followed by a wrong separator, as the name in `a=1 b=2` does.
+fn contains_item(name: &str) -> bool {
+    name.split('=').skip(1).map(str::trim_start).any(|rest| {
+        rest.starts_with(|c: char| c.is_ascii_digit())
+            && rest.contains(|c: char| c.is_whitespace() || ";|&".contains(c))
+    })
 }
 
 fn parse_rates(text: &str) -> Result<Pairs<u32>, String> {

@@ -32,7 +32,7 @@ use archive::Archive;
 pub(crate) use faults::Action;
 use faults::Faults;
 use limits::{AdmissionMetrics, QuotaMetrics};
-pub(crate) use limits::{AuditMetrics, Limit};
+pub(crate) use limits::{AuditMetrics, Limit, LimitUsage};
 pub(crate) use sample::{AlarmSample, Sample, StoreSample};
 use series::{Disk, Server, Store};
 use since_37::Since37;
@@ -133,7 +133,9 @@ impl Metrics {
             archive.refresh();
         }
         let mut out = Vec::with_capacity(128 * 1024);
-        TextEncoder::new().encode(&self.registry.gather(), &mut out)?;
+        let mut families = self.registry.gather();
+        families.extend(limits::usage_series(&sample.rates, &sample.quotas));
+        TextEncoder::new().encode(&families, &mut out)?;
         network::write(
             &mut out,
             sample.member_id,

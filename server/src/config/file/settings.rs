@@ -87,6 +87,7 @@ const NAMED_AS_FLAGS: &[(Kind, &[&str])] = &[
             "initial-cluster",
             "initial-cluster-state",
             "initial-cluster-token",
+            "limits-file",
             "listen-client-http-urls",
             "listen-client-urls",
             "listen-metrics-urls",

@@ -86,6 +86,11 @@ fn invalid_limits_are_rejected_with_their_cause() {
         ("--user-rate-limit=ci=0", "expected 1 to 4294967295"),
         ("--user-rate-limit=ci=1,", "expected USER=PER_SECOND"),
         ("--user-rate-limit=a=1,a=2", "lists \"a\" more than once"),
+        ("--user-rate-limit=ci=1 *=2", "separated by commas"),
+        ("--user-rate-limit=a=1,b = 2;c=3", "separated by commas"),
+        ("--prefix-quota=/a/=1MiB\n/b/=2MiB", "separated by commas"),
+        ("--prefix-quota=/a/=1.5G|/b/=2MiB", "separated by commas"),
+        ("--limits-file=/nonexistent", "limits file /nonexistent: "),
         ("--prefix-quota==5", "expected PREFIX=SIZE"),
         ("--prefix-quota=/a=0MiB", "greater than 0"),
         ("--prefix-quota=/a=1.5GiB", "expected a whole number"),
@@ -123,4 +128,28 @@ fn the_in_flight_default_follows_the_memory_limit() {
     assert_eq!(bytes(None, Some(256 << 20)), 64 << 20);
     assert_eq!(bytes(None, Some(4096)), 1 << 20);
     assert_eq!(bytes(Some(1 << 30), Some(256 << 20)), 1 << 30);
+}
+
+#[test]
+fn names_may_contain_spaces_and_equals_signs() {
+    let lists =
+        LimitLists::parse("user-rate-limit: O=Acme Inc=5\nprefix-quota: [/shard=1/=7]").unwrap();
+    assert_eq!(lists.rates, [("O=Acme Inc".to_owned(), 5)]);
+    assert_eq!(lists.quotas, [("/shard=1/".to_owned(), 7)]);
+}
+
+#[test]
+fn a_limits_file_holds_only_limits_and_excludes_their_flags() {
+    for (text, cause) in [
+        ("prefix-quotas: /a=1", "found the key \"prefix-quotas\""),
+        ("name: a", "found the key \"name\""),
+        ("prefix-quota: {a: 1}", "must be a list"),
+        ("prefix-quota: a=1\nprefix-quota: a=2", "more than once"),
+        ("user-rate-limit:\n  a=1\n  b=2", "separated by commas"),
+    ] {
+        let error = LimitLists::parse(text).unwrap_err();
+        assert!(error.contains(cause), "{text}: {error}");
+    }
+    let error = parse_with(&["--limits-file=f", "--prefix-quota=a=1"], &[]).unwrap_err();
+    assert!(error.to_string().contains("cannot be combined"), "{error}");
 }

@@ -1,6 +1,54 @@
 //! Metrics of admission, the quota's reserve and the audit log.
+use std::time::Instant;
+
+use prometheus::proto::MetricFamily;
 use prometheus::{Counter, IntCounter, IntCounterVec, IntGauge};
-use varve_telemetry::Registrar;
+use varve_telemetry::{Registrar, saturating};
+
+/// A rate limit in requests per second, or a prefix quota in bytes.
+#[derive(Clone, Debug)]
+pub(crate) struct LimitUsage {
+    /// The user or the prefix.
+    pub(crate) name: String,
+    pub(crate) limit: u64,
+    pub(crate) used: u64,
+}
+
+/// The series of the current limits. Each scrape builds its own, so a removed limit leaves none behind.
+pub(super) fn usage_series(rates: &[LimitUsage], quotas: &[LimitUsage]) -> Vec<MetricFamily> {
+    let r = Registrar::default();
+    let rate_gauges = [
+        (
+            "varve_user_rate_limit",
+            "Requests per second that a user may send.",
+        ),
+        (
+            "varve_user_rate_used",
+            "Recent requests per second of a user with a limit.",
+        ),
+    ];
+    let quota_gauges = [
+        ("varve_prefix_quota_bytes", "The quota of a key prefix."),
+        (
+            "varve_prefix_quota_used_bytes",
+            "Live bytes under a key prefix with a quota.",
+        ),
+    ];
+    for (gauges, label, rows) in [
+        (rate_gauges, "user", rates),
+        (quota_gauges, "prefix", quotas),
+    ] {
+        let [limit, used] = gauges.map(|(name, help)| r.gauges(name, help, &[label]));
+        for row in rows {
+            limit
+                .with_label_values(&[&row.name])
+                .set(saturating(row.limit));
+            used.with_label_values(&[&row.name])
+                .set(saturating(row.used));
+        }
+    }
+    r.into_registry().gather()
+}
 
 /// What rejected a request.
 #[derive(Clone, Copy, Debug)]
@@ -17,6 +65,7 @@ const LIMITS: [&str; 3] = ["queue", "user_rate", "prefix_quota"];
 pub(crate) struct AdmissionMetrics {
     pub(crate) queued: IntGauge,
     pub(crate) wait_seconds: Counter,
+    pub(crate) limits_file_invalid: IntGauge,
     rejected: IntCounterVec,
 }
 
@@ -39,14 +88,35 @@ impl AdmissionMetrics {
                 "varve_admission_wait_seconds_total",
                 "Time that requests waited for admission.",
             ),
+            limits_file_invalid: r.gauge(
+                "varve_limits_file_invalid",
+                "Whether --limits-file failed to reload, so that earlier limits still apply.",
+            ),
             rejected,
         }
+    }
+
+    /// Counts a request as waiting until the result is dropped.
+    pub(crate) fn waiting(&self) -> Waiting<'_> {
+        self.queued.inc();
+        Waiting(self, Instant::now())
     }
 
     pub(crate) fn reject(&self, limit: Limit) {
         self.rejected
             .with_label_values(&[LIMITS[limit as usize]])
             .inc();
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Waiting<'a>(&'a AdmissionMetrics, Instant);
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        let Self(metrics, began) = self;
+        metrics.queued.dec();
+        metrics.wait_seconds.inc_by(began.elapsed().as_secs_f64());
     }
 }
 

@@ -2,6 +2,8 @@
 
 use varve_rpc::BudgetStats;
 
+use super::limits::LimitUsage;
+
 /// State of the whole member at one scrape.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Sample {
@@ -21,6 +23,8 @@ pub(crate) struct Sample {
     pub(crate) peers: varve_raftnode::PeerFigures,
     /// What is in flight to and from clients.
     pub(crate) clients: BudgetStats,
+    pub(crate) rates: Vec<LimitUsage>,
+    pub(crate) quotas: Vec<LimitUsage>,
     pub(crate) store: StoreSample,
 }
 
