@@ -13,7 +13,7 @@ use varve_rpc::{
 };
 
 use super::gateway::Gateway;
-use super::http::{HttpListener, Listener, Operations, Probe, When};
+use super::http::{HttpListener, Listener, Operations, Probe};
 use crate::config::{Config, Environment, Parsed};
 use crate::observe::metrics::{Metrics, Sample};
 
@@ -122,9 +122,6 @@ impl Probe for Nobody {
     }
     fn progress(&self) -> impl Future<Output = Option<ClusterProgress>> + Send {
         ready(None)
-    }
-    fn revision_at(&self, _: When) -> Result<(i64, u64), String> {
-        Err(String::new())
     }
     fn sample(&self) -> Sample {
         Sample::default()

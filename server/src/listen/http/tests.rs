@@ -34,12 +34,6 @@ impl Probe for Fake {
     async fn progress(&self) -> Option<ClusterProgress> {
         (!self.no_leader).then(ClusterProgress::default)
     }
-    fn revision_at(&self, when: When) -> Result<(i64, u64), String> {
-        match when {
-            When::At(time) => Ok((7, time)),
-            When::Ago(_) => Err("nobody knows".to_owned()),
-        }
-    }
     fn sample(&self) -> Sample {
         Sample {
             has_leader: !self.no_leader,
@@ -86,18 +80,6 @@ fn get(probe: Fake, uri: &str) -> (u16, String) {
         response.status().as_u16(),
         String::from_utf8(response.into_body().to_vec()).unwrap(),
     )
-}
-
-#[test]
-fn a_time_has_a_revision_if_somebody_knows_it() {
-    let get = |uri: &str| get(Fake::default(), uri);
-    let found = (200, r#"{"revision":7,"time":99}"#.to_owned());
-    assert_eq!(get("/varve/revision?at=99"), found);
-    let refused = (416, "nobody knows\n".to_owned());
-    assert_eq!(get("/varve/revision?ago=99"), refused);
-    for query in ["", "?at=x", "?at=-1", "?at=1&ago=1"] {
-        assert_eq!(get(&format!("/varve/revision{query}")).0, 400, "{query}");
-    }
 }
 
 #[test]
