@@ -76,6 +76,9 @@ impl DbFile {
             Err(_) => recover::consistent_index(self, console),
         };
         let applied = applied.unwrap_or(0);
+        if Unapplied::is_empty(&dir, applied).unwrap_or(false) {
+            return None;
+        }
         let cause = match Unapplied::read(&dir, applied) {
             Err(error) => format!("{error:#}; check with `etcd-dump-db info --wal-dir DIR`"),
             Ok(wal) => match wal.requests.first() {

@@ -18,7 +18,8 @@ pub(crate) fn pair(bucket: usize, key: &[u8], value: &[u8]) {
     for bucket in schema::ALL_BUCKETS {
         let _is_valid = super::recover::is_valid(bucket, key, &value.to_vec().into());
     }
-    for value in [value, &[b"k8s\0", value].concat()] {
+    let enveloped = [b"k8s\0".as_slice(), value].concat();
+    for value in [value, enveloped.as_slice()] {
         let text = varve_console::decode_kubernetes(value).unwrap_or_default();
         assert!(
             !text.contains(|c: char| c.is_control() && c != '\n'),

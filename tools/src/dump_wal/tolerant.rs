@@ -108,7 +108,7 @@ impl fmt::Display for Gap {
 }
 
 /// The segments of a WAL directory, oldest first, from the one that holds the entry `first_index`.
-fn segments(dir: &Path, first_index: u64) -> Result<Vec<PathBuf>> {
+pub(super) fn segments(dir: &Path, first_index: u64) -> Result<Vec<PathBuf>> {
     let context = || format!("failed to read the WAL in {}", dir.display());
     let names = LookFs::shared().read_dir(dir).with_context(context)?;
     let mut segments: Vec<_> = names

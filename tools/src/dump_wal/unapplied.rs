@@ -6,13 +6,24 @@ use anyhow::Result;
 use prost::Message as _;
 use varve_proto::raftpb::{Entry, HardState};
 use varve_proto::walpb::Snapshot;
-use varve_wal::RecordKind;
+use varve_vfs::OpenOptions;
+use varve_wal::{RecordKind, Wal};
 
 use super::request::Request;
 use super::tolerant::{self, Item};
+use super::tree::Value;
+use crate::look_fs::LookFs;
+
+/// The zeros that distinguish the end of a WAL from a few zeroed sectors.
+const TAIL_BYTES: usize = 256 << 10;
 
 /// Requests that change nothing that a restored snapshot keeps.
-const IGNORED: [&str; 4] = [
+const IGNORED: [&str; 9] = [
+    "auth_role_get",
+    "auth_role_list",
+    "auth_status",
+    "auth_user_get",
+    "auth_user_list",
     "authenticate",
     "cluster_member_attr_set",
     "cluster_version_set",
@@ -33,6 +44,31 @@ pub(crate) struct Unapplied {
 }
 
 impl Unapplied {
+    /// Whether the WAL is intact and has no write after `applied`. This common case does not need [`Self::read`],
+    /// which loads a whole preallocated segment.
+    pub(crate) fn is_empty(dir: &Path, applied: u64) -> Result<bool> {
+        let (fs, segments) = (LookFs::shared(), tolerant::segments(dir, applied)?);
+        let [segment] = &segments[..] else {
+            return Ok(false);
+        };
+        let (mut end, mut has_applied, mut is_ahead) = (0, false, false);
+        for record in Wal::open_segment_read_only(&fs, segment)?.records()? {
+            let record = record?;
+            end = record.offset + record.frame_bytes;
+            if record.kind == RecordKind::Entry {
+                let entry = Entry::decode(record.data)?;
+                has_applied |= entry.index == applied;
+                is_ahead |= entry.index > applied && is_write(&entry);
+            } else if record.kind == RecordKind::Snapshot {
+                is_ahead |= Snapshot::decode(record.data)?.index > applied;
+            }
+        }
+        let mut tail = vec![0; TAIL_BYTES];
+        fs.open(segment, OpenOptions::read_only())?
+            .read_exact_at(&mut tail, end)?;
+        Ok(has_applied && !is_ahead && tail.iter().all(|byte| *byte == 0))
+    }
+
     pub(crate) fn read(dir: &Path, applied: u64) -> Result<Self> {
         let mut this = Self::default();
         let (mut commit, mut last_entry) = (0, 0);
@@ -80,6 +116,12 @@ impl Unapplied {
 
 fn is_write(entry: &Entry) -> bool {
     let request = Request::of(entry);
+    // Listing the alarms is action 0.
+    if let Request::Internal(tree) = &request
+        && let Some(Value::Message(alarm)) = tree.get("alarm")
+    {
+        return matches!(alarm.get("action"), Some(Value::Enum(1.., _)));
+    }
     matches!(request, Request::Internal(_) | Request::Unknown)
         && !IGNORED.contains(&request.type_name())
 }

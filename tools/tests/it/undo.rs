@@ -575,34 +575,3 @@ fn history_finds_an_author_on_another_member() {
         "{history}"
     );
 }
-
-#[test]
-fn history_ignores_audit_records_from_before_a_restore() {
-    let dir = tempfile::tempdir().unwrap();
-    let member = |name: &str| Server::builder().data_dir(dir.path().join(name));
-    let audited = |name| member(name).flag("audit-log", dir.path().join("audit").display());
-    let original = audited("original").start().unwrap();
-    Operator::of(&original).ok("ctl put other 1; ctl put other 2");
-    drop(original);
-
-    // The same revisions are written again while this audit log is not in use.
-    let restored = member("restored").start().unwrap();
-    Operator::of(&restored).ok("ctl put k 1; ctl put k 2");
-    drop(restored);
-    for has_times in [true, false] {
-        if !has_times {
-            std::fs::write(dir.path().join("restored/member/times"), "").unwrap();
-        }
-        let restored = audited("restored").start().unwrap();
-        let operator = Operator::of(&restored);
-        let history = operator.ok("ctl history k");
-        assert!(
-            history.contains("+ 2") && !history.contains("(Put)"),
-            "{history}"
-        );
-        operator.ok("ctl put own 1");
-        eventually("the author of a new write", || {
-            operator.ok("ctl history own --limit 1").contains("(Put)")
-        });
-    }
-}

@@ -1,8 +1,9 @@
-//! `undo`, `history` and `--at-time` with passwords, separate HTTP ports, a frozen member and no quorum.
+//! `undo`, `history` and `--at-time` with passwords, separate HTTP ports, a frozen member, no quorum and a restore.
 use std::process::Command;
 use std::time::Duration;
 
 use varve_archive::{format_time, unix_ms};
+use varve_server::Server;
 use varve_testkit::{
     CLIENT_PORT, ClusterPermit, HttpRequest, PEER_PORT, Process, Signal, TIMEOUT, is_healthy,
     loopback_address, member_args, program, wait_for,
@@ -91,4 +92,35 @@ fn a_time_at_which_a_member_was_frozen_is_resolved_by_the_others() {
             .ok("ctl history k --prefix --consistency s")
             .ends_with("+ good\n")
     );
+}
+
+#[test]
+fn history_ignores_audit_records_from_before_a_restore() {
+    let dir = tempfile::tempdir().unwrap();
+    let member = |name: &str| Server::builder().data_dir(dir.path().join(name));
+    let audited = |name| member(name).flag("audit-log", dir.path().join("audit").display());
+    let original = audited("original").start().unwrap();
+    Operator::of(&original).ok("ctl put other 1; ctl put other 2");
+    drop(original);
+
+    // The same revisions are written again while this audit log is not in use.
+    let restored = member("restored").start().unwrap();
+    Operator::of(&restored).ok("ctl put k 1; ctl put k 2");
+    drop(restored);
+    for has_times in [true, false] {
+        if !has_times {
+            std::fs::write(dir.path().join("restored/member/times"), "").unwrap();
+        }
+        let restored = audited("restored").start().unwrap();
+        let operator = Operator::of(&restored);
+        let history = operator.ok("ctl history k");
+        assert!(
+            history.contains("+ 2") && !history.contains("(Put)"),
+            "{history}"
+        );
+        operator.ok("ctl put own 1");
+        eventually("the author of a new write", || {
+            operator.ok("ctl history own --limit 1").contains("(Put)")
+        });
+    }
 }
