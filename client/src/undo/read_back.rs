@@ -22,10 +22,12 @@ pub struct ReadBack {
 }
 
 impl ReadBack {
-    /// Records the committed puts among the steps.
+    /// Records the committed puts among the steps, except for Kubernetes objects that were already being deleted.
     pub fn record(&mut self, steps: &[Step]) {
         for step in steps {
-            if let (Some(old), Some(revision)) = (&step.old, step.revision) {
+            if let (Some(old), Some(revision)) = (&step.old, step.revision)
+                && !is_terminating(&old.value)
+            {
                 self.has_kubernetes_objects =
                     self.has_kubernetes_objects || is_kubernetes_object(&old.value);
                 self.written.insert(step.key.to_vec(), revision);
@@ -52,11 +54,15 @@ impl ReadBack {
         while let Some(key) = current.peek().await? {
             if let (Some(pair), Some(written)) = (current.take(&key), self.written.get(&key[..]))
                 && pair.create_revision <= *written
-                && !Object::parse(&pair.value).is_some_and(|object| object.is_terminating())
+                && !is_terminating(&pair.value)
             {
                 self.written.remove(&key[..]);
             }
         }
         Ok(self.written.into_keys().map(Bytes::from).collect())
     }
+}
+
+fn is_terminating(value: &Bytes) -> bool {
+    Object::parse(value).is_some_and(|object| object.is_terminating())
 }

@@ -2,7 +2,8 @@
 //!
 //! A request authenticates with a token in the `Authorization` header, or with a client certificate. While
 //! authentication is enabled, every report except [`Changes`] requires the `root` role. The status is 401 for missing
-//! or invalid credentials and 403 for insufficient ones. etcd responds with 404.
+//! or invalid credentials and 403 for insufficient ones. etcd responds with 404. With `?member=ID` in hexadecimal, any
+//! other member responds with 421.
 //!
 //! `GET /varve/metrics` returns the text of `/metrics` as a JSON string, for client URLs that serve no other HTTP.
 //!

@@ -309,8 +309,20 @@ impl Account {
 
     /// Waits for room for a request of so many bytes that is being read.
     pub(super) async fn reserve(self: &Arc<Self>, bytes: usize) -> Charge {
-        let fits =
-            || self.held.load(Ordering::Relaxed) + bytes <= FREE_BYTES || self.budget.has_room();
+        self.reserve_below(bytes, self.budget.limit_bytes).await
+    }
+
+    /// Like [`reserve`](Self::reserve), for an upper bound that may never be used. It leaves half of the budget to others.
+    pub(super) async fn reserve_bound(self: &Arc<Self>, bytes: usize) -> Charge {
+        self.reserve_below(bytes, self.budget.limit_bytes.div_ceil(2))
+            .await
+    }
+
+    async fn reserve_below(self: &Arc<Self>, bytes: usize, limit_bytes: usize) -> Charge {
+        let fits = || {
+            self.held.load(Ordering::Relaxed) + bytes <= FREE_BYTES
+                || self.budget.held.load(Ordering::SeqCst) < limit_bytes
+        };
         if !fits() {
             self.budget.wait(fits).await;
         }

@@ -37,7 +37,7 @@ impl ReadBudget {
         let mut shared = self.shared.lock().await;
         let charge = match shared.upgrade() {
             Some(charge) => charge,
-            None => Arc::new(self.account.reserve(self.max_bytes).await),
+            None => Arc::new(self.account.reserve_bound(self.max_bytes).await),
         };
         *shared = Arc::downgrade(&charge);
         self.held = Some(charge);
@@ -65,6 +65,17 @@ mod tests {
 
     use super::*;
     use crate::Budget;
+
+    #[tokio::test]
+    async fn reservations_leave_room_for_grpc_requests() {
+        let budget = Arc::new(Budget::new(8 << 20));
+        let mut bodies = [(); 8].map(|()| ReadBudget::new(budget.account(), 1 << 20));
+        let admitted = bodies
+            .iter_mut()
+            .filter_map(|body| body.reserve().now_or_never());
+        assert_eq!(admitted.count(), 4);
+        assert!(budget.account().reserve(1 << 20).now_or_never().is_some());
+    }
 
     #[tokio::test]
     async fn clones_share_a_reservation_and_other_requests_wait_for_it() {

@@ -62,6 +62,14 @@ impl Reports {
                 "permission denied: this report requires the root role".to_owned(),
             ));
         }
+        let (wanted, own) = (
+            parameter(query, "member"),
+            format!("{:x}", self.core.member_id()),
+        );
+        if !wanted.is_empty() && wanted != own.as_bytes() {
+            let reason = format!("the URL leads to member {own}");
+            return Err((StatusCode::MISDIRECTED_REQUEST, reason));
+        }
         let core = Arc::clone(&self.core);
         match path {
             "/varve/metrics" => json(&String::from_utf8_lossy(

@@ -53,7 +53,9 @@ impl DbFile {
                 .any(|dir| dir.ends_with("member/corrupt"));
         let cause = match self.embedded_log() {
             Some(log) => format!("its newest commits may be in {}", log.display()),
-            None if !is_member && self.has_lost_meta() => "a meta page is invalid".to_owned(),
+            None if !is_member && self.has_checksum_file() && self.has_lost_meta() => {
+                "a meta page is invalid".to_owned()
+            }
             None => return Ok(()),
         };
         bail!(

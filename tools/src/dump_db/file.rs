@@ -136,13 +136,13 @@ impl DbFile {
         self.path.with_added_extension("sums").exists()
     }
 
-    /// Whether Varve wrote this file, and exactly one of its meta pages is invalid.
+    /// Whether exactly one of the meta pages is invalid.
     pub(super) fn has_lost_meta(&self) -> bool {
         let is_lost = |file: Arc<dyn File>| {
             let page_size = meta(&*file, 0).map_or(4096, |meta| meta.page_size.into());
             metas(&*file, page_size).iter().flatten().count() == 1
         };
-        self.has_checksum_file() && self.open().is_ok_and(is_lost)
+        !self.is_lsm() && self.open().is_ok_and(is_lost)
     }
 
     /// The rows of the `key` bucket after `revision`, if an embedded database's log was applied.

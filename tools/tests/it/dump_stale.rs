@@ -141,6 +141,8 @@ fn an_embedded_database_with_a_lost_meta_page_is_not_restored() {
     check(dir, "varveutl hashkv data", 0, "a meta page");
     check(dir, "varveutl snapshot status data", 0, "a meta page");
     check(dir, RESTORE, 1, "open and close it");
+    fs::remove_file(dir.join("data/db.sums")).unwrap();
+    check(dir, RESTORE, 0, "a meta page");
 }
 
 #[test]

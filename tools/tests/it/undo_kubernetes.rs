@@ -131,9 +131,10 @@ fn an_undo_that_kubernetes_would_revert_fails() {
     is_refused(&undo_command(&operator), "no key passes the filter");
     is_refused(&good, "add --controllers-stopped");
 
-    let report = operator.json(7, &format!("{good} --apply --controllers-stopped"));
+    let report = operator.json(0, &format!("{good} --apply --controllers-stopped"));
     assert_eq!(report["summary"]["restored"], 3);
-    assert_eq!(report["vanished"][0]["key_text"], "/registry/pods/shop/web");
+    // The pod was already being deleted, so nothing is lost.
+    assert_eq!(report["vanished"], json!([]));
 }
 
 #[test]

@@ -94,6 +94,9 @@ async fn fetch_from<T: DeserializeOwned>(
     path: &str,
     token: Option<&str>,
 ) -> Result<T, Absent> {
+    // Several members may advertise one URL.
+    let separator = if path.contains('?') { '&' } else { '?' };
+    let path = &format!("{path}{separator}member={:x}", member.id);
     let urls = member.client_urls.iter();
     let first = select_ok(urls.map(|url| site.source.member_report(url, path, token)));
     let response = match timeout(MEMBER_TIMEOUT, first).await {

@@ -23,14 +23,17 @@ pub(super) async fn revision_at(context: &Context, when: &str) -> Result<i64, Fa
     let (client, timeout) = (context.client()?, context.global.command_timeout);
     let members = Box::pin(Members::find(context, &client, timeout)).await?;
     let (members, path) = (&members, &path);
-    let mut lookups: FuturesUnordered<_> = (members.urls.iter())
-        .map(|url| async move { (url, members.report::<Found>(url, path).await) })
-        .collect();
     let mut failures = Vec::new();
-    while let Some((url, found)) = lookups.next().await {
-        match found {
-            Ok(found) => return Ok(found.revision),
-            Err((_, reason)) => failures.push(format!("{url}: {reason}")),
+    // Only the given endpoints are known to lead to the intended cluster, so they come first.
+    for urls in [members.given, &members.urls[members.given.len()..]] {
+        let mut lookups: FuturesUnordered<_> = (urls.iter())
+            .map(|url| async move { (url, members.report::<Found>(url, path).await) })
+            .collect();
+        while let Some((url, found)) = lookups.next().await {
+            match found {
+                Ok(found) => return Ok(found.revision),
+                Err((_, reason)) => failures.push(format!("{url}: {reason}")),
+            }
         }
     }
     failures.sort();

@@ -1,4 +1,5 @@
 //! Queries all members for the records that each keeps locally, such as revision times.
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
@@ -12,7 +13,7 @@ use crate::ctl::http::{Http, HttpError};
 pub(super) struct Members<'a> {
     /// The given endpoints, followed by the other members' client URLs.
     pub(super) urls: Vec<String>,
-    given: &'a [String],
+    pub(super) given: &'a [String],
     cluster_id: Option<u64>,
     client: Client,
     http: Http,
@@ -29,9 +30,9 @@ impl<'a> Members<'a> {
         let list = member_list(&client).await.unwrap_or_default();
         let given = &context.global.endpoints;
         let uses_tls = context.global.tls()?.is_some() || given.iter().any(|url| is_tls(url));
-        let advertised = list.members.iter().flat_map(|member| &member.client_urls);
+        let advertised = other_urls(&list, given);
         // Never send credentials in plain text if the user chose TLS.
-        let others = advertised.filter(|url| {
+        let others = advertised.into_iter().filter(|url| {
             (is_tls(url) || !uses_tls) && !given.iter().any(|known| address(known) == address(url))
         });
         Ok(Self {
@@ -69,6 +70,30 @@ impl<'a> Members<'a> {
     }
 }
 
+/// The client URLs of the members other than the one that responded.
+///
+/// Behind a tunnel, a loopback URL leads to this host, where a cluster with the same configuration has the same IDs.
+fn other_urls<'a>(list: &'a MemberListResponse, given: &[String]) -> Vec<&'a String> {
+    let responder = list.header.as_ref().map(|header| header.member_id);
+    let urls = |is_responder: bool| {
+        let members = list.members.iter();
+        members
+            .filter(move |member| (Some(member.id) == responder) == is_responder)
+            .flat_map(|member| &member.client_urls)
+    };
+    let normalize = |url: &str| address(url).replace("localhost:", "127.0.0.1:");
+    let is_local = |url: &str| {
+        let socket = normalize(url).parse::<SocketAddr>();
+        url.starts_with("unix")
+            || socket.is_ok_and(|socket| socket.ip().is_loopback() || socket.ip().is_unspecified())
+    };
+    let is_on_this_host = urls(true)
+        .any(|own| is_local(own) && given.iter().any(|url| normalize(url) == normalize(own)));
+    urls(false)
+        .filter(|url| is_on_this_host || !is_local(url))
+        .collect()
+}
+
 fn is_tls(url: &str) -> bool {
     url.starts_with("https:") || url.starts_with("unixs:")
 }
@@ -79,4 +104,27 @@ fn address(url: &str) -> &str {
 
 async fn member_list(client: &Client) -> Option<MemberListResponse> {
     client.member_list(MemberListRequest::default()).await.ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use varve_client::proto::etcdserverpb::{Member, ResponseHeader};
+
+    use super::*;
+
+    #[test]
+    fn loopback_urls_are_not_followed_from_behind_a_tunnel() {
+        let urls = ["http://localhost:1", "http://[::1]:2", "http://c:3"];
+        let member = |(id, url): (u64, &str)| Member {
+            id,
+            client_urls: vec![url.to_owned()],
+            ..Member::default()
+        };
+        let list = MemberListResponse {
+            header: Some(ResponseHeader::default()),
+            members: (0..).zip(urls).map(member).collect(),
+        };
+        assert_eq!(other_urls(&list, &["127.0.0.1:1".to_owned()]), urls[1..]);
+        assert_eq!(other_urls(&list, &["127.0.0.1:9".to_owned()]), urls[2..]);
+    }
 }
