@@ -48,6 +48,8 @@ impl ChecksumFile {
 
     /// The table of the commit with the nonzero `token`. Fails if the file does not have it intact.
     pub(crate) fn load(&mut self, token: u64, pages: u64, read_only: bool) -> Result<Table> {
+        // If this fails, a rewritten log must still match the meta page, in case its next commit is interrupted.
+        self.token = token;
         let options = if read_only {
             OpenOptions::read_only()
         } else {
@@ -77,7 +79,6 @@ impl ChecksumFile {
             }
         }
         self.log = Some((file, (bytes.len() - rest.len()) as u64));
-        self.token = token;
         Ok(table)
     }
 

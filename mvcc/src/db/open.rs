@@ -22,6 +22,8 @@ use crate::error::{Error, Result};
 const BTREE_FILE: &str = "db";
 /// The extensions of the files that a B+tree database has beside it.
 const BTREE_SIDECARS: [&str; 4] = ["sums", "wal", "hint", "freelist"];
+/// Linux's limit. Opening reports a loop.
+const MAX_LINKS: usize = 40;
 const COPY_BYTES: usize = 256 << 10;
 const LSM_MANIFEST: &str = "manifest";
 /// Subdirectories of a server's data directory and of its `member/snap`.
@@ -71,11 +73,15 @@ pub(super) fn engine(options: &DbOptions, path: &Path) -> Result<Opened> {
         let reason = format!("the {kind} engine needs the `{kind}` feature of varve-mvcc");
         return Err(open_error(path, reason));
     };
-    let file = if is_file {
-        beside_sidecars(&options.fs, path)
+    let mut file = if is_file {
+        path.to_owned()
     } else {
-        beside_sidecars(&options.fs, &path.join(BTREE_FILE))
+        path.join(BTREE_FILE)
     };
+    // Only the real file system has symbolic links.
+    if options.fs.working_dir().is_some() {
+        file = super::handle::Db::beside_sidecars(&file);
+    }
     let target = if kind == EngineKind::Btree {
         file.as_path()
     } else {
@@ -146,16 +152,22 @@ fn opener(kind: EngineKind) -> Option<Opener> {
     }
 }
 
-/// Resolves a symbolic link to a B+tree file, so that all its names share one log and one set of checksums.
-fn beside_sidecars(fs: &DynFs, file: &Path) -> PathBuf {
-    // The file may have been moved and replaced by the link.
-    let has_own = || {
-        fs.exists(&file.with_added_extension("sums"))
-            .unwrap_or(true)
-    };
-    let is_real = fs.working_dir().is_some();
-    let resolved = (is_real && file.is_symlink() && !has_own()).then(|| file.canonicalize().ok());
-    resolved.flatten().unwrap_or_else(|| file.to_owned())
+impl super::handle::Db {
+    /// Follows symbolic links to a B+tree file up to the first name that has its log, checksums or hints beside it.
+    #[doc(hidden)]
+    pub fn beside_sidecars(file: &Path) -> PathBuf {
+        let mut name = file.to_owned();
+        for _ in 0..MAX_LINKS {
+            let has = |extension| name.with_added_extension(extension).exists();
+            match name.read_link() {
+                Ok(target) if !BTREE_SIDECARS.into_iter().any(has) => {
+                    name = parent_dir(&name).join(target);
+                }
+                _ => break,
+            }
+        }
+        name
+    }
 }
 
 /// New checksums would make any corruption in the tree look intact. A file that was copied alone has none to lose.

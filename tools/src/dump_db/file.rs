@@ -190,7 +190,7 @@ impl DbFile {
         });
         match found {
             Some(path) => Ok(Self {
-                path: beside_side_files(&path),
+                path: varve_mvcc::Db::beside_sidecars(&path),
                 given: path,
                 timeout,
                 watched,
@@ -345,13 +345,6 @@ impl DbFile {
         let file = file.with_context(|| format!("failed to open {}", self.path.display()))?;
         Ok(file.into())
     }
-}
-
-/// Resolves a symbolic link, unless the database's checksums are next to the link.
-fn beside_side_files(path: &Path) -> PathBuf {
-    let follows = path.is_symlink() && !path.with_added_extension("sums").exists();
-    let target = follows.then(|| path.canonicalize().ok()).flatten();
-    target.unwrap_or_else(|| path.to_owned())
 }
 
 /// Both meta pages.

@@ -25,7 +25,8 @@ impl<'a> StagedDir<'a> {
     /// `AlreadyExists` if `target` exists or another attempt is creating it, or another I/O error.
     pub fn create(fs: &'a dyn Fs, target: &'a Path, mode: u32) -> io::Result<Self> {
         reject_existing(fs, target)?;
-        let path = temporary_for(target)?;
+        // Its contents are deleted, so it needs a name that no user would choose.
+        let path = temporary_for(target)?.with_added_extension("varve-staging");
         create_dir_all(fs, &parent_dir(target), mode)?;
         fs.create_dir_all(&path, mode)?;
         let staged = Self {

@@ -137,7 +137,10 @@ fn a_crash_anywhere_leaves_a_whole_new_directory_or_none() {
 #[test]
 fn a_staged_directory_excludes_other_attempts_and_drops_leftovers() {
     let dir = tempfile::tempdir().unwrap();
-    let (target, leftover) = (dir.path().join("copy"), dir.path().join("tmp.copy"));
+    let (target, leftover) = (
+        dir.path().join("copy"),
+        dir.path().join("tmp.copy.varve-staging"),
+    );
     let stage = || durable::StagedDir::create(&varve_vfs::RealFs, &target, 0o700);
     std::os::unix::fs::symlink(dir.path(), &leftover).unwrap();
     assert!(stage().unwrap_err().to_string().contains("symbolic link"));

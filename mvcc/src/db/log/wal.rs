@@ -133,9 +133,6 @@ impl WalLog {
         let names = self.fs.read_dir(&self.dir);
         let mut names = names.map_err(|error| Error::io("list", &self.dir, error))?;
         names.retain(|name| Path::new(name).extension() == Some("wal".as_ref()));
-        if names.is_empty() {
-            return Err(self.corrupt("it has no segment"));
-        }
         let mut synced = BTreeMap::new();
         for name in names {
             let segment = SegmentSalvage::open(&self.fs, &self.dir.join(&name));
@@ -180,7 +177,8 @@ impl WalLog {
 impl Log for WalLog {
     fn read(&self) -> Result<Contents> {
         let (fs, dir, convert) = (&self.fs, &self.dir, |error| self.convert(error));
-        if !self.is_present()? {
+        // The directory is created before its first segment.
+        if !self.is_present()? || !Wal::exists(fs, dir).map_err(convert)? {
             return Ok(Contents::default());
         }
         // This pass comes first, because a tool may read the log while it grows.

@@ -386,12 +386,49 @@ fn a_symbolic_link_shares_the_checksums_of_its_target() {
 fn a_backup_does_not_disturb_a_running_one_to_the_same_path() {
     for engine in ENGINES {
         let dir = tempfile::tempdir().unwrap();
-        let db = Db::options().engine(engine).open(dir.path().join("data"));
+        let db = Db::options()
+            .engine(engine)
+            .open(dir.path().join("tmp.copy"));
         let (db, copy) = (db.unwrap(), dir.path().join("copy"));
         let running = varve_vfs::durable::StagedDir::create(&varve_vfs::RealFs, &copy, 0o700);
         let error = db.backup(&copy).unwrap_err();
         assert!(error.to_string().contains("another attempt"), "{error}");
         assert!(running.unwrap().path().exists());
         db.backup(&copy).unwrap();
+        assert!(dir.path().join("tmp.copy").exists());
     }
+}
+
+#[test]
+fn a_crash_while_checksums_are_recomputed_is_not_corruption() {
+    let fixture = Fixture::new(EngineKind::Btree);
+    let expected = fill(&fixture.open());
+    let sums = Path::new(PATH).join("db.sums");
+    fixture.disk.remove_file(&sums).unwrap();
+    for operation in 0.. {
+        let copy = image(&fixture);
+        copy.disk
+            .fail_at(copy.disk.op_count() + operation, varve_vfs::Fault::Crash);
+        let is_done = copy.options().open(PATH).is_ok();
+        assert_eq!(texts(image(&copy).open().range(..).unwrap()), expected);
+        if is_done {
+            break;
+        }
+    }
+}
+
+#[test]
+fn links_are_followed_up_to_the_first_name_with_any_sidecar() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name| dir.path().join(name);
+    std::os::unix::fs::symlink("middle", path("db")).unwrap();
+    std::os::unix::fs::symlink("lost", path("middle")).unwrap();
+    std::fs::write(path("lost.sums"), "").unwrap();
+    let error = Db::open(dir.path()).unwrap_err().to_string();
+    assert!(
+        error.contains("lost.sums shows that it had data"),
+        "{error}"
+    );
+    std::fs::create_dir(path("middle.wal")).unwrap();
+    assert_eq!(Db::beside_sidecars(&path("db")), path("middle"));
 }

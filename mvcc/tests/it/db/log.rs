@@ -89,7 +89,7 @@ fn a_log_that_continues_a_newer_database_is_rejected() {
 }
 
 #[test]
-fn an_emptied_or_deleted_segment_is_not_taken_for_a_torn_one() {
+fn an_emptied_segment_is_not_taken_for_a_torn_one() {
     let fixture = Fixture::new(EngineKind::Btree);
     let db = fixture.open();
     db.put("a", "1").unwrap();
@@ -101,8 +101,9 @@ fn an_emptied_or_deleted_segment_is_not_taken_for_a_torn_one() {
     assert!(open().unwrap_err().is_corruption());
     file.set_len(0).unwrap();
     assert!(open().unwrap_err().is_corruption());
+    // A crash during the log's creation leaves it without a segment.
     disk.remove_file(&path).unwrap();
-    assert!(open().unwrap_err().is_corruption());
+    open().unwrap();
 }
 
 #[test]
