@@ -52,6 +52,19 @@ macro_rules! if_unmounted {
     };
 }
 
+macro_rules! databases_differ {
+    () => {
+        "this member's database is corrupt, and the members' intact data differs. Keep all data directories, and compare the \
+         databases (etcd-dump-db diff). "
+    };
+}
+
+macro_rules! or_salvage {
+    () => {
+        ". If only this member has it, recover its readable keys with varveutl salvage, and restore the result on all members"
+    };
+}
+
 macro_rules! force_another {
     () => {
         "if another member is intact, start that one with --force-new-cluster instead. The rest applies only if none is. "
@@ -122,10 +135,16 @@ pub(super) const PARTNER_DIFFERS: &str = concat!(
     if_none_is_intact!()
 );
 pub(super) const DONOR_DIFFERS: &str = concat!(
-    "this member's database is corrupt, and its intact part differs from a peer's. Keep all data directories, and compare \
-     the databases (etcd-dump-db diff). If the peer has the right data, ",
+    databases_differ!(),
+    "If the leader has the right data, ",
     replace!(),
-    ". Otherwise, recover this member's readable keys with varveutl salvage, and restore the result on all members"
+    or_salvage!()
+);
+pub(super) const DONOR_DIFFERS_OF_TWO: &str = concat!(
+    databases_differ!(),
+    "If the other voter has the right data, ",
+    start_empty!(),
+    or_salvage!()
 );
 pub(super) const SOLE_DATABASE: &str = concat!(
     "this member's database is unusable, and there is no other member. ",

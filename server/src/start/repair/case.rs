@@ -47,7 +47,7 @@ pub(crate) struct Case {
     /// Why the WAL and the archive have failed as sources, and why peers have in the latest round.
     pub(super) source_failures: Vec<String>,
     pub(super) peer_failures: Vec<String>,
-    /// Whether a peer's database was rejected because it differs from this member's.
+    /// Whether a source's database was rejected because it differs from this member's.
     pub(super) contradicts_donor: bool,
     /// Whether the start of the repair was logged.
     pub(super) has_begun: bool,

@@ -83,7 +83,7 @@ impl Evidence {
         self.peers.iter().position(is_match)
     }
 
-    fn any(&self, test: impl Fn(Running) -> bool) -> bool {
+    pub(super) fn any(&self, test: impl Fn(Running) -> bool) -> bool {
         self.find(test).is_some()
     }
 

@@ -41,8 +41,7 @@ impl Case {
         let by_quorum = |advice| match partner.map(|partner| &partner.history) {
             Some(_) if reason == Reason::OtherHistory => advice::OTHER_HISTORY_OF_TWO,
             Some(Some(history))
-                if self.contradicts_donor
-                    || history.last_index < self.acknowledged
+                if history.last_index < self.acknowledged
                     || self.local.is_one_of_two
                         && !history.reaches(self.target.0, self.applied_term) =>
             {
@@ -53,6 +52,10 @@ impl Case {
             None if survey.peers_have_quorum() => advice,
             None => advice::AWAIT_QUORUM,
         };
+        let is_disputed = self.contradicts_donor
+            || survey
+                .evidence
+                .any(|peer| peer.standing == Some(Standing::Disputed));
         let is_fresh = self.local.restore == Restore::Fresh;
         let (what, advice) = match reason {
             Reason::Database => (
@@ -67,7 +70,8 @@ impl Case {
                     (true, _) => advice::RESTORE_AGAIN,
                     (_, true) => advice::SOLE_DATABASE,
                     _ if is_forced => advice::FORCED_DATABASE,
-                    _ if self.contradicts_donor => by_quorum(advice::DONOR_DIFFERS),
+                    _ if is_disputed && partner.is_some() => advice::DONOR_DIFFERS_OF_TWO,
+                    _ if is_disputed => by_quorum(advice::DONOR_DIFFERS),
                     _ => by_quorum(advice::REPLACE_DATABASE),
                 },
             ),

@@ -75,16 +75,25 @@ impl Repair<'_> {
             .map_err(|error| format!("failed to apply the WAL to its database: {error}"))
     }
 
-    pub(super) fn rebuild(&self, case: &Case, source: Source) -> Result<Image, String> {
+    pub(super) fn rebuild(&self, case: &mut Case, source: Source) -> Result<Image, String> {
         match source {
             Source::Wal => self
                 .replay_checked(case)
                 .map_err(|error| format!("WAL: {error}")),
             Source::Archive => self
-                .plan_archive(case)
-                .and_then(|mut chain| self.replay(case, Base::Archive(&mut chain)))
+                .replay_archive(case)
                 .map_err(|error| format!("archive: {error}")),
         }
+    }
+
+    /// Members share an archive, so its base snapshot can be another member's database.
+    fn replay_archive(&self, case: &mut Case) -> Result<Image, Failure> {
+        let image = self.replay(case, Base::Archive(&mut self.plan_archive(case)?))?;
+        check_donor(case, &self.scratch_database())?;
+        if !case.peers.is_empty() {
+            copy::mark(&self.fs, &self.dir.snap)?;
+        }
+        Ok(image)
     }
 
     fn replay_checked(&self, case: &Case) -> Result<Image, Failure> {

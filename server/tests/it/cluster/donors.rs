@@ -1,13 +1,31 @@
 //! A peer whose database is wrong, and that no third member can contradict.
+use std::path::Path;
+
+use varve_backend::{Batch, Direction, Engine as _, KeyRange};
+use varve_mvcc::schema::KEY;
+
 use super::group::Group;
 use super::operator::{alter, value, wait_logged};
 use super::repair::{assert_serves_the_value, cluster, failed_start, stop_and_corrupt};
 
+fn forge(database: &Path) {
+    alter(database, "genuine", "forgery");
+}
+
+fn drop_newest_row(database: &Path) {
+    let engine = varve_backend_btree::BtreeEngine::open_file(database).unwrap();
+    let snapshot = engine.snapshot().unwrap();
+    let rows = snapshot.scan(KEY, &KeyRange::all(), Direction::Backward);
+    let mut batch = Batch::new();
+    batch.delete(KEY, rows.unwrap().next().unwrap().unwrap().0);
+    engine.commit(&batch).unwrap();
+}
+
 /// Changes member 0's database under valid checksums, and starts it without waiting for a quorum.
-fn forge(group: &mut Group) {
+fn tamper(group: &mut Group, change: fn(&Path)) {
     group.seats[0].stop();
     let database = group.seats[0].data_dir.join("member/snap/db");
-    alter(&database, "genuine", "forgery");
+    change(&database);
     std::fs::remove_file(database.with_extension("sums")).unwrap();
     std::fs::write(group.seats[0].log(), "").unwrap();
     group.start(0, &[0, 1], "new");
@@ -15,21 +33,24 @@ fn forge(group: &mut Group) {
 }
 
 /// The key `other` is on another page than the one that `stop_and_corrupt` damages.
-fn beside_wrong_donor() -> Group {
+fn beside_wrong_donor(change: fn(&Path), compacts: bool) -> Group {
     let mut group = cluster(2, &["--backend=btree"]);
     for n in 0..8 {
         group.ctl(&[0], &["put", &format!("filler{n}"), &"x".repeat(1500)]);
     }
     group.ctl(&[0], &["put", "other", "genuine"]);
     group.equal_hashes();
+    if compacts {
+        group.ctl(&[1], &["compact", "--physical", "13"]);
+    }
     stop_and_corrupt(&mut group, 1);
-    forge(&mut group);
+    tamper(&mut group, change);
     group
 }
 
 #[test]
 fn the_own_wal_comes_before_an_unconfirmed_donor() {
-    let mut group = beside_wrong_donor();
+    let mut group = beside_wrong_donor(forge, false);
     group.restart(1);
     assert_serves_the_value(&group, 1);
     assert_eq!(value(&group, 1, "other"), "genuine");
@@ -37,7 +58,17 @@ fn the_own_wal_comes_before_an_unconfirmed_donor() {
 
 #[test]
 fn an_unconfirmed_donor_must_match_the_intact_rows() {
-    let mut group = beside_wrong_donor();
+    assert_is_refused(beside_wrong_donor(forge, false));
+}
+
+#[test]
+fn an_unconfirmed_donor_must_have_the_newest_and_the_compacted_keys() {
+    for compacts in [false, true] {
+        assert_is_refused(beside_wrong_donor(drop_newest_row, compacts));
+    }
+}
+
+fn assert_is_refused(mut group: Group) {
     // Several corrupt rows rule out a rebuild from the WAL.
     let member = group.seats[1].data_dir.join("member");
     alter(&member.join("snap/db"), "before", "bEfore");
@@ -58,7 +89,7 @@ fn the_other_voter_must_have_the_same_roles() {
     group.equal_hashes();
     group.seats[1].stop();
     std::fs::remove_dir_all(group.seats[1].data_dir.join("member/wal")).unwrap();
-    forge(&mut group);
+    tamper(&mut group, forge);
     let output = failed_start(&mut group, 1);
     assert!(output.contains("has other contents"), "{output}");
 }

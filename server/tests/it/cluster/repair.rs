@@ -278,6 +278,24 @@ fn a_restored_member_rebuilds_only_from_its_archive() {
     assert_serves_the_value(&group, 0);
     assert_eq!(group.seats[0].actions("repair_from_archive"), 1);
     assert_eq!(group.equal_hashes(), hash);
+
+    // The archive is no source if it lacks something that is intact here.
+    group.seats[0].stop();
+    let database = group.seats[0].data_dir.join("member/snap/db");
+    add_role_row(&database);
+    assert!(flip(&database) > 0);
+    let output = failed_start(&mut group, 0);
+    assert!(output.contains("archive: its database differs"), "{output}");
+}
+
+fn add_role_row(database: &Path) {
+    use varve_backend::{Batch, Engine as _};
+    use varve_backend_btree::{BtreeEngine, BtreeOptions};
+    let fs = varve_vfs::RealFs::shared();
+    let engine = BtreeEngine::open_with_checksums(fs, database, BtreeOptions::default());
+    let mut batch = Batch::new();
+    batch.put(varve_mvcc::schema::AUTH_ROLES, "r".into(), "\n\x01r".into());
+    engine.unwrap().commit(&batch).unwrap();
 }
 
 #[test]
