@@ -22,6 +22,7 @@ mod handle;
 mod history;
 mod iter;
 mod keyspace;
+mod links;
 mod log;
 mod maintenance;
 mod merge;

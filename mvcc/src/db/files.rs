@@ -11,6 +11,12 @@ const SCRUB_BYTES: u64 = 4 << 20;
 
 /// # Files
 impl Db {
+    /// Follows symbolic links to a B+tree file up to the name that has its log and checksums beside it.
+    #[doc(hidden)]
+    pub fn beside_sidecars(file: &std::path::Path) -> Result<std::path::PathBuf> {
+        super::links::beside_sidecars(file)
+    }
+
     /// Reads all stored data, including history, and verifies its checksums. Reads and writes continue meanwhile.
     ///
     /// An error for which [`Error::is_corruption`] is true means that the files are damaged. The database then rejects

@@ -7,23 +7,20 @@
 //! | A directory that contains `manifest` | LSM |
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use varve_backend::{Engine, ErrorKind};
 use varve_vfs::{DynFs, OpenOptions, anchor, durable, parent_dir};
 
+use super::links;
 use super::log::Log;
 use super::options::DbOptions;
 use crate::engine_kind::EngineKind;
 use crate::error::{Error, Result};
 
 const BTREE_FILE: &str = "db";
-/// The extensions of the files that a B+tree database has beside it.
-const BTREE_SIDECARS: [&str; 4] = ["sums", "wal", "hint", "freelist"];
-/// Linux's limit. Opening reports a loop.
-const MAX_LINKS: usize = 40;
 const COPY_BYTES: usize = 256 << 10;
 const LSM_MANIFEST: &str = "manifest";
 /// Subdirectories of a server's data directory and of its `member/snap`.
@@ -80,7 +77,10 @@ pub(super) fn engine(options: &DbOptions, path: &Path) -> Result<Opened> {
     };
     // Only the real file system has symbolic links.
     if options.fs.working_dir().is_some() {
-        file = super::handle::Db::beside_sidecars(&file);
+        file = links::beside_sidecars(&file)?;
+        if let (Ok(target), false) = (file.canonicalize(), options.is_read_only) {
+            reject_member(fs, &target)?;
+        }
     }
     let target = if kind == EngineKind::Btree {
         file.as_path()
@@ -152,24 +152,6 @@ fn opener(kind: EngineKind) -> Option<Opener> {
     }
 }
 
-impl super::handle::Db {
-    /// Follows symbolic links to a B+tree file up to the first name that has its log, checksums or hints beside it.
-    #[doc(hidden)]
-    pub fn beside_sidecars(file: &Path) -> PathBuf {
-        let mut name = file.to_owned();
-        for _ in 0..MAX_LINKS {
-            let has = |extension| name.with_added_extension(extension).exists();
-            match name.read_link() {
-                Ok(target) if !BTREE_SIDECARS.into_iter().any(has) => {
-                    name = parent_dir(&name).join(target);
-                }
-                _ => break,
-            }
-        }
-        name
-    }
-}
-
 /// New checksums would make any corruption in the tree look intact. A file that was copied alone has none to lose.
 #[cfg(feature = "btree")]
 fn reject_unusable_checksums(
@@ -235,7 +217,7 @@ fn reject_lost_file(fs: &DynFs, file: &Path) -> Result<()> {
         }
         _ => {}
     }
-    for sidecar in BTREE_SIDECARS.map(|extension| file.with_added_extension(extension)) {
+    for sidecar in links::SIDECARS.map(|extension| file.with_added_extension(extension)) {
         if is_dir(fs, &sidecar)?.is_some() {
             let reason = format!(
                 "the file is empty or missing, but {} shows that it had data; restore it, or delete the files beside it \

@@ -6,6 +6,7 @@ mod crash;
 mod files;
 mod iterators;
 mod lifecycle;
+mod links;
 mod log;
 mod model;
 mod recovery;

@@ -190,7 +190,7 @@ impl DbFile {
         });
         match found {
             Some(path) => Ok(Self {
-                path: varve_mvcc::Db::beside_sidecars(&path),
+                path: varve_mvcc::Db::beside_sidecars(&path)?,
                 given: path,
                 timeout,
                 watched,

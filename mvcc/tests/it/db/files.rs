@@ -356,6 +356,7 @@ fn corrupt_checksums_are_not_replaced_unnoticed() {
     let expected = fill(&db);
     fixture.disk.spoil(&sums, 20).unwrap();
     let copy = image(&fixture);
+    copy.disk.spoil(&sums, 20).unwrap();
     assert!(db.verify().unwrap_err().is_corruption());
     for read_only in [false, true, false] {
         let error = copy.options().read_only(read_only).open(PATH).unwrap_err();
@@ -363,23 +364,6 @@ fn corrupt_checksums_are_not_replaced_unnoticed() {
     }
     copy.disk.remove_file(&sums).unwrap();
     assert_eq!(texts(copy.open().range(..).unwrap()), expected);
-}
-
-#[test]
-fn a_symbolic_link_shares_the_checksums_of_its_target() {
-    let dir = tempfile::tempdir().unwrap();
-    let (data, link) = (dir.path().join("data"), dir.path().join("db"));
-    Db::open(&data).unwrap().put("account", "balance").unwrap();
-    std::os::unix::fs::symlink(data.join("db"), &link).unwrap();
-    let mut bytes = std::fs::read(&link).unwrap();
-    while let Some(at) = bytes.windows(7).position(|text| text == b"balance") {
-        bytes[at] ^= 1;
-    }
-    std::fs::write(&link, bytes).unwrap();
-    for path in [link.as_path(), dir.path()] {
-        let read = Db::open(path).and_then(|db| db.get("account"));
-        assert!(read.unwrap_err().is_corruption());
-    }
 }
 
 #[test]
@@ -415,20 +399,4 @@ fn a_crash_while_checksums_are_recomputed_is_not_corruption() {
             break;
         }
     }
-}
-
-#[test]
-fn links_are_followed_up_to_the_first_name_with_any_sidecar() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name| dir.path().join(name);
-    std::os::unix::fs::symlink("middle", path("db")).unwrap();
-    std::os::unix::fs::symlink("lost", path("middle")).unwrap();
-    std::fs::write(path("lost.sums"), "").unwrap();
-    let error = Db::open(dir.path()).unwrap_err().to_string();
-    assert!(
-        error.contains("lost.sums shows that it had data"),
-        "{error}"
-    );
-    std::fs::create_dir(path("middle.wal")).unwrap();
-    assert_eq!(Db::beside_sidecars(&path("db")), path("middle"));
 }

@@ -45,6 +45,7 @@ fn a_corrupt_meta_page_loses_no_commit_that_bypassed_the_log() {
     let crashed = fixture.disk.crash_image(CrashRule::LoseUnsynced, 0);
     let path = Path::new(PATH).join("db");
     let bytes = crashed.read(&path).unwrap();
+    let txid = |page: usize| u64::from_le_bytes(bytes[page + 64..page + 72].try_into().unwrap());
     for page in [0, 4096] {
         let flips = (page..page + 88)
             .step_by(4)
@@ -52,6 +53,12 @@ fn a_corrupt_meta_page_loses_no_commit_that_bypassed_the_log() {
         for (at, corrupt) in flips.chain([(page, vec![0; 4096])]) {
             let disk = crashed.crash_image(CrashRule::KeepAll, 0);
             overwrite(&disk, &path, at, &corrupt);
+            // A wrong token in the newest page looks like another database's checksum file.
+            if at >= page + 80 && txid(page) > txid(4096 - page) {
+                let opened = Db::options().file_system(disk.shared()).open(PATH);
+                assert!(opened.unwrap_err().to_string().contains("delete that file"));
+                disk.remove_file(&path.with_extension("sums")).unwrap();
+            }
             for read_only in [true, false, true] {
                 let options = Db::options().file_system(disk.shared());
                 let db = options.read_only(read_only).open(PATH).unwrap();

@@ -1,0 +1,66 @@
+//! Finds the log and checksums of a B+tree file that is reached through symbolic links.
+
+use std::path::{Path, PathBuf};
+
+use varve_vfs::parent_dir;
+
+use crate::error::{Error, Result};
+
+/// The extensions of the files that a B+tree database has beside it.
+pub(super) const SIDECARS: [&str; 4] = ["sums", "wal", "hint", "freelist"];
+/// The sidecars that cannot be derived from the tree.
+const ESSENTIAL: [&str; 2] = ["sums", "wal"];
+/// Linux's limit. Opening reports a loop.
+const MAX_LINKS: usize = 40;
+
+/// Among `file` and the names that it links to, the one that has the sidecars, or else the last.
+pub(super) fn beside_sidecars(file: &Path) -> Result<PathBuf> {
+    let follow = |name: &PathBuf| Some(parent_dir(name).join(name.read_link().ok()?));
+    let names = std::iter::successors(Some(file.to_owned()), follow);
+    let names: Vec<_> = names.take(MAX_LINKS).collect();
+    for name in &names {
+        reject_dangling(name)?;
+        for extension in ESSENTIAL {
+            reject_dangling(&name.with_added_extension(extension))?;
+        }
+    }
+    let owners = |extensions: &[&str]| -> Vec<&PathBuf> {
+        let is_owner = |&at: &usize| extensions.iter().any(|each| owns(&names[at..], each));
+        let positions = (0..names.len()).filter(is_owner);
+        positions.map(|at| &names[at]).collect()
+    };
+    let owner = match owners(&ESSENTIAL)[..] {
+        [] => owners(&SIDECARS).first().copied().or(names.last()),
+        [only] => Some(only),
+        [first, second, ..] => {
+            let (first, second) = (first.display(), second.display());
+            return Err(Error::Open {
+                path: file.to_owned(),
+                reason: format!(
+                    "{first} and {second} are one file, but each has a log (.wal) or checksums (.sums); \
+                     move the outdated ones away"
+                ),
+            });
+        }
+    };
+    Ok(owner.map_or(file, PathBuf::as_path).to_owned())
+}
+
+/// Whether the first name has a sidecar that is not a link to a later name's.
+fn owns(names: &[PathBuf], extension: &str) -> bool {
+    let resolve = |name: &PathBuf| name.with_added_extension(extension).canonicalize().ok();
+    let mut sidecars = names.iter().map(resolve);
+    let first = sidecars.next().flatten();
+    first.is_some() && sidecars.all(|later| later != first)
+}
+
+/// The target may be on a volume that is not mounted yet.
+fn reject_dangling(path: &Path) -> Result<()> {
+    match (path.read_link(), path.try_exists()) {
+        (Ok(target), Ok(false)) => Err(Error::Open {
+            path: path.to_owned(),
+            reason: format!("it links to {}, which does not exist", target.display()),
+        }),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,61 @@
+//! B+tree files that are reached through symbolic links.
+
+use std::os::unix::fs::symlink;
+use std::path::Path;
+
+use varve_mvcc::Db;
+
+#[track_caller]
+fn assert_rejected(path: &Path, reason: &str) {
+    let error = Db::open(path).unwrap_err().to_string();
+    assert!(error.contains(reason), "{error}");
+}
+
+#[test]
+fn a_symbolic_link_shares_the_checksums_of_its_target() {
+    let dir = tempfile::tempdir().unwrap();
+    let (data, link) = (dir.path().join("data"), dir.path().join("db"));
+    Db::open(&data).unwrap().put("account", "balance").unwrap();
+    symlink(data.join("db"), &link).unwrap();
+    let mut bytes = std::fs::read(&link).unwrap();
+    while let Some(at) = bytes.windows(7).position(|text| text == b"balance") {
+        bytes[at] ^= 1;
+    }
+    std::fs::write(&link, bytes).unwrap();
+    for path in [link.as_path(), dir.path()] {
+        let read = Db::open(path).and_then(|db| db.get("account"));
+        assert!(read.unwrap_err().is_corruption());
+    }
+}
+
+#[test]
+fn one_name_owns_the_log_and_the_checksums() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name| dir.path().join(name);
+    Db::open(path("data")).unwrap().put("k", "v").unwrap();
+    symlink("data/db", path("db")).unwrap();
+    symlink("data/db.sums", path("db.sums")).unwrap();
+    std::fs::write(path("db.hint"), "").unwrap();
+    assert_eq!(Db::beside_sidecars(&path("db")).unwrap(), path("data/db"));
+    std::fs::create_dir(path("db.wal")).unwrap();
+    assert_rejected(dir.path(), "are one file");
+}
+
+#[test]
+fn a_dangling_link_is_not_a_missing_file() {
+    for name in ["db", "db.wal", "db.sums"] {
+        let dir = tempfile::tempdir().unwrap();
+        symlink("unmounted", dir.path().join(name)).unwrap();
+        assert_rejected(dir.path(), "it links to unmounted");
+    }
+}
+
+#[test]
+fn a_link_does_not_hide_a_server() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name| dir.path().join(name);
+    Db::open(path("node/other/snap")).unwrap().close().unwrap();
+    std::fs::rename(path("node/other"), path("node/member")).unwrap();
+    symlink("node/member/snap/db", path("db")).unwrap();
+    assert_rejected(dir.path(), "belongs to an etcd or Varve server");
+}
