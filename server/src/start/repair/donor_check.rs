@@ -1,11 +1,12 @@
 //! Compares an unconfirmed database, from a peer or the archive, with the intact rows of the one that it would replace.
 //!
 //! If they differ, nothing shows which one is wrong, and the copy would hide the difference from later comparisons.
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use bytes::Bytes;
-use varve_backend::{Bucket, Engine as _, Snapshot};
+use varve_backend::{Bucket, Direction, Engine as _, KeyRange, Snapshot};
 use varve_mvcc::{RowKey, schema};
 use varve_state::StartError;
 use varve_state::database::Database;
@@ -14,10 +15,10 @@ use super::cross_check::{AUTH_REVISION, newest_revision, revision};
 use super::stored::{number, salvage};
 use crate::member::digest::replicated;
 
-/// Whether a row that passes its checksum in `old` should be the same in the database at `file`, and is not.
-pub(super) fn contradicts(old: &Database, file: &Path) -> Result<bool, StartError> {
+/// Describes the first row that should be the same in `old` and in the database at `file`, and is not.
+pub(super) fn difference(old: &Database, file: &Path) -> Result<Option<String>, StartError> {
     let (Some(path), Some(own)) = (old.current_path()?, unless_corrupt(old.inspect())?) else {
-        return Ok(false);
+        return Ok(None);
     };
     let other = old.open_read_only(file)?;
     let (own, other) = (own.snapshot()?, other.snapshot()?);
@@ -27,35 +28,32 @@ pub(super) fn contradicts(old: &Database, file: &Path) -> Result<bool, StartErro
         own: &*own,
         other: &*other,
     };
-    let applied_index = schema::META_CONSISTENT_INDEX.as_bytes();
-    let index = |row: Option<Bytes>| row.as_ref().and_then(number);
-    let own_index = index(pair.intact(schema::META, applied_index)?);
-    let is_as_far =
-        own_index.is_some() && own_index <= index(other.get(schema::META, applied_index)?);
-    let newest = newest_revision(&*other)?;
-    let compacted = other.get(schema::META, schema::META_SCHEDULED_COMPACT.as_bytes())?;
-    let compacted = compacted.and_then(|row| revision(&row));
-    // A revision never changes, but may be compacted or not reached yet.
-    let must_exist =
-        |row: &[u8]| compacted < revision(row) && (is_as_far || revision(row) <= newest);
-    if pair.differs(schema::KEY, must_exist)?
-        || compacted.map_or(Ok(false), |at| pair.lacks_live_row(at))?
-    {
-        return Ok(true);
+    let progress = pair.compare(schema::META, schema::META_CONSISTENT_INDEX.as_bytes())?;
+    if let Some(row) = pair.differing_key_row(progress.is_some_and(Ordering::is_le))? {
+        let revision = revision(&row).unwrap_or_default();
+        return Ok(Some(format!("the write at revision {revision}")));
     }
-    // Other rows do change, so they are comparable only at the same version.
-    for (bucket, (versions, version)) in [
-        (schema::AUTH_ROLES, (schema::AUTH, AUTH_REVISION)),
-        (schema::AUTH_USERS, (schema::AUTH, AUTH_REVISION)),
-        (schema::LEASE, (schema::META, applied_index)),
+    let auth = pair.compare(schema::AUTH, AUTH_REVISION)?;
+    // Only the database that has applied more can have the higher auth revision.
+    if progress.is_some() && auth.is_some_and(Ordering::is_ne) && auth != progress {
+        return Ok(Some("the auth revision".to_owned()));
+    }
+    // These rows change, so they are comparable only at the same version.
+    for (what, bucket, versions) in [
+        ("role", schema::AUTH_ROLES, auth),
+        ("user", schema::AUTH_USERS, auth),
+        ("lease", schema::LEASE, progress),
     ] {
-        if pair.intact(versions, version)? == other.get(versions, version)?
-            && pair.differs(bucket, |_| true)?
+        if versions == Some(Ordering::Equal)
+            && let Some(row) = pair.differing_row(bucket, |_| true, |_| true)?
         {
-            return Ok(true);
+            return Ok(Some(match number(&row) {
+                Some(id) if bucket == schema::LEASE => format!("{what} {id:016x}"),
+                _ => format!("{what} {:?}", String::from_utf8_lossy(&row)),
+            }));
         }
     }
-    Ok(false)
+    Ok(None)
 }
 
 struct Pair<'a> {
@@ -70,8 +68,44 @@ impl Pair<'_> {
         unless_corrupt(self.own.get(bucket, key).map_err(StartError::from))
     }
 
-    /// Whether the other database lacks a row that its compaction should have kept.
-    fn lacks_live_row(&self, compacted: i64) -> Result<bool, StartError> {
+    /// How this database's counter compares with the other's, if it is intact.
+    fn compare(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Ordering>, StartError> {
+        let other = self.other.get(bucket, key)?.as_ref().and_then(number);
+        let own = self.intact(bucket, key)?.as_ref().and_then(number);
+        Ok(own.map(|own| Some(own).cmp(&other)))
+    }
+
+    /// A revision never changes, but may be compacted or not reached yet.
+    fn differing_key_row(&self, is_as_far: bool) -> Result<Option<Bytes>, StartError> {
+        let scheduled = schema::META_SCHEDULED_COMPACT.as_bytes();
+        let at = |row: Option<Bytes>| row.and_then(|row| revision(&row));
+        let newest = newest_revision(self.other)?;
+        let compacted = at(self.other.get(schema::META, scheduled)?);
+        let finished = schema::META_FINISHED_COMPACT.as_bytes();
+        let finished = at(self.other.get(schema::META, finished)?);
+        let own_compacted = self.own.get(schema::META, scheduled).map(at);
+        let own_compacted = unless_corrupt(own_compacted.map(Some).map_err(StartError::from))?;
+        let own_newest = unless_corrupt(newest_revision(self.own))?;
+        let other_needs =
+            |row: &[u8]| compacted < revision(row) && (is_as_far || revision(row) <= newest);
+        // Releases of etcd differ in which tombstones a compaction keeps.
+        let own_needs = |row: &[u8]| {
+            own_compacted.is_some_and(|own| {
+                revision(row) <= own_newest.max(own)
+                    && (own < revision(row) || own <= finished && is_put(row))
+            })
+        };
+        match (
+            self.differing_row(schema::KEY, other_needs, own_needs)?,
+            compacted,
+        ) {
+            (None, Some(compacted)) => self.missing_live_row(compacted),
+            (row, _) => Ok(row),
+        }
+    }
+
+    /// A row that the other database's compaction should have kept.
+    fn missing_live_row(&self, compacted: i64) -> Result<Option<Bytes>, StartError> {
         let (mut last_rows, mut newest) = (BTreeMap::<Vec<u8>, Vec<u8>>::new(), None);
         let is_whole = salvage(self.old, self.path, schema::KEY, &mut |row, value| {
             newest = newest.max(revision(&row));
@@ -90,41 +124,56 @@ impl Pair<'_> {
         let knows_live_rows = finished.and_then(|row| revision(&row)) >= Some(compacted)
             || is_whole && newest >= Some(compacted);
         for row in last_rows.values().filter(|_| knows_live_rows) {
-            if RowKey::decode(row).is_ok_and(|key| !key.tombstone)
+            if is_put(row)
                 && self.other.get(schema::KEY, row)?.is_none()
                 && self.intact(schema::KEY, row)?.is_some()
             {
-                return Ok(true);
+                return Ok(Some(Bytes::copy_from_slice(row)));
             }
         }
-        Ok(false)
+        Ok(None)
     }
 
-    fn differs(
+    /// The first row that differs, or that a database lacks although it needs it.
+    fn differing_row(
         &self,
         bucket: Bucket,
-        must_exist: impl Fn(&[u8]) -> bool,
-    ) -> Result<bool, StartError> {
+        other_needs: impl Fn(&[u8]) -> bool,
+        own_needs: impl Fn(&[u8]) -> bool,
+    ) -> Result<Option<Bytes>, StartError> {
+        let mut rows = self
+            .other
+            .scan(bucket, &KeyRange::all(), Direction::Forward)?;
+        while let Some((key, _)) = rows.next()? {
+            let own = self.own.get(bucket, &key).map_err(StartError::from);
+            if unless_corrupt(own.map(Some))? == Some(None) && own_needs(&key) {
+                return Ok(Some(key));
+            }
+        }
         let compare = |key: &[u8]| {
             Ok(
                 match (self.intact(bucket, key)?, self.other.get(bucket, key)?) {
                     (None, _) => false,
-                    (Some(_), None) => must_exist(key),
+                    (Some(_), None) => other_needs(key),
                     (Some(own), Some(other)) => {
                         replicated(bucket, own) != replicated(bucket, other)
                     }
                 },
             )
         };
-        let mut result = Ok(false);
+        let mut result = Ok(None);
         // A scan would end at the first corrupt page.
         salvage(self.old, self.path, bucket, &mut |key, _| {
-            if matches!(result, Ok(false)) {
-                result = compare(&key);
+            if matches!(result, Ok(None)) {
+                result = compare(&key).map(|differs: bool| differs.then_some(key));
             }
         });
         result
     }
+}
+
+fn is_put(row: &[u8]) -> bool {
+    RowKey::decode(row).is_ok_and(|key| !key.tombstone)
 }
 
 fn unless_corrupt<T>(result: Result<Option<T>, StartError>) -> Result<Option<T>, StartError> {

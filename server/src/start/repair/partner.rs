@@ -7,7 +7,7 @@ use varve_state::data_dir::unusable;
 
 use super::Repair;
 use super::case::Case;
-use super::donor_check::contradicts;
+use super::donor_check::difference;
 use super::image::Image;
 use super::journal::Journal;
 use super::survey::{Network, Reached};
@@ -40,7 +40,7 @@ impl Repair<'_> {
         let path = self.image_path(&image);
         let refusal = if image.index < case.snapshot_index {
             "the other voter's database is older than this member's Raft snapshot"
-        } else if !case.has_no_data() && contradicts(&case.database, &path)? {
+        } else if !case.has_no_data() && difference(&case.database, &path)?.is_some() {
             "the other voter's database has other contents at the same revision"
         } else {
             copy::mark(&self.fs, &self.dir.snap).map_err(unusable(&self.dir.snap))?;

@@ -10,7 +10,7 @@ use varve_vfs::durable;
 use super::Repair;
 use super::case::Case;
 use super::cross_check::{self, Verdict};
-use super::donor_check::contradicts;
+use super::donor_check::difference;
 use super::evidence::{Db, Source};
 use super::image::Image;
 use super::survey::{Network, Reached, Response};
@@ -195,9 +195,11 @@ impl Repair<'_> {
 }
 
 fn check_donor(case: &mut Case, file: &Path) -> Result<(), String> {
-    if contradicts(&case.database, file).map_err(|error| error.to_string())? {
+    if let Some(what) = difference(&case.database, file).map_err(|error| error.to_string())? {
         case.contradicts_donor = true;
-        return Err("its database differs from the intact part of this member's".to_owned());
+        return Err(format!(
+            "its database differs from the intact part of this member's in {what}"
+        ));
     }
     Ok(())
 }

@@ -1,8 +1,8 @@
 //! A peer whose database is wrong, and that no third member can contradict.
 use std::path::Path;
 
-use varve_backend::{Batch, Direction, Engine as _, KeyRange};
-use varve_mvcc::schema::KEY;
+use varve_backend::{Batch, Bucket, Direction, Engine as _, KeyRange};
+use varve_mvcc::schema::{AUTH, AUTH_ROLES, KEY};
 
 use super::group::Group;
 use super::operator::{alter, value, wait_logged};
@@ -35,6 +35,7 @@ fn tamper(group: &mut Group, change: fn(&Path)) {
 /// The key `other` is on another page than the one that `stop_and_corrupt` damages.
 fn beside_wrong_donor(change: fn(&Path), compacts: bool) -> Group {
     let mut group = cluster(2, &["--backend=btree"]);
+    group.ctl(&[0], &["role", "add", "tenant"]);
     for n in 0..8 {
         group.ctl(&[0], &["put", &format!("filler{n}"), &"x".repeat(1500)]);
     }
@@ -58,22 +59,52 @@ fn the_own_wal_comes_before_an_unconfirmed_donor() {
 
 #[test]
 fn an_unconfirmed_donor_must_match_the_intact_rows() {
-    assert_is_refused(beside_wrong_donor(forge, false));
+    assert_is_refused(beside_wrong_donor(forge, false), "the write at revision 13");
 }
 
 #[test]
 fn an_unconfirmed_donor_must_have_the_newest_and_the_compacted_keys() {
     for compacts in [false, true] {
-        assert_is_refused(beside_wrong_donor(drop_newest_row, compacts));
+        assert_is_refused(
+            beside_wrong_donor(drop_newest_row, compacts),
+            "the write at revision 13",
+        );
     }
 }
 
-fn assert_is_refused(mut group: Group) {
+fn put_row(database: &Path, bucket: Bucket, key: &'static [u8], value: &'static [u8]) {
+    let mut batch = Batch::new();
+    batch.put(bucket, key.into(), value.into());
+    let engine = varve_backend_btree::BtreeEngine::open_file(database).unwrap();
+    engine.commit(&batch).unwrap();
+}
+
+#[test]
+fn an_unconfirmed_donor_must_have_no_extra_rows() {
+    const ROW: &[u8] = b"\0\0\0\0\0\0\0\x0c_\0\0\0\0\0\0\0\x01";
+    let key = |database: &Path| put_row(database, KEY, ROW, b"\n\x01k\x10\x0c\x18\x0c\x20\x01");
+    assert_is_refused(beside_wrong_donor(key, true), "the write at revision 12");
+    let role = |database: &Path| put_row(database, AUTH_ROLES, b"r", b"\n\x01r");
+    assert_is_refused(beside_wrong_donor(role, false), "role ");
+}
+
+#[test]
+fn an_unconfirmed_donor_must_not_have_missed_an_auth_change() {
+    let miss =
+        |database: &Path| put_row(database, AUTH, b"authRevision", &[0, 0, 0, 0, 0, 0, 0, 1]);
+    assert_is_refused(beside_wrong_donor(miss, false), "the auth revision");
+}
+
+fn assert_is_refused(mut group: Group, difference: &str) {
     // Several corrupt rows rule out a rebuild from the WAL.
     let member = group.seats[1].data_dir.join("member");
     alter(&member.join("snap/db"), "before", "bEfore");
     group.start(1, &[0, 1], "new");
-    wait_logged(&group, 1, "differs from the intact part of this member's");
+    wait_logged(
+        &group,
+        1,
+        &format!("the intact part of this member's in {difference}"),
+    );
     assert!(!member.join("corrupt/1").exists());
 }
 

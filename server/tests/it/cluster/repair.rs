@@ -261,7 +261,8 @@ fn a_restored_member_rebuilds_only_from_its_archive() {
             .filter(|revision| *revision != "0")
             .map(drop)
     });
-    group.ctl(&[0], &["put", "later", "x"]);
+    // This moves the keys off the root page, which has the roles.
+    group.ctl(&[0], &["put", "later", &"x".repeat(1500)]);
     let hash = group.equal_hashes();
     stop_and_corrupt(&mut group, 0);
 
