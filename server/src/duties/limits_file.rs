@@ -46,7 +46,7 @@ fn apply(core: &Core, read: &Result<LimitLists, String>) {
             );
         }
         Err(error) => {
-            tracing::error!(%error, "keeping the previous limits; fix the file before the next restart")
+            tracing::error!(%error, "keeping the previous limits; fix the file before the next restart");
         }
     }
     core.metrics()

@@ -95,8 +95,9 @@ fn a_write_is_charged_for_the_watchers_that_it_notifies() {
             client.kv.delete_range(delete(&c)).await.unwrap();
         }
     });
-    let misdirected = server.get("/varve/load?member=1").unwrap();
-    assert!(misdirected.contains("the URL leads to member"));
+    let misdirected = varve_testkit::HttpRequest::get("/varve/load?member=1");
+    let misdirected = misdirected.send((server.address, crate::harness::CLIENT_PORT));
+    assert_eq!(misdirected.unwrap().status(), 421);
     let response = server.get("/varve/load").unwrap();
     let load: Value = serde_json::from_str(&response[response.find('{').unwrap()..]).unwrap();
     let cost = |prefix: String| {

@@ -140,7 +140,7 @@ pub(crate) struct Member {
 #[derive(Debug)]
 pub(crate) struct Server {
     process: Process,
-    address: Ipv4Addr,
+    pub(crate) address: Ipv4Addr,
     _permit: ClusterPermit,
 }
 

@@ -413,8 +413,12 @@ impl Group {
     /// No member has printed what a broken peer would make it print.
     #[track_caller]
     pub(crate) fn assert_no_damage(&self) {
+        // A removed etcd closes its database before its listeners, and panics if a read arrives in between.
+        let ends_etcd = |line: &str| {
+            line.contains("etcdserver/server.go") && line.contains("this member must be removed")
+        };
         for seat in &self.seats {
-            for line in seat.output().lines() {
+            for line in seat.output().lines().take_while(|line| !ends_etcd(line)) {
                 let lower = line.to_lowercase();
                 let bad = [
                     "panic",

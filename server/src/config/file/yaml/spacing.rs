@@ -36,7 +36,7 @@ fn missing_spaces(chars: &[char]) -> Option<Vec<usize>> {
                 brackets += usize::from(is_flow || brackets > 0);
             }
             Ok((Event::SequenceEnd | Event::MappingEnd, _)) => {
-                brackets = brackets.saturating_sub(1)
+                brackets = brackets.saturating_sub(1);
             }
             Ok(_) => {}
             Err(error) => break error,
