@@ -2,9 +2,11 @@
 //!
 //! Every decision is local and comes before the proposal, so applying an entry never depends on it. ADR 20 has the
 //! design.
+mod contention;
 pub(crate) mod cost;
 mod fair;
 pub(crate) mod gate;
+pub(crate) mod policy;
 pub(crate) mod prefix_quota;
 pub(crate) mod rate;
 pub(crate) mod window;
@@ -14,7 +16,7 @@ use std::thread::available_parallelism;
 use std::time::Instant;
 
 use crate::config::Config;
-use cost::{MAX_WRITE_WINDOW, READ_SLOT};
+use cost::{EXPRESS_WRITES, READ_SLOT};
 use gate::Gate;
 use prefix_quota::PrefixQuotas;
 use rate::RateLimits;
@@ -39,7 +41,7 @@ pub(crate) struct Admission {
 }
 
 impl Admission {
-    pub(crate) fn new(config: &Config) -> Self {
+    pub(crate) fn new(config: &Config, now: Instant) -> Self {
         let cores = available_parallelism().map_or(1, |cores| cores.get() as u64);
         let gate = |capacity, light| {
             let capacity = if config.limits.fair_admission {
@@ -49,12 +51,12 @@ impl Admission {
             };
             Arc::new(Gate::new(capacity, light, config.max_in_flight_bytes / 2))
         };
-        let writes = gate(MAX_WRITE_WINDOW, MAX_WRITE_WINDOW / 64);
+        let writes = gate(2 * EXPRESS_WRITES, EXPRESS_WRITES / 32);
         Self {
             window: config
                 .limits
                 .fair_admission
-                .then(|| Window::new(Arc::clone(&writes), Instant::now())),
+                .then(|| Window::new(Arc::clone(&writes), now)),
             writes,
             reads: gate(cores * READ_SLOT, READ_SLOT / 4),
             large_responses: gate(LARGE_RESPONSES * READ_SLOT, 0),

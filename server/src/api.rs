@@ -159,7 +159,7 @@ impl Api {
     ) -> Result<EncodedMessage, Status> {
         let (method, core) = (ctx.method, &self.core);
         let permit = admit::other_call(work, ctx).await?;
-        if work.audit.is_some() {
+        if work.audit.subject.is_some() {
             // A call that is cancelled must still be recorded with its user.
             let who = match method {
                 Method::Authenticate => Identity::default(),
@@ -193,7 +193,9 @@ impl Api {
             _ => {
                 if method == Method::Alarm {
                     let request: AlarmRequest = decode(message.clone())?;
-                    work.audit.take_if(|_| request.action() == AlarmAction::Get);
+                    work.audit
+                        .subject
+                        .take_if(|_| request.action() == AlarmAction::Get);
                 }
                 let (core, ctx) = (Arc::clone(core), ctx.clone());
                 admit::holding(
@@ -253,7 +255,7 @@ impl Services for Api {
         let mut call = self.begin(&ctx);
         call.received(&message);
         if self.core.audit().is_some() && is_audited(ctx.method) {
-            call.work.audit = Some(Subject::Call(ctx.method, message.clone()));
+            call.work.audit.subject = Some(Subject::Call(ctx.method, message.clone()));
         }
         let outcome = match self.admit(&ctx) {
             Ok(()) => self.dispatch(&mut call.work, &ctx, &message).await,
@@ -320,7 +322,7 @@ impl Api {
                 Method::Snapshot => {
                     let message = requests.single().await?;
                     out.received(message.len());
-                    call.work.audit = self
+                    call.work.audit.subject = self
                         .core
                         .audit()
                         .map(|_| Subject::Call(method, Bytes::new()));

@@ -20,6 +20,5 @@ pub(crate) mod remote;
 pub(crate) mod replace;
 mod reports;
 pub(crate) mod times;
-mod turn;
 mod v2;
 pub(crate) mod work;

@@ -8,19 +8,14 @@ use varve_proto::etcdserverpb::range_request::SortTarget;
 use varve_proto::etcdserverpb::{Compare, DeleteRangeRequest, RangeRequest};
 use varve_state::apply::{FlatTxn, Op};
 
-/// The highest cost of the writes that a member has in flight: about 1.3 MB of values, or 2,500 small puts.
-pub(crate) const MAX_WRITE_WINDOW: u64 = 16_000_000;
-/// The smallest size of that window: one put of 100 KB, or 150 small puts.
-pub(crate) const MIN_WRITE_WINDOW: u64 = 1_000_000;
+/// The capacity of the express lane for writes: 32 puts of 20 KB, or 1,200 small ones.
+pub(super) const EXPRESS_WRITES: u64 = 8_000_000;
 /// A read that costs this much or more occupies one core's share of the read gate.
 pub(crate) const READ_SLOT: u64 = 1_000_000;
 
-/// A client that has the log to itself may have this many times more bytes in flight, which keeps the disk busy.
-const EXCLUSIVE_DISCOUNT: u64 = 8;
-
 const REQUEST: u64 = 2_000;
 /// A written byte is replicated, and stored twice by each member.
-const WRITTEN_BYTE: u64 = 12;
+pub(super) const WRITTEN_BYTE: u64 = 12;
 const WRITTEN_KEY: u64 = 1_500;
 const READ_BYTE: u64 = 1;
 const READ_KEY: u64 = 300;
@@ -184,30 +179,13 @@ impl Demand {
     }
 
     pub(crate) fn cost(self) -> u64 {
-        self.transfer_cost() + self.execution_cost()
-    }
-
-    fn transfer_cost(self) -> u64 {
-        self.written_bytes * WRITTEN_BYTE
-    }
-
-    /// The part of the cost that occupies the state machine.
-    pub(crate) fn execution_cost(self) -> u64 {
         REQUEST
+            + self.written_bytes * WRITTEN_BYTE
             + self.written_keys * WRITTEN_KEY
             + self.read_keys * READ_KEY
             + self.read_bytes * READ_BYTE
             + self.scanned_keys * SCANNED_KEY
             + self.notifications * NOTIFICATION
-    }
-
-    /// The share of the write window. Size alone takes at most a third, so that large puts still form a pipeline.
-    ///
-    /// `is_exclusive` means that no other client is known to use the log.
-    pub(crate) fn write_weight(self, is_exclusive: bool) -> u64 {
-        let discount = if is_exclusive { EXCLUSIVE_DISCOUNT } else { 1 };
-        let transfer = (self.transfer_cost() / discount).min(MAX_WRITE_WINDOW / 3);
-        (transfer + self.execution_cost()).min(MAX_WRITE_WINDOW)
     }
 
     /// The share of the read gate. The minimum bounds the number of reading threads.

@@ -192,7 +192,7 @@ pub(super) async fn txn(
 ) -> Result<EncodedMessage, Status> {
     let request = FlatTxn::decode(message).map_err(|error| undecodable(&error))?;
     let only_reads = only_reads(&request);
-    work.audit.take_if(|_| only_reads);
+    work.audit.subject.take_if(|_| only_reads);
     core.check_txn_quota(&request).await?;
     validate::txn(&request, core.config().max_txn_ops)?;
     work.key = first_key(&request).cloned().unwrap_or_default();
@@ -218,7 +218,7 @@ pub(super) async fn txn(
             core.access(&who).txn(&request)?;
             return Err(exceeded);
         }
-        if let Some(subject) = &mut work.audit {
+        if let Some(subject) = &mut work.audit.subject {
             *subject = Subject::Txn(request);
         }
         apply_txn(core, work, &who, message).await?

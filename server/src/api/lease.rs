@@ -35,7 +35,7 @@ pub(super) async fn grant(
     let who = admit::enter(work, ctx).await?;
     work.admit_write(Demand::write(work.request_bytes)).await?;
     let request = with_id(core, request);
-    if let Some(Subject::Call(_, audited)) = &mut work.audit {
+    if let Some(Subject::Call(_, audited)) = &mut work.audit.subject {
         audited.clone_from(&request);
     }
     let proposal = core.propose_for(&who, RequestKind::LeaseGrant, &request)?;

@@ -93,7 +93,7 @@ async fn revoke(core: Arc<Core>, id: i64, term: u64) {
     let mut work = Work::new(&core, Instant::now());
     let revoked = match core.propose_own_in_term(RequestKind::LeaseRevoke, &request.into(), term) {
         Ok(proposal) => {
-            work.audit = core.audit().map(|_| Subject::LeaseExpiry(id));
+            work.audit.subject = core.audit().map(|_| Subject::LeaseExpiry(id));
             work.apply(proposal).await
         }
         Err(status) => Err(status),

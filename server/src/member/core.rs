@@ -130,7 +130,7 @@ impl Core {
             member_id,
             request_timeout: Duration::from_secs(5) + 2 * parts.config.election_timeout,
             quota: Quota::default(),
-            admission: Admission::new(&parts.config),
+            admission: Admission::new(&parts.config, Instant::now()),
             backlog_limit: BacklogLimit::default(),
             ledger: Ledger::new(Instant::now()),
             watches: Watches::default(),

@@ -116,6 +116,11 @@ impl Metrics {
         self.wal_sync_micros.load(Ordering::Relaxed)
     }
 
+    /// The bytes that have been written to the WAL.
+    pub(crate) fn wal_bytes(&self) -> u64 {
+        self.disk.wal_bytes.get().unsigned_abs()
+    }
+
     /// The last requests that were slow.
     pub(crate) fn slow_requests(&self) -> &SlowRequests {
         &self.slow

@@ -106,12 +106,3 @@ fn a_request_is_charged_for_the_keys_that_it_visits() {
     let demand = Demand::txn(&store, &FlatTxn::from(&by_value), 0);
     assert_eq!((demand.read_keys, demand.read_bytes / 100_000), (100, 1));
 }
-
-#[test]
-fn an_exclusive_client_gets_more_bytes_in_flight_but_no_more_work() {
-    let in_flight = |demand: Demand| {
-        [false, true].map(|exclusive| MAX_WRITE_WINDOW / demand.write_weight(exclusive))
-    };
-    assert_eq!(in_flight(Demand::write(100_000)), [13, 104]);
-    assert_eq!(in_flight(Demand::read(100_000, 0)), [1, 1]);
-}

@@ -1,139 +1,156 @@
-use super::*;
+//! Compares admission with none. All times are virtual.
+use std::time::Duration;
 
-/// Runs a client that always fills the window. Its latency is the round trip, or the time that the cluster needs for
-/// the window if that is longer. Returns the highest latency in milliseconds.
-fn flood(controller: &mut Controller, intervals: u32, path: Path, is_contended: bool) -> u64 {
-    let latencies = (0..intervals).map(|_| {
-        let window = controller.window;
-        let latency = path.round_trip.max(window / path.cost_per_micro);
-        controller.next(window, Some(latency), is_contended);
-        latency / 1000
-    });
-    latencies.max().unwrap()
-}
+use super::model::{Cluster, Outcome};
+use crate::admission::cost::Demand;
 
-#[derive(Clone, Copy)]
-struct Path {
-    round_trip: u64,
-    cost_per_micro: u64,
-}
+const ROUND_TRIPS: [u64; 5] = [0, 2, 20, 80, 150];
+const REQUEST_TIMEOUT_MS: u128 = 7000;
 
-const SATURATED: Path = Path {
-    round_trip: 2_000,
-    cost_per_micro: 125,
-};
-const DISTANT: Path = Path {
-    round_trip: 50_000,
-    cost_per_micro: 1_000,
-};
-
-#[test]
-fn a_flood_keeps_a_short_queue_only_while_a_light_connection_is_active() {
-    let mut controller = Controller::new();
-    assert!(flood(&mut controller, 100, SATURATED, true) <= 25);
-    flood(&mut controller, 2, SATURATED, false);
-    assert_eq!(controller.window, MAX_WRITE_WINDOW);
-
-    // An hour of full queues does not become the baseline.
-    assert_eq!(flood(&mut controller, 36_000, SATURATED, false), 128);
-    flood(&mut controller, 2, SATURATED, true);
-    assert!(flood(&mut controller, 36_000, SATURATED, true) <= 25);
-}
-
-#[test]
-fn a_slow_network_is_not_mistaken_for_a_queue() {
-    let mut controller = Controller::new();
-    flood(&mut controller, 15, DISTANT, true);
-    assert_eq!(controller.window, MAX_WRITE_WINDOW);
-
-    // The leader moves from a nearby member to a distant one.
-    let mut controller = Controller::new();
-    flood(&mut controller, 10, SATURATED, true);
-    flood(&mut controller, 2 * BASELINE_INTERVALS + 20, DISTANT, true);
-    assert_eq!(controller.window, MAX_WRITE_WINDOW);
-}
-
-#[test]
-fn a_steady_load_has_headroom_and_an_idle_window_shrinks() {
-    let mut controller = Controller::new();
-    for _ in 0..20 {
-        controller.next(3_000_000, Some(4_000), true);
+/// Runs a scenario with and without admission at each round trip, after a second of light load.
+///
+/// `allowance_ms` is the light client's p99 latency beyond four round trips. A follower's write needs two.
+#[track_caller]
+fn check(members: usize, allowance_ms: u128, scenario: impl Fn(&mut Cluster) -> Outcome) {
+    let mut is_met = true;
+    for round_trip in ROUND_TRIPS {
+        let [fair, none] = [true, false].map(|is_fair| {
+            let mut cluster = Cluster::new(members, round_trip, is_fair);
+            cluster.run(1);
+            scenario(&mut cluster)
+        });
+        let percent = 100 * fair.heavy.len() / none.heavy.len();
+        let (slowest, p99) = (*fair.heavy.last().unwrap(), fair.light_p99());
+        println!(
+            "{round_trip} ms: {percent}% of the throughput, slowest write {slowest} ms, light p99 {p99} ms instead of {}",
+            none.light_p99()
+        );
+        is_met &= percent >= 80
+            && slowest < REQUEST_TIMEOUT_MS
+            && p99 <= u128::from(4 * round_trip) + allowance_ms;
     }
-    assert_eq!(controller.window, 12_000_000);
-    assert_eq!(controller.next(5_000, None, false), MIN_WRITE_WINDOW);
+    assert!(is_met);
+}
+
+fn flood_all(cluster: &mut Cluster, callers: usize) {
+    for member in cluster.light.clone() {
+        cluster.flood(member, callers / cluster.light.len());
+    }
 }
 
 #[test]
-fn only_unequal_connections_contend() {
-    let began = Instant::now();
-    let gate = Arc::new(Gate::new(MAX_WRITE_WINDOW, 0, usize::MAX));
-    let window = Window::new(Arc::clone(&gate), began);
-    let busy = [0; 10].map(AtomicU64::new);
-    let run = |millis: std::ops::Range<u64>, latency| {
-        for now in millis.map(|millis| began + Duration::from_millis(millis)) {
-            let _full: Vec<_> = std::iter::from_fn(|| gate.try_acquire(500_000)).collect();
-            for connection in &busy {
-                window.record(
-                    now,
-                    connection,
-                    6_000,
-                    Some(Duration::from_millis(latency)),
-                    || 0,
-                );
-            }
-        }
-        std::iter::from_fn(|| gate.try_acquire(MIN_WRITE_WINDOW))
-            .collect::<Vec<_>>()
-            .len()
-    };
-    run(0..50, 2);
-    assert_eq!((run(50..3000, 100), window.is_contended()), (16, false));
-
-    let reader = AtomicU64::new(0);
-    window.record(began + Duration::from_secs(3), &reader, 0, None, || 0);
-    assert_eq!((run(3000..3500, 100), window.is_contended()), (1, true));
-    assert_eq!((run(3500..5500, 100), window.is_contended()), (16, false));
+fn a_flood_of_all_members_leaves_a_short_queue_that_does_not_drift() {
+    for members in [1, 3, 5] {
+        check(members, 50, |cluster| {
+            flood_all(cluster, 500);
+            cluster.run(60);
+            cluster.run(20)
+        });
+    }
 }
 
 #[test]
-fn the_log_is_exclusive_only_without_light_connections_and_other_members() {
-    let began = Instant::now();
-    let window = Window::new(Arc::new(Gate::new(1, 0, 0)), began);
-    let (busy, light) = (AtomicU64::new(0), AtomicU64::new(0));
-    let write = |second, connection, cost, foreign_writes| {
-        let now = began + Duration::from_secs(second);
-        window.record(now, connection, cost, None, || foreign_writes);
-        window.is_exclusive()
-    };
-    let foreign_writes = [0, 0, 7, 7, 7, 7];
-    let exclusive = (0..)
-        .zip(foreign_writes)
-        .map(|(second, count)| write(second, &busy, 1 << 20, count));
-    assert_eq!(
-        exclusive.collect::<Vec<_>>(),
-        [true, true, false, false, true, true]
-    );
-    assert!(!write(5, &light, 1, 7));
-    assert!(write(8, &busy, 1 << 20, 7));
+fn slow_and_fast_disks_are_filled() {
+    for speed in [5, 400] {
+        check(3, 250, |cluster| {
+            cluster.megabytes_per_second = speed;
+            flood_all(cluster, usize::try_from(speed * 6).unwrap());
+            cluster.run(5);
+            cluster.run(10)
+        });
+    }
 }
 
 #[test]
-fn a_client_that_is_alone_waits_for_a_turn_only_once_per_series() {
-    let began = Instant::now();
-    let window = Window::new(Arc::new(Gate::new(1, 0, 0)), began);
-    let at = |second| began + Duration::from_secs(second);
-    let needs_turn = [0, 1, 2, 5, 6].map(|second| window.needs_turn(at(second)));
-    assert_eq!(needs_turn, [true, false, false, true, false]);
-    window.record(at(6), &AtomicU64::new(0), 1, None, || 1);
-    assert!(window.needs_turn(at(7)));
+fn a_burst_needs_no_slow_start() {
+    for member in [0, 1] {
+        check(3, 50, |cluster| {
+            cluster.flood(member, 64);
+            cluster.run(1)
+        });
+    }
 }
 
 #[test]
-fn a_recent_cost_halves_across_the_wrap_of_its_epoch() {
-    let stored = stamped(800, EPOCH_MASK);
-    let epochs = [0, 1, 2, 4, 100].map(|age| EPOCH_MASK - 1 + age);
-    assert_eq!(
-        epochs.map(|epoch| decayed(stored, epoch)),
-        [800, 800, 400, 100, 0]
-    );
+fn a_former_leader_is_as_fast_as_any_follower() {
+    check(3, 100, |cluster| {
+        cluster.leader = 1;
+        cluster.flood(0, 64);
+        cluster.run(2)
+    });
+}
+
+#[test]
+fn the_window_follows_a_network_that_changes_under_load() {
+    for before in [0, 150] {
+        check(3, 100, |cluster| {
+            let after = std::mem::replace(&mut cluster.round_trip, Duration::from_millis(before));
+            flood_all(cluster, 200);
+            cluster.run(10);
+            cluster.round_trip = after;
+            cluster.run(5);
+            cluster.run(10)
+        });
+    }
+}
+
+#[test]
+fn an_election_or_a_stall_does_not_become_the_baseline() {
+    for leader in [0, 1] {
+        check(3, 100, |cluster| {
+            flood_all(cluster, 500);
+            cluster.run(3);
+            cluster.stall_disk(Duration::from_secs(2));
+            cluster.run(1);
+            cluster.leader = leader;
+            cluster.run(10);
+            cluster.run(10)
+        });
+    }
+}
+
+#[test]
+fn a_light_client_that_arrives_late_is_protected() {
+    check(3, 100, |cluster| {
+        flood_all(cluster, 500);
+        cluster.light = 0..0;
+        cluster.run(60);
+        cluster.light = 0..3;
+        cluster.run(2);
+        cluster.run(10)
+    });
+}
+
+#[test]
+fn the_member_with_the_light_client_is_not_starved_by_the_others() {
+    for member in [0, 1] {
+        check(3, 400, |cluster| {
+            flood_all(cluster, 500);
+            cluster.light = member..member + 1;
+            cluster.run(60)
+        });
+    }
+}
+
+#[test]
+fn expensive_writes_enter_the_log_one_per_member() {
+    check(3, 400, |cluster| {
+        cluster.demand = Demand::read(100_000, 0);
+        flood_all(cluster, 30);
+        cluster.run(5);
+        cluster.run(30)
+    });
+}
+
+#[test]
+fn an_idle_cluster_adds_no_wait() {
+    for round_trip in ROUND_TRIPS {
+        let [fair, none] = [true, false].map(|is_fair| {
+            let mut cluster = Cluster::new(3, round_trip, is_fair);
+            (cluster.demand, cluster.light) = (Demand::read(100_000, 0), 0..0);
+            cluster.flood(2, 1);
+            cluster.run(5).heavy
+        });
+        assert_eq!(fair, none);
+    }
 }

@@ -46,7 +46,7 @@ async fn carry_out(api: &V2Api, asked: &Asked) -> Result<Answer, Answer> {
         Method::DELETE => Some("v2 DELETE"),
         _ => None,
     };
-    work.audit = api
+    work.audit.subject = api
         .core
         .audit()
         .and(audited)

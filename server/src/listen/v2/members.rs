@@ -104,7 +104,7 @@ async fn change<T>(
 ) -> Result<T, Status> {
     let mut work = Work::new(&api.core, Instant::now());
     work.client = Some(api.client(asked, user));
-    work.audit = api
+    work.audit.subject = api
         .core
         .audit()
         .map(|_| Subject::Call(method, request.encode_to_vec().into()));

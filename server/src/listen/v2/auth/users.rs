@@ -294,7 +294,7 @@ impl Users {
         };
         let mut work = Work::new(&self.core, Instant::now());
         work.client.clone_from(&self.caller);
-        work.audit = self
+        work.audit.subject = self
             .core
             .audit()
             .and(audited)

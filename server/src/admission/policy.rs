@@ -1,0 +1,144 @@
+//! Computes the write window from the latency of writes. It has no clock and no shared state. ADR 20 has the reasoning.
+use std::time::Duration;
+
+use super::cost::{EXPRESS_WRITES, WRITTEN_BYTE};
+
+/// One put of 100 KB, or 150 small puts.
+const MIN_WINDOW: u64 = 1_000_000;
+/// The largest window that is granted before its effect has been seen: about 10 MB of values.
+const MAX_INITIAL_WINDOW: u64 = 128_000_000;
+/// The queuing delay that writes may cause while a light connection is active.
+const CONTENDED_DELAY: Duration = Duration::from_millis(10);
+/// The same without one. It protects the clients of other members.
+const UNCONTENDED_DELAY: Duration = Duration::from_millis(150);
+/// Latency that survives this many halvings of the window is not caused by this member's queue.
+const FUTILE_CUTS: u32 = 6;
+
+/// What happened since the window last changed.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Round {
+    /// The lowest latency of the writes that were proposed in this round. It is high only if a queue lasted.
+    pub(super) latency: Duration,
+    /// The last write's latency without the time in the state machine.
+    pub(super) commit_latency: Duration,
+    /// The highest cost in flight.
+    pub(super) peak: u64,
+    pub(super) is_contended: bool,
+    pub(super) length: Duration,
+    pub(super) log: LogState,
+}
+
+/// What a member knows about the shared log.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct LogState {
+    pub(crate) leader: u64,
+    pub(crate) members: u32,
+    /// A running total over the writes of all members.
+    pub(crate) appended_bytes: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct Policy {
+    window: u64,
+    /// The estimated latency without a queue.
+    baseline: Duration,
+    /// Whether the last round used less than half of its window.
+    is_idle: bool,
+    /// The log at the end of the last round.
+    log: LogState,
+    /// The number of consecutive cuts, and the lowest commit latency during them.
+    cuts: Option<(u32, Duration)>,
+}
+
+impl Policy {
+    pub(super) fn new() -> Self {
+        Self {
+            window: initial_window(Duration::ZERO),
+            baseline: Duration::ZERO,
+
+            is_idle: true,
+            log: LogState::default(),
+            cuts: None,
+        }
+    }
+
+    /// The cost of the writes that may be in flight.
+    pub(super) fn window(&self) -> u64 {
+        self.window
+    }
+
+    pub(super) fn end_round(&mut self, round: Round) {
+        let before = std::mem::replace(&mut self.log, round.log);
+        let was_idle = std::mem::replace(&mut self.is_idle, round.peak < self.window / 2);
+        if before.leader != round.log.leader {
+            // Unless the member was idle, the write may have waited for the election.
+            let is_clean = self.baseline.is_zero() || was_idle && round.length > 2 * round.latency;
+            let measured = round.commit_latency * u32::from(is_clean);
+            // A former leader now needs two round trips. Later rounds correct an estimate that is too high.
+            (self.baseline, self.cuts) = (measured.max(2 * self.baseline), None);
+            self.window = initial_window(self.baseline);
+            return;
+        }
+        self.baseline = self.baseline.min(round.latency);
+        let target = target(self.baseline, round.is_contended);
+        let used = self.window.min(round.peak);
+        let at_target = scale(used, target, round.latency);
+        // Members have different targets. Half of an equal share keeps the one with the lowest from starving.
+        let appended = round
+            .log
+            .appended_bytes
+            .saturating_sub(before.appended_bytes);
+        let shared = scale(appended * WRITTEN_BYTE, round.latency, round.length);
+        let share = shared / u64::from(2 * round.log.members.max(1));
+        let wanted = if round.latency > target {
+            if share > (round.peak / 2).clamp(EXPRESS_WRITES / 2, 2 * EXPRESS_WRITES) {
+                // The log holds more than each member's express lane or one large write, so the queue is real.
+                self.cuts = None;
+            } else {
+                self.count_cut(round.commit_latency);
+            }
+            // This empties the queue, which also exposes a baseline that is too high.
+            at_target / 2
+        } else {
+            self.cuts = None;
+            // Latency reacts a round late, so a full step would overshoot. The constant lets the members converge.
+            let grown = used.midpoint(at_target).min(2 * used) + MIN_WINDOW / 2;
+            if self.is_idle {
+                initial_window(self.baseline).max(2 * used)
+            } else {
+                grown.max(self.window)
+            }
+        };
+        self.window = wanted.max(share.min(2 * used)).max(MIN_WINDOW);
+    }
+
+    fn count_cut(&mut self, commit_latency: Duration) {
+        let (count, lowest) = self.cuts.take().unwrap_or((0, Duration::MAX));
+        let (count, lowest) = (count + 1, lowest.min(commit_latency));
+        if count < FUTILE_CUTS {
+            self.cuts = Some((count, lowest));
+        } else {
+            self.baseline = self.baseline.max(lowest);
+        }
+    }
+}
+
+fn scale(cost: u64, numerator: Duration, denominator: Duration) -> u64 {
+    let scaled = u128::from(cost) * numerator.as_nanos() / denominator.as_nanos().max(1);
+    u64::try_from(scaled).unwrap_or(u64::MAX)
+}
+
+fn target(baseline: Duration, is_contended: bool) -> Duration {
+    let delay = if is_contended {
+        CONTENDED_DELAY
+    } else {
+        UNCONTENDED_DELAY
+    };
+    baseline * 3 / 2 + delay
+}
+
+/// What a cluster handles within the target at about 40 MB/s, so that a burst on a long link needs no slow start.
+fn initial_window(baseline: Duration) -> u64 {
+    let cost = u64::try_from(target(baseline, true).as_nanos() / 2);
+    cost.unwrap_or(u64::MAX).min(MAX_INITIAL_WINDOW)
+}
