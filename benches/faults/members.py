@@ -105,8 +105,10 @@ def make_leader(members: list[Member], wanted: Member) -> None:
 
 
 @contextlib.contextmanager
-def cluster(command: list[str], parent: Path, prepare: Callable[[Member], None] | None = None) -> Iterator[list[Member]]:
-    """Runs a cluster. `prepare` is called with the first member before it starts."""
+def cluster(
+    command: list[str], parent: Path, prepare: Callable[[Member], None] | None = None, prepared: int = 1
+) -> Iterator[list[Member]]:
+    """Runs a cluster. `prepare` is called with the first `prepared` members before they start."""
     parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=parent) as work:
         hosts = [f"127.34.{os.getpid() % 256}.{number}" for number in (1, 2, 3)]
@@ -114,7 +116,8 @@ def cluster(command: list[str], parent: Path, prepare: Callable[[Member], None] 
         members = [Member([*command, initial], host, Path(work, host)) for host in hosts]
         try:
             if prepare:
-                prepare(members[0])
+                for member in members[:prepared]:
+                    prepare(member)
             for member in members:
                 member.start()
             if not wait_until(lambda: has_three_voters(members), 60):

@@ -26,6 +26,7 @@ CLIENT = ROOT / "target/steady-go"
 NOISY_CLIENT = ROOT / "target/noisy-go"
 FAULT_AFTER_SECONDS = 3
 HANG_SECONDS = 3600
+LARGE_QUOTA = f"--quota-backend-bytes={16 << 30}"
 
 
 @dataclass
@@ -104,31 +105,36 @@ def terms(members: list[Member]) -> set[str]:
 
 
 def noisy_client(kind: str, store: Store) -> str:
-    with cluster([*store.command, f"--quota-backend-bytes={16 << 30}"], store.work) as members:
-        endpoints = [f"{member.host}:{CLIENT_PORT}" for member in members]
+    with cluster([*store.command, LARGE_QUOTA], store.work) as members:
+        return beside_a_flood(kind, members)
+
+
+def beside_a_flood(kind: str, members: list[Member], when_filled: Callable[[], None] = lambda: None) -> str:
+    endpoints = [f"{member.host}:{CLIENT_PORT}" for member in members]
+    pipe = subprocess.PIPE
+    with (
+        subprocess.Popen([NOISY_CLIENT, kind, *endpoints], stdin=pipe, stdout=pipe) as noisy,
+        contextlib.ExitStack() as stack,
+    ):
+        assert noisy.stdin and noisy.stdout
+        # The noisy client fills the store, and floods it once the modest one is ready.
+        noisy.stdout.readline()
+        when_filled()
         before = terms(members)
-        pipe = subprocess.PIPE
-        with (
-            subprocess.Popen([NOISY_CLIENT, kind, *endpoints], stdin=pipe, stdout=pipe) as noisy,
-            contextlib.ExitStack() as stack,
-        ):
-            assert noisy.stdin and noisy.stdout
-            # The noisy client fills the store, and floods it once the modest one is ready.
-            noisy.stdout.readline()
-            modest = stack.enter_context(subprocess.Popen([CLIENT, *endpoints], stdout=pipe))
-            assert modest.stdout
-            modest.stdout.readline()
-            noisy.stdin.write(b"\n")
-            noisy.stdin.flush()
-            result = json.load(modest.stdout)
-            noisy.stdin.close()
-            flood = json.load(noisy.stdout)
-        survivors = sum(member.is_running() for member in members)
-        notes = {
-            "lease lost": result["lease_lost"],
-            "new election": bool(terms(members) - before),
-            f"{len(members) - survivors} members died": survivors < len(members),
-        }
+        modest = stack.enter_context(subprocess.Popen([CLIENT, *endpoints], stdout=pipe))
+        assert modest.stdout
+        modest.stdout.readline()
+        noisy.stdin.write(b"\n")
+        noisy.stdin.flush()
+        result = json.load(modest.stdout)
+        noisy.stdin.close()
+        flood = json.load(noisy.stdout)
+    survivors = sum(member.is_running() for member in members)
+    notes = {
+        "lease lost": result["lease_lost"],
+        "new election": bool(terms(members) - before),
+        f"{len(members) - survivors} members died": survivors < len(members),
+    }
     modest_cell = f"p50 {result['p50_ms']:.0f} ms, p99 {result['p99_ms']:.0f} ms, {len(result['failed_at'])} failed"
     noisy_cell = f"noisy: {flood['per_second']:.0f}/s, {flood['alone_ms']:.0f} ms alone"
     return ", ".join([modest_cell, *(note for note, applies in notes.items() if applies)]) + f" ({noisy_cell})"
@@ -154,6 +160,11 @@ FAULTS: dict[str, Callable[[Store], str]] = {
 }
 
 
+def build_clients() -> None:
+    for binary, package in ((CLIENT, "./steady"), (NOISY_CLIENT, "./noisy")):
+        subprocess.run(["go", "build", "-C", ROOT / "benches/clients", "-o", binary, package], check=True)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--etcd", help="the etcd binary; without it, only Varve is measured")
@@ -162,8 +173,7 @@ def main() -> None:
     parser.add_argument("--only", default="", help="run only the faults whose name contains this")
     parser.add_argument("--rejoin-mib", type=int, default=16, help="the size of the data that is wiped")
     args = parser.parse_args()
-    for binary, package in ((CLIENT, "./steady"), (NOISY_CLIENT, "./noisy")):
-        subprocess.run(["go", "build", "-C", ROOT / "benches/clients", "-o", binary, package], check=True)
+    build_clients()
     commands = ({"etcd": [args.etcd]} if args.etcd else {}) | {"Varve": [args.varve, "--auto-rejoin"]}
     print("| Fault |", " | ".join(commands), "|")
     print("|---" * (1 + len(commands)) + "|")
