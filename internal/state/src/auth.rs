@@ -16,6 +16,7 @@
 mod change;
 mod jwt;
 mod key_set;
+mod order;
 pub mod password;
 mod provider;
 mod records;

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use varve_backend::{Bucket, Direction, KeyRange};
 use varve_mvcc::{ReadView, Store, schema};
-use varve_proto::authpb::User;
+use varve_proto::authpb::{Permission, Role, User};
 use varve_proto::leasepb::Lease;
 use varve_proto::prost::Message as _;
 use varve_raftnode::membership::Cluster;
@@ -93,6 +93,13 @@ pub(crate) fn replicated(bucket: Bucket, value: Bytes) -> Bytes {
         // etcd 3.4 hashes a password on each member, with a random salt.
         user.password.clear();
         user.encode_to_vec().into()
+    } else if bucket == schema::AUTH_ROLES
+        && let Ok(mut role) = Role::decode(&value[..])
+    {
+        // The order of equal keys depends on the Go release that etcd was built with.
+        role.key_permission
+            .sort_by_cached_key(Permission::encode_to_vec);
+        role.encode_to_vec().into()
     } else if bucket == schema::LEASE
         && let Ok(lease) = Lease::decode(&value[..])
     {

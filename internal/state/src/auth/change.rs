@@ -350,10 +350,7 @@ impl Change<'_, '_> {
             Some(there) if there.key == wanted.key && there.range_end == wanted.range_end => {
                 there.perm_type = wanted.perm_type;
             }
-            _ => {
-                permissions.push(wanted.clone());
-                permissions.sort_by(|a, b| a.key.cmp(&b.key));
-            }
+            _ => super::order::insert(permissions, wanted.clone()),
         }
         tracing::info!(
             role_name = grant.name,

@@ -203,3 +203,22 @@ fn survivors_of_an_etcd_leader_wait_for_the_election_timeout() {
     let next = group.leader();
     assert_eq!(group.seats[next].actions("early_election"), 0);
 }
+
+#[test]
+#[ignore = "needs etcd 3.7 (VARVE_ETCD37)"]
+fn repeated_grants_to_a_large_role_have_the_same_result() {
+    let mut group = Group::new(vec![etcd_37().unwrap(), varve("3.7")]).unwrap();
+    group.start_all();
+    let mut rng = fastrand::Rng::with_seed(1);
+    for keys in [3, 15] {
+        let role = format!("role{keys}");
+        group.ctl(&[0], &["role", "add", &role]);
+        for _ in 0..70 {
+            let kind = rng.choice(["read", "write", "readwrite"]).unwrap();
+            let (key, end) = (format!("k{}", rng.u8(..keys)), format!("z{}", rng.u8(..5)));
+            group.ctl(&[0], &["role", "grant-permission", &role, kind, &key, &end]);
+        }
+        let [theirs, ours] = [0, 1].map(|seat| group.ctl(&[seat], &["role", "get", &role]));
+        assert_eq!(ours, theirs);
+    }
+}
