@@ -8,11 +8,13 @@ const MIN_WINDOW: u64 = 1_000_000;
 /// The largest window that is granted before its effect has been seen: about 10 MB of values.
 const MAX_INITIAL_WINDOW: u64 = 128_000_000;
 /// The queuing delay that writes may cause while a light connection is active.
-const CONTENDED_DELAY: Duration = Duration::from_millis(10);
+pub(super) const CONTENDED_DELAY: Duration = Duration::from_millis(10);
 /// The same without one. It protects the clients of other members.
 const UNCONTENDED_DELAY: Duration = Duration::from_millis(150);
 /// Latency that survives this many halvings of the window is not caused by this member's queue.
 const FUTILE_CUTS: u32 = 6;
+/// Well below the request timeout, so that queued writes do not fail because of a pause.
+const MAX_PAUSE: Duration = Duration::from_secs(2);
 
 /// What happened since the window last changed.
 #[derive(Clone, Copy, Debug)]
@@ -44,6 +46,8 @@ pub(super) struct Policy {
     baseline: Duration,
     /// Whether the last round used less than half of its window.
     is_idle: bool,
+    /// The pause after an expensive write, as a multiple of its run time.
+    pace: f64,
     /// The log at the end of the last round.
     log: LogState,
     /// The number of consecutive cuts, and the lowest commit latency during them.
@@ -57,6 +61,7 @@ impl Policy {
             baseline: Duration::ZERO,
 
             is_idle: true,
+            pace: 0.0,
             log: LogState::default(),
             cuts: None,
         }
@@ -110,6 +115,21 @@ impl Policy {
             }
         };
         self.window = wanted.max(share.min(2 * used)).max(MIN_WINDOW);
+    }
+
+    /// How long a write that blocked the state machine keeps its permit. No window is smaller than one write.
+    ///
+    /// If it `waited` behind others, each other member gets time for one, with a margin for the slowest to keep up.
+    pub(super) fn pause(&mut self, waited: Duration, ran: Duration) -> Duration {
+        self.pace = if waited > ran / 4 {
+            f64::from(self.log.members.saturating_sub(1)) * 1.3
+        } else {
+            self.pace * 0.95
+        };
+        // The next write needs the baseline to reach the state machine.
+        ran.mul_f64(self.pace)
+            .saturating_sub(self.baseline)
+            .min(MAX_PAUSE)
     }
 
     fn count_cut(&mut self, commit_latency: Duration) {

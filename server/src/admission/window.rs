@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 use super::contention::Contention;
 use super::gate::Gate;
-use super::policy::{LogState, Policy, Round};
+use super::policy::{CONTENDED_DELAY, LogState, Policy, Round};
 use crate::observe::metrics::micros;
 
 /// A round lasts at least this long, and until a write that was proposed in it has ended.
@@ -85,6 +85,12 @@ impl Window {
             });
             self.gate.set_capacity(policy.window());
         }
+    }
+
+    /// How long a write that had queued at the gate should keep its permit after it `ran` in the state machine.
+    pub(crate) fn pause(&self, waited: Duration, ran: Duration) -> Option<Duration> {
+        let pause = (ran > CONTENDED_DELAY).then(|| self.policy.lock().pause(waited, ran));
+        pause.filter(|pause| !pause.is_zero())
     }
 
     fn clock(&self, at: Instant) -> u64 {

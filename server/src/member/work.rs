@@ -105,6 +105,7 @@ impl Work {
             let committed = trace.queued.max(proposed);
             self.timing.end_raft(committed);
             self.report(proposed, committed, trace.began + trace.took);
+            self.pause(trace.began.duration_since(committed), trace.took);
         } else if proposed.elapsed() >= self.core.request_timeout() {
             self.report(proposed, proposed, Instant::now());
         }
@@ -163,6 +164,7 @@ impl Work {
         let mut rest = self.continuation();
         (rest.audit, rest.ticket) = (std::mem::take(&mut self.audit), self.ticket.take());
         rest.reservations = std::mem::take(&mut self.reservations);
+        rest.timing.queued = self.timing.queued;
         rest.proposal = Some(proposal);
         runtime.spawn(async move {
             if let Some(proposal) = rest.proposal.take() {

@@ -43,6 +43,7 @@ pub(super) struct Cluster {
     waiting: FuturesUnordered<Waiter>,
     /// By the time of their next step. They have no times until they reach the leader.
     in_flight: BTreeMap<(Instant, u64), (Write, Permit, Instant, Option<WriteTimes>)>,
+    paused: Vec<(Instant, Permit)>,
     appended_bytes: u64,
     disk_free: Instant,
     apply_free: Instant,
@@ -80,6 +81,7 @@ impl Cluster {
             rng: fastrand::Rng::with_seed(1),
             waiting: FuturesUnordered::new(),
             in_flight: BTreeMap::new(),
+            paused: Vec::new(),
             appended_bytes: 0,
             disk_free: now,
             apply_free: now,
@@ -115,7 +117,9 @@ impl Cluster {
                         self.in_flight
                             .insert((times.applied, id), (write, permit, proposed, Some(times)));
                     }
-                    (_, (write, _permit, _, Some(times))) => self.end(write, times, &mut outcome),
+                    (_, (write, permit, _, Some(times))) => {
+                        self.end(write, permit, times, &mut outcome)
+                    }
                 }
             }
             while let std::task::Poll::Ready(Some((write, permit))) =
@@ -125,6 +129,7 @@ impl Cluster {
                 self.in_flight.insert(key, (write, permit, self.now, None));
             }
             self.now += TICK;
+            self.paused.retain(|(until, _)| *until > self.now);
         }
         outcome.heavy.sort_unstable();
         outcome.light.sort_unstable();
@@ -180,14 +185,7 @@ impl Cluster {
         let transfer = demand.written_bytes * self.rng.u64(500..1500) / self.megabytes_per_second;
         self.disk_free = self.disk_free.max(at) + Duration::from_nanos(transfer);
         let committed = self.disk_free + TICK + self.round_trip;
-        // A busy machine needs several times the estimate.
-        let execution = Demand {
-            written_bytes: 0,
-            ..demand
-        }
-        .cost()
-            * 4;
-        self.apply_free = self.apply_free.max(committed) + Duration::from_nanos(execution);
+        self.apply_free = self.apply_free.max(committed) + run_time(demand);
         WriteTimes {
             proposed,
             committed: committed + self.hop(write),
@@ -195,13 +193,19 @@ impl Cluster {
         }
     }
 
-    fn end(&mut self, write: Write, times: WriteTimes, outcome: &mut Outcome) {
+    fn end(&mut self, write: Write, permit: Permit, times: WriteTimes, outcome: &mut Outcome) {
         if let Some(window) = &self.members[write.member].0.window {
             window.ended(times, || LogState {
                 leader: self.leader as u64 + 1,
                 members: self.members.len().try_into().unwrap(),
                 appended_bytes: self.appended_bytes,
             });
+            let ran = run_time(self.demand(write));
+            if times.proposed > write.arrived
+                && let Some(pause) = window.pause(times.applied - (times.committed + ran), ran)
+            {
+                self.paused.push((self.now + pause, permit));
+            }
         }
         let latency = (self.now - write.arrived).as_millis();
         if write.is_light {
@@ -211,4 +215,10 @@ impl Cluster {
             self.send(write.member, false);
         }
     }
+}
+
+/// A busy machine needs several times the estimate.
+fn run_time(mut demand: Demand) -> Duration {
+    demand.written_bytes = 0;
+    Duration::from_nanos(4 * demand.cost())
 }

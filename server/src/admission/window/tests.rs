@@ -133,10 +133,10 @@ fn the_member_with_the_light_client_is_not_starved_by_the_others() {
 }
 
 #[test]
-fn expensive_writes_enter_the_log_one_per_member() {
-    check(3, 400, |cluster| {
+fn the_members_expensive_writes_do_not_pile_up() {
+    check(3, 250, |cluster| {
         cluster.demand = Demand::read(100_000, 0);
-        flood_all(cluster, 30);
+        flood_all(cluster, 21);
         cluster.run(5);
         cluster.run(30)
     });

@@ -1,6 +1,6 @@
 //! Takes a request through the rate limit, the gates and the prefix quotas.
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use varve_proto::etcdserverpb::PutRequest;
 use varve_rpc::{RpcError, Status};
@@ -76,6 +76,20 @@ impl Work {
     pub(super) fn announce(&self, cost: u64) {
         if let (Some(window), Some(client)) = (&self.core.admission().window, &self.client) {
             window.arrived(self.timing.admitted(), &client.recent_write_cost, cost);
+        }
+    }
+
+    /// Keeps an expensive write's permit for a while. Its response is not delayed.
+    pub(super) fn pause(&mut self, waited: Duration, ran: Duration) {
+        if self.has_queued()
+            && let Some(window) = &self.core.admission().window
+            && let Some(pause) = window.pause(waited, ran)
+            && let Some(permit) = self.take_permit()
+        {
+            tokio::spawn(async move {
+                tokio::time::sleep(pause).await;
+                drop(permit);
+            });
         }
     }
 
