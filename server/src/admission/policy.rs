@@ -122,9 +122,9 @@ impl Policy {
     /// If it `waited` behind others, each other member gets time for one, with a margin for the slowest to keep up.
     pub(super) fn pause(&mut self, waited: Duration, ran: Duration) -> Duration {
         self.pace = if waited > ran / 4 {
-            f64::from(self.log.members.saturating_sub(1)) * 1.3
+            f64::from(self.log.members.saturating_sub(1)) * 1.5
         } else {
-            self.pace * 0.95
+            self.pace * 0.98
         };
         // The next write needs the baseline to reach the state machine.
         ran.mul_f64(self.pace)

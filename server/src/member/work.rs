@@ -92,7 +92,7 @@ impl Work {
 
     /// Waits until this request's proposal is applied.
     pub(crate) async fn apply(&mut self, proposal: Proposal) -> Result<Applied, Status> {
-        let proposed = proposal.began;
+        let (proposed, blocked_before) = (proposal.began, self.core.waiters().blocked());
         self.timing
             .begin_raft(proposed, self.core.metrics().wal_sync_micros());
         let (outcome, trace) = self.core.outcome(self.proposal.insert(proposal)).await;
@@ -102,7 +102,14 @@ impl Work {
         self.reservations.clear();
         if let Some(trace) = trace {
             self.audit.revision = trace.revision;
-            let committed = trace.queued.max(proposed);
+            // The trace looks back only one batch.
+            let others = self
+                .core
+                .waiters()
+                .blocked()
+                .saturating_sub(blocked_before + trace.took);
+            let unblocked = trace.began.checked_sub(others).unwrap_or(proposed);
+            let committed = trace.queued.min(unblocked).max(proposed);
             self.timing.end_raft(committed);
             self.report(proposed, committed, trace.began + trace.took);
             self.pause(trace.began.duration_since(committed), trace.took);

@@ -60,6 +60,7 @@ impl Waiter {
 pub struct Waiters {
     shards: [Shard; SHARDS],
     unawaited: AtomicU64,
+    blocked_millis: AtomicU64,
     held: Mutex<Vec<Held>>,
     is_exceeded: Notify,
     voids: watch::Sender<()>,
@@ -111,6 +112,9 @@ impl Waiters {
     }
 
     pub(crate) fn complete_traced(&self, id: u64, outcome: Outcome, trace: Option<ApplyTrace>) {
+        if let Some(Ok(millis @ 1..)) = trace.map(|trace| u64::try_from(trace.took.as_millis())) {
+            self.blocked_millis.fetch_add(millis, Ordering::Relaxed);
+        }
         let sender = self.shard(id).lock().remove(&id);
         match sender {
             Some(sender) => sender.send(outcome, trace),
@@ -121,6 +125,12 @@ impl Waiters {
     /// The number of applied requests that had no waiter. Nearly all of them were proposed by other members.
     pub fn unawaited(&self) -> u64 {
         self.unawaited.load(Ordering::Relaxed)
+    }
+
+    /// The total run time of all members' entries, each rounded down to milliseconds.
+    #[doc(hidden)]
+    pub fn blocked(&self) -> Duration {
+        Duration::from_millis(self.blocked_millis.load(Ordering::Relaxed))
     }
 
     /// The entry `id` went beyond this member's quota: whoever waits for it is told after the alarm is
