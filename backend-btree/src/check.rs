@@ -18,23 +18,23 @@ use crate::walk::{PageSet, claim, freelist_run};
 /// Faults listed before a check gives up counting.
 const MAX_ERRORS: usize = 1000;
 
-/// What a check found.
+/// The result of an integrity check.
 #[derive(Debug, Default)]
 pub struct CheckReport {
-    /// Everything that is wrong, at most a thousand entries.
+    /// The errors found, up to 1,000.
     pub errors: Vec<Error>,
-    /// Buckets, nested ones included.
+    /// The number of buckets, including nested ones.
     pub buckets: u64,
-    /// Pairs in all buckets.
+    /// The number of keys in all buckets.
     pub keys: u64,
-    /// Pages the tree (and a persisted freelist) takes, without the two metas.
+    /// The number of tree and freelist pages. Meta pages are not counted.
     pub used_pages: u64,
-    /// Pages below the high-water mark that nothing reaches.
+    /// The number of unreachable pages below the high-water mark.
     pub free_pages: u64,
 }
 
 impl CheckReport {
-    /// Whether nothing is wrong.
+    /// Whether the check found no errors.
     pub fn is_sound(&self) -> bool {
         self.errors.is_empty()
     }

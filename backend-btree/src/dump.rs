@@ -16,97 +16,97 @@ use crate::page::{MAX_DEPTH, Node, Pages, corrupt};
 use crate::view::BtreeSnapshot;
 use crate::walk::{PageSet, claim, each_run, freelist_run};
 
-/// What a page is for.
+/// The type of a page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PageKind {
     /// One of the two meta pages.
     Meta,
     /// Ids of free pages.
     Freelist,
-    /// Keys and the pages below them.
+    /// Separator keys and child page IDs.
     Branch,
     /// Keys with values or buckets.
     Leaf,
-    /// Nothing reaches it; what is in it means nothing.
+    /// An unreachable page, whose contents are undefined.
     Free,
 }
 
 /// One page (with its overflow pages) in a listing of the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PageInfo {
-    /// Its number.
+    /// The page ID.
     pub id: u64,
-    /// What it is for.
+    /// The page type.
     pub kind: PageKind,
-    /// Elements in it; 0 for metas and free pages.
+    /// The number of elements, or 0 for meta pages and free pages.
     pub count: u64,
-    /// Further pages that belong to it.
+    /// The number of overflow pages.
     pub overflow: u64,
 }
 
-/// What a leaf holds under a key.
+/// The value of a leaf element.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LeafValue {
     /// A value.
     Value(Bytes),
-    /// A bucket with a tree of its own.
+    /// A bucket that is stored in a separate tree.
     Bucket {
-        /// Its root page.
+        /// The ID of the bucket's root page.
         root: u64,
-        /// Its counter.
+        /// The bucket's sequence counter.
         sequence: u64,
     },
-    /// A bucket whose only page stands here.
+    /// A bucket whose only page is stored in this element.
     InlineBucket {
-        /// Its counter.
+        /// The bucket's sequence counter.
         sequence: u64,
-        /// Its pairs.
+        /// The bucket's key-value pairs.
         pairs: Vec<(Bytes, Bytes)>,
     },
 }
 
-/// A page decoded.
+/// The decoded contents of a page.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PageContent {
-    /// A meta page that is valid.
+    /// A valid meta page.
     Meta(Meta),
-    /// Ids of free pages in the order of the page.
+    /// Free page IDs, in stored order.
     Freelist(Vec<u64>),
-    /// Separators and the pages below them.
+    /// Separator keys and child page IDs.
     Branch(Vec<(Bytes, u64)>),
-    /// Keys and what stands under them.
+    /// Keys and their values.
     Leaf(Vec<(Bytes, LeafValue)>),
 }
 
 /// A page with its header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PageDump {
-    /// The header as it is in the file.
+    /// The stored header.
     pub header: PageHeader,
-    /// Bytes of the page and its overflow pages.
+    /// The page's size, including overflow pages.
     pub bytes: usize,
-    /// Bytes of header, elements, keys and values.
+    /// The total size of the header, elements, keys and values.
     pub used_bytes: usize,
-    /// What is in it.
+    /// The decoded contents.
     pub content: PageContent,
 }
 
-/// A page on a walk over the trees of a file.
+/// A page visited by a tree traversal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TreePage {
-    /// Names of the buckets it lies in, from the outermost in; empty for the bucket of buckets.
+    /// The path of the page's bucket, outermost name first. Empty for the root bucket.
     pub bucket: Vec<Bytes>,
     /// Levels below the root of its bucket.
     pub depth: usize,
-    /// Its number; `None` for the page of an inline bucket, which has none.
+    /// The page ID, or `None` for an inline bucket.
     pub id: Option<u64>,
     /// [`PageKind::Branch`] or [`PageKind::Leaf`].
     pub kind: PageKind,
-    /// Elements in it.
+    /// The number of elements.
     pub count: usize,
-    /// Further pages that belong to it.
+    /// The number of overflow pages.
     pub overflow: u64,
-    /// Bytes of header, elements, keys and values.
+    /// The total size of the header, elements, keys and values.
     pub used_bytes: usize,
     /// Its first key, if it has one.
     pub first_key: Option<Bytes>,
@@ -173,10 +173,10 @@ fn meta(pages: &Pages, id: u64) -> Result<PageDump> {
 }
 
 impl BtreeSnapshot {
-    /// The page with a number as it is in the file, whether anything reaches it or not.
+    /// Decodes a page, even if it is unreachable.
     ///
-    /// An inner page of a run of overflow pages has no header and gives an error, as does a page that was
-    /// never written.
+    /// # Errors
+    /// Fails for an overflow page, which has no header, and for a page that was never written.
     pub fn page(&self, id: u64) -> Result<PageDump> {
         let pages = &self.state.pages;
         if id < 2 {
@@ -219,8 +219,8 @@ impl BtreeSnapshot {
         })
     }
 
-    /// Every page below the high-water mark in the order of the file: what it is for and how much is in
-    /// it. Walks all trees first, to know which pages are free.
+    /// Lists the type and element count of each page below the high-water mark, in file order. It
+    /// traverses all trees first to find the free pages.
     pub fn pages(&self) -> Result<Vec<PageInfo>> {
         let (pages, state) = (&self.state.pages, &self.state.meta);
         let mut seen = PageSet::new(pages.high_water);
@@ -265,8 +265,8 @@ impl BtreeSnapshot {
         Ok(all)
     }
 
-    /// Calls `visit` with every page of all trees, parents first and in key order, until it returns
-    /// `false`. Buckets inside of buckets come right behind the leaf that holds them.
+    /// Calls `visit` with each tree page, parents first and in key order, until it returns `false`.
+    /// A nested bucket directly follows the leaf that contains it.
     pub fn tree(&self, visit: &mut dyn FnMut(TreePage) -> bool) -> Result<()> {
         let pages = &self.state.pages;
         let mut walk = Walk {

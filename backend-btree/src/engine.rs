@@ -51,7 +51,7 @@ mod write;
 /// What the name of the file with a hint adds to that of the database.
 const HINT: &str = ".hint";
 
-/// A bbolt file as a storage engine.
+/// A storage engine that uses a single file in bbolt's format.
 #[derive(Debug)]
 pub struct BtreeEngine {
     file: Arc<dyn File>,
@@ -101,9 +101,10 @@ struct Writer {
 impl BtreeEngine {
     /// Opens (or creates) the file at `path`.
     ///
-    /// Errors: [`ErrorKind::Locked`] when another handle has the file, [`ErrorKind::Corrupt`] when it is
-    /// not a sound bbolt file, [`ErrorKind::Invalid`] for options that make no sense. Nothing is written
-    /// to a file that is refused.
+    /// # Errors
+    /// [`ErrorKind::Locked`] if another handle has locked the file, [`ErrorKind::Corrupt`] if it is
+    /// not a valid bbolt file, and [`ErrorKind::Invalid`] for invalid options. A rejected file is
+    /// not modified.
     pub fn open(fs: DynFs, path: impl AsRef<Path>, options: BtreeOptions) -> Result<Self> {
         Self::open_as(fs, path.as_ref(), options, Mode::Plain)
     }
@@ -190,8 +191,7 @@ impl BtreeEngine {
         })
     }
 
-    /// Opens (or creates) a file of the operating system's file system with the default options. Errors as for
-    /// [`open`](Self::open).
+    /// Like [`open`](Self::open), with the real file system and the default options.
     ///
     /// ```
     /// # let scratch = tempfile::tempdir().unwrap();
@@ -206,7 +206,7 @@ impl BtreeEngine {
         Self::open(RealFs::shared(), path, BtreeOptions::default())
     }
 
-    /// A snapshot with the methods tools need beyond [`Snapshot`].
+    /// Returns a [`Snapshot`] with additional methods for inspecting pages.
     pub fn btree_snapshot(&self) -> BtreeSnapshot {
         let (state, reader) = self.registry.enter();
         BtreeSnapshot {
@@ -215,23 +215,23 @@ impl BtreeEngine {
         }
     }
 
-    /// Walks everything the newest commit reaches and reports what is not as it should be. Reads only.
+    /// Checks the integrity of all pages that are reachable from the latest commit. Writes nothing.
     pub fn check(&self) -> CheckReport {
         check(&self.btree_snapshot())
     }
 
-    /// Bytes of a page.
+    /// The page size in bytes.
     pub fn page_size(&self) -> u64 {
         self.page_size
     }
 
-    /// The file.
+    /// The path of the database file.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Writes the free-list sidecar, when the options ask for it and something was committed, and refuses
-    /// commits from then on. The file itself needs no closing.
+    /// Rejects further commits. Also saves the freelist sidecar, if sidecars are enabled and there
+    /// has been a commit. The database file is valid without this call.
     pub fn close(&self) -> Result<()> {
         let mut writer = self.writer.lock();
         self.put_sidecar(&mut writer)?;

@@ -1,43 +1,14 @@
-//! A copy-on-write B+tree in bbolt's file format, as a storage engine.
+#![doc = include_str!("../README.md")]
 //!
-//! [`BtreeEngine`] opens the `db` file of any etcd from 3.4 on and leaves a file that etcd opens. The
-//! server puts it behind [`varve_backend::Backend`]; tools open it alone.
+//! # Invariants
 //!
-//! # Example
-//! To run this example, create a Cargo project next to a checkout of this repository named `varve`:
+//! [`BtreeEngine`] implements the engine contract of [`varve_backend`], and returns [`varve_backend::Error`].
 //!
-//! ```toml
-//! [dependencies]
-//! varve-backend = { path = "../varve/backend" }
-//! varve-backend-btree = { path = "../varve/backend-btree" }
-//! ```
-//!
-//! ```no_run
-//! use varve_backend::{Batch, Bucket, Engine, Result};
-//! use varve_backend_btree::BtreeEngine;
-//!
-//! const COLORS: Bucket = Bucket::new("colors");
-//!
-//! fn main() -> Result<()> {
-//!     let db = BtreeEngine::open_file("colors.db")?;
-//!     let mut batch = Batch::new();
-//!     batch.put(COLORS, "sky".into(), "blue".into());
-//!     batch.put(COLORS, "grass".into(), "green".into());
-//!     db.commit(&batch)?; // both are on disk now
-//!
-//!     assert_eq!(db.snapshot()?.get(COLORS, b"sky")?, Some("blue".into()));
-//!     assert!(db.check().is_sound());
-//!     db.close()
-//! }
-//! ```
-//!
-//! # Layout
-//! `docs/formats/btree.md` describes the file and what a crash at each step leaves;
-//! [`varve_backend::bbolt`] holds its records. Errors are [`varve_backend::Error`]: the engine speaks the
-//! contract's language and adds nothing of its own.
-//!
-//! # Not here
-//! The write-behind batch and its thread: `varve-backend`.
+//! 1. The database is always a valid bbolt file, whose records are defined in [`varve_backend::bbolt`]. Checksums and hints
+//!    are stored in separate files.
+//! 2. A commit syncs its pages before it writes its meta page, so a crash leaves either the previous commit or the new one.
+//! 3. A page is not reused while a snapshot can read it.
+//! 4. After a failed write or sync, the engine rejects commits until it is reopened.
 #![forbid(unsafe_code)]
 #![warn(unnameable_types)]
 
@@ -76,7 +47,5 @@ pub use salvage::BtreeSalvage;
 pub use snapshot::Element;
 pub use view::BtreeSnapshot;
 
-// The examples of the README compile and run with the documentation tests.
-#[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-struct Readme;
+pub use varve_backend as backend;
+pub use varve_vfs as vfs;

@@ -1,15 +1,14 @@
 //! How a file is opened and written.
 use std::time::Duration;
 
-/// How the free pages are kept in memory. The file is the same with either.
+/// The in-memory representation of the freelist. It does not affect the file format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum FreelistType {
-    /// Runs of free pages in order, and an index by length: a row of pages comes from the lowest of the
-    /// runs that fit best, found at once.
+    /// Sorted extents with an index by length. Allocation is best fit, prefers the lowest page ID,
+    /// and needs no scan.
     #[default]
     Map,
-    /// Only the runs in order, in half of the memory: a row of pages comes from the lowest run that
-    /// fits, found by looking at one after the other.
+    /// Sorted extents only, in half the memory. Allocation is first fit, with a linear scan.
     Array,
 }
 
@@ -21,58 +20,60 @@ pub enum FreelistType {
 /// # std::fs::create_dir_all("member/snap").unwrap();
 /// # drop(varve_backend_btree::BtreeEngine::open_file("member/snap/db")?);
 /// use varve_backend_btree::{BtreeEngine, BtreeOptions};
-/// use varve_vfs::RealFs;
+/// use varve_backend_btree::vfs::RealFs;
 ///
 /// let options = BtreeOptions { read_only: true, ..BtreeOptions::default() };
-/// let db = BtreeEngine::open(RealFs::shared(), "member/snap/db", options)?; // a tool that only looks
+/// let db = BtreeEngine::open(RealFs::shared(), "member/snap/db", options)?; // for inspection
 /// println!("{} pairs in {} pages", db.check().keys, db.check().used_pages);
 /// # Ok::<(), varve_backend::Error>(())
 /// ```
 #[derive(Clone, Debug)]
 pub struct BtreeOptions {
-    /// Bytes of a page of a file this call creates: a power of two from 512 to 65536. An existing file
-    /// keeps its own.
+    /// The page size of a new file in bytes: a power of two from 512 to 65536. Ignored for an
+    /// existing file.
     pub page_size: u32,
-    /// How full appended keys may fill pages, in percent (50 to 100), per bucket name.
+    /// The page fill factor for appended keys, in percent (50 to 100), by bucket name.
     pub fill_percent: Vec<(&'static str, u8)>,
-    /// The same for all other buckets.
+    /// The page fill factor for buckets that are not in `fill_percent`.
     pub default_fill_percent: u8,
     /// Read through a memory map. Without one, or on a file system without real files, pages are read
     /// with `pread`.
     pub mmap: bool,
-    /// Refuse commits and write nothing, not even a new file. The walk for free pages is left out, so
-    /// `sizes` counts every page as in use; `check` counts them.
+    /// Reject commits, and never create or write a file. Opening skips the scan for free pages, so
+    /// `sizes` reports every page as in use. `check` still counts free pages.
     pub read_only: bool,
-    /// Bytes mapped at least. Address space only: a map larger than the file is not outgrown soon.
+    /// The minimum size of the memory map. A larger map uses only address space, and is remapped
+    /// less often as the file grows.
     pub initial_map_bytes: u64,
-    /// Keep the map in memory (mlock(2)), so that no read waits for the disk. The process must be allowed to lock twice
-    /// the file's length. Nothing is locked without a map.
+    /// Lock the memory map with `mlock`, so that reads never wait for the disk. The process's
+    /// locked memory limit must be at least twice the file size. Has no effect without a map.
     pub lock_memory: bool,
-    /// Write the list of free pages with every commit. etcd does not, and neither do we: the list is
-    /// found again by walking the tree.
+    /// Write the freelist with every commit. Off by default, as in etcd: opening rebuilds the
+    /// freelist by traversing the tree.
     pub freelist_sync: bool,
     /// How free pages are kept in memory.
     pub freelist_type: FreelistType,
     /// How long to wait for another process to unlock the file before giving up with `Locked`.
     pub lock_wait: Duration,
-    /// By how much the file grows at a time at most; below, by a thirty-second of its length, and small
-    /// files double.
+    /// The maximum step by which the file grows. Within this limit, small files double and larger
+    /// ones grow by 1/32 of their size.
     pub grow_bytes: u64,
-    /// Bytes a commit writes between two syncs that run beside its writing; a shorter commit is synced once,
-    /// at its end. On a file system without real files the syncs stand between the writes instead, so that
-    /// faults and crashes meet operations in one order.
+    /// The number of bytes that a large commit writes between background syncs. A smaller commit
+    /// syncs only at its end. On a simulated file system, the syncs run between the writes, so that
+    /// fault injection is deterministic.
     pub sync_ahead_bytes: u64,
-    /// Pages a commit may move down from the end of the file, when enough of the file is free; 0 turns
-    /// moving off and [`reclaim`](varve_backend::Engine::reclaim) alone does it.
+    /// The maximum number of pages that a commit relocates from the end of the file when enough
+    /// space is free. With 0, only [`reclaim`](varve_backend::Engine::reclaim) relocates pages.
     pub move_pages_per_commit: usize,
-    /// Leave files beside the database that make the next open quick: on a clean shutdown the free list
-    /// (`<name>.freelist`), used instead of a walk over the tree if nobody wrote to it meanwhile, and hints of the
-    /// store's user (`<name>.hint`, [`keep_hint`](varve_backend::Engine::keep_hint)).
+    /// Write sidecar files that speed up the next open. `<name>.freelist` is saved on a clean
+    /// shutdown, and avoids a tree traversal if the database has not changed since. `<name>.hint`
+    /// stores the data from [`keep_hint`](varve_backend::Engine::keep_hint).
     pub sidecars: bool,
 }
 
 impl Default for BtreeOptions {
-    /// etcd's format choices (4096-byte pages, no synced freelist), a map, full pages in `key`.
+    /// Uses 4096-byte pages and no stored freelist, like etcd, with a memory map and full pages in
+    /// the `key` bucket.
     fn default() -> Self {
         Self {
             page_size: 4096,

@@ -32,14 +32,14 @@ use node::{Item, Node, Target};
 /// # batch.put(Bucket::new("colors"), "sky".into(), "blue".into());
 /// # varve_backend_btree::BtreeEngine::open_file("colors.db")?.commit(&batch)?;
 /// use varve_backend_btree::BtreeSalvage;
-/// use varve_vfs::RealFs;
+/// use varve_backend_btree::vfs::RealFs;
 ///
 /// let mut db = BtreeSalvage::open(&RealFs::shared(), "colors.db".as_ref())?;
 /// let root = db.metas()[0].root;
 /// let mut values = Vec::new();
 /// db.read_bucket(root, b"colors", &mut |pair| {
 ///     values.push(pair?.1); // or note the gap and return `Ok` to continue
-///     Ok::<(), varve_backend::Error>(())
+///     Ok::<(), varve_backend_btree::backend::Error>(())
 /// })?;
 /// assert_eq!(values, ["blue"]);
 /// # Ok::<(), varve_backend::Error>(())

@@ -16,12 +16,12 @@ use crate::view::BtreeSnapshot;
 /// Rows whose cache misses overlap.
 const PREFETCH_ROWS: usize = 16;
 
-/// One element of a bucket, as tools that walk a whole file need it.
+/// An entry of a bucket, for tools that traverse a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Element {
     /// A key with a value.
     Pair(Bytes, Bytes),
-    /// A bucket inside the bucket.
+    /// The name of a nested bucket.
     Bucket(Bytes),
 }
 
@@ -114,20 +114,23 @@ impl BtreeSnapshot {
         })
     }
 
-    /// Number of the commit this snapshot shows.
+    /// The transaction ID of this snapshot's commit.
     pub fn txid(&self) -> u64 {
         self.state.meta.txid
     }
 
-    /// Bytes of a page of the file.
+    /// The page size in bytes.
     pub fn page_size(&self) -> usize {
         self.state.pages.page_size
     }
 
-    /// Calls `visit` with every element of the bucket at `path` (names from the outermost bucket in; an
-    /// empty path is the bucket of buckets) in key order, until it returns `false`. Returns whether the
-    /// bucket exists.
-    /// [`ErrorKind::Corrupt`](varve_backend::ErrorKind::Corrupt) for a damaged page.
+    /// Calls `visit` with each element of a bucket in key order, until it returns `false`. Returns
+    /// whether the bucket exists.
+    ///
+    /// `path` lists bucket names, outermost first. An empty path selects the root bucket.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Corrupt`](varve_backend::ErrorKind::Corrupt) if a page is corrupt.
     pub fn walk(&self, path: &[&[u8]], visit: &mut dyn FnMut(Element) -> bool) -> Result<bool> {
         let pages = &self.state.pages;
         let mut root = pages.node(self.state.meta.root)?;

@@ -25,7 +25,7 @@ use crate::source::{PageBuf, PageSource};
 ///     if let Element::Bucket(name) = element {
 ///         println!("{name:?}");
 ///     }
-///     true // go on
+///     true // continue
 /// })?;
 /// # Ok::<(), varve_backend::Error>(())
 /// ```

@@ -35,7 +35,7 @@ use snapshot::LsmSnapshot;
 /// The file of a hint.
 const HINT: &str = "hint";
 
-/// A directory of logs and sorted files as a storage engine.
+/// A storage engine that uses a directory of logs and sorted files.
 #[derive(Debug)]
 pub struct LsmEngine {
     /// Ends before the store does.
@@ -48,9 +48,10 @@ pub struct LsmEngine {
 impl LsmEngine {
     /// Opens (or creates) the store in a directory.
     ///
-    /// Errors: [`ErrorKind::Locked`] when another handle has it, [`ErrorKind::Corrupt`] when files are missing or not
-    /// what they should be, [`ErrorKind::Invalid`] for options that make no sense. Nothing is written to a store that
-    /// is refused.
+    /// # Errors
+    /// [`ErrorKind::Locked`] if another handle has locked the store, [`ErrorKind::Corrupt`] if
+    /// files are missing or corrupt, and [`ErrorKind::Invalid`] for invalid options. A rejected
+    /// store is not modified.
     pub fn open(fs: DynFs, dir: impl AsRef<Path>, options: LsmOptions) -> Result<Self> {
         let fs = varve_vfs::anchor(&fs, dir.as_ref());
         let (store, keeper) = open(&fs, dir.as_ref(), &options)?;
@@ -67,8 +68,7 @@ impl LsmEngine {
         })
     }
 
-    /// Opens (or creates) a store of the operating system's file system with the default options. Errors as for
-    /// [`open`](Self::open).
+    /// Like [`open`](Self::open), with the real file system and the default options.
     ///
     /// ```
     /// # let scratch = tempfile::tempdir().unwrap();
@@ -82,20 +82,22 @@ impl LsmEngine {
         Self::open(RealFs::shared(), dir, LsmOptions::default())
     }
 
-    /// The directory.
+    /// The path of the store's directory.
     pub fn path(&self) -> &Path {
         &self.store.dir
     }
 
-    /// Does what is due to keep the files in order, until nothing is: for stores without a thread of their own.
-    /// Errors: the system's, or damage that was met; nothing is committed any more after one.
+    /// Runs all pending flushes and compactions, for stores without a background thread.
+    ///
+    /// # Errors
+    /// An I/O error or corruption. The engine then rejects commits.
     pub fn maintain(&self) -> Result<()> {
         while self.step()? {}
         Ok(())
     }
 
-    /// Leaves the store as it is after [`prepare_reopening`](Engine::prepare_reopening), and refuses commits from then
-    /// on.
+    /// Saves the same state as [`prepare_reopening`](Engine::prepare_reopening), and rejects
+    /// further commits.
     pub fn close(&self) -> Result<()> {
         let prepared = self.note_clean_end();
         let mut writer = self.store.writer.lock();
@@ -258,7 +260,8 @@ impl Engine for LsmEngine {
         Some(Box::new(hint))
     }
 
-    /// Notes how far the newest log is whole, so that damage there is told from the remains of an interrupted commit.
+    /// Records the valid length of the newest log, so that recovery can distinguish corruption from
+    /// a torn write.
     fn prepare_reopening(&self) {
         drop(self.note_clean_end());
     }

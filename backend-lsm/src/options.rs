@@ -13,39 +13,40 @@ const MIN_SEGMENT_BYTES: u64 = 4096;
 /// # std::env::set_current_dir(&scratch).unwrap();
 /// # drop(varve_backend_lsm::LsmEngine::open_dir("colors")?);
 /// use varve_backend_lsm::{LsmEngine, LsmOptions};
-/// use varve_vfs::RealFs;
+/// use varve_backend_lsm::vfs::RealFs;
 ///
 /// let options = LsmOptions { read_only: true, ..LsmOptions::default() };
-/// let db = LsmEngine::open(RealFs::shared(), "colors", options)?; // a tool that only looks
+/// let db = LsmEngine::open(RealFs::shared(), "colors", options)?; // for inspection
 /// println!("{} pairs", db.check().pairs);
 /// # Ok::<(), varve_backend::Error>(())
 /// ```
 #[derive(Clone, Debug)]
 pub struct LsmOptions {
-    /// Bytes of a file before the next one begins. A commit that is larger gets a file of its size. Space comes back
-    /// a file at a time, and opening reads at most about two of them.
+    /// The target size of a segment file. A larger commit gets a segment of its size. Space is
+    /// reclaimed one segment at a time, and opening reads at most about two segments.
     pub segment_bytes: u64,
-    /// Memory for pairs that were overwritten or came out of order; beyond it they are written to sorted files. While
-    /// that happens it may be taken twice.
+    /// The memtable size limit. The memtable holds overwrites and out-of-order keys, and is flushed
+    /// to sorted files when full. Memory use can double during a flush.
     pub memory_bytes: usize,
-    /// Memory for blocks that were unpacked lately.
+    /// The size of the cache of decompressed blocks.
     pub cache_bytes: usize,
-    /// Level of zstd (1 to 22) for what is rewritten; 0 leaves it as it is.
+    /// The zstd level (1 to 22) for rewritten data, or 0 for no compression.
     pub compression: i32,
-    /// How much of all files may be dead, in percent (5 to 90), before living pairs are moved out of the emptiest ones.
+    /// The percentage of dead data (5 to 90) above which the files with the least live data are
+    /// rewritten.
     pub dead_percent: u8,
-    /// How many bytes of living pairs are moved in a second at most, beside other work. `None`: as fast as it goes.
+    /// The rate limit for rewriting live data in the background, or `None` for no limit.
     pub rewrite_bytes_per_second: Option<u64>,
-    /// Maintain the store on a thread of its own. Otherwise each commit does what has become due, in an order that
-    /// depends on nothing else: for simulations.
+    /// Flush and compact on a background thread. Otherwise, each commit runs the pending work in a
+    /// deterministic order, for simulations.
     pub background: bool,
-    /// Read through memory maps. Without, or on a file system without real files, positioned reads are used.
+    /// Read through memory maps. If disabled, or on a simulated file system, reads use `pread`.
     pub mmap: bool,
-    /// Refuse commits and write nothing.
+    /// Reject commits, and never write a file.
     pub read_only: bool,
     /// How long to wait for another process to unlock the store before giving up with `Locked`.
     pub lock_wait: Duration,
-    /// Mistakes to be made, for tests that shall find them.
+    /// A deliberate bug to enable, to check that tests detect it.
     pub seeded: Seeded,
 }
 

@@ -34,14 +34,14 @@ use replay::{Replay, Step};
 /// # batch.put(Bucket::new("colors"), "sky".into(), "blue".into());
 /// # varve_backend_lsm::LsmEngine::open_dir("colors")?.commit(&batch)?;
 /// use varve_backend_lsm::LsmSalvage;
-/// use varve_vfs::RealFs;
+/// use varve_backend_lsm::vfs::RealFs;
 ///
 /// let db = LsmSalvage::open(&RealFs::shared(), "colors".as_ref())?;
 /// let mut values = Vec::new();
 /// for (id, _name) in db.buckets() {
 ///     db.read_bucket(id, &mut |pair| {
 ///         values.push(pair?.1); // or note the gap and return `Ok` to continue
-///         Ok::<(), varve_backend::Error>(())
+///         Ok::<(), varve_backend_lsm::backend::Error>(())
 ///     })?;
 /// }
 /// assert_eq!(values, ["blue"]);

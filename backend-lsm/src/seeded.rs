@@ -3,19 +3,19 @@
 //! They exist with feature `seeded-bugs` only. Without it [`Seeded`] is empty, and every question below is answered
 //! by a constant.
 
-/// A mistake.
+/// A deliberate bug that the tests must detect.
 #[cfg(feature = "seeded-bugs")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SeededBug {
-    /// A file is removed before the manifest that does without it is durable.
+    /// A file is deleted before its removal from the manifest is durable.
     RemovedEarly,
     /// Pairs are marked dead in the manifest before the commit that deletes them is durable.
     DeadEarly,
-    /// What was deleted or overwritten while a file was rewritten is alive again in the new one.
+    /// Keys that are deleted or overwritten during a file's rewrite reappear in the new file.
     RevivedByRewrite,
 }
 
-/// Which mistakes are made: one, or none.
+/// Selects at most one deliberate bug.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Seeded {
     #[cfg(feature = "seeded-bugs")]
@@ -24,7 +24,7 @@ pub struct Seeded {
 
 #[cfg(feature = "seeded-bugs")]
 impl Seeded {
-    /// This one.
+    /// Enables `bug`.
     pub const fn one(bug: SeededBug) -> Self {
         Self { bug: Some(bug) }
     }

@@ -166,13 +166,13 @@ impl Batch {
         Some(&self.buckets[at])
     }
 
-    /// The bucket exists afterwards. No effect on one that exists.
+    /// Creates a bucket if it does not exist.
     pub fn create_bucket(&mut self, bucket: Bucket) {
         self.slot(bucket).creates = true;
     }
 
-    /// The bucket and all it held before, in the store and in this batch, is gone. Later operations of
-    /// the same batch on it start from nothing.
+    /// Deletes a bucket and its contents, including earlier operations in this batch. Later
+    /// operations on it start from an empty bucket.
     pub fn delete_bucket(&mut self, bucket: Bucket) {
         let slot = self.slot(bucket);
         slot.removes = true;
@@ -183,12 +183,12 @@ impl Batch {
         self.bytes -= freed;
     }
 
-    /// The key has this value afterwards; the bucket is created when it is missing.
+    /// Sets a key's value, and creates the bucket if it is missing.
     pub fn put(&mut self, bucket: Bucket, key: Bytes, value: Bytes) {
         self.push(bucket, key, Op::Put(value));
     }
 
-    /// The key is absent afterwards. Deleting what does not exist is no error and creates no bucket.
+    /// Deletes a key. A missing key is not an error, and no bucket is created.
     pub fn delete(&mut self, bucket: Bucket, key: Bytes) {
         self.push(bucket, key, Op::Delete);
     }
@@ -227,7 +227,7 @@ impl Batch {
         self.buckets.iter().map(|b| b.bucket)
     }
 
-    /// Whether the bucket's former content goes away before the operations apply.
+    /// Whether the bucket must be deleted before its operations are applied.
     pub fn removes(&self, bucket: Bucket) -> bool {
         self.find(bucket).is_some_and(|b| b.removes)
     }
@@ -255,7 +255,8 @@ impl Batch {
         self.find(bucket).into_iter().flat_map(BucketOps::rows)
     }
 
-    /// [`ops`](Self::ops) as one slice, if the keys came in ascending order and none was to be deleted.
+    /// Returns [`ops`](Self::ops) as one slice, if they are all puts and were added in ascending
+    /// key order.
     pub fn ascending_puts(&self, bucket: Bucket) -> Option<&[(Bytes, Op)]> {
         let b = self.find(bucket).filter(|b| !b.deletes)?;
         let ops = b.ops.as_run()?;
@@ -275,8 +276,8 @@ impl Batch {
         puts.unwrap_or_default()
     }
 
-    /// Makes room for so many operations on a bucket, of keys that come in ascending order. No more than a
-    /// hint: it saves moving what is there while the batch grows.
+    /// Reserves capacity for `operations` operations with ascending keys on a bucket. This only
+    /// avoids reallocation.
     pub fn reserve(&mut self, bucket: Bucket, operations: usize) {
         self.slot(bucket).ops.reserve(operations);
     }
@@ -298,15 +299,17 @@ impl Batch {
             .all(|b| !b.creates && !b.removes && b.ops.is_empty() && b.runs.is_empty())
     }
 
-    /// Bytes of all keys and values.
+    /// The total size of all keys and values in bytes.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Checks what every engine demands of its input: names and keys of 1 to
-    /// [`MAX_KEY_LEN`](crate::MAX_KEY_LEN) bytes, values of at most
-    /// [`MAX_VALUE_LEN`](crate::MAX_VALUE_LEN). Engines call it before they write anything.
-    /// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) for anything else.
+    /// Checks the size limits. Engines must call this before they write anything.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) if a bucket name or key is empty or longer
+    /// than [`MAX_KEY_LEN`](crate::MAX_KEY_LEN), or a value is longer than
+    /// [`MAX_VALUE_LEN`](crate::MAX_VALUE_LEN).
     pub fn validate(&self) -> crate::Result<()> {
         for b in &self.buckets {
             check_key("bucket name", b.bucket.as_bytes())?;

@@ -1,7 +1,7 @@
-//! The bytes of bbolt's file format: one definition for every crate that reads or writes it.
+//! The records of bbolt's file format, shared by every crate that reads or writes it.
 //!
 //! Used by `backend-btree` (its own format) and by [`export`](crate::Engine::export) of the other
-//! engines. Plain encoding and decoding of fixed-size records; trees are built elsewhere.
+//! engines. This module encodes and decodes records and pages, but does not build trees.
 //!
 //! # Layout
 //! All integers little-endian. A file is a sequence of pages; page `i` starts at `i * page_size`.
@@ -22,27 +22,27 @@ mod tests;
 
 use std::fmt;
 
-/// Bytes of a page header.
+/// The size of a page header in bytes.
 pub const HEADER_LEN: usize = 16;
-/// Bytes of a leaf or branch element.
+/// The size of a leaf or branch element in bytes.
 pub const ELEMENT_LEN: usize = 16;
-/// Bytes of a meta page that mean something: header and body.
+/// The size of a meta page's header and body in bytes, without padding.
 pub const META_LEN: usize = HEADER_LEN + 64;
-/// Bytes of a bucket header.
+/// The size of a bucket header in bytes.
 pub const BUCKET_LEN: usize = 16;
 
 /// The page holds branch elements.
 pub const BRANCH: u16 = 0x01;
 /// The page holds leaf elements.
 pub const LEAF: u16 = 0x02;
-/// The page holds a meta.
+/// The page is a meta page.
 pub const META: u16 = 0x04;
 /// The page holds ids of free pages.
 pub const FREELIST: u16 = 0x10;
 
 /// Flag of a leaf element whose value is a bucket.
 pub const BUCKET_FLAG: u32 = 1;
-/// "No freelist page": free pages are those no bucket reaches.
+/// The value of [`Meta::freelist`] if no freelist is stored. All unreachable pages are then free.
 pub const NO_FREELIST: u64 = u64::MAX;
 
 const MAGIC: u32 = 0xED0C_DAED;
@@ -68,13 +68,13 @@ fn u64_at(buf: &[u8], at: usize) -> Option<u64> {
 /// The first 16 bytes of a page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PageHeader {
-    /// The page's own number.
+    /// The page ID.
     pub id: u64,
     /// Kind of page: one of [`BRANCH`], [`LEAF`], [`META`], [`FREELIST`].
     pub flags: u16,
     /// Number of elements.
     pub count: u16,
-    /// Further contiguous pages that belong to this one.
+    /// The number of overflow pages that follow this page.
     pub overflow: u32,
 }
 
@@ -90,7 +90,7 @@ impl PageHeader {
         })
     }
 
-    /// The header's bytes.
+    /// Encodes the header.
     pub fn encode(&self) -> [u8; HEADER_LEN] {
         let mut out = [0; HEADER_LEN];
         out[0..8].copy_from_slice(&self.id.to_le_bytes());
@@ -106,7 +106,7 @@ impl PageHeader {
 pub struct LeafElement {
     /// [`BUCKET_FLAG`] or 0.
     pub flags: u32,
-    /// Distance from the element's first byte to the key's.
+    /// The key's offset from the start of this element.
     pub pos: u32,
     /// Length of the key.
     pub key_len: u32,
@@ -126,7 +126,7 @@ impl LeafElement {
         })
     }
 
-    /// The element's bytes.
+    /// Encodes the element.
     pub fn encode(&self) -> [u8; ELEMENT_LEN] {
         let mut out = [0; ELEMENT_LEN];
         out[0..4].copy_from_slice(&self.flags.to_le_bytes());
@@ -140,11 +140,11 @@ impl LeafElement {
 /// A branch element.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BranchElement {
-    /// Distance from the element's first byte to the key's.
+    /// The key's offset from the start of this element.
     pub pos: u32,
     /// Length of the key.
     pub key_len: u32,
-    /// Page of the child whose keys start at this one.
+    /// The ID of the child page whose key range starts at this key.
     pub child: u64,
 }
 
@@ -159,7 +159,7 @@ impl BranchElement {
         })
     }
 
-    /// The element's bytes.
+    /// Encodes the element.
     pub fn encode(&self) -> [u8; ELEMENT_LEN] {
         let mut out = [0; ELEMENT_LEN];
         out[0..4].copy_from_slice(&self.pos.to_le_bytes());
@@ -174,7 +174,7 @@ impl BranchElement {
 pub struct BucketHeader {
     /// Root page; 0 when the bucket's only page follows inline.
     pub root: u64,
-    /// A counter the format keeps for its users; etcd does not use it.
+    /// The bucket's sequence counter, which etcd does not use.
     pub sequence: u64,
 }
 
@@ -188,7 +188,7 @@ impl BucketHeader {
         })
     }
 
-    /// The header's bytes.
+    /// Encodes the header.
     pub fn encode(&self) -> [u8; BUCKET_LEN] {
         let mut out = [0; BUCKET_LEN];
         out[0..8].copy_from_slice(&self.root.to_le_bytes());
@@ -197,33 +197,33 @@ impl BucketHeader {
     }
 }
 
-/// What one of the two meta pages says.
+/// The contents of one of the two meta pages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Meta {
-    /// Bytes of a page of this file.
+    /// The page size in bytes.
     pub page_size: u32,
-    /// Root page of the bucket of buckets.
+    /// The root page of the root bucket, which contains the top-level buckets.
     pub root: u64,
-    /// Sequence of the bucket of buckets.
+    /// The root bucket's sequence counter.
     pub sequence: u64,
     /// Page of the freelist, or [`NO_FREELIST`].
     pub freelist: u64,
-    /// First page that was never used.
+    /// The high-water mark: the ID of the first unallocated page.
     pub high_water: u64,
-    /// Number of the commit; its parity says which meta page it is written to.
+    /// The transaction ID. Its parity selects the meta page.
     pub txid: u64,
 }
 
 /// Why a meta page is not valid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetaFault {
-    /// The field.
+    /// The name of the invalid field.
     pub what: &'static str,
     /// Its offset from the start of the page.
     pub offset: u64,
-    /// What a valid meta has there.
+    /// The expected value.
     pub expected: String,
-    /// What was found.
+    /// The actual value.
     pub found: String,
 }
 
@@ -357,12 +357,12 @@ impl PageBuilder {
         Self::branch_behind(Vec::new(), count, data_len)
     }
 
-    /// [`leaf`](Self::leaf) behind what is in `buf` already.
+    /// Like [`leaf`](Self::leaf), but appends the page to `buf`.
     pub fn leaf_behind(buf: Vec<u8>, count: u16, data_len: usize) -> Self {
         Self::new(buf, LEAF, count, data_len)
     }
 
-    /// [`branch`](Self::branch) behind what is in `buf` already.
+    /// Like [`branch`](Self::branch), but appends the page to `buf`.
     pub fn branch_behind(buf: Vec<u8>, count: u16, data_len: usize) -> Self {
         Self::new(buf, BRANCH, count, data_len)
     }
@@ -405,8 +405,8 @@ impl PageBuilder {
         self.buf.extend_from_slice(value);
     }
 
-    /// Appends leaf elements, each of flags, length of its key and length of its value, whose keys and
-    /// values stand one behind the other in `data`, as [`push_leaf`](Self::push_leaf) would one by one.
+    /// Equivalent to one [`push_leaf`](Self::push_leaf) per element. Each element is given as its
+    /// flags, key length and value length, and `data` holds the concatenated keys and values.
     pub fn push_leaves(
         &mut self,
         elements: impl Iterator<Item = (u32, usize, usize)>,
@@ -442,8 +442,8 @@ impl PageBuilder {
         self.next_element += ELEMENT_LEN;
     }
 
-    /// The finished page under its id, filled with zeros to whole pages of `page_size`, behind what was
-    /// in the buffer before.
+    /// Sets the page ID and pads the page with zeros to a multiple of `page_size`. Returns the
+    /// buffer, including its earlier contents.
     pub fn finish(mut self, id: u64, page_size: usize) -> Vec<u8> {
         let pages = (self.buf.len() - self.start).div_ceil(page_size);
         self.buf.resize(self.start + pages * page_size, 0);
@@ -451,7 +451,7 @@ impl PageBuilder {
         self.buf
     }
 
-    /// The finished page as it stands behind a bucket header: id 0, no padding.
+    /// Returns the page as an inline bucket stores it, with ID 0 and no padding.
     pub fn finish_inline(mut self) -> Vec<u8> {
         self.put_header(0, 0);
         self.buf

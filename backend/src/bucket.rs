@@ -1,13 +1,14 @@
 //! The name of a bucket, fixed at compile time.
 
-/// A named, ordered key space inside an engine. Programs know their buckets, so the name is static;
-/// names that come out of a file are plain bytes
-/// ([`Snapshot::scan_bucket_name`](crate::Snapshot::scan_bucket_name)).
+/// A named, ordered keyspace in an engine.
+///
+/// The name is static. For a name that is known only at run time, use
+/// [`Snapshot::scan_bucket_name`](crate::Snapshot::scan_bucket_name).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Bucket(&'static str);
 
 impl Bucket {
-    /// A bucket of this name. Engines refuse an empty name when it is committed.
+    /// Names a bucket. Engines reject an empty name on commit.
     pub const fn new(name: &'static str) -> Self {
         Self(name)
     }

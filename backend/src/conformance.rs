@@ -1,7 +1,7 @@
-//! The contract of an engine as tests (feature `conformance`).
+//! A test suite for the engine contract (feature `conformance`).
 //!
 //! An engine's crate implements [`TestBed`] and calls [`run_all`] from one of its tests. Each guarantee
-//! of the crate documentation has a function of its number; a failure panics with the guarantee's name.
+//! in the crate documentation has one test, and a failure panics with the guarantee's name.
 #![expect(
     clippy::unwrap_used,
     reason = "a test suite: a failed step is a failed test"
@@ -14,26 +14,27 @@ use crate::{Batch, Bucket, Direction, Engine, KeyRange, MemoryEngine, Snapshot};
 
 mod guarantees;
 
-/// What the suite needs to know of an engine.
+/// The test fixture that connects an engine to the suite.
 pub trait TestBed {
-    /// The engine under test, empty when it is asked for the first time. The suite drops all it got
-    /// before it asks again.
+    /// Opens the engine under test, which must be empty on the first call. The suite drops all
+    /// handles before it calls this again.
     fn open(&mut self) -> Arc<dyn Engine>;
 
-    /// Whether what was committed is there when the engine is opened again.
+    /// Whether committed data survives reopening the engine.
     fn is_persistent(&self) -> bool;
 
-    /// Loses power: everything not durable is gone, and `open` starts from what is left. Not called
-    /// unless the engine is persistent.
+    /// Simulates power loss, so that the next `open` finds only durable data. Called only for
+    /// persistent engines.
     fn lose_power(&mut self);
 
-    /// Makes the next commit of the open engine fail in its storage.
+    /// Injects a storage failure into the engine's next commit.
     fn break_next_commit(&mut self, engine: &Arc<dyn Engine>);
 
-    /// Opens an exported image, if this bed knows how.
+    /// Opens an exported image, or returns `None` if the fixture cannot.
     fn import(&mut self, image: Vec<u8>) -> Option<Arc<dyn Engine>>;
 
-    /// Takes a checkpoint at a place where nothing is, and opens it. `None`, the default, for engines that take none.
+    /// Creates a checkpoint at a new path and opens it. The default returns `None`, for engines
+    /// without checkpoints.
     fn copy(&mut self, _engine: &Arc<dyn Engine>) -> Option<Arc<dyn Engine>> {
         None
     }
@@ -45,7 +46,7 @@ pub type Guarantee = (&'static str, fn(&mut dyn TestBed));
 /// All guarantees in the order of the crate documentation.
 pub const GUARANTEES: &[Guarantee] = guarantees::ALL;
 
-/// Runs every guarantee on a bed of its own.
+/// Tests each guarantee with a new fixture.
 pub fn run_all(mut make: impl FnMut() -> Box<dyn TestBed>) {
     for (name, test) in GUARANTEES {
         let mut bed = make();

@@ -21,14 +21,14 @@ static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
 /// More names than this are no store of ours.
 const MAX_NAMES: usize = 1000;
 
-/// Writes all buckets and pairs of `from` into `to`, in several commits. `progress` is told the bytes of keys and
-/// values after each.
+/// Copies all buckets and key-value pairs of `from` into `to`, in several commits. After each
+/// commit, it calls `progress` with the total bytes of keys and values copied so far.
 ///
-/// The copy is whole when this returns `Ok`; until then `to` holds a part of it. What `to` held before under other
-/// keys stays.
+/// The copy is incomplete until this returns `Ok`. Other keys in `to` are kept.
 ///
 /// # Errors
-/// What reading or committing reports, and [`Invalid`](crate::ErrorKind::Invalid) for a bucket whose name is not text.
+/// Any read or commit error, and [`Invalid`](crate::ErrorKind::Invalid) if a bucket name is not
+/// UTF-8 or the process has copied more than 1,000 distinct bucket names.
 ///
 /// ```
 /// use varve_backend::{Batch, Bucket, Engine, MemoryEngine, copy};

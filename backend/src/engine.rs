@@ -11,39 +11,40 @@ use bytes::Bytes;
 
 use crate::{Batch, Bucket, Direction, ErrorKind, KeyRange, Locator, Result};
 
-/// How much room an engine takes.
+/// An engine's space usage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Sizes {
-    /// Bytes of the store, used or free; what etcd reports as `dbSize`.
+    /// The store's size, including free space. etcd reports it as `dbSize`.
     pub total_bytes: u64,
-    /// Bytes of it that hold data; what etcd reports as `dbSizeInUse`.
+    /// The space that holds data. etcd reports it as `dbSizeInUse`.
     pub in_use_bytes: u64,
-    /// Snapshots that are alive and keep old data from being reused.
+    /// The number of open snapshots, which prevent the reuse of old data's space.
     pub open_readers: u64,
 }
 
-/// What [`Engine::reclaim`] achieved.
+/// The result of [`Engine::reclaim`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reclaimed {
-    /// Bytes the store took before.
+    /// The store's size before the call.
     pub bytes_before: u64,
-    /// Bytes it takes now.
+    /// The store's size after the call.
     pub bytes_after: u64,
 }
 
-/// What [`Engine::checkpoint`] made.
+/// The result of [`Engine::checkpoint`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Checkpoint {
-    /// Bytes of the copy.
+    /// The size of the copy.
     pub total_bytes: u64,
-    /// Bytes of it that it shares with the store, and with other copies, instead of taking room of its own.
+    /// The part of the copy that is shared with the store and other copies, and needs no extra
+    /// space.
     pub shared_bytes: u64,
 }
 
-/// The blocks of a hint; see [`Engine::hint`]. After an error there are no more.
+/// An iterator over the blocks of a hint; see [`Engine::hint`]. It ends after an error.
 pub type Hint = Box<dyn Iterator<Item = std::io::Result<Vec<u8>>> + Send>;
 
-/// Named buckets of ordered byte keys with one atomic, durable commit.
+/// A storage engine: named buckets of ordered byte keys, with atomic, durable commits.
 ///
 /// ```
 /// # use varve_backend::{Batch, Bucket, MemoryEngine};
@@ -64,24 +65,26 @@ pub type Hint = Box<dyn Iterator<Item = std::io::Result<Vec<u8>>> + Send>;
 /// # Ok::<(), varve_backend::Error>(())
 /// ```
 pub trait Engine: Send + Sync + Debug + 'static {
-    /// A view of the newest durable commit. Never waits for a commit that is being written.
+    /// Returns a snapshot of the latest durable commit, without waiting for a commit in progress.
     fn snapshot(&self) -> Result<Arc<dyn Snapshot>>;
 
-    /// Applies the whole batch or nothing of it, and is durable when it returns `Ok`.
+    /// Applies a batch atomically. It is durable when this returns `Ok`.
     ///
-    /// One commit runs at a time; a second caller waits. After an error other than
-    /// [`Invalid`](crate::ErrorKind::Invalid) the state on disk is either before or after the batch, and
-    /// the engine refuses all further commits until it is opened again.
+    /// Commits are serialized, so a concurrent caller blocks.
+    ///
+    /// # Errors
+    /// After any error other than [`Invalid`](crate::ErrorKind::Invalid), either all or none of the
+    /// batch is on disk, and the engine rejects commits until it is reopened.
     fn commit(&self, batch: &Batch) -> Result<()>;
 
     /// Sizes as of the newest commit. Cheap enough to be called per request.
     fn sizes(&self) -> Sizes;
 
-    /// A byte image, in bbolt's file format, of the newest commit. It stays consistent while commits
-    /// go on.
+    /// Exports the latest commit in bbolt's file format. Later commits do not affect the image.
     fn export(&self) -> Result<Box<dyn Export>>;
 
-    /// Gives space back to the file system as far as it can without stopping readers or writers.
+    /// Returns as much free space to the file system as possible without stopping readers or
+    /// writers.
     fn reclaim(&self) -> Result<Reclaimed>;
 
     /// An estimate of the bytes that [`reclaim`](Self::reclaim) can return once no snapshot reads them.
@@ -97,35 +100,39 @@ pub trait Engine: Send + Sync + Debug + 'static {
         false
     }
 
-    /// Makes a durable copy of a commit that is as new as the call or newer, as a directory that this engine opens.
-    /// Reads and writes go on, and later ones do not change the copy, nor do changes to the copy change the store.
+    /// Creates a durable copy of the store, as a directory that this engine can open. It includes
+    /// every commit that finished before the call. Reads and writes continue meanwhile, and later
+    /// changes to the store or the copy do not affect the other.
     ///
-    /// `to` must not exist; it is there once the copy is whole. An engine whose files never change shares them with
-    /// the copy where the file system has hard links: then it takes milliseconds and little room, and so does the next one. Others
-    /// copy everything. The default is for engines without files and says
+    /// `to` must not exist, and appears only when the copy is complete. An engine with immutable
+    /// files uses hard links where possible, so each checkpoint needs milliseconds and little
+    /// space. Other engines copy all data. The default, for engines without files, returns
     /// [`Unsupported`](crate::ErrorKind::Unsupported).
     fn checkpoint(&self, _to: &Path) -> Result<Checkpoint> {
         let what = "checkpoints";
         Err(ErrorKind::Unsupported { what }.into())
     }
 
-    /// Keeps a hint beside the store, in place of an earlier one, for whoever opens it next: blocks of bytes, none empty,
-    /// that its user derived from the store and could derive again. An error among them ends it, and the earlier one
-    /// stays. Commits go on meanwhile. Nothing depends on a hint, so a failure is nobody's concern; an engine need not ask for the
-    /// blocks, and the default does not. Returns whether it was kept.
+    /// Saves a hint for the next open, replacing the previous one, and returns whether it was
+    /// saved.
+    ///
+    /// A hint is a sequence of non-empty blocks that the caller can rebuild from the store, such as
+    /// an index, so a failure is harmless. If `blocks` yields an error, the previous hint is kept.
+    /// Commits continue meanwhile. An engine may ignore the blocks, as the default does.
     fn keep_hint(&self, _blocks: &mut dyn Iterator<Item = std::io::Result<Vec<u8>>>) -> bool {
         false
     }
 
-    /// The newest hint that was kept. The store may have changed since, and other programs may have had it: what of the hint
-    /// still holds is for its user to find out. It counts only if its blocks end without an error.
+    /// Returns the most recently saved hint. It is valid only if all of its blocks are read without
+    /// error. The caller must check whether it is stale, because this or another program may have
+    /// changed the store since.
     fn hint(&self) -> Option<Hint> {
         None
     }
 
-    /// Called by a clean shutdown: the engine may leave behind what makes its next start cheaper. It
-    /// remains usable; what it left must do no harm after further commits. Nothing depends on it, so a
-    /// failure is nobody's concern.
+    /// Called on a clean shutdown, so that the engine can save state that speeds up the next open.
+    /// The engine stays usable, and the saved state must be harmless after further commits.
+    /// Failures are ignored.
     fn prepare_reopening(&self) {}
 
     /// Reads about `max_bytes` of stored data from the disk, starting at `from`, and verifies its checksums. Returns where
@@ -142,8 +149,8 @@ pub trait Engine: Send + Sync + Debug + 'static {
 
 /// An immutable view of one commit.
 ///
-/// The [`Bytes`] it hands out stay valid and unchanged after the snapshot is dropped; they may keep the
-/// snapshot's space from being reused while they live.
+/// Returned [`Bytes`] stay valid and unchanged after the snapshot is dropped. Holding them may
+/// prevent the reuse of the snapshot's space.
 pub trait Snapshot: Send + Sync + Debug {
     /// Names of all buckets in byte order.
     fn buckets(&self) -> Result<Vec<Bytes>>;
@@ -151,12 +158,11 @@ pub trait Snapshot: Send + Sync + Debug {
     /// Whether the bucket exists.
     fn has_bucket(&self, bucket: Bucket) -> Result<bool>;
 
-    /// The value under a key; `None` when the key or the bucket is missing.
+    /// Returns a key's value, or `None` if the key or bucket is missing.
     fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Bytes>>;
 
-    /// Calls `look` with the value under a key, once, and returns `true`; `false` when the key or the
-    /// bucket is missing. For those who look at a value and do not keep it: an engine may show it where
-    /// it lies.
+    /// Calls `look` once with a key's value and returns `true`, or returns `false` if the key or
+    /// bucket is missing. The value is borrowed, so an engine can avoid a copy.
     fn get_with(&self, bucket: Bucket, key: &[u8], look: &mut dyn FnMut(&[u8])) -> Result<bool> {
         let value = self.get(bucket, key)?;
         if let Some(value) = &value {
@@ -165,8 +171,8 @@ pub trait Snapshot: Send + Sync + Debug {
         Ok(value.is_some())
     }
 
-    /// The values under several keys, in the order of the keys, each as [`get`](Self::get) finds it. An engine may
-    /// look up neighbours together.
+    /// Returns the result of [`get`](Self::get) for each key, in the order of `keys`. An engine may
+    /// batch the lookups of adjacent keys.
     fn get_many(&self, bucket: Bucket, keys: &[&[u8]]) -> Result<Vec<Option<Bytes>>> {
         keys.iter().map(|key| self.get(bucket, key)).collect()
     }
@@ -208,7 +214,7 @@ pub trait Snapshot: Send + Sync + Debug {
         self.visit_many(bucket, &keys, look)
     }
 
-    /// The pairs of a range in order; none when the bucket is missing.
+    /// Scans the key-value pairs of a range in order. A missing bucket is empty.
     fn scan(
         &self,
         bucket: Bucket,
@@ -218,8 +224,8 @@ pub trait Snapshot: Send + Sync + Debug {
         self.scan_bucket_name(bucket.as_bytes(), range, direction)
     }
 
-    /// Calls `visitor` with the pairs of a range in order until it returns `false`. For those who look at
-    /// many pairs and keep none: an engine may show them where they lie.
+    /// Calls `visitor` with each key-value pair of a range in order, until it returns `false`. The
+    /// pairs are borrowed, so an engine can avoid copies.
     fn visit(
         &self,
         bucket: Bucket,
@@ -247,7 +253,7 @@ pub trait Snapshot: Send + Sync + Debug {
 
 /// A scan in progress.
 pub trait Scan: Send {
-    /// The next pair, `None` after the last. After an error the scan is over.
+    /// Returns the next key-value pair, or `None` at the end. An error ends the scan.
     fn next(&mut self) -> Result<Option<(Bytes, Bytes)>>;
 }
 
@@ -261,7 +267,7 @@ pub trait Export: Send {
         self.len() == 0
     }
 
-    /// Fills the front of `buf` with the next bytes; 0 at the end.
+    /// Reads the next bytes into `buf` and returns their number, which is 0 at the end.
     fn read(&mut self, buf: &mut [u8]) -> Result<usize>;
 }
 

@@ -7,8 +7,8 @@ use std::sync::Arc;
 /// Result with this crate's [`Error`].
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// Why an engine or the write-behind batch refused. Cheap to clone, because one failed commit is
-/// reported to everybody who waits for it.
+/// An error from an engine or the write-behind layer. It is cheap to clone, because a failed commit
+/// is reported to every waiting caller.
 #[derive(Clone, Debug)]
 pub struct Error(Arc<ErrorKind>);
 
@@ -24,70 +24,70 @@ impl std::error::Error for Error {
     }
 }
 
-/// What happened.
+/// The cause of an [`Error`].
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum ErrorKind {
-    /// The operating system refused an operation on a file.
+    /// A file operation failed.
     Io {
         /// The operation, as a verb ("read", "sync").
         op: &'static str,
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// Bytes of a file are not what its format demands.
+    /// A file is corrupt.
     Corrupt {
         /// The file.
         path: PathBuf,
-        /// Where in the file, in bytes.
+        /// The byte offset in the file.
         offset: u64,
-        /// The structure that is wrong.
+        /// The name of the corrupt structure.
         what: &'static str,
-        /// What the format demands.
+        /// The expected value.
         expected: String,
-        /// What stands there.
+        /// The actual value.
         found: String,
     },
-    /// The format is right, and yet this cannot be what the store's user wrote. Only the user can tell
-    /// ([`Backend::report_damage`](crate::Backend::report_damage)).
+    /// The file format is valid, but the application found corrupt data in it and called
+    /// [`Backend::report_damage`](crate::Backend::report_damage).
     Content {
-        /// What was found, and where.
+        /// A description of the corruption and its location.
         what: String,
     },
-    /// Another process or handle has the file.
+    /// Another process or handle has locked the file.
     Locked {
         /// The file.
         path: PathBuf,
     },
-    /// An earlier write failed; nothing is written any more until the engine is opened again.
+    /// An earlier write failed, so writes are rejected until the engine is reopened.
     Poisoned {
-        /// The failure that came first.
+        /// The original failure.
         first: Error,
     },
     /// The engine or backend was closed.
     Closed,
-    /// The batch was dropped because another engine took the place of this one.
+    /// The batch was discarded because the engine was replaced.
     Superseded,
     /// Writes cannot be committed, because they are above the [commit limit](crate::Backend::set_commit_limit).
     AboveCommitLimit,
-    /// The engine was opened for reading only.
+    /// The engine is read-only.
     ReadOnly {
         /// The file.
         path: PathBuf,
     },
-    /// The caller asked for something the contract excludes; nothing was written.
+    /// An argument violates the engine contract. Nothing was written.
     Invalid {
-        /// What was wrong, with the numbers.
+        /// A description of the violation.
         what: String,
     },
-    /// The engine cannot do this.
+    /// The engine does not support the operation.
     Unsupported {
         /// The operation.
         what: &'static str,
     },
-    /// A failure only the engine itself can describe.
+    /// An engine-specific error.
     Engine(Box<dyn std::error::Error + Send + Sync>),
 }
 
@@ -141,12 +141,12 @@ impl std::error::Error for ErrorKind {
 }
 
 impl Error {
-    /// What happened.
+    /// Returns the cause.
     pub fn kind(&self) -> &ErrorKind {
         &self.0
     }
 
-    /// An input/output failure.
+    /// Creates an [`ErrorKind::Io`] error.
     pub fn io(op: &'static str, path: impl Into<PathBuf>, source: io::Error) -> Self {
         ErrorKind::Io {
             op,
@@ -156,12 +156,12 @@ impl Error {
         .into()
     }
 
-    /// A violation of the contract by the caller.
+    /// Creates an [`ErrorKind::Invalid`] error.
     pub fn invalid(what: impl Into<String>) -> Self {
         ErrorKind::Invalid { what: what.into() }.into()
     }
 
-    /// Whether stored bytes were found damaged.
+    /// Whether stored data is corrupt.
     pub fn is_corruption(&self) -> bool {
         match self.kind() {
             ErrorKind::Corrupt { .. } | ErrorKind::Content { .. } => true,
@@ -170,7 +170,7 @@ impl Error {
         }
     }
 
-    /// Whether this is (or follows) an input/output failure.
+    /// Whether this is an I/O error, or was caused by an earlier one.
     pub fn is_io(&self) -> bool {
         match self.kind() {
             ErrorKind::Io { .. } => true,
@@ -179,7 +179,7 @@ impl Error {
         }
     }
 
-    /// Whether the operation was refused because an earlier one failed.
+    /// Whether the operation was rejected because an earlier one failed.
     pub fn is_poisoned(&self) -> bool {
         matches!(self.kind(), ErrorKind::Poisoned { .. })
     }

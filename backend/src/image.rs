@@ -21,7 +21,8 @@ mod tests;
 
 const PAGE: usize = 4096;
 
-/// An image of one snapshot, as [`Engine::export`](crate::Engine::export) hands it out.
+/// Streams any snapshot in bbolt's file format. Use it to implement
+/// [`Engine::export`](crate::Engine::export).
 ///
 /// ```
 /// use varve_backend::{Batch, Bucket, Engine, Export, ImageExport, MemoryEngine};
@@ -77,7 +78,7 @@ struct Layout {
 }
 
 impl ImageExport {
-    /// Lays the image out; reads the whole snapshot once.
+    /// Computes the image's layout, which reads the entire snapshot once.
     pub fn new(snapshot: Arc<dyn Snapshot>) -> Result<Self> {
         let mut layout = Layout {
             parts: Vec::new(),

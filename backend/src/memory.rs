@@ -24,15 +24,15 @@ mod tests;
 type Pairs = BTreeMap<Bytes, Bytes>;
 type Root = BTreeMap<Bytes, Arc<Pairs>>;
 
-/// The model engine: `BTreeMap`s behind shared snapshots.
-/// For tests, and for content that need not survive the process.
+/// An in-memory engine built on `BTreeMap`, for tests and temporary data. It is the reference model
+/// for other engines.
 ///
 /// ```
 /// use std::sync::Arc;
 /// use varve_backend::{Backend, BackendOptions, Bucket, Error, MemoryEngine};
 ///
 /// let engine = Arc::new(MemoryEngine::new());
-/// engine.fail_next_commit(Error::invalid("a broken disk")); // what does the code above it do?
+/// engine.fail_next_commit(Error::invalid("a broken disk"));
 /// let backend = Backend::open(engine, BackendOptions::manual())?;
 /// let mut guard = backend.begin();
 /// guard.put(Bucket::new("colors"), "sky".into(), "blue".into());
@@ -60,8 +60,8 @@ impl MemoryEngine {
         Self::default()
     }
 
-    /// Makes the next commit fail with this error, as a broken disk would: nothing is applied and all
-    /// later commits are refused. For tests of what stands above an engine.
+    /// Simulates a disk failure: the next commit applies nothing and returns `error`, and all later
+    /// commits are rejected.
     pub fn fail_next_commit(&self, error: Error) {
         self.writer.lock().fail_next = Some(error);
     }

@@ -1,12 +1,12 @@
 //! One operation of a batch.
 use bytes::Bytes;
 
-/// What happens to one key.
+/// An operation on one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Op {
-    /// The key has this value afterwards.
+    /// Sets the key's value.
     Put(Bytes),
-    /// The key is absent afterwards.
+    /// Deletes the key.
     Delete,
 }
 

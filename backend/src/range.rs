@@ -14,9 +14,9 @@ use bytes::Bytes;
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyRange {
-    /// First key that may be returned.
+    /// The inclusive lower bound.
     pub start: Bytes,
-    /// First key past the range; `None` means up to the last key.
+    /// The exclusive upper bound, or `None` if there is none.
     pub end: Option<Bytes>,
 }
 

@@ -63,13 +63,13 @@ const BACKPRESSURE_FACTOR: usize = 4;
 /// `reclaim` ends after so many steps even if each gains a little: writers may free space for ever.
 const MAX_RECLAIM_STEPS: usize = 1000;
 
-/// Observer of commits.
+/// The callback for [`BackendOptions::on_commit`].
 pub type OnCommit = Arc<dyn Fn(CommitStats) + Send + Sync>;
 
-/// Observer of the failure that ends a backend's service.
+/// The callback for [`BackendOptions::on_failure`].
 pub type OnFailure = Arc<dyn Fn(&Error) + Send + Sync>;
 
-/// How a [`Backend`] batches.
+/// Batching options for a [`Backend`].
 ///
 /// ```
 /// use std::time::Duration;
@@ -80,21 +80,23 @@ pub type OnFailure = Arc<dyn Fn(&Error) + Send + Sync>;
 /// ```
 #[derive(Clone)]
 pub struct BackendOptions {
-    /// Operations after which a batch is committed at once. etcd: 10000.
+    /// The number of operations that triggers a commit. etcd's default is 10,000.
     pub batch_limit: usize,
-    /// Bytes of keys and values after which a batch is committed at once; bounds memory when values are
-    /// large.
+    /// The total size of keys and values that triggers a commit. This bounds memory use with large
+    /// values.
     pub batch_bytes: usize,
-    /// How long the first operation of a batch waits at most before its commit begins. etcd: 100 ms.
+    /// The maximum delay between a batch's first operation and the start of its commit. etcd's
+    /// default is 100 ms.
     pub batch_interval: Duration,
-    /// No committer thread: commits happen in [`Backend::commit_due`] and [`Backend::force_commit`], on
-    /// the caller's thread. For simulation and tests. A writer that meets backpressure commits itself.
+    /// Disables the committer thread, for simulation and tests. Commits then run on the caller's
+    /// thread: in [`Backend::commit_due`], in [`Backend::force_commit`], and when a writer reaches
+    /// the backpressure limit.
     pub manual: bool,
     /// Called after each successful commit, on the committing thread, without locks held.
     pub on_commit: Option<OnCommit>,
-    /// Called once when the backend fails for good, whoever found out: on the committing thread, or on one
-    /// that reads. That one may hold a [`Guard`], so the observer must not use the backend and has to
-    /// return soon.
+    /// Called once when the backend fails permanently, on the committing or reading thread that
+    /// detected the failure. That thread may hold a [`Guard`], so the callback must return quickly
+    /// and must not use the backend.
     pub on_failure: Option<OnFailure>,
 }
 
@@ -133,14 +135,14 @@ impl fmt::Debug for BackendOptions {
     }
 }
 
-/// One commit, for metrics.
+/// Metrics for one commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CommitStats {
-    /// Keys the commit changed.
+    /// The number of changed keys.
     pub ops: usize,
-    /// Bytes of their keys and values.
+    /// The total size of the keys and values.
     pub bytes: usize,
-    /// Time the engine took.
+    /// The duration of the engine's commit.
     pub duration: Duration,
     /// Highest tag that is durable now.
     pub durable_tag: u64,
@@ -151,16 +153,16 @@ pub struct CommitStats {
 pub struct CommitCounts {
     /// Successful commits.
     pub commits: u64,
-    /// Keys they changed.
+    /// The number of changed keys.
     pub ops: u64,
-    /// Bytes of their keys and values.
+    /// The total size of the keys and values.
     pub bytes: u64,
 }
 
-/// A storage engine with the write-behind batch in front of it. Clones share one backend.
+/// A write-behind batching layer over a storage engine. Clones share one backend.
 ///
-/// Dropping the last clone commits what is pending and stops the committer, like [`close`](Self::close);
-/// a manual backend drops what is pending, as a crash would.
+/// Dropping the last clone commits pending writes and stops the committer, like
+/// [`close`](Self::close). A manual backend discards them instead, as a crash would.
 ///
 /// ```
 /// use std::sync::Arc;
@@ -268,9 +270,10 @@ struct Shared {
 }
 
 impl Backend {
-    /// Takes the first snapshot of the engine and starts the committer thread unless
-    /// `options.manual`.
-    /// Errors: of the engine's first snapshot, and of starting the thread.
+    /// Wraps an engine, and starts the committer thread unless `options.manual` is set.
+    ///
+    /// # Errors
+    /// The engine failed to create a snapshot, or the thread failed to start.
     pub fn open(engine: Arc<dyn Engine>, options: BackendOptions) -> Result<Self> {
         let snapshot = engine.snapshot()?;
         let manual = options.manual;
@@ -329,7 +332,8 @@ impl Backend {
         &self.handle.shared
     }
 
-    /// Becomes the writer; waits for another guard to end, and under backpressure for the committer.
+    /// Acquires the write guard. Blocks while another guard exists, and under backpressure.
+    ///
     /// A thread that holds a guard must not call this, [`force_commit`](Self::force_commit),
     /// [`swap_engine`](Self::swap_engine) or [`close`](Self::close).
     pub fn begin(&self) -> Guard<'_> {
@@ -338,13 +342,13 @@ impl Backend {
         Guard::new(shared)
     }
 
-    /// Returns when [`begin`](Self::begin) would not have to wait for the committer: for those who would
-    /// hold a lock of their own meanwhile.
+    /// Blocks until there is no backpressure. Call it before acquiring a lock that you will hold
+    /// during [`begin`](Self::begin).
     pub fn wait_for_room(&self) {
         self.shared().wait_for_room();
     }
 
-    /// Whether [`begin`](Self::begin) would not wait for the committer now.
+    /// Whether [`begin`](Self::begin) can proceed without backpressure.
     pub fn has_room(&self) -> bool {
         self.shared().has_room()
     }
@@ -355,21 +359,25 @@ impl Backend {
         self.shared().is_congested()
     }
 
-    /// Everything whose guard ended before this call, unaffected by what follows.
+    /// Returns a view of all writes whose guards have ended. Later writes do not affect it.
     pub fn view(&self) -> View {
         let (published, seq) = &*self.shared().published.read();
         View::new(Arc::clone(published), *seq)
     }
 
-    /// Returns when everything whose guard ended before this call is durable in the engine.
-    /// Errors: those of the commit, and of every commit after one that failed.
+    /// Blocks until all writes whose guards ended before this call are durable.
+    ///
+    /// # Errors
+    /// This commit or an earlier one failed.
     pub fn force_commit(&self) -> Result<()> {
         self.shared().force_commit()
     }
 
-    /// Commits what is pending on the caller's thread, as the committer does when the interval has
-    /// passed. Returns whether there was anything.
-    /// Errors: as for [`force_commit`](Self::force_commit).
+    /// Commits pending writes on the caller's thread, as the committer does after each interval.
+    /// Returns whether there were any.
+    ///
+    /// # Errors
+    /// See [`force_commit`](Self::force_commit).
     pub fn commit_due(&self) -> Result<bool> {
         self.shared().freeze_now();
         self.shared().commit_frozen()
@@ -381,8 +389,9 @@ impl Backend {
         self.shared().durable_tag.load(Ordering::Acquire)
     }
 
-    /// Registers a callback for every commit; it gets the durable tag, runs on the committing thread and
-    /// holds up the next commit while it runs. It must not write to this backend and wait for it.
+    /// Registers a callback that receives the durable tag after each commit. It runs on the
+    /// committing thread and delays the next commit, so it must not wait for a write to this
+    /// backend.
     pub fn on_durable(&self, callback: Box<dyn Fn(u64) + Send + Sync>) {
         self.shared().on_durable.lock().push(Arc::from(callback));
     }
@@ -392,12 +401,12 @@ impl Backend {
         self.engine().sizes()
     }
 
-    /// The engine in place now.
+    /// Returns the current engine.
     pub fn engine(&self) -> Arc<dyn Engine> {
         Arc::clone(&self.shared().engine.read())
     }
 
-    /// The error that ended this backend's service, if one did.
+    /// Returns the error that made this backend fail, if any.
     pub fn failure(&self) -> Option<Error> {
         self.shared().queue.lock().failure.clone()
     }
@@ -407,8 +416,8 @@ impl Backend {
         self.shared().queue.lock().counts
     }
 
-    /// Puts another engine in place (a snapshot was received): pending batches are dropped, a failure of
-    /// the old engine is forgotten, tags start again at 0. Views taken before stay on the old engine.
+    /// Replaces the engine, for example to install a Raft snapshot. This discards pending batches,
+    /// clears any failure and resets tags to 0. Existing views keep reading the old engine.
     pub fn swap_engine(&self, engine: Arc<dyn Engine>) -> Result<()> {
         let shared = self.shared();
         let snapshot = engine.snapshot()?;
@@ -448,9 +457,9 @@ impl Backend {
         Ok(())
     }
 
-    /// [`Engine::reclaim`] for an engine behind a backend: the snapshot the backend keeps for its views would
-    /// hold on to the space, so it is taken anew between the steps. Writers and readers go on meanwhile.
-    /// Views that are alive keep what they can see.
+    /// Runs [`Engine::reclaim`], and refreshes the backend's snapshot between steps so that it does
+    /// not pin free space. Reads and writes continue meanwhile. Open views still pin the data that
+    /// they can read.
     pub fn reclaim(&self) -> Result<Reclaimed> {
         self.owner().heard(self.reclaim_in_steps())
     }
@@ -473,7 +482,7 @@ impl Backend {
         Ok(done)
     }
 
-    /// [`Engine::export`]: an image of the newest commit.
+    /// Exports the latest commit; see [`Engine::export`].
     pub fn export(&self) -> Result<Box<dyn Export>> {
         let owner = self.owner();
         let image = owner.heard(self.engine().export())?;
@@ -496,8 +505,8 @@ impl Backend {
         self.shared().published.read().0.owner.clone()
     }
 
-    /// Tells the backend that what it holds cannot have been written by its user, who alone can see that: a
-    /// failure like any other ([`Error::is_failure`]).
+    /// Fails the backend because the application found corrupt data in it. The error is handled
+    /// like any other storage failure; see [`Error::is_failure`].
     pub fn report_damage(&self, what: impl fmt::Display) {
         self.owner().report_damage(what);
     }
@@ -507,8 +516,9 @@ impl Backend {
         self.owner().tell(error);
     }
 
-    /// Commits what is pending, stops the committer and refuses further commits with
-    /// [`ErrorKind::Closed`]. Closing again is an error only if there were writes after the first close.
+    /// Commits pending writes and stops the committer. Later commits fail with
+    /// [`ErrorKind::Closed`]. Closing again is an error only if there were writes after the first
+    /// close.
     pub fn close(&self) -> Result<()> {
         self.handle.close()
     }

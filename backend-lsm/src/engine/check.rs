@@ -12,23 +12,23 @@ use crate::file::{corrupt, parse_name};
 /// Faults that are told one by one; more are only counted.
 const MAX_ERRORS: usize = 100;
 
-/// What [`LsmEngine::check`] found.
+/// The result of [`LsmEngine::check`].
 #[derive(Clone, Debug, Default)]
 pub struct CheckReport {
-    /// Buckets.
+    /// The number of buckets.
     pub buckets: u64,
-    /// Living pairs.
+    /// The number of live key-value pairs.
     pub pairs: u64,
-    /// Pairs that still take room in files though they were deleted or overwritten.
+    /// The number of deleted or overwritten pairs that still use disk space.
     pub dead_pairs: u64,
-    /// How many things are not as they should be.
+    /// The total number of errors.
     pub faults: u64,
-    /// The first of them, each with file, offset, what was expected and what was found.
+    /// The first errors, each with its file, offset, and expected and actual values.
     pub errors: Vec<Error>,
 }
 
 impl CheckReport {
-    /// Whether nothing is wrong.
+    /// Whether the check found no errors.
     pub const fn is_sound(&self) -> bool {
         self.faults == 0
     }
@@ -41,23 +41,23 @@ impl CheckReport {
     }
 }
 
-/// A file that holds pairs.
+/// The space usage of one data file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SegmentInfo {
-    /// Its name in the directory of the store.
+    /// The file name in the store's directory.
     pub name: String,
-    /// Bytes that may be read.
+    /// The readable length of the file.
     pub bytes: u64,
-    /// Bytes of it that hold living pairs.
+    /// The space used by live key-value pairs.
     pub live_bytes: u64,
-    /// Pairs, dead ones included.
+    /// The number of key-value pairs, including dead ones.
     pub pairs: u64,
-    /// Pairs that were deleted or overwritten.
+    /// The number of deleted or overwritten pairs.
     pub dead_pairs: u64,
 }
 
 impl LsmEngine {
-    /// Reads every block that the newest commit has, with its checksum, and compares keys, order and counts.
+    /// Reads every block of the latest commit, and verifies checksums, keys, key order and counts.
     pub fn check(&self) -> CheckReport {
         let version = self.store.newest();
         let mut report = CheckReport::default();
@@ -94,7 +94,7 @@ impl LsmEngine {
         }
     }
 
-    /// The files that hold pairs of the newest commit, in the order of their names.
+    /// Lists the data files of the latest commit, sorted by name.
     pub fn segments(&self) -> Vec<SegmentInfo> {
         let version = self.store.newest();
         let mut all: Vec<SegmentInfo> = Vec::new();

@@ -9,8 +9,8 @@ use parking_lot::MutexGuard;
 use super::{Published, Shared, View, Writer};
 use crate::{Bucket, Direction, ErrorKind, KeyRange, Op, Result, Run};
 
-/// The one writer of a [`Backend`](super::Backend), until it is ended or dropped. Operations become
-/// visible to new views together, when it ends, and reach the engine in one commit.
+/// Exclusive write access to a [`Backend`](super::Backend). When the guard is ended or dropped, its
+/// operations become visible to new views atomically. They reach the engine in one commit.
 pub struct Guard<'a> {
     shared: &'a Shared,
     writer: MutexGuard<'a, Writer>,
@@ -67,7 +67,7 @@ impl<'a> Guard<'a> {
         self.writer.bytes += bytes;
     }
 
-    /// The key has this value from here on; a missing bucket is created.
+    /// Sets a key's value, and creates the bucket if it is missing.
     pub fn put(&mut self, bucket: Bucket, key: Bytes, value: Bytes) {
         self.count(key.len() + value.len());
         self.published.layers[0].write(bucket, key, Op::Put(value), self.seq);
@@ -96,15 +96,17 @@ impl<'a> Guard<'a> {
         }
     }
 
-    /// The key is absent from here on.
+    /// Deletes a key.
     pub fn delete(&mut self, bucket: Bucket, key: Bytes) {
         self.count(key.len());
         self.published.layers[0].write(bucket, key, Op::Delete, self.seq);
     }
 
-    /// Like [`put`](Self::put) for a key that is overwritten all the time (the consistent index): the
-    /// open batch keeps one value, so a view that was taken after the batch's first value of this key
-    /// sees the newest one. Counts towards the batch limit once per batch.
+    /// Like [`put`](Self::put), for a frequently overwritten key such as the consistent index.
+    ///
+    /// The open batch stores only the latest value, and counts it once towards the batch limit. A
+    /// view created after the batch's first write of this key therefore also sees the batch's later
+    /// values.
     pub fn put_latest(&mut self, bucket: Bucket, key: Bytes, value: Bytes) {
         let bytes = key.len() + value.len();
         if self.published.layers[0].write_latest(bucket, key, Op::Put(value), self.seq) {
@@ -113,7 +115,7 @@ impl<'a> Guard<'a> {
         self.dirty = true;
     }
 
-    /// The bucket exists from here on.
+    /// Creates a bucket if it does not exist.
     pub fn create_bucket(&mut self, bucket: Bucket) {
         self.count(bucket.as_bytes().len());
         self.published.layers[0].create_bucket(bucket, self.seq);
@@ -124,12 +126,12 @@ impl<'a> Guard<'a> {
         View::new(Arc::clone(&self.published), self.seq)
     }
 
-    /// The value under a key, own operations included.
+    /// Returns a key's value, including this guard's writes.
     pub fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Bytes>> {
         self.own_view().get(bucket, key)
     }
 
-    /// The pairs of a range, own operations included.
+    /// Scans a range, including this guard's writes.
     pub fn scan(
         &self,
         bucket: Bucket,
@@ -145,13 +147,14 @@ impl<'a> Guard<'a> {
         Ok(pairs)
     }
 
-    /// Marks everything up to and including this guard with a number, the raft index for example; tags
-    /// must not fall. [`durable_tag`](super::Backend::durable_tag) reports it when it is durable.
+    /// Tags all writes up to and including this guard's with a number, such as the Raft index. Tags
+    /// must not decrease. [`durable_tag`](super::Backend::durable_tag) returns the tag once those
+    /// writes are durable.
     pub fn set_tag(&mut self, tag: u64) {
         self.writer.tag = self.writer.tag.max(tag);
     }
 
-    /// Ends the guard: the same as dropping it.
+    /// Publishes the writes and releases the guard. Equivalent to dropping it.
     pub fn end(self) {}
 }
 

@@ -18,8 +18,8 @@ use super::Shared;
 use crate::{Error, ErrorKind, Export, Result};
 
 impl Error {
-    /// Whether the store itself has failed, as opposed to a caller's mistake or to what follows from an
-    /// earlier failure.
+    /// Whether this is a storage failure, rather than a caller's error or the result of an earlier
+    /// failure.
     pub fn is_failure(&self) -> bool {
         matches!(
             self.kind(),

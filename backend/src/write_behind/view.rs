@@ -7,10 +7,12 @@ use super::Published;
 use super::layer::{Layer, Resume, Source};
 use crate::{Bucket, Direction, KeyRange, Locator, Op, Result, Scan};
 
-/// Everything that was written before it was taken, and nothing after (keys written with
-/// [`Guard::put_latest`](super::Guard::put_latest) excepted). May be kept and sent across threads; while
-/// it lives it keeps its batches in memory and its snapshot in the engine.
-/// Errors of all its methods: what the engine's snapshot meets, a damaged page for example.
+/// A point-in-time view of a backend, including uncommitted batches.
+///
+/// Later writes do not affect it, except those from
+/// [`Guard::put_latest`](super::Guard::put_latest). It can be kept and sent between threads, and
+/// pins its batches and engine snapshot until it is dropped. Its methods return the engine's read
+/// errors, such as a corrupt page.
 #[derive(Clone)]
 pub struct View {
     published: Arc<Published>,
@@ -30,7 +32,7 @@ impl View {
         Self { published, seq }
     }
 
-    /// The value under a key; `None` when the key or the bucket is missing.
+    /// Returns a key's value, or `None` if the key or bucket is missing.
     pub fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Bytes>> {
         for layer in &self.published.layers {
             match layer.get(bucket, key, self.seq) {
@@ -44,8 +46,8 @@ impl View {
             .heard(self.published.snapshot.get(bucket, key))
     }
 
-    /// Calls `look` with the value under a key, once, and returns `true`; `false` when the key or the
-    /// bucket is missing. Cheaper than [`get`](Self::get) for those who do not keep the value.
+    /// Calls `look` once with a key's value and returns `true`, or returns `false` if the key or
+    /// bucket is missing. Borrowing the value is cheaper than [`get`](Self::get).
     pub fn get_with(
         &self,
         bucket: Bucket,
@@ -67,8 +69,8 @@ impl View {
             .heard(self.published.snapshot.get_with(bucket, key, look))
     }
 
-    /// The values under several keys, each as [`get`](Self::get) would find it. A batch that is not yet
-    /// committed is asked once for all of them, which matters beside a busy writer.
+    /// Returns the result of [`get`](Self::get) for each key. It accesses each uncommitted batch
+    /// once for all keys, which reduces contention with a busy writer.
     pub fn get_many<K: AsRef<[u8]>>(
         &self,
         bucket: Bucket,
@@ -162,7 +164,7 @@ impl View {
         )
     }
 
-    /// The pairs of a range in order. No lock is held between two calls of
+    /// Scans the key-value pairs of a range in order. No lock is held between calls to
     /// [`ViewScan::next`].
     pub fn scan(
         &self,
@@ -197,8 +199,8 @@ impl View {
         })
     }
 
-    /// Calls `visitor` with the pairs of a range in order until it returns `false`; cheaper than a scan
-    /// for those who keep no pair.
+    /// Calls `visitor` with each key-value pair of a range in order, until it returns `false`.
+    /// Borrowing the pairs is cheaper than a scan.
     pub fn visit(
         &self,
         bucket: Bucket,
@@ -258,7 +260,8 @@ impl View {
     }
 }
 
-/// A scan over a view: the layers and the engine merged, newer ones hiding older ones.
+/// A scan that merges a view's uncommitted batches with its engine snapshot. Newer writes shadow
+/// older ones.
 pub struct ViewScan<'a> {
     published: &'a Published,
     layers: Vec<LayerScan<'a>>,
@@ -282,7 +285,7 @@ impl std::fmt::Debug for ViewScan<'_> {
 }
 
 impl ViewScan<'_> {
-    /// The next pair, `None` after the last. After an error the scan is over.
+    /// Returns the next key-value pair, or `None` at the end. An error ends the scan.
     #[expect(
         clippy::should_implement_trait,
         reason = "an Iterator's item would nest Result"
