@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-/// Milliseconds since some fixed moment; never goes back.
+/// A monotonic clock that counts milliseconds from an arbitrary origin.
 pub trait Clock: Debug + Send + Sync {
     /// The time now, in milliseconds.
     fn now_ms(&self) -> u64;
@@ -17,7 +17,7 @@ pub struct SystemClock {
 }
 
 impl SystemClock {
-    /// A clock that stands at 0 now.
+    /// Creates a clock that starts at 0.
     pub fn new() -> Self {
         Self {
             start: Instant::now(),
@@ -37,14 +37,14 @@ impl Clock for SystemClock {
     }
 }
 
-/// A clock that moves when told to, for simulation and tests.
+/// A manually advanced clock, for simulation and tests.
 #[derive(Debug, Default)]
 pub struct ManualClock {
     now_ms: AtomicU64,
 }
 
 impl ManualClock {
-    /// A clock that stands at 0.
+    /// Creates a clock that starts at 0.
     pub fn new() -> Self {
         Self::default()
     }

@@ -11,21 +11,21 @@ use crate::engine_kind::EngineKind;
 /// Shorthand for this crate's results.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// Errors of the store. The texts of the request errors are etcd's.
+/// An error from the database. Request errors have the same messages as in etcd.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Error {
-    /// The revision asked for is older than the last compaction.
+    /// The requested revision has been compacted.
     Compacted,
-    /// The revision asked for has not happened yet.
+    /// The requested revision is newer than the current one.
     FutureRevision,
-    /// A pair needs a key.
+    /// The key is empty.
     EmptyKey,
-    /// A pair is larger than any engine stores.
+    /// A key-value pair exceeds the engines' size limit.
     TooLarge {
-        /// Bytes of key and value, and of the numbers stored with them.
+        /// The size of the key, value and metadata in bytes.
         len: usize,
-        /// The most there can be.
+        /// The maximum size in bytes.
         limit: usize,
     },
     /// No such lease, or it has expired.
@@ -34,7 +34,7 @@ pub enum Error {
     LeaseExists,
     /// The time to live is above [`MAX_LEASE_TTL_SECONDS`](crate::MAX_LEASE_TTL_SECONDS).
     LeaseTtlTooLarge,
-    /// Only the leader's lessor keeps time.
+    /// The operation needs the primary lessor, which runs on the leader.
     NotPrimary,
     /// A key of the `key` bucket is not a revision.
     BadRowKey {
@@ -51,41 +51,41 @@ pub enum Error {
         row: String,
         /// Name of the message that was expected.
         message: &'static str,
-        /// Offset of the first byte that does not fit.
+        /// The offset of the first invalid byte.
         offset: usize,
-        /// What does not fit.
+        /// The reason that decoding failed.
         what: &'static str,
     },
-    /// Bytes that were to be decoded are not the message they should be.
+    /// The input is not a valid protobuf message of the expected type.
     BadMessage {
         /// Name of the message that was expected.
         message: &'static str,
-        /// Offset of the first byte that does not fit.
+        /// The offset of the first invalid byte.
         offset: usize,
-        /// What does not fit.
+        /// The reason that decoding failed.
         what: &'static str,
     },
     /// A number in the `meta` bucket cannot be read.
     BadMeta {
         /// Name of the key.
         key: &'static str,
-        /// What the value should be.
+        /// The expected format.
         expected: &'static str,
-        /// What it is.
+        /// The stored value.
         value: Bytes,
     },
-    /// The index names a revision whose row is not in the backend: the database is damaged.
+    /// The database is corrupt: the index refers to a revision that has no row in the backend.
     MissingRow {
         /// The revision.
         revision: crate::Revision,
     },
-    /// A watcher ended because the store is damaged where it has to read.
+    /// A watcher was canceled because the history that it needs is corrupt.
     WatchFailed,
-    /// The revision counter stands at its maximum.
+    /// The revision counter has reached its maximum.
     RevisionsExhausted,
     /// The background thread could not be started.
     Thread(std::io::Error),
-    /// The storage engine failed; it refuses all further writes until it is reopened.
+    /// The storage engine failed, and rejects writes until it is reopened.
     Backend(varve_backend::Error),
     /// The [`Db`](crate::Db) was closed.
     Closed,
@@ -218,7 +218,7 @@ impl From<varve_backend::Error> for Error {
 }
 
 impl Error {
-    /// Whether stored bytes are damaged, as opposed to a request being wrong.
+    /// Whether stored data is corrupt, rather than the request invalid.
     pub fn is_corruption(&self) -> bool {
         match self {
             Self::Backend(error) => error.is_corruption(),

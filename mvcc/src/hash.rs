@@ -28,16 +28,16 @@ const VOLATILE: [&str; 3] = [
     schema::META_STORAGE_VERSION,
 ];
 
-/// A hash of bucket `key`.
+/// A hash of the `key` bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HashKv {
     /// The hash.
     pub hash: u32,
-    /// The compaction it starts from, -1 for none.
+    /// The compaction revision at which the hashed history starts, or -1 if there is none.
     pub compact_revision: i64,
-    /// The revision it covers.
+    /// The last revision that the hash covers.
     pub hash_revision: i64,
-    /// The store's revision when asked.
+    /// The store's revision at the time of the call.
     pub current_revision: i64,
 }
 
@@ -194,11 +194,11 @@ pub(crate) fn hash_all(backend: &Backend) -> Result<u32> {
     Ok(hash)
 }
 
-/// The hash of everything that a database holds, as members compare it (`Hash` of etcd's maintenance service): equal
-/// for equal members, whatever engine they keep it in. Reads all of it.
+/// Reads and hashes the entire database, like the `Hash` RPC of etcd's maintenance service. Equal
+/// contents have equal hashes on every engine.
 ///
 /// ```
-/// use varve_backend::{Engine, MemoryEngine};
+/// use varve_mvcc::backend::{Engine, MemoryEngine};
 ///
 /// let empty = MemoryEngine::new();
 /// assert_eq!(varve_mvcc::hash_snapshot(&*empty.snapshot()?)?, 0);

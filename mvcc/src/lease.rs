@@ -41,32 +41,33 @@ mod tests;
 pub use handover::LeaseHandover;
 use term::{Leases, Listed, Own, Step, Term};
 
-/// Longest time to live, in seconds.
+/// The maximum lease TTL in seconds.
 pub const MAX_LEASE_TTL_SECONDS: i64 = 9_000_000_000;
 
-/// A lease as granted.
+/// A newly granted lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lease {
     /// The lease's id.
     pub id: i64,
-    /// Time to live in seconds, after raising it to the minimum.
+    /// The granted TTL in seconds, which is at least the store's minimum.
     pub ttl: i64,
 }
 
-/// A lease as it stands.
+/// The current state of a lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaseInfo {
     /// The lease's id.
     pub id: i64,
     /// Time to live as granted, in seconds.
     pub granted_ttl: i64,
-    /// Whole seconds left; what was checkpointed or granted when this lessor does not keep time.
+    /// The remaining TTL in whole seconds. A lessor that is not primary reports the checkpointed or
+    /// granted TTL.
     pub remaining_ttl: i64,
-    /// Keys attached, ascending.
+    /// The attached keys, in ascending order.
     pub keys: Vec<Bytes>,
 }
 
-/// A remaining time to be agreed on by all members.
+/// A lease's remaining TTL, to be replicated to all members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseCheckpoint {
     /// The lease's id.
@@ -78,7 +79,7 @@ pub struct LeaseCheckpoint {
 /// Totals since the store was opened, for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LeaseCounts {
-    /// Leases alive.
+    /// The current number of leases.
     pub leases: usize,
     /// Leases granted.
     pub granted: u64,
@@ -88,10 +89,10 @@ pub struct LeaseCounts {
     pub renewed: u64,
 }
 
-/// The leases of a store.
+/// Manages a store's leases.
 ///
-/// Nothing expires by itself. Whoever calls [`promote`](Self::promote) keeps the time: it asks for the
-/// [`expired`](Self::expired) leases and revokes them.
+/// Leases do not expire automatically. The application calls [`promote`](Self::promote) to start
+/// the timers, then polls [`expired`](Self::expired) and revokes the leases that it returns.
 ///
 /// ```
 /// # use std::sync::Arc;
@@ -250,8 +251,11 @@ impl Lessor {
         }
     }
 
-    /// Extends a lease to its full time to live and returns that, in seconds. Leader only
-    /// ([`Error::NotPrimary`]); [`Error::LeaseNotFound`] when unknown or already expired.
+    /// Resets a lease to its full TTL, and returns the TTL in seconds.
+    ///
+    /// # Errors
+    /// [`Error::NotPrimary`] unless this lessor is primary, and [`Error::LeaseNotFound`] if the
+    /// lease is unknown or has expired.
     pub fn renew(&self, id: i64) -> Result<i64> {
         let now = self.clock.now_ms();
         let state = &mut *self.state.lock();
@@ -273,7 +277,7 @@ impl Lessor {
         Ok(ttl)
     }
 
-    /// The lease as it stands, `None` when unknown.
+    /// Returns a lease's current state, or `None` if it does not exist.
     pub fn time_to_live(&self, id: i64) -> Option<LeaseInfo> {
         self.lease_info(id, true)
     }
@@ -334,8 +338,8 @@ impl Lessor {
         self.state.lock().leases.contains_key(&id)
     }
 
-    /// At most `limit` leases that have run out, soonest first. Each is offered again three seconds
-    /// later if it still exists then. Empty unless this lessor is primary.
+    /// Returns up to `limit` expired leases, earliest deadline first. A lease that is not revoked
+    /// is returned again after three seconds. Empty unless this lessor is primary.
     pub fn expired(&self, limit: usize) -> Vec<i64> {
         self.collect_due(limit, |state, now| match state.timed() {
             Some((term, mut leases)) => term.next_expired(&mut leases, now),
@@ -357,15 +361,17 @@ impl Lessor {
         due
     }
 
-    /// When [`expired`](Self::expired) may next have something, in milliseconds of the store's clock.
+    /// The earliest time at which [`expired`](Self::expired) may return a lease, in milliseconds on
+    /// the store's clock.
     pub fn next_deadline(&self) -> Option<u64> {
         let mut state = self.state.lock();
         let (term, leases) = state.timed()?;
         term.next_due(&leases)
     }
 
-    /// At most `limit` leases whose remaining time should be agreed on now: those that ran another
-    /// checkpoint interval, and those whose checkpoint a renewal made void. Empty unless primary.
+    /// Returns up to `limit` checkpoints to replicate, for leases whose checkpoint interval has
+    /// elapsed or whose checkpoint was invalidated by a renewal. Empty unless this lessor is
+    /// primary.
     pub fn due_checkpoints(&self, limit: usize) -> Vec<LeaseCheckpoint> {
         self.collect_due(limit, |state, now| {
             if let Some(id) = state.cleared.pop_first() {
@@ -381,17 +387,17 @@ impl Lessor {
         })
     }
 
-    /// This member leads now: every lease gets its remaining time plus `extend`, counted from now, and of
-    /// deadlines that pile up no more than 750 are met in one second. Takes the same time for any number
-    /// of leases.
+    /// Makes this lessor primary. Call it when the member becomes leader.
+    ///
+    /// Each lease then expires after its remaining TTL plus `extend`. Clustered deadlines are
+    /// spread out to at most 750 per second. Runs in constant time.
     pub fn promote(&self, extend: Duration) {
         let now = self.clock.now_ms();
         let ended = self.state.lock().promote(now, extend, self.checkpoint_ms);
         drop(ended);
     }
 
-    /// Another member leads now: nothing expires here any more. Takes the same time for any number of
-    /// leases.
+    /// Stops lease expiry, in constant time. Call it when the member loses leadership.
     pub fn demote(&self) {
         let mut state = self.state.lock();
         let ended = state.term.take();
@@ -400,12 +406,12 @@ impl Lessor {
         drop((ended, cleared));
     }
 
-    /// Whether this lessor keeps time.
+    /// Whether this lessor is primary, and so tracks lease expiry.
     pub fn is_primary(&self) -> bool {
         self.state.lock().term.is_some()
     }
 
-    /// Whether checkpointed remaining times are stored with the lease from now on.
+    /// Sets whether future checkpoints are persisted with their leases.
     pub fn set_checkpoint_persist(&self, persist: bool) {
         self.state.lock().persist_checkpoints = persist;
     }

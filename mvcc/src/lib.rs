@@ -1,76 +1,15 @@
-//! An embedded key-value database with transactions, history, watches and TTLs.
+#![doc = include_str!("../README.md")]
 //!
-//! Start with [`Db`]. [`Store`] is the low-level layer under it, for replicated state machines such as Varve's
-//! server. Neither needs an async runtime.
+//! # Invariants
 //!
-//! # Example
+//! Start with [`Db`]. These invariants describe [`Store`], which leaves Raft, request validation and authentication to its caller.
 //!
-//! To run this example, create a Cargo project next to a checkout of this repository named `varve`:
-//!
-//! ```toml
-//! [dependencies]
-//! varve-mvcc = { path = "../varve/mvcc" }
-//! ```
-//!
-//! ```no_run
-//! use std::time::Duration;
-//!
-//! use varve_mvcc::{Db, Error};
-//!
-//! fn main() -> Result<(), Error> {
-//!     // Without a retention setting, history grows with every write.
-//!     let db = Db::options().retain_revisions(1000).open("colors")?;
-//!     let watcher = db.watch_prefix("color/")?;
-//!
-//!     let day = db.put("color/sky", "blue")?; // on disk when this returns
-//!     db.put_with_ttl("session/ada", "active", Duration::from_secs(60))?;
-//!
-//!     // Rolls back if the closure returns an error or panics.
-//!     db.transaction(|tx| {
-//!         tx.put("color/sky", "black")?;
-//!         tx.put("color/moon", "white")
-//!     })?;
-//!
-//!     assert_eq!(db.get("color/sky")?, Some("black".into()));
-//!     assert_eq!(db.snapshot_at(day)?.get("color/sky")?, Some("blue".into()));
-//!
-//!     for pair in db.prefix("color/")?.rev() {
-//!         let (key, value) = pair?;
-//!         println!("{key:?} = {value:?}");
-//!     }
-//!     for event in watcher.take(3) {
-//!         let event = event?;
-//!         println!("revision {} changed {:?}", event.revision(), event.key());
-//!     }
-//!     db.close()
-//! }
-//! ```
-//!
-//! # Features
-//!
-//! | Feature | Enables |
-//! |---|---|
-//! | `btree` (default) | [`EngineKind::Btree`], in pure Rust |
-//! | `lsm` | [`EngineKind::Lsm`], which needs a C compiler |
-//!
-//! Without either feature, a database opens only in memory or on an engine that you supply.
-//!
-//! # Stored bytes
-//! What is stored is what etcd stores, byte for byte (docs/formats/mvcc-keys.md): the value under a
-//! revision is the encoded `mvccpb.KeyValue` that responses and events carry. Reads hand out these bytes and
-//! never rebuild them. [`Pair`] and [`Event`] decode them for those who look inside.
-//!
-//! # Consistency and durability of `Store`
-//!
-//! One transaction writes at a time. [`WriteTxn::end`] shows it to readers and watchers at once; a
-//! [`ReadView`] shows one revision and stays as it is whatever happens meanwhile. The backend commits
-//! behind, whole transactions in order: after a crash the store is as some transaction left it. With
-//! [`WriteTxn::end_durable`] the writer waits for that commit; a server does not, its raft log holds
-//! what is not yet committed and [`WriteTxn::set_applied`] says from where to apply it again.
-//!
-//! # Not here
-//!
-//! Raft, request validation and authentication belong to the server.
+//! 1. Rows match etcd's byte for byte. Each revision stores the encoded `mvccpb.KeyValue` that responses and events carry,
+//!    and reads return it without re-encoding. [`Pair`] and [`Event`] decode it.
+//! 2. One write transaction runs at a time, and [`WriteTxn::end`] publishes it to readers and watchers atomically.
+//! 3. A [`ReadView`] shows one revision, regardless of later writes and compactions.
+//! 4. The backend commits complete transactions in order, so a crash leaves a prefix of them. [`WriteTxn::end_durable`] waits
+//!    for the commit. A replicated server instead replays its Raft log after the index recorded by [`WriteTxn::set_applied`].
 #![forbid(unsafe_code)]
 #![warn(unnameable_types)]
 
@@ -97,7 +36,6 @@ mod record;
 mod restore;
 mod revision;
 mod rows;
-/// Buckets, keys of bucket `meta`, and typed access to its numbers.
 pub mod schema;
 mod signal;
 mod stats;
@@ -135,12 +73,16 @@ pub use watch::{
 };
 pub use write::WriteTxn;
 
-// The examples of the README compile and run with the documentation tests.
-#[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-struct Readme;
+pub use varve_backend as backend;
+#[cfg(feature = "btree")]
+pub use varve_backend_btree as backend_btree;
+#[cfg(feature = "lsm")]
+pub use varve_backend_lsm as backend_lsm;
+pub use varve_proto as proto;
+#[cfg(any(feature = "btree", feature = "lsm"))]
+pub use varve_vfs as vfs;
 
-// So do those of the guide's page on embedding.
+// Runs the examples of the guide's page on embedding as documentation tests.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/guide/src/embedding.md")]
 struct Guide;

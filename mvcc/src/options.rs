@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use crate::clock::{Clock, SystemClock};
 
-/// How a [`Store`](crate::Store) behaves. The defaults are etcd's, except that compaction paces itself.
+/// Options for a [`Store`](crate::Store). The defaults are etcd's, except that compaction is
+/// throttled adaptively.
 #[derive(Clone)]
 pub struct StoreOptions {
     /// No background thread: the caller drives [`step_compaction`](crate::Store::step_compaction) and
@@ -20,24 +21,24 @@ pub struct StoreOptions {
     /// Whether each compaction hashes what it keeps, for comparison between members. Costs one read of
     /// all rows up to the compaction revision, in the background.
     pub compaction_hash: bool,
-    /// Shortest time to live a lease gets, in seconds. etcd: 1.5 election timeouts, rounded up.
+    /// The minimum lease TTL. etcd uses 1.5 election timeouts, rounded up.
     pub lease_min_ttl_seconds: i64,
     /// Whether checkpointed remaining times are stored with the lease.
     /// [`Lessor::set_checkpoint_persist`](crate::Lessor::set_checkpoint_persist) changes it later.
     pub lease_checkpoint_persist: bool,
-    /// Time between two checkpoints of a lease. etcd: five minutes.
+    /// The interval between a lease's checkpoints. etcd uses five minutes.
     pub lease_checkpoint_interval: Duration,
-    /// Where lease time comes from.
+    /// The clock for lease expiry.
     pub clock: Arc<dyn Clock>,
-    /// Bounds of watch.
+    /// Memory and batch limits for watchers.
     pub watch: WatchLimits,
-    /// When readers get the picture a transaction leaves.
+    /// When transactions publish an index snapshot for readers.
     pub publish: Publish,
-    /// Keys from which on a store keeps a hint beside its database while it is open (after compactions, and when it has
-    /// grown by much), so that an opening after a crash reads only what is newer. A [clean end](crate::Store::close)
-    /// always leaves one.
+    /// The minimum number of keys at which a running store saves its index as a hint, after
+    /// compactions and substantial growth. Crash recovery then reads only newer rows.
+    /// [`close`](crate::Store::close) saves the index regardless of this limit.
     pub hint_from_keys: usize,
-    /// Told about the steps of a compaction, on the thread that makes them; for metrics.
+    /// A metrics callback for each compaction step. It runs on the compacting thread.
     pub on_compaction: Option<Arc<dyn Fn(CompactionStep) + Send + Sync>>,
 }
 
@@ -77,47 +78,49 @@ impl fmt::Debug for StoreOptions {
     }
 }
 
-/// When a write is safe against loss of power.
+/// When a write becomes durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Durability {
-    /// With the backend's next commit, at most its batch interval later. Right when another log (raft's)
-    /// holds what is not yet committed, or when losing the last moment is acceptable. What survives is
-    /// always a whole prefix of the transactions.
+    /// With the backend's next commit, which starts within the batch interval. Use it if another
+    /// log, such as the Raft WAL, holds the uncommitted writes, or if losing the most recent ones
+    /// is acceptable. A crash always leaves a prefix of complete transactions.
     Batch,
     /// Before [`WriteTxn::end_with`](crate::WriteTxn::end_with) returns.
     Immediate,
 }
 
-/// When readers get the picture of the index that a transaction leaves.
+/// When transactions publish an index snapshot for readers.
 ///
-/// Either way a reader sees every transaction that ended before it asked. A picture that somebody might
-/// read makes the next transaction copy the nodes it changes: about a microsecond of each put.
+/// In both modes, a read sees every transaction that ended before it began. Publishing makes the
+/// next transaction copy the index nodes that it changes, which costs about a microsecond per put.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Publish {
-    /// Each transaction leaves one: readers wait for nobody.
+    /// Publish after every transaction, so readers never wait.
     Always,
-    /// Transactions leave one while there are readers, and before deleting many keys. A reader after many
-    /// unread writes waits for the one that runs to end, or for a compaction's slice (a fraction
-    /// of a millisecond). The thread that holds a [`WriteTxn`](crate::WriteTxn) must not take a
-    /// [`ReadView`](crate::ReadView) or [`Stats`](crate::Stats): it would wait for itself.
+    /// Publish only while there are readers, and before large deletions.
+    ///
+    /// The first reader after many writes waits for the current transaction, or for one compaction
+    /// step (under a millisecond). A thread that holds a [`WriteTxn`](crate::WriteTxn) must not
+    /// request a [`ReadView`](crate::ReadView) or [`Stats`](crate::Stats), because it would
+    /// deadlock.
     WhenRead,
 }
 
-/// Bounds of watch.
+/// Memory and batch limits for watchers.
 #[derive(Clone, Copy, Debug)]
 pub struct WatchLimits {
-    /// Bytes of events that wait on one stream before its watchers fall back to catching up from the
-    /// backend. One item is always accepted.
+    /// The size limit of a stream's event queue. When the queue is full, its watchers fall behind
+    /// and catch up later. An empty queue accepts an item of any size.
     pub queue_bytes: usize,
-    /// Bytes of the newest changes that are kept for watchers that are a little behind, once for all of
-    /// them; further back they read from the backend. An eighth of this is kept while all watchers are
-    /// synced, and nothing while there are none.
+    /// The size of the shared buffer of recent events for lagging watchers. Older events are read
+    /// from the backend. The buffer uses an eighth of this size while all watchers are synced, and
+    /// is empty without watchers.
     pub recent_bytes: usize,
-    /// Revisions one catch-up step reads at most. etcd: 1000.
+    /// The maximum number of revisions per catch-up step. etcd uses 1,000.
     pub catch_up_revisions: i64,
     /// Bytes of rows after which a catch-up step ends. A revision's events are still delivered together.
     pub catch_up_bytes: usize,
-    /// Watchers one catch-up step serves at most. etcd: 512.
+    /// The maximum number of watchers per catch-up step. etcd uses 512.
     pub catch_up_watchers: usize,
 }
 
@@ -133,25 +136,25 @@ impl Default for WatchLimits {
     }
 }
 
-/// What a compaction just did.
+/// A compaction progress event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum CompactionStep {
-    /// A part of the index was cleaned under the writer's lock;
+    /// Part of the index was compacted under the write lock. Reported as
     /// `etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds`.
     Index {
         /// How long the lock was held.
         held: Duration,
     },
-    /// A batch of rows was read and its dead ones deleted;
+    /// A batch of obsolete rows was deleted. Reported as
     /// `etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds`.
     Rows {
         /// Rows deleted.
         deleted: usize,
-        /// How long it took, without waiting for writers.
+        /// The duration, excluding time spent waiting for writers.
         took: Duration,
     },
-    /// All dead rows are gone and the backend has committed it;
+    /// All obsolete rows are deleted, and the deletions are committed. Reported as
     /// `etcd_debugging_mvcc_db_compaction_total_duration_milliseconds`.
     Finished {
         /// The compaction's revision.

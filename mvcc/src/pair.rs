@@ -12,8 +12,8 @@ use crate::record::{Record, event_parts};
 #[cfg(test)]
 mod tests;
 
-/// One version of a key: what [`ReadView::get`](crate::ReadView::get) finds and
-/// [`RangeResult::pairs`](crate::RangeResult::pairs) lists.
+/// One version of a key, with its value and metadata. Returned by
+/// [`ReadView::get`](crate::ReadView::get) and [`RangeResult::pairs`](crate::RangeResult::pairs).
 ///
 /// ```
 /// # use std::sync::Arc;
@@ -33,7 +33,7 @@ mod tests;
 pub struct Pair {
     /// The key.
     pub key: Bytes,
-    /// The value; empty when the range asked for keys only.
+    /// The value, which is empty in a keys-only range.
     pub value: Bytes,
     /// Revision in which the key was created.
     pub create_revision: i64,
@@ -46,8 +46,11 @@ pub struct Pair {
 }
 
 impl Pair {
-    /// Decodes an encoded `mvccpb.KeyValue`, such as one of [`RangeResult::kvs`](crate::RangeResult::kvs).
-    /// [`Error::BadMessage`] when the bytes are none.
+    /// Decodes an `mvccpb.KeyValue`, such as one from
+    /// [`RangeResult::kvs`](crate::RangeResult::kvs).
+    ///
+    /// # Errors
+    /// [`Error::BadMessage`] if the encoding is invalid.
     pub fn decode(encoded: &Bytes) -> Result<Self> {
         let fields = Record::parse(encoded).map_err(|(offset, what)| Error::BadMessage {
             message: "mvccpb.KeyValue",
@@ -65,14 +68,14 @@ impl Pair {
     }
 }
 
-/// One change, as a watcher is told of it; see [`WatchItem::events`](crate::WatchItem::events).
+/// A change that is delivered to a watcher; see [`WatchItem::events`](crate::WatchItem::events).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// A pair was written.
+    /// A key was created or updated.
     Put {
-        /// The pair.
+        /// The new version.
         pair: Pair,
-        /// The version before, if the watcher asked for it and it still exists.
+        /// The previous version, if the watcher requested it and it is still stored.
         previous: Option<Pair>,
     },
     /// A key was deleted.
@@ -81,14 +84,16 @@ pub enum Event {
         key: Bytes,
         /// Revision of the deletion.
         revision: i64,
-        /// The deleted pair, if the watcher asked for it and it still exists.
+        /// The deleted version, if the watcher requested it and it is still stored.
         previous: Option<Pair>,
     },
 }
 
 impl Event {
-    /// Decodes an encoded `mvccpb.Event`, such as those in
-    /// [`WatchItem::Events`](crate::WatchItem::Events). [`Error::BadMessage`] when the bytes are none.
+    /// Decodes an `mvccpb.Event`, such as one from [`WatchItem::Events`](crate::WatchItem::Events).
+    ///
+    /// # Errors
+    /// [`Error::BadMessage`] if the encoding is invalid.
     pub fn decode(encoded: &Bytes) -> Result<Self> {
         let parts = event_parts(encoded).map_err(|(offset, what)| Error::BadMessage {
             message: "mvccpb.Event",
@@ -117,7 +122,7 @@ impl Event {
         }
     }
 
-    /// The value that the key has now, `None` after a deletion.
+    /// The new value, or `None` for a deletion.
     pub fn value(&self) -> Option<&Bytes> {
         match self {
             Self::Put { pair, .. } => Some(&pair.value),

@@ -14,7 +14,7 @@ use crate::revision::Revision;
 #[cfg(test)]
 mod tests;
 
-/// A range request. The default asks for the single key "" at the current revision.
+/// A range request. The default selects only the empty key, at the current revision.
 ///
 /// ```
 /// # use std::sync::Arc;
@@ -39,22 +39,23 @@ mod tests;
 pub struct RangeOptions {
     /// First key.
     pub key: Bytes,
-    /// Empty for the single key, `b"\0"` for all keys from `key` on, else the first key past the range.
+    /// The exclusive end of the range. Empty selects only `key`, and `b"\0"` selects all keys from
+    /// `key` on.
     pub end: Bytes,
     /// Revision to read at; 0 or less for the current one.
     pub revision: i64,
-    /// Most pairs to return; 0 or less for all.
+    /// The maximum number of keys to return; 0 or less for no limit.
     pub limit: i64,
-    /// Only count.
+    /// Return only the count.
     pub count_only: bool,
-    /// Do not look at what lies behind the limit: `count` is then the number of pairs that were found, `more` is right.
-    /// For whoever reads a long range piece by piece.
+    /// Do not count keys beyond the limit, which speeds up pagination. `count` is then the number
+    /// of keys found, and `more` is still accurate.
     pub skip_count: bool,
-    /// Leave values out.
+    /// Omit values.
     pub keys_only: bool,
     /// Order of the result.
     pub sort: SortOrder,
-    /// What to order by.
+    /// The field to sort by.
     pub target: SortTarget,
     /// Drop keys last modified before this revision; 0 for none.
     pub min_mod_revision: i64,
@@ -67,7 +68,7 @@ pub struct RangeOptions {
 }
 
 impl RangeOptions {
-    /// Asks for one key at the current revision.
+    /// Selects one key at the current revision.
     pub fn key(key: impl Into<Bytes>) -> Self {
         Self {
             key: key.into(),
@@ -75,8 +76,8 @@ impl RangeOptions {
         }
     }
 
-    /// Asks for all keys that begin with `prefix`; for an empty one, as etcd's clients do, from the
-    /// smallest key there can be.
+    /// Selects all keys that start with `prefix`. An empty prefix selects every key, as in etcd's
+    /// clients.
     pub fn prefix(prefix: impl Into<Bytes>) -> Self {
         let (key, end) = prefix_range(prefix.into());
         Self {
@@ -127,7 +128,7 @@ pub enum SortOrder {
     Descend,
 }
 
-/// What a range's result is ordered by.
+/// The field by which a range's result is sorted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SortTarget {
     /// The key.
@@ -143,29 +144,31 @@ pub enum SortTarget {
     Value,
 }
 
-/// Answer to a range. It holds the pairs as they are stored, for those who pass them on;
+/// The result of a range request. The key-value pairs stay encoded, so a server can forward them.
 /// [`pairs`](Self::pairs) decodes them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RangeResult {
     /// Encoded `mvccpb.KeyValue` messages, as stored.
     pub kvs: Vec<Bytes>,
-    /// Keys in the range at the revision, whatever limit and filters say.
+    /// The number of keys in the range at the requested revision, ignoring the limit and filters.
     pub count: i64,
-    /// Whether the limit cut the result.
+    /// Whether the limit truncated the result.
     pub more: bool,
-    /// The store's current revision, not the one asked for.
+    /// The store's current revision, regardless of the requested one.
     pub revision: i64,
 }
 
 impl RangeResult {
-    /// The decoded pairs, in the order of the result. Keys and values are slices of [`kvs`](Self::kvs).
-    /// [`Error::BadMessage`](crate::Error::BadMessage) when stored bytes are damaged.
+    /// Decodes the key-value pairs in order. Keys and values are slices of [`kvs`](Self::kvs).
+    ///
+    /// # Errors
+    /// [`Error::BadMessage`](crate::Error::BadMessage) if the stored data is corrupt.
     pub fn pairs(&self) -> Result<Vec<Pair>> {
         self.kvs.iter().map(Pair::decode).collect()
     }
 }
 
-/// Where the pairs of a range lie; see [`ReadView::locate`](crate::ReadView::locate).
+/// The rows that match a range request; see [`ReadView::locate`](crate::ReadView::locate).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Located {
     /// Rows to load, in the order of the result.
@@ -207,12 +210,12 @@ impl RangeOptions {
         self.sort != SortOrder::None || self.is_filtered()
     }
 
-    /// Whether the pairs come in the order of their keys.
+    /// Whether the result is in key order.
     pub fn is_by_key(&self) -> bool {
         self.sort != SortOrder::Descend && self.target == SortTarget::Key
     }
 
-    /// Whether keys are left out for their revisions.
+    /// Whether a revision filter is set.
     pub fn is_filtered(&self) -> bool {
         self.min_mod_revision != 0
             || self.max_mod_revision != 0

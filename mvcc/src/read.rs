@@ -27,9 +27,9 @@ pub(crate) struct Published {
     pub epoch: u64,
 }
 
-/// The store as of one revision. Compactions that are accepted later do not disturb it.
+/// A snapshot of the store at one revision. Later compactions do not affect it.
 ///
-/// It keeps what it can see in memory and in the engine for as long as it lives.
+/// It pins its data in memory and in the engine until it is dropped.
 ///
 /// ```
 /// # use std::sync::Arc;
@@ -89,7 +89,7 @@ impl ReadView {
         self.published.revision
     }
 
-    /// The newest compaction this view knows, -1 for none.
+    /// This view's compaction revision, or -1 if there is none.
     pub fn compact_revision(&self) -> i64 {
         self.published.compacted
     }
@@ -99,8 +99,7 @@ impl ReadView {
         self.query().get(key.as_ref(), 0)
     }
 
-    /// The version of a key that was the newest at `revision`. [`Error::Compacted`](crate::Error::Compacted)
-    /// and [`Error::FutureRevision`](crate::Error::FutureRevision) as for [`range`](Self::range).
+    /// Returns a key's version as of `revision`. Fails like [`range`](Self::range).
     ///
     /// ```
     /// # use std::sync::Arc;
@@ -121,8 +120,12 @@ impl ReadView {
         self.query().get(key.as_ref(), revision)
     }
 
-    /// Reads a range. [`Error::Compacted`](crate::Error::Compacted) below the compaction revision,
-    /// [`Error::FutureRevision`](crate::Error::FutureRevision) above the view's.
+    /// Reads a range.
+    ///
+    /// # Errors
+    /// [`Error::Compacted`](crate::Error::Compacted) if the requested revision is below the
+    /// compaction revision, and [`Error::FutureRevision`](crate::Error::FutureRevision) if it is
+    /// above the view's revision.
     pub fn range(&self, options: &RangeOptions) -> Result<RangeResult> {
         Error::heard(&self.view, self.query().range(options))
     }
@@ -150,9 +153,8 @@ impl ReadView {
         self.query().compare(key, end, comparison)
     }
 
-    /// The first half of [`range`](Self::range): which rows, how many, whether more. With
-    /// [`load`](Self::load) a long answer can be streamed instead of built. 16 bytes per row.
-    /// Errors: as for [`range`](Self::range).
+    /// Finds the rows that [`range`](Self::range) would return, using 16 bytes per row. Pass them
+    /// to [`load`](Self::load) to stream a large response. Fails like `range`.
     ///
     /// ```
     /// # use std::sync::Arc;
@@ -178,11 +180,11 @@ impl ReadView {
         Error::heard(&self.view, self.query().locate(options))
     }
 
-    /// Bytes that the pairs of a range take as a repeated field of a message: each with a tag of one byte and its own
-    /// length before it. The index knows it, however long the range is: nothing is read.
+    /// Returns the encoded size of a range's key-value pairs as a repeated protobuf field,
+    /// including each one-byte tag and length prefix. It uses only the index, and reads no rows.
     ///
-    /// `None` where only reading tells: for a single key, a past revision, filters, keys without values, a limit in any
-    /// other order than that of the keys, and if pairs were overwritten since the view was taken. Errors: as for
+    /// Returns `None` for a single key, a past revision, filters, a keys-only request, a limit in
+    /// any order but key order, or if keys were overwritten after the view was created. Fails like
     /// [`range`](Self::range).
     ///
     /// ```
@@ -203,8 +205,8 @@ impl ReadView {
         self.query().answer_bytes(options)
     }
 
-    /// Calls `f` with the encoded `mvccpb.KeyValue` of each of several located rows, in their order.
-    /// Cheaper than one after the other beside a writer.
+    /// Calls `f` with the encoded `mvccpb.KeyValue` of each located row, in order. With a
+    /// concurrent writer, this is cheaper than repeated calls to [`load`](Self::load).
     pub fn load_each(
         &self,
         revisions: &[Revision],
@@ -219,12 +221,12 @@ impl ReadView {
         Error::heard(&self.view, self.query().load(revision, keys_only))
     }
 
-    /// A value of any bucket, as of the same moment.
+    /// Reads a value from any bucket in this snapshot.
     pub fn get_raw(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Bytes>> {
         Ok(self.view.get(bucket, key)?)
     }
 
-    /// The backend's view behind this one, to scan other buckets.
+    /// The underlying backend view, for scanning other buckets.
     pub fn backend_view(&self) -> &View {
         &self.view
     }

@@ -9,9 +9,9 @@ mod row_key;
 pub use row_key::RowKey;
 pub(crate) use row_key::RowKeyBytes;
 
-/// When a write happened: the transaction's number and the operation's number inside it.
+/// The position of a write in history: a transaction number and an index within the transaction.
 ///
-/// A fresh store stands at main revision 1; its first write has main 2, sub 0.
+/// A new store is at main revision 1. Its first write has main 2, sub 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Revision {
     /// Number of the write transaction.

@@ -1,4 +1,4 @@
-//! The buckets and the keys of bucket `meta`, under etcd's names, and typed access to the numbers.
+//! etcd's bucket names and `meta` keys, with typed accessors for the numeric values.
 //!
 //! Used by this crate and by the server, on any thread.
 
@@ -10,7 +10,7 @@ use crate::revision::{Revision, RowKey};
 
 /// Every version of every key, by revision.
 pub const KEY: Bucket = Bucket::new("key");
-/// Numbers that describe the store itself.
+/// The store's metadata.
 pub const META: Bucket = Bucket::new("meta");
 /// Leases, by big-endian id.
 pub const LEASE: Bucket = Bucket::new("lease");
@@ -51,9 +51,9 @@ pub const META_TERM: &str = "term";
 pub const META_CONF_STATE: &str = "confState";
 /// Version of the schema as text (etcd 3.6 and later).
 pub const META_STORAGE_VERSION: &str = "storageVersion";
-/// Newest compaction that was accepted, as a row key.
+/// The last scheduled compaction revision, as a row key.
 pub const META_SCHEDULED_COMPACT: &str = "scheduledCompactRev";
-/// Newest compaction whose rows are gone, as a row key.
+/// The last finished compaction revision, as a row key.
 pub const META_FINISHED_COMPACT: &str = "finishedCompactRev";
 
 /// Raft index of the newest applied entry, `None` in a store without a raft log.
@@ -66,12 +66,12 @@ pub fn term(view: &View) -> Result<Option<u64>> {
     number(view, META_TERM)
 }
 
-/// Newest compaction revision that was accepted.
+/// Reads the last scheduled compaction revision.
 pub fn scheduled_compaction(view: &View) -> Result<Option<i64>> {
     revision(view, META_SCHEDULED_COMPACT)
 }
 
-/// Newest compaction revision whose rows are gone.
+/// Reads the last finished compaction revision.
 pub fn finished_compaction(view: &View) -> Result<Option<i64>> {
     revision(view, META_FINISHED_COMPACT)
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use crate::core::Core;
 use crate::lease::LeaseCounts;
 
-/// A store's numbers at one moment; totals count from opening.
+/// A snapshot of a store's metrics. Counters start at 0 when the store opens.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Stats {
@@ -13,7 +13,7 @@ pub struct Stats {
     pub current_revision: i64,
     /// `etcd_debugging_mvcc_compact_revision`.
     pub compact_revision: i64,
-    /// `etcd_debugging_mvcc_keys_total`: keys alive.
+    /// `etcd_debugging_mvcc_keys_total`: live keys.
     pub keys: usize,
     /// `etcd_debugging_mvcc_watch_stream_total`.
     pub watch_streams: usize,
@@ -23,10 +23,10 @@ pub struct Stats {
     pub slow_watchers: usize,
     /// `etcd_debugging_mvcc_events_total`: events put into queues.
     pub events: u64,
-    /// `etcd_debugging_mvcc_pending_events_total`: revisions watchers that are behind must still read.
+    /// `etcd_debugging_mvcc_pending_events_total`: revisions that lagging watchers have yet to
+    /// read.
     pub pending_events: u64,
-    /// Bytes of events that wait in streams' queues, and of recent changes kept for watchers that are a
-    /// little behind.
+    /// The total size of the streams' event queues and the shared buffer of recent events.
     pub watch_bytes: usize,
     /// `etcd_debugging_mvcc_db_compaction_keys_total`: rows removed.
     pub compacted_rows: u64,
@@ -38,7 +38,7 @@ pub struct Stats {
     pub put_bytes: u64,
     /// `etcd_mvcc_delete_total`.
     pub deletes: u64,
-    /// `etcd_mvcc_range_total`: views taken to read, and ranges in write transactions.
+    /// `etcd_mvcc_range_total`: read views created, plus ranges in write transactions.
     pub ranges: u64,
     /// `etcd_mvcc_txn_total`: write transactions of more than one operation.
     pub multi_txns: u64,

@@ -28,7 +28,7 @@ use crate::write::WriteTxn;
 ///
 /// ```
 /// use std::sync::Arc;
-/// use varve_backend::MemoryEngine;
+/// use varve_mvcc::backend::MemoryEngine;
 /// use varve_mvcc::Store;
 ///
 /// let store = Store::open_engine(Arc::new(MemoryEngine::new()))?;
@@ -44,7 +44,7 @@ pub struct Store {
     handle: Arc<Handle>,
 }
 
-/// A byte image of a store and what it holds; see [`Store::export`].
+/// An exported database image and its metadata; see [`Store::export`].
 pub struct StoreExport {
     /// The image; its length is known before it is read.
     pub image: Box<dyn Export>,
@@ -101,13 +101,13 @@ impl Drop for Handle {
 }
 
 impl Store {
-    /// Opens what the backend holds: creates missing buckets, rebuilds index and leases, resumes a
-    /// compaction that was cut short. Reads the rows that are newer than the last hint of the store
-    /// ([`StoreOptions::hint_from_keys`]), or all of them.
+    /// Opens the store in a backend. This creates missing buckets, rebuilds the index and leases,
+    /// and resumes an interrupted compaction. With a saved index
+    /// ([`StoreOptions::hint_from_keys`]), it reads only newer rows. Otherwise it reads all rows.
     ///
     /// ```
     /// # use std::sync::Arc;
-    /// use varve_backend::{Backend, BackendOptions, MemoryEngine};
+    /// use varve_mvcc::backend::{Backend, BackendOptions, MemoryEngine};
     /// use varve_mvcc::{Store, StoreOptions};
     ///
     /// let batch = BackendOptions { batch_limit: 500, ..BackendOptions::default() };
@@ -148,8 +148,7 @@ impl Store {
         })
     }
 
-    /// Opens a store for embedding: an engine, and defaults for everything else.
-    /// Errors: as for [`open`](Self::open).
+    /// Like [`open`](Self::open), with default backend and store options.
     pub fn open_engine(engine: Arc<dyn Engine>) -> Result<Self> {
         let backend = Backend::open(engine, BackendOptions::default())?;
         Self::open(backend, StoreOptions::default())
@@ -159,35 +158,39 @@ impl Store {
         &self.handle.core
     }
 
-    /// The backend below.
+    /// The underlying backend.
     pub fn backend(&self) -> &Backend {
         &self.core().backend
     }
 
-    /// The newest revision; 1 when nothing was ever written.
+    /// The current revision, which is 1 in a new store.
     pub fn revision(&self) -> i64 {
         self.core().numbers().0
     }
 
-    /// The newest compaction that was accepted; -1 when there was none.
+    /// The last scheduled compaction revision, or -1 if there is none.
     pub fn compact_revision(&self) -> i64 {
         self.core().numbers().1
     }
 
-    /// A picture of the store as it is now. Scanning it takes no lock and keeps no writer waiting.
+    /// Returns a snapshot of the current revision. Scanning it is lock-free and does not block
+    /// writers.
     pub fn read(&self) -> ReadView {
         Counters::add(&self.core().counters.ranges.0, 1);
         self.core().read_view()
     }
 
-    /// Becomes the writer, after the one before has ended.
+    /// Begins a write transaction. Blocks while another one is open.
     pub fn write(&self) -> WriteTxn<'_> {
         WriteTxn::begin(self.core())
     }
 
-    /// etcd's `HashKV`: the hash of everything up to `revision` (0 for now), or the remembered hash of
-    /// the compaction at that revision. [`Error::Compacted`] below the last compaction,
-    /// [`Error::FutureRevision`] above the newest revision.
+    /// Hashes the history up to `revision` (0 for the current one), like etcd's `HashKV`. Returns
+    /// the cached hash if a compaction at that revision recorded one.
+    ///
+    /// # Errors
+    /// [`Error::Compacted`] below the compaction revision, and [`Error::FutureRevision`] above the
+    /// current revision.
     ///
     /// ```
     /// # use std::sync::Arc;
@@ -215,24 +218,27 @@ impl Store {
         Error::heard(&view.view, hash::hash_kv(&view, revision))
     }
 
-    /// The hashes of the last compactions, ascending; for members that compare them.
+    /// The hashes of recent compactions in revision order, for corruption checks between members.
     pub fn compaction_hashes(&self) -> Vec<HashKv> {
         self.core().hashes.all()
     }
 
-    /// etcd's `Hash`: every bucket. Commits first.
-    /// Errors: the backend's.
+    /// Commits pending writes and hashes every bucket, like etcd's `Hash`.
+    ///
+    /// # Errors
+    /// The backend failed to commit or read.
     pub fn hash(&self) -> Result<u32> {
         hash::hash_all(&self.core().backend)
     }
 
-    /// Whether the rows a compaction at `revision` removes are gone, and that is committed.
+    /// Whether the compaction at `revision` has finished and is committed.
     pub fn compaction_done(&self, revision: i64) -> bool {
         self.core().compactor.is_done(revision)
     }
 
-    /// Calls `f` with the newest finished compaction once it is at least `revision`: now, or later on
-    /// the background thread. Dropped uncalled when the store is closed before.
+    /// Calls `f` with the last finished compaction revision once that reaches `revision`, either
+    /// immediately or on the background thread. If the store closes first, `f` is dropped without
+    /// being called.
     ///
     /// ```
     /// # use std::sync::Arc;
@@ -254,7 +260,7 @@ impl Store {
         self.core().compactor.when_done(revision, f);
     }
 
-    /// Does one bounded part of a compaction. True when there is more to do.
+    /// Runs one bounded compaction step, and returns whether work remains.
     pub fn step_compaction(&self) -> Result<bool> {
         let stepped = compact::step(self.core())?;
         if !stepped.more && self.core().options.manual {
@@ -263,36 +269,37 @@ impl Store {
         Ok(stepped.more)
     }
 
-    /// Does one bounded part of catching up. True when something was done.
+    /// Runs one bounded catch-up step for lagging watchers, and returns whether it made progress.
     pub fn step_watchers(&self) -> bool {
         self.core().step_watchers()
     }
 
-    /// A new client's watchers. `wake` is called when its queue stops being empty: on any thread, and
-    /// it must not call the store.
+    /// Creates a watch stream. `wake` is called when its queue becomes non-empty. It may run on any
+    /// thread, and must not call the store.
     pub fn watch_stream(&self, wake: Arc<dyn Fn() + Send + Sync>) -> WatchStream {
         WatchStream::open(Arc::clone(&self.handle.core), wake)
     }
 
-    /// The leases.
+    /// The lease manager.
     pub fn lessor(&self) -> &Lessor {
         &self.core().lessor
     }
 
-    /// Puts the content of another engine in the place of this store's, which goes on serving: what a
-    /// member does that received a snapshot. Creates missing buckets in it, as opening does.
+    /// Replaces the contents of a running store with those of `engine`, for example to install a
+    /// Raft snapshot. Missing buckets are created.
     ///
-    /// The new content is read first, with nobody waiting; on an error the store stays as it was. Then
-    /// engine, index, revisions, compaction state and leases change as one: a view taken before stays
-    /// on the old content and keeps the old engine alive, which ends with its last view; one taken
-    /// after sees only the new. All handles, [`backend`](Self::backend) included, stay valid. What the
-    /// backend had not committed, and what is written while the new content is read, is dropped: a
-    /// server calls this on the thread that applies.
+    /// The new database is loaded first, without blocking readers or writers, and an error leaves
+    /// the store unchanged. The engine, index, revisions, compaction state and leases then switch
+    /// atomically. Existing views keep the old engine open until they are dropped, and new views
+    /// see only the new contents. All handles stay valid, including [`backend`](Self::backend).
     ///
-    /// Watchers stay. Each goes on behind the last revision it was told about, reading from the new
-    /// content; where that revision is compacted there it is cancelled with the compact revision. One
-    /// that is further than the new content waits until that has caught up. Leases of a lessor that
-    /// keeps time run from now. Remembered hashes of compactions are forgotten.
+    /// Uncommitted writes and writes made during loading are discarded, so a server should call
+    /// this from its apply thread.
+    ///
+    /// Each watcher resumes after the last revision that it received. If the new database has
+    /// compacted that revision, the watcher is canceled with the compaction revision. A watcher
+    /// that is ahead of the new database waits for it to catch up. A primary lessor restarts its
+    /// lease timers, and cached compaction hashes are cleared.
     pub fn restore(&self, engine: Arc<dyn Engine>) -> Result<()> {
         let core = self.core();
         let fresh = Restored::of_engine(Arc::clone(&engine), &core.options)?;
@@ -315,16 +322,17 @@ impl Store {
         Ok(())
     }
 
-    /// An image of the store with everything that ended before, in bbolt's file format: what a member
-    /// sends to one that is far behind. Commits first, with writers waiting for that commit, so that
-    /// image and numbers agree; reading the image keeps nobody waiting.
-    /// Errors: the backend's.
+    /// Exports all ended transactions in bbolt's file format, for example as a snapshot for a
+    /// lagging member.
+    ///
+    /// It blocks writers for one commit, so that the image and its metadata agree. Reading the
+    /// image blocks neither readers nor writers. Fails if the backend cannot commit or export.
     ///
     /// ```
     /// # use std::sync::Arc;
     /// # use varve_backend::MemoryEngine;
     /// # use varve_mvcc::Store;
-    /// use varve_backend::Export;
+    /// use varve_mvcc::backend::Export;
     ///
     /// # let store = Store::open_engine(Arc::new(MemoryEngine::new()))?;
     /// let mut export = store.export()?;
@@ -353,16 +361,20 @@ impl Store {
         })
     }
 
-    /// The error that ended this store's service, if one did: a commit that failed, or damage that
-    /// somebody met, in a read or in background work. The store then still answers what it can and commits
-    /// nothing more; it should be closed. [`BackendOptions::on_failure`] tells as soon as it happens.
+    /// Returns the error that made this store fail, if any: a failed commit, or corruption found by
+    /// a read or background task.
+    ///
+    /// A failed store serves reads where possible, commits nothing, and should be closed. Use
+    /// [`BackendOptions::on_failure`] to be notified immediately.
     pub fn failure(&self) -> Option<varve_backend::Error> {
         self.core().backend.failure()
     }
 
-    /// Stops the background thread, commits, leaves a hint that makes the next opening quick, and closes the backend.
-    /// Later writes and new watchers are rejected; reads still work.
-    /// Errors: those of the last commit.
+    /// Stops the background thread, commits, saves the index to speed up the next open, and closes
+    /// the backend. Later writes and new watchers are rejected, but reads still work.
+    ///
+    /// # Errors
+    /// The final commit failed.
     pub fn close(&self) -> Result<()> {
         self.handle.stop();
         let core = self.core();
@@ -372,12 +384,13 @@ impl Store {
         Ok(core.backend.close()?)
     }
 
-    /// Memory of the key index in bytes. Walks all of it with the writer waiting: for measurements.
+    /// Measures the key index's memory use in bytes. This blocks writers while it traverses the
+    /// entire index.
     pub fn index_memory_bytes(&self) -> usize {
         self.core().writer.lock().index.memory_bytes()
     }
 
-    /// Numbers for metrics.
+    /// Returns the store's metrics.
     pub fn stats(&self) -> Stats {
         Stats::of(self.core())
     }

@@ -44,7 +44,7 @@ pub use monitor::{WatchMonitor, WatcherProgress};
 use stream::StreamQueue;
 use watcher::StreamId;
 
-/// One client's watchers. Dropping it ends them.
+/// A client's watchers and their shared event queue. Dropping the stream cancels them.
 ///
 /// ```
 /// # use std::sync::Arc;
@@ -95,9 +95,11 @@ impl WatchStream {
         Self { core, id, queue }
     }
 
-    /// Adds a watcher. Returns its id and the revision for the header of the "created" answer; its
-    /// events may be in the queue before this returns.
-    /// [`WatchError`] says why not; nothing is watched then.
+    /// Adds a watcher, and returns its ID and the header revision for the "created" response. Its
+    /// events may be queued before this returns.
+    ///
+    /// # Errors
+    /// See [`WatchError`]. No watcher is created on error.
     pub fn watch(&self, options: WatchOptions) -> Result<(i64, i64), WatchError> {
         if self.core.signal.is_stopped() {
             return Err(WatchError::Closed);
@@ -109,24 +111,25 @@ impl WatchStream {
         Ok((created.id, created.revision))
     }
 
-    /// Ends a watcher; events already queued stay. False when there is none of this id.
+    /// Cancels a watcher, but keeps its queued events. Returns `false` if the ID is unknown.
     pub fn cancel(&self, id: i64) -> bool {
         self.core.hub.registry.lock().cancel(self.id, id)
     }
 
-    /// Queues a progress item for all watchers behind everything that was queued before, unless one of
-    /// them has not caught up; then nothing happens and the client may ask again. Returns which.
+    /// Appends a progress notification for all watchers to the queue. If any watcher is still
+    /// catching up, this queues nothing and returns `false`, and the client may retry.
     pub fn request_progress(&self) -> bool {
         self.core.hub.request_progress(self.id, None)
     }
 
-    /// The same for one watcher.
+    /// Like [`request_progress`](Self::request_progress), for one watcher.
     pub fn request_progress_of(&self, id: i64) -> bool {
         self.core.hub.request_progress(self.id, Some(id))
     }
 
-    /// Takes items from the front of the queue until they make up `max_bytes`, one at least. Drain until
-    /// nothing comes: only a queue that was empty wakes its consumer again.
+    /// Dequeues items until their size reaches `max_bytes`, and at least one if any is queued.
+    /// Repeat until the result is empty, because the consumer is woken only when an empty queue
+    /// receives an item.
     pub fn drain(&self, max_bytes: usize) -> Vec<WatchItem> {
         let (items, relieved) = self.queue.drain(max_bytes);
         if relieved {
@@ -144,7 +147,7 @@ impl WatchStream {
         }
     }
 
-    /// Whether the watcher gets events as they happen; `None` when there is none of this id.
+    /// Whether a watcher has caught up with the store, or `None` if the ID is unknown.
     pub fn is_synced(&self, id: i64) -> Option<bool> {
         self.core.hub.registry.lock().is_synced(self.id, id)
     }

@@ -126,7 +126,7 @@ impl<'a> WriteTxn<'a> {
         self.writer.revision
     }
 
-    /// The newest compaction that was accepted, -1 for none.
+    /// The last scheduled compaction revision, or -1 if there is none.
     pub fn compact_revision(&self) -> i64 {
         self.writer.compacted
     }
@@ -168,8 +168,12 @@ impl<'a> WriteTxn<'a> {
         })
     }
 
-    /// Stores a pair and attaches it to `lease`, or to none for 0; an earlier lease releases the key.
-    /// [`Error::EmptyKey`], [`Error::TooLarge`] and [`Error::LeaseNotFound`] leave everything as it was.
+    /// Sets a key's value and attaches the key to `lease` (0 for none), detaching it from any
+    /// previous lease.
+    ///
+    /// # Errors
+    /// [`Error::EmptyKey`], [`Error::TooLarge`] or [`Error::LeaseNotFound`]. The store is then
+    /// unchanged.
     pub fn put(&mut self, key: Bytes, value: Bytes, lease: i64) -> Result<Revision> {
         self.writable.clone()?;
         record::check_size(&key, &value)?;
@@ -239,7 +243,7 @@ impl<'a> WriteTxn<'a> {
         self.guard().set_tag(tag);
     }
 
-    /// Deletes one key. Returns whether it existed; the revision moves only if it did.
+    /// Deletes a key and returns whether it existed. The revision advances only if it did.
     ///
     /// ```
     /// # use std::sync::Arc;
@@ -259,15 +263,18 @@ impl<'a> WriteTxn<'a> {
         Ok(self.delete_range(&key.into(), &Bytes::new())? > 0)
     }
 
-    /// Deletes all keys that begin with `prefix`, every key for an empty one. Returns how many there were.
+    /// Deletes all keys that start with `prefix`, and returns their number. An empty prefix matches
+    /// every key.
     pub fn delete_prefix(&mut self, prefix: impl Into<Bytes>) -> Result<i64> {
         let (key, end) = prefix_range(prefix.into());
         self.delete_range(&key, &end)
     }
 
-    /// Deletes the keys of a range, in the notation of [`RangeOptions::end`]. Returns how many there
-    /// were; with none the revision does not move.
-    /// [`Error::RevisionsExhausted`] at the very end of a store's life.
+    /// Deletes the keys in a range, and returns their number. `end` is as in [`RangeOptions::end`].
+    /// The revision advances only if a key is deleted.
+    ///
+    /// # Errors
+    /// [`Error::RevisionsExhausted`] if the revision counter has reached its maximum.
     pub fn delete_range(&mut self, key: &Bytes, end: &Bytes) -> Result<i64> {
         self.writable.clone()?;
         self.operations += 1;
@@ -348,8 +355,11 @@ impl<'a> WriteTxn<'a> {
         Ok(true)
     }
 
-    /// Adds a lease. A time to live below the store's minimum is raised to it.
-    /// [`Error::LeaseExists`], [`Error::LeaseTtlTooLarge`]; id 0 is [`Error::LeaseNotFound`].
+    /// Grants a lease for `ttl` seconds, or for the store's minimum TTL if that is longer.
+    ///
+    /// # Errors
+    /// [`Error::LeaseExists`], [`Error::LeaseTtlTooLarge`], or [`Error::LeaseNotFound`] if `id` is
+    /// 0.
     ///
     /// ```
     /// # use std::sync::Arc;
@@ -362,7 +372,7 @@ impl<'a> WriteTxn<'a> {
     /// txn.end();
     ///
     /// let mut txn = store.write();
-    /// txn.lease_revoke(lease.id)?; // takes its keys along
+    /// txn.lease_revoke(lease.id)?; // also deletes its keys
     /// txn.end();
     /// assert_eq!(store.read().get("session")?, None);
     /// # Ok::<(), varve_mvcc::Error>(())
@@ -385,8 +395,10 @@ impl<'a> WriteTxn<'a> {
         self.guard().put(LEASE, schema::lease_key(id), value);
     }
 
-    /// Removes a lease and deletes the keys that are attached to it, ascending, in this transaction's
-    /// revision. [`Error::LeaseNotFound`].
+    /// Revokes a lease, and deletes its keys in ascending order at this transaction's revision.
+    ///
+    /// # Errors
+    /// [`Error::LeaseNotFound`] if the lease does not exist.
     pub fn lease_revoke(&mut self, id: i64) -> Result<()> {
         self.writable.clone()?;
         self.next()?;
@@ -397,17 +409,20 @@ impl<'a> WriteTxn<'a> {
         Ok(())
     }
 
-    /// Notes the time a lease has left, for the next leader; 0 clears the note. Stored if the lessor
-    /// persists checkpoints. An unknown lease is passed over.
+    /// Records a lease's remaining TTL for the next leader; 0 clears the checkpoint. It is written
+    /// to the backend if the lessor persists checkpoints. An unknown lease is ignored.
     pub fn lease_checkpoint(&mut self, id: i64, remaining_ttl: i64) {
         if let Some(ttl) = self.core.lessor.checkpoint(id, remaining_ttl) {
             self.put_lease(id, ttl, remaining_ttl);
         }
     }
 
-    /// Accepts a compaction: revisions below `revision` can no longer be read, and what only they
-    /// could see is removed in the background. [`Error::Compacted`] at or below the last one,
-    /// [`Error::FutureRevision`] above the revision before this transaction.
+    /// Schedules a compaction. Revisions below `revision` become unreadable, and versions that only
+    /// they need are deleted in the background.
+    ///
+    /// # Errors
+    /// [`Error::Compacted`] at or below the last compaction revision, and [`Error::FutureRevision`]
+    /// above the store's revision before this transaction.
     ///
     /// ```
     /// # use std::sync::Arc;
@@ -420,7 +435,7 @@ impl<'a> WriteTxn<'a> {
     ///     txn.end();
     /// }
     /// let mut txn = store.write();
-    /// txn.compact(3)?; // forgets what revision 3 replaced
+    /// txn.compact(3)?; // discards versions superseded by revision 3
     /// txn.end();
     /// assert!(matches!(store.read().get_at("color", 2), Err(Error::Compacted)));
     /// assert_eq!(store.read().get("color")?.map(|pair| pair.value), Some("green".into()));
@@ -449,7 +464,8 @@ impl<'a> WriteTxn<'a> {
         Ok(())
     }
 
-    /// Notes which raft entry this transaction applies, in the same commit.
+    /// Records the index and term of the Raft entry that this transaction applies, in the same
+    /// commit.
     pub fn set_applied(&mut self, index: u64, term: u64) {
         let guard = self.guard();
         schema::set_number(guard, schema::META_CONSISTENT_INDEX, index);
@@ -457,8 +473,10 @@ impl<'a> WriteTxn<'a> {
         guard.set_tag(index);
     }
 
-    /// Writes a pair of any bucket in the same commit. Keys have 1 to 32768 bytes. The store knows nothing of what is
-    /// written to its own buckets in this way, and finds it after a crash at best.
+    /// Writes to any bucket in the same commit. Keys must be 1 to 32,768 bytes long.
+    ///
+    /// This bypasses the index and the lessor. The store does not see raw writes to its own
+    /// buckets, except possibly after crash recovery.
     pub fn put_raw(&mut self, bucket: Bucket, key: Bytes, value: Bytes) {
         self.guard().put(bucket, key, value);
     }
@@ -468,7 +486,7 @@ impl<'a> WriteTxn<'a> {
         self.guard().delete(bucket, key);
     }
 
-    /// Reads any bucket, own writes included.
+    /// Reads a value from any bucket, including this transaction's writes.
     pub fn get_raw(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Bytes>> {
         let guard = self.guard.as_ref().expect("taken only at the end");
         Ok(guard.get(bucket, key)?)
@@ -479,13 +497,18 @@ impl<'a> WriteTxn<'a> {
         self.written
     }
 
-    /// Shows the transaction to readers and watchers; returns the store's revision after it.
+    /// Publishes the transaction to readers and watchers, and returns the store's resulting
+    /// revision.
     pub fn end(mut self) -> i64 {
         self.finish()
     }
 
-    /// Like [`end`](Self::end), and with [`Durability::Immediate`] waits until the transaction is safe
-    /// in the engine. On an error it is visible but may be lost; the backend accepts nothing more.
+    /// Like [`end`](Self::end), but with [`Durability::Immediate`] it blocks until the transaction
+    /// is durable.
+    ///
+    /// # Errors
+    /// The commit failed. The transaction is visible but may be lost, and the backend rejects
+    /// further writes.
     pub fn end_with(mut self, durability: Durability) -> Result<i64> {
         let revision = self.finish();
         self.writable.clone()?;
@@ -497,7 +520,7 @@ impl<'a> WriteTxn<'a> {
         Ok(revision)
     }
 
-    /// [`end_with`](Self::end_with) [`Durability::Immediate`].
+    /// Calls [`end_with`](Self::end_with) with [`Durability::Immediate`].
     pub fn end_durable(self) -> Result<i64> {
         self.end_with(Durability::Immediate)
     }

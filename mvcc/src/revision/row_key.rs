@@ -73,12 +73,15 @@ impl RowKey {
         }
     }
 
-    /// The stored key.
+    /// Encodes the key for storage.
     pub fn encode(self) -> Bytes {
         Bytes::copy_from_slice(self.to_array().as_ref())
     }
 
-    /// Reads a stored key. [`Error::BadRowKey`] when the length, a mark or a sign is wrong.
+    /// Decodes a stored key.
+    ///
+    /// # Errors
+    /// [`Error::BadRowKey`] if the length or a marker byte is invalid, or a revision is negative.
     pub fn decode(key: &[u8]) -> Result<Self> {
         let bad = |what| Error::BadRowKey {
             key: Bytes::copy_from_slice(key),

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::pair::Event;
 use crate::range::prefix_range;
 
-/// What to watch.
+/// A watcher's key range, start revision and filters.
 ///
 /// ```
 /// # use std::sync::Arc;
@@ -18,25 +18,26 @@ use crate::range::prefix_range;
 /// # let stream = store.watch_stream(Arc::new(|| {}));
 ///
 /// stream.watch(WatchOptions::key("color"))?;                   // one key, from now on
-/// stream.watch(WatchOptions::prefix("/config/").since(2))?;    // many, with what happened before
+/// stream.watch(WatchOptions::prefix("/config/").since(2))?;    // a prefix, including history
 /// stream.watch(WatchOptions { prev_kv: true, ..WatchOptions::prefix("") })?; // everything
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, Debug, Default)]
 pub struct WatchOptions {
-    /// Id on the stream; `None` lets the stream choose.
+    /// The watcher's ID on the stream, or `None` to assign one automatically.
     pub id: Option<i64>,
     /// First key.
     pub key: Bytes,
-    /// Empty for the single key, `b"\0"` for all keys from `key` on, else the first key past the range.
+    /// The exclusive end of the range. Empty selects only `key`, and `b"\0"` selects all keys from
+    /// `key` on.
     pub end: Bytes,
-    /// First revision of interest; 0 for whatever comes after now.
+    /// The first revision to deliver, or 0 to start after the current revision.
     pub start_revision: i64,
-    /// Leave puts out.
+    /// Omit put events.
     pub no_put: bool,
-    /// Leave deletions out.
+    /// Omit delete events.
     pub no_delete: bool,
-    /// Add to each event the pair as it was before, where it still exists.
+    /// Include the key's previous version in each event, if it is still stored.
     pub prev_kv: bool,
 }
 
@@ -49,7 +50,7 @@ impl WatchOptions {
         }
     }
 
-    /// Watches all keys that begin with `prefix`, from now on; every key for an empty one.
+    /// Watches future changes to keys that start with `prefix`. An empty prefix matches every key.
     pub fn prefix(prefix: impl Into<Bytes>) -> Self {
         let (key, end) = prefix_range(prefix.into());
         Self {
@@ -59,7 +60,7 @@ impl WatchOptions {
         }
     }
 
-    /// The same, with everything that changed at `revision` and after it.
+    /// Starts the watch at `revision`, inclusive.
     #[must_use]
     pub fn since(mut self, revision: i64) -> Self {
         self.start_revision = revision;
@@ -67,7 +68,7 @@ impl WatchOptions {
     }
 }
 
-/// Why a watcher was not created. The texts are the reasons etcd gives.
+/// An error from creating a watcher. The messages match etcd's cancel reasons.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum WatchError {
@@ -98,47 +99,48 @@ impl fmt::Display for WatchError {
 
 impl std::error::Error for WatchError {}
 
-/// One thing to tell a client.
+/// A notification from a watch stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WatchItem {
-    /// Something changed.
+    /// A batch of events for one watcher.
     Events {
         /// The watcher's id.
         id: i64,
-        /// For the response's header: all events of the watcher up to here have been given out.
+        /// The revision for the response header. The watcher has received all events up to it.
         revision: i64,
         /// Encoded `mvccpb.Event` messages.
         events: Vec<Bytes>,
     },
-    /// The watcher needed a revision that is compacted away; it is gone.
+    /// The watcher was canceled because it needs a compacted revision.
     Compacted {
         /// The watcher's id.
         id: i64,
-        /// The newest compaction.
+        /// The compaction revision.
         compact_revision: i64,
     },
-    /// The store is damaged where the watcher has to read; it is gone, and the store has failed
-    /// ([`Store::failure`](crate::Store::failure)).
+    /// The watcher was canceled because the history that it needs is corrupt. The store has failed;
+    /// see [`Store::failure`](crate::Store::failure).
     Failed {
         /// The watcher's id.
         id: i64,
     },
-    /// Everything up to a revision has been given out.
+    /// A progress notification.
     Progress {
-        /// The watcher's id, -1 for all of the stream.
+        /// The watcher's ID, or [`ALL_WATCHERS`].
         id: i64,
-        /// That revision.
+        /// The revision up to which all events have been delivered.
         revision: i64,
     },
 }
 
 impl WatchItem {
-    /// The changes in this item, decoded; none in a progress item.
+    /// Decodes this item's events. A progress notification has none.
     ///
     /// # Errors
-    /// [`Error::Compacted`](crate::Error::Compacted) for [`Compacted`](Self::Compacted): the watcher has
-    /// missed changes and is gone. [`Error::WatchFailed`](crate::Error::WatchFailed) for
-    /// [`Failed`](Self::Failed), [`Error::BadMessage`](crate::Error::BadMessage) for damaged bytes.
+    /// [`Error::Compacted`](crate::Error::Compacted) for [`Compacted`](Self::Compacted): the
+    /// watcher missed changes and was canceled. [`Error::WatchFailed`](crate::Error::WatchFailed)
+    /// for [`Failed`](Self::Failed), and [`Error::BadMessage`](crate::Error::BadMessage) for
+    /// corrupt data.
     pub fn events(&self) -> crate::Result<Vec<Event>> {
         match self {
             Self::Events { events, .. } => events.iter().map(Event::decode).collect(),
@@ -149,5 +151,5 @@ impl WatchItem {
     }
 }
 
-/// Id of a progress item that speaks for all watchers of a stream.
+/// The ID in a progress notification that applies to all of a stream's watchers.
 pub const ALL_WATCHERS: i64 = -1;
