@@ -1,44 +1,13 @@
-//! The protobuf messages and gRPC services of etcd: client API, log, peers.
-//!
-//! Every crate that touches one of these formats uses this one; nothing here runs on its own.
-//! Messages build with the default features; clients and servers of the services are behind `grpc`
-//! and meant for tests, tools and benches (the server speaks gRPC itself).
-//!
-//! # Example
-//! To run this example, create a Cargo project next to a checkout of this repository named `varve`:
-//!
-//! ```toml
-//! [dependencies]
-//! varve-proto = { path = "../varve/proto" }
-//! ```
-//!
-//! ```
-//! use varve_proto::etcdserverpb::PutRequest;
-//! use varve_proto::prost::{DecodeError, Message};
-//!
-//! fn main() -> Result<(), DecodeError> {
-//!     let request = PutRequest { key: "color".into(), value: "red".into(), ..PutRequest::default() };
-//!     let bytes = request.encode_to_vec(); // what an etcd client sends
-//!     assert_eq!(PutRequest::decode(&bytes[..])?, request);
-//!     Ok(())
-//! }
-//! ```
-//!
-//! # Layout
-//!
-//! There is one module per protobuf package. The sources are `proto/proto/*/*.proto`; `src/gen` holds what
-//! `cargo xtask codegen` makes of them and is committed. The package `versionpb` consists of options only;
-//! its module tells what they say; [`json`] has the messages of the client API as JSON. Fields of type `bytes` are
-//! [`Bytes`](bytes::Bytes): decoding from a `Bytes` borrows from it instead of copying. [`wire`] is for the few
-//! places where even decoding would be too much.
+#![doc = include_str!("../README.md")]
 //!
 //! # Invariants
 //!
-//! 1. Encoding is byte for byte what etcd up to 3.6 writes: fields in ascending order; in the proto2
-//!    packages scalars are written even when zero (`tests/it/golden.rs`).
-//! 2. Absent fields decode as zero, unknown fields are skipped, unknown enum values are kept
-//!    (`tests/it/tolerance.rs`).
-//! 3. Field and message names are etcd's in snake case, except `peer_urls` and `client_urls`.
+//! 1. The encoding matches etcd up to 3.6 byte for byte: fields are in ascending order, and proto2 scalars are written even
+//!    when zero (`tests/it/golden.rs`).
+//! 2. Absent fields decode as zero, unknown fields are skipped, and unknown enum values are kept (`tests/it/tolerance.rs`).
+//! 3. Each protobuf package is one module. Names are etcd's, with fields in snake case; the URL lists are `peer_urls` and
+//!    `client_urls`.
+//! 4. Fields of type `bytes` are [`Bytes`](bytes::Bytes), so decoding from a `Bytes` buffer does not copy them.
 #![forbid(unsafe_code)]
 #![warn(unnameable_types)]
 
@@ -95,7 +64,7 @@ pub mod snappb {
     include!("gen/snappb.rs");
 }
 
-/// The stored record of a key, and the event made of it.
+/// Key-value records and watch events.
 #[allow(
     missing_docs,
     unreachable_pub,
@@ -123,7 +92,7 @@ pub mod authpb {
     include!("gen/authpb.rs");
 }
 
-/// The stored lease, and what members ask each other about leases.
+/// Lease records, and lease requests between members.
 #[allow(
     missing_docs,
     unreachable_pub,
@@ -198,8 +167,3 @@ pub mod v3electionpb {
     #[cfg(feature = "grpc")]
     include!("gen/v3electionpb_grpc.rs");
 }
-
-// The examples of the README compile and run with the documentation tests.
-#[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-struct Readme;

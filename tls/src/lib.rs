@@ -1,11 +1,10 @@
-//! etcd-compatible TLS for clients and servers.
+#![doc = include_str!("../README.md")]
+//!
+//! # API overview
 //!
 //! [`TlsFiles`] holds the settings for client or peer traffic (`--cert-file` and related flags, or their `--peer-`
-//! equivalents). [`ClientTls`] secures outgoing connections, and [`ServerTls`] incoming ones.
-//! Certificates, keys, CA bundles and CRLs are reloaded for every handshake, so they can be rotated without a restart.
-//! Certificates are verified by the rules of Go's `crypto/x509`. [`self_signed`] generates a certificate.
-//!
-//! Sockets, timeouts and HTTP are left to the caller.
+//! equivalents). [`ClientTls`] secures outgoing connections, and [`ServerTls`] incoming ones. [`self_signed`] generates a
+//! certificate. Sockets, timeouts and HTTP are left to the caller.
 #![forbid(unsafe_code)]
 
 mod address;

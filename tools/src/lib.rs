@@ -1,9 +1,13 @@
-//! Tools around Varve and etcd, as a library so that they can be tested.
+#![doc = include_str!("../README.md")]
 //!
-//! Each binary in `src/bin` parses its command line with a type from here and calls one `run`.
-//! `varvectl` and `varve-bench` talk to servers over gRPC and work with any etcd; the dump tools read a
-//! member's data directory, of etcd or of Varve, and never change it; `varveutl` restores and changes those of
-//! members that do not run.
+//! # Invariants
+//!
+//! The library is internal to Varve, and exists so that the programs can be tested. Each binary in `src/bin` calls one of its
+//! entry points.
+//!
+//! 1. `varvectl` and `varve-bench` reach a cluster through its network APIs, and work with etcd and Varve.
+//! 2. The dump tools never modify a data directory.
+//! 3. `varveutl` modifies only the data directories of stopped members.
 #![forbid(unsafe_code)]
 
 mod bench;
@@ -28,7 +32,7 @@ pub use dump_snap::{Cli as DumpSnapCli, run as dump_snap};
 pub use dump_wal::{Cli as DumpWalCli, run as dump_wal};
 pub use utl::main as utl;
 
-/// The command lines of all programs here, for what is written about them: man pages, completions, the guide.
+/// Returns each program's command-line definition, for generating man pages, completions and the guide's reference.
 pub fn command_lines() -> Vec<clap::Command> {
     use clap::CommandFactory as _;
     vec![

@@ -1,45 +1,13 @@
-//! The store behind etcd's v2 API: a tree of directories and keys with TTLs, a history of events, and watchers.
-//!
-//! The store is synchronous, reads no clock and does no I/O. Members that apply the same requests hold equal
-//! stores, also beside members of etcd 3.4, and save the same bytes.
-//!
-//! # Example
-//! To run this example, create a Cargo project next to a checkout of this repository named `varve`:
-//!
-//! ```toml
-//! [dependencies]
-//! varve-v2store = { path = "../varve/v2store" }
-//! ```
-//!
-//! ```
-//! use std::time::SystemTime;
-//! use varve_v2store::{Expiry, Store, Time, WatchOptions};
-//!
-//! fn main() -> Result<(), Box<dyn std::error::Error>> {
-//!     let now = Time::from(SystemTime::now());
-//!     let mut store = Store::new();
-//!     let options = WatchOptions { recursive: true, ..WatchOptions::default() };
-//!     let mut changes = store.watch("/1/colors", options)?;
-//!
-//!     store.set("/1/colors/sky", "blue", Expiry::NEVER, now)?;
-//!     let colors = store.get("/1/colors", true, now)?;
-//!     println!("{}", String::from_utf8(colors.to_json("/1"))?);
-//!     println!("{:?}", changes.try_next()); // or `changes.next().await`
-//!
-//!     // All of it, as etcd writes it into a snapshot.
-//!     let again = Store::from_json(&store.to_json())?;
-//!     assert_eq!(again.index(), store.index());
-//!     Ok(())
-//! }
-//! ```
+#![doc = include_str!("../README.md")]
 //!
 //! # Invariants
-//! 1. A store that is loaded and saved gives the same bytes (`tests/it/golden.rs`).
-//! 2. Equal requests in equal order make equal stores; `now` only shows in the TTLs of events.
-//! 3. No text, path or request costs stack for its depth.
 //!
-//! # Not here
-//! Sockets and users of the HTTP API, and the members of the cluster, whose rules belong to `varve-raftnode`.
+//! 1. Loading and saving a [`Store`] reproduces the same bytes (`tests/it/golden.rs`).
+//! 2. Members that apply the same requests in the same order have equal stores and save identical bytes, including etcd 3.4
+//!    members. The `now` argument affects only the TTLs reported in events.
+//! 3. Stack use does not depend on the nesting depth of a document, path or request.
+//!
+//! The server provides the HTTP API's sockets and authentication, and `varve-raftnode` manages cluster membership.
 #![forbid(unsafe_code)]
 #![warn(unnameable_types)]
 
@@ -79,8 +47,3 @@ pub use time::Time;
 pub use watch_options::WatchOptions;
 pub use watcher::Watcher;
 pub use write::{Content, Expected, Expiry};
-
-// The examples of the README compile and run with the documentation tests.
-#[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-struct Readme;
