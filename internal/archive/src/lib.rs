@@ -1,5 +1,7 @@
 //! Continuous archiving and point-in-time recovery of a Raft log.
 //!
+//! **This crate is internal to Varve.** Its released items keep working, but it is not designed for other programs.
+//!
 //! A [`Recorder`] collects the entries that a member applies. An [`Archiver`] uploads them to a [`Repository`] with
 //! periodic base snapshots, reads them back, and prunes expired objects. [`Archive`] groups the stored timelines into
 //! histories and plans a restore, which the caller replays from a [`Chain`].
@@ -8,6 +10,18 @@
 //! must be unique, for example because it contains a request ID.
 //!
 //! See `docs/formats/archive.md` for the format and `docs/adr/0017-archive-histories.md` for the safety argument.
+//!
+//! # Example
+//!
+//! List the histories in an archive:
+//!
+//! ```no_run
+//! let archive = varve_archive::Archive::open("s3://backups/etcd")?;
+//! for history in archive.histories() {
+//!     println!("{}", history.name);
+//! }
+//! # Ok::<(), varve_archive::ArchiveError>(())
+//! ```
 #![forbid(unsafe_code)]
 
 mod bugs;

@@ -1,5 +1,7 @@
 //! The replicated state machine of a Varve member, and its data directory.
 //!
+//! **This crate is internal to Varve.** Its released items keep working, but it is not designed for other programs.
+//!
 //! The crate applies Raft log entries to the key-value store, the auth store and the membership. It also creates a
 //! data directory from a snapshot ([`create`]) or from an archive ([`restore_archive`]). It opens no sockets, parses
 //! no flags and records no metrics.

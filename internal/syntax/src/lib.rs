@@ -1,5 +1,7 @@
 //! Parses the values of etcd's flags as its Go libraries do: booleans, integers, durations and URLs.
 //!
+//! **This crate is internal to Varve.** Its released items keep working, but it is not designed for other programs.
+//!
 //! ```
 //! use std::time::Duration;
 //!
