@@ -115,3 +115,18 @@ groups:
         annotations:
           summary: "The audit log of {{ $labels.instance }} is incomplete"
           action: "Check the free space and the speed of the disk that holds --audit-log."
+      - alert: VarveCertificateExpiresSoon
+        # By default, cert-manager renews a 90-day certificate when 30 days remain.
+        expr: 7 * 86400 <= (varve_certificate_expiry_timestamp_seconds - time()) < 21 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate in {{ $labels.file }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          action: "Renew it, for example with varveutl certs renew. The member needs no restart."
+      - alert: VarveCertificateExpiryImminent
+        expr: varve_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "A certificate in {{ $labels.file }} on {{ $labels.instance }} expires within a week, has expired or cannot be loaded"
+          action: "Renew or replace the file. New connections fail without a valid certificate."

@@ -16,6 +16,7 @@ use crate::flags::{self, Syntax};
 
 mod archive;
 pub(crate) mod args;
+mod certs;
 mod completion;
 mod database;
 mod defrag;
@@ -72,6 +73,7 @@ fn run(cli: &Cli, console: &mut Console<'_>) -> anyhow::Result<u8> {
         },
         Command::Restore(args) => recovery::run(args, cli.write_out == "json", console),
         Command::Archive { command } => archive::run(command, format()?, console),
+        Command::Certs { command } => certs::run(command, format()?, console),
         Command::Hashkv { file, rev } => hashkv::run(file, *rev, format()?, cli.timeout, console),
         Command::Defrag { data_dir } => defrag::run(data_dir, cli.timeout, console),
         Command::Migrate(args) => migrate::run(args, cli.timeout, console),

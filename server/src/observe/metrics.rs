@@ -10,6 +10,7 @@
 //! 2. Recording never blocks, and takes no lock on the path of a request that is in time.
 
 mod archive;
+mod certificates;
 mod faults;
 mod limits;
 mod network;
@@ -29,6 +30,7 @@ use varve_telemetry::{GrpcMetrics, ProcessMetrics, Registrar, saturating};
 
 use crate::config::{CompatVersion, Config, MetricsLevel};
 use archive::Archive;
+use certificates::Certificates;
 pub(crate) use faults::Action;
 use faults::Faults;
 use limits::{AdmissionMetrics, QuotaMetrics};
@@ -50,6 +52,7 @@ pub(crate) struct Metrics {
     process: ProcessMetrics,
     since_37: Option<Since37>,
     archive: Option<Archive>,
+    certificates: Certificates,
     slow: SlowRequests,
     faults: Faults,
     admission: AdmissionMetrics,
@@ -70,6 +73,7 @@ impl Metrics {
             process: ProcessMetrics::new(&registrar),
             since_37: (config.compat >= CompatVersion::V37).then(|| Since37::new(&registrar)),
             archive: config.archive.as_ref().map(|_| Archive::new(&registrar)),
+            certificates: Certificates::new(config),
             faults: Faults::new(&registrar),
             admission: AdmissionMetrics::new(&registrar),
             quota: QuotaMetrics::new(&registrar),
@@ -135,6 +139,7 @@ impl Metrics {
         let mut out = Vec::with_capacity(128 * 1024);
         let mut families = self.registry.gather();
         families.extend(limits::usage_series(&sample.rates, &sample.quotas));
+        families.extend(self.certificates.series());
         TextEncoder::new().encode(&families, &mut out)?;
         network::write(
             &mut out,

@@ -21,7 +21,16 @@ const MINUTES: u64 = 240;
 type Series = (&'static str, fn(u64) -> u64);
 
 /// The member is repaired in minutes 10 and 100, and restarts without a repair in minute 180.
-const SERIES: [Series; 9] = [
+const SERIES: [Series; 10] = [
+    // The certificate has 20 days left from minute 20, 2 days from minute 60, and is renewed in minute 100.
+    ("varve_certificate_expiry_timestamp_seconds", |minute| {
+        let days = match minute {
+            20..60 => 20,
+            60..100 => 2,
+            _ => 22,
+        };
+        UNIX_EPOCH.elapsed().unwrap().as_secs() + days * 86_400
+    }),
     ("etcd_mvcc_db_total_size_in_bytes", |_| 900),
     // The quota is disabled until minute 20.
     ("etcd_server_quota_backend_bytes", |minute| match minute {
@@ -59,7 +68,9 @@ const SERIES: [Series; 9] = [
 ];
 
 /// An alert, the minutes in which it fires, and minutes in which it must not.
-const EXPECTED: [(&str, &[u64], &[u64]); 6] = [
+const EXPECTED: [(&str, &[u64], &[u64]); 8] = [
+    ("VarveCertificateExpiresSoon", &[35], &[19, 22, 75, 101]),
+    ("VarveCertificateExpiryImminent", &[75], &[35, 62, 101]),
     ("VarveDatabaseNearlyFull", &[35], &[15, 55]),
     ("VarveScrubOverdue", &[22], &[19, 31]),
     (

@@ -168,7 +168,10 @@ fn what_is_scraped_is_what_etcd_shows() {
 fn the_dashboard_and_the_alerts_ask_for_what_is_there() {
     require_varve();
     let archive = scratch();
-    let flags = vec![format!("--archive=file://{}", archive.path().display())];
+    let flags = vec![
+        format!("--archive=file://{}", archive.path().display()),
+        "--auto-tls".to_owned(),
+    ];
     let (families, _) = scraped(Program { flags, ..binary() });
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../packaging/monitoring");
     for file in ["dashboard.json", "alerts.yml"] {

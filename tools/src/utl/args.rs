@@ -9,6 +9,7 @@ use varve_state::{CompatVersion, Identity, InitialCluster};
 use varve_syntax::Url;
 
 use super::archive::args::{ArchiveCommand, Location, RecoveryTarget};
+use super::certs::args::CertsCommand;
 use super::exit::bad_arguments;
 use super::salvage::args::Salvage;
 use crate::console::Console;
@@ -21,6 +22,7 @@ Examples:
   varveutl snapshot restore backup.db --bump-revision 1000000000 --mark-compacted
   varveutl verify --data-dir /var/lib/etcd
   varveutl salvage /var/lib/etcd --output salvaged.db
+  varveutl certs create tls --member a=10.0.0.1 --client root
 
 Supports data directories of etcd 3.4 to 3.7 and of both Varve storage engines.";
 
@@ -60,6 +62,11 @@ pub(crate) enum Command {
     Archive {
         #[command(subcommand)]
         command: ArchiveCommand,
+    },
+    /// Create and renew TLS certificates
+    Certs {
+        #[command(subcommand)]
+        command: CertsCommand,
     },
     /// Print the key-value history hash
     Hashkv {

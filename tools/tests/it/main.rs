@@ -6,6 +6,7 @@ mod archive;
 mod bad_sector;
 mod bench;
 mod bench_kubernetes;
+mod certs;
 mod command_lines;
 mod ctl;
 mod diagnosis;

@@ -84,6 +84,7 @@ const EDGES: [(&str, Option<&[&str]>); 30] = [
             "snap",
             "state",
             "syntax",
+            "tls",
             "v2store",
             "vfs",
             "wal",

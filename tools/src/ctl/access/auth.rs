@@ -1,20 +1,25 @@
 //! `auth`: whether the cluster asks who its clients are.
 use std::ffi::OsString;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use varve_client::proto::etcdserverpb::{
     AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthStatusRequest,
-    AuthUserGrantRoleRequest,
+    AuthUserAddRequest, AuthUserDeleteRequest, AuthUserGrantRoleRequest,
 };
 use varve_client::{Client, Error};
 
 use crate::ctl::context::{Context, checked};
-use crate::ctl::failure::Failure;
+use crate::ctl::failure::{Exit, Failure};
+use crate::ctl::line::global::connect;
 use crate::ctl::output::{Answer, say};
 
 /// User and role of whoever may do everything.
 const ROOT: &str = "root";
 const NO_ROOT_ROLE: &str = "etcdserver: root user does not have root role";
+const AUTH_FAILED: &str = "etcdserver: authentication failed";
+const USER_NOT_FOUND: &str = "etcdserver: user name not found";
+const ROLE_EXISTS: &str = "etcdserver: role name already exists";
 
 #[derive(Debug, Args)]
 #[command(arg_required_else_help = true)]
@@ -25,8 +30,12 @@ pub(crate) struct Auth {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Enable authentication. The root user must exist.
+    /// Enable authentication. The root user must exist, unless --root-password-file is set.
     Enable {
+        /// First create or replace the root user, with the password in this file. If authentication is already
+        /// enabled, only check the password.
+        #[arg(long, value_name = "FILE")]
+        root_password_file: Option<PathBuf>,
         #[arg(hide = true)]
         args: Vec<OsString>,
     },
@@ -45,7 +54,7 @@ enum Command {
 impl Auth {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
         let (name, args) = match &self.command {
-            Command::Enable { args } => ("enable", args),
+            Command::Enable { args, .. } => ("enable", args),
             Command::Disable { args } => ("disable", args),
             Command::Status { args } => ("status", args),
         };
@@ -55,8 +64,13 @@ impl Auth {
         }
         let client = context.client()?;
         match self.command {
-            Command::Enable { .. } => {
-                checked(&client, enable(&client).await)?;
+            Command::Enable {
+                root_password_file, ..
+            } => {
+                match root_password_file {
+                    Some(path) => enable_with_password(context, &path).await?,
+                    None => checked(&client, enable(&client).await)?,
+                }
                 say("Authentication Enabled")
             }
             Command::Disable { .. } => {
@@ -85,4 +99,66 @@ async fn enable(client: &Client) -> Result<(), Error> {
     };
     client.user_grant_role(grant).await?;
     client.auth_enable(AuthEnableRequest {}).await.map(drop)
+}
+
+/// Idempotent, so that a deployment tool can repeat it after an interruption at any step.
+async fn enable_with_password(context: &Context, path: &Path) -> Result<(), Failure> {
+    let file = path.display();
+    let text = std::fs::read_to_string(path)
+        .map_err(|error| Failure::arguments(format_args!("failed to read {file}: {error}")))?;
+    let password = text.trim_end_matches(['\r', '\n']);
+    if password.is_empty() {
+        return Err(Failure::arguments(format_args!(
+            "the password in {file} is empty"
+        )));
+    }
+    let mut config = context.global.config()?;
+    config.user = Some((ROOT.to_owned(), password.to_owned()));
+    let client = &connect(&config)?.with_timeout(context.global.command_timeout);
+    match client.auth_status(AuthStatusRequest {}).await {
+        Ok(status) if !status.enabled => {
+            checked(client, replace_root(client, password).await)?;
+            checked(client, enable(client).await)
+        }
+        Err(Error::Status(status)) if status.message.starts_with(AUTH_FAILED) => Err(Failure::new(
+            Exit::Error,
+            format_args!(
+                "authentication is already enabled with another root password; update {file} or run `user passwd root`"
+            ),
+        )),
+        other => checked(client, other).map(drop),
+    }
+}
+
+async fn replace_root(client: &Client, password: &str) -> Result<(), Error> {
+    let root = || ROOT.to_owned();
+    // A password change would have no effect on a user that was created with --no-password.
+    ignore(
+        USER_NOT_FOUND,
+        client
+            .user_delete(AuthUserDeleteRequest { name: root() })
+            .await,
+    )?;
+    let user = AuthUserAddRequest {
+        name: root(),
+        password: password.to_owned(),
+        ..AuthUserAddRequest::default()
+    };
+    client.user_add(user).await?;
+    ignore(
+        ROLE_EXISTS,
+        client.role_add(AuthRoleAddRequest { name: root() }).await,
+    )?;
+    let grant = AuthUserGrantRoleRequest {
+        user: root(),
+        role: root(),
+    };
+    client.user_grant_role(grant).await.map(drop)
+}
+
+fn ignore<T>(message: &str, result: Result<T, Error>) -> Result<(), Error> {
+    match result {
+        Err(Error::Status(status)) if status.message == message => Ok(()),
+        other => other.map(drop),
+    }
 }
