@@ -1,0 +1,329 @@
+#!/usr/bin/env python3
+"""Tests the Helm chart: packaging/helm/chart_test.py BIN_DIR [Manifests] [Lifecycle]
+
+Needs root and `.ci/install kubernetes helm`. Manifests uses a real API server. Lifecycle adds the real StatefulSet and
+Job controllers, and runs their pods with fake_node.py. After a failure, the logs stay in the directory that is printed.
+"""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import tomllib
+import unittest
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+from control_plane import TIMEOUT, CommandError, ControlPlane, run, wait_for
+from fake_node import Node, Pod, create_bridge
+
+CHART = Path(__file__).resolve().parent / "varve"
+ROOT = CHART.parents[2]
+ARCHIVE = {
+    "archive": {"url": "file:///archive", "lag": "1s", "keySecret": "archive"},
+    "extraVolumes": [{"name": "archive", "persistentVolumeClaim": {"claimName": "archive"}}],
+    "extraVolumeMounts": [{"name": "archive", "mountPath": "/archive"}],
+}
+
+
+class Release(unittest.TestCase):
+    """Each test has a release named db, in a new namespace with the restricted Pod Security Standard."""
+
+    api: ControlPlane
+    binaries: Path
+
+    def setUp(self) -> None:
+        labels = {f"pod-security.kubernetes.io/{mode}": "restricted" for mode in ("enforce", "warn")}
+        body = {"metadata": {"generateName": "test-", "labels": labels}}
+        self.namespace = json.loads(self.api.request("POST", "/api/v1/namespaces", body))["metadata"]["name"]
+        self.values: dict[str, Any] = {"image": {"repository": "registry.example.com/varve"}}
+
+    def helm(self, *command: str, **values: object) -> str:
+        chart = [] if command == ("uninstall",) else [str(CHART), "--values=-"]
+        options = [f"--namespace={self.namespace}", f"--timeout={TIMEOUT}s"]
+        return run(os.environ["VARVE_HELM"], *command, "db", *chart, *options, stdin=json.dumps(self.values | values))
+
+    def kubectl(self, *arguments: str, stdin: str = "") -> str:
+        return run("kubectl", f"--namespace={self.namespace}", *arguments, stdin=stdin)
+
+    def secret(self, name: str) -> dict[str, str]:
+        return self.api.secret(self.namespace, name)
+
+    def create_claim(self, name: str, annotations: object = None) -> None:
+        spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+        claim = {"metadata": {"name": name, "annotations": annotations}, "spec": spec}
+        self.api.request("POST", f"/api/v1/namespaces/{self.namespace}/persistentvolumeclaims", claim)
+
+
+class Manifests(Release):
+    def deploy(self, **values: object) -> None:
+        self.helm("upgrade", "--install", "--no-hooks", **values)
+
+    def rejects(self, cause: str, **values: object) -> None:
+        with self.assertRaisesRegex(CommandError, cause) as caught:
+            self.deploy(**values)
+        for heading, page in re.findall(r'Follow "(.*)" in (\S+\.md)', str(caught.exception)):
+            self.assertIn(f"# {heading}\n", (ROOT / page).read_text())
+
+    def test_chart_has_the_workspace_version(self) -> None:
+        version = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
+        self.assertIn(f"\nversion: {version}\nappVersion: {version}\n", (CHART / "Chart.yaml").read_text())
+
+    def test_api_server_accepts_every_option(self) -> None:
+        self.kubectl("create", "-f", os.environ["VARVE_CRDS"])
+        kinds = "certificates,podmonitors,prometheusrules"
+        wait_for("the custom resources", lambda: self.kubectl("get", kinds, "-ojson"))
+        cert_manager = {"source": "cert-manager", "issuerRef": {"name": "ca"}}
+        everything = ARCHIVE | {
+            "members": 5,
+            "image": {"repository": "example.com/varve", "tag": "1", "pullSecrets": [{"name": "registry"}]},
+            "tls": cert_manager | {"caConfigMap": "trust"},
+            "auth": {"existingSecret": "123"},
+            "storage": {"className": "fast"},
+            "archive": {"url": "s3://bucket/a: b", "credentialsSecret": "s3", "keySecret": "age"},
+            "monitoring": {"podMonitor": True, "prometheusRule": True, "dashboard": True, "labels": {"team": "x"}},
+            "extraArgs": ["--log-level=warn"],
+            "extraEnv": [{"name": "AWS_REGION", "value": "eu-west-1"}],
+            "podAnnotations": {"a": "b"},
+            "serviceAccountName": "archiver",
+            "nodeSelector": {"disk": "ssd"},
+            "tolerations": [{"operator": "Exists"}],
+            "affinity": {"podAntiAffinity": {}},
+        }
+        cases: list[tuple[dict[str, Any], list[str], list[str]]] = [
+            ({}, ["db-root-tls", "db-auth", "PodDisruptionBudget"], ["--archive"]),
+            ({"members": 1, "tls": {"source": "none"}}, ["db-auth"], ["https", "PodDisruptionBudget"]),
+            ({"tls": {"source": "existing"}, "auth": {"enabled": False}}, ["db-member-tls"], ['"Secret"', "db-auth"]),
+            ({"tls": cert_manager | {"clientCertAuth": False}}, ['"Certificate"'], ["db-root-tls"]),
+            (everything, ["PodMonitor", "VarveNoLeader", "panels", '"team"', "db-4="], ['"Secret"']),
+            (everything | {"restore": ["restore"], "clusterToken": "2"}, ["db-restore-4"], ["StatefulSet"]),
+        ]
+        create = ["create", "--dry-run=server", "--validate=strict", "--warnings-as-errors", "-ojson", "-f-"]
+        for values, present, absent in cases:
+            with self.subTest(values):
+                accepted = self.kubectl(*create, stdin=self.helm("template", "--kube-version=1.34.0", **values))
+                self.assertEqual([text for text in present + absent if text in accepted], present)
+
+    def test_bad_values_are_rejected(self) -> None:
+        self.rejects("members", members=2)
+        self.rejects("replicas", replicas=5)
+        self.rejects("image.repository", image={})
+        self.rejects("issuerRef.name", tls={"source": "cert-manager"})
+        self.rejects("clusterToken", restore=["restore"])
+
+    def test_membership_is_fixed(self) -> None:
+        self.deploy()
+        self.rejects("from 3 to 5.*Restore or resize", members=5)
+        self.rejects("TLS on or off", tls={"source": "none"})
+        self.rejects("installed cluster", restore=["restore"], clusterToken="2")
+        without_lookups = self.helm("template", "--kube-version=1.34.0", members=1)
+        with self.assertRaisesRegex(CommandError, "updates to statefulset spec"):
+            self.kubectl("apply", "--dry-run=server", "-f-", stdin=without_lookups)
+        [template] = json.loads(self.kubectl("get", "statefulset/db", "-ojson"))["spec"]["volumeClaimTemplates"]
+        self.helm("uninstall")
+        self.create_claim("data-db-2", template["metadata"]["annotations"])
+        self.rejects("from 3 to 1", members=1)
+        self.rejects("data-db-2 exists", restore=["restore"], clusterToken="2")
+
+    def test_members_do_not_start_before_a_restore_has_succeeded(self) -> None:
+        self.deploy(restore=["restore"], clusterToken="2")
+        self.rejects("db-restore-0 has not succeeded", clusterToken="2")
+
+    def test_ca_and_password_survive_an_upgrade_and_a_reinstall(self) -> None:
+        self.deploy()
+        ca, password, member = map(self.secret, ["db-ca", "db-root-password", "db-member-tls"])
+        self.rejects("CA rotation", tls={"cas": ["next", "initial"]})
+        self.deploy(tls={"cas": ["initial", "next"]})
+        self.rejects("CA rotation", tls={"cas": ["next"]})
+        self.assertNotEqual(self.secret("db-member-tls")["tls.crt"], member["tls.crt"])
+        self.helm("uninstall")
+        self.deploy()
+        self.assertEqual(self.secret("db-member-tls")["ca.crt"], ca["initial.crt"])
+        self.assertEqual(self.secret("db-root-password"), password)
+
+
+class Lifecycle(Release):
+    @classmethod
+    def setUpClass(cls) -> None:
+        create_bridge()
+        cls.api.start_controllers()
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.node = Node(self.api, self.binaries, self.namespace)
+        self.addCleanup(self.node.stop)
+        self.files = Path(tempfile.mkdtemp(dir=self.api.work))
+        self.login: list[str] = []
+        self.steps: list[str] = []
+
+    def members(self) -> list[Pod]:
+        pods = (self.node.pods.get(pod["metadata"]["uid"]) for pod in self.api.get(self.namespace, "pods")["items"])
+        return [pod for pod in pods if pod and pod.container["name"] == "varve" and pod.ready]
+
+    def ctl(self, *arguments: str, member: int = 0) -> str:
+        return run(*self.members()[member].command("varvectl", "--command-timeout=60s", *self.login, *arguments))
+
+    def check(self, step: str) -> set[int]:
+        """Writes a key, checks that every member has the keys of all steps, and returns the member IDs."""
+        size = self.values.get("members", 3)
+
+        def voters() -> set[int]:
+            members = json.loads(self.ctl("member", "list", "-wjson"))["members"]
+            return {member["ID"] for member in members if not member.get("isLearner")}
+
+        wait_for(step, lambda: len(self.members()) == size and len(voters()) == size)
+        self.ctl("put", f"step/{len(self.steps):02}", step)
+        self.steps.append(step)
+        for member in range(size):
+            stored = self.ctl("get", "--prefix", "step/", "--print-value-only", member=member)
+            self.assertEqual(stored.splitlines(), self.steps)
+        self.assertIn("Authentication Status: true", self.ctl("auth", "status"))
+        print(f"  {step}: {[pod.address for pod in self.members()]}", flush=True)
+        return voters()
+
+    def curl(self, client: Path, port: int) -> str:
+        """Connects to db-0 with the certificate and key that are named after `client`."""
+        pod, host = self.members()[0], f"db-0.db.{self.namespace}.svc:{port}"
+        tls = ["--cacert", f"{pod.root}/etc/varve/ca/ca.crt", "--cert", f"{client}.crt", "--key", f"{client}.key"]
+        return run("curl", "-sSf", *tls, "--resolve", f"{host}:{pod.address}", f"https://{host}/version")
+
+    def enable_archive(self) -> None:
+        run(self.binaries / "varveutl", "archive", "keygen", self.files / "key")
+        self.kubectl("create", "secret", "generic", "archive", f"--from-file={self.files}/key")
+        self.create_claim("archive")
+        self.values |= ARCHIVE
+
+    def uninstall(self) -> None:
+        self.helm("uninstall")
+        wait_for("the pods to stop", lambda: not self.node.pods)
+
+    def wipe(self, pod: str) -> None:
+        self.kubectl("delete", "pvc", f"data-{pod}")
+        self.kubectl("delete", "pod", pod)
+
+    def restore(self, *command: str) -> None:
+        self.uninstall()
+        selector = "--selector=app.kubernetes.io/instance=db"
+        self.kubectl("delete", "pvc", selector)
+        self.values["clusterToken"] = "restored"
+        self.helm("install", restore=[*command, "--bump-revision=1000000000", "--mark-compacted"])
+        selector += ",app.kubernetes.io/component=restore"
+        self.kubectl("wait", "--for=condition=complete", f"--timeout={TIMEOUT}s", "jobs", selector)
+        self.helm("upgrade")
+
+    def trust(self, *cas: str) -> None:
+        self.values["tls"] = {"cas": cas}
+        self.helm("upgrade")
+        bundle = {"ca.crt": self.secret("db-member-tls")["ca.crt"]}
+        wait_for("the bundle", lambda: all(pod.projected["etc/varve/ca"] == bundle for pod in self.members()))
+        # Forces new peer connections to the members that keep running.
+        self.kubectl("delete", "pod", "db-2")
+        self.check(f"CAs {cas}")
+
+    def test_three_members_with_generated_certificates(self) -> None:
+        self.enable_archive()
+        self.helm("install")
+        original = self.check("install")
+        # On a busy host, doctor can also report slow disks and exit with 1.
+        doctor = subprocess.run(self.members()[0].command("varvectl", "doctor"), capture_output=True, check=False)
+        self.assertIn(b"reachable: 3 of 3", doctor.stdout)
+        self.assertIn("varve_certificate_expiry", self.members()[0].http_get("metrics", "/metrics"))
+        for suffix in ("crt", "key"):
+            (self.files / f"ca.{suffix}").write_text(self.secret("db-ca")[f"initial.{suffix}"])
+        run(self.binaries / "varveutl", "certs", "create", self.files, "--client=app")
+        app = self.files / "app"
+        self.curl(self.members()[0].root / "etc/varve/member/tls", 2380)
+        self.assertRaises(CommandError, self.curl, app, 2380)
+
+        for pod in self.members():
+            pod.process.kill()
+        self.kubectl("delete", "pods", "--all")
+        self.assertEqual(self.check("crash of all pods"), original)
+
+        self.values["extraArgs"] = ["--max-txn-ops=256"]
+        self.helm("upgrade")
+        self.kubectl("rollout", "status", "statefulset/db")
+        self.assertEqual(self.check("rolling update"), original)
+
+        self.wipe("db-0")
+        replaced = self.check("wiped volume")
+        self.assertEqual(len(replaced - original), 1)
+
+        self.uninstall()
+        self.assertRaisesRegex(CommandError, "from 3 to 5", self.helm, "install", members=5)
+        self.helm("install")
+        self.assertEqual(self.check("reinstall"), replaced)
+
+        running = self.members()[:2]
+        self.trust("initial", "next")
+        self.trust("next", "initial")
+        self.curl(app, 2379)
+        self.trust("next")
+        self.assertRaises(CommandError, self.curl, app, 2379)
+        self.assertEqual(self.members()[:2], running)
+
+    def test_one_plaintext_member_is_restored_as_five_with_tls(self) -> None:
+        self.enable_archive()
+        self.values |= {"members": 1, "tls": {"source": "none"}}
+        self.helm("install")
+        self.assertRaisesRegex(CommandError, "user name is empty", self.ctl, "get", "key")
+        self.login = [f"--user=root:{self.secret('db-root-password')['password']}"]
+        self.check("install")
+        self.wipe("db-0")
+        self.check("automatic restore")
+
+        self.values |= {"members": 5, "tls": {"clientCertAuth": False}}
+        self.restore("restore", "--from=file:///archive")
+        self.check("resize")
+        self.wipe("db-4")
+        self.check("wiped volume")
+
+    def test_existing_secrets_and_a_snapshot_restore(self) -> None:
+        member = f"--member=member=*.db.{self.namespace}.svc,db-client.{self.namespace}.svc"
+        run(self.binaries / "varveutl", "certs", "create", self.files, member, "--client=root")
+        for name in ("member", "root"):
+            files = [f"--cert={self.files}/{name}.crt", f"--key={self.files}/{name}.key"]
+            self.kubectl("create", "secret", "tls", f"db-{name}-tls", *files)
+        self.kubectl("create", "configmap", "db-ca", f"--from-file={self.files}/ca.crt")
+        self.kubectl("create", "secret", "generic", "login", "--from-literal=password=a b:$(c)")
+        self.create_claim("archive")
+        self.values |= ARCHIVE | {"archive": {}}
+        self.values |= {"tls": {"source": "existing", "caConfigMap": "db-ca"}, "auth": {"existingSecret": "login"}}
+        self.helm("install")
+        self.login = ["--user=root:a b:$(c)"]
+        self.check("install")
+        self.ctl("snapshot", "save", "/archive/saved.db")
+        self.values["members"] = 1
+        self.restore("snapshot", "restore", "/archive/saved.db")
+        self.check("resize")
+
+
+def run_isolated() -> int:
+    """Runs this script in private namespaces, with none of the caller's Kubernetes or proxy settings."""
+    work = tempfile.mkdtemp(prefix="varve-chart-")
+    env = {name: os.environ[name] for name in ("VARVE_HELM", "VARVE_CRDS")}
+    env |= {"PATH": f"{os.environ['VARVE_KUBERNETES']}:{os.environ['PATH']}", "VARVE_CHART_WORK": work}
+    env |= {"HOME": work, "KUBECONFIG": f"{work}/kubeconfig"}
+    isolate = ["unshare", "--net", "--pid", "--kill-child", "--mount-proc"]
+    status = subprocess.call([*isolate, sys.executable, *sys.argv], env=env, umask=0o022)
+    if status == 0:
+        shutil.rmtree(work)
+    else:
+        print(f"logs: {work}", file=sys.stderr)
+    return status
+
+
+if __name__ == "__main__":
+    if len(sys.argv) < 2:
+        sys.exit(__doc__)
+    if "VARVE_CHART_WORK" not in os.environ:
+        sys.exit(run_isolated())
+    run("ip", "link", "set", "lo", "up")
+    Release.binaries = Path(sys.argv[1]).resolve()
+    Release.api = ControlPlane(Release.binaries, Path(os.environ["VARVE_CHART_WORK"]))
+    with closing(Release.api):
+        unittest.main(argv=[sys.argv[0], *sys.argv[2:]], defaultTest=["Manifests", "Lifecycle"], verbosity=2)

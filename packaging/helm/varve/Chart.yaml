@@ -1,0 +1,7 @@
+apiVersion: v2
+name: varve
+description: An etcd-compatible key-value store with one, three or five members
+type: application
+version: 0.1.0
+appVersion: 0.1.0
+kubeVersion: ">=1.25.0-0"

@@ -1,0 +1,47 @@
+{{- if and .Values.auth.enabled (not .Values.auth.existingSecret) }}
+{{- $old := lookup "v1" "Secret" .Release.Namespace (include "varve.passwordSecret" .) }}
+apiVersion: v1
+kind: Secret
+metadata:
+  {{- include "varve.metadata" (list . "-root-password") | nindent 2 }}
+  annotations:
+    # The volumes outlive the release, and their data needs this password.
+    helm.sh/resource-policy: keep
+data:
+  password: {{ dig "data" "password" (randAlphaNum 32 | b64enc) $old | quote }}
+{{- end }}
+{{- if and .Values.auth.enabled (not .Values.restore) }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  {{- include "varve.metadata" (list . "-auth") | nindent 2 }}
+  annotations:
+    helm.sh/hook: post-install,post-upgrade
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  backoffLimit: 4
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/instance: {{ quote .Release.Name }}
+        app.kubernetes.io/component: auth
+    spec:
+      {{- include "varve.pod" . | nindent 6 }}
+      restartPolicy: Never
+      containers:
+        - name: auth
+          {{- include "varve.container" . | nindent 10 }}
+          command: [/usr/bin/varvectl]
+          args: [auth, enable, --root-password-file=/etc/varve/auth/password, --command-timeout=2m]
+          env:
+            - {name: ETCDCTL_ENDPOINTS, value: {{ include "varve.endpoint" . | quote }}}
+            {{- include "varve.clientEnv" . | nindent 12 }}
+          volumeMounts:
+            - {name: password, mountPath: /etc/varve/auth, readOnly: true}
+            {{- include "varve.clientMounts" . | nindent 12 }}
+      volumes:
+        - name: password
+          secret: {secretName: {{ include "varve.passwordSecret" . | quote }}, defaultMode: 0440}
+        {{- include "varve.clientVolumes" . | nindent 8 }}
+{{- end }}

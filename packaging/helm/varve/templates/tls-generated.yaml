@@ -1,0 +1,54 @@
+{{- if eq .Values.tls.source "generated" }}
+{{- $secret := lookup "v1" "Secret" .Release.Namespace (print .Release.Name "-ca") }}
+{{- $old := $secret.data | default dict }}
+{{- $signer := first .Values.tls.cas }}
+{{- with get $old "signer" | b64dec }}
+{{- /* Pods see a Secret's change at different times, so the old and the new state must trust each other. */}}
+{{- if not (and (has . $.Values.tls.cas) (hasKey $old (print $signer ".crt"))) }}
+{{- fail (printf "tls.cas must include the current signer %q, and cannot start with a new CA. Follow \"CA rotation\" in docs/guide/src/helm.md." .) }}
+{{- end }}
+{{- end }}
+
+{{- $data := dict "signer" (b64enc $signer) }}
+{{- $bundle := "" }}
+{{- range .Values.tls.cas }}
+{{- $crt := print . ".crt" }}
+{{- $key := print . ".key" }}
+{{- if hasKey $old $crt }}
+{{- $data = merge $data (pick $old $crt $key) }}
+{{- else }}
+{{- $new := genCAWithKey (print $.Release.Name " " .) 3650 (genPrivateKey "ecdsa") }}
+{{- $data = merge $data (dict $crt (b64enc $new.Cert) $key (b64enc $new.Key)) }}
+{{- end }}
+{{- $bundle = print $bundle (get $data $crt | b64dec) }}
+{{- end }}
+{{- $ca := buildCustomCert (get $data (print $signer ".crt")) (get $data (print $signer ".key")) }}
+apiVersion: v1
+kind: Secret
+metadata:
+  {{- include "varve.metadata" (list . "-ca") | nindent 2 }}
+  annotations:
+    helm.sh/resource-policy: keep
+data:
+  {{- toYaml $data | nindent 2 }}
+
+{{- /* Templates cannot read an expiry time, so every upgrade renews the certificates. */}}
+{{- $days := int .Values.tls.days }}
+{{- $names := include "varve.dnsNames" . | fromYamlArray }}
+{{- $issued := dict "member" (genSignedCertWithKey (print .Release.Name "-member") (list "127.0.0.1") $names $days $ca (genPrivateKey "ecdsa")) }}
+{{- if .Values.tls.clientCertAuth }}
+{{- $_ := set $issued "root" (genSignedCertWithKey "root" nil nil $days $ca (genPrivateKey "ecdsa")) }}
+{{- end }}
+{{- range $name, $certificate := $issued }}
+---
+apiVersion: v1
+kind: Secret
+type: kubernetes.io/tls
+metadata:
+  {{- include "varve.metadata" (list $ (printf "-%s-tls" $name)) | nindent 2 }}
+data:
+  ca.crt: {{ b64enc $bundle }}
+  tls.crt: {{ b64enc $certificate.Cert }}
+  tls.key: {{ b64enc $certificate.Key }}
+{{- end }}
+{{- end }}
