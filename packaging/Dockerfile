@@ -4,6 +4,7 @@
 #   docker build -f packaging/Dockerfile --target etcd -t varve:0.1.0-etcd .    drop-in replacement for etcd's image
 
 FROM rust:1.95-bookworm AS build
+RUN apt-get update && apt-get install -y --no-install-recommends python3
 WORKDIR /varve
 COPY . .
 RUN packaging/release --image /image --etcd-image /etcd-image

@@ -175,6 +175,25 @@ class Packages(unittest.TestCase):
         users = (host / "usr/local/lib/sysusers.d/varve.conf").read_text()
         self.assertEqual(find(r"^u (\w+)", users), find(r"^User=(\w+)", unit))
 
+    def test_checksums_cover_every_artifact(self) -> None:
+        packages = self.work / "packages"
+        checked = run("env", "-C", packages, "sha256sum", "--check", "--strict", "SHA256SUMS", LC_ALL="C")
+        self.assertCountEqual(checked.splitlines(), [f"{path.name}: OK" for path in packages.glob("varve*")])
+
+    def test_sbom_lists_the_linked_libraries(self) -> None:
+        [path], [tarball] = self.work.glob("packages/*.cdx.json"), self.work.glob("packages/*.tar.gz")
+        sbom = json.loads(path.read_text())
+        self.assertEqual(sbom["metadata"]["component"]["hashes"][0]["content"], run("sha256sum", tarball).split()[0])
+        named = {component["name"]: component for component in sbom["components"]}
+        self.assertLessEqual({"varve-server", "varve-tools", "aws-lc-sys", "glibc", "rust-std"}, named.keys())
+        self.assertFalse({"varve-testkit", "proptest", "cc", "serde_derive", "windows-sys"} & named.keys())
+        self.assertEqual([name for name, component in named.items() if "licenses" not in component], [])
+        self.assertIn(named["rustls"]["hashes"][0]["content"], (ROOT / "Cargo.lock").read_text())
+        edges = {entry["ref"]: entry["dependsOn"] for entry in sbom["dependencies"]}
+        self.assertIn(named["rustls"]["bom-ref"], edges[named["varve-tls"]["bom-ref"]])
+        reached = {ref for refs in edges.values() for ref in refs}
+        self.assertEqual(reached, {component["bom-ref"] for component in sbom["components"]})
+
     def test_debian_configuration_is_not_world_readable(self) -> None:
         assets = tomllib.loads((ROOT / "server/Cargo.toml").read_text())["package"]["metadata"]["deb"]["assets"]
         self.assertEqual([mode for _, path, mode in assets if path == "etc/default/varve"], ["600"])
