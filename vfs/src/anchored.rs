@@ -1,5 +1,6 @@
-//! Keeps relative paths pointing at the same files after the working directory changes.
+//! Keeps paths pointing at the same files after the working directory or a symbolic link changes.
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -24,52 +25,113 @@ pub fn anchor(fs: &DynFs, path: &Path) -> DynFs {
         Some(dir) => Arc::new(Anchored {
             inner: Arc::clone(fs),
             dir,
+            pin: None,
         }),
         None => Arc::clone(fs),
     }
+}
+
+/// Like [`anchor`], and binds the paths under the existing directory `dir` to that directory.
+///
+/// Symbolic links in `dir` are resolved once. If the directory is later moved or replaced, operations on those paths fail.
+/// A file system without a [working directory](Fs::working_dir) is returned unchanged.
+///
+/// # Errors
+/// The directory cannot be resolved.
+pub fn pin_dir(fs: &DynFs, dir: &Path) -> io::Result<DynFs> {
+    let Some(working_dir) = fs.working_dir() else {
+        return Ok(Arc::clone(fs));
+    };
+    let given = working_dir.join(dir);
+    let resolved = given.canonicalize()?;
+    let pin = Pin {
+        given,
+        identity: identity(&resolved)?,
+        _handle: std::fs::File::open(&resolved).ok(),
+        resolved,
+    };
+    Ok(Arc::new(Anchored {
+        inner: Arc::clone(fs),
+        dir: working_dir,
+        pin: Some(pin),
+    }))
+}
+
+fn identity(dir: &Path) -> io::Result<(u64, u64)> {
+    dir.metadata().map(|found| (found.dev(), found.ino()))
+}
+
+#[derive(Debug)]
+struct Pin {
+    given: PathBuf,
+    resolved: PathBuf,
+    identity: (u64, u64),
+    /// Keeps the inode number from being reused. A directory without read permission has none.
+    _handle: Option<std::fs::File>,
 }
 
 #[derive(Debug)]
 struct Anchored {
     inner: DynFs,
     dir: PathBuf,
+    pin: Option<Pin>,
+}
+
+impl Anchored {
+    fn resolve(&self, path: &Path) -> io::Result<PathBuf> {
+        let path = self.dir.join(path);
+        let Some(pin) = &self.pin else {
+            return Ok(path);
+        };
+        let Ok(rest) = path.strip_prefix(&pin.given) else {
+            return Ok(path);
+        };
+        match identity(&pin.resolved) {
+            Ok(found) if found == pin.identity => Ok(pin.resolved.join(rest)),
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => Err(io::Error::other(format!(
+                "{} was moved, replaced or deleted while it was open",
+                pin.resolved.display()
+            ))),
+        }
+    }
 }
 
 impl Fs for Anchored {
     fn open(&self, path: &Path, options: OpenOptions) -> io::Result<Box<dyn File>> {
-        self.inner.open(&self.dir.join(path), options)
+        self.inner.open(&self.resolve(path)?, options)
     }
 
     fn create_dir_all(&self, path: &Path, mode: u32) -> io::Result<()> {
-        self.inner.create_dir_all(&self.dir.join(path), mode)
+        self.inner.create_dir_all(&self.resolve(path)?, mode)
     }
 
     fn read_dir(&self, path: &Path) -> io::Result<Vec<String>> {
-        self.inner.read_dir(&self.dir.join(path))
+        self.inner.read_dir(&self.resolve(path)?)
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.inner.rename(&self.dir.join(from), &self.dir.join(to))
+        self.inner.rename(&self.resolve(from)?, &self.resolve(to)?)
     }
 
     fn hard_link(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.inner
-            .hard_link(&self.dir.join(from), &self.dir.join(to))
+            .hard_link(&self.resolve(from)?, &self.resolve(to)?)
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        self.inner.remove_file(&self.dir.join(path))
+        self.inner.remove_file(&self.resolve(path)?)
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.inner.remove_dir_all(&self.dir.join(path))
+        self.inner.remove_dir_all(&self.resolve(path)?)
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        self.inner.sync_dir(&self.dir.join(path))
+        self.inner.sync_dir(&self.resolve(path)?)
     }
 
     fn metadata(&self, path: &Path) -> io::Result<Metadata> {
-        self.inner.metadata(&self.dir.join(path))
+        self.inner.metadata(&self.resolve(path)?)
     }
 }

@@ -24,7 +24,7 @@ mod sim;
 mod uncached;
 
 pub use ahead::SyncAhead;
-pub use anchored::anchor;
+pub use anchored::{anchor, pin_dir};
 pub use fs::{DynFs, File, Fs, LockKind, Metadata, OpenOptions, parent_dir};
 pub use hint::{Hint, HintFile, open_hint, replace_hint};
 pub use hooked::{FileHooks, FsHooks, Hooked};

@@ -38,7 +38,7 @@ pub(super) fn beside_sidecars(file: &Path) -> Result<PathBuf> {
                 path: file.to_owned(),
                 reason: format!(
                     "{first} and {second} are one file, but each has a log (.wal) or checksums (.sums); \
-                     move the outdated ones away"
+                     keep one set, and note that a log can hold commits that the file lacks"
                 ),
             });
         }
@@ -55,7 +55,7 @@ fn owns(names: &[PathBuf], extension: &str) -> bool {
 }
 
 /// The target may be on a volume that is not mounted yet.
-fn reject_dangling(path: &Path) -> Result<()> {
+pub(super) fn reject_dangling(path: &Path) -> Result<()> {
     match (path.read_link(), path.try_exists()) {
         (Ok(target), Ok(false)) => Err(Error::Open {
             path: path.to_owned(),

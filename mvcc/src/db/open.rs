@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use varve_backend::{Engine, ErrorKind};
-use varve_vfs::{DynFs, OpenOptions, anchor, durable, parent_dir};
+use varve_vfs::{DynFs, OpenOptions, anchor, durable, parent_dir, pin_dir};
 
 use super::links;
 use super::log::Log;
@@ -77,6 +77,13 @@ pub(super) fn engine(options: &DbOptions, path: &Path) -> Result<Opened> {
     };
     // Only the real file system has symbolic links.
     if options.fs.working_dir().is_some() {
+        links::reject_dangling(path)?;
+        if !options.is_read_only && path.join(LSM_MANIFEST).is_symlink() {
+            return Err(open_error(
+                path,
+                "its `manifest` is a symbolic link; link the whole directory instead",
+            ));
+        }
         file = links::beside_sidecars(&file)?;
         if let (Ok(target), false) = (file.canonicalize(), options.is_read_only) {
             reject_member(fs, &target)?;
@@ -96,13 +103,16 @@ pub(super) fn engine(options: &DbOptions, path: &Path) -> Result<Opened> {
         }
         create_dir(fs, path)?;
     }
-    let (engine, log) =
-        open(fs, target, options.is_read_only, is_file).map_err(|error| match error.kind() {
+    let home = parent_dir(&file);
+    let pinned = pin_dir(&options.fs, &home).map_err(io_error("resolve", &home))?;
+    let (engine, log) = open(&pinned, target, options.is_read_only, is_file).map_err(|error| {
+        match error.kind() {
             ErrorKind::Locked { .. } => Error::Locked {
                 path: path.to_owned(),
             },
             _ => error.into(),
-        })?;
+        }
+    })?;
     if !is_file && !options.is_read_only {
         // Fails if another process created a database of the other engine at the same time.
         detect(fs, path)?;

@@ -59,3 +59,48 @@ fn a_link_does_not_hide_a_server() {
     symlink("node/member/snap/db", path("db")).unwrap();
     assert_rejected(dir.path(), "belongs to an etcd or Varve server");
 }
+
+#[test]
+fn an_open_database_never_writes_to_its_replacement() {
+    for engine in super::support::ENGINES {
+        for is_renamed in [false, true] {
+            let dir = tempfile::tempdir().unwrap();
+            let path = |name: &str| dir.path().join(name);
+            let open = |name: &str| Db::options().engine(engine).open(path(name)).unwrap();
+            for name in ["old", "new"] {
+                open(name).put("name", name).unwrap();
+            }
+            symlink("old", path("current")).unwrap();
+            let db = open("current");
+            if is_renamed {
+                std::fs::rename(path("old"), path("moved")).unwrap();
+                std::fs::rename(path("new"), path("old")).unwrap();
+            } else {
+                std::fs::rename(path("current"), path("moved")).unwrap();
+                symlink("new", path("current")).unwrap();
+            }
+            let is_written = db.put("later", "").is_ok();
+            assert!(!path("current/db.wal").exists());
+            let is_reclaimed = db
+                .put("large", vec![0; 5 << 20])
+                .and_then(|_| db.reclaim())
+                .is_ok();
+            assert!(is_renamed || is_written && is_reclaimed);
+            drop(db);
+            assert_eq!(
+                super::support::texts(open("current").range(..).unwrap()),
+                ["name=new"]
+            );
+            assert!(open("moved").contains_key("later").unwrap() || !is_written);
+        }
+    }
+}
+
+#[test]
+fn a_linked_manifest_is_rejected() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = Db::options().engine(varve_mvcc::EngineKind::Lsm);
+    drop(options.open(dir.path().join("data")).unwrap());
+    symlink("data/manifest", dir.path().join("manifest")).unwrap();
+    assert_rejected(dir.path(), "link the whole directory");
+}
