@@ -1,4 +1,4 @@
-//! Compares an unconfirmed database, from a peer or the archive, with the intact rows of the one that it would replace.
+//! Compares an unconfirmed database, from any source, with the intact rows of the one that it would replace.
 //!
 //! If they differ, nothing shows which one is wrong, and the copy would hide the difference from later comparisons.
 use std::cmp::Ordering;
@@ -29,7 +29,7 @@ pub(super) fn difference(old: &Database, file: &Path) -> Result<Option<String>, 
         other: &*other,
     };
     let progress = pair.compare(schema::META, schema::META_CONSISTENT_INDEX.as_bytes())?;
-    if let Some(row) = pair.differing_key_row(progress.is_some_and(Ordering::is_le))? {
+    if let Some(row) = pair.differing_key_row(progress)? {
         let revision = revision(&row).unwrap_or_default();
         return Ok(Some(format!("the write at revision {revision}")));
     }
@@ -76,7 +76,8 @@ impl Pair<'_> {
     }
 
     /// A revision never changes, but may be compacted or not reached yet.
-    fn differing_key_row(&self, is_as_far: bool) -> Result<Option<Bytes>, StartError> {
+    fn differing_key_row(&self, progress: Option<Ordering>) -> Result<Option<Bytes>, StartError> {
+        let is_as_far = progress.is_some_and(Ordering::is_le);
         let scheduled = schema::META_SCHEDULED_COMPACT.as_bytes();
         let at = |row: Option<Bytes>| row.and_then(|row| revision(&row));
         let newest = newest_revision(self.other)?;
@@ -91,7 +92,7 @@ impl Pair<'_> {
         // Releases of etcd differ in which tombstones a compaction keeps.
         let own_needs = |row: &[u8]| {
             own_compacted.is_some_and(|own| {
-                revision(row) <= own_newest.max(own)
+                (progress.is_some_and(Ordering::is_ge) || revision(row) <= own_newest.max(own))
                     && (own < revision(row) || own <= finished && is_put(row))
             })
         };

@@ -102,8 +102,15 @@ impl Repair<'_> {
             return self.replay(case, Base::Empty);
         }
         let check = || {
-            let reason = match cross_check::compare(&case.database, &self.scratch_database())? {
-                Verdict::Same => return Ok(()),
+            let rebuilt = self.scratch_database();
+            let reason = match cross_check::compare(&case.database, &rebuilt)? {
+                // Another release may have applied the same entries differently.
+                Verdict::Same => match difference(&case.database, &rebuilt)? {
+                    Some(what) => &format!(
+                        "its replay differs from the intact part of the database in {what}"
+                    ),
+                    None => return Ok(()),
+                },
                 Verdict::Unproven => {
                     "too little of the database is readable to compare it with the WAL"
                 }

@@ -289,6 +289,18 @@ fn a_restored_member_rebuilds_only_from_its_archive() {
     assert!(output.contains("archive: its database differs"), "{output}");
 }
 
+#[test]
+fn a_rebuild_from_the_wal_must_reproduce_the_roles() {
+    let mut group = cluster(1, &["--backend=btree"]);
+    group.ctl(&[0], &["put", "later", &"x".repeat(1500)]);
+    group.seats[0].stop();
+    let database = group.seats[0].data_dir.join("member/snap/db");
+    add_role_row(&database);
+    assert!(flip(&database) > 0);
+    let output = failed_start(&mut group, 0);
+    assert!(output.contains("part of the database in role"), "{output}");
+}
+
 fn add_role_row(database: &Path) {
     use varve_backend::{Batch, Engine as _};
     use varve_backend_btree::{BtreeEngine, BtreeOptions};
