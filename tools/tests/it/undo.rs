@@ -195,6 +195,11 @@ fn check_history_after_compaction(operator: &Operator) {
             "{run:?}"
         );
     }
+    operator.fails(
+        0,
+        "ctl history z --prefix",
+        "before revision 5 is compacted",
+    );
     let live = operator.ok("ctl history live");
     assert!(live.starts_with("revision 3: version 1"), "{live}");
     assert!(
@@ -537,6 +542,18 @@ fn undo_reads_a_compacted_revision_from_an_encrypted_archive() {
     other.ok(&format!("{undo} --apply --allow-other-cluster"));
     assert_eq!(other.contents("a"), original);
     assert_eq!(dir.join("tmp").read_dir().unwrap().count(), 0);
+
+    // A new cluster at the same address has the same ID.
+    let twin = Server::builder()
+        .temporary()
+        .flag("initial-advertise-peer-urls", server.peer_url());
+    let twin_server = twin.start().unwrap();
+    let twin = Operator::of(&twin_server);
+    twin.fails(1, &undo, "has not reached revision");
+    twin.fill("b/", 200);
+    twin.fails(1, &undo, "another history: the key");
+    twin.ok(&format!("ctl compaction {}", good + 2));
+    twin.fails(1, &undo, "another history: the key");
 }
 
 fn has_base(archive: &Path) -> bool {

@@ -77,6 +77,14 @@ impl History {
                 found.omitted
             ))?;
         }
+        if let Some(revision) = found
+            .compacted
+            .filter(|_| !found.events.is_empty() || context.form.format != Format::Simple)
+        {
+            tell(format_args!(
+                "History before revision {revision} is compacted."
+            ))?;
+        }
         let previous: Vec<_> = found
             .events
             .iter_mut()
@@ -201,7 +209,7 @@ fn changes(before: Option<&KeyValue>, pair: &KeyValue, colours: bool) -> String 
         written.expect("a String takes everything");
     }
     if out.is_empty() {
-        out.push_str("  (value unchanged)\n");
+        out.push_str(before.map_or("  (empty value)\n", |_| "  (value unchanged)\n"));
     }
     out
 }

@@ -3,6 +3,7 @@ mod archive;
 mod args;
 mod filter;
 mod follow_up;
+mod lineage;
 mod report;
 
 use std::os::unix::ffi::OsStrExt as _;

@@ -20,7 +20,7 @@ const QUIET_RESPONSES: usize = 3;
 /// Each compaction during the read restarts it.
 const ATTEMPTS: usize = 10;
 const PAGE_KEYS: i64 = 256;
-const OUTAGE_ADVICE: &str = "Note: --consistency s reads one member's history without a quorum, and \
+const OUTAGE_ADVICE: &str = "Note: --consistency s reads one member's history without a quorum, but a password login needs one; \
     `etcd-dump-db history` reads a data directory without logging in";
 
 #[derive(Debug)]

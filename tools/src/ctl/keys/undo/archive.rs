@@ -21,6 +21,7 @@ use varve_state::trial_restore;
 use varve_vfs::RealFs;
 
 use super::args::UndoArgs;
+use super::lineage::{self, Lineage};
 use crate::ctl::context::checked;
 use crate::ctl::failure::{Exit, Failure};
 use crate::ctl::output::{tell, text};
@@ -68,6 +69,8 @@ pub(super) async fn read(
         until: args.until_rev,
         cluster_id: format!("{:x}", header.unwrap_or_default().cluster_id),
         allow_other_cluster: args.allow_other_cluster,
+        client: client.clone(),
+        is_foreign: false,
         keys: keys.clone(),
         dir: scratch.0.clone(),
     };
@@ -116,18 +119,21 @@ struct Job {
     /// The live cluster's ID, formatted like the archive's.
     cluster_id: String,
     allow_other_cluster: bool,
+    client: Client,
+    /// Whether the archive is known to have another history than the cluster.
+    is_foreign: bool,
     keys: Selection,
     dir: PathBuf,
 }
 
 impl Job {
-    fn run(self) -> Result<Restored> {
+    fn run(mut self) -> Result<Restored> {
         let keys = self.key_file.as_deref().map(Keys::load).transpose()?;
         let archive = Archive::read(Repository::for_reading(&self.url)?.with_keys(keys))?;
         let chain = archive.plan(self.target, self.timeline.as_deref())?;
         let history = chain.history();
-        let is_foreign = history.cluster_id.as_ref() != Some(&self.cluster_id);
-        if is_foreign && !self.allow_other_cluster {
+        self.is_foreign = history.cluster_id.as_ref() != Some(&self.cluster_id);
+        if self.is_foreign && !self.allow_other_cluster {
             bail!(
                 "its cluster ID is {}, but the endpoints belong to cluster {}; check the URL and --endpoints, \
                  or add --allow-other-cluster",
@@ -158,12 +164,27 @@ impl Job {
             until,
             revision,
             timeline: history.name,
-            is_foreign,
+            is_foreign: self.is_foreign,
         })
     }
 
+    fn check_lineage(&mut self, store: &Store, revision: i64) -> Result<()> {
+        let check = lineage::check(&self.client, self.keys.range(), store, revision);
+        match tokio::runtime::Handle::current().block_on(check)? {
+            Lineage::Matches => {}
+            Lineage::Unknown => warn(&format!(
+                "the cluster has no readable key from revision {revision} left, so only its ID links it to the archive"
+            )),
+            Lineage::Differs(_) if self.allow_other_cluster => self.is_foreign = true,
+            Lineage::Differs(how) => bail!(
+                "it has the cluster's ID but another history: {how}; check the URL and --endpoints, or add --allow-other-cluster"
+            ),
+        }
+        Ok(())
+    }
+
     /// Returns the revision at the chain's target, and the selected keys at that revision.
-    fn replay(&self, mut chain: Chain) -> Result<(i64, Source)> {
+    fn replay(&mut self, mut chain: Chain) -> Result<(i64, Source)> {
         let dir = tempfile::tempdir_in(&self.dir)?;
         let recovered = trial_restore(&RealFs::shared(), &mut chain, dir.path(), &mut |_| {})?;
         for error in chain.skipped() {
@@ -172,7 +193,19 @@ impl Job {
         for warning in &recovered.warnings {
             warn(warning);
         }
-        let file = export(dir.path(), &self.keys).context("failed to copy the restored keys")?;
+        let database = Database::find(
+            &RealFs::shared(),
+            dir.path(),
+            None,
+            EngineOptions::for_quota(0),
+        )?;
+        let store = Store::open_engine(database.open()?)?;
+        if !self.is_foreign {
+            self.check_lineage(&store, recovered.position.revision)?;
+        }
+        let file =
+            export(&store, dir.path(), &self.keys).context("failed to copy the restored keys")?;
+        store.close()?;
         let mut file = BufReader::new(file);
         let pairs = std::iter::from_fn(move || read_pair(&mut file).transpose());
         Ok((recovered.position.revision, Source::pairs(pairs)))
@@ -180,9 +213,7 @@ impl Job {
 }
 
 /// Writes the selected key-value pairs in key order, each after its length, to an unlinked file.
-fn export(dir: &Path, keys: &Selection) -> Result<File> {
-    let database = Database::find(&RealFs::shared(), dir, None, EngineOptions::for_quota(0))?;
-    let store = Store::open_engine(database.open()?)?;
+fn export(store: &Store, dir: &Path, keys: &Selection) -> Result<File> {
     let mut file = BufWriter::new(tempfile::tempfile_in(dir)?);
     let range = keys.range();
     let mut options = RangeOptions {
@@ -204,7 +235,6 @@ fn export(dir: &Path, keys: &Selection) -> Result<File> {
         let last = KeyValue::decode(last.clone())?;
         options.key = [&last.key, &b"\0"[..]].concat().into();
     }
-    store.close()?;
     let mut file = file.into_inner()?;
     file.rewind()?;
     Ok(file)

@@ -74,7 +74,7 @@ pub(super) struct UndoArgs {
     /// $TMPDIR).
     #[arg(long, value_name = "DIR", requires = "archive")]
     pub(super) temp_dir: Option<PathBuf>,
-    /// Accept an archive with a different or unknown cluster ID. Its leases count as expired.
+    /// Accept an archive of another or an unknown cluster. Its leases count as expired.
     #[arg(long, requires = "archive")]
     pub(super) allow_other_cluster: bool,
 }
