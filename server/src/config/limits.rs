@@ -110,6 +110,12 @@ impl LimitLists {
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let unknown =
             |key| format!("expected user-rate-limit or prefix-quota, found the key {key:?}");
+        let lines = text
+            .lines()
+            .filter(|line| !line.trim().is_empty() && !line.starts_with('#'));
+        if lines.skip(1).any(|line| line.starts_with("---")) {
+            return Err("expected one YAML document, found `---`".to_owned());
+        }
         let read = settings::read(text.trim_start_matches('\u{feff}'))?;
         let stale = read.stale.into_iter().map(|(key, _)| key);
         if let Some(key) = stale.chain(read.unknown).next() {

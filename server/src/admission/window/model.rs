@@ -27,6 +27,7 @@ struct Write {
     arrived: Instant,
 }
 
+type Proposed = (Write, Permit, Instant, Option<WriteTimes>);
 type Waiter = Pin<Box<dyn Future<Output = (Write, Permit)>>>;
 
 pub(super) struct Cluster {
@@ -42,7 +43,7 @@ pub(super) struct Cluster {
     rng: fastrand::Rng,
     waiting: FuturesUnordered<Waiter>,
     /// By the time of their next step. They have no times until they reach the leader.
-    in_flight: BTreeMap<(Instant, u64), (Write, Permit, Instant, Option<WriteTimes>)>,
+    in_flight: BTreeMap<(Instant, u64), Proposed>,
     paused: Vec<(Instant, Permit)>,
     appended_bytes: u64,
     disk_free: Instant,
@@ -118,7 +119,7 @@ impl Cluster {
                             .insert((times.applied, id), (write, permit, proposed, Some(times)));
                     }
                     (_, (write, permit, _, Some(times))) => {
-                        self.end(write, permit, times, &mut outcome)
+                        self.end(write, permit, times, &mut outcome);
                     }
                 }
             }

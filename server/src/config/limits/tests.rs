@@ -153,3 +153,10 @@ fn a_limits_file_holds_only_limits_and_excludes_their_flags() {
     let error = parse_with(&["--limits-file=f", "--prefix-quota=a=1"], &[]).unwrap_err();
     assert!(error.to_string().contains("cannot be combined"), "{error}");
 }
+
+#[test]
+fn a_limits_file_has_one_document() {
+    let one = "# limits\n---\nuser-rate-limit: a=1\n";
+    assert!(LimitLists::parse(one).is_ok());
+    assert!(LimitLists::parse(&one.repeat(2)).is_err());
+}
