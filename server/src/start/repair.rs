@@ -14,6 +14,7 @@ mod donor_check;
 mod evidence;
 mod execute;
 mod explain;
+mod grants;
 mod identity;
 mod image;
 mod install;

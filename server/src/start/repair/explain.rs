@@ -136,6 +136,9 @@ impl Case {
         if reason == Reason::Database && self.flags.auto_repair && self.local.source.is_some() {
             text = format!("{text}; {}", self.override_advice());
         }
+        if details.contains(&std::io::Error::from(rustix::io::Errno::NOSPC).to_string()) {
+            text += "; first free disk space for a second copy of the database, and restart";
+        }
         (text, advice)
     }
 

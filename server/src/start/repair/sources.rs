@@ -12,6 +12,7 @@ use super::case::Case;
 use super::cross_check::{self, Verdict};
 use super::donor_check::difference;
 use super::evidence::{Db, Source};
+use super::grants;
 use super::image::Image;
 use super::survey::{Network, Reached, Response};
 use crate::member::copy;
@@ -101,16 +102,21 @@ impl Repair<'_> {
         if case.local.database == Db::Empty {
             return self.replay(case, Base::Empty);
         }
+        if grants::are_unverifiable(&case.database, &case.scan.entries) {
+            return Err("it has grants that etcd builds apply differently, and the stored roles are unreadable".into());
+        }
         let check = || {
             let rebuilt = self.scratch_database();
             let reason = match cross_check::compare(&case.database, &rebuilt)? {
                 // Another release may have applied the same entries differently.
-                Verdict::Same => match difference(&case.database, &rebuilt)? {
-                    Some(what) => &format!(
-                        "its replay differs from the intact part of the database in {what}"
-                    ),
-                    None => return Ok(()),
-                },
+                Verdict::Same => {
+                    return difference(&case.database, &rebuilt)?.map_or(Ok(()), |what| {
+                        Err(format!(
+                            "its replay differs from the intact part of the database in {what}"
+                        )
+                        .into())
+                    });
+                }
                 Verdict::Unproven => {
                     "too little of the database is readable to compare it with the WAL"
                 }

@@ -301,6 +301,19 @@ fn a_rebuild_from_the_wal_must_reproduce_the_roles() {
     assert!(output.contains("part of the database in role"), "{output}");
 }
 
+#[test]
+fn ambiguous_grants_are_not_replayed_over_unreadable_roles() {
+    let mut group = cluster(1, &["--backend=btree"]);
+    group.ctl(&[0], &["role", "add", "r"]);
+    for end in ["b", "c", "d", "e", "f", "g", "h", "c"] {
+        group.ctl(&[0], &["role", "grant-permission", "r", "read", "a", end]);
+    }
+    // The few keys share the root page with the roles.
+    stop_and_corrupt(&mut group, 0);
+    let output = failed_start(&mut group, 0);
+    assert!(output.contains("stored roles are unreadable"), "{output}");
+}
+
 fn add_role_row(database: &Path) {
     use varve_backend::{Batch, Engine as _};
     use varve_backend_btree::{BtreeEngine, BtreeOptions};
