@@ -2,6 +2,7 @@
 //!
 //! Every decision is local and comes before the proposal, so applying an entry never depends on it. ADR 20 has the
 //! design.
+mod baseline;
 mod contention;
 pub(crate) mod cost;
 mod fair;

@@ -1,18 +1,19 @@
 //! Computes the write window from the latency of writes. It has no clock and no shared state. ADR 20 has the reasoning.
 use std::time::Duration;
 
+use super::baseline::Baseline;
 use super::cost::{EXPRESS_WRITES, WRITTEN_BYTE};
 
 /// One put of 100 KB, or 150 small puts.
 const MIN_WINDOW: u64 = 1_000_000;
 /// The largest window that is granted before its effect has been seen: about 10 MB of values.
 const MAX_INITIAL_WINDOW: u64 = 128_000_000;
+/// The assumed speed of a cluster, about 40 MB/s.
+const NANOS_PER_COST: u64 = 2;
 /// The queuing delay that writes may cause while a light connection is active.
 pub(super) const CONTENDED_DELAY: Duration = Duration::from_millis(10);
 /// The same without one. It protects the clients of other members.
 const UNCONTENDED_DELAY: Duration = Duration::from_millis(150);
-/// Latency that survives this many halvings of the window is not caused by this member's queue.
-const FUTILE_CUTS: u32 = 6;
 /// Well below the request timeout, so that queued writes do not fail because of a pause.
 const MAX_PAUSE: Duration = Duration::from_secs(2);
 
@@ -42,28 +43,27 @@ pub(crate) struct LogState {
 #[derive(Debug)]
 pub(super) struct Policy {
     window: u64,
-    /// The estimated latency without a queue.
-    baseline: Duration,
+    baseline: Baseline,
+    /// The latency of the last round.
+    latency: Duration,
     /// Whether the last round used less than half of its window.
     is_idle: bool,
     /// The pause after an expensive write, as a multiple of its run time.
     pace: f64,
     /// The log at the end of the last round.
     log: LogState,
-    /// The number of consecutive cuts, and the lowest commit latency during them.
-    cuts: Option<(u32, Duration)>,
 }
 
 impl Policy {
     pub(super) fn new() -> Self {
         Self {
-            window: initial_window(Duration::ZERO),
-            baseline: Duration::ZERO,
+            window: initial_window(Baseline::default()),
+            baseline: Baseline::default(),
 
+            latency: Duration::ZERO,
             is_idle: true,
             pace: 0.0,
             log: LogState::default(),
-            cuts: None,
         }
     }
 
@@ -77,17 +77,15 @@ impl Policy {
         let was_idle = std::mem::replace(&mut self.is_idle, round.peak < self.window / 2);
         if before.leader != round.log.leader {
             // Unless the member was idle, the write may have waited for the election.
-            let is_clean = self.baseline.is_zero() || was_idle && round.length > 2 * round.latency;
+            let is_clean =
+                self.baseline.mean.is_zero() || was_idle && round.length > 2 * round.latency;
             let measured = round.commit_latency * u32::from(is_clean);
             // A former leader now needs two round trips. Later rounds correct an estimate that is too high.
-            (self.baseline, self.cuts) = (measured.max(2 * self.baseline), None);
+            self.baseline.mean = measured.max(2 * self.baseline.mean);
             self.window = initial_window(self.baseline);
             return;
         }
-        self.baseline = self.baseline.min(round.latency);
-        let target = target(self.baseline, round.is_contended);
         let used = self.window.min(round.peak);
-        let at_target = scale(used, target, round.latency);
         // Members have different targets. Half of an equal share keeps the one with the lowest from starving.
         let appended = round
             .log
@@ -95,17 +93,28 @@ impl Policy {
             .saturating_sub(before.appended_bytes);
         let shared = scale(appended * WRITTEN_BYTE, round.latency, round.length);
         let share = shared / u64::from(2 * round.log.members.max(1));
-        let wanted = if round.latency > target {
-            if share > (round.peak / 2).clamp(EXPRESS_WRITES / 2, 2 * EXPRESS_WRITES) {
-                // The log holds more than each member's express lane or one large write, so the queue is real.
-                self.cuts = None;
-            } else {
-                self.count_cut(round.commit_latency);
-            }
-            // This empties the queue, which also exposes a baseline that is too high.
-            at_target / 2
+        // No window limits the other members' express lanes, or their first write.
+        let unavoidable = (round.peak / 2).clamp(EXPRESS_WRITES / 2, 2 * EXPRESS_WRITES);
+        if used <= share.max(4 * MIN_WINDOW) && share <= unavoidable {
+            // One stall must not count for much.
+            let cap = 4 * target(self.baseline, true);
+            self.baseline.add_quiet(
+                round.latency.min(round.commit_latency).min(cap),
+                Duration::from_nanos(shared * NANOS_PER_COST),
+            );
         } else {
-            self.cuts = None;
+            self.baseline.add_loaded(round.latency);
+        }
+        let target = target(self.baseline, round.is_contended);
+        // A single slow round is more often a slow sync than a queue.
+        let lasting = round
+            .latency
+            .min(std::mem::replace(&mut self.latency, round.latency));
+        let wanted = if lasting > target {
+            // This empties the queue, which also exposes a baseline that is too high.
+            scale(used, target, lasting) / 2
+        } else {
+            let at_target = scale(used, target, round.latency);
             // Latency reacts a round late, so a full step would overshoot. The constant lets the members converge.
             let grown = used.midpoint(at_target).min(2 * used) + MIN_WINDOW / 2;
             if self.is_idle {
@@ -128,18 +137,8 @@ impl Policy {
         };
         // The next write needs the baseline to reach the state machine.
         ran.mul_f64(self.pace)
-            .saturating_sub(self.baseline)
+            .saturating_sub(self.baseline.mean)
             .min(MAX_PAUSE)
-    }
-
-    fn count_cut(&mut self, commit_latency: Duration) {
-        let (count, lowest) = self.cuts.take().unwrap_or((0, Duration::MAX));
-        let (count, lowest) = (count + 1, lowest.min(commit_latency));
-        if count < FUTILE_CUTS {
-            self.cuts = Some((count, lowest));
-        } else {
-            self.baseline = self.baseline.max(lowest);
-        }
     }
 }
 
@@ -148,17 +147,17 @@ fn scale(cost: u64, numerator: Duration, denominator: Duration) -> u64 {
     u64::try_from(scaled).unwrap_or(u64::MAX)
 }
 
-fn target(baseline: Duration, is_contended: bool) -> Duration {
+fn target(baseline: Baseline, is_contended: bool) -> Duration {
     let delay = if is_contended {
         CONTENDED_DELAY
     } else {
         UNCONTENDED_DELAY
     };
-    baseline * 3 / 2 + delay
+    baseline.limit() + delay
 }
 
-/// What a cluster handles within the target at about 40 MB/s, so that a burst on a long link needs no slow start.
-fn initial_window(baseline: Duration) -> u64 {
-    let cost = u64::try_from(target(baseline, true).as_nanos() / 2);
+/// What a cluster handles within the target, so that a burst on a long link needs no slow start.
+fn initial_window(baseline: Baseline) -> u64 {
+    let cost = u64::try_from(target(baseline, true).as_nanos() / u128::from(NANOS_PER_COST));
     cost.unwrap_or(u64::MAX).min(MAX_INITIAL_WINDOW)
 }

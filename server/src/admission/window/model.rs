@@ -34,6 +34,10 @@ pub(super) struct Cluster {
     pub(super) round_trip: Duration,
     pub(super) leader: usize,
     pub(super) megabytes_per_second: u64,
+    /// The duration of an fsync in milliseconds. A write waits for the running one, and shares the next.
+    pub(super) sync_ms: fn(&mut fastrand::Rng) -> u64,
+    /// The start and the end of the latest fsync.
+    sync: (Instant, Instant),
     /// What the heavy client sends.
     pub(super) demand: Demand,
     /// The members that get a small write every 50 ms.
@@ -74,6 +78,8 @@ impl Cluster {
         Self {
             round_trip: Duration::from_millis(round_trip_ms),
             leader: 0,
+            sync_ms: |_| 0,
+            sync: (now, now),
             megabytes_per_second: 50,
             demand: Demand::write(100_000),
             light: 0..members,
@@ -185,7 +191,14 @@ impl Cluster {
         self.appended_bytes += demand.written_bytes;
         let transfer = demand.written_bytes * self.rng.u64(500..1500) / self.megabytes_per_second;
         self.disk_free = self.disk_free.max(at) + Duration::from_nanos(transfer);
-        let committed = self.disk_free + TICK + self.round_trip;
+        if self.disk_free > self.sync.0 {
+            let start = self.sync.1.max(self.disk_free);
+            self.sync = (
+                start,
+                start + Duration::from_millis((self.sync_ms)(&mut self.rng)),
+            );
+        }
+        let committed = self.sync.1 + TICK + self.round_trip;
         self.apply_free = self.apply_free.max(committed) + run_time(demand);
         WriteTimes {
             proposed,

@@ -51,8 +51,9 @@ fn a_flood_of_all_members_leaves_a_short_queue_that_does_not_drift() {
 
 #[test]
 fn slow_and_fast_disks_are_filled() {
-    for speed in [5, 400] {
-        check(3, 250, |cluster| {
+    // A log of about 2.5 MB counts as nearly empty.
+    for (speed, allowance) in [(5, 550), (400, 50)] {
+        check(3, allowance, |cluster| {
             cluster.megabytes_per_second = speed;
             flood_all(cluster, usize::try_from(speed * 6).unwrap());
             cluster.run(5);
@@ -82,8 +83,9 @@ fn a_former_leader_is_as_fast_as_any_follower() {
 
 #[test]
 fn the_window_follows_a_network_that_changes_under_load() {
-    for before in [0, 150] {
-        check(3, 100, |cluster| {
+    // A baseline that is too high falls only as far as the cuts drain the queue.
+    for (before, allowance) in [(0, 50), (150, 300)] {
+        check(3, allowance, |cluster| {
             let after = std::mem::replace(&mut cluster.round_trip, Duration::from_millis(before));
             flood_all(cluster, 200);
             cluster.run(10);
@@ -134,12 +136,15 @@ fn the_member_with_the_light_client_is_not_starved_by_the_others() {
 
 #[test]
 fn the_members_expensive_writes_do_not_pile_up() {
-    check(3, 250, |cluster| {
+    let scenario = |cluster: &mut Cluster| {
         cluster.demand = Demand::read(100_000, 0);
         flood_all(cluster, 21);
         cluster.run(5);
         cluster.run(30)
-    });
+    };
+    check(3, 400, scenario);
+    // Each runs for 120 ms.
+    assert!(scenario(&mut Cluster::new(3, 0, true)).light_p99() < 240);
 }
 
 #[test]
@@ -152,5 +157,23 @@ fn an_idle_cluster_adds_no_wait() {
             cluster.run(5).heavy
         });
         assert_eq!(fair, none);
+    }
+}
+
+#[test]
+fn slow_and_uneven_syncs_are_not_mistaken_for_a_queue() {
+    let disks: [fn(&mut fastrand::Rng) -> u64; 4] = [
+        |_| 10,
+        |_| 40,
+        |rng| rng.u64(..120),
+        |rng| 100 * rng.u64(..2),
+    ];
+    for sync_ms in disks {
+        check(3, 300, |cluster| {
+            cluster.sync_ms = sync_ms;
+            cluster.flood(0, 30);
+            cluster.run(5);
+            cluster.run(60)
+        });
     }
 }
