@@ -2,7 +2,7 @@
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use crate::fs::{DynFs, File, Fs, Metadata, OpenOptions};
 
@@ -34,22 +34,25 @@ pub fn anchor(fs: &DynFs, path: &Path) -> DynFs {
 /// Like [`anchor`], and binds the paths under the existing directory `dir` to that directory.
 ///
 /// Symbolic links in `dir` are resolved once. If the directory is later moved or replaced, operations on those paths fail.
+/// The same holds for its file `marker`, such as a lock file, from the first operation at which that exists.
+/// Keep the marker open, so that its inode number is not reused.
 /// A file system without a [working directory](Fs::working_dir) is returned unchanged.
 ///
 /// # Errors
 /// The directory cannot be resolved.
-pub fn pin_dir(fs: &DynFs, dir: &Path) -> io::Result<DynFs> {
+pub fn pin_dir(fs: &DynFs, dir: &Path, marker: &std::ffi::OsStr) -> io::Result<DynFs> {
     let Some(working_dir) = fs.working_dir() else {
         return Ok(Arc::clone(fs));
     };
     let given = working_dir.join(dir);
     let resolved = given.canonicalize()?;
+    let watched = [resolved.clone(), resolved.join(marker)].map(|path| (path, OnceLock::new()));
     let pin = Pin {
         given,
-        identity: identity(&resolved)?,
-        _handle: std::fs::File::open(&resolved).ok(),
         resolved,
+        watched,
     };
+    pin.check()?;
     Ok(Arc::new(Anchored {
         inner: Arc::clone(fs),
         dir: working_dir,
@@ -57,17 +60,31 @@ pub fn pin_dir(fs: &DynFs, dir: &Path) -> io::Result<DynFs> {
     }))
 }
 
-fn identity(dir: &Path) -> io::Result<(u64, u64)> {
-    dir.metadata().map(|found| (found.dev(), found.ino()))
-}
-
 #[derive(Debug)]
 struct Pin {
     given: PathBuf,
     resolved: PathBuf,
-    identity: (u64, u64),
-    /// Keeps the inode number from being reused. A directory without read permission has none.
-    _handle: Option<std::fs::File>,
+    /// With their device and inode numbers.
+    watched: [(PathBuf, OnceLock<(u64, u64)>); 2],
+}
+
+impl Pin {
+    fn check(&self) -> io::Result<()> {
+        for (path, known) in &self.watched {
+            let is_same = match path.metadata().map(|found| (found.dev(), found.ino())) {
+                Ok(found) => *known.get_or_init(|| found) == found,
+                Err(error) if error.kind() == io::ErrorKind::NotFound => known.get().is_none(),
+                Err(error) => return Err(error),
+            };
+            if !is_same {
+                let path = path.display();
+                return Err(io::Error::other(format!(
+                    "{path} was moved, replaced or deleted while it was open"
+                )));
+            }
+        }
+        Ok(())
+    }
 }
 
 #[derive(Debug)]
@@ -86,14 +103,7 @@ impl Anchored {
         let Ok(rest) = path.strip_prefix(&pin.given) else {
             return Ok(path);
         };
-        match identity(&pin.resolved) {
-            Ok(found) if found == pin.identity => Ok(pin.resolved.join(rest)),
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => Err(io::Error::other(format!(
-                "{} was moved, replaced or deleted while it was open",
-                pin.resolved.display()
-            ))),
-        }
+        pin.check().map(|()| pin.resolved.join(rest))
     }
 }
 

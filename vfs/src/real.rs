@@ -137,7 +137,8 @@ impl File for RealFile {
 
 impl Fs for RealFs {
     fn working_dir(&self) -> Option<std::path::PathBuf> {
-        std::env::current_dir().ok()
+        // If it was deleted, relative paths stay as they are.
+        Some(std::env::current_dir().unwrap_or_default())
     }
 
     fn open(&self, path: &Path, options: OpenOptions) -> io::Result<Box<dyn File>> {

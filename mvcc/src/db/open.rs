@@ -22,6 +22,7 @@ use crate::error::{Error, Result};
 
 const BTREE_FILE: &str = "db";
 const COPY_BYTES: usize = 256 << 10;
+const LSM_LOCK: &str = "lock";
 const LSM_MANIFEST: &str = "manifest";
 /// Subdirectories of a server's data directory and of its `member/snap`.
 const SERVER_DIRS: [&str; 2] = ["member", "lsm"];
@@ -104,7 +105,11 @@ pub(super) fn engine(options: &DbOptions, path: &Path) -> Result<Opened> {
         create_dir(fs, path)?;
     }
     let home = parent_dir(&file);
-    let pinned = pin_dir(&options.fs, &home).map_err(io_error("resolve", &home))?;
+    let locked = file
+        .file_name()
+        .filter(|_| kind == EngineKind::Btree)
+        .unwrap_or(LSM_LOCK.as_ref());
+    let pinned = pin_dir(&options.fs, &home, locked).map_err(io_error("resolve", &home))?;
     let (engine, log) = open(&pinned, target, options.is_read_only, is_file).map_err(|error| {
         match error.kind() {
             ErrorKind::Locked { .. } => Error::Locked {
@@ -271,8 +276,11 @@ impl Location {
 
     /// Copies the engine's newest commit. Any engine but LSM becomes a B+tree.
     pub(super) fn backup(&self, engine: &dyn Engine, to: &Path) -> Result<()> {
-        // The engine resolves relative paths against the directory in which it was opened.
-        let to = &self.fs.working_dir().unwrap_or_default().join(to);
+        // The engine resolves relative paths and links as they were when it was opened.
+        let to = &self
+            .fs
+            .working_dir()
+            .map_or_else(|| to.to_owned(), |dir| links::resolve_parent(dir.join(to)));
         reject_member(&self.fs, to)?;
         if self.is_lsm {
             return Ok(engine.checkpoint(to).map(drop)?);

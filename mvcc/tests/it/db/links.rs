@@ -104,3 +104,18 @@ fn a_linked_manifest_is_rejected() {
     symlink("data/manifest", dir.path().join("manifest")).unwrap();
     assert_rejected(dir.path(), "link the whole directory");
 }
+
+#[test]
+fn a_handle_leaves_a_new_database_in_its_emptied_directory_alone() {
+    let dir = tempfile::tempdir().unwrap();
+    let old = Db::open(dir.path()).unwrap();
+    old.put("k", "old").unwrap();
+    std::fs::remove_dir_all(dir.path().join("db.wal")).unwrap();
+    for entry in dir.path().read_dir().unwrap() {
+        std::fs::remove_file(entry.unwrap().path()).unwrap();
+    }
+    let new = Db::open(dir.path()).unwrap();
+    new.put("k", "new").unwrap();
+    assert!(old.close().is_err());
+    assert!(dir.path().join("db.wal").exists());
+}
