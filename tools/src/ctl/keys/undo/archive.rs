@@ -173,11 +173,12 @@ impl Job {
         match tokio::runtime::Handle::current().block_on(check)? {
             Lineage::Matches => {}
             Lineage::Unknown => warn(&format!(
-                "the cluster has no readable key from revision {revision} left, so only its ID links it to the archive"
+                "the cluster has no readable value from revision {revision} left, so only its ID links it to the archive"
             )),
             Lineage::Differs(_) if self.allow_other_cluster => self.is_foreign = true,
             Lineage::Differs(how) => bail!(
-                "it has the cluster's ID but another history: {how}; check the URL and --endpoints, or add --allow-other-cluster"
+                "it has the cluster's ID but another history: {how}; check the URL and --endpoints, \
+                 or add --allow-other-cluster if the cluster was restored since"
             ),
         }
         Ok(())

@@ -13,7 +13,7 @@ const SAMPLE_KEYS: i64 = 64;
 pub(super) enum Lineage {
     Matches,
     Differs(String),
-    /// The cluster has no readable key from that time.
+    /// The cluster has no readable value from that time.
     Unknown,
 }
 
@@ -65,7 +65,10 @@ pub(super) async fn check(
                     "the key {key} differs at revision {revision}"
                 )));
             }
-            lineage = Lineage::Matches;
+            // Clusters that were set up alike have the same create revisions.
+            if pair.mod_revision <= revision {
+                lineage = Lineage::Matches;
+            }
         }
     }
     Ok(lineage)
