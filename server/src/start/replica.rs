@@ -23,7 +23,7 @@ use varve_state::data_dir::DataDir;
 use varve_state::database::Database;
 use varve_v2store::Store as V2Store;
 
-use crate::config::{Config, EngineKind};
+use crate::config::{CompatVersion, Config, EngineKind};
 use crate::member::digest::Pins;
 use crate::member::events::AppliedObserver;
 use crate::observe::metrics::Metrics;
@@ -209,10 +209,18 @@ fn membership(
         None => Cluster::from_v2(v2, boot.cluster_id, boot.node_id).map_err(|e| bad_v2(&e))?,
     };
     cluster.max_learners = config.max_learners;
-    if let Some(version) = cluster.version() {
+    let view = store.backend().view();
+    let check = |compat, version: &str| {
         let other = |e: Fatal| StartError::Other(e.to_string());
-        let downgrade = Downgrade::load(&store.backend().view()).map_err(other)?;
-        check_cluster_version(config.compat, version, &downgrade).map_err(|e| other(e.into()))?;
+        let downgrade = Downgrade::load(&view).map_err(other)?;
+        check_cluster_version(compat, version, &downgrade).map_err(|e| other(e.into()))
+    };
+    if let Some(version) = cluster.version() {
+        check(config.compat, version)?;
+    } else if let Some(version) = view.get(schema::CLUSTER, b"clusterVersion")? {
+        // Otherwise only the replay would detect an unsupported release, and preflight does not replay.
+        let [.., newest] = CompatVersion::ALL;
+        check(newest, &String::from_utf8_lossy(&version))?;
     }
     Ok((v2_is_authority, Arc::new(RwLock::new(cluster))))
 }

@@ -8,7 +8,8 @@ use std::time::SystemTime;
 
 use crate::certificates::Authority;
 use crate::cluster::group::{Group, etcd, etcd_34, etcd_36, etcd_37, varve, wait_for};
-use crate::harness::{Program, scratch};
+use crate::golden;
+use crate::harness::{Member, Program, scratch};
 
 fn command() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_varve"));
@@ -102,6 +103,28 @@ fn every_etcd_release_passes_and_is_not_modified() {
         (etcd_37(), "3.7"),
     ] {
         passes_and_changes_nothing(program.unwrap(), "--max-wals=2", version);
+    }
+}
+
+#[test]
+#[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]
+fn preflight_and_the_server_call_etcd_3_8_data_unsupported() {
+    const CAUSE: &str = "etcd 3.8.0 data is unsupported: Varve supports etcd 3.4 to 3.7";
+    for (sample, flag) in [
+        ("basic", "--pre-vote"),
+        ("kill9", "--compat-version=3.7"),
+        ("snap10", "--compat-version=3.5"),
+    ] {
+        let dir = scratch();
+        let mut member = Member::new(dir.path()).in_etcds_file();
+        member.data_dir = golden::unpack(&format!("{sample}-3.8.0-alpha.0"), dir.path()).unwrap();
+        member.program.flags = vec![flag.to_owned()];
+        let mut check = command();
+        check.args(member.command().get_args()).arg("--offline");
+        for output in [expect(&mut check, 1, CAUSE), member.start_refused().output] {
+            assert!(output.contains(CAUSE), "{sample}: {output}");
+            assert!(!output.contains("newer --compat-version"), "{output}");
+        }
     }
 }
 

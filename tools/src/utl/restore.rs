@@ -1,6 +1,13 @@
 //! `snapshot restore`: a new cluster that begins with what a snapshot holds.
-use anyhow::Result;
-use varve_state::{Changes, MemberPlace, create};
+use std::path::Path;
+
+use anyhow::{Context as _, Result};
+use varve_backend::Engine as _;
+use varve_backend_btree::{BtreeEngine, BtreeOptions};
+use varve_mvcc::schema;
+use varve_state::apply::compat::check_cluster_version;
+use varve_state::apply::downgrade::Downgrade;
+use varve_state::{Changes, CompatVersion, MemberPlace, create};
 use varve_vfs::RealFs;
 
 use super::args::{Restore, one_file};
@@ -26,7 +33,6 @@ pub(super) fn run(args: &Restore, console: &mut Console<'_>) -> Result<()> {
     place.check_is_empty(&fs)?;
     create(&fs, &place, &identity, changes, |database| {
         if let Some(engine) = source.lsm()? {
-            use varve_backend::Engine as _;
             let mut progress = console.progress(engine.sizes().in_use_bytes);
             return image::export(&fs, &source, database, &mut progress);
         }
@@ -35,9 +41,33 @@ pub(super) fn run(args: &Restore, console: &mut Console<'_>) -> Result<()> {
         let trusted = args.skip_hash_check;
         image::copy_file(&fs, &source.path, database, trusted, &mut progress)
     })?;
+    // Only a warning, because the etcd release that saved the snapshot can use the directory.
+    if let Err(error) = check_version(&data_dir.join("member/snap/db")) {
+        console.warn(&format_args!("{error:#}"))?;
+    }
     console.note(&format_args!(
         "restored {} to {}",
         source.path.display(),
         data_dir.display()
     ))
+}
+
+/// Fails if the database is from a newer etcd release than Varve supports.
+fn check_version(database: &Path) -> Result<()> {
+    let options = BtreeOptions {
+        read_only: true,
+        ..BtreeOptions::default()
+    };
+    let version = BtreeEngine::open(RealFs::shared(), database, options)
+        .and_then(|engine| engine.snapshot()?.get(schema::CLUSTER, b"clusterVersion"))
+        .context("failed to read the cluster version")?;
+    if let Some(version) = version {
+        let [.., newest] = CompatVersion::ALL;
+        check_cluster_version(
+            newest,
+            &String::from_utf8_lossy(&version),
+            &Downgrade::default(),
+        )?;
+    }
+    Ok(())
 }

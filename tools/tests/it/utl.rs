@@ -72,6 +72,8 @@ fn a_restored_directory_is_what_etcdutl_makes() {
         }
         let Run { code, err, .. } = varveutl(scratch.path(), &args);
         assert_eq!(code, Some(0), "{name}: {err}");
+        let warns = err.contains("warning: etcd 3.8.0 data is unsupported");
+        assert_eq!(warns, name.contains("3.8"), "{name}: {err}");
         let ours = scratch.path().join("new");
 
         let (mut found, mut expected) = (content(&ours), content(theirs));

@@ -1,16 +1,34 @@
 //! What the declared etcd version means for the data directory.
+use std::fmt;
+
 use super::downgrade::Downgrade;
 use crate::compat_version::CompatVersion;
 
 /// The cluster runs a newer version than this member declares.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "the cluster is at version {cluster}, but this member runs as etcd {own}; start it with a newer \
-     --compat-version, or downgrade the cluster first (etcdctl downgrade enable)"
-)]
 pub struct TooOld {
     cluster: String,
     own: &'static str,
+}
+
+impl fmt::Display for TooOld {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { cluster, own } = self;
+        let [oldest, .., newest] = CompatVersion::ALL;
+        if minor(cluster) > minor(newest.cluster_version()) {
+            write!(
+                f,
+                "etcd {cluster} data is unsupported: Varve supports etcd {oldest} to {newest}; run the cluster with \
+                 etcd and downgrade it to {newest} first (etcdctl downgrade enable)"
+            )
+        } else {
+            write!(
+                f,
+                "the cluster is at version {cluster}, but this member runs as etcd {own}; start it with a newer \
+                 --compat-version, or downgrade the cluster first (etcdctl downgrade enable)"
+            )
+        }
+    }
 }
 
 /// Whether `.snap` files carry the live v2 store (3.5) or one made from the members (3.6).
