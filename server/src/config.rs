@@ -35,6 +35,7 @@ mod known;
 mod limits;
 pub(crate) mod log_text;
 mod proxy_variables;
+mod size;
 mod tls;
 mod traces;
 mod url_list;

@@ -6,6 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error as _;
+use std::iter::Peekable;
+use std::slice::Iter;
 
 use clap::error::ContextKind;
 use clap::{ArgAction, Command, CommandFactory};
@@ -82,7 +84,7 @@ pub(crate) fn typed(args: &[String]) -> Typed {
         given: BTreeSet::new(),
         not_yet: None,
     };
-    let mut rest = args.iter();
+    let mut rest = args.iter().peekable();
     while let Some(arg) = rest.next() {
         match typed.read(&table, arg, &mut rest) {
             Ok(End::All) => {}
@@ -101,11 +103,11 @@ pub(crate) fn typed(args: &[String]) -> Typed {
 
 impl Typed {
     /// Reads one argument and the value behind it.
-    fn read<'a>(
+    fn read(
         &mut self,
         table: &BTreeMap<String, Known>,
         arg: &str,
-        rest: &mut impl Iterator<Item = &'a String>,
+        rest: &mut Peekable<Iter<'_, String>>,
     ) -> Result<End, ConfigError> {
         let Some(body) = arg.strip_prefix("--").or_else(|| arg.strip_prefix('-')) else {
             return Err(stray(arg));
@@ -147,6 +149,10 @@ impl Typed {
         };
         let value = match value {
             Some(value) => value.to_owned(),
+            // Its value is optional, but it is not one of Go's booleans.
+            None if name == "console" => rest
+                .next_if(|next| !next.starts_with('-'))
+                .map_or_else(|| "true".to_owned(), String::clone),
             None if boolean => "true".to_owned(),
             None => rest
                 .next()

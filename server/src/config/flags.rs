@@ -16,6 +16,7 @@ use super::error::ConfigError;
 use super::gates::check_gates;
 use super::http_proxy::HttpProxyFlags;
 use super::limits::LimitFlags;
+use super::size::{parse_bytes, parse_signed_bytes};
 use super::url_list::UrlList;
 
 /// Raw values of the command line and the environment.
@@ -104,8 +105,9 @@ pub(crate) struct Flags {
     /// Maximum number of snapshot files to retain; 0 = unlimited (default 5)
     #[arg(long, value_parser = parse_uint::<usize>, value_name = "N", help_heading = "Member")]
     pub max_snapshots: Option<usize>,
-    /// Database size that raises the NOSPACE alarm and blocks writes; 0 = 2 GiB, negative = unlimited (default 0)
-    #[arg(long, value_parser = parse_int, value_name = "BYTES", help_heading = "Member")]
+    /// Database size that raises the NOSPACE alarm and blocks writes, in bytes or with a unit (8GiB); 0 = 2 GiB,
+    /// negative = unlimited (default 0)
+    #[arg(long, value_parser = parse_signed_bytes, value_name = "SIZE", help_heading = "Member")]
     pub quota_backend_bytes: Option<i64>,
     /// Freelist type of the btree engine: map or array (default map)
     #[arg(
@@ -147,7 +149,7 @@ pub(crate) struct Flags {
     pub archive_keep: Option<Duration>,
     /// Archive size above which the oldest files are deleted early. The newest base snapshot is always kept; 0 =
     /// unlimited (default 0)
-    #[arg(long, value_parser = parse_uint::<u64>, value_name = "BYTES", help_heading = "Member")]
+    #[arg(long, value_parser = parse_bytes::<u64>, value_name = "SIZE", help_heading = "Member")]
     pub archive_max_bytes: Option<u64>,
     /// Encrypt the archive with the first age secret key in this file (see varveutl archive keygen). Without it, the
     /// archive contains all keys, values and auth tokens in plain text
@@ -166,17 +168,17 @@ pub(crate) struct Flags {
     pub disable_actions: Option<String>,
     /// Bytes per second at which the database is read back and verified in the background. 0 disables this and the hash
     /// comparison with peers (default 4194304)
-    #[arg(long, value_parser = parse_uint::<u64>, value_name = "BYTES", help_heading = "Member")]
+    #[arg(long, value_parser = parse_bytes::<u64>, value_name = "SIZE", help_heading = "Member")]
     pub scrub_rate: Option<u64>,
     /// Maximum number of operations in a transaction (default 128)
     #[arg(long, value_parser = parse_uint::<usize>, value_name = "N", help_heading = "Member")]
     pub max_txn_ops: Option<usize>,
     /// Maximum client request size (default 1572864)
-    #[arg(long, value_parser = parse_uint::<usize>, value_name = "BYTES", help_heading = "Member")]
+    #[arg(long, value_parser = parse_bytes::<usize>, value_name = "SIZE", help_heading = "Member")]
     pub max_request_bytes: Option<usize>,
     /// Memory limit for in-flight requests and unsent responses across all client connections. Above it, requests wait
     /// (default: a quarter of the cgroup's memory limit, at most 536870912)
-    #[arg(long, value_parser = parse_uint::<usize>, value_name = "BYTES", help_heading = "Member")]
+    #[arg(long, value_parser = parse_bytes::<usize>, value_name = "SIZE", help_heading = "Member")]
     pub max_in_flight_bytes: Option<usize>,
     /// Maximum number of concurrent streams per client connection (default 4294967295)
     #[arg(

@@ -7,6 +7,7 @@ use varve_syntax::{parse_bool, parse_days, parse_digits, parse_uint};
 
 use super::error::ConfigError;
 use super::file::settings::{self, Setting};
+use super::size::parse_size;
 
 const DEFAULT_AUDIT_LOG_BYTES: u64 = 100 << 20;
 const DEFAULT_AUDIT_LOG_FILES: usize = 5;
@@ -16,19 +17,6 @@ const DEFAULT_IN_FLIGHT_BYTES: usize = 512 << 20;
 const MIN_IN_FLIGHT_BYTES: usize = 1 << 20;
 /// Client traffic may use one part in this many of the cgroup's memory. The index and the Raft log need the rest.
 const IN_FLIGHT_SHARE: u64 = 4;
-
-const SIZE_UNITS: [(&str, u64); 10] = [
-    ("", 1),
-    ("B", 1),
-    ("KiB", 1 << 10),
-    ("MiB", 1 << 20),
-    ("GiB", 1 << 30),
-    ("TiB", 1 << 40),
-    ("KB", 1_000),
-    ("MB", 1_000_000),
-    ("GB", 1_000_000_000),
-    ("TB", 1_000_000_000_000),
-];
 
 /// The flags, as clap reads them.
 #[derive(clap::Args, Clone, Debug, Default)]
@@ -266,24 +254,6 @@ fn parse_rates(text: &str) -> Result<Pairs<u32>, String> {
 
 fn parse_quotas(text: &str) -> Result<Pairs<u64>, String> {
     parse_pairs(text, "PREFIX=SIZE", parse_size)
-}
-
-/// Parses a positive size such as `4096`, `100MiB` or `2GB`.
-fn parse_size(text: &str) -> Result<u64, String> {
-    let unit = text.trim_start_matches(|c: char| c.is_ascii_digit());
-    let number = parse_digits::<u64>(&text[..text.len() - unit.len()], 10);
-    let factor = SIZE_UNITS
-        .iter()
-        .find(|(name, _)| name.eq_ignore_ascii_case(unit));
-    match (number, factor) {
-        (Some(0), Some(_)) => Err("the size must be greater than 0".to_owned()),
-        (Some(number), Some((_, factor))) => number
-            .checked_mul(*factor)
-            .ok_or_else(|| format!("the size {text} is too large")),
-        _ => Err(format!(
-            "expected a whole number of bytes, or a size such as 512KiB, 100MiB or 2GB, found {text:?}"
-        )),
-    }
 }
 
 fn parse_file_count(text: &str) -> Result<usize, String> {

@@ -90,6 +90,61 @@ fn stale_and_colliding_variables_are_ignored_with_a_warning() {
 }
 
 #[test]
+fn the_console_mode_may_be_a_separate_argument_or_a_yaml_boolean() {
+    for mode in ["write", "read", "true", "false"] {
+        let expected = config(&format!("--console={mode}")).console;
+        assert_eq!(config(&format!("--console {mode}")).console, expected);
+        assert_eq!(from_file(format!("console: {mode}")).console, expected);
+    }
+    let bare = config("--console --name a");
+    assert_eq!(bare.console, config("--console=true").console);
+    assert_eq!(bare.name, "a");
+    let error = parse("--console rw").unwrap_err().to_string();
+    assert!(error.contains("expected true, write or false"), "{error}");
+    // As in etcd.
+    assert!(parse("--enable-pprof false").is_err());
+}
+
+#[test]
+fn sizes_accept_units_and_etcds_integers() {
+    for (text, bytes) in [
+        ("8GiB", Some(8 << 30)),
+        ("2GB", Some(2_000_000_000)),
+        ("0x1B", Some(27)),
+        ("-1", None),
+    ] {
+        for config in [
+            config(&format!("--quota-backend-bytes {text}")),
+            config(&format!("ETCD_QUOTA_BACKEND_BYTES={text}")),
+            from_file(format!("quota-backend-bytes: {text}")),
+        ] {
+            assert_eq!(config.quota_backend_bytes, bytes, "{text}");
+        }
+    }
+    for (text, cause) in [
+        ("08", "expected a number"),
+        ("8G", "a size such as"),
+        ("-1GiB", "a size such as"),
+        ("8388608TiB", "too large"),
+    ] {
+        let error = parse(&format!("--quota-backend-bytes={text}")).unwrap_err();
+        assert!(error.to_string().contains(cause), "{error}");
+    }
+    for flag in [
+        "max-request-bytes",
+        "max-in-flight-bytes",
+        "archive-max-bytes",
+    ] {
+        let configs = |size| {
+            let typed = config(&format!("--archive=file:///a --{flag}={size}"));
+            let file = from_file(format!("archive: file:///a\n{flag}: {size}"));
+            format!("{typed:?} {file:?}")
+        };
+        assert_eq!(configs("64MiB"), configs("67108864"), "{flag}");
+    }
+}
+
+#[test]
 fn the_retention_period_accepts_days() {
     let line = |keep| format!("--archive=file:///a --archive-keep={keep}");
     for (keep, hours) in [

@@ -44,6 +44,8 @@ enum Kind {
     Duration,
     /// Text such as `100MiB`, or a number of bytes.
     Size,
+    /// A boolean, or the name of a mode.
+    Mode,
     /// Keys of its own.
     Block,
 }
@@ -65,7 +67,6 @@ const NAMED_AS_FLAGS: &[(Kind, &[&str])] = &[
             "backend",
             "backend-bbolt-freelist-type",
             "compat-version",
-            "console",
             "cors",
             "data-dir",
             "discovery",
@@ -149,7 +150,6 @@ const NAMED_AS_FLAGS: &[(Kind, &[&str])] = &[
     (
         Count,
         &[
-            "archive-max-bytes",
             "audit-log-max-files",
             "auth-token-ttl",
             "bcrypt-cost",
@@ -158,8 +158,6 @@ const NAMED_AS_FLAGS: &[(Kind, &[&str])] = &[
             "experimental-bootstrap-defrag-threshold-megabytes",
             "heartbeat-interval",
             "max-concurrent-streams",
-            "max-in-flight-bytes",
-            "max-request-bytes",
             "max-snapshots",
             "max-txn-ops",
             "max-wals",
@@ -183,14 +181,23 @@ const NAMED_AS_FLAGS: &[(Kind, &[&str])] = &[
             "experimental-compaction-batch-limit",
             "experimental-distributed-tracing-sampling-rate",
             "max-learners",
-            "quota-backend-bytes",
         ],
     ),
     (
         Kind::Duration,
         &["archive-keep", "archive-lag", "nospace-auto-compact"],
     ),
-    (Kind::Size, &["audit-log-max-bytes"]),
+    (
+        Kind::Size,
+        &[
+            "archive-max-bytes",
+            "audit-log-max-bytes",
+            "max-in-flight-bytes",
+            "max-request-bytes",
+            "quota-backend-bytes",
+        ],
+    ),
+    (Kind::Mode, &["console"]),
     (
         Nanoseconds,
         &[
@@ -452,6 +459,7 @@ impl Kind {
             Nanoseconds => "an integer number of nanoseconds",
             Self::Duration => "a duration such as 5s",
             Self::Size => "a size such as 100MiB",
+            Self::Mode => "true, false or the name of a mode",
             Block => "a mapping",
         }
     }
@@ -460,11 +468,15 @@ impl Kind {
     fn read(self, value: &Value) -> Result<String, String> {
         let fits = |number: i128| match self {
             Count => u64::try_from(number).is_ok(),
+            // The flag checks its own range.
+            Self::Size => true,
             _ => i64::try_from(number).is_ok(),
         };
         match (self, value) {
-            (Text | Self::Duration | Self::Size, Value::Text(text)) => Ok(text.clone()),
-            (Bool, Value::Bool(value)) => Ok(value.to_string()),
+            (Text | Self::Duration | Self::Size | Self::Mode, Value::Text(text)) => {
+                Ok(text.clone())
+            }
+            (Bool | Self::Mode, Value::Bool(value)) => Ok(value.to_string()),
             (Count | Number | Self::Size, Value::Integer(number)) if fits(*number) => {
                 Ok(number.to_string())
             }
