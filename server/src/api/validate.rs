@@ -20,8 +20,6 @@ use varve_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
 use varve_rpc::{Code, RpcError, Status};
 use varve_state::apply::{FlatTxn, Level, Op};
 
-use crate::config::Url;
-
 /// A Range needs a key and an order that exists.
 pub(crate) fn range(request: &RangeRequest) -> Result<(), RpcError> {
     if request.key.is_empty() {
@@ -133,21 +131,6 @@ fn txn_size(level: &Level, max_ops: usize) -> Result<usize, RpcError> {
         return Err(RpcError::EmptyKey);
     }
     Ok(left)
-}
-
-/// The peer URLs of a member to add, sorted. An update's are not checked, in etcd neither.
-#[allow(dead_code, reason = "members are not added yet")]
-pub(crate) fn member_urls(urls: &[String]) -> Result<Vec<Url>, RpcError> {
-    let mut parsed = urls
-        .iter()
-        .map(|url| Url::parse(url.trim()))
-        .collect::<Result<Vec<_>, _>>()
-        .map_err(|_| RpcError::MemberBadUrls)?;
-    if parsed.is_empty() {
-        return Err(RpcError::MemberBadUrls);
-    }
-    parsed.sort();
-    Ok(parsed)
 }
 
 #[cfg(test)]

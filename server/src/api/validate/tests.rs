@@ -281,24 +281,3 @@ fn duplicates_are_found_in_either_branch() {
     };
     assert_eq!(txn(&failure, 9), Err(RpcError::DuplicateKey));
 }
-
-#[test]
-fn a_member_to_add_needs_good_urls() {
-    let check =
-        |urls: &[&str]| member_urls(&urls.iter().map(|&u| u.to_owned()).collect::<Vec<_>>());
-    assert_eq!(
-        check(&["http://10.0.0.1:2380", " https://b:2380 "])
-            .unwrap()
-            .len(),
-        2
-    );
-    for bad in [
-        &[][..],
-        &["10.0.0.1:2380"],
-        &["http://10.0.0.1"],
-        &["http://a:1/path"],
-        &["ftp://a:1"],
-    ] {
-        assert_eq!(check(bad), Err(RpcError::MemberBadUrls), "{bad:?}");
-    }
-}
