@@ -12,6 +12,7 @@ mod host;
 pub(crate) mod join;
 mod log;
 mod lost;
+pub(crate) mod options;
 mod reclaim;
 mod release;
 pub(crate) mod repair;
@@ -28,16 +29,12 @@ use std::time::{Duration, SystemTime};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use varve_archive::{ArchiveThreads, SystemClock, unix_ms};
-use varve_backend::{BackendOptions, CommitStats};
-use varve_mvcc::{Publish, Store, StoreOptions};
-use varve_raftnode::{
-    Bootstrapped, Node, NodeConfig, PeerConfig, PeerTimings, Peers, RequestIds, StateMachine,
-};
+use varve_mvcc::Store;
+use varve_raftnode::{Node, PeerTimings, Peers, RequestIds, StateMachine};
 use varve_rpc::RpcError;
 use varve_state::Seeded;
 use varve_state::StartError;
 use varve_state::auth::TokenProvider;
-use varve_state::data_dir::DataDir;
 use varve_state::database::{CustomEngine, Database};
 use varve_tls::ClientTls;
 use varve_vfs::{DynFs, RealFs};
@@ -46,6 +43,9 @@ use self::archiving::Archiving;
 use self::bootstrap::{Opened, Opening, wal_options};
 use self::host::MemberHost;
 use self::join::FirstStart;
+use self::options::{
+    backend_options, lease_min_ttl_seconds, node_config, peer_config, store_options,
+};
 use self::reclaim::give_back_unused;
 use self::repair::{Ended, HttpNetwork, Repair, Startup};
 use self::replica::{Replica, Stored, refuse_removed};
@@ -60,17 +60,8 @@ use crate::peers::client::PeerClient;
 use crate::peers::links::MemberLinks;
 use crate::peers::routes::Early;
 
-/// Applied log entries kept in memory, in bytes. Followers that lag further are sent a snapshot.
-const LOG_MEMORY_BYTES: usize = 16 << 20;
-/// Election timeouts for which a leader tolerates a disk that is much slower than its peers'.
-const STALLED_SYNC_TIMEOUTS: u32 = 3;
-/// How long followers may learn later that a put which was alone has committed. A client that waits for one
-/// put before it sends the next takes less, and then it costs no message.
-const COMMIT_DELAY: Duration = Duration::from_millis(1);
 /// How long a stop waits for the WAL to catch up with the applied entries.
 const FINAL_SYNC: Duration = Duration::from_secs(2);
-/// Requests that may wait for the raft thread.
-const MAX_WAITING_REQUESTS: usize = 20_000;
 
 /// What goes on beside something else, and ends with it.
 pub(crate) type Meanwhile<'a> = Pin<Box<dyn Future<Output = Infallible> + 'a>>;
@@ -296,30 +287,6 @@ struct Parts {
     archiving: Option<Archiving>,
 }
 
-fn peer_config(
-    config: &Config,
-    boot: &Bootstrapped,
-    (fs, dir): (&DynFs, &DataDir),
-    tls: Option<ClientTls>,
-    timings: PeerTimings,
-) -> PeerConfig {
-    PeerConfig {
-        local_id: boot.node_id,
-        cluster_id: boot.cluster_id,
-        server_version: config.compat.server_version().to_owned(),
-        advertised_urls: config
-            .initial_advertise_peer_urls
-            .iter()
-            .map(ToString::to_string)
-            .collect(),
-        tls,
-        local_address: config.member_local_address,
-        timings,
-        fs: fs.clone(),
-        snap_dir: dir.snap.clone(),
-    }
-}
-
 impl Parts {
     /// Replays the log and starts the threads.
     fn assemble(self, stored: Stored) -> Result<Running, StartError> {
@@ -469,73 +436,5 @@ fn wait_replayed(node: &Node, index: u64, ending: &EndingWatch) -> Result<(), St
         if let Some(ending) = ending.borrow().clone() {
             return ending.into_result();
         }
-    }
-}
-
-pub(crate) fn backend_options(
-    config: &Config,
-    metrics: &Arc<Metrics>,
-    failure: &StoreFailure,
-) -> BackendOptions {
-    let metrics = Arc::clone(metrics);
-    BackendOptions {
-        batch_limit: config.backend_batch_limit,
-        batch_interval: config.backend_batch_interval,
-        on_commit: Some(Arc::new(move |stats: CommitStats| {
-            metrics.observe_backend_commit(stats);
-        })),
-        on_failure: Some(failure.observer()),
-        ..BackendOptions::default()
-    }
-}
-
-/// One and a half election timeouts, rounded up to whole seconds.
-fn lease_min_ttl_seconds(config: &Config) -> i64 {
-    i64::try_from(
-        (config.election_timeout.as_millis() * 3)
-            .div_ceil(2)
-            .div_ceil(1000),
-    )
-    .unwrap_or(i64::MAX)
-}
-
-pub(crate) fn store_options(config: &Config, metrics: &Arc<Metrics>) -> StoreOptions {
-    let metrics = Arc::clone(metrics);
-    StoreOptions {
-        compaction_batch_limit: config.compaction_batch_limit,
-        compaction_pause: config.compaction_sleep_interval,
-        lease_min_ttl_seconds: lease_min_ttl_seconds(config),
-        // Nothing here reads the store while it writes to it (see `Publish`).
-        publish: Publish::WhenRead,
-        on_compaction: Some(Arc::new(move |step| {
-            log::compaction(step);
-            metrics.observe_compaction(step, unix_ms() / 1000);
-        })),
-        ..StoreOptions::default()
-    }
-}
-
-pub(crate) fn node_config(config: &Config, started_unix_ms: u64) -> NodeConfig {
-    let ticks = config.election_timeout.as_millis() / config.heartbeat_interval.as_millis().max(1);
-    NodeConfig {
-        tick: config.heartbeat_interval,
-        election_ticks: usize::try_from(ticks).unwrap_or(usize::MAX),
-        pre_vote: config.pre_vote,
-        advance_first_election: config.initial_election_tick_advance,
-        snapshot_count: config.snapshot_count,
-        catch_up_entries: config.snapshot_catchup_entries,
-        log_bytes: LOG_MEMORY_BYTES,
-        request_timeout: config.request_timeout(),
-        max_waiting_requests: MAX_WAITING_REQUESTS,
-        max_wals: config.max_wals,
-        max_snapshots: config.max_snapshots,
-        jitter_seed: started_unix_ms,
-        started_unix_ms,
-        stalled_sync_timeouts: if config.automation.leadership_transfer {
-            STALLED_SYNC_TIMEOUTS
-        } else {
-            0
-        },
-        commit_delay: COMMIT_DELAY,
     }
 }

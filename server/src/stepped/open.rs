@@ -31,10 +31,10 @@ use crate::peers::links::MemberLinks;
 use crate::start::bootstrap::engine_options;
 use crate::start::bootstrap::{self, Opening, wal_options};
 use crate::start::join::FirstStart;
+use crate::start::options::{backend_options, node_config, store_options};
 use crate::start::repair::Repair;
 use crate::start::replica::{self, Replica, Stored, refuse_removed};
 use crate::start::store_failure::StoreFailure;
-use crate::start::{backend_options, node_config, store_options};
 
 /// Where a stepped member keeps everything.
 pub(super) const DATA_DIR: &str = "/data";

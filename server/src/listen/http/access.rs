@@ -1,9 +1,10 @@
 //! Who may ask: the host whitelist and cross-origin rules of etcd's client listener.
 
 use bytes::Bytes;
-use http::{HeaderName, HeaderValue, Request, Response, StatusCode, header};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, header};
+use varve_syntax::split_host_port;
 
-use super::{header as value_of, host_of, response};
+use super::response;
 use crate::config::Access;
 
 const METHODS: &str = "POST, GET, OPTIONS, PUT, DELETE";
@@ -87,4 +88,16 @@ impl AccessControl {
             (header::ACCESS_CONTROL_ALLOW_ORIGIN, origin),
         ]
     }
+}
+
+/// The host a request names: the `Host` header without its port.
+fn host_of<B>(request: &Request<B>) -> &str {
+    let host = value_of(request.headers(), &header::HOST)
+        .or_else(|| request.uri().authority().map(http::uri::Authority::as_str))
+        .unwrap_or("");
+    split_host_port(host).map_or(host, |(name, _)| name)
+}
+
+fn value_of<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
+    headers.get(name).and_then(|value| value.to_str().ok())
 }

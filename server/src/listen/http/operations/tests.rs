@@ -1,7 +1,10 @@
 use std::sync::Mutex;
 
+use varve_raftnode::ClusterProgress;
+
 use super::*;
 use crate::config::{Config, Environment, Parsed};
+use crate::observe::metrics::Sample;
 
 #[derive(Default)]
 struct Fake {
