@@ -8,12 +8,12 @@ use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use prost::Message as _;
 use serde::de::DeserializeOwned;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::UnixStream;
 use tokio::sync::OnceCell;
 use varve_client::proto::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
 use varve_client::tls::{ClientTls, TlsFiles};
 use varve_client::{Code, Endpoint, Method};
+use varve_rpc::{Io, connect_tcp};
 
 use super::failure::{Failure, words};
 use super::line::global::{Global, connect};
@@ -247,35 +247,22 @@ impl Http {
             request = request.header(header::AUTHORIZATION, token);
         }
         let request = request.body(Empty::new())?;
+        let stream: Box<dyn Io> = if is_unix {
+            Box::new(UnixStream::connect(&address).await?)
+        } else {
+            Box::new(connect_tcp(&address, None).await?)
+        };
+        if !is_secure {
+            return round_trip(stream, request, Vec::new()).await;
+        }
         let host = authority
             .rsplit_once(':')
             .map_or(authority, |(host, _)| host);
-        let host = is_secure.then(|| host.trim_start_matches('[').trim_end_matches(']'));
-        if is_unix {
-            let stream = UnixStream::connect(&address).await?;
-            self.exchange_on(stream, host, request).await
-        } else {
-            let stream = varve_rpc::connect_tcp(&address, None).await?;
-            self.exchange_on(stream, host, request).await
-        }
-    }
-
-    async fn exchange_on<S>(
-        &self,
-        stream: S,
-        tls_host: Option<&str>,
-        request: Request<Empty<Bytes>>,
-    ) -> Result<(StatusCode, Reply), Error>
-    where
-        S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    {
-        let Some(host) = tls_host else {
-            return round_trip(stream, request, Vec::new()).await;
-        };
+        let host = host.trim_start_matches('[').trim_end_matches(']');
         let stream = self.tls.connect(host, stream).await?;
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
         let certificates = chain.iter().map(|der| der.to_vec()).collect();
-        round_trip(stream, request, certificates).await
+        round_trip(Box::new(stream), request, certificates).await
     }
 }
 
@@ -315,14 +302,11 @@ async fn log_in(global: &Global) -> Login {
     }
 }
 
-async fn round_trip<S>(
-    stream: S,
+async fn round_trip(
+    stream: Box<dyn Io>,
     request: Request<Empty<Bytes>>,
     certificates: Vec<Vec<u8>>,
-) -> Result<(StatusCode, Reply), Error>
-where
-    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-{
+) -> Result<(StatusCode, Reply), Error> {
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     // The task exits when `sender` is dropped, and reports its errors through it.
     drop(tokio::spawn(connection));
