@@ -11,9 +11,12 @@
 //! ```
 #![forbid(unsafe_code)]
 
+mod format;
 mod url;
 mod values;
 
+#[doc(hidden)]
+pub use format::format_duration;
 pub use url::{Scheme, Url, split_host_port};
 pub use values::{
     DurationError, parse_bool, parse_count, parse_days, parse_digits, parse_duration,

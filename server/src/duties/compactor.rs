@@ -9,8 +9,9 @@ use varve_proto::etcdserverpb::CompactionRequest;
 use varve_proto::prost::Message as _;
 use varve_rpc::Code;
 use varve_state::apply::request::RequestKind;
+use varve_syntax::format_duration;
 
-use crate::config::{AutoCompaction, log_text};
+use crate::config::AutoCompaction;
 use crate::member::core::Core;
 
 /// How often the revision mode looks.
@@ -87,7 +88,7 @@ pub(crate) async fn run(core: Arc<Core>) {
     };
     // Each mode logs its retention under its own field name.
     let (mode, compact_period, revision_compaction_retention) = match plan.mode {
-        AutoCompaction::Periodic(period) => ("periodic", Some(log_text::duration(period)), None),
+        AutoCompaction::Periodic(period) => ("periodic", Some(format_duration(period)), None),
         AutoCompaction::Revision(keep) => ("revision", None, Some(keep)),
         AutoCompaction::Off => return,
     };
@@ -119,7 +120,7 @@ pub(crate) async fn run(core: Arc<Core>) {
                 revision,
                 compact_period,
                 revision_compaction_retention,
-                retry_interval = log_text::duration(interval),
+                retry_interval = format_duration(interval),
                 %error,
                 "failed auto {mode} compaction"
             ),
@@ -128,7 +129,7 @@ pub(crate) async fn run(core: Arc<Core>) {
                     revision,
                     compact_period,
                     revision_compaction_retention,
-                    took = log_text::duration(began.elapsed()),
+                    took = format_duration(began.elapsed()),
                     "completed auto {mode} compaction"
                 );
                 plan.compacted(revision);

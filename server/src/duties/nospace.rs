@@ -14,8 +14,9 @@ use varve_proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType, Compaction
 use varve_proto::prost::Message as _;
 use varve_rpc::{Code, RpcError, Status};
 use varve_state::apply::request::RequestKind;
+use varve_syntax::format_duration;
 
-use crate::config::{EngineKind, log_text};
+use crate::config::EngineKind;
 use crate::member::core::Core;
 use crate::member::quota::reserve_bytes;
 use history::History;
@@ -210,7 +211,7 @@ impl Task<'_> {
         };
         let now_ms = unix_ms();
         history.observe_clocks(Instant::now(), now_ms);
-        let min_age = log_text::duration(history.min_age());
+        let min_age = format_duration(history.min_age());
         // Revision 1 is the empty store.
         let compacted = core.store().compact_revision().max(1);
         let old_enough = history.newest_old_revision(core.times(), now_ms);

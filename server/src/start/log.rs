@@ -2,8 +2,9 @@
 use std::fmt::Display;
 
 use varve_mvcc::CompactionStep;
+use varve_syntax::format_duration;
 
-use crate::config::log_text::{duration, size};
+use crate::config::log_text::size;
 use crate::config::{Access, AutoCompaction, Config};
 
 /// Logs the settings after defaults and the data directory have been applied. Fields are listed one by one, so that
@@ -14,7 +15,7 @@ pub(super) fn configuration(c: &Config, member_initialized: bool) {
     let wal_dir = wal_dir.unwrap_or_default();
     let (mode, retention) = match c.auto_compaction {
         AutoCompaction::Off => ("periodic", "0s".to_owned()),
-        AutoCompaction::Periodic(period) => ("periodic", duration(period)),
+        AutoCompaction::Periodic(period) => ("periodic", format_duration(period)),
         AutoCompaction::Revision(count) => ("revision", count.to_string()),
     };
     let state = if c.initial_cluster_is_new {
@@ -30,8 +31,8 @@ pub(super) fn configuration(c: &Config, member_initialized: bool) {
         wal_dir,
         member_dir = %member_dir.display(),
         force_new_cluster = c.force_new_cluster,
-        heartbeat_interval = duration(c.heartbeat_interval),
-        election_timeout = duration(c.election_timeout),
+        heartbeat_interval = format_duration(c.heartbeat_interval),
+        election_timeout = format_duration(c.election_timeout),
         initial_election_tick_advance = c.initial_election_tick_advance,
         snapshot_count = c.snapshot_count,
         max_wals = c.max_wals,
@@ -51,10 +52,10 @@ pub(super) fn configuration(c: &Config, member_initialized: bool) {
         max_concurrent_streams = c.max_concurrent_streams,
         pre_vote = c.pre_vote,
         initial_corrupt_check = c.corruption.initial,
-        corrupt_check_time_interval = duration(c.corruption.periodic.unwrap_or_default()),
+        corrupt_check_time_interval = format_duration(c.corruption.periodic.unwrap_or_default()),
         auto_compaction_mode = mode,
         auto_compaction_retention = retention,
-        downgrade_check_interval = duration(c.downgrade_check.unwrap_or_default()),
+        downgrade_check_interval = format_duration(c.downgrade_check.unwrap_or_default()),
         max_learners = c.max_learners,
         "starting an etcd server"
     );
@@ -69,7 +70,7 @@ pub(super) fn configuration(c: &Config, member_initialized: bool) {
         user_rate_limit = limits(&c.limits.user_rate_limits),
         prefix_quota = limits(&c.limits.prefix_quotas),
         audit_log = c.limits.audit_log.as_ref().map(|path| path.display().to_string()),
-        nospace_auto_compact = c.limits.nospace_auto_compact.map(duration),
+        nospace_auto_compact = c.limits.nospace_auto_compact.map(format_duration),
         "varve-specific settings"
     );
 }
@@ -85,7 +86,7 @@ pub(super) fn compaction(step: CompactionStep) {
             sizes,
         } => tracing::info!(
             compact_revision = revision,
-            took = duration(took),
+            took = format_duration(took),
             number_of_keys_compacted = deleted,
             hash,
             current_db_size_bytes = sizes.total_bytes,

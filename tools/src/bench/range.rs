@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use varve_client::proto::etcdserverpb::{RangeRequest, RangeStreamResponse};
 use varve_client::proto::prost::Message as _;
-use varve_client::{Client, Error, Method};
+use varve_client::{Client, Error, Method, prefix_end};
 
 use super::args::{Consistency, Global, RangeArgs};
 use super::connect::{connect_all, per_client};
@@ -116,19 +116,6 @@ fn request(args: &RangeArgs) -> RangeRequest {
         count_only: args.count_only,
         ..Default::default()
     }
-}
-
-/// The first key after all keys with this prefix; one zero byte, etcd's "no end", when there is
-/// none.
-fn prefix_end(prefix: &[u8]) -> Bytes {
-    let mut end = prefix.to_vec();
-    while let Some(last) = end.pop() {
-        if last < 0xff {
-            end.push(last + 1);
-            return end.into();
-        }
-    }
-    Bytes::from_static(&[0])
 }
 
 #[cfg(test)]

@@ -4,7 +4,6 @@
 mod answer;
 mod columns;
 mod fields;
-mod figures;
 mod json;
 mod simple;
 mod table;
@@ -14,7 +13,6 @@ use std::io::Write as _;
 
 pub(crate) use answer::{Answer, Health};
 pub(crate) use columns::Columns;
-pub(crate) use figures::duration_text;
 
 use super::failure::{Exit, Failure};
 use super::line::global::{Global, Release};

@@ -4,19 +4,6 @@ use super::super::args::{Cli, Command};
 use super::*;
 
 #[test]
-fn the_end_of_a_prefix_is_the_next_key_of_its_length_or_none() {
-    for (prefix, end) in [
-        (&b"a"[..], &b"b"[..]),
-        (b"a/", b"a0"),
-        (b"a\xff", b"b"),
-        (b"\xff\xff", b"\0"),
-        (b"", b"\0"),
-    ] {
-        assert_eq!(prefix_end(prefix), end, "{prefix:?}");
-    }
-}
-
-#[test]
 fn flags_become_fields_of_the_request() {
     let parse = |line: &[&str]| {
         let line = ["varve-bench", "range"].iter().chain(line);

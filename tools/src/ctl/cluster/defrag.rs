@@ -4,12 +4,13 @@ use std::time::Instant;
 
 use clap::Args;
 use varve_client::proto::etcdserverpb::DefragmentRequest;
+use varve_syntax::format_duration;
 
 use super::offline::Offline;
 use crate::ctl::context::Context;
 use crate::ctl::failure::{Failure, words};
 use crate::ctl::line::global::Release;
-use crate::ctl::output::{duration_text, say, tell};
+use crate::ctl::output::{say, tell};
 use crate::utl::args::Command;
 
 #[derive(Debug, Args)]
@@ -37,7 +38,7 @@ impl Defrag {
             let answer = client.at(&endpoint)?.defragment(DefragmentRequest {}).await;
             let took = match context.form.release {
                 Release::V35 => String::new(),
-                Release::V36 => format!(". took {}", duration_text(started.elapsed())),
+                Release::V36 => format!(". took {}", format_duration(started.elapsed())),
             };
             match answer {
                 Ok(_) => say(format_args!(

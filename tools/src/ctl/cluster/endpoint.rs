@@ -7,10 +7,11 @@ use varve_client::proto::etcdserverpb::{
     AlarmRequest, AlarmResponse, AlarmType, HashKvRequest, StatusRequest,
 };
 use varve_client::{Client, Code, Error};
+use varve_syntax::format_duration;
 
 use crate::ctl::context::Context;
 use crate::ctl::failure::{Exit, Failure, words};
-use crate::ctl::output::{Answer, Health, duration_text, tell};
+use crate::ctl::output::{Answer, Health, tell};
 use crate::flags::values;
 
 #[derive(Debug, Args)]
@@ -85,7 +86,7 @@ async fn health(context: &Context, endpoints: Vec<String>) -> Result<(), Failure
     let ask = async |client: Client| {
         let started = Instant::now();
         let read = client.get("health").await;
-        let took = duration_text(started.elapsed());
+        let took = format_duration(started.elapsed());
         // Who may not read has still been answered by a cluster that works.
         let error = match read {
             Err(error) if error.code() != Some(Code::PermissionDenied) => words(&error),

@@ -2,11 +2,13 @@ use super::*;
 
 #[test]
 fn a_duration_reads_as_go_writes_it() {
-    let check = |nanos, text| assert_eq!(duration_text(Duration::from_nanos(nanos)), text);
+    let check = |nanos, text| assert_eq!(format_duration(Duration::from_nanos(nanos)), text);
     check(0, "0s");
     check(999, "999ns");
     check(4_291_421, "4.291421ms");
     check(1_500, "1.5\u{b5}s");
+    check(100_000_000, "100ms");
+    check(60_000_000_000, "1m0s");
     check(2_000_000_000, "2s");
     check(60_500_000_000, "1m0.5s");
     check(3_600_000_000_000, "1h0m0s");

@@ -1,8 +1,8 @@
-//! Durations as Go programs print them.
+//! Formats values as Go programs do.
 use std::time::Duration;
 
-/// A duration as Go writes it: `4.291421ms`, `1m0.5s`.
-pub(crate) fn duration_text(duration: Duration) -> String {
+/// Formats a duration in Go's notation, such as `4.291421ms` or `1m0.5s`.
+pub fn format_duration(duration: Duration) -> String {
     let nanos = duration.as_nanos();
     match nanos {
         0 => "0s".to_owned(),
