@@ -50,6 +50,8 @@ pub(super) struct Policy {
     is_idle: bool,
     /// The pause after an expensive write, as a multiple of its run time.
     pace: f64,
+    /// How long the window must not grow, because latency is low only due to a pause.
+    hold: Duration,
     /// The log at the end of the last round.
     log: LogState,
 }
@@ -63,6 +65,7 @@ impl Policy {
             latency: Duration::ZERO,
             is_idle: true,
             pace: 0.0,
+            hold: Duration::ZERO,
             log: LogState::default(),
         }
     }
@@ -106,6 +109,7 @@ impl Policy {
             self.baseline.add_loaded(round.latency);
         }
         let target = target(self.baseline, round.is_contended);
+        self.hold = self.hold.saturating_sub(round.length);
         // A single slow round is more often a slow sync than a queue.
         let lasting = round
             .latency
@@ -113,6 +117,8 @@ impl Policy {
         let wanted = if lasting > target {
             // This empties the queue, which also exposes a baseline that is too high.
             scale(used, target, lasting) / 2
+        } else if !self.hold.is_zero() {
+            self.window
         } else {
             let at_target = scale(used, target, round.latency);
             // Latency reacts a round late, so a full step would overshoot. The constant lets the members converge.
@@ -136,9 +142,12 @@ impl Policy {
             self.pace * 0.98
         };
         // The next write needs the baseline to reach the state machine.
-        ran.mul_f64(self.pace)
+        let pause = ran
+            .mul_f64(self.pace)
             .saturating_sub(self.baseline.mean)
-            .min(MAX_PAUSE)
+            .min(MAX_PAUSE);
+        self.hold = self.hold.max(2 * pause);
+        pause
     }
 }
 
