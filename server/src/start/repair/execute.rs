@@ -1,13 +1,14 @@
 //! Carries out a plan, and records what a running member has found.
 use std::time::Duration;
 
+use rustix::io::Errno;
 use varve_raftnode::Node;
 use varve_raftnode::membership::{Cluster, Member};
 use varve_state::StartError;
 
 use super::Repair;
 use super::case::Case;
-use super::decide::{Plan, decide};
+use super::decide::{Plan, Reason, decide};
 use super::evidence::{Finding, Log, Peer, Source};
 use super::image::Image;
 use super::journal::{Damage, Journal, Owner};
@@ -116,6 +117,14 @@ impl Repair<'_> {
         match plan {
             Plan::Start | Plan::Wait | Plan::MoveLog | Plan::Stop(_) => {}
             Plan::Reindex => self.remove_saved_index(&case.database)?,
+            // Adopting is final, and the source may work once the disk does.
+            Plan::Adopt
+                if [Errno::NOSPC, Errno::DQUOT, Errno::IO]
+                    .into_iter()
+                    .any(|errno| case.source_failed_with(errno)) =>
+            {
+                return Err(case.refusal(Reason::Database, survey));
+            }
             Plan::Adopt => {
                 tracing::warn!(
                     path = %case.database.path().display(),

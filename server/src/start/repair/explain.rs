@@ -1,6 +1,7 @@
 //! Puts a plan into words: for the log, for the fatal message and for `varve preflight`.
 use std::time::Duration;
 
+use rustix::io::Errno;
 use varve_state::StartError;
 
 use super::Repair;
@@ -136,7 +137,7 @@ impl Case {
         if reason == Reason::Database && self.flags.auto_repair && self.local.source.is_some() {
             text = format!("{text}; {}", self.override_advice());
         }
-        if details.contains(&std::io::Error::from(rustix::io::Errno::NOSPC).to_string()) {
+        if self.source_failed_with(Errno::NOSPC) {
             text += "; first free disk space for a second copy of the database, and restart";
         }
         (text, advice)
@@ -147,6 +148,12 @@ impl Case {
         let voters = self.target.1.voters().map(|voter| voter.id);
         (self.local.log, self.local.database) == (Log::Shortened, Db::Intact)
             && voters.eq(self.member_id())
+    }
+
+    pub(super) fn source_failed_with(&self, errno: Errno) -> bool {
+        let text = std::io::Error::from(errno).to_string();
+        let mut failures = self.peer_failures.iter().chain(&self.source_failures);
+        failures.any(|failure| failure.contains(&text))
     }
 
     fn details(&self, survey: &Survey) -> String {

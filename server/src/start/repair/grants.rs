@@ -3,33 +3,16 @@
 //! A repeated grant replaces a permission only if that one is the first with its key, and Go releases sort equal keys differently.
 use std::collections::HashMap;
 
-use varve_backend::{Direction, KeyRange};
-use varve_mvcc::schema;
 use varve_proto::authpb::Permission;
 use varve_proto::etcdserverpb::InternalRaftRequest;
 use varve_proto::prost::Message as _;
 use varve_proto::raftpb::Entry;
-use varve_state::StartError;
-use varve_state::database::Database;
 
 /// Every Go release sorts this many permissions stably.
 const STABLE_LEN: usize = 6;
 
-/// Whether a replay could give other roles than `old` has, and `old` is too corrupt to show it.
-pub(super) fn are_unverifiable(old: &Database, entries: &[Entry]) -> bool {
-    read_roles(old).is_err() && depend_on_order(entries)
-}
-
-fn read_roles(old: &Database) -> Result<(), StartError> {
-    if let Some(engine) = old.inspect()? {
-        let snapshot = engine.snapshot()?;
-        let mut rows = snapshot.scan(schema::AUTH_ROLES, &KeyRange::all(), Direction::Forward)?;
-        while rows.next()?.is_some() {}
-    }
-    Ok(())
-}
-
-fn depend_on_order(entries: &[Entry]) -> bool {
+/// Equal roles today would not show that each request in between was authorized alike.
+pub(super) fn depend_on_order(entries: &[Entry]) -> bool {
     let mut roles = HashMap::<String, Vec<Permission>>::new();
     let mut grants = entries.iter().filter_map(|entry| {
         let grant = InternalRaftRequest::decode(entry.data.clone()?)

@@ -102,8 +102,9 @@ impl Repair<'_> {
         if case.local.database == Db::Empty {
             return self.replay(case, Base::Empty);
         }
-        if grants::are_unverifiable(&case.database, &case.scan.entries) {
-            return Err("it has grants that etcd builds apply differently, and the stored roles are unreadable".into());
+        if grants::depend_on_order(&case.scan.entries) {
+            return Err(format!(
+                "it has grants that old releases apply differently; if only this release has run on it, and {}", case.override_advice()).into());
         }
         let check = || {
             let rebuilt = self.scratch_database();

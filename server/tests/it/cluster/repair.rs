@@ -302,16 +302,16 @@ fn a_rebuild_from_the_wal_must_reproduce_the_roles() {
 }
 
 #[test]
-fn ambiguous_grants_are_not_replayed_over_unreadable_roles() {
+fn ambiguous_grants_are_not_replayed() {
     let mut group = cluster(1, &["--backend=btree"]);
     group.ctl(&[0], &["role", "add", "r"]);
     for end in ["b", "c", "d", "e", "f", "g", "h", "c"] {
         group.ctl(&[0], &["role", "grant-permission", "r", "read", "a", end]);
     }
-    // The few keys share the root page with the roles.
+    group.ctl(&[0], &["put", "later", &"x".repeat(1500)]);
     stop_and_corrupt(&mut group, 0);
     let output = failed_start(&mut group, 0);
-    assert!(output.contains("stored roles are unreadable"), "{output}");
+    assert!(output.contains("apply differently"), "{output}");
 }
 
 fn add_role_row(database: &Path) {
