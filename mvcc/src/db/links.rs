@@ -64,11 +64,3 @@ pub(super) fn reject_dangling(path: &Path) -> Result<()> {
         _ => Ok(()),
     }
 }
-
-/// Resolves the links before the last component, if that directory exists.
-pub(super) fn resolve_parent(path: PathBuf) -> PathBuf {
-    match (parent_dir(&path).canonicalize(), path.file_name()) {
-        (Ok(dir), Some(name)) => dir.join(name),
-        _ => path,
-    }
-}

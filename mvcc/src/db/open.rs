@@ -90,11 +90,6 @@ pub(super) fn engine(options: &DbOptions, path: &Path) -> Result<Opened> {
             reject_member(fs, &target)?;
         }
     }
-    let target = if kind == EngineKind::Btree {
-        file.as_path()
-    } else {
-        path
-    };
     reject_lost_file(fs, &file)?;
     if found.is_none() {
         reject_lost_manifest(fs, path, kind)?;
@@ -104,7 +99,16 @@ pub(super) fn engine(options: &DbOptions, path: &Path) -> Result<Opened> {
         }
         create_dir(fs, path)?;
     }
-    let home = parent_dir(&file);
+    let mut home = parent_dir(&file);
+    // This engine writes backups itself, so the given name must keep its current meaning.
+    if kind == EngineKind::Lsm && options.fs.working_dir().is_some() {
+        home = path.canonicalize().map_err(io_error("resolve", path))?;
+    }
+    let target = if kind == EngineKind::Btree {
+        &file
+    } else {
+        &home
+    };
     let locked = file
         .file_name()
         .filter(|_| kind == EngineKind::Btree)
@@ -276,11 +280,8 @@ impl Location {
 
     /// Copies the engine's newest commit. Any engine but LSM becomes a B+tree.
     pub(super) fn backup(&self, engine: &dyn Engine, to: &Path) -> Result<()> {
-        // The engine resolves relative paths and links as they were when it was opened.
-        let to = &self
-            .fs
-            .working_dir()
-            .map_or_else(|| to.to_owned(), |dir| links::resolve_parent(dir.join(to)));
+        // The engine resolves relative paths against the directory in which it was opened.
+        let to = &self.fs.working_dir().unwrap_or_default().join(to);
         reject_member(&self.fs, to)?;
         if self.is_lsm {
             return Ok(engine.checkpoint(to).map(drop)?);

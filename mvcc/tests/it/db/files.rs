@@ -346,16 +346,15 @@ fn a_relative_path_survives_a_change_of_directory() {
                 ["theirs="]
             );
         }
-    }
 
-    // Links are checked even without a working directory.
-    let home = std::env::current_dir().unwrap();
-    std::os::unix::fs::symlink("missing", "link").unwrap();
-    std::fs::create_dir("deleted").unwrap();
-    std::env::set_current_dir("deleted").unwrap();
-    std::fs::remove_dir(home.join("deleted")).unwrap();
-    let error = Db::open(home.join("link")).unwrap_err();
-    assert!(error.to_string().contains("it links to"), "{error}");
+        // Links are checked even without a working directory.
+        std::os::unix::fs::symlink("missing", "link").unwrap();
+        std::fs::create_dir("deleted").unwrap();
+        std::env::set_current_dir("deleted").unwrap();
+        std::fs::remove_dir(home.join("deleted")).unwrap();
+        let error = Db::open(home.join("link")).unwrap_err();
+        assert!(error.to_string().contains("it links to"), "{error}");
+    }
 }
 
 #[test]

@@ -86,6 +86,10 @@ fn an_open_database_never_writes_to_its_replacement() {
                 .and_then(|_| db.reclaim())
                 .is_ok();
             assert!(is_renamed || is_written && is_reclaimed);
+            if !is_renamed {
+                db.backup(path("current/backups/first")).unwrap();
+                assert!(path("new/backups/first").exists());
+            }
             drop(db);
             assert_eq!(
                 super::support::texts(open("current").range(..).unwrap()),
