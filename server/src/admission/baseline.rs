@@ -13,7 +13,7 @@ impl Baseline {
         self.mean * 3 / 2 + 2 * self.deviation
     }
 
-    /// Adds a latency that was measured with a nearly empty log, whose contents can explain up to `queued` of it.
+    /// Adds a latency that was measured while this member had little in flight. The log can explain up to `queued` of it.
     pub(super) fn add_quiet(&mut self, latency: Duration, queued: Duration) {
         let latency = self.mean.clamp(latency.saturating_sub(queued), latency);
         self.deviation = (7 * self.deviation + self.mean.abs_diff(latency)) / 8;

@@ -256,6 +256,10 @@ impl Gate {
         })
     }
 
+    pub(super) fn has_backlog(&self) -> bool {
+        self.waiting.load(SeqCst) > 0
+    }
+
     fn has_capacity(&self) -> bool {
         self.in_flight.load(SeqCst) < self.capacity.load(SeqCst)
     }

@@ -2,7 +2,7 @@
 use std::time::Duration;
 
 use super::baseline::Baseline;
-use super::cost::{EXPRESS_WRITES, WRITTEN_BYTE};
+use super::cost::WRITTEN_BYTE;
 
 /// One put of 100 KB, or 150 small puts.
 const MIN_WINDOW: u64 = 1_000_000;
@@ -96,9 +96,8 @@ impl Policy {
             .saturating_sub(before.appended_bytes);
         let shared = scale(appended * WRITTEN_BYTE, round.latency, round.length);
         let share = shared / u64::from(2 * round.log.members.max(1));
-        // No window limits the other members' express lanes, or their first write.
-        let unavoidable = (round.peak / 2).clamp(EXPRESS_WRITES / 2, 2 * EXPRESS_WRITES);
-        if used <= share.max(4 * MIN_WINDOW) && share <= unavoidable {
+        if used <= (share + share / 4).max(4 * MIN_WINDOW) && shared <= MAX_INITIAL_WINDOW {
+            // Even a member that the others hold at its share must learn of a slower network.
             // One stall must not count for much.
             let cap = 4 * target(self.baseline, true);
             self.baseline.add_quiet(

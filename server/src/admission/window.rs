@@ -87,9 +87,10 @@ impl Window {
         }
     }
 
-    /// How long a write that had queued at the gate should keep its permit after it `ran` in the state machine.
+    /// How long a write should keep its permit after it `ran` in the state machine.
     pub(crate) fn pause(&self, waited: Duration, ran: Duration) -> Option<Duration> {
-        let pause = (ran > CONTENDED_DELAY).then(|| self.policy.lock().pause(waited, ran));
+        let pause = (ran > CONTENDED_DELAY && self.gate.has_backlog())
+            .then(|| self.policy.lock().pause(waited, ran));
         pause.filter(|pause| !pause.is_zero())
     }
 

@@ -171,7 +171,6 @@ impl Work {
         let mut rest = self.continuation();
         (rest.audit, rest.ticket) = (std::mem::take(&mut self.audit), self.ticket.take());
         rest.reservations = std::mem::take(&mut self.reservations);
-        rest.timing.queued = self.timing.queued;
         rest.proposal = Some(proposal);
         runtime.spawn(async move {
             if let Some(proposal) = rest.proposal.take() {

@@ -215,9 +215,7 @@ impl Cluster {
                 appended_bytes: self.appended_bytes,
             });
             let ran = run_time(self.demand(write));
-            if times.proposed > write.arrived
-                && let Some(pause) = window.pause(times.applied - (times.committed + ran), ran)
-            {
+            if let Some(pause) = window.pause(times.applied - (times.committed + ran), ran) {
                 self.paused.push((self.now + pause, permit));
             }
         }

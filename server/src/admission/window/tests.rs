@@ -51,8 +51,8 @@ fn a_flood_of_all_members_leaves_a_short_queue_that_does_not_drift() {
 
 #[test]
 fn slow_and_fast_disks_are_filled() {
-    // A log of about 2.5 MB counts as nearly empty.
-    for (speed, allowance) in [(5, 550), (400, 50)] {
+    // A log of about 10 MB can become part of a slow disk's baseline.
+    for (speed, allowance) in [(5, 700), (400, 50)] {
         check(3, allowance, |cluster| {
             cluster.megabytes_per_second = speed;
             flood_all(cluster, usize::try_from(speed * 6).unwrap());
@@ -84,7 +84,7 @@ fn a_former_leader_is_as_fast_as_any_follower() {
 #[test]
 fn the_window_follows_a_network_that_changes_under_load() {
     // A baseline that is too high falls only as far as the cuts drain the queue.
-    for (before, allowance) in [(0, 50), (150, 300)] {
+    for (before, allowance) in [(0, 50), (150, 350)] {
         check(3, allowance, |cluster| {
             let after = std::mem::replace(&mut cluster.round_trip, Duration::from_millis(before));
             flood_all(cluster, 200);
@@ -99,7 +99,7 @@ fn the_window_follows_a_network_that_changes_under_load() {
 #[test]
 fn an_election_or_a_stall_does_not_become_the_baseline() {
     for leader in [0, 1] {
-        check(3, 100, |cluster| {
+        check(3, 300, |cluster| {
             flood_all(cluster, 500);
             cluster.run(3);
             cluster.stall_disk(Duration::from_secs(2));

@@ -81,8 +81,7 @@ impl Work {
 
     /// Keeps an expensive write's permit for a while. Its response is not delayed.
     pub(super) fn pause(&mut self, waited: Duration, ran: Duration) {
-        if self.has_queued()
-            && let Some(window) = &self.core.admission().window
+        if let Some(window) = &self.core.admission().window
             && let Some(pause) = window.pause(waited, ran)
             && let Some(permit) = self.take_permit()
         {
