@@ -1,7 +1,6 @@
 //! Carries out a plan, and records what a running member has found.
 use std::time::Duration;
 
-use rustix::io::Errno;
 use varve_raftnode::Node;
 use varve_raftnode::membership::{Cluster, Member};
 use varve_state::StartError;
@@ -117,12 +116,8 @@ impl Repair<'_> {
         match plan {
             Plan::Start | Plan::Wait | Plan::MoveLog | Plan::Stop(_) => {}
             Plan::Reindex => self.remove_saved_index(&case.database)?,
-            // Adopting is final, and the source may work once the disk does.
-            Plan::Adopt
-                if [Errno::NOSPC, Errno::DQUOT, Errno::IO]
-                    .into_iter()
-                    .any(|errno| case.source_failed_with(errno)) =>
-            {
+            // Adopting is final.
+            Plan::Adopt if case.may_still_have_source() => {
                 return Err(case.refusal(Reason::Database, survey));
             }
             Plan::Adopt => {

@@ -150,7 +150,17 @@ impl Case {
             && voters.eq(self.member_id())
     }
 
-    pub(super) fn source_failed_with(&self, errno: Errno) -> bool {
+    /// Whether a source failed only because of the disk, or needs an operator's confirmation.
+    pub(super) fn may_still_have_source(&self) -> bool {
+        let mut disk_errors = [Errno::NOSPC, Errno::DQUOT, Errno::IO].into_iter();
+        disk_errors.any(|errno| self.source_failed_with(errno))
+            || self
+                .source_failures
+                .iter()
+                .any(|failure| failure.contains(super::grants::AMBIGUOUS))
+    }
+
+    fn source_failed_with(&self, errno: Errno) -> bool {
         let text = std::io::Error::from(errno).to_string();
         let mut failures = self.peer_failures.iter().chain(&self.source_failures);
         failures.any(|failure| failure.contains(&text))

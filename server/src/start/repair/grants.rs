@@ -8,6 +8,8 @@ use varve_proto::etcdserverpb::InternalRaftRequest;
 use varve_proto::prost::Message as _;
 use varve_proto::raftpb::Entry;
 
+pub(super) const AMBIGUOUS: &str = "it has grants that old releases apply differently";
+
 /// Every Go release sorts this many permissions stably.
 const STABLE_LEN: usize = 6;
 

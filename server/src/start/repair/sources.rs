@@ -12,7 +12,7 @@ use super::case::Case;
 use super::cross_check::{self, Verdict};
 use super::donor_check::difference;
 use super::evidence::{Db, Source};
-use super::grants;
+use super::grants::{self, AMBIGUOUS};
 use super::image::Image;
 use super::survey::{Network, Reached, Response};
 use crate::member::copy;
@@ -104,7 +104,10 @@ impl Repair<'_> {
         }
         if grants::depend_on_order(&case.scan.entries) {
             return Err(format!(
-                "it has grants that old releases apply differently; if only this release has run on it, and {}", case.override_advice()).into());
+                "{AMBIGUOUS}; if only this release has run on it, and {}",
+                case.override_advice()
+            )
+            .into());
         }
         let check = || {
             let rebuilt = self.scratch_database();

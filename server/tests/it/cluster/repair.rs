@@ -312,6 +312,16 @@ fn ambiguous_grants_are_not_replayed() {
     stop_and_corrupt(&mut group, 0);
     let output = failed_start(&mut group, 0);
     assert!(output.contains("apply differently"), "{output}");
+
+    // A copy of the corrupt file is not adopted either, and the advice works.
+    let database = group.seats[0].data_dir.join("member/snap/db");
+    let copy = group.dir.path().join("copy");
+    std::fs::copy(&database, &copy).unwrap();
+    std::fs::rename(&copy, &database).unwrap();
+    assert!(failed_start(&mut group, 0).contains("apply differently"));
+    std::fs::rename(&database, &copy).unwrap();
+    group.restart(0);
+    assert_serves_the_value(&group, 0);
 }
 
 fn add_role_row(database: &Path) {
