@@ -1,5 +1,6 @@
 //! Finds the log and checksums of a B+tree file that is reached through symbolic links.
 
+use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 
 use varve_vfs::parent_dir;
@@ -24,13 +25,11 @@ pub(super) fn beside_sidecars(file: &Path) -> Result<PathBuf> {
             reject_dangling(&name.with_added_extension(extension))?;
         }
     }
-    let owners = |extensions: &[&str]| -> Vec<&PathBuf> {
-        let is_owner = |&at: &usize| extensions.iter().any(|each| owns(&names[at..], each));
-        let positions = (0..names.len()).filter(is_owner);
-        positions.map(|at| &names[at]).collect()
-    };
-    let owner = match owners(&ESSENTIAL)[..] {
-        [] => owners(&SIDECARS).first().copied().or(names.last()),
+    if names.len() == 1 {
+        return Ok(file.to_owned());
+    }
+    let owner = match owners(&names, &ESSENTIAL)?[..] {
+        [] => owners(&names, &SIDECARS)?.first().copied().or(names.last()),
         [only] => Some(only),
         [first, second, ..] => {
             let (first, second) = (first.display(), second.display());
@@ -46,12 +45,26 @@ pub(super) fn beside_sidecars(file: &Path) -> Result<PathBuf> {
     Ok(owner.map_or(file, PathBuf::as_path).to_owned())
 }
 
-/// Whether the first name has a sidecar that is not a link to a later name's.
-fn owns(names: &[PathBuf], extension: &str) -> bool {
-    let resolve = |name: &PathBuf| name.with_added_extension(extension).canonicalize().ok();
-    let mut sidecars = names.iter().map(resolve);
-    let first = sidecars.next().flatten();
-    first.is_some() && sidecars.all(|later| later != first)
+/// The names that have a sidecar that is not a link to a later name's.
+fn owners<'a>(names: &'a [PathBuf], extensions: &[&str]) -> Result<Vec<&'a PathBuf>> {
+    let (mut seen, mut owners) = (HashSet::new(), Vec::new());
+    for name in names.iter().rev() {
+        let mut is_owner = false;
+        for extension in extensions {
+            let sidecar = name.with_added_extension(extension);
+            match sidecar.canonicalize() {
+                Ok(resolved) => is_owner |= seen.insert(resolved),
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+                Err(error) => {
+                    return Err(varve_backend::Error::io("resolve", &sidecar, error).into());
+                }
+            }
+        }
+        if is_owner {
+            owners.insert(0, name);
+        }
+    }
+    Ok(owners)
 }
 
 /// The target may be on a volume that is not mounted yet.

@@ -37,6 +37,10 @@ fn one_name_owns_the_log_and_the_checksums() {
     symlink("data/db.sums", path("db.sums")).unwrap();
     std::fs::write(path("db.hint"), "").unwrap();
     assert_eq!(Db::beside_sidecars(&path("db")).unwrap(), path("data/db"));
+    // A log that cannot be resolved is not a missing one.
+    symlink("db.wal", path("db.wal")).unwrap();
+    assert_rejected(dir.path(), "failed to resolve");
+    std::fs::remove_file(path("db.wal")).unwrap();
     std::fs::create_dir(path("db.wal")).unwrap();
     assert_rejected(dir.path(), "are one file");
 }
