@@ -61,7 +61,6 @@ impl Policy {
         Self {
             window: initial_window(Baseline::default()),
             baseline: Baseline::default(),
-
             latency: Duration::ZERO,
             is_idle: true,
             pace: 0.0,
@@ -84,7 +83,7 @@ impl Policy {
                 self.baseline.mean.is_zero() || was_idle && round.length > 2 * round.latency;
             let measured = round.commit_latency * u32::from(is_clean);
             // A former leader now needs two round trips. Later rounds correct an estimate that is too high.
-            self.baseline.mean = measured.max(2 * self.baseline.mean);
+            self.baseline.mean = measured.max(2 * self.baseline.mean.min(round.latency));
             self.window = initial_window(self.baseline);
             return;
         }
@@ -168,4 +167,28 @@ fn target(baseline: Baseline, is_contended: bool) -> Duration {
 fn initial_window(baseline: Baseline) -> u64 {
     let cost = u64::try_from(target(baseline, true).as_nanos() / u128::from(NANOS_PER_COST));
     cost.unwrap_or(u64::MAX).min(MAX_INITIAL_WINDOW)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_leader_at_every_write_does_not_compound() {
+        let (mut policy, latency) = (Policy::new(), Duration::from_millis(2));
+        for leader in 1..100 {
+            policy.end_round(Round {
+                latency,
+                commit_latency: latency,
+                peak: 1,
+                is_contended: false,
+                length: Duration::from_secs(1),
+                log: LogState {
+                    leader,
+                    ..LogState::default()
+                },
+            });
+            assert!(policy.baseline.mean <= 2 * latency);
+        }
+    }
 }

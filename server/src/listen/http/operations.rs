@@ -81,7 +81,7 @@ impl<P: Probe> Operations<P> {
             // There is no check in etcd.
             Listener::Metrics => path::redirect(request, false, self.compat),
             Listener::Client | Listener::GrpcOnly => {
-                // A name that was resolved to our address by somebody else is on no certificate of ours.
+                // TLS already prevents DNS rebinding, so only plain connections need the Host check.
                 if !peer.secure
                     && let Some(refusal) = self.access.refuse(request)
                 {
