@@ -82,7 +82,7 @@ spec:
               app.kubernetes.io/name: varve
       containers:
         - name: varve
-          image: varve:0.1.0
+          image: varve:0.2.0
           args:
             - --name=$(POD_NAME)
             - --data-dir=/var/lib/varve/data
