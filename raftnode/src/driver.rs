@@ -29,6 +29,7 @@ use crate::status::Published;
 mod acks;
 mod behind;
 mod configuration;
+mod contact;
 mod disk;
 mod election_log;
 mod failover;
@@ -38,7 +39,9 @@ mod held;
 mod leadership;
 mod merge;
 mod outgoing;
+mod placement;
 mod proposals;
+mod ranking;
 mod reads;
 mod retention;
 mod retries;
@@ -49,7 +52,7 @@ mod waiting;
 
 use acks::Acknowledgements;
 use behind::Behind;
-use configuration::change_simply;
+use contact::Contact;
 use disk::DiskResponse;
 use election_log::ElectionLog;
 use failover::Failover;
@@ -58,6 +61,8 @@ use gathering::Gathering;
 use held::HeldCommits;
 use merge::merge_appends;
 use outgoing::OutgoingSnapshots;
+use placement::Placement;
+use ranking::Ranking;
 use reads::ReadRounds;
 use retention::Retention;
 use retries::Retries;
@@ -139,6 +144,9 @@ pub(crate) struct Driver {
     /// Exports that wait until the entries being applied are durable.
     exports: Vec<ApplyJob>,
     failover: Option<Failover>,
+    contact: Contact,
+    ranking: Ranking,
+    placement: Placement,
     retries: Retries,
     outgoing: OutgoingSnapshots,
     retention: Retention,
@@ -194,6 +202,9 @@ impl Driver {
             applying: 0,
             exports: Vec::new(),
             failover: None,
+            contact: Contact::default(),
+            ranking: Ranking::default(),
+            placement: Placement::default(),
             retries: Retries::default(),
             outgoing: OutgoingSnapshots::new(limits.snapshot_hold_ticks),
             retention: Retention::new(limits.snapshot_hold_ticks),
@@ -265,7 +276,9 @@ impl Driver {
         let due = self.acks.due();
         self.send(due.into_iter().collect());
         self.settle_transfers();
+        self.watch_contact();
         self.watch_disk();
+        self.place_leader();
         self.trim_log();
         self.review_retention();
         self.forget_abandoned();
@@ -321,6 +334,7 @@ impl Driver {
             Event::SnapshotSent { id, ok } => self.snapshot_sent(id, ok),
             Event::Progress { done } => done(Ok(ClusterProgress::of(&self.raw))),
             Event::TransferLeader { to, done } => self.transfer_leader(to, done),
+            Event::Retire { successors, done } => self.retire(successors, done),
             outside => self.outside(std::iter::once(outside), work),
         }
     }
@@ -457,55 +471,6 @@ impl Driver {
         self.send(peers);
     }
 
-    /// Makes a conf change of the log take effect; `None` when it cannot be carried out, which is fatal.
-    pub(crate) fn apply_conf_change(
-        &mut self,
-        index: u64,
-        change: &varve_proto::raftpb::ConfChangeV2,
-    ) -> Option<ConfState> {
-        match self.raw.apply_conf_change_at(index, change) {
-            Ok(conf_state) if self.raw.is_superseded(index) => {
-                self.configuration_changed(&conf_state);
-                // The core is past this entry; the state machine is not, and a snapshot it takes now must
-                // say what the log says here.
-                change_simply(&mut self.log_configuration, change);
-                Some(self.log_configuration.clone())
-            }
-            Ok(conf_state) => {
-                self.configuration_changed(&conf_state);
-                self.log_configuration.clone_from(&conf_state);
-                Some(conf_state)
-            }
-            Err(error) => {
-                self.fatal.get_or_insert(error);
-                None
-            }
-        }
-    }
-
-    /// Records the configuration that raft now runs with.
-    fn configuration_changed(&mut self, conf_state: &ConfState) {
-        let sole = conf_state.voters == [self.id] && conf_state.voters_outgoing.is_empty();
-        self.published.is_sole_voter.store(sole, Ordering::SeqCst);
-        let learner = conf_state.learners.contains(&self.id);
-        self.published.is_learner.store(learner, Ordering::Relaxed);
-        let is_member = [
-            &conf_state.voters,
-            &conf_state.voters_outgoing,
-            &conf_state.learners,
-            &conf_state.learners_next,
-        ]
-        .iter()
-        .any(|ids| ids.contains(&self.id));
-        if self.is_member && !is_member && self.ends_at.is_none() {
-            tracing::warn!(node = self.id, "this member was removed from the cluster");
-            self.ends_at = Some(self.ticks + self.limits.removal_ticks);
-            self.observer.removed();
-        }
-        self.is_member = is_member;
-        self.campaign_early();
-    }
-
     /// The only voter need not wait for a timeout: nobody else can lead. Nor need one member of a new cluster.
     fn campaign_early(&mut self) {
         if self.leader != NONE || !self.campaigns_at_once {
@@ -522,6 +487,15 @@ impl Driver {
     }
 
     fn step(&mut self, message: Message) {
+        if message.term >= self.published.term.load(Ordering::Relaxed) {
+            if matches!(
+                message.r#type(),
+                MessageType::MsgApp | MessageType::MsgHeartbeat | MessageType::MsgSnap
+            ) {
+                self.heard_from_leader();
+            }
+            self.read_placement(&message);
+        }
         let result = self.raw.step(message);
         self.check(result, "raft ignored a message");
     }
@@ -554,6 +528,8 @@ impl Driver {
             self.first_election.is_over();
             self.observer.leader_changed(status.lead, status.term);
             self.reads.fail(RequestError::LeaderChanged);
+            self.ranking = Ranking::default();
+            self.probe_lag();
             self.settle_transfers();
         }
     }

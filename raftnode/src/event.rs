@@ -26,6 +26,11 @@ pub(crate) enum Event {
     },
     /// Hands leadership over; called back with the new leader.
     TransferLeader { to: Option<u64>, done: Done<u64> },
+    /// See [`Node::retire`](crate::Node::retire).
+    Retire {
+        successors: Vec<u64>,
+        done: Done<u64>,
+    },
     /// Wants to know how far the members are.
     Progress { done: Done<ClusterProgress> },
     /// From a peer, but for what it passes on.

@@ -62,7 +62,7 @@ pub use state_machine::{
     CommitLimit, DiskState, Fatal, Mitigation, NoPeers, Observer, PendingSnapshot, Reconfigure,
     SnapshotWrite, StateExport, StateMachine, Transport, WalWrite,
 };
-pub use status::{Published, Status};
+pub use status::{DEFAULT_LEADER_PRIORITY, Published, Status};
 pub use stepper::{Role, Stepper};
 pub use turns::work_before_sleep;
 #[expect(deprecated, reason = "re-exported for compatibility")]

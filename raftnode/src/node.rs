@@ -2,6 +2,7 @@
 //!
 //! Threads, all from `std`: "raft" (the consensus core), "wal" (log writes with one sync a batch),
 //! "apply" (the state machine), "snapshot" (raft snapshots). See `docs/ARCHITECTURE.md`.
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -169,8 +170,8 @@ impl Node {
         self.offer(Event::ReadIndex { done, since: None })
     }
 
-    /// Transfers leadership to the voter `to`, or by default to the voter that can take over soonest. `done`
-    /// receives the new leader.
+    /// Transfers leadership to the voter `to`, or by default to the healthy voter with the highest priority. `done`
+    /// receives the new leader. A leader named in `to` ignores priorities for the rest of its term.
     ///
     /// # Errors
     /// Passed to `done`: [`RequestError::NoLeader`], [`RequestError::NoTransferee`], or
@@ -181,6 +182,36 @@ impl Node {
         done: Done<u64>,
     ) -> std::result::Result<(), RequestError> {
         self.offer_inside(Event::TransferLeader { to, done })
+    }
+
+    /// Prepares for a stop: this member no longer receives leadership for its priority, and a leader transfers it to the
+    /// best of `successors`. Ties go to the first. A repeated call skips a successor that has not taken over yet.
+    ///
+    /// # Errors
+    /// Passed to `done`: [`RequestError::NoTransferee`] or [`RequestError::TransferTimedOut`].
+    pub fn retire(
+        &self,
+        successors: Vec<u64>,
+        done: Done<u64>,
+    ) -> std::result::Result<(), RequestError> {
+        self.offer_inside(Event::Retire { successors, done })
+    }
+
+    /// Sets this member's leader priority, which starts as [`DEFAULT_LEADER_PRIORITY`](crate::DEFAULT_LEADER_PRIORITY).
+    ///
+    /// A leader transfers leadership to a voter with a higher priority once that has been healthy and caught up for ten
+    /// election timeouts. A voter with priority 0 is an arbiter: it leaves elections to the others if it can, and
+    /// otherwise transfers leadership after one election timeout. Priorities never change a vote.
+    pub fn set_leader_priority(&self, priority: u16) {
+        self.published().priority.store(priority, Ordering::Relaxed);
+    }
+
+    /// Declares that this member serves clients even while it is a learner. As a learner, it then forgets a leader that
+    /// is silent for an election timeout, and measures its [lag](Published::replication_lag).
+    pub fn set_serve_as_learner(&self, enabled: bool) {
+        self.published()
+            .serves_as_learner
+            .store(enabled, Ordering::Relaxed);
     }
 
     /// Delivers a message from a peer. A rejected message is safe to drop.

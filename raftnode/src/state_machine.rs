@@ -139,6 +139,11 @@ pub trait Transport: Send + Sync + 'static {
     /// Report the outcome with [`Node::report_snapshot`](crate::Node::report_snapshot). Until then, replication to
     /// the receiver is paused and the log is retained.
     fn send_snapshot(&self, message: Message, state: StateExport);
+
+    /// Whether there is a working connection to member `id`. A member that reaches no quorum ranks last as a leader.
+    fn is_connected(&self, _id: u64) -> bool {
+        true
+    }
 }
 
 /// The transport of a member without peers.
@@ -221,6 +226,8 @@ pub enum Mitigation {
     EarlyElection,
     /// A proposal that was lost with its leader was proposed again.
     ProposalRetry,
+    /// The leader began a leadership transfer to a voter with a higher priority.
+    PriorityTransfer,
 }
 
 /// The timings of saving a Raft snapshot.

@@ -1,6 +1,6 @@
 //! What other threads may know of the raft thread, without asking it.
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::applied::AppliedIndex;
@@ -9,6 +9,13 @@ use crate::clock::Clock;
 /// Ticks within which a leader counts as one that runs. Source: etcd
 /// `server/etcdserver/server.go` (`ensureLeadership`).
 const FRESH_TICKS: u32 = 3;
+
+/// The leader priority of a member that sets none, and of etcd members.
+pub const DEFAULT_LEADER_PRIORITY: u16 = 1;
+
+pub(crate) fn nanos(time: Duration) -> u64 {
+    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
+}
 
 /// A node's live status, updated by the Raft and apply threads and readable from any thread.
 #[derive(Debug)]
@@ -36,6 +43,12 @@ pub struct Published {
     pub(crate) transfer_term: AtomicU64,
     /// When the last tick was, in nanoseconds since the start.
     last_tick: AtomicU64,
+    pub(crate) priority: AtomicU16,
+    pub(crate) serves_as_learner: AtomicBool,
+    /// When this member last led or heard from a leader, in nanoseconds since the start.
+    pub(crate) contact_at: AtomicU64,
+    /// A serving learner has applied everything that was committed at this time; 0 if unknown.
+    pub(crate) current_at: Arc<AtomicU64>,
 }
 
 /// A copy of a node's status. The fields are not read atomically as a group.
@@ -75,6 +88,10 @@ impl Published {
             is_sole_voter: AtomicBool::default(),
             is_confirmed: AtomicBool::default(),
             last_tick: AtomicU64::default(),
+            priority: AtomicU16::new(DEFAULT_LEADER_PRIORITY),
+            serves_as_learner: AtomicBool::default(),
+            contact_at: AtomicU64::default(),
+            current_at: Arc::default(),
         }
     }
 
@@ -85,8 +102,7 @@ impl Published {
     }
 
     pub(crate) fn ticked(&self, at: Duration) {
-        let nanos = u64::try_from(at.as_nanos()).unwrap_or(u64::MAX);
-        self.last_tick.store(nanos, Ordering::SeqCst);
+        self.last_tick.store(nanos(at), Ordering::SeqCst);
     }
 
     /// The time since the last Raft tick. More than a few ticks means that the Raft thread or the process has
@@ -128,8 +144,34 @@ impl Published {
     }
 
     pub(crate) fn quorum_confirmed(&self, round_began: Duration) {
-        let nanos = u64::try_from(round_began.as_nanos()).unwrap_or(u64::MAX);
-        self.quorum_at.fetch_max(nanos, Ordering::SeqCst);
+        self.quorum_at
+            .fetch_max(nanos(round_began), Ordering::SeqCst);
+    }
+
+    pub(crate) fn leader_priority(&self) -> u16 {
+        self.priority.load(Ordering::Relaxed)
+    }
+
+    /// Whether this member is a learner that [serves clients](crate::Node::set_serve_as_learner).
+    pub fn is_serving_learner(&self) -> bool {
+        self.serves_as_learner.load(Ordering::Relaxed) && self.is_learner.load(Ordering::Relaxed)
+    }
+
+    /// The time since this member last led or heard from a leader, or else since its start.
+    pub fn leader_contact_age(&self) -> Duration {
+        let at = self.contact_at.load(Ordering::Relaxed);
+        self.clock.now().saturating_sub(Duration::from_nanos(at))
+    }
+
+    /// An upper bound on a serving learner's lag: it has applied everything that was committed this long ago. It is
+    /// measured twice per election timeout, and is [`Duration::MAX`] until the learner has caught up for the first time.
+    /// Other members return `None`.
+    pub fn replication_lag(&self) -> Option<Duration> {
+        self.is_serving_learner()
+            .then(|| match self.current_at.load(Ordering::SeqCst) {
+                0 => Duration::MAX,
+                at => self.clock.now().saturating_sub(Duration::from_nanos(at)),
+            })
     }
 
     /// Whether this member was transferring leadership when it last led in `term`.

@@ -51,6 +51,7 @@ use varve_telemetry::spans::Tracer;
 use crate::admission::cost::Demand;
 use crate::member::core::Core;
 use crate::member::identity::MetadataCache;
+use crate::member::learner;
 use crate::member::work::Work;
 use crate::observe::audit::{Subject, is_audited};
 use call::Call;
@@ -100,11 +101,11 @@ impl Api {
     /// What every call is checked for before its request is looked at
     /// (etcd `server/etcdserver/api/v3rpc/interceptor.go`).
     fn admit(&self, ctx: &RequestCtx) -> Result<(), Status> {
-        if self.core.raft_status().is_learner && !may_serve_as_learner(ctx.method) {
+        if learner::is_restricted(self.core.node()) && !may_serve_as_learner(ctx.method) {
             return Err(RpcError::NotSupportedForLearner.into());
         }
         self.count(ctx)?;
-        if ctx.requires_leader() && !self.core.has_leader() {
+        if ctx.requires_leader() && leader::is_missing(&self.core) {
             return Err(RpcError::NoLeader.into());
         }
         Ok(())
@@ -389,7 +390,7 @@ fn auth_request(method: Method) -> Option<RequestKind> {
     })
 }
 
-/// Calls a learner answers; a range among them only if it is serializable, which `kv` checks.
+/// Calls a restricted learner answers; a range among them only if it is serializable, which `kv` checks.
 fn may_serve_as_learner(method: Method) -> bool {
     matches!(
         method,

@@ -147,6 +147,10 @@ pub struct Config {
     pub auto_repair: bool,
     /// Whether a member that lost its WAL rejoins with a new ID.
     pub auto_rejoin: bool,
+    /// Whether this member serves like a follower while it is a learner.
+    pub serve_as_learner: bool,
+    /// The healthy voter with the highest priority leads. 0 marks an arbiter.
+    pub leader_priority: u16,
     pub(crate) automation: Automation,
     /// Bytes per second that the scrub reads; 0 disables it.
     pub scrub_rate: u64,

@@ -11,6 +11,7 @@ pub(crate) mod events;
 pub(crate) mod handover;
 pub(crate) mod history;
 pub(crate) mod identity;
+pub(crate) mod learner;
 mod proposal;
 pub(crate) mod quota;
 mod quota_state;

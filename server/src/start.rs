@@ -358,6 +358,8 @@ impl Parts {
             Arc::new(peers.clone()),
             observer,
         )?;
+        node.set_leader_priority(config.leader_priority);
+        node.set_serve_as_learner(config.serve_as_learner);
         store_failure.connect(&node, &store);
         peers.bind(Arc::new(MemberHost::new(
             node.clone(),

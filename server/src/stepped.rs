@@ -138,6 +138,11 @@ impl Member {
         open::open(fs, settings, transport, wrap)
     }
 
+    /// Whether it is a serving learner that ends require-leader watches because of its lag.
+    pub fn is_stale(&self) -> bool {
+        crate::member::learner::is_stale(self.node(), self.extend)
+    }
+
     /// Has one of raft's roles do what waits for it.
     pub fn step(&mut self, role: Role) {
         self.stepper.step(role);

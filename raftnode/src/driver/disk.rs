@@ -2,7 +2,6 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::transfer::best_successor;
 use super::{Driver, Work};
 use crate::state_machine::{DiskState, Mitigation};
 
@@ -20,12 +19,18 @@ pub(super) struct DiskResponse {
     read_index: u64,
     /// The index that had to be applied as of some tick, and that tick.
     apply_goal: (u64, u64),
+    apply_lags: bool,
     stuck_until: u64,
     next_warning: u64,
     next_transfer: u64,
 }
 
 impl DiskResponse {
+    /// Whether this member syncs and applies entries as fast as the cluster commits them.
+    pub(super) fn keeps_up(&self) -> bool {
+        self.state == DiskState::Healthy && !self.apply_lags
+    }
+
     pub(super) fn read_needs(&mut self, index: u64) {
         self.read_index = self.read_index.max(index);
     }
@@ -65,6 +70,7 @@ impl Driver {
         let election_ticks = self.limits.election_ticks;
         let is_slow = self.stall.tick(self.now);
         let apply_lags = self.apply_lags();
+        self.disk.apply_lags = apply_lags;
         let age = self.stall.age(self.now).unwrap_or_default();
         let is_stalled = age
             > self
@@ -117,7 +123,7 @@ impl Driver {
         if !self.leads() || self.ticks < self.disk.next_transfer {
             return;
         }
-        let Some(successor) = best_successor(&self.raw) else {
+        let Some(successor) = self.best_successor() else {
             return;
         };
         // A transfer that fails blocks proposals for an election timeout, so attempts are spaced out.
@@ -129,6 +135,6 @@ impl Driver {
             "transferring leadership because this member's disk is slower than its peers'"
         );
         self.observer.mitigated(Mitigation::LeadershipTransfer);
-        self.raw.transfer_leader(successor);
+        self.begin_transfer(successor, true);
     }
 }

@@ -8,7 +8,7 @@ use varve_raft::NONE;
 use super::Driver;
 use crate::state_machine::Mitigation;
 
-/// Survivors campaign in the order of their IDs, this many per tick, to avoid a split vote.
+/// Survivors campaign in the order of the leader's ranking, or else of their IDs, this many per tick, to avoid a split vote.
 const SLOTS_PER_TICK: u32 = 4;
 
 /// A series of pre-votes. They repeat because another survivor may not have noticed the failure yet.
@@ -55,6 +55,12 @@ impl Driver {
         self.failover = survivors
             .iter()
             .position(|voter| *voter == self.id)
+            .map(|by_id| {
+                self.placement
+                    .position
+                    .filter(|rank| *rank < survivors.len())
+                    .unwrap_or(by_id)
+            })
             .map(|rank| Failover {
                 term: status.term,
                 next: self.now + slots(rank),

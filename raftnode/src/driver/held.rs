@@ -204,7 +204,8 @@ impl Driver {
         }
     }
 
-    pub(super) fn send(&mut self, messages: Vec<Message>) {
+    pub(super) fn send(&mut self, mut messages: Vec<Message>) {
+        messages.retain_mut(|message| self.write_placement(message));
         let raw = &self.raw;
         let is_replicating = |id| progress_of(raw, id) == Some(ProgressState::Replicate);
         let leaving = self.held.pass(messages, self.now, is_replicating);

@@ -3,7 +3,7 @@
 //! Part of the [`Driver`], on the raft thread.
 use std::sync::atomic::Ordering;
 
-use varve_raft::{NONE, NodeId, ProgressState, RawNode, Storage};
+use varve_raft::{NONE, NodeId};
 
 use super::Driver;
 use crate::error::RequestError;
@@ -51,12 +51,36 @@ impl Driver {
         let target = match to {
             Some(to) if self.leads() => self.is_voter(to).then_some(to),
             Some(to) => Some(to),
-            None => best_successor(&self.raw),
+            None => self.best_successor(),
         };
+        self.await_transfer(target, to, done);
+    }
+
+    pub(super) fn retire(&mut self, mut successors: Vec<u64>, done: Done<u64>) {
+        let is_retry = std::mem::replace(&mut self.placement.is_retiring, true);
+        if !self.leads() {
+            // An earlier attempt may have started an election that is not over yet.
+            let deadline = self.ticks + 2 * self.limits.election_ticks;
+            self.transfers.push(Transfer::new(None, deadline, done));
+            return self.settle_transfers();
+        }
+        let stalled = is_retry.then(|| self.raw.basic_status().lead_transferee);
+        successors.retain(|id| *id != self.id && Some(*id) != stalled && self.is_voter(*id));
+        let target = self.ranking.sorted(successors).first().copied();
+        self.await_transfer(target, None, done);
+    }
+
+    pub(super) fn begin_transfer(&mut self, target: u64, is_automatic: bool) {
+        self.placement.is_automatic = is_automatic;
+        self.raw.transfer_leader(target);
+    }
+
+    /// Transfers leadership to `target`. `to` is the leader that the caller asked for, if any.
+    fn await_transfer(&mut self, target: Option<u64>, to: Option<u64>, done: Done<u64>) {
         let Some(target) = target else {
             return done(Err(RequestError::NoTransferee));
         };
-        self.raw.transfer_leader(target);
+        self.begin_transfer(target, to.is_none());
         // The core gives up after one election timeout; another one may pass before the news is here.
         let deadline = self.ticks + 2 * self.limits.election_ticks;
         self.transfers.push(Transfer::new(to, deadline, done));
@@ -92,22 +116,4 @@ impl Driver {
             }
         }
     }
-}
-
-/// The voter that can take over soonest: heard from lately, and with the longest log. `None` unless this
-/// member leads others that are alive.
-pub(super) fn best_successor<S: Storage>(raw: &RawNode<S>) -> Option<u64> {
-    let status = raw.status();
-    status
-        .progress
-        .iter()
-        .filter(|(id, p)| id.get() != status.basic.id && !p.is_learner && p.recent_active)
-        // Ids are ascending, and the first of equals wins.
-        .min_by_key(|(_, p)| {
-            (
-                p.state != ProgressState::Replicate,
-                std::cmp::Reverse(p.matched),
-            )
-        })
-        .map(|(id, _)| id.get())
 }

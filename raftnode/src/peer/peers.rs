@@ -440,6 +440,10 @@ impl Peers {
 }
 
 impl Transport for Peers {
+    fn is_connected(&self, id: u64) -> bool {
+        self.active_since(id).is_some()
+    }
+
     fn send(&self, messages: Vec<Message>) {
         let members = self.inner.members.read();
         for message in messages {

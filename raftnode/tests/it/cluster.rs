@@ -11,6 +11,7 @@ mod held;
 mod ledger;
 mod members;
 mod net;
+mod placement;
 mod reads;
 mod snapshots;
 mod threads;

@@ -22,6 +22,7 @@ use super::{admit, encode, header, listing, validate};
 use crate::admission::cost::Demand;
 use crate::admission::prefix_quota;
 use crate::member::core::Core;
+use crate::member::learner;
 use crate::member::work::Work;
 use crate::observe::audit::Subject;
 
@@ -96,9 +97,9 @@ pub(super) async fn find(
     was_read(core, &who, began, found)
 }
 
-/// A learner serves only serializable reads.
+/// Without `--serve-as-learner`, a learner serves only serializable reads.
 fn check_voter(core: &Core) -> Result<(), RpcError> {
-    if core.raft_status().is_learner {
+    if learner::is_restricted(core.node()) {
         return Err(RpcError::NotSupportedForLearner);
     }
     Ok(())

@@ -4,17 +4,23 @@ use std::time::Duration;
 
 use crate::member::core::Core;
 use crate::member::events::LeaderWatch;
+use crate::member::learner;
 
 /// Election timeouts without a leader after which such a stream ends, as in etcd.
 const PATIENCE: u32 = 3;
 
-/// Returns once this member has known no leader for three election timeouts in a row.
+/// Whether requests that require a leader are rejected. A leader that a learner cannot keep up with does not count.
+pub(super) fn is_missing(core: &Core) -> bool {
+    !core.has_leader() || learner::is_stale(core.node(), core.config().election_timeout)
+}
+
+/// Returns once this member has known no leader for three election timeouts in a row, or is a stale learner.
 pub(super) async fn lost(core: &Core) {
-    without_leader(
-        core.leader_watch(),
-        PATIENCE * core.config().election_timeout,
-    )
-    .await;
+    let timeout = core.config().election_timeout;
+    tokio::select! {
+        () = without_leader(core.leader_watch(), PATIENCE * timeout) => {}
+        () = learner::stale(core.node(), timeout) => {}
+    }
 }
 
 async fn without_leader(mut leader: LeaderWatch, patience: Duration) {

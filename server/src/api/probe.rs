@@ -8,6 +8,7 @@ use varve_rpc::{Budget, Status};
 
 use crate::listen::http::Probe;
 use crate::member::core::Core;
+use crate::member::learner;
 use crate::observe::metrics::{AlarmSample, Sample, StoreSample};
 
 fn kind(alarm: &AlarmMember) -> &'static str {
@@ -37,7 +38,7 @@ impl Probe for CoreProbe {
     }
 
     fn is_learner(&self) -> bool {
-        self.core.raft_status().is_learner
+        learner::is_restricted(self.core.node())
     }
 
     fn is_auth_enabled(&self) -> bool {
@@ -61,6 +62,9 @@ impl Probe for CoreProbe {
             has_leader: raft.leader != 0,
             is_leader: raft.is_leader,
             is_learner: raft.is_learner,
+            leader_priority: core.config().leader_priority,
+            leader_contact_age: core.node().published().leader_contact_age(),
+            replication_lag: core.node().published().replication_lag(),
             auth_revision: core.auth().revision(),
             commit_index: raft.commit_index,
             applied_index: raft.applied_index,
@@ -98,7 +102,17 @@ impl Probe for CoreProbe {
             if *self.core.shedding().borrow() {
                 return Err("the disk cannot keep up with the cluster".to_owned());
             }
-            self.core.linearizable_read().await.map_err(text)?;
+            let node = self.core.node();
+            if node.published().is_serving_learner() && !self.core.has_leader() {
+                return Err("the learner has no contact with a leader".to_owned());
+            }
+            tokio::select! {
+                biased;
+                () = learner::stale(node, self.core.config().election_timeout) => {
+                    return Err("the learner is behind the cluster".to_owned());
+                }
+                read = self.core.linearizable_read() => read.map_err(text)?,
+            }
         }
         // The page that failed is hardly the one that is read here.
         if let Some(error) = self.core.store().failure() {

@@ -255,6 +255,10 @@ pub(crate) fn build(
         archive_key_file: flags.archive_key_file.as_ref().map(PathBuf::from),
         auto_repair: flags.auto_repair.unwrap_or(true),
         auto_rejoin: flags.auto_rejoin.unwrap_or(false),
+        serve_as_learner: flags.serve_as_learner.unwrap_or(false),
+        leader_priority: flags
+            .leader_priority
+            .unwrap_or(varve_raftnode::DEFAULT_LEADER_PRIORITY),
         automation: super::Automation::without(
             flags.disable_actions.as_deref().unwrap_or_default(),
         )?,

@@ -162,6 +162,14 @@ pub(crate) struct Flags {
     /// A new cluster then starts only once all its members are up (default false)
     #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Member")]
     pub auto_rejoin: Option<bool>,
+    /// While this member is a learner, serve like a follower: linearizable reads, watches, keep-alives and forwarded
+    /// writes (default false)
+    #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Member")]
+    pub serve_as_learner: Option<bool>,
+    /// Leadership moves to the healthy voter with the highest priority, from 0 to 65535. A voter with 0 is an arbiter,
+    /// which leads only when no other can (default 1)
+    #[arg(long, value_parser = parse_uint::<u16>, value_name = "N", help_heading = "Member")]
+    pub leader_priority: Option<u16>,
     /// Automatic responses to faults to turn off, separated by commas: client_shedding, early_election,
     /// leadership_transfer, lease_handover, proposal_retry (default: none)
     #[arg(long, value_name = "ACTION,...", help_heading = "Member")]

@@ -143,11 +143,13 @@ pub(crate) const OWN: &[&str] = &[
     "console",
     "disable-actions",
     "fair-admission",
+    "leader-priority",
     "limits-file",
     "max-in-flight-bytes",
     "nospace-auto-compact",
     "prefix-quota",
     "scrub-rate",
+    "serve-as-learner",
     "user-rate-limit",
 ];
 

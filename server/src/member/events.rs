@@ -156,6 +156,7 @@ impl Observer for MemberObserver {
             Mitigation::LeadershipTransfer => Action::LeadershipTransfer,
             Mitigation::EarlyElection => Action::EarlyElection,
             Mitigation::ProposalRetry => Action::ProposalRetry,
+            Mitigation::PriorityTransfer => Action::PriorityTransfer,
             _ => return,
         });
     }

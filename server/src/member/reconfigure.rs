@@ -260,26 +260,35 @@ impl Core {
         }
     }
 
-    /// Before a stop: gives leadership to the voter that has been connected for longest. Takes an election
-    /// timeout at most: after that the others elect a leader without being asked.
+    /// Before a stop, transfers leadership to the best voter. Among equals, that is the one connected longest, as in etcd.
+    /// This takes at most an election timeout, after which the others elect a leader anyway.
     pub(crate) async fn leave_leadership(&self) {
-        if !self.raft_status().is_leader {
-            return;
-        }
         let voters: Vec<u64> = self.cluster().read().voters().map(|m| m.id).collect();
-        if voters.len() < 2 {
-            return;
-        }
-        // One that stands still counts as connected for a while: then the next one gets it.
-        for to in self.links().longest_connected(voters).into_iter().take(2) {
-            let (term, moving) = (self.raft_status().term, self.move_leader(to));
-            match tokio::time::timeout(self.config().election_timeout / 2, moving).await {
-                Ok(Ok(())) => return self.hand_over_leases(term).await,
-                Ok(Err(error)) => tracing::warn!(%error, "leadership transfer failed"),
-                Err(_) => tracing::warn!(
-                    transferee_member_id = %format_args!("{to:x}"),
-                    "leadership transfer took too long"
-                ),
+        let (status, began) = (self.raft_status(), Instant::now());
+        // A stalled member counts as connected for a while. The second attempt skips it.
+        for _ in 0..2 {
+            let (done, moved) = oneshot::channel();
+            let done = Box::new(move |outcome| {
+                let _timed_out = done.send(outcome);
+            });
+            let successors = self.links().longest_connected(voters.clone());
+            let is_needed = status.is_leader && !successors.is_empty();
+            if self.node().retire(successors, done).is_err() || !is_needed {
+                return;
+            }
+            tracing::info!("leadership transfer starting");
+            match tokio::time::timeout(self.config().election_timeout / 2, moved).await {
+                Ok(Ok(Ok(leader))) => {
+                    tracing::info!(
+                        new_leader_member_id = %format_args!("{leader:x}"),
+                        took = ?began.elapsed(),
+                        "leadership transfer finished"
+                    );
+                    return self.hand_over_leases(status.term).await;
+                }
+                Ok(Ok(Err(error))) => tracing::warn!(%error, "leadership transfer failed"),
+                Ok(Err(_)) => return,
+                Err(_) => tracing::warn!("leadership transfer took too long"),
             }
         }
     }

@@ -313,7 +313,7 @@ impl Shared {
 
     async fn range(&self, user: &str, request: &RangeRequest) -> Reply {
         if !request.serializable {
-            if self.node.status().is_learner {
+            if crate::member::learner::is_restricted(&self.node) {
                 return Err(RpcError::NotSupportedForLearner.into());
             }
             self.linearizable_read().await?;

@@ -38,6 +38,7 @@ mod stop;
 mod throttle;
 mod tls;
 mod traffic;
+mod two_sites;
 
 /// Whether the long forms run.
 pub(crate) fn long() -> bool {

@@ -123,6 +123,7 @@ const NAMED_AS_FLAGS: &[(Kind, &[&str])] = &[
         &[
             "auto-rejoin",
             "auto-repair",
+            "serve-as-learner",
             "debug",
             "enable-distributed-tracing",
             "enable-grpc-gateway",
@@ -180,6 +181,7 @@ const NAMED_AS_FLAGS: &[(Kind, &[&str])] = &[
             "distributed-tracing-sampling-rate",
             "experimental-compaction-batch-limit",
             "experimental-distributed-tracing-sampling-rate",
+            "leader-priority",
             "max-learners",
         ],
     ),

@@ -17,7 +17,7 @@ pub(super) enum Check {
     SerializableRead,
     /// A read through the leader works.
     LinearizableRead,
-    /// The member votes.
+    /// The member votes, or has `--serve-as-learner`.
     NonLearner,
 }
 

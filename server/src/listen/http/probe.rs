@@ -9,7 +9,7 @@ pub(crate) trait Probe: Send + Sync + 'static {
     fn alarms(&self) -> Vec<&'static str>;
     /// Whether a leader is known.
     fn has_leader(&self) -> bool;
-    /// Whether this member is a learner.
+    /// Whether this member is a learner without `--serve-as-learner`.
     fn is_learner(&self) -> bool;
     /// The cluster version in full, once decided.
     fn cluster_version(&self) -> Option<String>;

@@ -18,10 +18,11 @@ pub(crate) enum Action {
     RepairFromArchive,
     MemberReplacement,
     Rejoin,
+    PriorityTransfer,
 }
 
 /// The labels, in the order of [`Action`].
-const LABELS: [&str; 10] = [
+const LABELS: [&str; 11] = [
     "leadership_transfer",
     "client_shedding",
     "early_election",
@@ -32,6 +33,7 @@ const LABELS: [&str; 10] = [
     "repair_from_archive",
     "member_replacement",
     "rejoin",
+    "priority_transfer",
 ];
 
 impl Action {

@@ -1,5 +1,7 @@
 //! What is read from the member's parts when somebody scrapes.
 
+use std::time::Duration;
+
 use varve_rpc::BudgetStats;
 
 use super::limits::LimitUsage;
@@ -11,6 +13,9 @@ pub(crate) struct Sample {
     pub(crate) has_leader: bool,
     pub(crate) is_leader: bool,
     pub(crate) is_learner: bool,
+    pub(crate) leader_priority: u16,
+    pub(crate) leader_contact_age: Duration,
+    pub(crate) replication_lag: Option<Duration>,
     pub(crate) auth_revision: u64,
     pub(crate) commit_index: u64,
     pub(crate) applied_index: u64,

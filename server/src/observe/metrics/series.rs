@@ -3,7 +3,9 @@
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
+use prometheus::{
+    Gauge, Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec,
+};
 use varve_telemetry::Registrar;
 
 use super::sample::{Sample, StoreSample};
@@ -44,6 +46,9 @@ pub(super) struct Server {
     has_leader: IntGauge,
     is_leader: IntGauge,
     is_learner: IntGauge,
+    leader_priority: IntGauge,
+    leader_contact_age: Gauge,
+    replication_lag: Gauge,
     auth_revision: IntGauge,
     committed: IntGauge,
     applied: IntGauge,
@@ -176,6 +181,18 @@ impl Server {
                 "etcd_server_is_learner",
                 "Whether this member is a learner.",
             ),
+            leader_priority: r.gauge(
+                "varve_server_leader_priority",
+                "The value of --leader-priority.",
+            ),
+            leader_contact_age: r.float_gauge(
+                "varve_server_leader_contact_age_seconds",
+                "Time since this member last led or heard from a leader.",
+            ),
+            replication_lag: r.float_gauge(
+                "varve_server_replication_lag_seconds",
+                "Upper bound on a serving learner's lag; 0 on other members.",
+            ),
             auth_revision: r.gauge(
                 "etcd_debugging_auth_revision",
                 "Current revision of the auth store.",
@@ -228,6 +245,13 @@ impl Server {
         self.has_leader.set(i64::from(s.has_leader));
         self.is_leader.set(i64::from(s.is_leader));
         self.is_learner.set(i64::from(s.is_learner));
+        self.leader_priority.set(i64::from(s.leader_priority));
+        self.leader_contact_age
+            .set(s.leader_contact_age.as_secs_f64());
+        self.replication_lag.set(match s.replication_lag {
+            Some(Duration::MAX) => f64::INFINITY,
+            lag => lag.unwrap_or_default().as_secs_f64(),
+        });
         self.auth_revision.set(saturating(s.auth_revision));
         self.committed.set(saturating(s.commit_index));
         self.applied.set(saturating(s.applied_index));
