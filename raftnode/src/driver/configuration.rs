@@ -72,6 +72,7 @@ impl Driver {
             self.observer.removed();
         }
         self.is_member = is_member;
+        self.placement.reconfigured = self.ticks;
         self.probe_lag();
         self.campaign_early();
     }

@@ -55,6 +55,8 @@ pub(super) struct Placement {
     pub(super) is_automatic: bool,
     /// This member's index in the last leader's campaign order.
     pub(super) position: Option<usize>,
+    /// The tick of the last configuration change.
+    pub(super) reconfigured: u64,
     pin: Option<Pin>,
     backoffs: BTreeMap<u64, Backoff>,
     withheld_pre_vote: bool,
@@ -183,6 +185,10 @@ impl Driver {
 
     fn transfer_by_priority(&mut self) {
         let (now, timeout) = (self.ticks, self.limits.election_ticks);
+        // A voter does not campaign while it has a conf change to apply, and a failed transfer blocks proposals.
+        if self.raw.is_applying_conf_change() || now < self.placement.reconfigured + timeout {
+            return;
+        }
         let priority = self.published.leader_priority();
         let probation = timeout
             * if self.is_arbiter() {

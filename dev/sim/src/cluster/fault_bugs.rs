@@ -13,6 +13,12 @@ pub enum FaultBug {
     DoubleRetry,
     /// A member that lost its data restarts under its old ID.
     VoteAfterLogLoss,
+    /// A learner serves a linearizable read from its own state, without the leader's read index.
+    LearnerReadWithoutIndex,
+    /// A learner that is cut off keeps its require-leader watches open.
+    WatchOutlivesPartition,
+    /// Each leader ranks its followers above itself.
+    EndlessTransfers,
 }
 
 impl FaultBug {
@@ -22,6 +28,7 @@ impl FaultBug {
                 message.set_type(MessageType::MsgAppResp);
             }
             (Self::DoubleRetry, MessageType::MsgProp) => message.term = 0,
+            (Self::EndlessTransfers, MessageType::MsgHeartbeatResp) => message.log_term |= 1 << 8,
             _ => {}
         }
     }

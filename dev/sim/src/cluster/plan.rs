@@ -2,6 +2,7 @@
 
 mod draw;
 mod faults;
+mod sites;
 mod users;
 mod v2;
 

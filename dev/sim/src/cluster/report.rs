@@ -75,6 +75,12 @@ stats! {
     lease_handovers: "lease handovers",
     /// Crashes of members that had applied unsynced entries.
     crashes_ahead_of_wal: "crashes ahead of the WAL",
+    /// Operations that a serving learner completed.
+    learner_operations: "operations at learners",
+    /// Watches that a stale learner ended or rejected.
+    stale_watches: "watches ended by stale learners",
+    /// Schedules with priorities in which leadership settled.
+    placements: "leader placements",
     /// Snapshots sent.
     snapshots_sent: "snapshots sent",
     /// Snapshots that arrived whole.

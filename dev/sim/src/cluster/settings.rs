@@ -37,6 +37,10 @@ pub struct Settings {
     pub old: u64,
     /// Slots whose members keep their database in the engine `lsm`, lowest bit for slot 1.
     pub lsm: u64,
+    /// The `--leader-priority` of each slot, if any is set.
+    pub priorities: Option<[u16; 8]>,
+    /// Whether members have `--serve-as-learner`.
+    pub learners_serve: bool,
 }
 
 impl Settings {
@@ -83,6 +87,8 @@ impl Settings {
                 _ => 0,
             },
             lsm: rng.draw(),
+            priorities: None,
+            learners_serve: false,
         }
     }
 
@@ -93,6 +99,15 @@ impl Settings {
         } else {
             CompatVersion::V36
         }
+    }
+
+    pub(super) fn priority_of(&self, id: u64) -> u16 {
+        let mut slots = (1..).zip(self.priorities.into_iter().flatten());
+        slots
+            .find(|(slot, _)| *slot == id)
+            .map_or(varve_raftnode::DEFAULT_LEADER_PRIORITY, |(_, priority)| {
+                priority
+            })
     }
 
     /// The engine of a slot's database.
@@ -120,9 +135,15 @@ impl fmt::Display for Settings {
             compacts: _,
             old,
             lsm,
+            priorities,
+            learners_serve,
         } = self;
         writeln!(f, "{members} members, {numbers:?}")?;
         writeln!(f, "{weather:?}")?;
+        writeln!(
+            f,
+            "priorities {priorities:?}, learners serve: {learners_serve}"
+        )?;
         write!(
             f,
             "log writes {disk_delay:?}, applies {apply_delay:?}, snapshots {snapshot_delay:?}, commits \

@@ -14,6 +14,7 @@ mod rejoin;
 mod releases;
 mod repair;
 mod requests;
+mod sites;
 mod start;
 mod users;
 
@@ -98,6 +99,7 @@ pub(super) struct World<'a> {
     lost: Option<u64>,
     /// Repairs in progress, by member.
     repairs: BTreeMap<u64, repair::Repair>,
+    sites: sites::Sites,
 }
 
 impl<'a> World<'a> {
@@ -121,6 +123,7 @@ impl<'a> World<'a> {
             visits: 0,
             lost: None,
             repairs: BTreeMap::new(),
+            sites: sites::Sites::default(),
         }
     }
 

@@ -56,3 +56,33 @@ fn a_vote_after_log_loss_is_found() {
         "a different entry",
     );
 }
+
+#[test]
+fn a_learner_read_without_read_index_is_found() {
+    check(
+        FaultBug::LearnerReadWithoutIndex,
+        0..1000,
+        Property::Linearizability,
+        "",
+    );
+}
+
+#[test]
+fn a_watch_that_outlives_a_partition_is_found() {
+    check(
+        FaultBug::WatchOutlivesPartition,
+        0..1000,
+        Property::Watch,
+        "stale watch",
+    );
+}
+
+#[test]
+fn endless_transfers_are_found() {
+    check(
+        FaultBug::EndlessTransfers,
+        0..1000,
+        Property::Recovery,
+        "does not settle",
+    );
+}

@@ -2,7 +2,7 @@
 
 use varve_vfs::{CrashRule, Fault};
 
-use super::{Action, Op, Plan, Timed, Who, faults, users, v2};
+use super::{Action, Op, Plan, Timed, Who, faults, sites, users, v2};
 use crate::cluster::settings::Settings;
 use crate::cluster::{SLOTS, TICK};
 use crate::rng::Rng;
@@ -72,6 +72,7 @@ impl Plan {
         users::draw(seed, &settings, KEYS, end, &mut actions);
         v2::draw(seed, &settings, end, &mut actions);
         faults::draw(seed, &settings, end, &mut actions);
+        sites::draw(seed, &mut settings, KEYS, end, &mut actions);
         actions.sort_by_key(|timed| timed.time);
         Self {
             seed,

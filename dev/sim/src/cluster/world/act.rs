@@ -61,6 +61,7 @@ impl World<'_> {
                 let numbers = &self.plan.settings.numbers;
                 let election = numbers.tick_ms * numbers.election_ticks;
                 self.handing_over = self.queue.now() + election;
+                self.sites.chosen.push(to);
                 self.call(self.resolve(at), Asked::Other, Request::MoveLeader(to))
             }
             Action::Join { at } => self.join(self.resolve(at)),

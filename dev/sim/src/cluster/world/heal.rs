@@ -67,6 +67,10 @@ impl World<'_> {
 
     /// True: the members agree, and all is as it must be.
     pub(super) fn look(&mut self, round: u64) -> Result<bool, Violation> {
+        let is_settling = !self.is_leadership_settled();
+        if is_settling {
+            self.check_placement()?;
+        }
         if let Some(leader) = self.leader() {
             let members: Vec<u64> = self.members_of(leader).map(|(id, _)| id).collect();
             for id in 1..=SLOTS {
@@ -82,7 +86,7 @@ impl World<'_> {
             if self.late_acknowledged && self.clients.pending.is_empty() && self.lost.is_none() {
                 self.receive_visits(leader, &members)?;
             }
-            if self.has_agreed(leader, &members) {
+            if !is_settling && self.has_agreed(leader, &members) {
                 self.check_all(&members)?;
                 return Ok(true);
             }
@@ -93,7 +97,7 @@ impl World<'_> {
                 }
             }
         }
-        if round >= MAX_LOOKS {
+        if !is_settling && round >= MAX_LOOKS {
             return Err(self.no_agreement());
         }
         self.queue.after(TICK, Event::Look(round + 1));

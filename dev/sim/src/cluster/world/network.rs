@@ -4,6 +4,7 @@ use varve_proto::raftpb::MessageType;
 
 use super::{Event, World, at};
 use crate::check::Checked;
+use crate::cluster::FaultBug;
 use crate::cluster::carry::{Packet, receive};
 
 /// How much longer a database is under way than a message.
@@ -16,6 +17,11 @@ impl World<'_> {
             return;
         }
         if let Some(bug) = self.plan.bug {
+            if bug == FaultBug::LearnerReadWithoutIndex
+                && self.answers_read_locally(&packet.message)
+            {
+                return;
+            }
             bug.alter(&mut packet.message);
         }
         let fate = self.net.send(from, to);

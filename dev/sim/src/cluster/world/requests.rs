@@ -151,6 +151,11 @@ impl World<'_> {
         match (asked, reply) {
             (Asked::Operation(call), reply) => {
                 let outcome = outcome_of(&call, reply)?;
+                let running = self.slots[at(id)].running.as_ref();
+                let at_learner =
+                    running.is_some_and(|r| r.member.node().published().is_serving_learner());
+                self.stats.learner_operations +=
+                    u64::from(at_learner && matches!(outcome, Outcome::Ok(_)));
                 let late = self.healing.is_some() && matches!(outcome, Outcome::Ok(_));
                 self.late_acknowledged |= late && !call.writes().is_empty();
                 self.clients.done(call, invoked, now, outcome);
@@ -236,15 +241,16 @@ impl World<'_> {
         }
         self.queue.after(WATCH_INTERVAL, Event::Watch(number));
         let now = self.queue.now();
+        let is_open = self.keeps_watch(self.watches[number].slot)?;
         let session = &mut self.watches[number];
         let slot = &self.slots[at(session.slot)];
         match &slot.running {
             // Nobody answers; the client waits.
             Some(_) if slot.paused_until > now => {}
-            Some(running) => {
+            Some(running) if is_open => {
                 self.stats.events_seen += session.take(&running.member)? as u64;
             }
-            None => {
+            _ => {
                 session.leave();
                 let next = (0..SLOTS)
                     .map(|step| (session.slot + step) % SLOTS + 1)

@@ -129,6 +129,12 @@ impl World<'_> {
             },
         )
         .map_err(|error| error.to_string())?;
+        member
+            .node()
+            .set_leader_priority(self.plan.settings.priority_of(id));
+        member
+            .node()
+            .set_serve_as_learner(self.plan.settings.learners_serve);
         Ok(Running {
             status: member.node().status(),
             member,
