@@ -62,7 +62,7 @@ fn a_learner_read_without_read_index_is_found() {
     check(
         FaultBug::LearnerReadWithoutIndex,
         0..1000,
-        Property::Linearizability,
+        Property::LinearizableReads,
         "",
     );
 }
