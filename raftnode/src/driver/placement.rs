@@ -29,6 +29,10 @@ const MAX_DOUBLINGS: u32 = 6;
 const BACKOFF_RESET: u64 = 60;
 /// Election timeouts for which an arbiter leaves an election to the others. Each of them campaigns within two.
 const ARBITER_DELAY: u64 = 3;
+/// Election timeouts for which a transfer without a reason, such as etcd's, counts as an operator's choice.
+const UNEXPLAINED_PIN: u64 = 600;
+/// Election timeouts between warnings about a blocked transfer.
+const WARNING_INTERVAL: u64 = 60;
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Backoff {
@@ -38,18 +42,17 @@ struct Backoff {
 }
 
 /// A term in which this member keeps leadership regardless of priorities, because an operator chose it.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 struct Pin {
     term: u64,
-    tick: u64,
-    /// A predecessor that gave no reason, such as etcd. If it goes away, the transfer was part of its shutdown.
-    while_up: Option<u64>,
+    until: u64,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Placement {
     /// Whether this member could lead, as of the last tick.
     is_healthy: bool,
+    unreached: u32,
     pub(super) is_retiring: bool,
     /// Whether this leader chose the target of its last transfer.
     pub(super) is_automatic: bool,
@@ -57,7 +60,8 @@ pub(super) struct Placement {
     pub(super) position: Option<usize>,
     /// The tick of the last configuration change.
     pub(super) reconfigured: u64,
-    pin: Option<Pin>,
+    pin: Pin,
+    next_warning: u64,
     backoffs: BTreeMap<u64, Backoff>,
     withheld_pre_vote: bool,
     /// A candidate's log was behind this member's, so this one may be the only electable voter.
@@ -79,11 +83,15 @@ impl Driver {
             }
             MessageType::MsgTransferLeader => self.placement.is_automatic = false,
             MessageType::MsgTimeoutNow => {
-                self.placement.pin = (field != AUTOMATIC).then_some(Pin {
+                let until = match field {
+                    REQUESTED => u64::MAX,
+                    _ if field == AUTOMATIC || self.is_arbiter() => 0,
+                    _ => self.ticks + UNEXPLAINED_PIN * self.limits.election_ticks,
+                };
+                self.placement.pin = Pin {
                     term: message.term.saturating_add(1),
-                    tick: self.ticks,
-                    while_up: (field != REQUESTED).then_some(message.from),
-                });
+                    until,
+                };
             }
             _ => {}
         }
@@ -96,6 +104,7 @@ impl Driver {
                 let report = Report {
                     priority: self.published.leader_priority(),
                     is_healthy: self.placement.is_healthy && !self.placement.is_retiring,
+                    unreached: self.placement.unreached,
                 };
                 message.log_term = report.encode();
             }
@@ -135,6 +144,7 @@ impl Driver {
     /// Called on each tick.
     pub(super) fn place_leader(&mut self) {
         self.placement.is_healthy = self.disk.keeps_up() && self.reaches_quorum();
+        self.placement.unreached = self.peer_mask(|id| !self.transport.is_connected(id));
         let status = self.raw.basic_status();
         if self.ticks <= self.contact.tick + 1 && status.lead != NONE {
             self.placement.withheld_pre_vote = false;
@@ -172,15 +182,34 @@ impl Driver {
         voters.iter().filter(is_reached).count() > voters.len() / 2
     }
 
-    fn is_pinned(&mut self, term: u64) -> bool {
-        self.placement.pin = self.placement.pin.filter(|pin| {
-            let is_up = |id| {
-                let voter = self.ranking.voters.get(&id);
-                self.ticks <= voter.map_or(pin.tick, |v| v.heard) + self.limits.election_ticks
-            };
-            pin.term == term && pin.while_up.is_none_or(is_up)
-        });
-        self.placement.pin.is_some()
+    /// The peers that satisfy `test`, as bits in the order of the configuration.
+    fn peer_mask(&self, test: impl Fn(u64) -> bool) -> u32 {
+        let members = &self.log_configuration;
+        (members.voters.iter().chain(&members.learners).zip(0..))
+            .filter(|(id, _)| **id != self.id && test(**id))
+            .fold(0, |mask, (_, bit)| mask | 1_u32.rotate_left(bit))
+    }
+
+    /// The peers that follow this leader. A silent connection can take several election timeouts to close.
+    fn followers(&self) -> u32 {
+        self.peer_mask(|id| match self.ranking.voters.get(&id) {
+            Some(voter) => self.ticks <= voter.heard + self.limits.election_ticks,
+            None => {
+                self.log_configuration.learners.contains(&id) && self.transport.is_connected(id)
+            }
+        })
+    }
+
+    /// An operator has chosen this member, which already leads.
+    pub(super) fn pin_leadership(&mut self) {
+        self.placement.pin = Pin {
+            term: self.raw.basic_status().term,
+            until: u64::MAX,
+        };
+    }
+
+    fn is_pinned(&self, term: u64) -> bool {
+        self.placement.pin.term == term && self.ticks < self.placement.pin.until
     }
 
     fn transfer_by_priority(&mut self) {
@@ -196,9 +225,11 @@ impl Driver {
             } else {
                 PROBATION
             };
-        let fit_for = |ticks: u64| -> Vec<u64> {
+        let fit_for = |ticks: u64, reaches: u32| -> Vec<u64> {
             (self.ranking.voters.iter())
-                .filter(|(_, voter)| voter.report.priority > priority)
+                .filter(|(_, voter)| {
+                    voter.report.priority > priority && voter.report.unreached & reaches == 0
+                })
                 .filter(|(_, voter)| voter.fit_since.is_some_and(|since| now >= since + ticks))
                 .map(|(id, _)| *id)
                 .filter(|id| {
@@ -209,11 +240,19 @@ impl Driver {
                 })
                 .collect()
         };
-        if fit_for(probation).is_empty() {
+        let followers = self.followers();
+        if fit_for(probation, followers).is_empty() {
+            if now >= self.placement.next_warning && !fit_for(probation, 0).is_empty() {
+                self.placement.next_warning = now + WARNING_INTERVAL * timeout;
+                tracing::warn!(
+                    node = self.id,
+                    "keeping leadership: no member with a higher priority reaches all of this leader's followers"
+                );
+            }
             return;
         }
         // Including the voters that are about to qualify saves a second transfer.
-        let candidates = fit_for(probation.saturating_sub(self.fitness_ticks()));
+        let candidates = fit_for(probation.saturating_sub(self.fitness_ticks()), followers);
         let Some(&successor) = self.ranking.sorted(candidates).first() else {
             return;
         };

@@ -12,6 +12,8 @@ use crate::status::DEFAULT_LEADER_PRIORITY;
 pub(super) struct Report {
     pub(super) priority: u16,
     pub(super) is_healthy: bool,
+    /// A bit for each member that it has no connection to.
+    pub(super) unreached: u32,
 }
 
 impl Report {
@@ -20,14 +22,17 @@ impl Report {
     /// A healthy member with the default priority encodes as zero, which is also what etcd sends.
     pub(super) fn encode(self) -> u64 {
         let health = if self.is_healthy { 0 } else { Self::UNHEALTHY };
-        u64::from(self.priority ^ DEFAULT_LEADER_PRIORITY) | health
+        u64::from(self.priority ^ DEFAULT_LEADER_PRIORITY)
+            | health
+            | u64::from(self.unreached) << 32
     }
 
     pub(super) fn decode(field: u64) -> Self {
-        let [low, high, ..] = field.to_le_bytes();
+        let [low, high, _, _, unreached @ ..] = field.to_le_bytes();
         Self {
             priority: u16::from_le_bytes([low, high]) ^ DEFAULT_LEADER_PRIORITY,
             is_healthy: field & Self::UNHEALTHY == 0,
+            unreached: u32::from_le_bytes(unreached),
         }
     }
 }

@@ -45,6 +45,9 @@ impl Driver {
         if !self.has_leader() {
             return done(Err(RequestError::NoLeader));
         }
+        if to == Some(self.id) && self.leads() {
+            self.pin_leadership();
+        }
         if to.is_some_and(|to| to == self.leader) || (to.is_none() && !self.leads()) {
             return done(Ok(self.leader));
         }

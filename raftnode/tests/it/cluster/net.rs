@@ -58,6 +58,10 @@ pub(crate) struct Port {
 }
 
 impl Transport for Port {
+    fn is_connected(&self, id: u64) -> bool {
+        !self.network.lock().is_cut(self.id, id)
+    }
+
     fn send(&self, messages: Vec<Message>) {
         let mut network = self.network.lock();
         for message in messages {

@@ -192,3 +192,25 @@ fn a_serving_learner_notices_each_kind_of_partition() {
     }
     assert_eq!(world.node(SECOND).published().replication_lag(), None);
 }
+
+#[test]
+fn a_transfer_does_not_cut_off_a_follower() {
+    let mut world = sites();
+    world.network.lock().isolate(SECOND, [ARBITER]);
+    world.node(SECOND).set_leader_priority(9);
+    // The first tick reports the lost connection along with the new priority.
+    assert_eq!(leaders(&mut world, 300), [BEST]);
+    world.kill(ARBITER);
+    assert_eq!(leaders(&mut world, 30), [BEST, SECOND]);
+}
+
+#[test]
+fn an_operator_can_choose_the_current_leader() {
+    let mut world = sites();
+    world
+        .node(BEST)
+        .transfer_leader(Some(BEST), Box::new(drop))
+        .unwrap();
+    world.node(SECOND).set_leader_priority(9);
+    assert_eq!(leaders(&mut world, 300), [BEST]);
+}

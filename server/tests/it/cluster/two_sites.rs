@@ -119,13 +119,16 @@ fn leadership_follows_the_priorities_through_a_restart() {
 
 #[test]
 #[ignore = "needs etcd 3.6 (VARVE_ETCD36)"]
-fn an_arbiter_passes_on_the_leadership_of_an_etcd_member_that_stops() {
+fn an_arbiter_returns_leadership_that_it_received_from_etcd() {
     let etcd = etcd_36().unwrap();
     let mut group = Group::new(vec![with_priority(0), etcd.clone(), etcd]).unwrap();
     group.start_all();
     let old = wait_for("an etcd leader", || (1..3).find(|seat| group.leads(*seat)));
+    let before = group.seats[0].actions("priority_transfer");
     group.ctl(&[old], &["move-leader", &group.id(old, 0)]);
-    group.seats[old].stop();
-    wait_leads(&group, 3 - old);
-    assert!(group.seats[0].actions("priority_transfer") > 0);
+    wait_for("an etcd leader", || {
+        (1..3)
+            .find(|seat| group.leads(*seat))
+            .filter(|_| group.seats[0].actions("priority_transfer") > before)
+    });
 }
