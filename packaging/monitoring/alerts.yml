@@ -76,6 +76,39 @@ groups:
         annotations:
           summary: "A peer of {{ $labels.instance }} has different data"
           action: "Run varvectl doctor, and replace the member that it names."
+      - alert: VarveLearnerNotCompared
+        expr: time() - max without(peer) (varve_hash_matched_timestamp_seconds) > 6 * 3600 and etcd_server_is_learner == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Learner {{ $labels.instance }} has no hash match with a voter from the last 6 hours"
+          action: "Run varvectl doctor. The learner's log has the reason for each skipped comparison."
+      - alert: VarveLearnerStale
+        expr: >-
+          (varve_server_leader_contact_age_seconds > 10 or varve_server_replication_lag_seconds > 10)
+          and etcd_server_is_learner == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Learner {{ $labels.instance }} is {{ $value | humanizeDuration }} out of date"
+          action: "Check its disk and its connection to the leader. Promoting it as a standby now would lose the missing writes."
+      - alert: VarveArbiterLeads
+        expr: varve_server_leader_priority == 0 and etcd_server_is_leader == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The arbiter {{ $labels.instance }} is the leader"
+          action: "Run varvectl doctor to see why no other voter has taken over."
+      - alert: VarveRejoinBlocked
+        # Assumes one job per cluster in each namespace.
+        expr: >-
+          sum by(job, namespace) (etcd_server_is_learner)
+          >= min by(job, namespace) (varve_server_max_learners and varve_server_auto_rejoin == 1)
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "No learner slot is free for --auto-rejoin in {{ $labels.job }}"
+          action: "Set --max-learners on every member to one more than the number of permanent learners."
       - alert: VarveScrubOverdue
         expr: 0 < varve_scrub_deadline_timestamp_seconds < time()
         labels: {severity: warning}

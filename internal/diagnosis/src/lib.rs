@@ -13,6 +13,6 @@ pub mod units;
 
 pub use metrics::{Bucket, Metrics};
 pub use rules::{
-    Examined, Finding, Weight, diagnose, diagnose_with_space, lacks_quorum, name_of,
+    Examined, Finding, Weight, diagnose, diagnose_with_space, lacks_quorum, name_of, replication,
     unassessed_disks,
 };

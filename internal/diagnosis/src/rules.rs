@@ -1,13 +1,18 @@
 //! What is wrong with a cluster, and what to do about it: for the console's first page and for `varvectl doctor`.
 mod alarms;
+mod comparisons;
+mod learners;
 mod members;
+mod placement;
 mod storage;
+
+use std::time::Duration;
 
 use varve_proto::etcdserverpb::{AlarmMember, Member, StatusResponse};
 
 use super::metrics::Metrics;
 use super::reports::Space;
-use super::units::size_per_second;
+use super::units::{size_per_second, time};
 
 /// A member, and what it says of itself.
 #[derive(Clone, Copy, Debug)]
@@ -24,6 +29,15 @@ impl Examined<'_> {
     fn name(&self) -> String {
         name_of(self.member)
     }
+
+    fn gauge(&self, name: &str) -> Option<f64> {
+        self.metrics?.sum(name)
+    }
+}
+
+/// Formats a metric in seconds.
+fn seconds(value: f64) -> String {
+    Duration::try_from_secs_f64(value).map_or_else(|_| "an unknown time".to_owned(), time)
 }
 
 /// What people call a member: its name, or its ID before it has told one.
@@ -136,8 +150,17 @@ pub fn diagnose_with_space(
         found.extend(alarms::diagnose(members, alarms, &cluster));
     }
     found.extend(members::diagnose(members, &cluster));
+    found.extend(replication(members));
     found.extend(storage::diagnose(members, &cluster));
     found.sort_by_key(|finding| finding.weight);
+    found
+}
+
+/// The part of [`diagnose`] that covers learners, their hash comparisons, leader priorities and peer round-trip times.
+pub fn replication(members: &[Examined<'_>]) -> Vec<Finding> {
+    let mut found = learners::diagnose(members);
+    found.extend(comparisons::diagnose(members));
+    found.extend(placement::diagnose(members));
     found
 }
 

@@ -74,7 +74,7 @@ impl Metrics {
             since_37: (config.compat >= CompatVersion::V37).then(|| Since37::new(&registrar)),
             archive: config.archive.as_ref().map(|_| Archive::new(&registrar)),
             certificates: Certificates::new(config),
-            faults: Faults::new(&registrar),
+            faults: Faults::new(&registrar, config),
             admission: AdmissionMetrics::new(&registrar),
             quota: QuotaMetrics::new(&registrar),
             audit: AuditMetrics::new(&registrar),

@@ -21,7 +21,26 @@ const MINUTES: u64 = 240;
 type Series = (&'static str, fn(u64) -> u64);
 
 /// The member is repaired in minutes 10 and 100, and restarts without a repair in minute 180.
-const SERIES: [Series; 10] = [
+const SERIES: [Series; 18] = [
+    ("etcd_server_is_learner", |minute| u64::from(minute < 100)),
+    ("etcd_server_is_leader", |minute| u64::from(minute >= 120)),
+    ("varve_server_leader_priority", |minute| {
+        u64::from(minute >= 140)
+    }),
+    ("varve_server_leader_contact_age_seconds", |minute| {
+        60 * u64::from((20..30).contains(&minute))
+    }),
+    ("varve_server_replication_lag_seconds", |minute| {
+        60 * u64::from(minute >= 50)
+    }),
+    ("varve_server_auto_rejoin", |_| 1),
+    ("varve_server_max_learners", |minute| {
+        1 + u64::from(minute >= 60)
+    }),
+    (
+        "varve_hash_matched_timestamp_seconds{peer=\"1\"}",
+        |minute| 10_000_000_000 * u64::from((40..100).contains(&minute)),
+    ),
     // The certificate has 20 days left from minute 20, 2 days from minute 60, and is renewed in minute 100.
     ("varve_certificate_expiry_timestamp_seconds", |minute| {
         let days = match minute {
@@ -68,7 +87,11 @@ const SERIES: [Series; 10] = [
 ];
 
 /// An alert, the minutes in which it fires, and minutes in which it must not.
-const EXPECTED: [(&str, &[u64], &[u64]); 8] = [
+const EXPECTED: [(&str, &[u64], &[u64]); 12] = [
+    ("VarveLearnerStale", &[25, 55], &[19, 35, 110]),
+    ("VarveLearnerNotCompared", &[30], &[45, 130]),
+    ("VarveArbiterLeads", &[125], &[110, 145]),
+    ("VarveRejoinBlocked", &[40], &[95, 140]),
     ("VarveCertificateExpiresSoon", &[35], &[19, 22, 75, 101]),
     ("VarveCertificateExpiryImminent", &[75], &[35, 62, 101]),
     ("VarveDatabaseNearlyFull", &[35], &[15, 55]),

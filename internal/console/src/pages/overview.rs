@@ -2,14 +2,15 @@
 use std::time::Duration;
 
 use askama::Template;
+use futures_util::future::join_all;
 use http::{Response, StatusCode};
 use varve_client::proto::etcdserverpb::{AlarmMember, AlarmRequest};
 use varve_diagnosis::Metrics;
 use varve_diagnosis::units::{number, signed_size, time};
-use varve_diagnosis::{Examined, Finding, Weight, diagnose, lacks_quorum};
+use varve_diagnosis::{Examined, Finding, Weight, diagnose, lacks_quorum, replication};
 
 use super::Shown;
-use super::report::metrics;
+use super::report::{metrics, metrics_of};
 use crate::cluster::members::{self, Seen};
 use crate::cluster::recorder::Sample;
 use crate::site::Site;
@@ -29,6 +30,8 @@ struct Overview {
     is_well: bool,
     findings: Vec<Finding>,
     members: Vec<Row>,
+    /// Learners, priorities and round-trip times that need no attention.
+    replication: Vec<Finding>,
     /// Who the figures over time are of.
     here: String,
 }
@@ -49,9 +52,19 @@ struct Row {
 /// Shows the page.
 pub(crate) async fn show(site: &Site, visit: &Visit) -> Shown {
     let seen = members::look(&visit.client).await?;
-    let metrics = metrics(site, visit).await;
-    let metrics = metrics.ok().map(|text| Metrics::parse(&text));
-    let findings = findings(visit, &seen, metrics.as_ref()).await?;
+    let metrics = join_all(seen.iter().map(|member| scrape(site, visit, member))).await;
+    let examined: Vec<_> = seen
+        .iter()
+        .zip(&metrics)
+        .map(|(seen, metrics)| Examined {
+            member: &seen.member,
+            status: seen.status.as_ref().map_err(String::as_str),
+            metrics: metrics.as_ref(),
+        })
+        .collect();
+    let findings = findings(visit, &examined).await?;
+    let mut replication = replication(&examined);
+    replication.retain(|finding| finding.weight == Weight::Good);
     let newest = seen.iter().filter_map(|member| member.status.as_ref().ok());
     let newest = newest.map(|status| status.raft_index).max().unwrap_or(0);
     let here = seen.iter().find(|member| member.is_here);
@@ -62,27 +75,28 @@ pub(crate) async fn show(site: &Site, visit: &Visit) -> Shown {
         here: here.map(Seen::name).unwrap_or_default(),
         members: seen.iter().map(|member| row(member, newest)).collect(),
         findings,
+        replication,
     };
     Ok(page(StatusCode::OK, &overview))
 }
 
-/// What is not as it should be. The metrics are those of the member that is asked.
-async fn findings(
-    visit: &Visit,
-    seen: &[Seen],
-    metrics: Option<&Metrics>,
-) -> Result<Vec<Finding>, Failure> {
-    let examined = seen.iter().map(|seen| Examined {
-        member: &seen.member,
-        status: seen.status.as_ref().map_err(String::as_str),
-        metrics: metrics.filter(|_| seen.is_here),
-    });
-    let examined: Vec<_> = examined.collect();
-    let mut findings = if lacks_quorum(&examined) {
-        diagnose(&examined, None)
+async fn scrape(site: &Site, visit: &Visit, seen: &Seen) -> Option<Metrics> {
+    let text = if seen.is_here {
+        metrics(site, visit).await.ok()?
+    } else {
+        seen.status.as_ref().ok()?;
+        metrics_of(site, visit, &seen.member).await?
+    };
+    Some(Metrics::parse(&text))
+}
+
+/// The findings that need attention.
+async fn findings(visit: &Visit, examined: &[Examined<'_>]) -> Result<Vec<Finding>, Failure> {
+    let mut findings = if lacks_quorum(examined) {
+        diagnose(examined, None)
     } else {
         let alarms = alarms(visit).await?;
-        let mut findings = diagnose(&examined, alarms.as_deref().ok());
+        let mut findings = diagnose(examined, alarms.as_deref().ok());
         findings.extend(alarms.err());
         findings
     };

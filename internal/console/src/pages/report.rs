@@ -87,6 +87,14 @@ pub(crate) async fn metrics(site: &Site, visit: &Visit) -> Result<String, Failur
     report.map_err(|_| Failure::Unavailable(format!("Failed to read metrics: {cause}.")))
 }
 
+/// Another member's metrics, if it runs Varve and the user may read them.
+pub(crate) async fn metrics_of(site: &Site, visit: &Visit, member: &Member) -> Option<String> {
+    member.client_urls.first()?;
+    fetch_from(site, member, "/varve/metrics", token(visit).ok()?)
+        .await
+        .ok()
+}
+
 /// Uses the first of the member's URLs that provides the report. It must have one.
 async fn fetch_from<T: DeserializeOwned>(
     site: &Site,

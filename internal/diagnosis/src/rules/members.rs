@@ -5,7 +5,7 @@ use super::{Cluster, Examined, Finding};
 use crate::units::number;
 
 /// Entries that a healthy member may be behind.
-const LAG: u64 = 5_000;
+pub(super) const LAG: u64 = 5_000;
 
 /// Findings about quorum and leadership.
 pub(super) fn availability(members: &[Examined<'_>]) -> Vec<Finding> {
@@ -28,8 +28,16 @@ fn count_voters(members: &[Examined<'_>]) -> (usize, usize, usize) {
 }
 
 /// The distinct leader IDs that the members report. 0 means no leader.
-fn leaders(members: &[Examined<'_>]) -> Vec<u64> {
-    let statuses = members.iter().filter_map(|member| member.status.ok());
+///
+/// Learners count only if no voter responds, because one that is cut off says nothing about the cluster.
+pub(super) fn leaders(members: &[Examined<'_>]) -> Vec<u64> {
+    let has_voter = members
+        .iter()
+        .any(|it| !it.member.is_learner && it.status.is_ok());
+    let counted = members
+        .iter()
+        .filter(|it| !(has_voter && it.member.is_learner));
+    let statuses = counted.filter_map(|member| member.status.ok());
     let mut leaders: Vec<u64> = statuses.map(|status| status.leader).collect();
     leaders.sort_unstable();
     leaders.dedup();
@@ -215,11 +223,31 @@ fn versions(members: &[Examined<'_>]) -> Option<Finding> {
     match versions.len() {
         0 => None,
         1 => Some(Finding::good(format!("All members run version {list}"))),
+        _ if only_learners_differ(members) => Some(Finding::good(format!(
+            "Members run compatible versions: {list}"
+        ))),
         _ => {
             let what = format!("Members run different versions: {list}");
             Some(Finding::note(what, "").step("Finish the upgrade."))
         }
     }
+}
+
+/// Whether the voters run one release, and the learners a patch release of the same minor version.
+fn only_learners_differ(members: &[Examined<'_>]) -> bool {
+    let versions = || {
+        members
+            .iter()
+            .filter_map(|it| Some((it.member.is_learner, &it.status.ok()?.version)))
+    };
+    versions()
+        .find(|(is_learner, _)| !is_learner)
+        .is_some_and(|(_, voter)| {
+            versions().all(|(is_learner, version)| {
+                version == voter
+                    || is_learner && version.split('.').take(2).eq(voter.split('.').take(2))
+            })
+        })
 }
 
 fn lag(members: &[Examined<'_>]) -> Vec<Finding> {

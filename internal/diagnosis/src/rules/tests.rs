@@ -300,3 +300,81 @@ fn disk_latency_is_reported_as_a_bucket_range() {
         assert_eq!(finding.weight, weight);
     }
 }
+
+/// Three members with these metrics. The last one is a learner.
+fn with_learner(metrics: [&str; 3]) -> Vec<Answer> {
+    let mut answers = three();
+    answers[2].member.is_learner = true;
+    for (answer, text) in answers.iter_mut().zip(metrics) {
+        answer.metrics = Some(Metrics::parse(text));
+    }
+    answers
+}
+
+#[test]
+fn replication_findings_follow_the_metrics() {
+    use Weight::{Bad, Good, Note};
+    let check = |metrics, weight, text: &str| {
+        let found = replication(&examine(&with_learner(metrics)));
+        assert!(
+            found
+                .iter()
+                .any(|it| it.weight == weight && it.what.contains(text)),
+            "{text}: {found:#?}"
+        );
+    };
+    let arbiter = "varve_server_leader_priority 0";
+    check(
+        [arbiter, "", ""],
+        Note,
+        "The arbiter, member m1, is the leader",
+    );
+    check(["", arbiter, ""], Good, "m1 1, m2 0 (arbiter)");
+    check(
+        ["", "varve_server_leader_priority 2", ""],
+        Note,
+        "m2 has a higher priority",
+    );
+    let rtt = "etcd_network_peer_round_trip_time_seconds";
+    let rtt = format!("{rtt}_sum{{To=\"2\"}} 0.5\n{rtt}_count{{To=\"2\"}} 4");
+    check([&rtt, "", ""], Good, "from m1: 125 ms to m2");
+
+    let (one, two) = ("varve_server_max_learners 1", "varve_server_max_learners 2");
+    check([one, "", two], Bad, "m1 has 1, m3 has 2");
+    check(["", "", two], Note, "could not be checked on m1, m2");
+    check(
+        ["", "", "varve_server_replication_lag_seconds 30"],
+        Bad,
+        "is lagging",
+    );
+    check(
+        ["", "", "varve_server_leader_contact_age_seconds 30"],
+        Bad,
+        "has no contact",
+    );
+
+    check(
+        ["", "", "varve_hash_matched_revision{peer=\"1\"} 0"],
+        Note,
+        "not been compared",
+    );
+    let healed =
+        "varve_hash_matched_revision{peer=\"1\"} 9\nvarve_hash_mismatched_revision{peer=\"1\"} 7";
+    check(
+        ["", "", healed],
+        Note,
+        "differed from member m1 at revision 7",
+    );
+}
+
+#[test]
+fn a_cut_off_learner_is_neither_an_election_nor_an_upgrade() {
+    let mut answers = with_learner([""; 3]);
+    answers.remove(1);
+    let status = answers[1].status.as_mut().unwrap();
+    (status.leader, status.version) = (0, "3.6.0".to_owned());
+    assert_eq!(
+        texts(&found(&answers, &[])),
+        ["Learner m3 has no contact with a leader: 0 entries behind, leader contact not reported"]
+    );
+}

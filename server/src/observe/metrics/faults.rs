@@ -1,8 +1,10 @@
 //! Metrics of fault detection and of the automatic responses to faults.
-use prometheus::{IntCounter, IntCounterVec, IntGauge};
+use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 use serde::{Deserialize, Serialize};
 use varve_raftnode::DiskState;
 use varve_telemetry::Registrar;
+
+use crate::config::Config;
 
 /// Something that the member does about a fault without an operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,10 +50,17 @@ pub(crate) struct Faults {
     pub(crate) scrub_deadline: IntGauge,
     pub(crate) hash_mismatch: IntGauge,
     pub(crate) uncompared_peers: IntGauge,
+    pub(crate) matched_revision: IntGaugeVec,
+    pub(crate) matched_time: IntGaugeVec,
+    pub(crate) mismatched_revision: IntGaugeVec,
 }
 
 impl Faults {
-    pub(super) fn new(r: &Registrar) -> Self {
+    pub(super) fn new(r: &Registrar, config: &Config) -> Self {
+        r.gauge("varve_server_max_learners", "The value of --max-learners.")
+            .set(i64::try_from(config.max_learners).unwrap_or(i64::MAX));
+        r.gauge("varve_server_auto_rejoin", "Whether --auto-rejoin is set.")
+            .set(config.auto_rejoin.into());
         let actions = r.counters(
             "varve_automatic_actions_total",
             "Automatic responses to faults.",
@@ -67,6 +76,9 @@ impl Faults {
             scrub_deadline: r.gauge("varve_scrub_deadline_timestamp_seconds", "When the next scrub pass should have ended; 0 if the scrub is off."),
             hash_mismatch: r.gauge("varve_hash_mismatch", "Whether a peer's data differed when it was last compared."),
             uncompared_peers: r.gauge("varve_hash_uncompared_peers", "Voters that the last background comparison could not compare."),
+            matched_revision: r.gauges("varve_hash_matched_revision", "The last revision at which the peer's data matched; 0 if none.", &["peer"]),
+            matched_time: r.gauges("varve_hash_matched_timestamp_seconds", "When the peer's data last matched; 0 if never.", &["peer"]),
+            mismatched_revision: r.gauges("varve_hash_mismatched_revision", "The last revision at which the peer's data differed.", &["peer"]),
         }
     }
 

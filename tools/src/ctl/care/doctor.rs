@@ -88,6 +88,21 @@ async fn report_without_members(
     http: &Http,
     failure: Failure,
 ) -> Result<(), Failure> {
+    if failure
+        .message
+        .as_deref()
+        .is_some_and(|text| text.contains("rpc not supported for learner"))
+    {
+        let finding = Finding::bad(
+            "The endpoint is a learner that does not serve the member list",
+            "No checks were run.",
+        )
+        .step("Add a voter to --endpoints. The report then covers the learners too.");
+        return Report {
+            findings: vec![finding],
+        }
+        .print(context.form.format);
+    }
     let endpoints = context.global.endpoints.iter();
     let replies = join_all(endpoints.map(|endpoint| http.get(endpoint, "/metrics"))).await;
     let mut report = Report::default();
