@@ -187,8 +187,12 @@ fn the_dashboard_and_the_alerts_ask_for_what_is_there() {
             .collect();
         assert!(series.len() > 8, "{file} asks for {series:?}");
         for name in series {
-            // Shown once there was an alarm, as the tests of the metrics see.
-            let is_there = families.contains_key(name) || name == "etcd_debugging_server_alarms";
+            // These appear after an alarm or a comparison, which other tests cover.
+            let later = [
+                "etcd_debugging_server_alarms",
+                "varve_hash_matched_timestamp_seconds",
+            ];
+            let is_there = families.contains_key(name) || later.contains(&name);
             assert!(is_there, "{file}: there is no {name}");
         }
     }
