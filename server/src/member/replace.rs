@@ -195,6 +195,9 @@ fn may_replace(
     if let (Step::AddLearner { .. }, Some(other)) = (step, other_repair) {
         return Err(format!("member {:x} is being repaired", other.id));
     }
+    if matches!(step, Step::AddLearner { .. }) {
+        check_learner_slot(cluster, old)?;
+    }
     let hold = host.election_timeout() * HOLD_TIMEOUTS;
     if matches!(step, Step::AddLearner { .. })
         && (!request.had_log || request.log_may_return)
@@ -211,6 +214,24 @@ fn may_replace(
         return Err("too few of the other voters are connected".to_owned());
     }
     Ok(())
+}
+
+/// Checked before the proposal, which members with a higher `--max-learners` would apply.
+fn check_learner_slot(cluster: &Cluster, old: u64) -> Result<(), String> {
+    let learners = cluster
+        .members()
+        .filter(|member| member.is_learner && member.id != old);
+    let ids: Vec<_> = learners.map(|member| format!("{:x}", member.id)).collect();
+    if ids.len() < cluster.max_learners {
+        return Ok(());
+    }
+    Err(format!(
+        "a rejoin needs a free learner slot, but --max-learners is {} and the cluster has the learners [{}]; \
+         remove a learner, or set --max-learners={} on every member",
+        cluster.max_learners,
+        ids.join(", "),
+        ids.len() + 1
+    ))
 }
 
 impl Host for Core {

@@ -66,6 +66,35 @@ fn a_corrupt_wal_needs_the_flag_and_is_kept() {
 }
 
 #[test]
+fn a_rejoin_waits_for_a_learner_slot_and_names_the_remedy() {
+    let mut group = cluster(3, &["--auto-rejoin"]);
+    let learner = group.add_seat(crate::harness::binary());
+    super::changes::add(&mut group, &ALL, true, learner);
+    assert_serves_the_value(&group, learner);
+    let doctor = |seat| String::from_utf8(group.try_ctl(&[seat], &["doctor"]).stdout).unwrap();
+    assert!(doctor(0).contains("No learner slot is free for --auto-rejoin"));
+    assert!(doctor(learner).contains("Add a voter to --endpoints"));
+
+    let id = group.id(0, 2);
+    group.seats[2].stop();
+    assert!(flip(&group.seats[2].data_dir.join("member/wal")) > 0);
+    group.start(2, &ALL, "new");
+    wait_logged(
+        &group,
+        2,
+        "remove a learner, or set --max-learners=2 on every member",
+    );
+    assert_eq!(group.id(0, 2), id);
+    let member = group.seats[2].data_dir.join("member");
+    assert!(member.join("wal").exists() && !member.join("corrupt/1").exists());
+
+    let learner_id = group.id(0, learner);
+    group.seats[learner].kill();
+    group.ctl_at_last(&[0], &["member", "remove", &learner_id]);
+    assert_rejoins(&mut group, 2, &id);
+}
+
+#[test]
 fn a_member_that_was_removed_stays_out() {
     let mut group = cluster(3, &["--auto-rejoin"]);
     let id = group.id(0, 2);
