@@ -20,10 +20,11 @@ pub(crate) enum Action {
     RepairFromArchive,
     MemberReplacement,
     Rejoin,
+    PriorityTransfer,
 }
 
 /// The labels, in the order of [`Action`].
-const LABELS: [&str; 10] = [
+const LABELS: [&str; 11] = [
     "leadership_transfer",
     "client_shedding",
     "early_election",
@@ -34,6 +35,7 @@ const LABELS: [&str; 10] = [
     "repair_from_archive",
     "member_replacement",
     "rejoin",
+    "priority_transfer",
 ];
 
 impl Action {
