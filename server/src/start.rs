@@ -7,7 +7,6 @@ mod archiving;
 pub(crate) mod bootstrap;
 pub(crate) mod discovery;
 pub(crate) mod dry_run;
-mod dry_run_fs;
 mod host;
 pub(crate) mod join;
 mod log;

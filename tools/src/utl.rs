@@ -25,6 +25,7 @@ mod hashkv;
 mod image;
 mod migrate;
 mod print;
+mod promote;
 mod recovery;
 mod restore;
 mod salvage;
@@ -72,6 +73,7 @@ fn run(cli: &Cli, console: &mut Console<'_>) -> anyhow::Result<u8> {
             SnapshotCommand::Restore(args) => restore::run(args, console),
         },
         Command::Restore(args) => recovery::run(args, cli.write_out == "json", console),
+        Command::Promote(args) => promote::run(args, format()?, cli.timeout, console),
         Command::Archive { command } => archive::run(command, format()?, console),
         Command::Certs { command } => certs::run(command, format()?, console),
         Command::Hashkv { file, rev } => hashkv::run(file, *rev, format()?, cli.timeout, console),

@@ -3,8 +3,8 @@
 //! **This crate is internal to Varve.** Its released items keep working, but it is not designed for other programs.
 //!
 //! The crate applies Raft log entries to the key-value store, the auth store and the membership. It also creates a
-//! data directory from a snapshot ([`create`]) or from an archive ([`restore_archive`]). It opens no sockets, parses
-//! no flags and records no metrics.
+//! data directory from a snapshot ([`create`]), an archive ([`restore_archive`]) or a stopped member ([`Standby`]). It
+//! opens no sockets, parses no flags and records no metrics.
 //!
 //! The hidden modules are an internal interface to `varve-server`, and may change in any release.
 #![forbid(unsafe_code)]
@@ -19,12 +19,17 @@ mod compat_version;
 pub mod data_dir;
 #[doc(hidden)]
 pub mod database;
+#[doc(hidden)]
+pub mod dry_run_fs;
 mod engine_kind;
 mod error;
 mod initial_cluster;
 mod new_cluster;
+mod promotion;
 mod recovery;
 mod seeded;
+#[doc(hidden)]
+pub mod stored_log;
 
 pub use auth_config::{AuthConfig, JwtConfig, TokenKind};
 pub use compat_version::CompatVersion;
@@ -32,6 +37,8 @@ pub use engine_kind::EngineKind;
 pub use error::StartError;
 pub use initial_cluster::InitialCluster;
 pub use new_cluster::{Changes, Identity, MemberPlace, create};
+pub use promotion::report::{Promoted, Recency};
+pub use promotion::{PromoteOptions, Standby};
 pub use recovery::outcome::{Reached, Recovered, ReplayError};
 #[doc(hidden)]
 pub use recovery::rebuild::Rebuild;

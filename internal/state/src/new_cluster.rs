@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use rustix::io::Errno;
-use varve_backend::{Batch, Direction, Engine as _, KeyRange, Snapshot};
+use varve_backend::{Batch, Direction, Engine, KeyRange, Snapshot};
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_mvcc::{Revision, RowKey, schema};
 use varve_proto::raftpb::ConfState;
@@ -23,14 +23,15 @@ use varve_vfs::{DynFs, File, LockKind, OpenOptions, durable};
 use varve_wal::WalOptions;
 
 use crate::data_dir::{STAGED, unusable};
+use crate::database::Database;
 use crate::error::StartError;
 use crate::initial_cluster::InitialCluster;
 
 const DIR_MODE: u32 = 0o700;
 /// The term in which the members of a new cluster are written.
-const FIRST_TERM: u64 = 1;
+pub(crate) const FIRST_TERM: u64 = 1;
 /// Who the member is, and who belongs to its cluster.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Identity {
     members: Vec<Member>,
     pub(super) own_id: u64,
@@ -111,17 +112,22 @@ pub fn create<E: From<StartError>>(
     fill: impl FnOnce(&Path) -> Result<(), E>,
 ) -> Result<(), E> {
     let initial = InitialState {
+        identity: identity.clone(),
+        database: None,
         cluster_id: identity.cluster_id(),
         revision: 0,
         v2: None,
     };
-    create_with(fs, place, identity, changes, |_, database| {
+    create_with(fs, place, changes, |_, database| {
         fill(database).map(|()| (initial, ()))
     })
 }
 
-/// The state of a new cluster, apart from its database.
+/// The state of a new cluster.
 pub(super) struct InitialState {
+    pub(super) identity: Identity,
+    /// The staged database, unless it is a plain B+tree file.
+    pub(super) database: Option<Database>,
     pub(super) cluster_id: u64,
     /// The store's revision if known, or 0. After a compaction, it can exceed that of the newest row.
     pub(super) revision: i64,
@@ -133,7 +139,6 @@ pub(super) struct InitialState {
 pub(super) fn create_with<T, E: From<StartError>>(
     fs: &DynFs,
     place: &MemberPlace,
-    identity: &Identity,
     changes: Changes,
     fill: impl FnOnce(&Path, &Path) -> Result<(InitialState, T), E>,
 ) -> Result<T, E> {
@@ -151,9 +156,9 @@ pub(super) fn create_with<T, E: From<StartError>>(
             .map_err(unusable(&snap))?;
         let database = snap.join("db");
         let (initial, output) = fill(&staged, &database)?;
-        adopt(fs, &database, identity, changes, initial.revision)?;
+        adopt(fs, &database, &initial, changes)?;
         fs.sync_dir(&snap).map_err(unusable(&snap))?;
-        write_log(fs, &staged_wal, &snap, identity, initial)?;
+        write_log(fs, &staged_wal, &snap, initial)?;
         durable::place_dir(&**fs, &staged, &member).map_err(unusable(&member))?;
         if let Some(wal) = &place.wal_dir {
             durable::place_dir(&**fs, &staged_wal, wal).map_err(unusable(wal))?;
@@ -199,15 +204,30 @@ fn is_locking_unsupported(error: &std::io::Error) -> bool {
 fn adopt(
     fs: &DynFs,
     path: &Path,
-    identity: &Identity,
+    initial: &InitialState,
     changes: Changes,
-    revision: i64,
 ) -> Result<(), StartError> {
+    if let Some(database) = &initial.database {
+        let engine = database.open()?;
+        replace_membership(&*engine, initial, changes)?;
+        engine.prepare_reopening();
+        return Ok(());
+    }
     let options = BtreeOptions {
         initial_map_bytes: changes.map_bytes,
         ..BtreeOptions::default()
     };
     let engine = BtreeEngine::open(fs.clone(), path, options)?;
+    replace_membership(&engine, initial, changes)?;
+    Ok(engine.close()?)
+}
+
+fn replace_membership(
+    engine: &dyn Engine,
+    initial: &InitialState,
+    changes: Changes,
+) -> Result<(), StartError> {
+    let identity = &initial.identity;
     let mut batch = Batch::new();
     for bucket in [schema::MEMBERS, schema::MEMBERS_REMOVED] {
         batch.delete_bucket(bucket);
@@ -227,12 +247,11 @@ fn adopt(
     let conf_state = conf_state_json(&identity.conf_state()).to_string();
     meta(schema::META_CONF_STATE, conf_state.into());
     if let Some(bump) = changes.revision_bump {
-        let row = bumped(&*engine.snapshot()?, revision, bump)?.encode();
+        let row = bumped(&*engine.snapshot()?, initial.revision, bump)?.encode();
         meta(schema::META_SCHEDULED_COMPACT, row.clone());
         batch.put(schema::KEY, row, Bytes::new());
     }
-    engine.commit(&batch)?;
-    Ok(engine.close()?)
+    Ok(engine.commit(&batch)?)
 }
 
 /// The row that stands for a revision `bump` behind the newest one.
@@ -253,13 +272,8 @@ fn bumped(snapshot: &dyn Snapshot, revision: i64, bump: i64) -> Result<RowKey, S
 }
 
 /// Writes the beginning of the cluster's log, and a raft snapshot behind it.
-fn write_log(
-    fs: &DynFs,
-    wal: &Path,
-    snap: &Path,
-    identity: &Identity,
-    initial: InitialState,
-) -> Result<(), StartError> {
+fn write_log(fs: &DynFs, wal: &Path, snap: &Path, initial: InitialState) -> Result<(), StartError> {
+    let identity = &initial.identity;
     let members = &identity.members;
     let cluster_id = initial.cluster_id;
     let options = WalOptions {

@@ -92,7 +92,7 @@ pub fn restore_archive(
         revision_bump: options.revision_bump,
         ..Changes::default()
     };
-    create_with(fs, place, identity, changes, |member_dir, database| {
+    create_with(fs, place, changes, |member_dir, database| {
         let scratch = database.with_file_name("tmp.replay");
         fs.create_dir_all(&scratch, 0o700)
             .map_err(unusable(&scratch))?;
@@ -117,6 +117,8 @@ pub fn restore_archive(
         recovered.cluster_id = Some(cluster_id);
         Ok((
             InitialState {
+                identity: identity.clone(),
+                database: None,
                 cluster_id,
                 revision: position.revision,
                 v2,

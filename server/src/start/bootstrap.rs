@@ -16,6 +16,7 @@ use varve_state::apply::stored_cluster;
 use varve_state::data_dir::DataDir;
 use varve_state::database::Database;
 use varve_state::database::EngineOptions;
+use varve_state::stored_log::open_wal;
 use varve_v2store::Store as V2Store;
 use varve_vfs::DynFs;
 use varve_wal::WalOptions;
@@ -25,6 +26,7 @@ use crate::member::history::{Depth, FIRST_TERM, LogScan, follow};
 use crate::peers::routes::Origin;
 use crate::start::join::FirstStart;
 pub(crate) use varve_state::database::consistent_index;
+pub(super) use varve_state::stored_log::applied_term;
 
 /// An opened data directory.
 pub(crate) struct Opened {
@@ -65,7 +67,7 @@ pub(super) fn open_with(
     } = *opening;
     let has_wal = varve_raftnode::has_wal(fs, &dir.wal)?;
     let (boot, remotes) = if has_wal {
-        let mut boot = open_wal(opening, &*engine)?;
+        let mut boot = open_wal(fs, dir, database, &*engine, opening.wal)?;
         recover_restore_snapshot(opening, &*engine, &mut boot)?;
         database.check_unused_file(&*engine, recoverable_index(opening, &*engine, &boot)?)?;
         (finish_first_start(boot, opening)?, Vec::new())
@@ -87,46 +89,6 @@ pub(super) fn open_with(
         boot,
         remotes,
     })
-}
-
-/// The term of the last applied entry, or 0 if the database does not record it.
-pub(super) fn applied_term(engine: &dyn Engine) -> Result<u64, StartError> {
-    let term = engine
-        .snapshot()?
-        .get(schema::META, schema::META_TERM.as_bytes())?;
-    Ok(term
-        .and_then(|term| term[..].try_into().ok())
-        .map_or(0, u64::from_be_bytes))
-}
-
-/// Opens the WAL. From storage version 3.6 on, the database holds the entire state, so `.snap` files are optional;
-/// etcd 3.8 does not write them.
-fn open_wal(opening: &Opening<'_>, engine: &dyn Engine) -> Result<Bootstrapped, StartError> {
-    let Opening {
-        fs,
-        dir,
-        database,
-        wal,
-        ..
-    } = *opening;
-    let self_contained_index = |engine: &dyn Engine| match engine
-        .snapshot()?
-        .get(schema::META, schema::META_STORAGE_VERSION.as_bytes())?
-    {
-        Some(_) => consistent_index(engine),
-        None => Ok(0),
-    };
-    let durable_index = self_contained_index(engine)?;
-    let is_durable = |index| {
-        index <= durable_index
-            || database
-                .open_read_only(&dir.received_db(index))
-                .and_then(|received| self_contained_index(&received))
-                .is_ok_and(|received_index| index <= received_index)
-    };
-    Ok(varve_raftnode::open_with_durable_state(
-        fs, &dir.wal, &dir.snap, wal, is_durable,
-    )?)
 }
 
 /// Starts the log at a restore's snapshot, even if its file is gone.

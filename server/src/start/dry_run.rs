@@ -13,10 +13,10 @@ use varve_state::StartError;
 use varve_state::apply::stored_cluster;
 use varve_state::data_dir::{DataDir, unusable};
 use varve_state::database::{Database, EngineOptions};
+use varve_state::dry_run_fs::DryRunFs;
 use varve_vfs::{OpenOptions, RealFs};
 
 use super::bootstrap::{self, Opening};
-use super::dry_run_fs::DryRunFs;
 use super::repair::survey::Offline;
 use super::repair::{HttpNetwork, Repair};
 use super::replica::{self, Stored};

@@ -11,6 +11,7 @@ use varve_syntax::Url;
 use super::archive::args::{ArchiveCommand, Location, RecoveryTarget};
 use super::certs::args::CertsCommand;
 use super::exit::bad_arguments;
+use super::promote::Promote;
 use super::salvage::args::Salvage;
 use crate::console::Console;
 use crate::flags::values::duration;
@@ -22,6 +23,7 @@ Examples:
   varveutl snapshot restore backup.db --bump-revision 1000000000 --mark-compacted
   varveutl verify --data-dir /var/lib/etcd
   varveutl salvage /var/lib/etcd --output salvaged.db
+  varveutl promote /var/lib/etcd --data-dir /var/lib/promoted
   varveutl certs create tls --member a=10.0.0.1 --client root
 
 Supports data directories of etcd 3.4 to 3.7 and of both Varve storage engines.";
@@ -58,6 +60,8 @@ pub(crate) enum Command {
     },
     /// Restore a data directory from a `varve --archive` archive (point-in-time recovery)
     Restore(Recovery),
+    /// Create a new cluster from a stopped standby's data directory, after losing the primary site
+    Promote(Promote),
     /// Inspect and verify a `varve --archive` archive
     Archive {
         #[command(subcommand)]

@@ -19,6 +19,7 @@ mod live;
 mod manners;
 mod member_fixture;
 mod pinned;
+mod promote;
 mod random_damage;
 mod salvage;
 mod salvage_random;

@@ -27,7 +27,7 @@ use crate::seeded::Seeded;
 /// lease TTL affects the result.
 const TOKEN_TTL: Duration = Duration::from_mins(5);
 const BCRYPT_COST: u32 = 10;
-const LEASE_MIN_TTL_SECONDS: i64 = 2;
+pub(crate) const LEASE_MIN_TTL_SECONDS: i64 = 2;
 
 /// The result of a replay, apart from the database.
 pub(super) struct Replayed {
@@ -48,7 +48,7 @@ struct ExtraState<'a> {
 }
 
 /// The Raft configuration does not matter, because the restored cluster gets a new one.
-pub(super) struct NoRaft;
+pub(crate) struct NoRaft;
 
 impl Reconfigure for NoRaft {
     fn apply_conf_change(&mut self, _: u64, _: ConfChangeV2) -> Result<ConfState, Fatal> {
@@ -245,10 +245,22 @@ pub(super) fn open(
             .complete_v2(&mut v2)
             .map_err(|error| invalid(&error))?,
     }
+    let max_learners = extra.map_or(usize::MAX, |extra| extra.max_learners);
+    offline_applier(store, database, v2, durable_index, max_learners)
+}
+
+/// The server's state machine on a store that contains the entries up to `durable_index`.
+pub(crate) fn offline_applier(
+    store: Store,
+    database: Database,
+    v2: V2Store,
+    durable_index: u64,
+    max_learners: usize,
+) -> Result<Applier, StartError> {
     let stored = stored_cluster::load(&store, 0, 0)?;
     let v2_is_authority = stored.is_none();
     let mut cluster = stored.unwrap_or_else(|| Cluster::new(0, 0));
-    cluster.max_learners = extra.map_or(usize::MAX, |extra| extra.max_learners);
+    cluster.max_learners = max_learners;
     let view = store.backend().view();
     Applier::new(ApplierParts {
         alarms: Alarms::load(&view)?,
@@ -268,5 +280,7 @@ pub(super) fn open(
         database,
         seeded: Seeded::default(),
     })
-    .map_err(|error| invalid(&error))
+    .map_err(|error| {
+        StartError::Other(format!("failed to parse a member in the v2 store: {error}"))
+    })
 }

@@ -6,6 +6,7 @@ use varve_proto::raftpb::Snapshot;
 use varve_raftnode::membership::{Cluster, Member};
 use varve_state::StartError;
 use varve_state::database::Database;
+use varve_state::dry_run_fs::DryRunFs;
 use varve_wal::WalOptions;
 
 use super::Repair;
@@ -16,7 +17,6 @@ use super::stored::StoredState;
 use crate::member::history::{Depth, LogScan, follow};
 use crate::peers::routes::{Early, Origin, Starting};
 use crate::seeded::RecoveryBug;
-use crate::start::dry_run_fs::DryRunFs;
 
 /// A data directory that needs more than an ordinary start.
 #[derive(Debug)]

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use varve_vfs::{DynFs, File, Fs, LockKind, Metadata, OpenOptions};
 
 #[derive(Debug)]
-pub(super) struct DryRunFs {
+pub struct DryRunFs {
     real: DynFs,
     frozen_dir: PathBuf,
     frozen_names: Vec<String>,
@@ -24,7 +24,7 @@ pub(super) struct DryRunFs {
 
 impl DryRunFs {
     /// Files added to `frozen_dir` after this call are not listed.
-    pub(super) fn shared(real: DynFs, frozen_dir: &Path) -> io::Result<DynFs> {
+    pub fn shared(real: DynFs, frozen_dir: &Path) -> io::Result<DynFs> {
         let frozen_names = match real.read_dir(frozen_dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             names => names?,

@@ -1,0 +1,163 @@
+//! Applies a standby's WAL to its database, or to a copy of it.
+//!
+//! The commit index on disk lags, so the entries after it have usually been acknowledged to clients. They can also come
+//! from a deposed leader, and the files do not show which. The report therefore names both positions.
+use std::sync::Arc;
+
+use varve_backend::{Backend, BackendOptions, Engine};
+use varve_mvcc::{Publish, Store, StoreOptions};
+use varve_proto::etcdserverpb::AlarmType;
+use varve_proto::raftpb::Entry;
+use varve_raftnode::StateMachine as _;
+use varve_raftnode::membership::Member;
+use varve_v2store::Store as V2Store;
+
+use super::report::Recency;
+use super::source::Source;
+use crate::apply::{Applier, stored_cluster};
+use crate::database::init_auth_revision;
+use crate::error::StartError;
+use crate::new_cluster::FIRST_TERM;
+use crate::recovery::replay::{LEASE_MIN_TTL_SECONDS, NoRaft, offline_applier};
+
+pub(super) struct Replayed {
+    pub(super) store: Store,
+    pub(super) v2: V2Store,
+    /// The standby as its cluster lists it. It is empty if the standby was removed.
+    pub(super) member: Member,
+    pub(super) recency: Recency,
+}
+
+/// `engine` must have the contents of the source's. All work happens on the calling thread.
+pub(super) fn replay(
+    source: &Source,
+    engine: Arc<dyn Engine>,
+    backend: BackendOptions,
+    committed_only: bool,
+) -> Result<Replayed, StartError> {
+    let options = StoreOptions {
+        lease_min_ttl_seconds: LEASE_MIN_TTL_SECONDS,
+        publish: Publish::WhenRead,
+        manual: true,
+        ..StoreOptions::default()
+    };
+    let store = Store::open(Backend::open(engine, backend)?, options)?;
+    init_auth_revision(&store)?;
+    let v2 = initial_v2(source, &store)?;
+    let mut applier = offline_applier(
+        store.clone(),
+        source.database.clone(),
+        v2,
+        source.applied.0,
+        usize::MAX,
+    )?;
+    let count_to = |index| source.entries.partition_point(|entry| entry.index <= index);
+    let (committed, tail) = source.entries.split_at(count_to(source.commit));
+    let (in_database, unapplied) = committed.split_at(count_to(source.applied.0));
+    let mut warnings = source.warnings.clone();
+
+    // These rebuild the v2 store, which is not in the database.
+    apply(&mut applier, in_database)?;
+    check_files_match(source, &applier, in_database.last())?;
+    apply(&mut applier, unapplied)?;
+    let committed_revision = store.revision();
+    if !committed_only {
+        apply(&mut applier, tail)?;
+    } else if !tail.is_empty() {
+        warnings.push(format!("left out {} entries that are not known to be committed, but may have been acknowledged", tail.len()));
+    }
+
+    let cluster = applier.parts.cluster.read();
+    let member = cluster.member(source.member_id).cloned();
+    if cluster.is_removed(source.member_id) {
+        warnings
+            .push("the member was removed from its cluster, and has no later writes".to_owned());
+    } else if member.is_none() {
+        return Err(StartError::Other(format!(
+            "member {:x} has never caught up: its data ends at index {}, before it was added to the cluster",
+            source.member_id, applier.applied
+        )));
+    }
+    for alarm in applier.parts.alarms.list(AlarmType::None) {
+        warnings.push(format!(
+            "member {:x} has a {} alarm, which blocks writes in the new cluster until you run `varvectl alarm disarm`",
+            alarm.member_id, alarm.alarm().as_str_name()
+        ));
+    }
+    let last = source
+        .entries
+        .iter()
+        .rfind(|entry| entry.index == applier.applied);
+    let recency = Recency {
+        cluster_id: source.cluster_id,
+        member_id: source.member_id,
+        term: last.map_or(source.applied.1, |entry| entry.term),
+        index: applier.applied,
+        revision: store.revision(),
+        committed_index: source.commit,
+        committed_revision,
+        warnings,
+    };
+    let v2 = std::mem::take(&mut *applier.parts.v2.write());
+    Ok(Replayed {
+        store,
+        v2,
+        member: member.unwrap_or_default(),
+        recency,
+    })
+}
+
+/// The v2 store at the Raft snapshot. Without a `.snap` file, it has only the database's members.
+fn initial_v2(source: &Source, store: &Store) -> Result<V2Store, StartError> {
+    let invalid = |error: &dyn std::fmt::Display| {
+        StartError::Other(format!("failed to load the v2 store: {error}"))
+    };
+    let snapshot = &source.snapshot;
+    let json = snapshot.data.as_ref().filter(|json| !json.is_empty());
+    let mut v2 = match json {
+        Some(json) => V2Store::from_json(json).map_err(|error| invalid(&error))?,
+        None => V2Store::new(),
+    };
+    let lacks_members = json.is_none() || snapshot.metadata.conf_state.voters.is_empty();
+    if snapshot.metadata.index > 0 && lacks_members {
+        stored_cluster::read(store, 0, 0)?
+            .complete_v2(&mut v2)
+            .map_err(|error| invalid(&error))?;
+    }
+    Ok(v2)
+}
+
+/// Detects a WAL of another cluster, or from before a restore. `last` is its entry at the database's index.
+fn check_files_match(
+    source: &Source,
+    applier: &Applier,
+    last: Option<&Entry>,
+) -> Result<(), StartError> {
+    let (stored, logged) = (applier.parts.cluster.read(), &applier.log_cluster);
+    let is_known = |id| stored.member(id).is_some() || stored.is_removed(id);
+    let mut voters = source.snapshot.metadata.conf_state.voters.clone();
+    if voters.is_empty() {
+        voters.extend(logged.voters().map(|voter| voter.id));
+    }
+    // Before storage version 3.6, the database's member list can be out of date.
+    let has_other_members =
+        !applier.parts.v2_is_authority && !voters.is_empty() && !voters.into_iter().any(is_known);
+    // The entries of the first term only add members.
+    let has_unlogged_keys =
+        last.is_some_and(|entry| entry.term == FIRST_TERM) && applier.parts.store.revision() > 1;
+    if has_other_members || has_unlogged_keys {
+        return Err(StartError::Mismatch {
+            path: source.database.path(),
+            what: "the WAL does not belong to this database; check --source-wal-dir".to_owned(),
+        });
+    }
+    Ok(())
+}
+
+fn apply(applier: &mut Applier, entries: &[Entry]) -> Result<(), StartError> {
+    entries.chunks(1).try_for_each(|entry| {
+        applier.apply(entry, &mut NoRaft).map_err(|error| {
+            StartError::Other(format!("failed to apply entry {}: {error}", entry[0].index))
+        })
+    })
+}
