@@ -24,6 +24,10 @@ pub enum RecoveryBug {
     RenewalKeepsCheckpoint,
     /// Rule 4: a member that has lost entries keeps its ID although there are more than two voters.
     AnyPeerIsPartner,
+    /// A promotion stops at the commit index in the WAL.
+    PromotionSkipsTail,
+    /// A member without a WAL takes a promoted standby for a peer.
+    PromotedPeerIsOwn,
 }
 
 #[cfg(feature = "seeded-bugs")]

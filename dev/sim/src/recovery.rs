@@ -2,7 +2,8 @@
 //!
 //! Each machine runs the server's own startup, repair, rejoin and comparison code (`stepped::Process`). A seed draws a few
 //! episodes: damage to several files and members, repeated wipes, late mounts, restores, forced clusters, clones and a
-//! second cluster at a member's address. Clients write and read throughout, while processes and machines fail.
+//! second cluster at a member's address. Some seeds end by promoting a standby beside the running cluster. Clients write
+//! and read throughout, while processes and machines fail.
 //!
 //! # Checks
 //! - A linearizable read has every acknowledged write of its member's history, and no write of another history.
@@ -17,6 +18,7 @@ mod ledger;
 mod machine;
 mod network;
 mod operator;
+mod promotion;
 mod world;
 
 #[cfg(feature = "seeded-bugs")]

@@ -1,9 +1,10 @@
 //! Lease handovers, recovery and rejoins. They run the server's code; the caller connects the members.
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use varve_proto::raftpb::Snapshot;
-use varve_state::StartError;
+use varve_state::{PromoteOptions, Standby, StartError};
 use varve_vfs::DynFs;
 
 use super::direct::{Direct, Peers};
@@ -11,6 +12,7 @@ use super::open::{config, repair};
 use super::{Call, Member, Response, Settings};
 use crate::member::replace::next_step;
 use crate::peers::routes::RejoinRequest;
+use crate::seeded::RecoveryBug;
 use crate::start::repair::{Ended, Startup};
 
 /// The result of [`Member::recover`].
@@ -45,6 +47,23 @@ impl RepairProgress {
 }
 
 impl Member {
+    /// Runs `varveutl promote` on a data directory and its WAL. Returns the last revision that is known to be committed.
+    ///
+    /// # Errors
+    /// The command would fail.
+    pub fn promote_standby(
+        fs: &DynFs,
+        (source, wal): (&Path, &Path),
+        data_dir: &Path,
+        nonce: u64,
+    ) -> Result<i64, StartError> {
+        let mut options = PromoteOptions::default();
+        options.committed_only = RecoveryBug::PromotionSkipsTail.is_enabled();
+        let standby = Standby::open(fs, source, Some(wal), Duration::ZERO)?;
+        let promoted = standby.promote(data_dir, &options, nonce, &mut |_| ())?;
+        Ok(promoted.source.committed_revision)
+    }
+
     /// The member whose remaining lease times this leader may adopt, and the term in which it led.
     pub fn predecessor(&self) -> Option<(u64, u64)> {
         self.duty.predecessor()

@@ -85,11 +85,15 @@ impl World {
         if self.rng.chance(300) {
             self.lose_entries()?;
         }
+        // Last, so that it does not change the earlier draws of seeds that regression tests name.
+        if self.rng.chance(250) {
+            self.promote_standby()?;
+        }
         Ok(())
     }
 
     /// Clients write and read on all machines.
-    fn serve(&mut self, ticks: u64) -> Checked {
+    pub(super) fn serve(&mut self, ticks: u64) -> Checked {
         for _ in 0..ticks {
             let at = self.rng.pick(&[0, 1, 2, 3, 4, 5]) % (self.size + 1);
             if self.rng.chance(600) {
@@ -103,7 +107,7 @@ impl World {
     }
 
     /// Like [`serve`](Self::serve), while processes, machines and links fail and return.
-    fn disturb(&mut self, ticks: u64) -> Checked {
+    pub(super) fn disturb(&mut self, ticks: u64) -> Checked {
         let pace = self.rng.pick(&[40, 100, 1000]);
         for _ in 0..ticks {
             let at = self.pick_member();

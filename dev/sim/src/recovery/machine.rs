@@ -3,6 +3,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use varve_proto::mvccpb::KeyValue;
 use varve_server::EngineKind;
 use varve_server::stepped::{Flags, Member, Process, Request, Response, poll};
 use varve_vfs::SimFs;
@@ -86,9 +87,13 @@ impl Machine {
 
     /// A serializable read of all keys.
     pub(super) fn read(&self) -> Option<Contents> {
+        Contents::parse(&self.pairs()?).ok()
+    }
+
+    pub(super) fn pairs(&self) -> Option<Vec<KeyValue>> {
         let mut call = self.member()?.call(Request::Range(range_of_all(true)));
         match poll(&mut call)? {
-            Ok(Response::Range(range)) => Contents::parse(&range.kvs).ok(),
+            Ok(Response::Range(range)) => Some(range.kvs),
             _ => None,
         }
     }

@@ -166,7 +166,7 @@ impl World {
         }
     }
 
-    fn administer(&mut self, request: &Request) -> Checked {
+    pub(super) fn administer(&mut self, request: &Request) -> Checked {
         for _ in 0..PATIENCE_TICKS {
             let leader = self
                 .leader_of(0)

@@ -43,6 +43,8 @@ stats! {
     clones: "clones",
     /// Members that the operator replaced.
     replaced: "manual replacements",
+    /// Standbys that became a new cluster.
+    promotions: "promotions",
 }
 
 /// What a tick counts as for the server's long waits.
@@ -74,7 +76,7 @@ pub(super) struct Backup {
 
 pub(super) struct World {
     pub(super) rng: Rng,
-    /// The cluster's machines come first. One more is for clones.
+    /// The cluster's machines come first. One more is for clones and the standby.
     pub(super) network: Network,
     pub(super) size: usize,
     pub(super) numbers: Numbers,

@@ -71,6 +71,16 @@ fn an_unconfirmed_copy_outvotes_the_intact_member() {
 }
 
 #[test]
+fn a_promotion_that_trusts_the_stored_commit_index_loses_a_write() {
+    assert_detected(RecoveryBug::PromotionSkipsTail, recovery, "is missing");
+}
+
+#[test]
+fn a_promoted_standby_keeps_a_voter_of_the_primary_from_rejoining() {
+    assert_detected(RecoveryBug::PromotedPeerIsOwn, recovery, "not healthy");
+}
+
+#[test]
 fn a_checkpoint_ends_a_renewed_lease_early() {
     let cluster = |seed| varve_sim::cluster::run_seed(seed, Seeded::default()).err();
     assert_detected(

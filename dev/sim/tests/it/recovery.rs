@@ -17,6 +17,7 @@ fn no_history_loses_a_write_or_gets_anothers() {
         total.forced,
         total.clones,
         total.replaced,
+        total.promotions,
     ];
     assert!(counts.iter().all(|count| *count >= 5), "{total}");
 }

@@ -203,11 +203,13 @@ impl Repair<'_> {
             return id == peer.cluster_id;
         }
         let config = self.config;
+        let is_listed = self.listing(case, peer) != Listing::Absent;
         // `member add` does not print the token, so members that were added usually run without one.
         if !config.initial_cluster_is_new && config.initial_cluster_token == DEFAULT_TOKEN {
-            return true;
+            return is_listed
+                || case.may_have_left(peer)
+                || RecoveryBug::PromotedPeerIsOwn.is_enabled();
         }
-        let is_listed = self.listing(case, peer) != Listing::Absent;
         // A restore or a change of all URLs leaves no ID that the flags reproduce. The default token proves nothing.
         let has_token = |history: &History| history.token == self.token_hash();
         if config.initial_cluster_token != DEFAULT_TOKEN
@@ -246,6 +248,26 @@ impl Repair<'_> {
 }
 
 impl Case {
+    /// Whether a peer that does not list this member can still belong to its cluster. A promoted standby runs at a
+    /// peer's URL, but has none of the cluster's member IDs.
+    fn may_have_left(&self, peer: &Reached) -> bool {
+        let Some(history) = &peer.history else {
+            return true;
+        };
+        let stored = &self.target.1;
+        if stored.members().next().is_none() {
+            return history.origin == Origin::Empty
+                || !history.is_current
+                || !history.removed.is_empty();
+        }
+        let mut ids = peer
+            .members
+            .iter()
+            .map(|member| &member.id)
+            .chain(&history.removed);
+        ids.any(|id| stored.member(*id).is_some() || stored.is_removed(*id))
+    }
+
     fn is_partner(&self, peer: &Reached) -> bool {
         let voters = || peer.members.iter().filter(|member| !member.is_learner);
         let is_one_of_two = match &peer.history {
