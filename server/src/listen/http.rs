@@ -27,9 +27,7 @@ use bytes::Bytes;
 use http::{HeaderMap, Request, Response};
 use http_body_util::{BodyExt as _, Full};
 use varve_console::Console;
-use varve_rpc::{
-    Account, HttpBody, HttpHandler, Peer, ReadBudget, ShortWay, discard, should_drain,
-};
+use varve_rpc::{Account, HttpBody, HttpHandler, Peer, discard, should_drain};
 
 use super::v2::{self, V2Api};
 use super::{gateway, reports};
@@ -210,37 +208,5 @@ impl<P: Probe> HttpHandler for HttpListener<P> {
         peer: Peer,
     ) -> Pin<Box<dyn Future<Output = Response<HttpBody>> + Send + '_>> {
         Box::pin(self.answer(request, peer))
-    }
-
-    fn short_way(&self) -> Option<&dyn ShortWay> {
-        let is_open = self.v2.is_some() && self.operations.access.open().is_some();
-        is_open.then_some(self as _)
-    }
-}
-
-/// Requests to `/v2/keys` where nobody is refused for a host or an origin.
-impl<P: Probe> ShortWay for HttpListener<P> {
-    fn takes(&self, method: &str, target: &str) -> bool {
-        matches!(method, "GET" | "PUT" | "POST" | "DELETE") && V2Api::is_for_keys(target)
-    }
-
-    fn limit_bytes(&self) -> usize {
-        // A longer body takes the normal path, which counts it against the memory budget.
-        let limit_bytes = self.v2.as_ref().map_or(0, |v2| v2.limit_bytes());
-        limit_bytes.min(ReadBudget::FREE_BYTES)
-    }
-
-    fn answer<'a>(
-        &'a self,
-        request: Request<Bytes>,
-        peer: &'a Peer,
-        answer: &'a mut Vec<u8>,
-    ) -> Pin<Box<dyn Future<Output = bool> + Send + 'a>> {
-        Box::pin(async move {
-            let (Some(v2), Some(marks)) = (&self.v2, self.operations.access.open()) else {
-                return false;
-            };
-            v2.write_answer(request, peer, marks, answer).await
-        })
     }
 }

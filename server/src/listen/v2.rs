@@ -77,17 +77,6 @@ impl Asked {
 }
 
 impl V2Api {
-    /// Whether a request to this target may be one to `/v2/keys`.
-    pub(super) fn is_for_keys(target: &str) -> bool {
-        let rest = target.strip_prefix("/v2/keys");
-        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', '?']))
-    }
-
-    /// The longest body taken, in bytes.
-    pub(super) fn limit_bytes(&self) -> usize {
-        self.limit_bytes
-    }
-
     /// The API of the member behind `core`, for bodies up to `limit_bytes`.
     pub(crate) fn new(core: Arc<Core>, limit_bytes: usize) -> Self {
         Self {
@@ -117,24 +106,6 @@ impl V2Api {
         };
         let answer = self.route(&asked).await;
         answer.unwrap_or_else(|refusal| refusal).into_response()
-    }
-
-    /// Appends the answer to a request to `/v2/keys` as it stands on the wire of HTTP/1.1, with `marks` before its own
-    /// headers. False for what has to take the long way: waits, and paths that are not clean.
-    pub(super) async fn write_answer(
-        &self,
-        request: Request<Bytes>,
-        peer: &Peer,
-        marks: &str,
-        out: &mut Vec<u8>,
-    ) -> bool {
-        if redirect::clean(&request).is_some() {
-            return false;
-        }
-        let (head, body) = request.into_parts();
-        let peer = peer.clone();
-        let answer = keys::answer(self, &Asked { head, body, peer }).await;
-        answer.unwrap_or_else(|refusal| refusal).write(marks, out)
     }
 
     async fn route(&self, asked: &Asked) -> Result<Answer, Answer> {

@@ -1,8 +1,6 @@
-//! The short way: requests that came whole, to a handler that answers them whole.
+//! Serves the requests that a handler's [`ShortWay`] accepts. Varve's own handlers have none (docs/adr/0015).
 //!
-//! hyper serves everything that HTTP/1 can be. A small request to `/v2/keys` costs more in it than in the store, so
-//! that such requests are read and answered here (docs/adr/0015). The first request that is anything else goes to
-//! hyper, with its connection and every byte that was read of it.
+//! The first other request passes the connection to hyper, with every byte that has been read.
 use std::io;
 use std::pin::pin;
 

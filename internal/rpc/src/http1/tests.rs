@@ -171,6 +171,25 @@ async fn a_request_may_come_in_parts_and_with_others_behind_it() {
     assert_eq!(too_long.hear().await, "long /short 20000;");
 }
 
+#[tokio::test(start_paused = true)]
+async fn targets_are_escaped_on_a_reused_connection_but_bodies_are_not() {
+    let mut client = Client::new();
+    let get = "GET /a?b=\"c\" HTTP/1.1\r\n\r\n";
+    for (framing, end) in [
+        ("Content-Length: 25\r\n\r\n", ""),
+        ("Transfer-Encoding: chunked\r\n\r\n19\r\n", "\r\n0\r\n\r\n"),
+    ] {
+        client.say(&format!("PUT /a HTTP/1.1\r\n{framing}")).await;
+        sleep(Duration::from_secs(1)).await;
+        client.say(&[get, end].concat()).await;
+        assert_eq!(client.hear().await, "long /a 25;");
+        for _ in 0..2 {
+            client.say(get).await;
+            assert_eq!(client.hear().await, "long /a?b=%22c%22 0;");
+        }
+    }
+}
+
 /// The end of a request that comes behind the beginning of its answer is no head.
 #[tokio::test(start_paused = true)]
 async fn a_stream_may_be_silent_for_longer_than_a_head_may_take() {

@@ -15,29 +15,11 @@ const HEADERS: &str = "accept, content-type, authorization";
 pub(super) struct AccessControl {
     origins: Access,
     hosts: Access,
-    /// The headers of every answer, where every origin and every host is welcome.
-    open: Option<String>,
 }
 
 impl AccessControl {
     pub(super) fn new(origins: Access, hosts: Access) -> Self {
-        let is_open = origins == Access::Any && hosts == Access::Any;
-        let open = is_open.then(|| {
-            format!(
-                "Access-Control-Allow-Headers: {HEADERS}\r\nAccess-Control-Allow-Methods: {METHODS}\r\n\
-                 Access-Control-Allow-Origin: *\r\n"
-            )
-        });
-        Self {
-            origins,
-            hosts,
-            open,
-        }
-    }
-
-    /// The marks of every answer as lines of HTTP/1, where nobody is refused.
-    pub(super) fn open(&self) -> Option<&str> {
-        self.open.as_deref()
+        Self { origins, hosts }
     }
 
     /// Refuses a request that names a host we are not known by: it may come from a page that had its

@@ -8,7 +8,7 @@ use http_body_util::{BodyExt as _, Full};
 use httpdate::HttpDate;
 use serde::Serialize;
 use varve_raftnode::membership::to_json;
-use varve_rpc::{HttpBody, LongPoll};
+use varve_rpc::HttpBody;
 use varve_v2store::Error;
 
 const JSON: &str = "application/json";
@@ -120,39 +120,8 @@ impl Answer {
         }
     }
 
-    /// Appends the answer as it stands on the wire of HTTP/1.1, with `marks` before its own headers. False for events
-    /// that are still to come: then there is nothing to append yet.
-    pub(super) fn write(self, marks: &str, out: &mut Vec<u8>) -> bool {
-        let answer = self.complete();
-        let Body::Whole(body) = &answer.body else {
-            return false;
-        };
-        let (status, reason) = (answer.status.as_str(), answer.status.canonical_reason());
-        let line = [
-            "HTTP/1.1 ",
-            status,
-            " ",
-            reason.unwrap_or_default(),
-            "\r\n",
-            marks,
-        ];
-        for part in line {
-            out.extend_from_slice(part.as_bytes());
-        }
-        for (name, value) in &answer.headers {
-            push_title(name.as_str(), out);
-            for part in [": ", &answer.values[value.clone()], "\r\n"] {
-                out.extend_from_slice(part.as_bytes());
-            }
-        }
-        out.extend_from_slice(b"\r\n");
-        out.extend_from_slice(body);
-        true
-    }
-
     pub(super) fn into_response(self) -> Response<HttpBody> {
         let answer = self.complete();
-        let rests = matches!(answer.body, Body::Events(_));
         let body = match answer.body {
             Body::Events(events) => events,
             Body::Whole(body) => Full::new(body.into())
@@ -161,9 +130,6 @@ impl Answer {
         };
         let mut response = Response::new(body);
         *response.status_mut() = answer.status;
-        if rests {
-            response.extensions_mut().insert(LongPoll);
-        }
         for (name, value) in answer.headers {
             // Names and numbers of our own, and paths that a URI could hold.
             if let Ok(value) = HeaderValue::from_str(&answer.values[value]) {
@@ -172,18 +138,4 @@ impl Answer {
         }
         response
     }
-}
-
-/// Appends a header's name as Go writes it: `Content-Length`.
-fn push_title(name: &str, out: &mut Vec<u8>) {
-    let mut begins = true;
-    out.extend(name.bytes().map(|byte| {
-        let shown = if begins {
-            byte.to_ascii_uppercase()
-        } else {
-            byte
-        };
-        begins = byte == b'-';
-        shown
-    }));
 }
