@@ -2,6 +2,7 @@
 //!
 //! On the caller's tokio runtime. Connections are kept and used again.
 mod connector;
+mod once;
 
 use bytes::Bytes;
 use http::{HeaderMap, Request, Response, StatusCode, header};
@@ -14,6 +15,8 @@ use varve_tls::TlsError;
 
 use connector::Connector;
 pub use connector::Dialing;
+#[doc(hidden)]
+pub use once::{FetchError, send_once};
 
 /// Redirects followed for one request, as Go does.
 const MAX_REDIRECTS: usize = 10;

@@ -1,25 +1,19 @@
 //! HTTP requests to a member: its metrics and its `/varve/` reports.
 use std::time::{Duration, SystemTime};
 
-use bytes::Bytes;
 use http::{HeaderValue, Request, StatusCode, header};
-use http_body_util::{BodyExt as _, Empty, LengthLimitError, Limited};
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
 use prost::Message as _;
 use serde::de::DeserializeOwned;
-use tokio::net::UnixStream;
 use tokio::sync::OnceCell;
 use varve_client::proto::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
 use varve_client::tls::{ClientTls, TlsFiles};
 use varve_client::{Code, Endpoint, Method};
-use varve_rpc::{Io, connect_tcp};
+use varve_rpc::fetch::{FetchError, send_once};
 
 use super::failure::{Failure, words};
 use super::line::global::{Global, connect};
 use super::output::text;
 
-const MAX_RESPONSE_BYTES: usize = 64 << 20;
 /// The length to which the body of an error response is truncated.
 const MAX_REASON_CHARS: usize = 500;
 /// The interval between the checks that a member still responds during a long request.
@@ -192,7 +186,7 @@ impl Http {
             () = self.unresponsive(endpoint) => Err(TIMED_OUT.into()),
         };
         let (status, reply) = outcome.map_err(|error| {
-            if error.is::<hyper::Error>() {
+            if matches!(error.downcast_ref(), Some(FetchError::Protocol(_))) {
                 (None, format!("{error}; check whether this URL requires TLS, or serves only gRPC ({HTTP_URLS_FLAG})"))
             } else { (None, error.to_string()) }
         })?;
@@ -246,23 +240,19 @@ impl Http {
             token.set_sensitive(true);
             request = request.header(header::AUTHORIZATION, token);
         }
-        let request = request.body(Empty::new())?;
-        let stream: Box<dyn Io> = if is_unix {
-            Box::new(UnixStream::connect(&address).await?)
-        } else {
-            Box::new(connect_tcp(&address, None).await?)
+        let scheme = if is_secure { "https" } else { "http" };
+        let origin = format!("{scheme}://{authority}").parse()?;
+        let socket = is_unix.then(|| address.into());
+        let (response, certificates) =
+            send_once(origin, socket, self.tls.clone(), request.body(())?).await?;
+        let date = response.headers().get(header::DATE);
+        let reply = Reply {
+            date: date.and_then(|date| Some(date.to_str().ok()?.to_owned())),
+            received: SystemTime::now(),
+            body: String::from_utf8_lossy(response.body()).into_owned(),
+            certificates,
         };
-        if !is_secure {
-            return round_trip(stream, request, Vec::new()).await;
-        }
-        let host = authority
-            .rsplit_once(':')
-            .map_or(authority, |(host, _)| host);
-        let host = host.trim_start_matches('[').trim_end_matches(']');
-        let stream = self.tls.connect(host, stream).await?;
-        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
-        let certificates = chain.iter().map(|der| der.to_vec()).collect();
-        round_trip(Box::new(stream), request, certificates).await
+        Ok((response.status(), reply))
     }
 }
 
@@ -300,30 +290,4 @@ async fn log_in(global: &Global) -> Login {
             (_, reason) => Login::Rejected(reason),
         },
     }
-}
-
-async fn round_trip(
-    stream: Box<dyn Io>,
-    request: Request<Empty<Bytes>>,
-    certificates: Vec<Vec<u8>>,
-) -> Result<(StatusCode, Reply), Error> {
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    // The task exits when `sender` is dropped, and reports its errors through it.
-    drop(tokio::spawn(connection));
-    let (head, body) = sender.send_request(request).await?.into_parts();
-    let body = match Limited::new(body, MAX_RESPONSE_BYTES).collect().await {
-        Ok(body) => body.to_bytes(),
-        Err(error) if error.is::<LengthLimitError>() => {
-            return Err(format!("the response exceeds {} MiB", MAX_RESPONSE_BYTES >> 20).into());
-        }
-        Err(error) => return Err(error),
-    };
-    let date = head.headers.get(header::DATE);
-    let reply = Reply {
-        date: date.and_then(|date| Some(date.to_str().ok()?.to_owned())),
-        received: SystemTime::now(),
-        body: String::from_utf8_lossy(&body).into_owned(),
-        certificates,
-    };
-    Ok((head.status, reply))
 }

@@ -2,6 +2,7 @@
 use std::fmt;
 use std::future::Future;
 use std::io;
+use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -12,7 +13,7 @@ use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_util::client::legacy::connect::{Connected, Connection};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, UnixStream};
 use tower_service::Service;
 use varve_tls::{ClientTls, TlsError, TlsFiles};
 
@@ -39,8 +40,10 @@ pub struct Dialing {
 }
 
 /// Makes connections.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Connector {
+    /// Replaces the host and port of every URL.
+    unix_socket: Option<PathBuf>,
     tls: Option<ClientTls>,
     via: Option<Arc<str>>,
     dial_timeout: Option<Duration>,
@@ -51,6 +54,7 @@ pub(crate) struct Connector {
 impl Connector {
     pub(super) fn new(dialing: &Dialing) -> Result<Self, TlsError> {
         Ok(Self {
+            unix_socket: None,
             tls: dialing.tls.as_ref().map(TlsFiles::client).transpose()?,
             via: dialing.via.as_deref().map(Arc::from),
             dial_timeout: dialing.dial_timeout,
@@ -59,31 +63,50 @@ impl Connector {
         })
     }
 
-    async fn connect(self, uri: Uri) -> io::Result<Stream> {
+    /// Creates a connector without a proxy or timeouts.
+    pub(super) fn direct(tls: ClientTls, unix_socket: Option<PathBuf>) -> Self {
+        Self {
+            unix_socket,
+            tls: Some(tls),
+            ..Self::default()
+        }
+    }
+
+    pub(super) async fn connect(self, uri: Uri) -> io::Result<Stream> {
         let is_secure = uri.scheme_str() == Some("https");
         let host = uri.host().unwrap_or_default();
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let port = uri.port_u16().unwrap_or(if is_secure { 443 } else { 80 });
-        let mut stream = match &self.via {
-            Some(proxy) => connect_tcp(&**proxy, None).await?,
-            None => connect_tcp((host, port), None).await?,
+        let stream = if let Some(path) = &self.unix_socket {
+            crate::Stream::other(UnixStream::connect(path).await?)
+        } else {
+            let mut stream = match &self.via {
+                Some(proxy) => connect_tcp(&**proxy, None).await?,
+                None => connect_tcp((host, port), None).await?,
+            };
+            stream.set_nodelay(true)?;
+            if self.via.is_some() && is_secure {
+                tunnel(&mut stream, uri.host().unwrap_or_default(), port).await?;
+            }
+            crate::Stream::Tcp(stream)
         };
-        stream.set_nodelay(true)?;
-        if self.via.is_some() && is_secure {
-            tunnel(&mut stream, uri.host().unwrap_or_default(), port).await?;
-        }
+        let mut certificates = Vec::new();
         let stream = DeadlineIo::new(stream, self.read_timeout, self.write_timeout);
         let io: Box<dyn Io> = if is_secure {
             let tls = self
                 .tls
                 .ok_or_else(|| io::Error::other("TLS is not configured for this https URL"))?;
-            Box::new(tls.connect(host, stream).await?)
+            let stream = tls.connect(host, stream).await?;
+            let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+            certificates.extend(chain.iter().map(|der| der.to_vec()));
+            Box::new(stream)
         } else {
             Box::new(stream)
         };
         Ok(Stream {
             io: TokioIo::new(io),
             is_proxied: self.via.is_some() && !is_secure,
+            certificates,
         })
     }
 }
@@ -141,6 +164,8 @@ impl Service<Uri> for Connector {
 pub(crate) struct Stream {
     io: TokioIo<Box<dyn Io>>,
     is_proxied: bool,
+    /// The server's certificate chain in DER.
+    pub(super) certificates: Vec<Vec<u8>>,
 }
 
 impl fmt::Debug for Stream {
