@@ -1,8 +1,8 @@
 //! The fields of the messages a log holds: what a generic decoder needs to print them by name.
 //!
-//! The tables in `schema/requests.rs` are etcd's `raft_internal.proto` and what it includes, with field
-//! names as in the protobuf sources, since those are the names etcd's tools print.
+//! `cargo xtask codegen` generates `schema/requests.rs` from `raft_internal.proto` and its imports.
 
+#[rustfmt::skip]
 pub(super) mod requests;
 
 /// A message type.

@@ -2,6 +2,8 @@
 //!
 //! Stricter than a decoder that serves a program: a known field of the wrong wire type is an error, as
 //! for the codec of etcd up to 3.6, which is how a request of the v2 store is told from the others.
+use varve_proto::wire::{self, Fields};
+
 use super::schema::{Field, Kind, Message, Presence};
 
 /// A message nested deeper is shown as bytes, so that no entry can exhaust the stack. etcd takes 128
@@ -78,21 +80,16 @@ impl Value<'_> {
 }
 
 fn decode<'a>(schema: &Message, bytes: &'a [u8], depth: usize) -> Result<Tree<'a>, Malformed> {
-    let mut input = Input { bytes };
     let mut found: Vec<(usize, &'static Field, Value<'a>)> = Vec::new();
     let mut unknown = Vec::new();
-    while !input.bytes.is_empty() {
-        let tag = input.varint()?;
-        let (number, wire) = (tag >> 3, tag & 7);
-        if number == 0 {
-            return Err(Malformed);
-        }
+    for encoded in Fields::tolerant(bytes) {
+        let encoded = encoded.map_err(|_| Malformed)?;
+        let number = u64::from(encoded.number);
         let Some((position, field)) = schema.find(number) else {
-            input.skip(wire)?;
             unknown.push(number);
             continue;
         };
-        let value = value(field.kind, wire, &mut input, depth)?;
+        let value = value(field.kind, &encoded.value, depth)?;
         found.push((position, field, value));
     }
     found.sort_by_key(|(position, _, _)| *position);
@@ -108,71 +105,20 @@ fn decode<'a>(schema: &Message, bytes: &'a [u8], depth: usize) -> Result<Tree<'a
     Ok(Tree { values, unknown })
 }
 
-fn value<'a>(
-    kind: Kind,
-    wire: u64,
-    input: &mut Input<'a>,
-    depth: usize,
-) -> Result<Value<'a>, Malformed> {
-    match (kind, wire) {
-        (Kind::Unsigned, 0) => input.varint().map(Value::Unsigned),
-        (Kind::Signed, 0) => Ok(Value::Signed(input.varint()?.cast_signed())),
-        (Kind::Bool, 0) => Ok(Value::Bool(input.varint()? != 0)),
-        (Kind::Enum(names), 0) => Ok(Value::Enum(input.varint()?.cast_signed(), names)),
-        (Kind::Bytes, 2) => input.delimited().map(Value::Bytes),
-        (Kind::Text, 2) => input.delimited().map(Value::Text),
-        (Kind::Message(_), 2) if depth == MAX_DEPTH => input.delimited().map(Value::Bytes),
-        (Kind::Message(schema), 2) => {
-            decode(schema, input.delimited()?, depth + 1).map(Value::Message)
+fn value<'a>(kind: Kind, encoded: &wire::Value<'a>, depth: usize) -> Result<Value<'a>, Malformed> {
+    use wire::Value::{Len, Varint};
+    Ok(match (kind, encoded) {
+        (Kind::Unsigned, &Varint(number)) => Value::Unsigned(number),
+        (Kind::Signed, &Varint(number)) => Value::Signed(number.cast_signed()),
+        (Kind::Bool, &Varint(number)) => Value::Bool(number != 0),
+        (Kind::Enum(names), &Varint(number)) => Value::Enum(number.cast_signed(), names),
+        (Kind::Text, &Len(bytes, _)) => Value::Text(bytes),
+        (Kind::Message(schema), &Len(bytes, _)) if depth < MAX_DEPTH => {
+            Value::Message(decode(schema, bytes, depth + 1)?)
         }
-        _ => Err(Malformed),
-    }
-}
-
-struct Input<'a> {
-    bytes: &'a [u8],
-}
-
-impl<'a> Input<'a> {
-    fn varint(&mut self) -> Result<u64, Malformed> {
-        prost::encoding::decode_varint(&mut self.bytes).map_err(|_| Malformed)
-    }
-
-    fn take(&mut self, len: u64) -> Result<&'a [u8], Malformed> {
-        let len = usize::try_from(len).map_err(|_| Malformed)?;
-        let (taken, rest) = self.bytes.split_at_checked(len).ok_or(Malformed)?;
-        self.bytes = rest;
-        Ok(taken)
-    }
-
-    fn delimited(&mut self) -> Result<&'a [u8], Malformed> {
-        let len = self.varint()?;
-        self.take(len)
-    }
-
-    fn skip(&mut self, wire: u64) -> Result<(), Malformed> {
-        match wire {
-            0 => self.varint().map(drop),
-            1 => self.take(8).map(drop),
-            2 => self.delimited().map(drop),
-            3 => self.skip_group(),
-            5 => self.take(4).map(drop),
-            _ => Err(Malformed),
-        }
-    }
-
-    /// Goes behind the end of the group whose start was read, however many it holds.
-    fn skip_group(&mut self) -> Result<(), Malformed> {
-        let mut open = 1_usize;
-        while open > 0 {
-            match self.varint()? & 7 {
-                3 => open += 1,
-                4 => open -= 1,
-                wire => self.skip(wire)?,
-            }
-        }
-        Ok(())
-    }
+        (Kind::Bytes | Kind::Message(_), &Len(bytes, _)) => Value::Bytes(bytes),
+        _ => return Err(Malformed),
+    })
 }
 
 #[cfg(test)]

@@ -72,7 +72,8 @@ pub(super) fn table(pool: &DescriptorPool) -> Result<String> {
     Ok(text)
 }
 
-fn reach(
+/// Collects `message` and the types of its fields, recursively.
+pub(super) fn reach(
     message: &MessageDescriptor,
     messages: &mut BTreeMap<String, MessageDescriptor>,
     enums: &mut BTreeMap<String, EnumDescriptor>,

@@ -2,8 +2,10 @@
 //!
 //! Facts from `k8s.io/apimachinery`: `runtime.Unknown` has type (1) and object (2); the type has apiVersion (1) and kind
 //! (2). Every object begins with its metadata (1): name (1), namespace (3), uid (5), labels (11).
+use varve_client::proto::wire::Fields;
+
 use super::bytes::plain;
-use super::protobuf::{Content, Fields, Line, bytes_of, full_outline, outline};
+use super::protobuf::{Line, bytes_of, full_outline, outline, repeated_bytes};
 
 const MAGIC: &[u8] = b"k8s\0";
 /// How values begin that the API server has encrypted, up to the name of the provider.
@@ -38,7 +40,7 @@ pub(crate) fn encryption(value: &[u8]) -> Option<String> {
 /// Opens the envelope. `None` if it is none, or damaged.
 pub(crate) fn open(value: &[u8]) -> Option<Object> {
     let envelope = value.strip_prefix(MAGIC)?;
-    if Fields::of(envelope).any(|field| field.is_err()) {
+    if Fields::new(envelope).any(|field| field.is_err()) {
         return None;
     }
     let text = |message: &[u8], number| bytes_of(message, number).map(plain).unwrap_or_default();
@@ -127,11 +129,7 @@ fn metadata_name(line: &Line) -> Option<&'static str> {
 
 /// A map is a field for each of its pairs.
 fn labels(metadata: &[u8]) -> Vec<(String, String)> {
-    let fields = Fields::of(metadata).map_while(Result::ok);
-    let pairs = fields.filter_map(|field| match field {
-        (11, Content::Bytes(pair)) => Some(pair),
-        _ => None,
-    });
+    let pairs = repeated_bytes(metadata, 11);
     let text = |pair, number| bytes_of(pair, number).map(plain).unwrap_or_default();
     pairs.map(|pair| (text(pair, 1), text(pair, 2))).collect()
 }

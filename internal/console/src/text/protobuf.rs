@@ -1,6 +1,8 @@
 //! Messages of protobuf without their definition: fields by number, and an outline of what they hold.
 #![deny(clippy::indexing_slicing, clippy::as_conversions)]
 
+use varve_client::proto::wire::{Fields, Value};
+
 use super::bytes::{is_text, plain};
 
 /// Messages inside of messages that are followed.
@@ -8,85 +10,17 @@ const MAX_DEPTH: usize = 16;
 /// Longest text of a line.
 const MAX_TEXT_BYTES: usize = 200;
 
-/// What a field holds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Content<'a> {
-    Varint(u64),
-    Fixed(u64),
-    /// Text, bytes or a message.
-    Bytes(&'a [u8]),
-}
-
-/// The bytes are no message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct NoMessage;
-
-/// The fields of a message, in the order in which they are written. Nothing follows an error.
-#[derive(Clone, Debug)]
-pub(crate) struct Fields<'a>(&'a [u8]);
-
-impl<'a> Fields<'a> {
-    pub(crate) const fn of(message: &'a [u8]) -> Self {
-        Self(message)
-    }
-
-    fn varint(&mut self) -> Option<u64> {
-        prost::encoding::decode_varint(&mut self.0).ok()
-    }
-
-    fn take(&mut self, length: u64) -> Option<&'a [u8]> {
-        let (taken, rest) = self.0.split_at_checked(usize::try_from(length).ok()?)?;
-        self.0 = rest;
-        Some(taken)
-    }
-
-    fn field(&mut self) -> Option<(u64, Content<'a>)> {
-        let tag = self.varint()?;
-        let number = tag >> 3;
-        if number == 0 || number >= 1 << 29 {
-            return None;
-        }
-        let little_endian = |bytes: &[u8]| {
-            let bytes = bytes.iter().rev();
-            bytes.fold(0, |value, byte| value << 8 | u64::from(*byte))
-        };
-        let content = match tag & 7 {
-            0 => Content::Varint(self.varint()?),
-            1 => Content::Fixed(little_endian(self.take(8)?)),
-            2 => {
-                let length = self.varint()?;
-                Content::Bytes(self.take(length)?)
-            }
-            5 => Content::Fixed(little_endian(self.take(4)?)),
-            _ => return None,
-        };
-        Some((number, content))
-    }
-}
-
-impl<'a> Iterator for Fields<'a> {
-    type Item = Result<(u64, Content<'a>), NoMessage>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        if self.0.is_empty() {
-            return None;
-        }
-        let field = self.field();
-        if field.is_none() {
-            self.0 = &[];
-        }
-        Some(field.ok_or(NoMessage))
-    }
+/// The contents of the length-delimited fields with this number.
+pub(crate) fn repeated_bytes(message: &[u8], number: u64) -> impl Iterator<Item = &[u8]> {
+    Fields::new(message)
+        .map_while(Result::ok)
+        .filter(move |field| u64::from(field.number) == number)
+        .filter_map(|field| field.bytes().ok())
 }
 
 /// The first field of this number that holds bytes.
 pub(crate) fn bytes_of(message: &[u8], number: u64) -> Option<&[u8]> {
-    Fields::of(message)
-        .map_while(Result::ok)
-        .find_map(|field| match field {
-            (found, Content::Bytes(bytes)) if found == number => Some(bytes),
-            _ => None,
-        })
+    repeated_bytes(message, number).next()
 }
 
 /// A line of an outline.
@@ -126,29 +60,31 @@ fn add(
     lines: &mut Vec<Line>,
 ) -> Option<()> {
     // All of it has to be a message before any of it is believed.
-    if Fields::of(message).any(|field| field.is_err()) {
+    if Fields::new(message).any(|field| field.is_err()) {
         return None;
     }
-    for (number, content) in Fields::of(message).map_while(Result::ok) {
+    for field in Fields::new(message).map_while(Result::ok) {
         if max_lines.is_some_and(|max| lines.len() >= max) {
             break;
         }
         let mut line = |text| {
             lines.push(Line {
                 depth,
-                number,
+                number: field.number.into(),
                 text,
             });
         };
-        match content {
-            Content::Varint(value) | Content::Fixed(value) => line(value.to_string()),
-            Content::Bytes(bytes) if is_text(bytes) && max_lines.is_none() => {
+        match field.value {
+            Value::Varint(value) | Value::Fixed64(value) => line(value.to_string()),
+            Value::Fixed32(value) => line(value.to_string()),
+            Value::Group => return None,
+            Value::Len(bytes, _) if is_text(bytes) && max_lines.is_none() => {
                 let text: Vec<_> = bytes.split(|byte| *byte == b'\n').map(plain).collect();
                 let line_break = format!("\n{}| ", "  ".repeat(depth + 1));
                 line(format!("\"{}\"", text.join(&line_break)));
             }
-            Content::Bytes(bytes) if is_text(bytes) => line(shortened(bytes)),
-            Content::Bytes(bytes) => {
+            Value::Len(bytes, _) if is_text(bytes) => line(shortened(bytes)),
+            Value::Len(bytes, _) => {
                 line(String::new());
                 let at = lines.len();
                 let is_message =

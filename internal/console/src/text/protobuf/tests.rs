@@ -1,31 +1,21 @@
 #![expect(clippy::indexing_slicing, reason = "a test that fails may panic")]
 use proptest::prelude::*;
 
-use super::{Content, Fields, NoMessage, outline};
+use super::{Line, outline};
 
 #[test]
 fn fields_come_in_order_with_what_they_hold() {
     // 1: 300, 2: "hi", 3: fixed32 1, 4: fixed64 2.
     let message = b"\x08\xac\x02\x12\x02hi\x1d\x01\0\0\0\x21\x02\0\0\0\0\0\0\0";
-    let fields: Result<Vec<_>, _> = Fields::of(message).collect();
-    let expected = vec![
-        (1, Content::Varint(300)),
-        (2, Content::Bytes(b"hi")),
-        (3, Content::Fixed(1)),
-        (4, Content::Fixed(2)),
-    ];
-    assert_eq!(fields, Ok(expected));
+    let lines = outline(message, 10).unwrap_or_default();
+    let lines: Vec<_> = lines.iter().map(Line::indented).collect();
+    assert_eq!(lines, ["1: 300", "2: \"hi\"", "3: 1", "4: 2"]);
 }
 
 #[test]
 fn a_message_cut_within_a_field_is_none() {
     let message = b"\x08\xac\x02\x12\x02hi";
     for end in [1, 2, 4, 5, 6] {
-        assert_eq!(
-            Fields::of(&message[..end]).last(),
-            Some(Err(NoMessage)),
-            "{end}"
-        );
         assert_eq!(outline(&message[..end], 10), None);
     }
     // Between two fields nothing is missing.
