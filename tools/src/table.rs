@@ -77,25 +77,6 @@ impl fmt::Display for Table {
     }
 }
 
-/// A size in decimal units, as etcd's tools say it: `812 B`, `4.1 kB`, `70 kB`.
-#[expect(clippy::cast_precision_loss, reason = "two digits of it are printed")]
-pub(crate) fn human_bytes(bytes: u64) -> String {
-    if bytes < 10 {
-        return format!("{bytes} B");
-    }
-    let units = ["B", "kB", "MB", "GB", "TB", "PB", "EB"];
-    let power = bytes.ilog(1000);
-    let value = bytes as f64 / 1000_u64.pow(power) as f64;
-    // Rounded to a tenth first, and then to the digits shown.
-    let value = (value * 10.0 + 0.5).floor() / 10.0;
-    let unit = units[power as usize];
-    if value < 10.0 {
-        format!("{value:.1} {unit}")
-    } else {
-        format!("{value:.0} {unit}")
-    }
-}
-
 /// Lines of a cell, so that the blanks left at their ends, squared, are least. The last line does not count, and a single
 /// word is never broken.
 fn broken(cell: &str) -> Vec<String> {

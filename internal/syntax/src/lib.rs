@@ -16,7 +16,7 @@ mod url;
 mod values;
 
 #[doc(hidden)]
-pub use format::format_duration;
+pub use format::{format_duration, human_bytes};
 pub use url::{Scheme, Url, split_host_port};
 pub use values::{
     DurationError, parse_bool, parse_count, parse_days, parse_digits, parse_duration,

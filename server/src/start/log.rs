@@ -2,9 +2,8 @@
 use std::fmt::Display;
 
 use varve_mvcc::CompactionStep;
-use varve_syntax::format_duration;
+use varve_syntax::{format_duration, human_bytes};
 
-use crate::config::log_text::size;
 use crate::config::{Access, AutoCompaction, Config};
 
 /// Logs the settings after defaults and the data directory have been applied. Fields are listed one by one, so that
@@ -90,9 +89,9 @@ pub(super) fn compaction(step: CompactionStep) {
             number_of_keys_compacted = deleted,
             hash,
             current_db_size_bytes = sizes.total_bytes,
-            current_db_size = size(sizes.total_bytes),
+            current_db_size = human_bytes(sizes.total_bytes),
             current_db_size_in_use_bytes = sizes.in_use_bytes,
-            current_db_size_in_use = size(sizes.in_use_bytes),
+            current_db_size_in_use = human_bytes(sizes.in_use_bytes),
             "finished scheduled compaction"
         ),
         _ => {}

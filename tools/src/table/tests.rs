@@ -14,25 +14,6 @@ fn a_table_is_drawn_as_by_etcds_tools() {
     assert_eq!(table.to_string(), expected);
 }
 
-#[test]
-fn sizes_read_as_go_programs_print_them() {
-    for (bytes, text) in [
-        (0, "0 B"),
-        (9, "9 B"),
-        (10, "10 B"),
-        (999, "999 B"),
-        (1000, "1.0 kB"),
-        (4096, "4.1 kB"),
-        (9949, "9.9 kB"),
-        (9950, "10 kB"),
-        (69632, "70 kB"),
-        (16_801_792, "17 MB"),
-        (u64::MAX, "18 EB"),
-    ] {
-        assert_eq!(human_bytes(bytes), text, "{bytes}");
-    }
-}
-
 /// The text is what etcdctl 3.6.17 prints of a member with an alarm, but for the columns.
 #[test]
 fn a_long_cell_is_broken_as_by_etcds_tools() {

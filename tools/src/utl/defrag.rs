@@ -3,11 +3,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use varve_syntax::human_bytes;
 use varve_vfs::RealFs;
 
 use super::database;
 use crate::console::Console;
-use crate::table::human_bytes;
 
 /// Shortens the database of a member that does not run.
 pub(super) fn run(data_dir: &Path, timeout: Duration, console: &mut Console<'_>) -> Result<()> {

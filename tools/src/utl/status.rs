@@ -9,11 +9,11 @@ use prost::Message as _;
 use varve_backend::{Direction, Engine as _, KeyRange, Snapshot};
 use varve_mvcc::{RowKey, schema};
 use varve_proto::mvccpb::KeyValue;
+use varve_syntax::human_bytes;
 
 use super::print::{self, Column, Format};
 use crate::console::Console;
 use crate::dump_db::DbFile;
-use crate::table::human_bytes;
 
 /// What a database holds.
 #[derive(Debug, Default)]

@@ -7,6 +7,7 @@ use serde::{Serialize, Serializer};
 use serde_json::json;
 use varve_client::Client;
 use varve_diagnosis::{Bucket, Metrics};
+use varve_syntax::human_bytes;
 
 use super::survey::{self, Seen};
 use crate::ctl::context::Context;
@@ -15,7 +16,7 @@ use crate::ctl::http::Http;
 use crate::ctl::output::text::line;
 use crate::ctl::output::{Format, say_json};
 use crate::flags::values;
-use crate::table::{Table, human_bytes};
+use crate::table::Table;
 
 /// Shows request rates, latency and lag for each member.
 #[derive(Debug, Args)]

@@ -1,9 +1,10 @@
 //! `-w table`: the rows of what has some. The simple form shows the same rows without their frame.
 use varve_client::proto::etcdserverpb::{MemberListResponse, StatusResponse};
+use varve_syntax::human_bytes;
 
 use super::answer::{Answer, Health};
 use super::{Form, Release};
-use crate::table::{Table, human_bytes};
+use crate::table::Table;
 
 /// The rows of an answer that has some.
 pub(super) fn of(form: Form, answer: &Answer) -> Option<Table> {
