@@ -6,6 +6,8 @@
 //! `--nocapture` each says what its history was made of.
 
 mod admission;
+mod architectures;
+mod batch_interval;
 mod bootstrap;
 mod catch_up;
 mod changes;
@@ -34,6 +36,7 @@ mod restored_wal;
 mod secure;
 mod slow_disk;
 mod snapshots;
+mod standby;
 mod stop;
 mod throttle;
 mod tls;
