@@ -8,6 +8,7 @@ use varve_raftnode::membership::Member;
 use super::corruption::peer_hash;
 use crate::member::core::Core;
 use crate::member::digest::{Missed, Pinned, REACH_TIMEOUT};
+use crate::peers::client::PeerError;
 use crate::peers::routes::{self, Digest, Standing, StateRequest, StateResponse};
 use crate::seeded::RecoveryBug;
 
@@ -152,6 +153,31 @@ async fn ask(core: &Core, member: &Member, index: u64, hash_keys: bool) -> Optio
     let timeout = if hash_keys { HASH_TIMEOUT } else { PIN_TIMEOUT };
     let response = core.peer_client().call_member(member, request, timeout);
     response.await.ok()?
+}
+
+/// A URL at which `member` responds, if it lacks [`routes::STATE`] and so can only be compared by etcd's hash.
+pub(super) async fn etcd_url<'a>(
+    core: &Core,
+    member: &'a Member,
+) -> Result<Option<&'a str>, PeerError> {
+    // Every member has passed this index, so nothing is pinned.
+    let body = StateRequest {
+        index: 0,
+        hash_keys: false,
+    };
+    let mut failure = varve_raftnode::PeerError::NoUrls.into();
+    for url in &member.peer_urls {
+        let request = routes::request(routes::STATE, core.header().cluster_id, &body);
+        match core
+            .peer_client()
+            .call::<StateResponse>(url, request, PIN_TIMEOUT)
+            .await
+        {
+            Ok(response) => return Ok(response.is_none().then_some(url.as_str())),
+            Err(error) => failure = error,
+        }
+    }
+    Err(failure)
 }
 
 /// Pins one index here and on as many of `peers` as possible, and returns those.

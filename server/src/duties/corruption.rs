@@ -322,7 +322,7 @@ async fn peer_hashes(core: &Core, revision: i64) -> Vec<PeerHash> {
 
 pub(super) async fn peer_hash(core: &Core, member: &Member, revision: i64) -> Option<HashAnswer> {
     for url in &member.peer_urls {
-        match ask(core, url, revision).await {
+        match ask(core, url, revision, core.config().request_timeout()).await {
             Ok(answer) => return Some(answer),
             Err(error) => tracing::warn!(
                 requested_revision = revision,
@@ -335,7 +335,12 @@ pub(super) async fn peer_hash(core: &Core, member: &Member, revision: i64) -> Op
     None
 }
 
-async fn ask(core: &Core, url: &str, revision: i64) -> Result<HashAnswer, PeerError> {
+pub(super) async fn ask(
+    core: &Core,
+    url: &str,
+    revision: i64,
+    timeout: Duration,
+) -> Result<HashAnswer, PeerError> {
     let unexpected = |what: String| PeerError::Unexpected {
         url: url.to_owned(),
         what,
@@ -348,7 +353,6 @@ async fn ask(core: &Core, url: &str, revision: i64) -> Result<HashAnswer, PeerEr
     if let Ok(id) = format!("{:x}", core.header().cluster_id).parse() {
         headers.insert("x-etcd-cluster-id", id);
     }
-    let timeout = core.config().request_timeout();
     let client = core.peer_client();
     let answer = client
         .ask(

@@ -204,11 +204,14 @@ impl Task<'_> {
         Ok(true)
     }
 
-    /// Compacts the history that is old enough, or logs why there is none.
+    /// Compacts the history that is old enough, or logs why there is none. A serving learner leaves this to the voters.
     async fn compact(&mut self) -> Result<(), Status> {
         let (core, Some(history)) = (self.core, &mut self.history) else {
             return Ok(());
         };
+        if core.is_passive_learner() {
+            return Ok(());
+        }
         let now_ms = unix_ms();
         history.observe_clocks(Instant::now(), now_ms);
         let min_age = format_duration(history.min_age());

@@ -13,7 +13,7 @@ use crate::member::core::Core;
 pub(crate) async fn run(core: Arc<Core>) {
     loop {
         let held = core.waiters().exceeded().await;
-        if !core.is_out_of_space() {
+        if !core.is_out_of_space() && !core.is_passive_learner() {
             core.log_quota_exceeded();
             if let Err(status) = core.raise_no_space().await {
                 // The next entry beyond the quota tries again.

@@ -2,7 +2,10 @@
 //!
 //! Either finding fails the store, which stops this member and starts its repair. It never raises the CORRUPT alarm,
 //! because that would stop the whole cluster.
-use std::collections::BTreeSet;
+//! A serving learner also compares its keys with etcd voters ([`etcd`]).
+mod etcd;
+mod results;
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -12,6 +15,7 @@ use varve_backend::ScrubPosition;
 
 use super::comparison::{compare, differences, other_voters};
 use crate::member::core::Core;
+use results::{Method, Outcome, Results};
 
 const STEP_BYTES: u64 = 1 << 20;
 const FIRST_PASS_AFTER: Duration = Duration::from_secs(10);
@@ -26,18 +30,23 @@ const READ_ATTEMPTS: u32 = 5;
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 pub(crate) async fn run(core: Arc<Core>) {
+    let results = Results::new(&core);
+    tokio::join!(run_passes(&core, &results), etcd::run(&core, &results));
+}
+
+async fn run_passes(core: &Arc<Core>, results: &Results<'_>) {
     if core.config().scrub_rate == 0 {
         return;
     }
-    let (mut pause, mut differing) = (FIRST_PASS_AFTER, BTreeSet::new());
-    set_deadline(&core, pause);
+    let mut pause = FIRST_PASS_AFTER;
+    set_deadline(core, pause);
     loop {
         sleep(pause).await;
         let began = Instant::now();
-        let result = scrub(&core).await;
-        if outvoted(&core, &mut differing).await.is_some() {
+        let result = scrub(core).await;
+        if outvoted(core, results).await.is_some() {
             sleep(RETRY_AFTER).await;
-            if let Some(difference) = outvoted(&core, &mut differing)
+            if let Some(difference) = outvoted(core, results)
                 .await
                 .filter(|_| core.config().auto_repair)
             {
@@ -49,7 +58,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         match result {
             Ok(()) => {
                 core.metrics().faults().scrub_passes.inc();
-                set_deadline(&core, pause);
+                set_deadline(core, pause);
             }
             Err(error) => tracing::error!(error, "failed to scrub the database"),
         }
@@ -85,29 +94,26 @@ async fn scrub(core: &Core) -> Result<(), String> {
 }
 
 /// Describes the difference if a quorum of voters agrees on a state other than this member's.
-async fn outvoted(core: &Arc<Core>, differing: &mut BTreeSet<u64>) -> Option<String> {
-    let faults = core.metrics().faults();
-    let gauge = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
-    let Some(compared) = compare(core, None).await else {
-        faults
-            .uncompared_peers
-            .set(gauge(other_voters(core, None).len()));
-        return None;
-    };
-    faults.uncompared_peers.set(gauge(compared.uncompared()));
+async fn outvoted(core: &Arc<Core>, results: &Results<'_>) -> Option<String> {
+    let compared = compare(core, None).await;
+    for voter in other_voters(core, None) {
+        let outcome = compared.as_ref().and_then(|compared| {
+            let (_, state) = compared.peers.iter().find(|(id, _)| *id == voter.id)?;
+            let own = compared.own.digest;
+            Some(if (*state)?.digest == own {
+                Outcome::Match(own.revision)
+            } else {
+                Outcome::Mismatch(own.revision)
+            })
+        });
+        results.record(voter.id, Method::Digest, outcome);
+    }
+    results.publish();
+    let compared = compared?;
     let (index, own) = (compared.index, compared.own.digest);
     for (id, digest) in compared.different() {
         tracing::error!(peer_id = %format_args!("{id:x}"), index, differs_in = differences(own, digest), "a peer's data differs from this member's");
     }
-    // A peer that cannot be compared now keeps its last result.
-    differing.retain(|id| {
-        compared
-            .peers
-            .iter()
-            .any(|(peer, state)| peer == id && state.is_none())
-    });
-    differing.extend(compared.different().map(|(id, _)| id));
-    faults.hash_mismatch.set(i64::from(!differing.is_empty()));
     if compared.confirms_copy() {
         core.confirm_database();
     }

@@ -393,6 +393,17 @@ impl Core {
         self.parts.request_ids.next_id()
     }
 
+    /// Whether this is a serving learner, whose own state must never cause an alarm or a compaction in the cluster.
+    /// Unlike the Raft status, this includes a new learner that has not yet applied its own addition.
+    pub(crate) fn is_passive_learner(&self) -> bool {
+        self.config().serve_as_learner
+            && !self
+                .cluster()
+                .read()
+                .voters()
+                .any(|voter| voter.id == self.member_id)
+    }
+
     /// Has this member's NOSPACE alarm raised for everybody.
     pub(crate) async fn raise_no_space(&self) -> Result<(), Status> {
         let alarm = AlarmRequest {

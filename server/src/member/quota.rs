@@ -157,7 +157,7 @@ impl Core {
         }
         // One request raises the alarm. Requests that are rejected meanwhile do not wait for it.
         let raising = &self.quota().raising;
-        if !raising.swap(true, Ordering::SeqCst) {
+        if !self.is_passive_learner() && !raising.swap(true, Ordering::SeqCst) {
             let _reset = ResetOnDrop(raising);
             if !self.is_out_of_space() {
                 self.log_quota_exceeded();

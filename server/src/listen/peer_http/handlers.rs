@@ -94,6 +94,13 @@ impl PeerHttp {
         let Ok(request) = serde_json::from_slice::<HashRequest>(&body) else {
             return text(StatusCode::BAD_REQUEST, "error unmarshalling request");
         };
+        // After a different hash, a leader would raise the CORRUPT alarm, and a voter would refuse to start.
+        if self.core.is_passive_learner() {
+            return text(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "a learner with --serve-as-learner is excluded from corruption checks",
+            );
+        }
         match hash(&self.core, request.revision).await {
             Ok(hash) => {
                 let answer = to_json(&HashAnswer::from(hash));
