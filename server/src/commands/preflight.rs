@@ -1,4 +1,4 @@
-//! `varve preflight`: checks whether Varve can replace an etcd member, without changing anything.
+//! `varve preflight`: checks whether Varve can replace an etcd member or join a cluster, without changing anything.
 use std::ffi::OsString;
 use std::io::{self, Write as _};
 use std::process::ExitCode;
@@ -13,15 +13,21 @@ use report::Report;
 
 mod certificates;
 mod configuration;
+mod connect;
 mod data;
+mod joining;
 mod peers;
 mod permissions;
 mod report;
+mod settings;
 
 /// Check whether Varve can replace an etcd member
 ///
 /// Checks the configuration, permissions, data directory, certificates and peers. Nothing is modified or locked, so
 /// etcd can keep running. Run it as the service's user, with the service's working directory and ETCD_* variables.
+///
+/// With an empty data directory and --initial-cluster-state existing, checks that a new member can join without harming
+/// the cluster. This works before and after 'member add'.
 ///
 /// Exits with 0 if no errors were found and 1 otherwise.
 #[derive(Debug, Parser)]
@@ -117,7 +123,14 @@ fn check(run: Run, offline: bool, report: &mut Report) {
     configuration::check(&config, &warnings, report.section("configuration"));
     permissions::check(&config, report.section("permissions"));
     let is_member = !is_proxy(&config);
-    let stored = if is_member {
+    let is_joining = is_member && joining::applies(&config);
+    let stored = if is_joining {
+        report.section("data").note(format!(
+            "{} has no data, so this is checked as a new member",
+            config.data_dir.display()
+        ));
+        None
+    } else if is_member {
         data::check(&mut config, offline, report.section("data"))
     } else {
         report
@@ -128,7 +141,13 @@ fn check(run: Run, offline: bool, report: &mut Report) {
     let topology = Topology::new(&config, stored.as_ref().map(|found| &found.cluster));
     let network_checks = async {
         certificates::check(&config, &topology, report.section("certificates")).await;
-        if offline {
+        if is_joining {
+            if let Err(error) =
+                joining::check(&mut config, &topology, offline, report.section("join")).await
+            {
+                report.error(error);
+            }
+        } else if offline {
             report.section("peers").note("not checked (--offline)");
         } else if is_member {
             peers::check(&config, &topology, stored.as_ref(), report.section("peers")).await;

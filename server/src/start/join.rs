@@ -207,7 +207,7 @@ fn own(members: &[Member], name: &str) -> Result<u64, String> {
 }
 
 /// Gives the members of the flags the ids of the running members at the same URLs.
-async fn assign_ids(local: &mut [Member], running: &Cluster) -> Result<(), String> {
+pub(crate) async fn assign_ids(local: &mut [Member], running: &Cluster) -> Result<(), String> {
     let refused = |why: String| {
         let peers: Vec<String> = running
             .members()
@@ -238,7 +238,7 @@ async fn assign_ids(local: &mut [Member], running: &Cluster) -> Result<(), Strin
 }
 
 /// Whether two lists name the same listeners: by text, or by what the names resolve to.
-pub(super) async fn same_urls(a: &[String], b: &[String]) -> bool {
+pub(crate) async fn same_urls(a: &[String], b: &[String]) -> bool {
     let sorted = |urls: &[String]| {
         let mut urls = urls.to_vec();
         urls.sort();

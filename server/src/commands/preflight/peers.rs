@@ -1,20 +1,17 @@
 //! Connects to the cluster's peer URLs with this member's credentials. Only sends GET requests.
 use std::os::unix::fs::MetadataExt as _;
-use std::time::Duration;
 
 use futures_util::future::join_all;
-use varve_raftnode::PeerTimings;
 use varve_raftnode::membership::{Cluster, Member};
 use varve_state::apply::compat::minor;
-use varve_tls::TlsFiles;
 
+use super::connect::{self, TIMEOUT};
 use super::report::Report;
+use super::settings;
 use crate::config::{Config, EngineKind};
 use crate::member::remote::{fetch_versions, parse_cluster};
 use crate::peers::client::PeerClient;
 use crate::start::dry_run::DryRun;
-
-const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The peer URLs in effect. Stored membership overrides the `--initial-*` flags.
 pub(super) struct Topology {
@@ -62,17 +59,10 @@ pub(super) async fn check(
     stored: Option<&DryRun>,
     report: &mut Report,
 ) {
-    let files = config.peer_tls.clone().unwrap_or_else(|| TlsFiles {
-        skip_server_verification: config.peer_auto_tls,
-        ..config.tls_limits.clone()
-    });
-    let (Some(stored), Ok(tls)) = (stored, files.client()) else {
+    let (Some(stored), Some(client)) = (stored, connect::as_peer(config)) else {
         report.note("not checked because of the errors above");
         return;
     };
-    let client =
-        varve_raftnode::PeerClient::new(Some(tls), PeerTimings::new(config.election_timeout));
-    let client = PeerClient::new(client.from_address(config.member_local_address));
     let local = &stored.cluster;
 
     let mut others = topology.others.clone();
@@ -110,10 +100,16 @@ pub(super) async fn check(
     let is_learner = local
         .member(local.local_id)
         .is_some_and(|own| own.is_learner);
+    if config.serve_as_learner && !is_learner {
+        report.warning("--serve-as-learner has no effect, because the data directory belongs to a voter; a trial needs an empty one");
+    }
     if !is_learner && others.iter().filter(|member| !member.is_learner).count() < 2 {
         report.note(
             "with fewer than three voters, the cluster has no quorum while this member restarts",
         );
+    }
+    if is_learner && config.serve_as_learner {
+        settings::check(config, &others, report.section("settings")).await;
     }
 }
 
@@ -132,7 +128,7 @@ async fn probe(client: &PeerClient, member: &Member, local: &Cluster) -> Result<
     Ok(version)
 }
 
-async fn fetch(client: &PeerClient, urls: &[String]) -> Result<Cluster, String> {
+pub(super) async fn fetch(client: &PeerClient, urls: &[String]) -> Result<Cluster, String> {
     let mut errors = Vec::new();
     for url in urls {
         let response = client.get(url, "/members", TIMEOUT).await;

@@ -1,5 +1,7 @@
 //! Members of this server and real etcds in one cluster.
 
+mod trial;
+
 use super::changes::add;
 use super::group::{Group, etcd, etcd_36, etcd_37, varve, wait_for};
 use super::long;

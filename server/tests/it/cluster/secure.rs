@@ -57,7 +57,7 @@ impl Service<Uri> for Secure {
 
 /// Has the members of a group speak TLS alone, to clients and to each other, and want certificates of both.
 /// Returns how a client connects that is called "traffic".
-fn secure(group: &mut Group) -> Secure {
+pub(super) fn secure(group: &mut Group) -> Secure {
     let authority = Authority::new(&group.dir.path().join("authority"));
     let mut addresses: Vec<IpAddr> = group.seats.iter().map(|s| s.address.into()).collect();
     // Where all of them connect from, which a member's certificate must be good for.
