@@ -9,7 +9,7 @@ cd "$(dirname "$0")/.."
 endpoint=$1 calls=${2:-50000} rounds=${3:-5}
 target=${CARGO_TARGET_DIR:-target}
 cargo build --quiet --release --package varve-client --example calls
-(cd benches/clients && go build -o "../../$target/release/calls-go" .)
+(cd benches/clients && go build -o "../../$target/release/calls-go" ./calls)
 
 # Microseconds of user and system time for a call.
 cost() {

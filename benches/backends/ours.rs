@@ -37,7 +37,11 @@ pub(crate) const ALL: &[Ours] = &[
                 sidecars: true,
                 ..BtreeOptions::default()
             };
-            Ok(Arc::new(BtreeEngine::open(fs, dir.join("db"), options)?))
+            Ok(Arc::new(BtreeEngine::open_with_checksums(
+                fs,
+                dir.join("db"),
+                options,
+            )?))
         },
     },
     Ours {

@@ -11,7 +11,6 @@ import (
 	"io"
 	"log"
 	"os"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -92,15 +91,9 @@ func main() {
 			log.Fatal(err)
 		}
 	}
-	var alone []time.Duration
-	for range 9 {
-		start := time.Now()
-		if err := send(background, client, 0); err != nil {
-			log.Fatal(err)
-		}
-		alone = append(alone, time.Since(start))
+	if err := send(background, client, 0); err != nil {
+		log.Fatal(err)
 	}
-	slices.Sort(alone)
 
 	fmt.Println("ready")
 	if _, err := os.Stdin.Read(make([]byte, 1)); err != nil {
@@ -123,10 +116,7 @@ func main() {
 	if _, err := io.Copy(io.Discard, os.Stdin); err != nil {
 		log.Fatal(err)
 	}
-	result := map[string]any{
-		"alone_ms":   alone[len(alone)/2].Seconds() * 1000,
-		"per_second": float64(done.Load()) / time.Since(start).Seconds(),
-	}
+	result := map[string]any{"per_second": float64(done.Load()) / time.Since(start).Seconds()}
 	if err := json.NewEncoder(os.Stdout).Encode(result); err != nil {
 		log.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-// Sends one request shape after another to an empty store and checks every response. benches/shapes.py runs this
+// Sends one request shape after another to an empty store and checks every response. `benches/run shapes` runs this
 // program and measures the server.
 //
 // For each shape it prints three lines of JSON: when the shape is prepared, when it has run, and when it is verified.

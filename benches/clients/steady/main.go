@@ -1,14 +1,14 @@
-// Sends 1,000 puts and linearizable reads over 10 s to the given endpoints, and prints the result as JSON.
+// Sends puts and linearizable reads at a fixed rate to the given endpoints, and prints each outcome as JSON.
 // It also keeps a lease alive.
 package main
 
 import (
 	"context"
 	"encoding/json"
+	"flag"
 	"fmt"
 	"log"
 	"os"
-	"slices"
 	"sync"
 	"time"
 
@@ -19,13 +19,17 @@ import (
 )
 
 const (
-	requests = 1000
-	interval = 10 * time.Millisecond
-	timeout  = 5 * time.Second
-	slow     = 100 * time.Millisecond
-
+	timeout      = 5 * time.Second
 	leaseSeconds = 3
 )
+
+type outcome struct {
+	// Each put has a new key, and that key padded to 256 bytes as its value.
+	Put    string  `json:"put,omitempty"`
+	Millis float64 `json:"ms"`
+	Failed bool    `json:"failed"`
+	Member string  `json:"member"`
+}
 
 type peerKey struct{}
 
@@ -38,8 +42,11 @@ func recordPeer(ctx context.Context, method string, request, reply any, conn *gr
 }
 
 func main() {
+	rate := flag.Int("rate", 100, "requests per second")
+	seconds := flag.Int("seconds", 10, "duration")
+	flag.Parse()
 	client, err := clientv3.New(clientv3.Config{
-		Endpoints:   os.Args[1:],
+		Endpoints:   flag.Args(),
 		Logger:      zap.NewNop(),
 		DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(recordPeer)},
 	})
@@ -67,43 +74,29 @@ func main() {
 	}()
 	fmt.Println("ready")
 
-	var lock sync.Mutex
 	var all sync.WaitGroup
-	var latencies []time.Duration
-	bad, failedAt, start := 0, []string{}, time.Now()
+	requests, start := make([]outcome, (*rate)*(*seconds)), time.Now()
 	for n := range requests {
-		due := start.Add(time.Duration(n) * interval)
+		due := start.Add(time.Duration(n) * time.Second / time.Duration(*rate))
 		time.Sleep(time.Until(due))
 		all.Go(func() {
 			var target peer.Peer
 			ctx, cancel := context.WithTimeout(context.WithValue(context.Background(), peerKey{}, &target), timeout)
 			defer cancel()
 			var err error
-			if n%2 == 0 {
-				_, err = client.Put(ctx, "steady", "value")
+			var key string
+			// With strict alternation, round-robin over two endpoints would send all puts to one of them.
+			if n%4 < 2 {
+				key = fmt.Sprint("steady/", n)
+				_, err = client.Put(ctx, key, fmt.Sprintf("%-256s", key))
 			} else {
 				_, err = client.Get(ctx, "steady")
 			}
-			lock.Lock()
-			defer lock.Unlock()
-			latencies = append(latencies, time.Since(due))
-			if err != nil {
-				failedAt = append(failedAt, fmt.Sprint(target.Addr))
-			}
-			if err != nil || time.Since(due) > slow {
-				bad++
-			}
+			requests[n] = outcome{key, time.Since(due).Seconds() * 1000, err != nil, fmt.Sprint(target.Addr)}
 		})
 	}
 	all.Wait()
-	slices.Sort(latencies)
-	result := map[string]any{
-		"bad":        bad,
-		"failed_at":  failedAt,
-		"p50_ms":     latencies[requests/2].Seconds() * 1000,
-		"p99_ms":     latencies[requests*99/100].Seconds() * 1000,
-		"lease_lost": false,
-	}
+	result := map[string]any{"requests": requests, "lease_lost": false}
 	select {
 	case <-leaseLost:
 		result["lease_lost"] = true

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::Breach;
 
 /// A crate's directory and the directories of those it may use. `None`: all of them.
-const EDGES: [(&str, Option<&[&str]>); 30] = [
+const EDGES: [(&str, Option<&[&str]>); 31] = [
     ("proto", Some(&[])),
     ("vfs", Some(&[])),
     ("wal", Some(&["proto", "vfs"])),
@@ -91,6 +91,7 @@ const EDGES: [(&str, Option<&[&str]>); 30] = [
         ]),
     ),
     ("benches", None),
+    ("bench-driver", Some(&["testkit"])),
     ("drill", Some(&["testkit"])),
     ("sim", None),
     ("testkit", Some(&[])),

@@ -1,6 +1,10 @@
-"""The Markdown tables and the plot of kubernetes.py."""
+#!/usr/bin/env python3
+"""Usage: kubernetes_report.py SVG RESULTS... Prints the tables of `benches/run kubernetes`, and draws its plot."""
 
+import json
 import math
+import sys
+from pathlib import Path
 from typing import Any
 
 Json = dict[str, Any]
@@ -176,3 +180,10 @@ def plot(results: list[Json]) -> str | None:
     parts += [text(right + 16, bottom - 4, f"Dashed: {limit_ms} ms", "start")]
     header = '<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 790 392" font-family="sans-serif" font-size="13">'
     return "\n".join([header, *parts, "</svg>\n"])
+
+
+saved = [result for path in sys.argv[2:] for result in json.loads(Path(path).read_text())]
+print_report(saved)
+if svg := plot(saved):
+    Path(sys.argv[1]).write_text(svg)
+sys.exit(any(result["error"] for result in saved))
