@@ -17,7 +17,6 @@ use varve_state::apply::request::RequestKind;
 use varve_state::apply::{FlatTxn, Op};
 
 use super::core::Core;
-use crate::config::log_text;
 
 /// The key through which Kubernetes' API servers coordinate compaction.
 pub(crate) const COMPACTOR_KEY: &[u8] = b"compact_rev_key";
@@ -87,7 +86,7 @@ impl Core {
         let quota = self.config().quota_bytes().unwrap_or(0);
         tracing::warn!(
             quota_size_bytes = quota,
-            quota_size = log_text::size(quota),
+            quota_size = varve_syntax::human_bytes(quota),
             error = "etcdserver: no space",
             "message exceeded backend quota; raising alarm"
         );
