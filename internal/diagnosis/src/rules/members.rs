@@ -9,6 +9,13 @@ pub(super) const LAG: u64 = 5_000;
 
 /// Findings about quorum and leadership.
 pub(super) fn availability(members: &[Examined<'_>]) -> Vec<Finding> {
+    let mut reachable = members.iter().filter(|it| !is_unreachable(it)).peekable();
+    if reachable.peek().is_some() && reachable.all(|it| it.member.is_learner) {
+        let finding = Finding::bad("Only learners are reachable", "The voters may be down, or may still be serving behind a partition.")
+            .step("Check the voters from their own site.")
+            .step("If they are permanently lost, use varveutl promote. --force-new-cluster is not safe on a learner.");
+        return vec![finding];
+    }
     let mut found = majority(members);
     found.extend(leader(members));
     found

@@ -106,10 +106,11 @@ async fn report_without_members(
     let endpoints = context.global.endpoints.iter();
     let replies = join_all(endpoints.map(|endpoint| http.get(endpoint, "/metrics"))).await;
     let mut report = Report::default();
-    let mut gauges = Vec::new();
+    let (mut gauges, mut has_voter) = (Vec::new(), false);
     for (endpoint, reply) in context.global.endpoints.iter().zip(replies) {
         match reply.map(|reply| Metrics::parse(&reply.body)) {
             Ok(metrics) => {
+                has_voter |= metrics.sum("etcd_server_is_learner") < Some(1.0);
                 gauges.extend(metrics.sum("etcd_server_has_leader"));
                 if let Some(index) = metrics.sum("etcd_server_proposals_committed_total") {
                     report.good(format!(
@@ -128,7 +129,11 @@ async fn report_without_members(
     }
     let has_timed_out = failure.message.as_deref() == Some("context deadline exceeded");
     let summary = if !gauges.is_empty() && gauges.iter().all(|gauge| *gauge < 1.0) {
-        "The cluster has no leader"
+        if has_voter {
+            "The cluster has no leader"
+        } else {
+            "Only learners responded, and they have no leader; the voters may still be serving"
+        }
     } else if has_timed_out {
         "The cluster did not respond in time"
     } else {
