@@ -308,7 +308,6 @@ fn files_that_cannot_be_trusted_are_refused() {
             let disk = standby(engine, 4);
             let before = files(&disk, "/old".as_ref());
             damage(&disk);
-            println!("{engine}: {text}");
             assert!(files(&disk, "/old".as_ref()) != before);
             let inspected =
                 open(&disk).and_then(|standby| standby.inspect(&PromoteOptions::default()));
@@ -322,7 +321,10 @@ fn files_that_cannot_be_trusted_are_refused() {
         }
     };
     refused(&|disk| overwrite(disk, SNAP, "value", b"V"), "checksum");
-    refused(&|disk| overwrite(disk, WAL, "value06", b"V"), "crc");
+    refused(
+        &|disk| overwrite(disk, WAL, "value06", b"V"),
+        "checksum mismatch in the record",
+    );
     refused(
         &|disk| disk.remove_dir_all(WAL.as_ref()).unwrap(),
         "--source-wal-dir",
@@ -463,4 +465,38 @@ fn a_promoted_etcd_directory_has_the_keys_that_a_start_recovers() {
             );
         });
     }
+}
+
+#[test]
+#[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]
+fn data_of_an_unsupported_etcd_release_is_refused() {
+    crate::archive::members("snap10-3.8", |_, dir| {
+        let run = run_in(dir, "varveutl", &["promote", ".", "--dry-run"]);
+        assert!(
+            run.code == Some(1) && run.err.contains("unsupported"),
+            "{run:?}"
+        );
+    });
+}
+
+#[test]
+fn a_learner_that_never_caught_up_is_refused() {
+    let disk = standby(EngineKind::Btree, 0);
+    disk.remove_dir_all(WAL.as_ref()).unwrap();
+    varve_raftnode::create(
+        &disk.shared(),
+        WAL.as_ref(),
+        SNAP.as_ref(),
+        &[],
+        1,
+        2,
+        wal_options(),
+    )
+    .unwrap();
+    assert!(
+        promote(&disk)
+            .unwrap_err()
+            .to_string()
+            .contains("never caught up")
+    );
 }

@@ -14,6 +14,8 @@ use varve_v2store::Store as V2Store;
 
 use super::report::Recency;
 use super::source::Source;
+use crate::apply::compat::check_cluster_version;
+use crate::apply::downgrade::Downgrade;
 use crate::apply::{Applier, stored_cluster};
 use crate::database::init_auth_revision;
 use crate::error::StartError;
@@ -68,6 +70,10 @@ pub(super) fn replay(
     }
 
     let cluster = applier.parts.cluster.read();
+    if let Some(version) = cluster.version() {
+        check_cluster_version(applier.parts.compat, version, &Downgrade::default())
+            .map_err(|error| StartError::Other(error.to_string()))?;
+    }
     let member = cluster.member(source.member_id).cloned();
     if cluster.is_removed(source.member_id) {
         warnings
