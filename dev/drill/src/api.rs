@@ -21,6 +21,9 @@ pub(crate) const PASSWORD: &str = "drill";
 pub(crate) struct Api {
     address: SocketAddr,
     token: Mutex<Option<String>>,
+    /// Whether watches ask to be ended when the member has no leader.
+    pub(crate) requires_leader: bool,
+    pub(crate) reads_locally: bool,
 }
 
 impl Api {
@@ -28,6 +31,8 @@ impl Api {
         Self {
             address,
             token: Mutex::new(None),
+            requires_leader: false,
+            reads_locally: false,
         }
     }
 
@@ -96,8 +101,17 @@ impl Api {
             .is_ok()
     }
 
+    pub(crate) fn is_ready(&self, timeout: Duration) -> bool {
+        let response = HttpRequest::get("/readyz")
+            .timeout(timeout)
+            .send(self.address);
+        response.is_ok_and(|response| response.status() == 200)
+    }
+
     pub(crate) fn read_all(&self, timeout: Duration) -> Result<Vec<KeyValue>> {
-        let response = self.call("kv/range", &all_keys(), timeout)?;
+        let mut request = all_keys();
+        request["serializable"] = self.reads_locally.into();
+        let response = self.call("kv/range", &request, timeout)?;
         Ok(items(&response["kvs"]).iter().map(key_value).collect())
     }
 
@@ -122,12 +136,16 @@ impl Api {
         request["start_revision"] = revision.into();
         let body = json!({"create_request": request}).to_string();
         let token = self.token.lock().clone();
-        let login = token.map_or(String::new(), |token| format!("Authorization: {token}\r\n"));
+        let mut headers =
+            token.map_or(String::new(), |token| format!("Authorization: {token}\r\n"));
+        if self.requires_leader {
+            headers += "Grpc-Metadata-Hasleader: true\r\n";
+        }
         let mut stream = TcpStream::connect(self.address)?;
         // HTTP/1.0 has no chunked encoding, so each message is one line.
         let (host, length) = (self.address, body.len());
         let head =
-            format!("POST /v3/watch HTTP/1.0\r\nHost: {host}\r\n{login}Content-Length: {length}");
+            format!("POST /v3/watch HTTP/1.0\r\nHost: {host}\r\n{headers}Content-Length: {length}");
         stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes())?;
         for line in BufReader::new(stream).lines() {
             let message: Value = serde_json::from_str(&line?).unwrap_or_default();

@@ -47,6 +47,10 @@ impl Endpoint {
         })
     }
 
+    pub(crate) fn is_watched(&self) -> bool {
+        self.watched.lock().is_some()
+    }
+
     /// Waits until the watch has delivered the last write that this process acknowledged.
     fn await_watch(&self, timeout: Duration) -> Result<()> {
         let (target, position) = (self.revision.load(Ordering::Relaxed), || {
@@ -198,7 +202,7 @@ impl Clients {
     /// Checks that an open watch reaches the last write that its own member acknowledged. A watch may end instead.
     pub(crate) fn check_watch(&self, endpoint: &Endpoint, timeout: Duration) {
         if let Err(error) = endpoint.await_watch(timeout)
-            && endpoint.watched.lock().is_some()
+            && endpoint.is_watched()
         {
             let Source { name, history, .. } = endpoint.source;
             let text = format!("on {name}, {error}");

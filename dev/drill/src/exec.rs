@@ -7,6 +7,7 @@ mod operator;
 mod process;
 mod recover;
 mod remedy;
+mod sites;
 mod soak;
 mod volume;
 
@@ -253,6 +254,8 @@ impl World {
                 reuse_address,
             } => self.add_new(member, via, learner, reuse_address),
             Step::Promote { member } => self.promote(member),
+            Step::CutOff { member } => self.cut_off(member),
+            Step::PromoteStandby { member, how } => self.promote_standby(member, how),
             Step::Remove { member } => self.remove(member),
             Step::Move {
                 member,

@@ -30,6 +30,11 @@ pub(crate) enum Symptom {
     AdviceFailed,
     /// Memory, descriptors or disk use grew during a soak.
     Leak,
+    /// A learner that is cut off still looks current to its clients.
+    StaleLearner,
+    PromotionFailed,
+    /// Leadership keeps changing, or stays with a voter that does not have the highest priority.
+    LeaderUnsettled,
 }
 
 impl Symptom {

@@ -20,6 +20,7 @@ mod model;
 mod network;
 mod plan;
 mod programs;
+mod proxy;
 mod record;
 mod report;
 mod sandbox;

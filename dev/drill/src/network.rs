@@ -1,7 +1,7 @@
 //! The peer addresses of a run, with their host names, proxies and certificate.
 
 use std::fmt::Write as _;
-use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::Path;
 use std::process::Command;
 use std::{fs, io, thread};
@@ -13,6 +13,7 @@ use varve_testkit::{CLIENT_PORT, PEER_PORT, try_loopback_address};
 use crate::model::Address;
 use crate::plan::Settings;
 use crate::programs::run;
+use crate::proxy::{self, Partition};
 
 const ADDRESSES: usize = 40;
 /// The port on which a member behind a proxy listens.
@@ -25,6 +26,7 @@ pub(crate) struct Network {
     last_client_port: u16,
     scheme: &'static str,
     has_proxy: bool,
+    partition: Partition,
 }
 
 impl Network {
@@ -53,7 +55,8 @@ impl Network {
             assigned: 0,
             last_client_port: CLIENT_PORT + 100,
             scheme: if settings.peer_tls { "https" } else { "http" },
-            has_proxy: settings.proxy,
+            has_proxy: settings.proxy || settings.serving_learners,
+            partition: Partition::default(),
         })
     }
 
@@ -64,10 +67,17 @@ impl Network {
             .context("the plan needs too many addresses")?;
         if self.has_proxy {
             let listener = TcpListener::bind((ip, PEER_PORT))?;
-            thread::spawn(move || proxy(&listener, (ip, PROXIED_PORT).into()));
+            let partition = self.partition.clone();
+            thread::spawn(move || proxy::serve(&listener, (ip, PROXIED_PORT).into(), &partition));
         }
         self.assigned += 1;
         Ok(self.assigned - 1)
+    }
+
+    /// Holds back the peer traffic of the process with this ID and address. `None` ends the partition.
+    pub(crate) fn cut_off(&self, member: Option<(u32, Address)>) {
+        *self.partition.lock() =
+            member.map(|(pid, address)| (pid, (self.ips[address], PROXIED_PORT).into()));
     }
 
     pub(crate) fn next_client_address(&mut self, address: Address) -> SocketAddr {
@@ -104,23 +114,6 @@ impl Network {
 
 fn host_name(address: Address) -> String {
     format!("host{address}.drill.test")
-}
-
-fn proxy(listener: &TcpListener, target: SocketAddr) {
-    let forward = |from: &TcpStream, to: &TcpStream| -> io::Result<()> {
-        let (mut from, mut to) = (from.try_clone()?, to.try_clone()?);
-        to.set_nodelay(true)?;
-        thread::spawn(move || {
-            drop(io::copy(&mut from, &mut to));
-            drop(to.shutdown(Shutdown::Both));
-        });
-        Ok(())
-    };
-    for client in listener.incoming().flatten() {
-        if let Ok(server) = TcpStream::connect(target) {
-            drop(forward(&client, &server).and_then(|()| forward(&server, &client)));
-        }
-    }
 }
 
 fn write_certificates(dir: &Path, names: Vec<String>) -> Result<()> {

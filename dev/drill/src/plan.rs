@@ -91,9 +91,32 @@ pub(crate) struct Settings {
     pub(crate) proxy: bool,
     pub(crate) host_names: bool,
     pub(crate) frequent_snapshots: bool,
+    /// Implies the proxy, which can cut a learner off.
+    pub(crate) serving_learners: bool,
+    /// The leader priorities of `a`, `b` and so on. If there are any, they replace `leader`.
+    pub(crate) priorities: Vec<u8>,
+    pub(crate) bug: Option<Bug>,
+}
+
+/// Makes a correct server behave like a faulty one, to prove that a check works. No seed draws these.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Bug {
+    /// A learner's reads are serializable, so they skip `ReadIndex`.
+    LearnerReadsLocally,
+    /// A learner does not get the require-leader header.
+    WatchIgnoresLeader,
+    /// Each leader hands over to another voter.
+    EndlessTransfers,
 }
 
 impl Settings {
+    pub(crate) fn priority(&self, name: Name) -> u8 {
+        let found = ('a'..='z')
+            .zip(&self.priorities)
+            .find(|(other, _)| *other == name);
+        found.map_or(1, |(_, priority)| *priority)
+    }
+
     pub(crate) fn members(&self) -> Vec<Name> {
         ('a'..='z').take(self.size).collect()
     }
@@ -160,6 +183,15 @@ pub(crate) enum Step {
     },
     Promote {
         member: Name,
+    },
+    /// Partitions a serving learner from its peers until it has noticed.
+    CutOff {
+        member: Name,
+    },
+    /// Makes a serving learner a new cluster at the same address.
+    PromoteStandby {
+        member: Name,
+        how: Shutdown,
     },
     Remove {
         member: Name,
@@ -344,6 +376,8 @@ impl Step {
             Self::Clone { member, to, .. } => return (vec![*member], vec![*to]),
             Self::Twin { of, members } => return (vec![*of], members.clone()),
             Self::Promote { member }
+            | Self::CutOff { member }
+            | Self::PromoteStandby { member, .. }
             | Self::Remove { member }
             | Self::Move { member, .. }
             | Self::Respell { member }

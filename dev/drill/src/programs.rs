@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 pub(crate) struct Server {
     pub(crate) path: PathBuf,
     pub(crate) is_etcd: bool,
+    /// Whether it has serving learners and leader priorities.
+    pub(crate) has_site_flags: bool,
 }
 
 impl Server {
@@ -18,7 +20,13 @@ impl Server {
         let path = std::path::absolute(path)?;
         let version = run(Command::new(&path).arg("--version"))?;
         let is_etcd = !version.to_lowercase().contains("varve");
-        Ok(Self { path, is_etcd })
+        let has_site_flags =
+            !is_etcd && run(Command::new(&path).arg("--help"))?.contains("--serve-as-learner");
+        Ok(Self {
+            path,
+            is_etcd,
+            has_site_flags,
+        })
     }
 
     /// `varveutl` or `etcdutl` in the same directory.

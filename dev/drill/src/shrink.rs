@@ -50,7 +50,7 @@ pub(crate) fn shrink(mut plan: Plan, mut fails: impl FnMut(&Plan) -> bool) -> Pl
     plan
 }
 
-const SIMPLIFICATIONS: [fn(&mut Settings); 12] = [
+const SIMPLIFICATIONS: [fn(&mut Settings); 14] = [
     |settings| settings.size = settings.size.min(3),
     |settings| settings.origin = Origin::New,
     |settings| settings.layout = Layout::Plain,
@@ -63,6 +63,8 @@ const SIMPLIFICATIONS: [fn(&mut Settings); 12] = [
     |settings| settings.proxy = false,
     |settings| settings.host_names = false,
     |settings| settings.frequent_snapshots = false,
+    |settings| settings.serving_learners = false,
+    |settings| settings.priorities.clear(),
 ];
 
 fn parts(step: &mut Step) -> usize {

@@ -105,15 +105,19 @@ impl World {
                 }
             }
         }
+        self.observe_standbys(&serving)?;
         self.reap()?;
         serving.retain(|name| self.members[name].is_awake());
         self.check_copies(&served);
-        self.place_leaders(&serving);
+        // A requested transfer overrides priorities.
+        if self.settings.priorities.is_empty() || !self.programs.server.has_site_flags {
+            self.place_leaders(&serving);
+        }
         self.log(format_args!("   serving: {serving:?}"));
         Ok(serving)
     }
 
-    fn examine(&mut self, name: Name) -> Result<Writes> {
+    pub(super) fn examine(&mut self, name: Name) -> Result<Writes> {
         let endpoint = self.endpoint(name)?;
         let writes = self.clients.read(&endpoint, REQUEST)?;
         let (own_id, listed) = self.list_members(&endpoint)?;
@@ -189,7 +193,7 @@ impl World {
         }
     }
 
-    fn status(&self, name: Name) -> Option<Value> {
+    pub(super) fn status(&self, name: Name) -> Option<Value> {
         self.endpoint(name)
             .ok()?
             .api
@@ -214,16 +218,20 @@ impl World {
             names.sort_by_key(|name| *name < preferred);
             if let Some(leader) = names.iter().find(|name| self.is_leader(**name))
                 && *leader != names[0]
-                && let (Ok(endpoint), Some(status)) =
-                    (self.endpoint(*leader), self.status(names[0]))
             {
-                let request = json!({"targetID": status["header"]["member_id"]});
-                drop(
-                    endpoint
-                        .api
-                        .call("maintenance/transfer-leadership", &request, REQUEST),
-                );
+                self.move_leader(*leader, names[0]);
             }
+        }
+    }
+
+    pub(super) fn move_leader(&self, from: Name, to: Name) {
+        if let (Ok(endpoint), Some(status)) = (self.endpoint(from), self.status(to)) {
+            let request = json!({"targetID": status["header"]["member_id"]});
+            drop(
+                endpoint
+                    .api
+                    .call("maintenance/transfer-leadership", &request, REQUEST),
+            );
         }
     }
 

@@ -16,7 +16,7 @@ use crate::clients::Endpoint;
 use crate::finding::{Case, Symptom};
 use crate::member::{Harms, Program, Running};
 use crate::model::Source;
-use crate::plan::{File, Name, Shutdown};
+use crate::plan::{Bug, File, Name, Shutdown};
 use crate::programs::{Server, run};
 use crate::record::Writes;
 
@@ -55,13 +55,18 @@ impl World {
         let mut command = self.command(name, &format!("http://{client}"));
         self.log(format_args!("   starting {name}: {command:?}"));
         let process = Process::spawn(&mut command, self.dir.join(format!("{name}.log")))?;
+        let mut api = Api::new(client);
+        if !self.is_voter(&self.members[&name]) {
+            api.requires_leader = self.settings.bug != Some(Bug::WatchIgnoresLeader);
+            api.reads_locally = self.settings.bug == Some(Bug::LearnerReadsLocally);
+        }
         let member = self.member(name);
         let source = Source {
             name,
             history: member.history(),
             restored: member.contents.restored,
         };
-        let endpoint = Endpoint::new(source, Api::new(client));
+        let endpoint = Endpoint::new(source, api);
         (member.last_exit, member.has_deleted_files) = (None, false);
         member.running = Some(Running {
             process,
@@ -177,6 +182,15 @@ impl World {
                 &format!("--wal-dir={}", disk.wal.display()),
             ),
             (settings.peer_tls, &tls),
+            (settings.serving_learners, "--max-learners=3"),
+            (
+                settings.serving_learners && self.has_site_flags(member),
+                "--serve-as-learner",
+            ),
+            (
+                !settings.priorities.is_empty() && self.has_site_flags(member),
+                &format!("--leader-priority={}", settings.priority(name)),
+            ),
             (self.is_soak, "--max-wals=2"),
             (
                 settings.frequent_snapshots,

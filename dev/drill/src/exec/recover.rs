@@ -77,6 +77,9 @@ impl World {
             serving = self.observe()?;
         }
         self.check_expiry(&serving);
+        for history in self.current_histories() {
+            self.check_sites(history, &serving)?;
+        }
         self.reap()?;
         Ok(failed.is_empty())
     }

@@ -51,9 +51,17 @@ impl Display for Settings {
             (self.proxy, "a TCP proxy before each peer port"),
             (self.host_names, "host names in peer URLs"),
             (self.frequent_snapshots, "--snapshot-count=10"),
+            (self.serving_learners, "--serve-as-learner"),
         ];
         for (_, text) in options.iter().filter(|(enabled, _)| *enabled) {
             write!(f, "; {text}")?;
+        }
+        if !self.priorities.is_empty() {
+            return write!(
+                f,
+                "; leader priorities {:?}. Keep writing keys.",
+                self.priorities
+            );
         }
         let leader = members[self.leader % members.len()];
         write!(f, ". Make {leader} the leader, and keep writing keys.")
@@ -104,6 +112,12 @@ impl Display for Step {
                 address(reuse_address)
             ),
             Self::Promote { member } => format!("Promote {member}"),
+            Self::CutOff { member } => {
+                format!("Cut {member} off from its peers, then reconnect it")
+            }
+            Self::PromoteStandby { member, how } => format!(
+                "Stop {member} with {how}, run varveutl promote, and start it on the result"
+            ),
             Self::Remove { member } => format!("Remove {member} from its cluster, and stop it"),
             Self::Move {
                 member,

@@ -45,7 +45,7 @@ pub(crate) fn generate(seed: u64) -> Plan {
         steps: Vec::new(),
         pending: Vec::new(),
     };
-    let settings = generator.settings();
+    let mut settings = generator.settings();
     generator.clusters.push(settings.members());
     generator.created = settings.size;
     generator.focus = generator.pick(&settings.members());
@@ -53,6 +53,8 @@ pub(crate) fn generate(seed: u64) -> Plan {
         generator.upgrade();
     }
     generator.actions();
+    // Last, so that the earlier steps of a recorded seed stay the same.
+    generator.sites(&mut settings);
     Plan {
         settings,
         steps: generator.steps,
@@ -104,6 +106,7 @@ impl Generator {
             proxy: self.chance(15),
             host_names: self.chance(20),
             frequent_snapshots: self.chance(25),
+            ..Settings::default()
         }
     }
 
@@ -129,6 +132,52 @@ impl Generator {
             let position = 1 + self.below(self.steps.len().max(1));
             self.steps
                 .insert(position.min(self.steps.len()), Step::Wait);
+        }
+    }
+
+    fn sites(&mut self, settings: &mut Settings) {
+        if settings.size > 1 && self.chance(25) {
+            settings.priorities = (0..settings.size).map(|_| self.rng.u8(..=2)).collect();
+            settings.priorities[settings.leader] = 2;
+        }
+        if self.chance(25) {
+            settings.serving_learners = true;
+            self.standby();
+        }
+    }
+
+    fn standby(&mut self) {
+        let via = self.member();
+        let Some(names) = self.new_names(1) else {
+            return;
+        };
+        let member = names[0];
+        self.steps.append(&mut self.pending);
+        self.steps.push(Step::Add {
+            member,
+            via,
+            learner: true,
+            reuse_address: false,
+        });
+        if self.chance(50) {
+            self.pick::<Draw>(&[Self::restart, Self::swap, Self::freeze])(self);
+        }
+        if self.chance(70) {
+            self.steps.push(Step::CutOff { member });
+        }
+        if self.chance(70) {
+            if self.chance(40) {
+                let members = self.cluster(via).clone();
+                self.steps.push(Step::Stop {
+                    members,
+                    how: Shutdown::Kill,
+                });
+            }
+            let how = self.shutdown();
+            self.steps.push(Step::PromoteStandby { member, how });
+            self.clusters.push(names);
+            self.focus = self.pick(&[via, via, member]);
+            self.pick::<Draw>(&[Self::restart, Self::wipe, Self::damage, Self::add])(self);
         }
     }
 
@@ -444,6 +493,6 @@ mod tests {
     fn a_few_hundred_seeds_draw_every_step() {
         let steps = (0..300).flat_map(|seed| generate(seed).steps);
         let kinds: HashSet<_> = steps.map(|step| std::mem::discriminant(&step)).collect();
-        assert_eq!(kinds.len(), 26);
+        assert_eq!(kinds.len(), 28);
     }
 }
