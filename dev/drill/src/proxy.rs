@@ -79,6 +79,10 @@ impl Connection {
     }
 
     /// All members connect from 127.0.0.1, so only the socket's owner identifies them. A scan can miss the socket.
+    #[expect(
+        clippy::host_endian_bytes,
+        reason = "/proc/net/tcp uses the host byte order"
+    )]
     fn is_from(&self, pid: u32) -> Option<bool> {
         let ends = self.ends.map(|end| match end {
             SocketAddr::V4(end) => format!(

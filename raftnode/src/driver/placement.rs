@@ -115,11 +115,11 @@ impl Driver {
                     .map_or(0, |(n, _)| n);
             }
             MessageType::MsgTimeoutNow if self.placement.is_automatic => {
-                message.log_term = AUTOMATIC
+                message.log_term = AUTOMATIC;
             }
             MessageType::MsgTimeoutNow => message.log_term = REQUESTED,
             MessageType::MsgPreVoteResp if message.reject => {
-                self.placement.rejected_pre_vote = true
+                self.placement.rejected_pre_vote = true;
             }
             MessageType::MsgPreVote => {
                 self.placement.withheld_pre_vote = self.yields_election();

@@ -332,7 +332,7 @@ fn files_that_cannot_be_trusted_are_refused() {
     refused(
         &|disk| {
             disk.rename(&database(disk, SNAP).path(), "/gone".as_ref())
-                .unwrap()
+                .unwrap();
         },
         "database is missing",
     );

@@ -161,7 +161,7 @@ fn users_leases_and_v2_keys_survive_a_promotion_and_the_return() {
                 .len()
                 == count)
                 .then_some(())
-        })
+        });
     };
     group.seats[standby].flags = flags(&old_wal);
     join(&mut group, standby, &[0]);
@@ -174,7 +174,7 @@ fn users_leases_and_v2_keys_survive_a_promotion_and_the_return() {
                 .unwrap()
                 .status(),
             201
-        )
+        );
     };
     put_v2("/v2/keys/early");
     let granted = group.ctl(&[0], &["lease", "grant", "3600"]);

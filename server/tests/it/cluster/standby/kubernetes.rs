@@ -85,7 +85,7 @@ fn kill_under_load(group: &mut Group, standby: usize) -> (BTreeMap<i64, String>,
                             .lock()
                             .insert(revision(response.into_inner().header), key);
                     }
-                })
+                });
             });
         }
         let last_of = |count| wait_for("writes", || acknowledged.lock().keys().nth(count).copied());
