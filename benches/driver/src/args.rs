@@ -102,6 +102,10 @@ impl Args {
     }
 }
 
+pub(crate) fn words(text: &str) -> Vec<String> {
+    text.split_whitespace().map(str::to_owned).collect()
+}
+
 fn convert<T: FromStr>(name: &str, value: &str) -> Result<T> {
     T::from_str(value).map_err(|_| anyhow!("invalid value {value:?} for {name}"))
 }
@@ -109,7 +113,6 @@ fn convert<T: FromStr>(name: &str, value: &str) -> Result<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::programs::words;
 
     #[test]
     fn the_help_text_defines_the_options() {

@@ -6,7 +6,7 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
-use crate::args::Args;
+use crate::args::{Args, words};
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
@@ -52,7 +52,7 @@ impl Program {
 
     /// Restricts the program to one core, if the machine has several. Go derives `GOMAXPROCS` from this.
     pub(crate) fn pinned(&self, core: usize) -> Self {
-        let core = core.min(crate::usage::cores() - 1);
+        let core = core.min(cores() - 1);
         self.under(&Self::new("taskset").with(format!("-c {core}")))
     }
 
@@ -118,8 +118,8 @@ impl Drop for Piped {
     }
 }
 
-pub(crate) fn words(text: &str) -> Vec<String> {
-    text.split_whitespace().map(str::to_owned).collect()
+pub(crate) fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
 }
 
 fn target_dir() -> String {

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 
-pub(crate) fn cores() -> usize {
-    std::thread::available_parallelism().map_or(1, usize::from)
-}
+use crate::args::words;
+use crate::programs::cores;
+use crate::stats::{max, median};
 
 fn field(file: &str, name: &str) -> Result<String> {
     let text = read_to_string(file).with_context(|| format!("failed to read {file}"))?;
@@ -20,7 +20,7 @@ fn field(file: &str, name: &str) -> Result<String> {
 
 pub(crate) fn describe_machine() -> Result<String> {
     let cpu = field("/proc/cpuinfo", "model name").unwrap_or_else(|_| "Unknown CPU".into());
-    let load = &crate::programs::words(&read_to_string("/proc/loadavg")?)[0];
+    let load = &words(&read_to_string("/proc/loadavg")?)[0];
     Ok(format!("{cpu}, {} cores, load average {load}", cores()))
 }
 
@@ -47,7 +47,7 @@ pub(crate) fn memory_mib(pid: u32, name: &str) -> Result<f64> {
 
 /// Returns the time that all cores were busy or stolen by the hypervisor.
 fn machine_seconds() -> Result<f64> {
-    let ticks = crate::programs::words(&field("/proc/stat", "cpu ")?);
+    let ticks = words(&field("/proc/stat", "cpu ")?);
     let busy = [0, 1, 2, 5, 6, 7].map(|column| ticks[column].parse::<f64>());
     Ok(busy.into_iter().sum::<Result<f64, _>>()? / 100.0)
 }
@@ -104,7 +104,7 @@ pub(crate) fn sampling<S: Send, T>(
 /// Returns the largest heap of a process while `work` runs, in MiB.
 pub(crate) fn peak_heap<T>(pid: u32, work: impl FnOnce() -> Result<T>) -> Result<(T, f64)> {
     let (result, samples) = sampling(5, || memory_mib(pid, "RssAnon").ok(), work)?;
-    Ok((result, crate::stats::max(samples.into_iter().flatten())))
+    Ok((result, max(samples.into_iter().flatten())))
 }
 
 /// Returns the median time to sync an append of 4 KiB, in microseconds.
@@ -116,5 +116,5 @@ pub(crate) fn sync_micros(dir: &str) -> Result<f64> {
         file.sync_data()?;
         times.push(start.elapsed().as_secs_f64() * 1e6);
     }
-    Ok(crate::stats::median(times))
+    Ok(median(times))
 }

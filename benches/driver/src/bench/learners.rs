@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 
 use crate::args::Args;
 use crate::cluster::{Cluster, retry};
-use crate::programs::Program;
+use crate::programs::{Program, cores};
 use crate::stats::{Table, cell, figure, median, paired};
 use crate::usage::measure;
 
@@ -44,7 +44,7 @@ fn micros_per_put(cluster: &mut Cluster, put: &Program, total: u32) -> Result<f6
 }
 
 pub(super) fn run(args: &Args) -> Result<()> {
-    ensure!(crate::usage::cores() > 1, "this benchmark needs two cores");
+    ensure!(cores() > 1, "this benchmark needs two cores");
     let mut counts: Vec<u8> = args.list("--learners")?;
     counts.sort_unstable();
     let put = args
