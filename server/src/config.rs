@@ -33,7 +33,6 @@ mod gates;
 mod http_proxy;
 mod known;
 mod limits;
-pub(crate) mod log_text;
 mod proxy_variables;
 mod size;
 mod tls;

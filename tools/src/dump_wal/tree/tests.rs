@@ -127,7 +127,7 @@ fn an_entry_is_shown_however_deep_it_is_nested() {
         let fields = std::iter::repeat_n([4, 2], depth - 1).flatten().chain([6]);
         for field in fields {
             let mut head = bytes::BytesMut::new();
-            varve_proto::wire::put_len_delimited_head(&mut head, field, reversed.len());
+            wire::put_len_delimited_head(&mut head, field, reversed.len());
             reversed.extend(head.iter().rev());
         }
         reversed.reverse();
