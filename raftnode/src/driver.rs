@@ -234,7 +234,8 @@ impl Driver {
         self.first_election = FirstElection::new(is_new);
         self.log_configuration.clone_from(conf_state);
         self.configuration_changed(conf_state);
-        if early && conf_state.voters.len() > 1 {
+        // Before the first snapshot, the voters are known only once the log is replayed.
+        if early && (conf_state.voters.len() > 1 || conf_state.voters.is_empty() && !is_new) {
             for _ in 1..self.limits.election_ticks {
                 self.raw.tick();
             }

@@ -454,3 +454,19 @@ fn a_clean_stop_loses_nothing_that_was_handed_to_the_disk() {
     world.agree();
     assert!(world.history.len() >= 10);
 }
+
+#[test]
+fn a_restart_before_the_first_snapshot_shortens_the_first_election_timeout() {
+    let mut world = World::new(3, Settings::default());
+    let leader = world.elect();
+    world.put(leader);
+    world.agree();
+    for id in 1..=3 {
+        world.kill(id);
+        world.start(id).unwrap();
+    }
+    for _ in 1..ELECTION_TICKS {
+        world.round();
+    }
+    assert!(world.leader().is_some());
+}
