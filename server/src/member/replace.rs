@@ -3,6 +3,7 @@
 //! The learner is added under a placeholder URL, the old member is removed, and the learner gets the URLs. Each step
 //! follows from the membership alone, so any member can continue after a crash, and the cluster always lists the
 //! replacement until it is complete. A member that is not listed was therefore removed on purpose.
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use varve_proto::raftpb::ConfChangeType;
@@ -10,7 +11,7 @@ use varve_raftnode::membership::{Cluster, Member, member_id, to_json};
 
 use crate::member::core::Core;
 use crate::observe::metrics::Action;
-use crate::peers::routes::{RejoinRequest, RejoinResponse};
+use crate::peers::routes::{self, RejoinRequest, RejoinResponse};
 
 /// How long to wait for a quorum before responding from local state.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
@@ -137,6 +138,8 @@ pub(crate) trait Host {
     /// How long this process has known the member.
     fn listed_for(&self, id: u64) -> Duration;
     fn election_timeout(&self) -> Duration;
+    /// Another member's `--max-learners`, if it reports it.
+    fn max_learners(&self, member: &Member) -> Option<usize>;
 }
 
 /// The conf changes to commit next, in order, or else the response to the request.
@@ -196,7 +199,7 @@ fn may_replace(
         return Err(format!("member {:x} is being repaired", other.id));
     }
     if matches!(step, Step::AddLearner { .. }) {
-        check_learner_slot(cluster, old)?;
+        check_learner_slot(cluster, old, request, host)?;
     }
     let hold = host.election_timeout() * HOLD_TIMEOUTS;
     if matches!(step, Step::AddLearner { .. })
@@ -216,35 +219,81 @@ fn may_replace(
     Ok(())
 }
 
-/// Checked before the proposal, which members with a higher `--max-learners` would apply.
-fn check_learner_slot(cluster: &Cluster, old: u64) -> Result<(), String> {
+/// Each member checks its own `--max-learners` when it applies the change. One that rejected the learner would still remove
+/// the old member, and its member list would diverge. An unknown limit counts as the default of one.
+fn check_learner_slot(
+    cluster: &Cluster,
+    old: u64,
+    request: &RejoinRequest,
+    host: &impl Host,
+) -> Result<(), String> {
     let learners = cluster
         .members()
         .filter(|member| member.is_learner && member.id != old);
     let ids: Vec<_> = learners.map(|member| format!("{:x}", member.id)).collect();
-    if ids.len() < cluster.max_learners {
-        return Ok(());
-    }
+    let limits = cluster.members().map(|member| match member.id {
+        id if id == old => (request.max_learners, id),
+        id if id == cluster.local_id => (Some(cluster.max_learners), id),
+        id => (host.max_learners(member), id),
+    });
+    let cause = match limits
+        .filter(|(limit, _)| limit.unwrap_or(1) <= ids.len())
+        .min()
+    {
+        None => return Ok(()),
+        Some((None, id)) => format!(
+            "member {id:x} does not report its --max-learners, because it is down, etcd or Varve 0.1; \
+             remove the learners until the rejoin is done"
+        ),
+        Some((Some(limit), id)) => format!(
+            "--max-learners is {limit} on member {id:x}; remove a learner, or set --max-learners={} on every member",
+            ids.len() + 1
+        ),
+    };
     Err(format!(
-        "a rejoin needs a free learner slot, but --max-learners is {} and the cluster has the learners [{}]; \
-         remove a learner, or set --max-learners={} on every member",
-        cluster.max_learners,
-        ids.join(", "),
-        ids.len() + 1
+        "a rejoin needs a free learner slot, but the cluster has the learners [{}] and {cause}",
+        ids.join(", ")
     ))
 }
 
-impl Host for Core {
+struct RunningHost<'a> {
+    core: &'a Core,
+    max_learners: BTreeMap<u64, usize>,
+}
+
+impl<'a> RunningHost<'a> {
+    async fn new(core: &'a Core) -> Self {
+        let mut peers: Vec<_> = core.cluster().read().members().cloned().collect();
+        peers.retain(|peer| peer.id != core.member_id() && core.links().is_connected(peer.id));
+        let limits = futures_util::future::join_all(peers.into_iter().map(|peer| async move {
+            let request = routes::request(routes::MAX_LEARNERS, core.header().cluster_id, &());
+            let limit = core
+                .peer_client()
+                .call_member::<usize>(&peer, request, QUORUM_TIMEOUT);
+            Some((peer.id, limit.await.ok()??))
+        }));
+        Self {
+            core,
+            max_learners: limits.await.into_iter().flatten().collect(),
+        }
+    }
+}
+
+impl Host for RunningHost<'_> {
     fn is_connected(&self, id: u64) -> bool {
-        self.links().is_connected(id)
+        self.core.links().is_connected(id)
     }
 
     fn listed_for(&self, id: u64) -> Duration {
-        self.links().listed_for(id)
+        self.core.links().listed_for(id)
     }
 
     fn election_timeout(&self) -> Duration {
-        self.config().election_timeout
+        self.core.config().election_timeout
+    }
+
+    fn max_learners(&self, member: &Member) -> Option<usize> {
+        self.max_learners.get(&member.id).copied()
     }
 }
 
@@ -256,10 +305,11 @@ impl Core {
     }
 
     pub(crate) async fn rejoin(&self, request: &RejoinRequest) -> RejoinResponse {
+        let host = RunningHost::new(self).await;
         let has_quorum = self.has_quorum().await;
         loop {
             let cluster = self.cluster().read().clone();
-            let changes = match next_changes(&cluster, request, has_quorum, self) {
+            let changes = match next_changes(&cluster, request, has_quorum, &host) {
                 Ok(changes) => changes,
                 Err(response) => return response,
             };

@@ -17,6 +17,7 @@ pub(crate) const CONFIRM: &str = "/varve/confirm";
 pub(crate) const HASH: &str = "/varve/hash";
 pub(crate) const HISTORY: &str = "/varve/history";
 pub(crate) const LEASES: &str = "/varve/leases";
+pub(crate) const MAX_LEARNERS: &str = "/varve/max-learners";
 pub(crate) const PROMOTE: &str = "/varve/promote";
 pub(crate) const REJOIN: &str = "/varve/rejoin";
 pub(crate) const SNAPSHOT: &str = "/varve/snapshot";
@@ -59,6 +60,9 @@ pub(crate) struct RejoinRequest {
     /// Other spellings of `peer_urls` under which the member may be listed.
     #[serde(default)]
     pub(crate) aliases: Vec<String>,
+    /// Its `--max-learners`.
+    #[serde(default)]
+    pub(crate) max_learners: Option<usize>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -211,6 +211,11 @@ impl Host for HostAt<'_> {
         self.peers.listed_for(self.url, id)
     }
 
+    fn max_learners(&self, member: &varve_raftnode::membership::Member) -> Option<usize> {
+        let peer = self.peers.member(member.peer_urls.first()?)?;
+        Some(peer.cluster().max_learners)
+    }
+
     fn election_timeout(&self) -> Duration {
         self.member.extend
     }

@@ -88,6 +88,7 @@ impl PeerHttp {
                 ))
             }
             routes::LEASES => to_json(&self.remaining_leases(parse(request).await?).await),
+            routes::MAX_LEARNERS => to_json(&self.core.config().max_learners),
             routes::PROMOTE => {
                 let MemberRequest { id } = parse(request).await?;
                 if !is_replacement(id) {

@@ -277,6 +277,7 @@ impl Repair<'_> {
             lost_id: case
                 .member_id()
                 .or(old_id.filter(|_| case.local.finding == Finding::LostEntries)),
+            max_learners: Some(self.config.max_learners),
             log_may_return: case.local.log != Log::Corrupt,
             aliases: peer
                 .listed

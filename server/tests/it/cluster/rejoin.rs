@@ -95,6 +95,36 @@ fn a_rejoin_waits_for_a_learner_slot_and_names_the_remedy() {
 }
 
 #[test]
+fn a_rejoin_waits_until_every_member_has_a_free_learner_slot() {
+    let mut group = cluster(3, &["--auto-rejoin", "--max-learners=2"]);
+    let learner = group.add_seat(crate::harness::binary());
+    group.seats[learner].flags = vec![
+        "--max-learners=1".to_owned(),
+        "--serve-as-learner".to_owned(),
+    ];
+    super::changes::add(&mut group, &ALL, true, learner);
+    assert_serves_the_value(&group, learner);
+    let (id, learner_id) = (group.id(0, 2), group.id(0, learner));
+    group.seats[2].stop();
+    std::fs::remove_dir_all(&group.seats[2].data_dir).unwrap();
+    group.start(2, &ALL, "new");
+    wait_logged(
+        &group,
+        2,
+        &format!("--max-learners is 1 on member {learner_id}"),
+    );
+    group.seats[learner].stop();
+    wait_logged(&group, 2, "does not report its --max-learners");
+    assert_eq!(group.id(0, 2), id);
+
+    group.seats[learner].flags.remove(0);
+    group.restart(learner);
+    group.wait_healthy(2);
+    assert_ne!(group.id(0, 2), id);
+    assert_eq!(group.id(learner, 2), group.id(0, 2));
+}
+
+#[test]
 fn a_member_that_was_removed_stays_out() {
     let mut group = cluster(3, &["--auto-rejoin"]);
     let id = group.id(0, 2);
