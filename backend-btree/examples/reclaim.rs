@@ -2,8 +2,7 @@
 //! prints how the file shrinks and how long each write waited.
 //!
 //! `cargo run --release -p varve-backend-btree --example reclaim -- [MIB] [DIRECTORY] [VALUE_BYTES]`
-//! (defaults: 1024 MiB, the current directory, 256; the file is removed again). The figures of `docs/PERFORMANCE.md` come
-//! from here.
+//! (defaults: 1024 MiB, the current directory, 256; the file is removed again).
 #![expect(clippy::print_stdout, reason = "a program that tells what it sees")]
 use std::path::PathBuf;
 use std::sync::Arc;

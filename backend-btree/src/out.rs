@@ -19,7 +19,7 @@ use crate::freelist::Run;
 
 /// Bytes written at a time: enough that the call itself costs little, and no more, because for larger
 /// writes Linux takes large folios into its page cache, which are memory that nobody used lately. In a
-/// virtual machine that was measured at ten times the CPU time per byte (docs/PERFORMANCE.md).
+/// virtual machine that was measured at ten times the CPU time per byte.
 const WRITE_BYTES: usize = 64 << 10;
 /// A buffer that grew larger (for a large value) is not kept.
 const KEEP_BYTES: usize = 4 << 20;

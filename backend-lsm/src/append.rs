@@ -19,8 +19,7 @@ use crate::log::Head;
 const AHEAD_BYTES: u64 = 256 << 10;
 /// Commits below this size are small: several share a block of the file system, which gets its place once.
 const SMALL_BYTES: u64 = 2 << 10;
-/// Bytes written at a time: larger writes make Linux take large folios, which cost several times as much a byte
-/// (docs/PERFORMANCE.md).
+/// Bytes written at a time: larger writes make Linux take large folios, which cost several times as much a byte.
 const WRITE_BYTES: usize = 64 << 10;
 /// So many small commits in a row, and more are expected.
 const SMALL_IN_A_ROW: u32 = 8;

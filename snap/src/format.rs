@@ -25,10 +25,9 @@ pub fn encode(snapshot: &raftpb::Snapshot) -> Vec<u8> {
     .encode_to_vec()
 }
 
-/// The snapshot in the bytes of a file; `file` is named in errors.
+/// Decodes the contents of a snapshot file. Errors name `file`.
 ///
-/// What etcd takes for broken is an error: no bytes, a checksum of 0 or no data, a wrong checksum,
-/// bytes that do not parse.
+/// As in etcd, it fails if the file or its data is empty, the checksum is zero or wrong, or the bytes do not parse.
 ///
 /// ```
 /// use varve_proto::raftpb::Snapshot;

@@ -33,10 +33,10 @@ const _: () = assert!(
     "padding keeps every length field aligned"
 );
 
-/// What a record holds.
+/// The type of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum RecordKind {
-    /// Who the log belongs to: bytes of the caller; the same at the head of every segment.
+    /// The caller's metadata, repeated at the start of every segment.
     Metadata,
     /// A `raftpb.Entry`.
     Entry,
