@@ -97,6 +97,25 @@ fn rejoin_slot(members: &[Examined<'_>]) -> Option<Finding> {
         .min_by(f64::total_cmp)?;
     let learners = members.iter().filter(|it| it.member.is_learner);
     let names: Vec<_> = learners.map(Examined::name).collect();
+    let is_silent = |it: &&Examined<'_>| {
+        it.status.is_ok() && it.metrics.is_some() && it.gauge(MAX_LEARNERS).is_none()
+    };
+    let silent: Vec<_> = members
+        .iter()
+        .filter(is_silent)
+        .map(Examined::name)
+        .collect();
+    if !names.is_empty() && !silent.is_empty() {
+        let why = format!(
+            "The learners are [{}], and [{}] run etcd or an older Varve, which do not report --max-learners. Raising the limit does not help.",
+            names.join(", "),
+            silent.join(", ")
+        );
+        return Some(
+            Finding::note("A learner blocks --auto-rejoin", why)
+                .step("If a voter loses its data, remove the learners until it has rejoined."),
+        );
+    }
     let count = f64::from(u32::try_from(names.len()).ok()?);
     (count >= limit).then(|| {
         Finding::note(

@@ -100,3 +100,39 @@ fn a_cut_off_learner_says_nothing_about_the_cluster() {
         "{found:#?}"
     );
 }
+
+#[test]
+fn a_stalled_comparison_is_not_ok() {
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
+    for (uncompared, hours, weight) in [
+        (0, 4, Weight::Good),
+        (1, 0, Weight::Note),
+        (0, 7, Weight::Note),
+    ] {
+        let metrics = [
+            "varve_hash_matched_revision{peer=\"1\"} 9".to_owned(),
+            format!("varve_hash_uncompared_peers {uncompared}"),
+            format!(
+                "varve_hash_matched_timestamp_seconds{{peer=\"1\"}} {}",
+                now - hours * 3600
+            ),
+        ];
+        let found = findings(["", "", &metrics.join("\n")], [Some(1); 3]);
+        let result = found.iter().find(|it| it.what.contains("match")).unwrap();
+        assert_eq!(result.weight, weight, "{result:?}");
+    }
+}
+
+#[test]
+fn a_learner_beside_etcd_blocks_a_rejoin_at_any_limit() {
+    for limit in [1, 2] {
+        let varve = format!("varve_server_auto_rejoin 1\nvarve_server_max_learners {limit}");
+        let rejoin = |second: &str| {
+            findings([&varve, second, &varve], [Some(1); 3])
+                .into_iter()
+                .find(|it| it.what.contains("--auto-rejoin"))
+        };
+        assert!(rejoin("").unwrap().steps[0].contains("remove the learners"));
+        assert_eq!(rejoin(&varve).is_some(), limit == 1);
+    }
+}
