@@ -2,6 +2,7 @@
 mod certificates;
 mod clocks;
 mod integrity;
+mod membership;
 mod report;
 mod space;
 
@@ -66,6 +67,9 @@ impl Doctor {
         report.findings.extend(unassessed_disks(&examined));
         clocks::judge(&seen, &mut report);
         certificates::judge(&seen, &mut report);
+        report
+            .findings
+            .extend(membership::check(&client, &seen).await);
         integrity::judge(&client, &seen, has_quorum, &mut report).await;
         report.findings.extend(space_findings);
         report.print(context.form.format)

@@ -125,3 +125,6 @@ fn flags(arguments: &[String]) -> BTreeMap<String, String> {
     }
     flags
 }
+
+#[cfg(test)]
+mod tests;

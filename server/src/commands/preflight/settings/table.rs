@@ -1,9 +1,10 @@
 //! The settings in which a new member can harm a cluster by differing from its voters.
 use varve_syntax::parse_bool;
-use varve_tls::TlsFiles;
+use varve_tls::{TlsFiles, TlsVersion};
 
 use crate::config::{Config, TokenKind};
 
+const BYPASS: &str = "clients could bypass the voters' restriction through this member";
 const UNLIMITED: i64 = i64::MAX;
 const TOKENS: [&str; 3] = ["simple", "jwt", ""];
 
@@ -20,6 +21,12 @@ pub(super) enum Kind {
     ClientAuth(&'static str),
     /// A position in [`TOKENS`].
     Token,
+    /// Whether a path is set.
+    File,
+    /// 0 if empty, which allows everything. 1 if it has all of this member's entries, or else 2.
+    AllowList,
+    /// The minor version of TLS.
+    TlsVersion,
 }
 
 pub(super) struct Setting {
@@ -32,6 +39,8 @@ pub(super) struct Setting {
     /// Called with this member's value and a voter's.
     pub(super) is_safe: fn(&i64, &i64) -> bool,
     pub(super) harm: &'static str,
+    /// This member's entries in a [`Kind::AllowList`].
+    allowed: Vec<String>,
 }
 
 impl Setting {
@@ -46,7 +55,17 @@ impl Setting {
             default,
             is_safe: i64::eq,
             harm,
+            allowed: Vec::new(),
         }
+    }
+
+    fn allow_list(flag: &'static str, own: &[String]) -> Self {
+        Self {
+            allowed: own.to_vec(),
+            ..Self::equal(flag, !own.is_empty(), 0, BYPASS)
+        }
+        .of(Kind::AllowList)
+        .or_higher()
     }
 
     fn of(self, kind: Kind) -> Self {
@@ -83,6 +102,17 @@ impl Setting {
 
     pub(super) fn parse(&self, text: &str) -> Option<i64> {
         match self.kind {
+            Kind::File | Kind::AllowList if text.is_empty() => Some(0),
+            Kind::File => Some(1),
+            Kind::AllowList => {
+                let is_listed = |own: &String| text.split(',').any(|name| name == own);
+                Some(if self.allowed.iter().all(is_listed) {
+                    1
+                } else {
+                    2
+                })
+            }
+            Kind::TlsVersion => TlsVersion::parse(text).map(minor),
             Kind::Number => text.parse().ok(),
             Kind::Quota => text
                 .parse()
@@ -102,6 +132,10 @@ impl Setting {
         match (self.kind, value) {
             (Kind::Quota, UNLIMITED) => "unlimited",
             (Kind::Number | Kind::Quota, _) => return value.to_string(),
+            (Kind::TlsVersion, _) => return format!("TLS1.{value}"),
+            (Kind::File | Kind::AllowList, 0) => "unset",
+            (Kind::File | Kind::AllowList, 1) => "set",
+            (Kind::AllowList, _) => "lacks some of this member's entries",
             (Kind::Token, 0) => "simple",
             (Kind::Token, 1) => "jwt",
             (Kind::Token, _) | (_, 0) => "off",
@@ -112,7 +146,6 @@ impl Setting {
 }
 
 pub(super) fn settings(config: &Config) -> Vec<Setting> {
-    const BYPASS: &str = "clients could bypass the voters' restriction through this member";
     const LEASES: &str = "the members would keep different lease times";
     const QUOTA: &str = "this member would fill up first and reject writes, and could raise NOSPACE for the whole cluster";
     const LEARNERS: &str = "the member lists would diverge when another learner is added";
@@ -129,7 +162,7 @@ pub(super) fn settings(config: &Config) -> Vec<Setting> {
         config.quota_backend_bytes.unwrap_or(UNLIMITED),
         config.lease_checkpoints,
     );
-    vec![
+    let mut settings = vec![
         Setting::equal("quota-backend-bytes", quota, 2 << 30, QUOTA)
             .of(Kind::Quota)
             .in_metric("etcd_server_quota_backend_bytes")
@@ -189,5 +222,46 @@ pub(super) fn settings(config: &Config) -> Vec<Setting> {
         )
         .of(Kind::ClientAuth("peer-trusted-ca-file"))
         .or_higher(),
+    ];
+    settings.extend(tls_restrictions(config));
+    settings
+}
+
+fn tls_restrictions(config: &Config) -> [Setting; 8] {
+    let client = config.client_tls.clone().unwrap_or_default();
+    let peer = config.peer_tls.clone().unwrap_or_default();
+    let limits = &config.tls_limits;
+    let crl = |flag, tls: &TlsFiles| {
+        Setting::equal(flag, tls.crl.is_some(), 0, BYPASS)
+            .of(Kind::File)
+            .or_higher()
+    };
+    [
+        Setting::allow_list("client-cert-allowed-hostname", &client.allowed_hostnames),
+        Setting::allow_list("peer-cert-allowed-hostname", &peer.allowed_hostnames),
+        Setting::allow_list("peer-cert-allowed-cn", &peer.allowed_cns),
+        Setting::allow_list("cipher-suites", &limits.cipher_suites),
+        crl("client-crl-file", &client),
+        crl("peer-crl-file", &peer),
+        Setting::equal(
+            "peer-skip-client-san-verification",
+            peer.skip_client_san_verification,
+            0,
+            BYPASS,
+        )
+        .of(Kind::Switch)
+        .or_lower(),
+        Setting::equal(
+            "tls-min-version",
+            limits.min_version.map_or(2, minor),
+            2,
+            BYPASS,
+        )
+        .of(Kind::TlsVersion)
+        .or_higher(),
     ]
+}
+
+fn minor(version: TlsVersion) -> i64 {
+    if version == TlsVersion::V12 { 2 } else { 3 }
 }

@@ -257,3 +257,67 @@ fn preflight_rejects_harmful_settings_before_and_after_the_addition() {
     expect(&mut check_join(&group), 1, "was added as a voter");
     assert!(!learner.data_dir.exists());
 }
+
+#[test]
+fn preflight_rejects_weaker_tls_restrictions() {
+    // The voter has no TLS listener, so it only displays these flags.
+    let restrictions = [
+        "--client-cert-allowed-hostname=a,b",
+        "--peer-cert-allowed-cn=a",
+        "--peer-cert-allowed-hostname=a",
+        "--client-crl-file=crl",
+        "--peer-crl-file=crl",
+        "--cipher-suites=TLS_AES_128_GCM_SHA256,TLS_AES_256_GCM_SHA384",
+    ];
+    let mut group = pair(varve("3.6"), &restrictions);
+    start_voter(&mut group);
+    let report = expect(&mut check_join(&group), 1, "could bypass");
+    for flag in restrictions {
+        let (name, _) = flag.split_once('=').unwrap();
+        assert!(
+            report.contains(&format!("{name} is unset here, but set")),
+            "{report}"
+        );
+    }
+    for (suite, verdict) in [
+        ("TLS_AES_256_GCM_SHA384", "is set here and set"),
+        (
+            "TLS_CHACHA20_POLY1305_SHA256",
+            "is set here, but lacks some",
+        ),
+    ] {
+        expect(
+            check_join(&group).args(["--cipher-suites", suite]),
+            1,
+            verdict,
+        );
+    }
+}
+
+#[test]
+fn doctor_reports_diverged_member_lists() {
+    let mut group = pair(
+        varve("3.6"),
+        &["--max-learners=2", "--strict-reconfig-check=false"],
+    );
+    start_voter(&mut group);
+    add(&mut group, &[0], true, LEARNER);
+    group.wait_healthy(LEARNER);
+    let report = doctor(&group);
+    assert!(
+        report.contains("2 members have the same member list"),
+        "{report}"
+    );
+
+    let extra = group.add_seat(binary());
+    let url = group.seats[extra].peer_url();
+    group.ctl_at_last(
+        &[0],
+        &["member", "add", "extra", "--learner", "--peer-urls", &url],
+    );
+    // A linearizable read waits until the learner has rejected the change.
+    group.ctl_at_last(&[LEARNER], &["get", "k"]);
+    let report = doctor(&group);
+    assert!(report.contains("BAD   The member lists differ"), "{report}");
+    assert!(report.contains(&format!("{url}] on m0")), "{report}");
+}
