@@ -9,9 +9,11 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use varve_backend::{BackendOptions, copy};
 use varve_mvcc::hash_snapshot;
+use varve_proto::walpb;
 use varve_raftnode::membership::{Member, to_json};
 use varve_syntax::Url;
 use varve_vfs::{DynFs, durable};
+use varve_wal::Wal;
 
 use self::replay::replay;
 use self::report::{Promoted, Recency};
@@ -59,6 +61,31 @@ impl Default for PromoteOptions {
 struct Receipt {
     options: PromoteOptions,
     promoted: Promoted,
+}
+
+impl Receipt {
+    fn read(fs: &DynFs, data_dir: &Path) -> Result<Option<Self>, StartError> {
+        let path = data_dir.join("member").join(RECEIPT);
+        if !fs.exists(&path).map_err(unusable(&path))? {
+            return Ok(None);
+        }
+        Ok(serde_json::from_slice(&fs.read(&path).map_err(unusable(&path))?).ok())
+    }
+}
+
+impl Promoted {
+    /// The promotion that created `data_dir`, if any.
+    #[doc(hidden)]
+    pub fn of(fs: &DynFs, data_dir: &Path) -> Result<Option<Self>, StartError> {
+        Ok(Receipt::read(fs, data_dir)?.map(|receipt| receipt.promoted))
+    }
+}
+
+/// A new WAL has only the entry that adds the member.
+fn has_run(fs: &DynFs, data_dir: &Path) -> bool {
+    let dir = DataDir::new(data_dir, None);
+    !Wal::open_read_only(fs, &dir.wal, &walpb::Snapshot::default())
+        .is_ok_and(|wal| wal.read_all().is_ok_and(|log| log.entries.len() <= 1))
 }
 
 /// The data directory of a stopped learner or voter. Its database stays locked until this is dropped.
@@ -177,13 +204,16 @@ impl Standby {
         {
             return Ok(None);
         }
-        let path = data_dir.join("member").join(RECEIPT);
-        if fs.exists(&path).map_err(unusable(&path))?
-            && let Ok(receipt) =
-                serde_json::from_slice::<Receipt>(&fs.read(&path).map_err(unusable(&path))?)
+        if let Some(receipt) = Receipt::read(fs, data_dir)?
             && receipt.options == *options
             && receipt.promoted.source == self.inspect(options)?
         {
+            if has_run(fs, data_dir) {
+                return Err(StartError::Other(format!(
+                    "{} was created by the same promotion, but its WAL has changed or moved since; keep using that member, or choose another directory",
+                    data_dir.display()
+                )));
+            }
             // The earlier attempt may have ended before its rename was durable.
             fs.sync_dir(data_dir).map_err(unusable(data_dir))?;
             return Ok(Some(Promoted {

@@ -194,7 +194,7 @@ fn print_text(
     )?;
     writeln!(
         out,
-        "WAL modified:     {modified} (the data is no newer, and can be older)"
+        "WAL modified:     {modified} (its entries are no newer, and can be older)"
     )?;
     if let Some(new) = promoted {
         writeln!(

@@ -241,3 +241,47 @@ fn a_restored_database_keeps_the_checksums_of_its_first_start() {
     group.start_all();
     assert_eq!(value(&group, 0, "account"), VALUE);
 }
+
+#[test]
+fn the_old_wal_is_never_replayed_onto_a_promoted_database() {
+    let mut group = Group::new(vec![crate::harness::binary()]).unwrap();
+    let [old, new, source] =
+        ["old-wal", "new-wal", "source"].map(|name| group.dir.path().join(name));
+    let flags = |wal: &Path| {
+        vec![
+            "--backend=btree".to_owned(),
+            format!("--wal-dir={}", wal.display()),
+        ]
+    };
+    group.seats[0].flags = flags(&old);
+    group.start_all();
+    for _ in 0..10 {
+        group.ctl(&[0], &["put", "account", "old"]);
+    }
+    group.seats[0].stop();
+    std::fs::rename(&group.seats[0].data_dir, &source).unwrap();
+    let mut promote = std::process::Command::new(varve_testkit::program("varveutl"));
+    promote
+        .arg("promote")
+        .arg(source)
+        .arg("--source-wal-dir")
+        .arg(&old)
+        .arg("--data-dir")
+        .arg(&group.seats[0].data_dir);
+    assert!(promote.output().unwrap().status.success());
+    for expected in ["old", VALUE] {
+        group.seats[0].flags = flags(&old);
+        let output = failed_start(&mut group, 0);
+        assert!(output.contains("was promoted to cluster"), "{output}");
+        group.seats[0].flags = flags(&new);
+        group.restart(0);
+        assert_eq!(value(&group, 0, "account"), expected);
+        group.ctl(&[0], &["put", "account", VALUE]);
+        group.seats[0].stop();
+    }
+    let rerun = promote.output().unwrap();
+    assert!(
+        String::from_utf8_lossy(&rerun.stderr).contains("has changed or moved since"),
+        "{rerun:?}"
+    );
+}
