@@ -264,8 +264,7 @@ fn a_reachable_primary_keeps_serving_and_recovering() {
     group.seats[2].stop();
     std::fs::remove_dir_all(group.seats[2].data_dir.join("member/wal")).unwrap();
     group.start(2, &[0, 1, 2, standby], "existing");
-    group.wait_healthy(2);
-    assert_eq!(get(&group, 2, "site"), "first");
+    super::operator::wait_logged(&group, 2, "remove the learners until the rejoin is done");
     assert_eq!(everything(&group, standby), before);
 
     // The primary still lists this address, but must not become the promoted member's source.
@@ -279,6 +278,10 @@ fn a_reachable_primary_keeps_serving_and_recovering() {
             .join("member/corrupt")
             .exists()
     );
+
+    group.ctl_at_last(&[0], &["member", "remove", &group.id(0, standby)]);
+    group.wait_healthy(2);
+    assert_eq!(get(&group, 2, "site"), "first");
 }
 
 #[test]
