@@ -132,6 +132,42 @@ class Manifests(Release):
     def test_members_do_not_start_before_a_restore_has_succeeded(self) -> None:
         self.deploy(restore=["restore"], clusterToken="2")
         self.rejects("db-restore-0 has not succeeded", clusterToken="2")
+        self.kubectl("delete", "jobs", "--all")
+        self.rejects("data-db-0 has no record", clusterToken="2")
+        self.helm("uninstall")
+        self.rejects("data-db-0 has no record", clusterToken="2")
+        self.kubectl("annotate", "pvc", "--all", "varve/restore-job-")
+        self.deploy(clusterToken="2")
+
+    def test_a_finished_restore_counts_only_for_its_own_claims(self) -> None:
+        self.values |= {"members": 1, "clusterToken": "2"}
+        self.deploy(restore=["restore"])
+        self.kubectl("patch", "job/db-restore-0", "--subresource=status", '--patch={"status":{"succeeded":1}}')
+        for _ in range(2):
+            self.deploy()
+            self.helm("uninstall")
+        self.kubectl("patch", "pvc/data-db-0", '--patch={"metadata":{"finalizers":null}}')
+        self.kubectl("delete", "pvc/data-db-0")
+        self.deploy(restore=["restore"])
+        self.helm("uninstall")
+        self.rejects("data-db-0 has no record")
+
+    def test_mounted_secrets_survive_a_change_of_tls_values(self) -> None:
+        for tls, names in [({"source": "existing"}, ["member", "root"]), ({"clientCertAuth": False}, ["root"])]:
+            self.deploy()
+            before = [self.secret(f"db-{name}-tls") for name in names]
+            self.deploy(tls=tls)
+            self.assertEqual([self.secret(f"db-{name}-tls") for name in names], before)
+
+    def test_a_rollback_across_a_ca_rotation_can_be_undone(self) -> None:
+        states = {}
+        for revision, cas in enumerate([["initial"], ["initial", "next"], ["next", "initial"]], 1):
+            notes = self.helm("upgrade", "--install", "--no-hooks", tls={"cas": cas})
+            self.assertIn("Do not `helm rollback`", notes)
+            states[revision] = self.secret("db-ca")
+        for revision in (1, 3):
+            run(os.environ["VARVE_HELM"], "rollback", "db", str(revision), f"--namespace={self.namespace}")
+            self.assertEqual(self.secret("db-ca"), states[revision])
 
     def test_ca_and_password_survive_an_upgrade_and_a_reinstall(self) -> None:
         self.deploy()

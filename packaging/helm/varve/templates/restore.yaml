@@ -13,6 +13,7 @@ metadata:
   annotations:
     # The StatefulSet takes over this claim.
     helm.sh/resource-policy: keep
+    varve/restore-job: {{ $.Release.Name }}-restore-{{ . }}
     {{- include "varve.claimAnnotations" $ | nindent 4 }}
 spec:
   {{- include "varve.claimSpec" $ | nindent 2 }}

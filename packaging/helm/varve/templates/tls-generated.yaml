@@ -46,6 +46,9 @@ kind: Secret
 type: kubernetes.io/tls
 metadata:
   {{- include "varve.metadata" (list $ (printf "-%s-tls" $name)) | nindent 2 }}
+  annotations:
+    # Pods still mount this Secret after a change of tls.source or tls.clientCertAuth.
+    helm.sh/resource-policy: keep
 data:
   ca.crt: {{ b64enc $bundle }}
   tls.crt: {{ b64enc $certificate.Cert }}
