@@ -101,7 +101,7 @@ fn create(dir: &Directory<'_>, args: &Create, console: &mut Console<'_>) -> Resu
 fn renew(dir: &Directory<'_>, args: &Renew, console: &mut Console<'_>) -> Result<Vec<String>> {
     let mut ca = dir.ca()?;
     if args.names.iter().any(|name| name == CA) {
-        ca.expiry = in_days(args.validity.ca_days);
+        ca.expiry = in_days(args.ca_days.unwrap_or(ca.days));
     }
     let renews_all = args.names.is_empty();
     let names = if renews_all {
@@ -125,7 +125,8 @@ fn renew(dir: &Directory<'_>, args: &Renew, console: &mut Console<'_>) -> Result
         let expiry = if name == CA {
             ca.expiry
         } else {
-            leaf_expiry(&ca, &name, args.validity.days, console)?
+            let days = args.days.unwrap_or_else(|| ca::days(&old));
+            leaf_expiry(&ca, &name, days, console)?
         };
         renewed.push((name, ca.renew(&old, expiry).with_context(context)?));
     }
@@ -141,7 +142,9 @@ fn renew(dir: &Directory<'_>, args: &Renew, console: &mut Console<'_>) -> Result
 }
 
 fn in_days(days: u32) -> SystemTime {
-    SystemTime::now() + Duration::from_hours(24) * days
+    // X.509 dates end with the year 9999.
+    let latest = SystemTime::UNIX_EPOCH + Duration::from_secs(253_402_300_799);
+    latest.min(SystemTime::now() + Duration::from_hours(24) * days)
 }
 
 /// A certificate is unusable after its CA expires, so it never claims a later date.
@@ -154,7 +157,7 @@ fn leaf_expiry(ca: &Ca, name: &str, days: u32, console: &mut Console<'_>) -> Res
     );
     if requested > ca.expiry {
         console.note(&format_args!(
-            "{name}.crt expires with the CA at {limit}; {ADVICE}"
+            "{name}.crt expires with the CA at {limit}; {ADVICE}, then renew {name} with --days {days}"
         ))?;
     }
     Ok(requested.min(ca.expiry))

@@ -139,6 +139,23 @@ fn renewal_keeps_keys_hosts_and_file_modes() {
 }
 
 #[test]
+fn renewal_keeps_each_validity_period() {
+    let pki = Pki::new();
+    pki.certs("create . --client long --days 1825 --ca-days 7300");
+    pki.certs("create . --client short --days 2");
+    for (line, expected) in [
+        ("renew .", [1825, 2, 7300]),
+        ("renew . ca long short", [1825, 2, 7300]),
+        ("renew . ca long --days 30", [30, 2, 7300]),
+        ("renew . ca long --ca-days 40", [30, 2, 40]),
+    ] {
+        pki.certs(line);
+        let days = ["long.crt", "short.crt", "ca.crt"].map(|file| pki.days_left(file));
+        assert_eq!(days, expected, "{line}");
+    }
+}
+
+#[test]
 fn bad_input_changes_nothing() {
     let pki = Pki::new();
     pki.certs("create . --client alice");
@@ -249,7 +266,7 @@ fn the_expiry_metric_follows_the_files() {
     };
     assert_eq!(metric("a.crt"), pki.expiry("a.crt"));
     let old_ca = pki.read("ca.crt");
-    pki.certs("renew . a ca --ca-days 5000");
+    pki.certs("renew . a ca --days 9 --ca-days 5000");
     assert_eq!(metric("a.crt"), pki.expiry("a.crt"));
 
     pki.certs("create other --ca-days 4000");

@@ -42,8 +42,12 @@ pub(crate) struct Renew {
     /// Certificates to renew, without .crt; the name ca renews the CA [default: all except CAs]
     #[arg(value_name = "NAME", value_parser = name)]
     pub(super) names: Vec<String>,
-    #[command(flatten)]
-    pub(super) validity: Validity,
+    /// Validity period of member and client certificates, limited by the CA's expiry [default: each one's current period]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=MAX_DAYS))]
+    pub(super) days: Option<u32>,
+    /// Validity period of the CA [default: its current period]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=MAX_DAYS))]
+    pub(super) ca_days: Option<u32>,
 }
 
 #[derive(Args, Debug)]
@@ -51,7 +55,7 @@ pub(super) struct Validity {
     /// Validity period of member and client certificates, limited by the CA's expiry
     #[arg(long, value_name = "N", default_value_t = 365, value_parser = value_parser!(u32).range(1..=MAX_DAYS))]
     pub(super) days: u32,
-    /// Validity period of a new or renewed CA
+    /// Validity period of a new CA
     #[arg(long, value_name = "N", default_value_t = 3650, value_parser = value_parser!(u32).range(1..=MAX_DAYS))]
     pub(super) ca_days: u32,
 }

@@ -43,6 +43,7 @@ pub(super) struct Ca {
     subject: Vec<u8>,
     has_key_id: bool,
     pub(super) expiry: SystemTime,
+    pub(super) days: u32,
 }
 
 impl Ca {
@@ -82,6 +83,7 @@ impl Ca {
             subject: certificate.subject().as_raw().to_vec(),
             has_key_id,
             expiry: expiry(certificate),
+            days: days(certificate),
         })
     }
 
@@ -180,6 +182,15 @@ impl PublicKeyData for PublicKey<'_> {
 
 pub(super) fn expiry(certificate: &X509Certificate<'_>) -> SystemTime {
     certificate.validity().not_after.to_datetime().into()
+}
+
+/// The validity period in whole days. It excludes the backdating, so that renewals do not lengthen it.
+pub(super) fn days(certificate: &X509Certificate<'_>) -> u32 {
+    let start = SystemTime::from(certificate.validity().not_before.to_datetime()) + CLOCK_SKEW;
+    let period = expiry(certificate)
+        .duration_since(start)
+        .unwrap_or_default();
+    u32::try_from(period.as_secs().div_ceil(86_400).max(1)).unwrap_or(u32::MAX)
 }
 
 fn params(subject: DistinguishedName, expiry: SystemTime) -> Result<CertificateParams> {
