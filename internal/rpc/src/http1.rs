@@ -56,13 +56,11 @@ pub(super) async fn serve(
             }
         }
     }
-    target::escape(&mut io.before);
     let line = SharedSocket::new(io);
     let service = service_fn(|request: Request<Incoming>| {
         let (http, peer) = (Arc::clone(&http), peer.clone());
-        let mut request = line
-            .begin(request)
-            .map(|body| body.map_err(Into::into).boxed_unsync());
+        line.begin(request.method());
+        let mut request = request.map(|body| body.map_err(Into::into).boxed_unsync());
         request.extensions_mut().insert(Arc::clone(&account));
         async move { Ok::<_, Infallible>(http.handle(request, peer).await) }
     });

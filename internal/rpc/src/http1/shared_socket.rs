@@ -6,13 +6,12 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use http::{Method, Request};
-use hyper::body::Incoming;
+use http::Method;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
-use super::target::{self, RequestEnd, TrackedBody};
+use super::target::Escaper;
 use super::{Begun, header_timeout};
 
 /// How long a request keeps running after its client closes the sending side, as `nc` does. Go responds to such
@@ -26,7 +25,9 @@ pub(super) struct SharedSocket(Arc<Mutex<SocketState>>);
 #[derive(Debug)]
 struct SocketState {
     io: Begun,
-    request_end: RequestEnd,
+    escaper: Escaper,
+    /// Escaped input that hyper has not read yet.
+    escaped: BytesMut,
     begun: header_timeout::Begun,
     /// Set until the response to the current request starts.
     allows_half_close: bool,
@@ -38,7 +39,8 @@ impl SharedSocket {
     pub(super) fn new(io: Begun) -> Self {
         Self(Arc::new(Mutex::new(SocketState {
             io,
-            request_end: RequestEnd::default(),
+            escaper: Escaper::default(),
+            escaped: BytesMut::new(),
             begun: header_timeout::Begun::default(),
             allows_half_close: false,
             grace: None,
@@ -55,11 +57,10 @@ impl SharedSocket {
     }
 
     /// Records the start of a request.
-    pub(super) fn begin(&self, request: Request<Incoming>) -> Request<TrackedBody> {
+    pub(super) fn begin(&self, method: &Method) {
         let mut line = self.0.lock();
         // A POST may be waiting for a lock, and must be canceled as soon as its client disconnects.
-        line.allows_half_close = request.method() != Method::POST;
-        line.request_end.track(request)
+        line.allows_half_close = method != Method::POST;
     }
 }
 
@@ -70,18 +71,19 @@ impl AsyncRead for SharedSocket {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let mut line = self.0.lock();
+        if !line.escaped.is_empty() {
+            line.read_escaped(buffer);
+            return Poll::Ready(Ok(()));
+        }
         let before = buffer.filled().len();
         let polled = Pin::new(&mut line.io).poll_read(cx, buffer);
         let read = &buffer.filled()[before..];
         if !read.is_empty() {
             line.begun.heard();
-            if line.request_end.is_reached() && target::needs_escaping(read) {
-                let mut input = BytesMut::from(read);
-                target::escape(&mut input);
-                input.extend_from_slice(&line.io.before);
-                line.io.before = input;
+            if let Some(escaped) = line.escaper.escape(read) {
+                line.escaped = escaped;
                 buffer.set_filled(before);
-                return Pin::new(&mut line.io).poll_read(cx, buffer);
+                line.read_escaped(buffer);
             }
         } else if matches!(polled, Poll::Ready(Ok(())))
             && (line.allows_half_close || line.grace.is_some())
@@ -96,6 +98,12 @@ impl AsyncRead for SharedSocket {
 }
 
 impl SocketState {
+    fn read_escaped(&mut self, buffer: &mut ReadBuf<'_>) {
+        self.begun.heard();
+        let length = self.escaped.len().min(buffer.remaining());
+        buffer.put_slice(&self.escaped.split_to(length));
+    }
+
     fn wrote<T>(&mut self, polled: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         self.allows_half_close = false;
         self.begun.answered();

@@ -1,16 +1,8 @@
 //! Escapes characters that Go's `net/http` accepts in a request target but hyper rejects.
 //!
-//! curl sends them unescaped, for example in `?prevValue="a"`. A request line is recognized only at the start of a
-//! read, so a pipelined request may still be rejected.
-use std::pin::Pin;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Context, Poll, ready};
-
-use bytes::{Bytes, BytesMut};
-use http::{Method, Request, header};
-use http_body::{Body, Frame, SizeHint};
-use hyper::body::Incoming;
+//! curl sends them unescaped, for example in `?prevValue="a"`. This module follows the message framing only to find
+//! request lines. hyper validates the framing, and closes the connection if it is invalid.
+use bytes::BytesMut;
 use percent_encoding::{AsciiSet, percent_encode};
 
 /// Non-ASCII bytes are always escaped.
@@ -20,72 +12,106 @@ const REJECTED: &AsciiSet = &AsciiSet::EMPTY
     .add(b'>')
     .add(b'`')
     .add(b'#');
+/// How many bytes of each line are kept, which is enough for a length.
+const LINE_PREFIX: usize = 128;
 
-/// Percent-encodes the request line at the start of `input`.
-pub(super) fn escape(input: &mut BytesMut) {
-    let end = memchr::memchr(b'\n', input).unwrap_or(input.len());
-    let (line, rest) = input.split_at(end);
-    let escaped = std::borrow::Cow::from(percent_encode(line, REJECTED));
-    if escaped.len() != line.len() {
-        *input = escaped.as_bytes().iter().chain(rest).collect();
-    }
+#[derive(Clone, Copy, Debug, Default)]
+enum State {
+    #[default]
+    RequestLine,
+    /// The body's length, or `None` if it is chunked.
+    Headers(Option<usize>),
+    /// The number of bytes left.
+    Body(usize),
+    ChunkSize,
+    /// The number of bytes left, including the final CRLF.
+    Chunk(usize),
+    Trailers,
+    /// After an upgrade request or unrecognized framing, any input may be data.
+    Opaque,
 }
 
-/// Whether `input` starts with a complete request line that [`escape`] would change.
-pub(super) fn needs_escaping(input: &[u8]) -> bool {
-    let line = &input[..memchr::memchr(b'\n', input).unwrap_or(0)];
-    // The encoder yields a line without such characters in one piece.
-    line.ends_with(b" HTTP/1.1\r") && percent_encode(line, REJECTED).nth(1).is_some()
-}
-
-/// Tracks whether the latest request has been read completely. Until then, input may be data and must not be escaped.
+/// Percent-encodes the request lines of one connection, however its input is split into reads.
 #[derive(Debug, Default)]
-pub(super) struct RequestEnd(Option<Arc<AtomicBool>>);
-
-impl RequestEnd {
-    pub(super) fn is_reached(&self) -> bool {
-        self.0
-            .as_ref()
-            .is_some_and(|ended| ended.load(Ordering::Relaxed))
-    }
-
-    /// Makes `request` the latest request.
-    pub(super) fn track(&mut self, request: Request<Incoming>) -> Request<TrackedBody> {
-        let ended = Arc::new(AtomicBool::new(request.body().is_end_stream()));
-        let may_upgrade =
-            request.headers().contains_key(header::UPGRADE) || request.method() == Method::CONNECT;
-        self.0 = (!may_upgrade).then(|| Arc::clone(&ended));
-        request.map(|body| TrackedBody { body, ended })
-    }
+pub(super) struct Escaper {
+    state: State,
+    line: Vec<u8>,
 }
 
-/// A request body that reports its end to [`RequestEnd`].
-#[derive(Debug)]
-pub(super) struct TrackedBody {
-    body: Incoming,
-    ended: Arc<AtomicBool>,
-}
-
-impl Body for TrackedBody {
-    type Data = Bytes;
-    type Error = hyper::Error;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
-        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
-        if frame.is_none() || self.body.is_end_stream() {
-            self.ended.store(true, Ordering::Relaxed);
+impl Escaper {
+    /// Consumes the next input, and returns its replacement if it needs escaping.
+    pub(super) fn escape(&mut self, input: &[u8]) -> Option<BytesMut> {
+        let mut output = None;
+        let mut start = 0;
+        while start < input.len() {
+            let is_request_line = matches!(self.state, State::RequestLine);
+            let part = &input[start..start + self.advance(&input[start..])];
+            let encoded = || percent_encode(part, REJECTED).map(str::as_bytes);
+            if is_request_line && encoded().next() != Some(part) {
+                output
+                    .get_or_insert_with(|| BytesMut::from(&input[..start]))
+                    .extend(encoded().flatten());
+            } else if let Some(output) = &mut output {
+                output.extend_from_slice(part);
+            }
+            start += part.len();
         }
-        Poll::Ready(frame)
+        output
     }
 
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
+    /// Consumes at most one line, body or chunk, and returns the number of bytes consumed.
+    fn advance(&mut self, input: &[u8]) -> usize {
+        let all = input.len();
+        let (state, consumed) = match self.state {
+            State::Opaque => (State::Opaque, all),
+            State::Body(left) if left > all => (State::Body(left - all), all),
+            State::Body(left) => (State::RequestLine, left),
+            State::Chunk(left) if left > all => (State::Chunk(left - all), all),
+            State::Chunk(left) => (State::ChunkSize, left),
+            state => {
+                let end = memchr::memchr(b'\n', input).map(|at| at + 1);
+                let kept = end.unwrap_or(all).min(LINE_PREFIX - self.line.len());
+                self.line.extend_from_slice(&input[..kept]);
+                let Some(end) = end else { return all };
+                self.line.make_ascii_lowercase();
+                let next = state.after(&self.line).unwrap_or(State::Opaque);
+                self.line.clear();
+                (next, end)
+            }
+        };
+        self.state = state;
+        consumed
     }
+}
 
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
+impl State {
+    /// The state after a lowercase line, if it is certain. A truncated line has no line ending.
+    fn after(self, line: &[u8]) -> Option<Self> {
+        let is_blank = matches!(line, b"\r\n" | b"\n");
+        Some(match self {
+            Self::RequestLine if is_blank => self,
+            Self::RequestLine if !line.starts_with(b"connect ") => Self::Headers(Some(0)),
+            Self::Headers(length) if is_blank => length.map_or(Self::ChunkSize, Self::Body),
+            Self::Headers(_) if line.starts_with(b"upgrade:") => Self::Opaque,
+            Self::Headers(_) if line.starts_with(b"transfer-encoding:") => Self::Headers(None),
+            Self::Headers(length) => match length.and(line.strip_prefix(b"content-length:")) {
+                Some(value) => Self::Headers(Some(number(value.strip_suffix(b"\n")?, 10)?)),
+                None => self,
+            },
+            Self::ChunkSize => {
+                let size = line.strip_suffix(b"\r\n")?.split(|&b| b == b';').next()?;
+                match number(size, 16)? {
+                    0 => Self::Trailers,
+                    size => Self::Chunk(size.checked_add(2)?),
+                }
+            }
+            Self::Trailers if line == b"\r\n" => Self::RequestLine,
+            Self::Trailers if line.ends_with(b"\r\n") => self,
+            _ => return None,
+        })
     }
+}
+
+fn number(text: &[u8], radix: u32) -> Option<usize> {
+    usize::from_str_radix(str::from_utf8(text.trim_ascii()).ok()?, radix).ok()
 }

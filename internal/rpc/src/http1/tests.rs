@@ -12,6 +12,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
+use super::target::Escaper;
 use super::{Begun, serve};
 use crate::DeadlineIo;
 use crate::{Budget, HttpBody, HttpHandler, Peer, ShortWay, Stream};
@@ -187,6 +188,52 @@ async fn targets_are_escaped_on_a_reused_connection_but_bodies_are_not() {
             client.say(get).await;
             assert_eq!(client.hear().await, "long /a?b=%22c%22 0;");
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn split_and_pipelined_targets_are_escaped_but_bodies_are_not() {
+    let get = "GET /a?b=\"c\" HTTP/1.1\r\n\r\n";
+    for (framing, end) in [
+        ("content-LENGTH:  025 \n\n", "\r\n"),
+        ("Transfer-Encoding: chunked\r\n\r\n19\r\n", "\r\n0\r\n\r\n"),
+        (
+            "Transfer-Encoding: chunked\r\n\r\n19;a=\"b\"\r\n",
+            "\r\n0\r\nA: b\r\n\r\n",
+        ),
+    ] {
+        let input = format!("{get}PUT /<a> HTTP/1.1\r\n{framing}{get}{end}{get}");
+        let mut client = Client::new();
+        for size in 1..=input.len() {
+            for part in input.as_bytes().chunks(size) {
+                client.line.write_all(part).await.unwrap();
+                sleep(Duration::from_millis(1)).await;
+            }
+            for answer in ["/a?b=%22c%22 0", "/%3Ca%3E 25", "/a?b=%22c%22 0"] {
+                assert_eq!(client.hear().await, format!("long {answer};"), "{size}");
+            }
+        }
+        client
+            .say(&format!("GET /{} HTTP/1.1\r\n\r\n", "<".repeat(20_000)))
+            .await;
+        assert_eq!(
+            client.hear().await,
+            format!("long /{} 0;", "%3C".repeat(20_000))
+        );
+    }
+}
+
+#[test]
+fn input_that_may_be_data_is_not_escaped() {
+    for head in [
+        "GET / HTTP/1.1\r\nUpgrade: websocket",
+        "CONNECT a:1 HTTP/1.1",
+        &format!("PUT / HTTP/1.1\r\nContent-Length: {:0200}", 19),
+        "PUT / HTTP/1.1\r\nTransfer-Encoding: chunked\r\nContent-Length: 0\r\n\r\nff",
+        "PUT / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\nffffffffffffffff",
+    ] {
+        let input = format!("{head}\r\n\r\nGET /< HTTP/1.1\r\n\r\n");
+        assert_eq!(Escaper::default().escape(input.as_bytes()), None, "{head}");
     }
 }
 
