@@ -1,6 +1,6 @@
-//! What the binary does beside running a member: `varve preflight`, `varve convert`, `varve gateway`, `varve grpc-proxy`.
+//! Subcommands: `varve preflight`, `varve convert`, `varve gateway` and `varve grpc-proxy`.
 //!
-//! A command is the first argument. Members are started without one, so that etcd's command lines stay as they are.
+//! The first argument selects the subcommand. Without one, the binary starts a member, so etcd command lines work unchanged.
 use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
@@ -17,7 +17,7 @@ use crate::config::Config;
 /// Exit status for a command line that cannot be read.
 const MISUSE: u8 = 2;
 
-/// Runs the command that `args` (without the program's name) ask for. `None`: they ask for a member.
+/// Runs the subcommand in `args`, which excludes the program name. Returns `None` if there is no subcommand.
 pub fn run(args: &[OsString]) -> Option<ExitCode> {
     let (name, args) = args.split_first()?;
     let command = match name.to_str()? {
@@ -30,7 +30,7 @@ pub fn run(args: &[OsString]) -> Option<ExitCode> {
     Some(command(args))
 }
 
-/// Every flag of a member and of the commands, for what is written about them: man pages, completions, the guide.
+/// Returns the full command-line definition, for generating man pages, shell completions and the flag reference.
 pub fn command_line() -> clap::Command {
     Config::command_line().subcommands([
         preflight::Args::command().name("preflight"),

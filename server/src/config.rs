@@ -1,4 +1,4 @@
-//! What a member is told to be: flags and environment, as etcd's, checked and typed.
+//! Parses and validates a member's etcd-compatible flags, environment variables and configuration file.
 //!
 //! Called once by `main` before anything is opened; everything else reads the resulting [`Config`].
 //!
@@ -6,9 +6,9 @@
 //! 1. Parsing is a function of its arguments and of the files they name: no process state, no clock.
 //!    The exceptions: an invalid `--initial-cluster` is accepted if the member already has a WAL, the directory of
 //!    `--audit-log` must exist, and the default of `--max-in-flight-bytes` follows the cgroup's memory limit.
-//! 2. Nothing accepted is ignored. A flag of etcd without an implementation is refused by name,
-//!    unless its value asks for what this version does anyway.
-//! 3. A parsed `Config` can be used as it is: defaults filled in, values checked together.
+//! 2. An unimplemented etcd flag is rejected with an error that names it,
+//!    unless its value matches Varve's behavior.
+//! 3. A parsed `Config` is validated and has all defaults applied.
 
 mod archive;
 mod argv;
@@ -69,76 +69,76 @@ pub use varve_telemetry::logging::{LogFormat, LogLevel, LogOutput, LogRotation};
 pub use varve_telemetry::spans::TracingConfig;
 pub use warning::Warning;
 
-/// The configuration of one member. Field names are the flags'.
+/// A member's configuration. Fields are named after their flags.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Config {
-    /// The etcd release this member declares to be. Where no flag says so this is the newest, until the data
-    /// directory or the cluster that is joined has been asked.
+    /// The etcd release to emulate. Without `--compat-version`, this is the newest release until startup detects
+    /// the version of the data directory or of the cluster being joined.
     pub compat: CompatVersion,
     /// What no flag gave and [`Self::stand_in_for`] may change.
     pub(crate) depends_on_compat: DependsOnCompat,
-    /// How often the leader looks whether a downgrade of the cluster is complete.
+    /// Interval between the leader's checks for a completed downgrade.
     pub downgrade_check: Option<Duration>,
-    /// Storage engine (`--backend`); `None`: the one that the data directory has.
+    /// Storage engine (`--backend`). `None` detects it from the data directory.
     pub engine: Option<EngineKind>,
     /// Human-readable name.
     pub name: String,
     /// Directory that holds `member/`.
     pub data_dir: PathBuf,
-    /// Directory of the log where it is not `data_dir/member/wal`.
+    /// WAL directory. `None` uses `data_dir/member/wal`.
     pub wal_dir: Option<PathBuf>,
     /// Applied entries between raft snapshots.
     pub snapshot_count: u64,
-    /// Log entries kept behind a snapshot.
+    /// Number of log entries retained after a snapshot, so that slow followers can catch up.
     pub snapshot_catchup_entries: u64,
-    /// One raft tick.
+    /// Interval between heartbeats, which is also the length of a Raft tick.
     pub heartbeat_interval: Duration,
-    /// Time without a leader until an election.
+    /// How long a follower waits for the leader before it starts an election.
     pub election_timeout: Duration,
-    /// Whether the first election needs no full timeout.
+    /// Whether to shorten the first election timeout after startup.
     pub initial_election_tick_advance: bool,
-    /// Peer listeners.
+    /// URLs to listen on for peer traffic.
     pub listen_peer_urls: Vec<Url>,
-    /// Certificates and rules for clients; `None` without a certificate.
+    /// TLS settings for client connections, or `None` if no certificate is configured.
     pub client_tls: Option<varve_tls::TlsFiles>,
-    /// Make a certificate for them if none is named.
+    /// Whether to generate a self-signed certificate for client connections if none is configured.
     pub auto_tls: bool,
-    /// Certificates and rules for connections between members; `None` without a certificate.
+    /// TLS settings for peer connections, or `None` if no certificate is configured.
     pub peer_tls: Option<varve_tls::TlsFiles>,
-    /// Make a certificate for them if none is named.
+    /// Whether to generate a self-signed certificate for peer connections if none is configured.
     pub peer_auto_tls: bool,
     /// TLS version and cipher suite limits, to be applied to generated certificates.
     pub(crate) tls_limits: varve_tls::TlsFiles,
-    /// Years that certificates made at start are valid.
+    /// Validity period of self-signed certificates, in years.
     pub self_signed_cert_validity: u32,
-    /// How long a read on a connection between members may wait.
+    /// Read timeout for peer connections.
     pub raft_read_timeout: Duration,
-    /// The same for a write.
+    /// Write timeout for peer connections.
     pub raft_write_timeout: Duration,
-    /// Client listeners.
+    /// URLs to listen on for client traffic.
     pub listen_client_urls: Vec<Url>,
-    /// Client listeners for HTTP alone; if there are any, the others are for gRPC alone.
+    /// URLs that serve only HTTP. If any are set, `listen_client_urls` serve only gRPC.
     pub listen_client_http_urls: Vec<Url>,
     /// Extra listeners for metrics and health; may be empty.
     pub listen_metrics_urls: Vec<Url>,
-    /// WAL files kept; 0 = all.
+    /// Maximum number of WAL files to retain; 0 means unlimited.
     pub max_wals: usize,
-    /// Snapshot files kept; 0 = all.
+    /// Maximum number of snapshot files to retain; 0 means unlimited.
     pub max_snapshots: usize,
-    /// Backend limit in bytes; `None` = unlimited.
+    /// Backend quota in bytes. `None` disables the quota.
     pub quota_backend_bytes: Option<i64>,
-    /// Shape of the btree engine's free list.
+    /// Freelist type of the btree engine.
     pub backend_freelist: FreelistKind,
-    /// Longest time until a backend commit.
+    /// Maximum time between backend commits.
     pub backend_batch_interval: Duration,
-    /// Operations until a backend commit.
+    /// Maximum number of operations in a backend batch.
     pub backend_batch_limit: usize,
-    /// Whether the database stays in memory.
+    /// Whether to lock the database in memory with `mlock`.
     pub memory_mlock: bool,
-    /// Unused bytes of the database from which on they are given back at start; `None` = never.
+    /// Minimum free space in the database, in bytes, that triggers defragmentation at startup. `None` disables it.
     pub bootstrap_defrag_bytes: Option<u64>,
-    /// Where everything that is applied is archived.
+    /// Archive settings for point-in-time recovery. `None` disables archiving.
     pub archive: Option<ArchiveConfig>,
     /// The age keys that encrypt the archive.
     pub archive_key_file: Option<PathBuf>,
@@ -153,21 +153,21 @@ pub struct Config {
     pub(crate) automation: Automation,
     /// Bytes per second that the scrub reads; 0 disables it.
     pub scrub_rate: u64,
-    /// Operations allowed in a transaction.
+    /// Maximum number of operations in a transaction.
     pub max_txn_ops: usize,
-    /// Largest proposal in bytes.
+    /// Maximum size of a proposal, in bytes.
     pub max_request_bytes: usize,
-    /// Memory for requests being read and answers not taken, over all connections of clients.
+    /// Memory limit for partially received requests and unsent responses, across all client connections.
     pub max_in_flight_bytes: usize,
     /// Admission control, limits, the audit log and NOSPACE recovery.
     pub(crate) limits: limits::LimitConfig,
-    /// Concurrent streams per connection.
+    /// Maximum number of concurrent streams per connection.
     pub max_concurrent_streams: u32,
-    /// Least time between two pings of a client.
+    /// Minimum interval allowed between a client's keepalive pings.
     pub grpc_keepalive_min_time: Duration,
-    /// Idle time until a server ping; `None` = never.
+    /// Idle time before the server sends a keepalive ping. `None` disables pings.
     pub grpc_keepalive_interval: Option<Duration>,
-    /// Wait for the answer to a ping; `None` = no limit.
+    /// Timeout for a keepalive ping. `None` disables the timeout.
     pub grpc_keepalive_timeout: Option<Duration>,
     /// `SO_REUSEPORT` on listeners.
     pub socket_reuse_port: bool,
@@ -177,71 +177,71 @@ pub struct Config {
     pub initial_advertise_peer_urls: Vec<Url>,
     /// Client URLs of this member, sorted.
     pub advertise_client_urls: Vec<Url>,
-    /// Members of a cluster to be created.
+    /// Initial membership for bootstrapping.
     pub initial_cluster: InitialCluster,
-    /// How the members find each other instead; `None` where `initial_cluster` says it.
+    /// Discovery method for bootstrapping. `None` uses `initial_cluster`.
     pub discovery: Option<Discovery>,
-    /// Whether and how this process is a proxy instead of a member.
+    /// Settings for running as a v2 proxy instead of a member.
     pub http_proxy: HttpProxyConfig,
     /// Whether the cluster is created (`--initial-cluster-state new`) or joined.
     pub initial_cluster_is_new: bool,
-    /// Mixed into ids.
+    /// Token used to derive the cluster and member IDs.
     pub initial_cluster_token: String,
-    /// Refuse membership changes that lose quorum.
+    /// Whether to reject membership changes that would cause quorum loss.
     pub strict_reconfig_check: bool,
-    /// Learners the cluster may have at once.
+    /// Maximum number of learners in the cluster.
     pub max_learners: usize,
-    /// Make a cluster of this member alone out of its data directory.
+    /// Whether to force a new single-member cluster from the existing data directory.
     pub force_new_cluster: bool,
-    /// How users are told apart.
+    /// Authentication settings.
     pub auth: AuthConfig,
     /// Which features are on.
     pub(crate) gates: Gates,
-    /// How the members' contents are compared.
+    /// Corruption check settings.
     pub corruption: CorruptionChecks,
-    /// Whether remaining times of leases are told to the members.
+    /// Lease checkpoint settings.
     pub lease_checkpoints: LeaseCheckpoints,
-    /// Where connections to other members come from; `None` leaves it to the system.
+    /// Source address for outgoing peer connections. With `None`, the operating system chooses it.
     pub member_local_address: Option<IpAddr>,
-    /// Raft pre-vote.
+    /// Whether to enable Raft pre-vote.
     pub pre_vote: bool,
-    /// Compaction without a request.
+    /// Automatic compaction policy.
     pub auto_compaction: AutoCompaction,
-    /// Least severe level logged.
+    /// Minimum log level.
     pub log_level: LogLevel,
-    /// Where log lines go; never empty.
+    /// Log destinations; never empty.
     pub log_outputs: Vec<LogOutput>,
-    /// How the file among them is rotated; `None` if it is not.
+    /// Log file rotation settings. `None` disables rotation.
     pub log_rotation: Option<LogRotation>,
-    /// Shape of log lines.
+    /// Log format.
     pub log_format: LogFormat,
-    /// How much `/metrics` shows.
+    /// Level of detail of `/metrics`.
     pub metrics: MetricsLevel,
-    /// Who is told of gRPC calls; `None` = nobody.
+    /// Distributed tracing settings for gRPC calls. `None` disables tracing.
     pub tracing: Option<TracingConfig>,
-    /// Unary requests that take longer are logged.
+    /// Threshold for logging slow unary requests.
     pub warning_unary_request_duration: Duration,
-    /// Applies that take longer are logged and counted.
+    /// Threshold for logging and counting slow applies.
     pub warning_apply_duration: Duration,
-    /// Interval of progress answers on idle watches.
+    /// Interval between progress notifications on idle watches.
     pub watch_progress_notify_interval: Duration,
-    /// Revisions per step of a compaction.
+    /// Maximum number of revisions in a compaction batch.
     pub compaction_batch_limit: usize,
     /// Minimum pause between compaction batches. With zero, compaction adapts to the write load.
     pub compaction_sleep_interval: Duration,
-    /// Origins browsers may come from.
+    /// Allowed CORS origins.
     pub cors: Access,
     /// Host names accepted in plain HTTP requests.
     pub host_whitelist: Access,
-    /// Serve the gRPC services as JSON, too.
+    /// Whether to enable the JSON gateway for the gRPC services.
     pub enable_grpc_gateway: bool,
-    /// Serve the v2 API. The release is one that has it then.
+    /// Whether to serve the v2 API. Requires `compat` to be 3.4 or 3.5.
     pub enable_v2: bool,
-    /// The console in the browser.
+    /// Access mode of the web console.
     pub console: ConsoleMode,
-    /// Give out profiles of the process.
+    /// Whether to enable the profiling endpoints.
     pub enable_pprof: bool,
-    /// Skip syncs: data is lost with the machine.
+    /// Whether to disable fsync. A power failure or operating system crash can then lose data.
     pub unsafe_no_fsync: bool,
 }
 
@@ -254,13 +254,13 @@ pub(crate) struct DependsOnCompat {
     pub(crate) enable_v2: bool,
 }
 
-/// A list of names, or everybody.
+/// An allowlist of origins or host names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Access {
-    /// `*` or an empty list.
+    /// Allows any name. Parsed from `*` or an empty list.
     Any,
-    /// Exactly these names.
+    /// Allows only these names.
     Only(Vec<String>),
 }
 
@@ -288,22 +288,22 @@ impl Access {
     }
 }
 
-/// What a command line asks for.
+/// The result of parsing a command line.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Parsed {
     /// Start a member.
     Run(Box<Run>),
-    /// Print this to standard output and end with status 0.
+    /// Print this text to standard output and exit with status 0.
     Print(String),
 }
 
-/// A member to start.
+/// The configuration and warnings for starting a member.
 #[derive(Debug)]
 pub struct Run {
-    /// The checked configuration.
+    /// The validated configuration.
     pub config: Config,
-    /// To be logged once logging is up.
+    /// Warnings to log after logging is initialized.
     pub warnings: Vec<Warning>,
 }
 
@@ -318,10 +318,10 @@ impl Config {
             .transpose()
     }
 
-    /// Reads arguments (without the program's name) and the environment, or the configuration file that they name.
+    /// Parses the arguments (without the program name) and environment, or the configuration file that they specify.
     ///
     /// # Errors
-    /// [`ConfigError`]; its `exit_code` is what `main` ends with.
+    /// Returns a [`ConfigError`] if the configuration is invalid. Its `exit_code` is the process's exit status.
     pub fn parse(args: &[String], environment: &Environment) -> Result<Parsed, ConfigError> {
         let mut typed = argv::typed(args);
         // What was typed is read first, and to its end or its first mistake, as Go does.
@@ -380,13 +380,13 @@ impl Config {
         }
     }
 
-    /// Raft ticks of the election timeout.
+    /// The election timeout in Raft ticks.
     pub fn election_ticks(&self) -> usize {
         let ticks = self.election_timeout.as_millis() / self.heartbeat_interval.as_millis().max(1);
         usize::try_from(ticks).unwrap_or(usize::MAX)
     }
 
-    /// How long a proposal or a read index may take: 5 s and two election timeouts.
+    /// The timeout for a proposal or read index request: 5 seconds plus twice the election timeout.
     pub fn request_timeout(&self) -> Duration {
         Duration::from_secs(5) + 2 * self.election_timeout
     }
@@ -396,7 +396,7 @@ impl Config {
         Some(self.max_concurrent_streams).filter(|limit| (1..u32::MAX).contains(limit))
     }
 
-    /// [`Self::quota_backend_bytes`] as a size.
+    /// [`Self::quota_backend_bytes`] as an unsigned value.
     pub fn quota_bytes(&self) -> Option<u64> {
         self.quota_backend_bytes
             .and_then(|bytes| u64::try_from(bytes).ok())

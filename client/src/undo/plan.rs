@@ -11,7 +11,7 @@ use crate::client::Client;
 
 const MAX_CACHED_LEASES: usize = 4096;
 
-/// What an undo may do. The default is a preview that restores missing keys only.
+/// Options for an undo. The default is a preview that restores missing keys only.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Options {
@@ -27,7 +27,7 @@ pub struct Options {
     pub foreign_leases: bool,
     /// Plans against this revision instead of the latest. A key that has changed since is never written.
     pub as_of: Option<i64>,
-    /// The most writes per transaction; 128 by default. It is lowered automatically if the server rejects it.
+    /// Maximum writes per transaction; 128 by default. The limit is lowered automatically if the server rejects it.
     pub max_txn_ops: Option<usize>,
     /// Writes Kubernetes objects last, one per revision, in an order that survives running controllers. If there is no
     /// such order, the undo fails before it writes one. Up to 128 MiB of them are held in memory.
@@ -47,7 +47,7 @@ impl std::fmt::Debug for Filter {
     }
 }
 
-/// What an undo does with one key.
+/// The action that an undo takes for one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Action {
@@ -57,11 +57,11 @@ pub enum Action {
     Overwrite,
     /// Deletes a key that did not exist in the old state.
     Delete,
-    /// Nothing: the key already has its old state.
+    /// Skips a key that already matches its old state.
     Unchanged,
-    /// Nothing: the key changed only after the incident.
+    /// Skips a key that changed only after the incident.
     Keep,
-    /// Nothing, although the key differs from its old state.
+    /// Skips a key because of a conflict.
     Conflict(Conflict),
 }
 
@@ -84,19 +84,19 @@ impl Action {
     }
 }
 
-/// Why a key is not restored.
+/// The reason that a key is not restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Conflict {
-    /// It has a newer value or lease.
+    /// The key has a newer value or lease.
     Modified,
-    /// It did not exist in the old state.
+    /// The key did not exist in the old state.
     Created,
-    /// It was deleted after the incident.
+    /// The key was deleted after the incident.
     Deleted,
-    /// Its lease has expired or was revoked.
+    /// The key's lease has expired or was revoked.
     LeaseExpired,
-    /// Another client changed it after it was planned.
+    /// Another client changed the key after the step was planned.
     ConcurrentWrite,
     /// A transaction with this key alone exceeds the request size limit.
     TooLarge,
@@ -122,11 +122,11 @@ impl Conflict {
 pub struct Step {
     /// The key.
     pub key: Bytes,
-    /// What is done with it.
+    /// The action for this key.
     pub action: Action,
-    /// Its old state, if it existed.
+    /// The key's old state, if it existed.
     pub old: Option<KeyValue>,
-    /// Its state before this step, if it exists.
+    /// The key's state before this step, if it exists.
     pub current: Option<KeyValue>,
     /// The lease that a restored key is attached to: the old one if it still exists, and otherwise 0.
     pub lease: i64,

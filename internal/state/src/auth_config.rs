@@ -2,37 +2,37 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// How users are told apart.
+/// Authentication settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuthConfig {
-    /// What a user gets for name and password (`--auth-token`).
+    /// The type of token issued at login (`--auth-token`).
     pub token: TokenKind,
     /// How long a simple token lives after its last use (`--auth-token-ttl`).
     pub simple_ttl: Duration,
-    /// How much work a password's hash is: 2 to this power rounds (`--bcrypt-cost`).
+    /// The bcrypt cost for password hashes (`--bcrypt-cost`).
     pub bcrypt_cost: u32,
 }
 
-/// The kinds of token.
+/// The type of authentication token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TokenKind {
-    /// Random letters that the members remember.
+    /// A random token that members keep in memory.
     Simple,
-    /// A signed JSON Web Token, which members check without remembering it.
+    /// A signed, stateless JSON Web Token.
     Jwt(JwtConfig),
-    /// None: users are told apart by their certificates alone.
+    /// No tokens: users authenticate only with client certificates.
     None,
 }
 
-/// The options behind `jwt,`.
+/// The options of `--auth-token=jwt,...`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JwtConfig {
-    /// Such as `RS256` (`sign-method`).
+    /// Signing algorithm, such as `RS256` (`sign-method`).
     pub sign_method: String,
-    /// PEM file that tokens are checked with (`pub-key`).
+    /// PEM file with the verification key (`pub-key`).
     pub public_key: Option<PathBuf>,
-    /// PEM file, or secret of an `HS` method, that tokens are signed with (`priv-key`).
+    /// File with the PEM signing key, or the secret for an `HS` algorithm (`priv-key`).
     pub private_key: Option<PathBuf>,
     /// How long a token is valid (`ttl`).
     pub ttl: Duration,

@@ -5,11 +5,11 @@
 
 use std::fmt;
 
-/// The release line whose behaviour, defaults and version strings this member shows.
+/// The etcd release whose behavior, defaults and version strings this member emulates.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum CompatVersion {
-    /// etcd 3.4, the last whose v2 API does all that it was made for.
+    /// etcd 3.4, the last release with the complete v2 API.
     V34,
     /// etcd 3.5.
     V35,
@@ -34,7 +34,7 @@ impl CompatVersion {
         }
     }
 
-    /// The cluster version such a member proposes when it leads a cluster of its own kind.
+    /// The cluster version when all members run this release.
     pub const fn cluster_version(self) -> &'static str {
         match self {
             Self::V34 => "3.4.0",
@@ -60,13 +60,13 @@ impl CompatVersion {
         }
     }
 
-    /// Whether answers carry what etcd 3.6 added (storage version, quota and downgrade in Status,
+    /// Whether responses include the fields added in etcd 3.6 (storage version, quota and downgrade in Status,
     /// `hash_revision`, the snapshot's version, `storage` in `/version`).
     pub const fn has_36_fields(self) -> bool {
         !matches!(self, Self::V34 | Self::V35)
     }
 
-    /// Whether members of this release take requests of the v2 API. One of 3.6 ends when it meets one in the log.
+    /// Whether this release supports the v2 API. etcd 3.6 exits if it applies a v2 request.
     pub const fn has_v2_api(self) -> bool {
         matches!(self, Self::V34 | Self::V35)
     }

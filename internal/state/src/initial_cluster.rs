@@ -8,14 +8,14 @@ use std::fmt;
 use varve_raftnode::membership::{Member, member_id};
 use varve_syntax::Url;
 
-/// Members by name, each with the texts of its checked and sorted peer URLs.
+/// Maps member names to their validated, sorted peer URLs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct InitialCluster {
     members: BTreeMap<String, Vec<String>>,
 }
 
 impl InitialCluster {
-    /// Reads the flag's text.
+    /// Parses the value of `--initial-cluster`.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut texts: BTreeMap<String, Vec<&str>> = BTreeMap::new();
         for entry in text.split(',').filter(|entry| !entry.is_empty()) {
@@ -34,7 +34,7 @@ impl InitialCluster {
         Ok(Self { members })
     }
 
-    /// The cluster of one member.
+    /// Creates a single-member cluster.
     pub fn single(name: &str, urls: &[Url]) -> Self {
         let urls = urls.iter().map(Url::to_string).collect();
         Self {
@@ -62,10 +62,10 @@ impl InitialCluster {
         self.members.is_empty()
     }
 
-    /// The members that a new cluster begins with; their ids follow from the URLs and the cluster's token.
+    /// Returns the initial members, with IDs derived from their URLs and the cluster token.
     ///
     /// # Errors
-    /// A sentence for the operator: two members have the same id.
+    /// Returns an error if two members have the same ID.
     pub fn members(&self, token: &str) -> Result<Vec<Member>, String> {
         let members: Vec<Member> = self
             .iter()
@@ -93,10 +93,10 @@ impl InitialCluster {
         all.windows(2).any(|pair| pair[0] == pair[1])
     }
 
-    /// What etcd verifies before a member joins: it is part of the cluster, and no URL is used twice.
+    /// Runs etcd's checks for joining a cluster: the member is listed, and no URL is used twice.
     ///
     /// # Errors
-    /// A sentence for the operator.
+    /// Returns a message that describes the failed check.
     pub fn verify_join(&self, name: &str) -> Result<(), String> {
         if !self.members.contains_key(name) {
             return Err(format!(
@@ -109,11 +109,11 @@ impl InitialCluster {
         Ok(())
     }
 
-    /// What etcd verifies before it creates a cluster: this member is part of it, under exactly the
+    /// Runs etcd's checks for bootstrapping a cluster: this member is listed with exactly the
     /// URLs it advertises, and no URL is used twice.
     ///
     /// # Errors
-    /// A sentence for the operator.
+    /// Returns a message that describes the failed check.
     pub fn verify(&self, name: &str, advertised: &[Url]) -> Result<(), String> {
         self.verify_join(name)?;
         let advertised: Vec<String> = advertised.iter().map(Url::to_string).collect();

@@ -10,16 +10,16 @@ const DEFAULT_KEEP: Duration = Duration::from_hours(7 * 24);
 /// The archive gets a file in half of this time.
 const MIN_LAG: Duration = Duration::from_millis(100);
 
-/// Where a member archives what it applies.
+/// Archive settings for point-in-time recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ArchiveConfig {
-    /// The directory, which exists, or the bucket: `file:///DIR`, `s3://BUCKET/PREFIX`, `gs://` or `az://`.
+    /// URL of an existing directory or a bucket: `file:///DIR`, `s3://BUCKET/PREFIX`, `gs://` or `az://`.
     pub url: String,
-    /// How far the archive may lie behind the member while its place answers.
+    /// Maximum archive lag while the destination is reachable.
     pub lag: Duration,
-    /// How far back every moment can be restored.
+    /// Retention period for point-in-time recovery.
     pub keep: Duration,
-    /// Bytes beyond which the oldest files are removed.
+    /// Size limit in bytes. The oldest files are deleted when it is exceeded.
     pub max_bytes: u64,
 }
 

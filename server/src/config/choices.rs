@@ -25,13 +25,13 @@ pub(crate) fn parse_engine(text: &str) -> Result<EngineKind, ConfigError> {
     }
 }
 
-/// In-memory shape of the btree engine's list of free pages.
+/// In-memory representation of the btree engine's freelist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FreelistKind {
-    /// Runs found by size.
+    /// Ranges of free pages, indexed by size.
     Map,
-    /// One sorted list.
+    /// A sorted array of free pages.
     Array,
 }
 
@@ -50,18 +50,18 @@ impl FreelistKind {
     }
 }
 
-/// Who gets the console in the browser, and what it can do.
+/// Access mode of the web console.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ConsoleMode {
-    /// Nobody.
+    /// The console is disabled.
     Off,
-    /// Whoever connects to a loopback address that is listened on; it only shows things.
+    /// Read-only access on loopback listeners.
     #[default]
     Loopback,
-    /// Every client; it only shows things.
+    /// Read-only access for all clients.
     Read,
-    /// Every client; it can change things, too.
+    /// Read and write access for all clients.
     Write,
 }
 
@@ -89,15 +89,15 @@ pub(super) fn cluster_is_new(text: &str) -> Result<bool, String> {
     }
 }
 
-/// Compaction without a request.
+/// Automatic compaction policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum AutoCompaction {
-    /// Never.
+    /// Automatic compaction is disabled.
     Off,
-    /// Keep the history of this time.
+    /// Retains history for this duration.
     Periodic(Duration),
-    /// Keep this many revisions.
+    /// Retains this many revisions.
     Revision(i64),
 }
 
@@ -201,7 +201,7 @@ pub(super) fn parse_log_format(text: &str) -> Result<LogFormat, ConfigError> {
     }
 }
 
-/// How much `/metrics` shows.
+/// Level of detail of `/metrics`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MetricsLevel {

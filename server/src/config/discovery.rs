@@ -98,31 +98,31 @@ impl DiscoveryFlags {
     }
 }
 
-/// A way to find the other members.
+/// A method of discovering the initial cluster members.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Discovery {
-    /// A directory at a v2 discovery service.
+    /// Uses a v2 discovery service.
     Url {
-        /// Its URL, which is also the cluster's token.
+        /// The discovery URL, which is also the cluster token.
         url: String,
-        /// HTTP proxy on the way to it.
+        /// HTTP proxy for discovery requests.
         proxy: Option<String>,
-        /// Whether a member that finds the cluster full serves the v2 API for it.
+        /// Whether to run as a v2 proxy if the cluster is full.
         falls_back_to_proxy: bool,
     },
-    /// Keys at another cluster.
+    /// Uses another cluster as a v3 discovery service.
     Endpoints {
-        /// How to reach it.
+        /// Client settings for the discovery service.
         client: Box<ClientConfig>,
-        /// Name of the new cluster there.
+        /// Token that identifies the new cluster.
         token: String,
     },
-    /// SRV records.
+    /// Uses DNS SRV records.
     Srv {
-        /// Where they are.
+        /// The domain to query.
         domain: String,
-        /// Suffix of the service's name; may be empty.
+        /// Service name suffix; may be empty.
         service: String,
     },
 }

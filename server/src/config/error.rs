@@ -2,20 +2,20 @@
 
 use thiserror::Error;
 
-/// A refused configuration. The text is for the person who typed it.
+/// A configuration error, with a message for the operator.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ConfigError {
-    /// The command line cannot be read at all: unknown flag, missing or malformed value.
+    /// A syntax error: an unknown flag, or a missing or malformed value.
     #[error("{0}")]
     Usage(String),
-    /// Every flag could be read, but the values cannot be used (together).
+    /// A value, or a combination of values, is invalid.
     #[error("{0}")]
     Invalid(String),
-    /// A flag of etcd that this version does not honour. It is refused rather than ignored.
+    /// An etcd flag that this version does not support.
     #[error("--{flag} is not supported yet by this version of varve")]
     NotSupportedYet {
-        /// Name without the dashes.
+        /// The flag name, without leading dashes.
         flag: String,
     },
     /// A flag was given although its environment variable is present, which etcd treats as fatal.
@@ -32,7 +32,7 @@ pub enum ConfigError {
 }
 
 impl ConfigError {
-    /// The exit status etcd ends with: 2 where the flags cannot be read, 1 otherwise.
+    /// The exit status, as in etcd: 2 for a usage error and 1 otherwise.
     pub const fn exit_code(&self) -> u8 {
         match self {
             Self::Usage(_) | Self::NotSupportedYet { .. } => 2,

@@ -13,25 +13,25 @@ use super::flags::Flags;
 use super::gates::{Gate, Gates, name, named};
 use super::warning::Warning;
 
-/// How the members' contents are compared.
+/// Corruption checks, which compare hashes between members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CorruptionChecks {
-    /// With the peers, before this member serves.
+    /// Whether to compare hashes with peers before serving clients.
     pub initial: bool,
-    /// By the leader, this often.
+    /// Interval between the leader's periodic checks. `None` disables them.
     pub periodic: Option<Duration>,
-    /// By the leader, this often, on the hashes that compactions leave.
+    /// Interval between the leader's checks of compaction hashes. `None` disables them.
     pub compact_hash: Option<Duration>,
 }
 
-/// Whether the leader tells the members how long leases have left.
+/// Settings for lease checkpoints, which replicate the remaining TTL of each lease.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LeaseCheckpoints {
-    /// It does.
+    /// Whether the leader sends checkpoints.
     pub enabled: bool,
-    /// What it told survives a restart.
+    /// Whether checkpoints are persisted across restarts.
     pub persist: bool,
 }
 

@@ -27,16 +27,16 @@ pub(crate) struct HttpProxyFlags {
     pub proxy_read_timeout: Option<u64>,
 }
 
-/// Whether this process is a member.
+/// The v2 proxy mode.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ProxyMode {
-    /// It is.
+    /// Runs as a member.
     #[default]
     Off,
-    /// It passes requests on.
+    /// Forwards all requests.
     On,
-    /// It passes on those that change nothing.
+    /// Forwards only GET requests.
     Readonly,
 }
 
@@ -51,20 +51,20 @@ impl ProxyMode {
     }
 }
 
-/// How requests are passed on.
+/// Settings of the v2 proxy.
 #[derive(Clone, Copy, Debug)]
 pub struct HttpProxyConfig {
-    /// Whether they are.
+    /// The proxy mode.
     pub mode: ProxyMode,
-    /// How long a member that failed is left out.
+    /// Delay before a failed endpoint is retried.
     pub failure_wait: Duration,
-    /// Time between two looks at who the members are.
+    /// Interval between member list refreshes.
     pub refresh_interval: Duration,
-    /// How long a connection may take.
+    /// Dial timeout, if any.
     pub dial_timeout: Option<Duration>,
-    /// How long a write may wait.
+    /// Write timeout, if any.
     pub write_timeout: Option<Duration>,
-    /// How long a read may wait.
+    /// Read timeout, if any.
     pub read_timeout: Option<Duration>,
 }
 

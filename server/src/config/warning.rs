@@ -2,18 +2,18 @@
 
 use std::fmt;
 
-/// Something the operator should know that is no reason not to start.
+/// A configuration warning that does not prevent startup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Warning {
     /// A flag or its variable is accepted and has no effect, as in etcd.
     Ignored(String),
-    /// A configuration file switches on, as etcd's sample does, what only older releases have than the one that this
-    /// member declares to be.
+    /// A setting is ignored because it requires an older `--compat-version`.
+    /// etcd's sample configuration file contains such a setting.
     Missing(String),
-    /// A variable starts with `ETCD_` and names no flag.
+    /// An `ETCD_` environment variable does not match any flag.
     UnknownVariable(String),
-    /// A flag or feature concerns etcd's own program or runtime; nothing here corresponds to it.
+    /// A flag or feature is specific to etcd's implementation or runtime, and has no equivalent in Varve.
     NoObject(String),
     /// A flag was given under its experimental name.
     OldName {
@@ -22,16 +22,16 @@ pub enum Warning {
         /// The name to use.
         current: String,
     },
-    /// A value is legal and unwise.
+    /// A value is valid but not recommended.
     Unwise(String),
     /// A configuration file was read.
     FromFile {
-        /// Where it lies.
+        /// The file's path.
         path: String,
-        /// Flags and variables that have no effect beside it.
+        /// Flags and environment variables that are ignored because the file takes precedence.
         ignored: Vec<String>,
     },
-    /// A key of the configuration file that nothing reads.
+    /// An unrecognized key in the configuration file.
     UnknownKey(String),
 }
 

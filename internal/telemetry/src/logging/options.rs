@@ -1,23 +1,23 @@
 //! The level, format and destinations of the log.
 use std::path::PathBuf;
 
-/// The least severe level that is logged.
+/// The minimum log level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum LogLevel {
-    /// Everything.
+    /// Debugging details.
     Debug,
-    /// What an operator wants to see.
+    /// Normal operational events.
     Info,
-    /// What may need attention.
+    /// Warnings.
     Warn,
-    /// What failed.
+    /// Errors.
     Error,
-    /// Only what ends the process (etcd's `panic` and `fatal`).
+    /// Fatal errors (etcd's `panic` and `fatal`).
     Fatal,
 }
 
-/// Where log lines go.
+/// A log destination.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LogOutput {
@@ -25,18 +25,18 @@ pub enum LogOutput {
     Stderr,
     /// Standard output.
     Stdout,
-    /// The journal of systemd, by its own protocol.
+    /// The systemd journal, using its native protocol.
     Journal,
-    /// A file, appended to.
+    /// A file opened in append mode.
     File(PathBuf),
 }
 
-/// Shape of a log line.
+/// The log format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LogFormat {
     /// One JSON object per line.
     Json,
-    /// Tab-separated columns for people.
+    /// Human-readable, tab-separated columns.
     Console,
 }

@@ -6,17 +6,17 @@ use serde_json::Value;
 const DEFAULT_MEBIBYTES: u64 = 100;
 const MEBIBYTE: u64 = 1 << 20;
 
-/// How a log file is rotated. Names and meaning of the keys are those of the library that etcd uses, lumberjack.
+/// Log rotation settings. The JSON keys match those of lumberjack, the library that etcd uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LogRotation {
-    /// A file that would grow beyond this gives way (`maxsize`, in MiB).
+    /// Maximum file size in bytes before rotation (`maxsize`, which is in MiB).
     pub max_bytes: u64,
-    /// Old files are removed after so many days; 0 = never (`maxage`).
+    /// Number of days to retain rotated files; 0 means unlimited (`maxage`).
     pub max_age_days: u32,
-    /// Old files kept; 0 = all (`maxbackups`).
+    /// Number of rotated files to retain; 0 means unlimited (`maxbackups`).
     pub max_backups: usize,
-    /// Old files are named by the machine's time instead of UTC (`localtime`).
+    /// Whether rotated file names use local time instead of UTC (`localtime`).
     pub local_time: bool,
     /// Old files are compressed with gzip (`compress`).
     pub compress: bool,
@@ -35,7 +35,7 @@ impl Default for LogRotation {
 }
 
 impl LogRotation {
-    /// Reads the flag's JSON object. As in etcd, keys may be in any case, and those that nobody knows are passed over.
+    /// Parses the flag's JSON object. As in etcd, keys are case-insensitive and unknown keys are ignored.
     pub fn parse(text: &str) -> Result<Self, String> {
         let Value::Object(keys) = serde_json::from_str(text).map_err(|e| e.to_string())? else {
             return Err("expected an object".to_owned());

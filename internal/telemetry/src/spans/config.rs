@@ -1,19 +1,19 @@
 //! The settings of distributed tracing.
 
-/// Sampling rates are for so many calls.
+/// The denominator of sampling rates.
 pub const RATE_BASE: u32 = 1_000_000;
 
-/// Where spans go, and what they say of this member.
+/// Distributed tracing settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TracingConfig {
-    /// `host:port` that takes OTLP over gRPC, without TLS.
+    /// The collector's `host:port`, for OTLP over gRPC without TLS.
     pub address: String,
     /// The attribute `service.name`.
     pub service_name: String,
     /// The attribute `service.instance.id`, if there is one.
     pub instance_id: Option<String>,
-    /// Of a million calls without a traced client, how many are told of.
+    /// Samples per million calls, for calls that the client does not trace.
     pub sampling_rate: u32,
 }
 
