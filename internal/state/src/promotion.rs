@@ -250,7 +250,8 @@ fn plan(
         .unwrap_or_else(|| old.peer_urls.join(","));
     if name.is_empty() || urls.is_empty() {
         return Err(StartError::Other(
-            "the member has no name or no peer URL; pass --name and --initial-advertise-peer-urls"
+            "the member has no name or no peer URL: it never served, or was removed and lacks all later writes; to \
+             promote it anyway, pass --name and --initial-advertise-peer-urls"
                 .to_owned(),
         ));
     }
