@@ -115,6 +115,8 @@ fn a_leader_whose_disk_stands_still_hands_over() {
     for seed in 0..40 {
         let mut plan = Plan::draw(seed);
         plan.end = 100 * TICK;
+        // A priority transfer would count as an election too.
+        plan.settings.priorities = None;
         plan.settings.weather.loss = 0;
         plan.settings.weather.stray = 0;
         let elections = |plan: &Plan| {
