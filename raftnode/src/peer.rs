@@ -16,9 +16,10 @@
 //! 2. Sending never waits: every queue is bounded, and what does not fit is dropped and reported as
 //!    unreachable.
 //! 3. Every snapshot that was handed over is reported once, sent or not.
+//! 4. A message is delivered at most once: Raft does not deduplicate forwarded proposals.
 //!
 //! # Failure model
-//! A link that carries nothing for the read timeout (5 s) is cut and dialled again, ten times a second at
+//! A link that carries nothing for the read timeout (5 s) is dialled again, ten times a second at
 //! most, through the member's URLs in turn. Each failure makes the peer inactive; the next success on any
 //! link makes it active again.
 //!

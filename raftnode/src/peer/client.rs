@@ -142,13 +142,13 @@ impl PeerClient {
         link.exchange(request).await
     }
 
-    /// Connects, for streams: reads and writes are limited.
+    /// Connects, for a stream. The caller enforces the read timeout.
     pub(crate) async fn open_stream(
         &self,
         url: &PeerUrl,
     ) -> Result<(SendRequest<PeerBody>, Driver), PeerError> {
         let io = self.dial(url).await?;
-        let io = DeadlineIo::new(io, Some(self.timings.read), Some(self.timings.write));
+        let io = DeadlineIo::new(io, None, Some(self.timings.write));
         handshake(url, io).await
     }
 
@@ -221,7 +221,7 @@ pub(crate) fn failed(url: &PeerUrl, source: hyper::Error) -> PeerError {
     }
 }
 
-fn timed_out(url: &PeerUrl, timeout: Duration) -> PeerError {
+pub(crate) fn timed_out(url: &PeerUrl, timeout: Duration) -> PeerError {
     PeerError::Timeout {
         url: url.to_string(),
         seconds: timeout.as_secs(),

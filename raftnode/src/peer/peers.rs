@@ -409,16 +409,19 @@ impl Peers {
     fn start_peer(&self, link: Arc<Link>) -> Peer {
         let inner = &self.inner;
         let (pipeline, mut tasks) = self.start_pipeline(&link);
-        for kind in [StreamKind::Append, StreamKind::Message] {
+        let [append, message] = [StreamKind::Append, StreamKind::Message].map(|kind| {
+            let writer = Arc::new(StreamWriter::new(kind, Arc::clone(&link)));
             let reader = StreamReader {
                 kind,
+                opposite: Arc::clone(&writer),
                 link: Arc::clone(&link),
                 client: inner.client.clone(),
                 identity: Arc::clone(&inner.identity),
             };
-            let task = inner.runtime.spawn(reader.run());
+            let task = inner.runtime.spawn(Arc::new(reader).run());
             tasks.0.push(task.abort_handle());
-        }
+            writer
+        });
         for name in PROBERS {
             let prober = Prober {
                 name,
@@ -428,10 +431,9 @@ impl Peers {
             let task = inner.runtime.spawn(prober.run());
             tasks.0.push(task.abort_handle());
         }
-        let writer = |kind| Arc::new(StreamWriter::new(kind, Arc::clone(&link)));
         Peer {
-            append: writer(StreamKind::Append),
-            message: writer(StreamKind::Message),
+            append,
+            message,
             link,
             pipeline,
             tasks,

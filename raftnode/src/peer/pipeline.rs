@@ -113,19 +113,12 @@ impl Poster {
         posted
     }
 
-    /// Over the connection that is there, or a new one; over a new one also when the old one turns out
-    /// to have been closed: the peer may do so at any moment.
+    /// Sends the request once. A failed request may have arrived, and a repeated proposal would be applied twice.
     async fn exchange(&mut self, url: &PeerUrl, body: Bytes) -> Result<Response<Bytes>, PeerError> {
-        let timings = self.client.timings();
-        let kept = self.connection.take();
-        if let Some(mut connection) = kept.filter(|c| c.is_fresh(url, timings)) {
-            let request = self.identity.post(PATH, CONTENT_TYPE, full(body.clone()));
-            if let Ok(answer) = connection.exchange(request).await {
-                self.connection = Some(connection);
-                return Ok(answer);
-            }
-        }
-        let mut connection = self.client.open(url).await?;
+        let mut connection = match self.connection.take() {
+            Some(kept) if kept.is_fresh(url, self.client.timings()) => kept,
+            _ => self.client.open(url).await?,
+        };
         let request = self.identity.post(PATH, CONTENT_TYPE, full(body));
         let answer = connection.exchange(request).await?;
         self.connection = Some(connection);

@@ -9,6 +9,7 @@ mod answers;
 mod etcd;
 mod links;
 mod member;
+mod partitions;
 mod proxy;
 mod recorded;
 mod snapshots;

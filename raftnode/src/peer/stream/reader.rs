@@ -8,13 +8,15 @@ use bytes::Bytes;
 use http::{Response, StatusCode};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
-use tokio::time::Instant;
+use hyper::client::conn::http1::SendRequest;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
 use varve_proto::raftpb::{Message, MessageType};
 
-use super::StreamKind;
+use super::{StreamKind, StreamWriter};
 use crate::peer::Hex;
-use crate::peer::body::empty;
-use crate::peer::client::{Driver, PeerClient, address, failed, read_answer};
+use crate::peer::body::{PeerBody, empty};
+use crate::peer::client::{Driver, PeerClient, address, failed, read_answer, timed_out};
 use crate::peer::codec::{AppendDecoder, Frame, MessageDecoder};
 use crate::peer::error::PeerError;
 use crate::peer::headers::{
@@ -38,6 +40,8 @@ fn is_refused(error: &PeerError) -> bool {
 /// Keeps one stream from a member open, for ever. Its task is aborted when the member goes.
 pub(crate) struct StreamReader {
     pub(crate) kind: StreamKind,
+    /// The stream of the same kind in the other direction.
+    pub(crate) opposite: Arc<StreamWriter>,
     pub(crate) link: Arc<Link>,
     pub(crate) client: PeerClient,
     pub(crate) identity: Arc<Identity>,
@@ -48,6 +52,7 @@ struct Open {
     url: PeerUrl,
     body: Incoming,
     drive: Drive,
+    decoder: Decoder,
 }
 
 enum Decoder {
@@ -73,7 +78,8 @@ impl Decoder {
 
 impl StreamReader {
     /// Runs until it is aborted.
-    pub(crate) async fn run(self) {
+    pub(crate) async fn run(self: Arc<Self>) {
+        let mut draining = JoinSet::new();
         // Set from the loss of a stream until the peer is reached again or reported as down.
         let mut lost_at: Option<Instant> = None;
         loop {
@@ -88,7 +94,12 @@ impl StreamReader {
                         remote_peer_id = %Hex(self.link.id),
                         "established TCP streaming connection with remote peer"
                     );
-                    self.read(open).await;
+                    if let Some(silent) = self.read(open).await {
+                        // The peer has probably given up on our stream too. Until it redials, messages are posted.
+                        self.opposite.close();
+                        draining.shutdown().await;
+                        draining.spawn(Arc::clone(&self).drain(silent));
+                    }
                     // Both streams report, because a late message on the other one would cancel the failover.
                     lost_at = Some(Instant::now());
                 }
@@ -124,10 +135,21 @@ impl StreamReader {
     }
 
     async fn open(&self, url: &PeerUrl) -> Result<Open, PeerError> {
+        let (sender, driver) = self.client.open_stream(url).await?;
+        let limit = self.link.timings.read;
+        let opened = timeout(limit, self.request(url, sender, driver)).await;
+        opened.map_err(|_| timed_out(url, limit))?
+    }
+
+    async fn request(
+        &self,
+        url: &PeerUrl,
+        mut sender: SendRequest<PeerBody>,
+        driver: Driver,
+    ) -> Result<Open, PeerError> {
         let path = format!("{}/{}", self.kind.endpoint(), Hex(self.link.local_id));
         let mut request = self.identity.get(&path, self.link.id, empty());
         address(url, &mut request);
-        let (mut sender, driver) = self.client.open_stream(url).await?;
         let mut drive = Drive::new(driver);
         let response = drive
             .beside(sender.send_request(request))
@@ -139,6 +161,12 @@ impl StreamReader {
                 url: url.clone(),
                 body: response.into_body(),
                 drive,
+                decoder: match self.kind {
+                    StreamKind::Append => {
+                        Decoder::Append(AppendDecoder::new(self.link.local_id, self.link.id))
+                    }
+                    StreamKind::Message => Decoder::Message(MessageDecoder::default()),
+                },
             });
         }
         let answer = drive.beside(read_answer(url, response)).await?;
@@ -188,8 +216,8 @@ impl StreamReader {
         }
     }
 
-    /// Hands over what comes until the stream ends.
-    async fn read(&self, mut open: Open) {
+    /// Delivers messages until the stream fails. Returns it if it only timed out.
+    async fn read(&self, mut open: Open) -> Option<Open> {
         let error = match self.decode(&mut open).await {
             Ok(never) => match never {},
             Err(error) => error,
@@ -206,17 +234,29 @@ impl StreamReader {
             let what = format_args!("read {}", self.kind);
             self.link.status.deactivate(what, &error);
         }
+        matches!(error, PeerError::Timeout { .. }).then_some(open)
+    }
+
+    /// Gives a silent stream another read timeout while it is being replaced. Closing it would discard the proposals that
+    /// TCP still holds, although their clients are waiting.
+    async fn drain(self: Arc<Self>, mut open: Open) {
+        let Err(error) = self.decode(&mut open).await;
+        tracing::debug!(%error, "closed a replaced stream");
     }
 
     async fn decode(&self, open: &mut Open) -> Result<std::convert::Infallible, PeerError> {
-        let mut decoder = match self.kind {
-            StreamKind::Append => {
-                Decoder::Append(AppendDecoder::new(self.link.local_id, self.link.id))
-            }
-            StreamKind::Message => Decoder::Message(MessageDecoder::default()),
-        };
+        let (limit, decoder) = (self.link.timings.read, &mut open.decoder);
+        let mut silence = pin!(sleep(limit));
         loop {
-            let frame = open.drive.beside(open.body.frame()).await;
+            let frame = tokio::select! {
+                biased;
+                frame = open.drive.beside(open.body.frame()) => frame,
+                // After this process was paused, the connection needs another poll to deliver what has arrived.
+                () = async { silence.as_mut().await; tokio::task::yield_now().await; } => return Err(timed_out(&open.url, limit)),
+            };
+            if let Some(deadline) = Instant::now().checked_add(limit) {
+                silence.as_mut().reset(deadline);
+            }
             let piece = match frame {
                 None => return Err(PeerError::Ended),
                 Some(Ok(frame)) => frame.into_data().unwrap_or_default(),

@@ -42,6 +42,8 @@ pub(crate) struct Faults {
     pub(crate) cut_to_target: bool,
     /// Nothing comes from the target.
     pub(crate) cut_from_target: bool,
+    /// A cut also hides that a connection was closed.
+    pub(crate) cuts_close: bool,
     /// Connections are refused: closed as soon as they are made.
     pub(crate) refuse: bool,
 }
@@ -100,6 +102,7 @@ struct State {
     conversations: Vec<Conversation>,
     open: Vec<Arc<TcpStream>>,
     accepted: usize,
+    message_streams: usize,
 }
 
 impl Proxy {
@@ -163,6 +166,11 @@ impl Proxy {
     /// Connections made so far.
     pub(crate) fn accepted(&self) -> usize {
         self.shared.lock().accepted
+    }
+
+    /// Requests for a message stream so far, including blocked ones.
+    pub(crate) fn message_streams(&self) -> usize {
+        self.shared.lock().message_streams
     }
 
     /// Keeps what passes from now on; call it before there are connections.
@@ -257,6 +265,7 @@ fn connect(near: &Arc<TcpStream>, number: usize, shared: &Arc<Shared>) {
         return;
     };
     head.truncate(len);
+    shared.lock().message_streams += usize::from(head.starts_with(b"GET /raft/stream/message/"));
     let from = sender(&head);
     for direction in [Direction::ToTarget, Direction::FromTarget] {
         if shared.pass(direction, from).is_none() {
@@ -360,6 +369,9 @@ fn write(mut to: &TcpStream, way: Way, pieces: &Receiver<Piece>, shared: &Shared
         if shared.pass(way.direction, way.from).is_none() || to.write_all(&piece.bytes).is_err() {
             break;
         }
+    }
+    if shared.lock().of(way.from).cuts_close {
+        shared.pass(way.direction, way.from);
     }
     // The other end hung up, or this one did not take it.
     drop(to.shutdown(Shutdown::Both));
