@@ -63,6 +63,9 @@ class Manifests(Release):
     def deploy(self, **values: object) -> None:
         self.helm("upgrade", "--install", "--no-hooks", **values)
 
+    def roll_back(self, revision: int) -> None:
+        run(os.environ["VARVE_HELM"], "rollback", "db", str(revision), f"--namespace={self.namespace}")
+
     def rejects(self, cause: str, **values: object) -> None:
         with self.assertRaisesRegex(CommandError, cause) as caught:
             self.deploy(**values)
@@ -114,6 +117,29 @@ class Manifests(Release):
         self.rejects("image.repository", image={})
         self.rejects("issuerRef.name", tls={"source": "cert-manager"})
         self.rejects("clusterToken", restore=["restore"])
+        for section, key in [("auth", "enabled"), ("tls", "clientCertAuth"), ("tls", "days"), ("archive", "url")]:
+            self.rejects(key, **{section: {key: None}})
+
+    def test_a_large_retention_stays_an_integer(self) -> None:
+        rendered = self.helm("template", "--kube-version=1.34.0", autoCompactionRetention=1_000_000)
+        self.assertIn('--auto-compaction-retention=1000000"', rendered)
+
+    def test_a_lost_ca_is_replaced_only_on_request(self) -> None:
+        self.deploy()
+        self.kubectl("delete", "secret/db-ca")
+        self.rejects("Restore the Secret db-ca, or delete db-member-tls")
+        self.kubectl("delete", "secret/db-member-tls")
+        self.deploy()
+
+    def test_a_changed_password_survives_every_helm_command(self) -> None:
+        # A restore runs no auth Job, which could not finish here.
+        self.values |= {"restore": ["restore"], "clusterToken": "2"}
+        self.helm("install")
+        self.kubectl("patch", "secret/db-root-password", '--patch={"stringData":{"password":"new"}}')
+        self.helm("upgrade")
+        self.roll_back(1)
+        self.helm("uninstall")
+        self.assertEqual(self.secret("db-root-password"), {"password": "new"})
 
     def test_membership_is_fixed(self) -> None:
         self.deploy()
@@ -143,6 +169,8 @@ class Manifests(Release):
         self.values |= {"members": 1, "clusterToken": "2"}
         self.deploy(restore=["restore"])
         self.kubectl("patch", "job/db-restore-0", "--subresource=status", '--patch={"status":{"succeeded":1}}')
+        self.deploy()
+        self.roll_back(1)
         for _ in range(2):
             self.deploy()
             self.helm("uninstall")
@@ -166,12 +194,12 @@ class Manifests(Release):
             self.assertIn("Do not `helm rollback`", notes)
             states[revision] = self.secret("db-ca")
         for revision in (1, 3):
-            run(os.environ["VARVE_HELM"], "rollback", "db", str(revision), f"--namespace={self.namespace}")
+            self.roll_back(revision)
             self.assertEqual(self.secret("db-ca"), states[revision])
 
-    def test_ca_and_password_survive_an_upgrade_and_a_reinstall(self) -> None:
+    def test_the_ca_survives_an_upgrade_and_a_reinstall(self) -> None:
         self.deploy()
-        ca, password, member = map(self.secret, ["db-ca", "db-root-password", "db-member-tls"])
+        ca, member = map(self.secret, ["db-ca", "db-member-tls"])
         self.rejects("CA rotation", tls={"cas": ["next", "initial"]})
         self.deploy(tls={"cas": ["initial", "next"]})
         self.rejects("CA rotation", tls={"cas": ["next"]})
@@ -179,7 +207,6 @@ class Manifests(Release):
         self.helm("uninstall")
         self.deploy()
         self.assertEqual(self.secret("db-member-tls")["ca.crt"], ca["initial.crt"])
-        self.assertEqual(self.secret("db-root-password"), password)
 
 
 class Lifecycle(Release):

@@ -1,14 +1,14 @@
-{{- if and .Values.auth.enabled (not .Values.auth.existingSecret) }}
-{{- $old := lookup "v1" "Secret" .Release.Namespace (include "varve.passwordSecret" .) }}
+{{- $exists := lookup "v1" "Secret" .Release.Namespace (print .Release.Name "-root-password") }}
+{{- if and .Values.auth.enabled (not .Values.auth.existingSecret) (not $exists) }}
 apiVersion: v1
 kind: Secret
 metadata:
   {{- include "varve.metadata" (list . "-root-password") | nindent 2 }}
   annotations:
-    # The volumes outlive the release, and their data needs this password.
-    helm.sh/resource-policy: keep
+    # The password belongs to the data. As a hook, it is neither rolled back nor uninstalled.
+    helm.sh/hook: pre-install,pre-upgrade
 data:
-  password: {{ dig "data" "password" (randAlphaNum 32 | b64enc) $old | quote }}
+  password: {{ randAlphaNum 32 | b64enc | quote }}
 {{- end }}
 {{- if and .Values.auth.enabled (not .Values.restore) }}
 ---

@@ -18,11 +18,6 @@
 {{- end }}
 {{- $claims = append $claims . }}
 {{- end }}
-{{- with lookup "batch/v1" "Job" $.Release.Namespace (printf "%s-restore-%d" $.Release.Name $index) }}
-{{- if not (or $.Values.restore (dig "status" "succeeded" 0 .)) }}
-{{- fail (printf "cannot start the members: the job %s has not succeeded. %s" .metadata.name $procedure) }}
-{{- end }}
-{{- end }}
 {{- end }}
 
 {{- range $claims }}

@@ -33,7 +33,9 @@ spec:
             - --listen-client-urls={{ $scheme }}://0.0.0.0:2379
             - --listen-peer-urls={{ $scheme }}://0.0.0.0:2380
             - --listen-metrics-urls=http://0.0.0.0:2381
-            - --auto-compaction-retention={{ .Values.autoCompactionRetention }}
+            {{- /* Helm reads numbers as floats, and would print 1e+06. */}}
+            {{- $retention := .Values.autoCompactionRetention }}
+            - {{ kindIs "string" $retention | ternary $retention (int64 $retention) | print "--auto-compaction-retention=" | quote }}
             {{- if gt (int .Values.members) 1 }}
             - --auto-rejoin
             {{- end }}

@@ -23,6 +23,11 @@
 {{- $bundle = print $bundle (get $data $crt | b64dec) }}
 {{- end }}
 {{- $ca := buildCustomCert (get $data (print $signer ".crt")) (get $data (print $signer ".key")) }}
+{{- with lookup "v1" "Secret" .Release.Namespace (print .Release.Name "-member-tls") }}
+{{- if not (dig "data" "ca.crt" "" . | b64dec | contains (trim $ca.Cert)) }}
+{{- fail (printf "the Secret %s does not trust the CA %q, so a new certificate would lock out all clients. Restore the Secret %s-ca, or delete %[1]s to replace the CA." .metadata.name $signer $.Release.Name) }}
+{{- end }}
+{{- end }}
 apiVersion: v1
 kind: Secret
 metadata:
