@@ -68,6 +68,11 @@ fn create(dir: &Directory<'_>, args: &Create, console: &mut Console<'_>) -> Resu
             return Err(bad_arguments(format!("the name {name} is given twice")));
         }
         if let Some(path) = dir.existing(name) {
+            ensure!(
+                path == dir.certificate(name),
+                "{} already exists without a certificate; delete it to issue one",
+                path.display()
+            );
             bail!(
                 "{} already exists; use `certs renew`, or delete the certificate and its key to reissue them",
                 path.display()
@@ -102,8 +107,17 @@ fn renew(dir: &Directory<'_>, args: &Renew, console: &mut Console<'_>) -> Result
     let mut ca = dir.ca()?;
     if args.names.iter().any(|name| name == CA) {
         ca.expiry = in_days(args.ca_days.unwrap_or(ca.days));
+    } else if args.ca_days.is_some() {
+        return Err(bad_arguments(
+            "--ca-days needs the name ca, as in `certs renew DIR ca`",
+        ));
     }
     let renews_all = args.names.is_empty();
+    if args.days.is_some() && !renews_all && args.names.iter().all(|name| name == CA) {
+        return Err(bad_arguments(
+            "--days does not apply to the CA; use --ca-days",
+        ));
+    }
     let names = if renews_all {
         dir.names()?
     } else {

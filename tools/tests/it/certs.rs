@@ -178,6 +178,10 @@ fn bad_input_changes_nothing() {
     pki.rejects("create . --client b --member b=host", "given twice");
     pki.rejects("create . --client b --client alice", "already exists");
     pki.rejects("create . --client b --days 0", "--days");
+    pki.rejects("renew . ca --days 9", "use --ca-days");
+    pki.rejects("renew . --ca-days 9", "needs the name ca");
+    fs::write(pki.path("half.key"), "").unwrap();
+    pki.rejects("create . --client half", "without a certificate");
     pki.rejects("create .", "pass --member or --client");
     pki.rejects("renew . alice bob", "failed to read ./bob.crt");
     pki.rejects("list missing", "failed to open missing");
@@ -246,6 +250,19 @@ fn openssl_accepts_the_certificates_and_can_provide_the_ca() {
             verify("sslserver alice.crt").unwrap_err();
         }
     }
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn a_certificate_that_names_the_cas_serial_survives_its_renewal() {
+    let pki = Pki::new();
+    pki.certs("create .");
+    let issue = "req -config /dev/null -x509 -newkey ed25519 -nodes -subj /CN=a -keyout a.key -out a.crt \
+                 -CA ca.crt -CAkey ca.key -addext authorityKeyIdentifier=keyid,issuer:always";
+    pki.run("openssl", issue).unwrap();
+    pki.certs("renew . ca");
+    let verified = pki.run("openssl", "verify -CAfile ca.crt a.crt");
+    assert_eq!(verified.unwrap(), "a.crt: OK\n");
 }
 
 #[test]

@@ -113,13 +113,17 @@ impl Ca {
         })
     }
 
-    /// Returns a copy of `old` in PEM, with a new validity period and serial number.
+    /// Returns a copy of `old` in PEM, with a new validity period. A CA keeps its serial number, because the authority key
+    /// identifier of its certificates may include it.
     pub(super) fn renew(&self, old: &X509Certificate<'_>, expiry: SystemTime) -> Result<String> {
         ensure!(
             self.has_signed(old),
             "it was issued by another CA, or with an unsupported signature algorithm"
         );
         let mut params = params(copy_name(old.subject())?, expiry)?;
+        if old.is_ca() {
+            params.serial_number = Some(old.raw_serial().to_vec().into());
+        }
         for extension in old.extensions() {
             let mut copy =
                 CustomExtension::from_oid_content(&arcs(&extension.oid)?, extension.value.to_vec());
