@@ -14,7 +14,7 @@ cargo build --quiet --release --package varve-client --example calls
 # Microseconds of user and system time for a call.
 cost() {
     local TIMEFORMAT='%U %S'
-    { time "$@"; } 2>&1 | awk -v calls="$calls" '{ printf "%.1f\n", ($1 + $2) * 1e6 / calls }'
+    { time "$@" > /dev/null; } 2>&1 | awk -v calls="$calls" '{ printf "%.1f\n", ($1 + $2) * 1e6 / calls }'
 }
 
 median() {

@@ -1,13 +1,15 @@
-// Many calls of one kind with etcd's own client, as client/examples/calls.rs makes them.
+// Many calls of one kind with etcd's own client, as client/examples/calls.rs makes them. Prints the elapsed seconds.
 package main
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
@@ -25,6 +27,7 @@ func main() {
 	}
 	var next atomic.Int64
 	var all sync.WaitGroup
+	start := time.Now()
 	for range callers {
 		all.Add(1)
 		go func() {
@@ -43,4 +46,5 @@ func main() {
 		}()
 	}
 	all.Wait()
+	fmt.Println(time.Since(start).Seconds())
 }

@@ -48,7 +48,9 @@ impl Args {
                 ensure!(parts.next().is_none(), "{name} accepts no value");
                 continue;
             }
-            let value = parts.next().or_else(|| words.next());
+            let is_value =
+                |word: &String| !declared.contains_key(word.split('=').next().unwrap_or_default());
+            let value = parts.next().or_else(|| words.next_if(is_value));
             values.push(value.with_context(|| format!("{name} needs a value"))?);
             let continues = |word: &String| syntax.ends_with("...") && !word.starts_with('-');
             values.extend(std::iter::from_fn(|| words.next_if(continues)));
@@ -120,6 +122,7 @@ mod tests {
         let list = |line| Args::parse(help, &words(line))?.list::<u8>("--n");
         assert_eq!(list("--tls").unwrap(), [1, 2]);
         assert_eq!(list("--n 3 4 --tls --n=5,6").unwrap(), [3, 4, 5, 6]);
+        assert!(Args::parse(help, &words("--n --bin=x")).is_err());
         for line in ["--n", "--n x", "--m 1", "--tls=no", "--tls no"] {
             assert!(list(line).is_err(), "{line}");
         }

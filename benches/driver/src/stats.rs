@@ -66,7 +66,7 @@ pub(crate) fn cell(pairs: &[[f64; 2]]) -> String {
     let resample = |_| median(ratios.iter().map(|_| ratios[rng.usize(..ratios.len())]));
     let medians: Vec<f64> = (0..1000).map(resample).collect();
     let [low, high] = [25, 975].map(|rank| figure(quantile(medians.clone(), rank)));
-    let interval = (pairs.len() > 1).then(|| format!(" [{low}, {high}]"));
+    let interval = (low != high).then(|| format!(" [{low}, {high}]"));
     let (ratio, interval) = (figure(median(ratios)), interval.unwrap_or_default());
     format!("{a} / {b} (**{ratio}**{interval})")
 }

@@ -6,10 +6,14 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use varve_testkit::try_wait_for;
 
 use crate::args::words;
 use crate::programs::cores;
 use crate::stats::{max, median};
+
+/// The server is idle if it uses under a tenth of a core for this long, which exceeds a backend commit interval.
+const IDLE: Duration = Duration::from_millis(250);
 
 fn field(file: &str, name: &str) -> Result<String> {
     let text = read_to_string(file).with_context(|| format!("failed to read {file}"))?;
@@ -78,6 +82,15 @@ pub(crate) fn measure<T>(pids: &[u32], work: impl FnOnce() -> Result<T>) -> Resu
         other_cpu: machine_seconds()? - machine - cpu,
     };
     Ok((result, usage))
+}
+
+pub(crate) fn wait_until_idle(pids: &[u32], limit: Duration) {
+    let idle = try_wait_for(limit, || {
+        let before = total(pids, cpu_seconds).ok()?;
+        std::thread::sleep(IDLE);
+        (total(pids, cpu_seconds).ok()? - before < IDLE.as_secs_f64() / 10.0).then_some(())
+    });
+    idle.unwrap_or_else(|| eprintln!("warning: the server is still busy after {limit:?}"));
 }
 
 /// Calls `sample` on another thread, at least once and with pauses of `millis`, while `work` runs.

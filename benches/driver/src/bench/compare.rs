@@ -3,12 +3,13 @@
 use std::time::Instant;
 
 use anyhow::{Result, bail, ensure};
+use varve_testkit::TIMEOUT;
 
 use crate::args::Args;
 use crate::cluster::Cluster;
 use crate::programs::Program;
 use crate::stats::{Run, Table, median, number, paired};
-use crate::usage::{measure, memory_mib, sync_micros, total};
+use crate::usage::{measure, memory_mib, sync_micros, total, wait_until_idle};
 
 pub(super) const HELP: &str = "Compares two servers under varve-bench, with 100,000 keys of 256 B
 
@@ -51,6 +52,7 @@ fn flags(workload: &str, percent: u64) -> Result<String> {
 
 struct Trial {
     metrics: Run,
+    written_per_request: f64,
     background: f64,
     client_cores: f64,
     kept_leader: bool,
@@ -63,8 +65,15 @@ fn trial(cluster: &mut Cluster, bench: &Program, workload: &str) -> Result<Trial
         Some("follower") => vec![apis[(leader + 1) % apis.len()]],
         _ => vec![apis[leader]],
     };
-    let load = || measure(&[pids[leader]], || cluster.client(bench, &targets).json());
-    let ((report, by_leader), used) = measure(&pids, load)?;
+    let load = || {
+        let report = cluster.client(bench, &targets).json()?;
+        // Deferred commits are part of the cost.
+        if workload != "idle" {
+            wait_until_idle(&pids, TIMEOUT);
+        }
+        Ok(report)
+    };
+    let ((report, by_leader), used) = measure(&pids, || measure(&[pids[leader]], load))?;
     let events = report.get("watch-latency-watch-from-put-start");
     let report = events.unwrap_or(&report);
     // An idle server's cost is reported per second.
@@ -79,10 +88,6 @@ fn trial(cluster: &mut Cluster, bench: &Program, workload: &str) -> Result<Trial
         ("p50 (ms)", number(&report["latency_us"]["p50"]) / 1e3),
         ("p99 (ms)", number(&report["latency_us"]["p99"]) / 1e3),
         ("CPU per request (us)", used.cpu * 1e6 / count),
-        (
-            "Bytes written per request",
-            (used.written_bytes / count).round(),
-        ),
         ("RSS (MiB)", total(&pids, |pid| memory_mib(pid, "VmRSS"))?),
     ];
     if pids.len() > 1 {
@@ -91,6 +96,7 @@ fn trial(cluster: &mut Cluster, bench: &Program, workload: &str) -> Result<Trial
     cluster.catch_up()?;
     Ok(Trial {
         metrics,
+        written_per_request: used.written_bytes / count,
         background: (used.other_cpu - number(&client["cpu_seconds"])).max(0.0) / used.seconds,
         client_cores: number(&client["cores_busy"]),
         kept_leader: cluster.leader()? == leader,
@@ -107,6 +113,11 @@ pub(super) fn run(args: &Args) -> Result<()> {
     });
     let workloads = workloads.split(',').map(|w| Ok((w, flags(w, percent)?)));
     let workloads = workloads.collect::<Result<Vec<_>>>()?;
+    let users = args.text("--users").unwrap_or_default();
+    ensure!(
+        matches!(users, "" | "a" | "b" | "ab" | "ba"),
+        "--users must be a, b or ab"
+    );
     let ([mut a, mut b], mut bench) = (args.sides()?, args.bench()?);
     if !args.has("--no-pin") {
         (a, b, bench) = (a.pinned(0), b.pinned(0), bench.pinned(1));
@@ -120,9 +131,10 @@ pub(super) fn run(args: &Args) -> Result<()> {
         }
         cluster.start()?;
         revisions.push(cluster.fill(&bench, percent * 1000, 256)?.to_string());
-        if args.text("--users").is_ok_and(|sides| sides.contains(side)) {
+        if users.contains(side) {
             cluster.client_flags.push(cluster.apis()[0].enable_auth()?);
         }
+        wait_until_idle(&cluster.pids(), TIMEOUT);
         clusters.push(cluster);
     }
     let is_equal = revisions[0] == revisions[1];
@@ -135,6 +147,19 @@ pub(super) fn run(args: &Args) -> Result<()> {
         let (bench, is_late) = (bench.with(flags), start.elapsed().as_secs() >= seconds);
         let rounds = if is_late { 1 } else { rounds };
         let mut pairs = paired(rounds, |side| trial(&mut clusters[side], &bench, name))?;
+        // Zero-filling comes in bursts, which a median would omit or double.
+        for side in [0, 1] {
+            let sum: f64 = pairs
+                .iter()
+                .map(|pair| pair[side].written_per_request)
+                .sum();
+            let mean = (sum / f64::from(2 * rounds)).round();
+            for pair in &mut pairs {
+                pair[side]
+                    .metrics
+                    .push(("Mean bytes written per request", mean));
+            }
+        }
         let is_quiet = |[a, b]: &[Trial; 2]| {
             a.kept_leader && b.kept_leader && (a.background - b.background).abs() <= DISTURBANCE
         };

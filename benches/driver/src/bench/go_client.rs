@@ -1,12 +1,13 @@
 //! Throughput under etcd's own client.
 
 use anyhow::Result;
+use varve_testkit::TIMEOUT;
 
 use crate::args::Args;
 use crate::cluster::Cluster;
 use crate::programs::go_client;
-use crate::stats::{Table, paired};
-use crate::usage::measure;
+use crate::stats::{Table, number, paired};
+use crate::usage::{measure, wait_until_idle};
 
 pub(super) const HELP: &str = "Compares two servers under etcd's Go client, without CPU pinning
 
@@ -26,9 +27,13 @@ pub(super) fn run(args: &Args) -> Result<()> {
             let (cluster, calls) = (&clusters[side], requests / divisor);
             let leader = cluster.apis()[cluster.leader()?].address();
             let client = client.with(format!("{leader} {kind} {calls} {callers}"));
-            let ((), used) = measure(&cluster.pids(), || client.run())?;
+            let (seconds, used) = measure(&cluster.pids(), || {
+                let seconds = number(&client.json()?);
+                wait_until_idle(&cluster.pids(), TIMEOUT);
+                Ok(seconds)
+            })?;
             Ok(vec![
-                ("Requests/s", f64::from(calls) / used.seconds),
+                ("Requests/s", f64::from(calls) / seconds),
                 ("CPU per request (us)", used.cpu * 1e6 / f64::from(calls)),
             ])
         })?;

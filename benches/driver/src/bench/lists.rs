@@ -19,7 +19,7 @@ const REQUEST: &[u8] = b"\0\0\0\0\x06\x0a\x01\0\x12\x01\0";
 fn list(cluster: &Cluster, clients: u32) -> Result<Run> {
     let (pid, address) = (cluster.pids()[0], cluster.apis()[0].address());
     let curl = Program::new("curl")
-        .with("-sS --noproxy * --http2-prior-knowledge -o /dev/null -w %{size_download}")
+        .with("-sS --noproxy * --http2-prior-knowledge -o /dev/null -D -")
         .with("-H content-type:application/grpc -H te:trailers")
         .args(["--data-binary", &format!("@{}", cluster.dir.join("range"))])
         .with(format!("http://{address}/etcdserverpb.KV/Range"));
@@ -28,7 +28,9 @@ fn list(cluster: &Cluster, clients: u32) -> Result<Run> {
     let ((), used) = measure(&[pid], || {
         let running: Result<Vec<_>> = (0..clients).map(|_| curl.piped()).collect();
         for mut curl in running? {
-            let is_complete = curl.line()? != "0" && curl.child.wait()?.success();
+            let mut headers = std::iter::from_fn(|| curl.line().ok());
+            let is_complete =
+                headers.any(|line| line == "grpc-status: 0") && curl.child.wait()?.success();
             ensure!(is_complete, "a list failed");
         }
         Ok(())

@@ -6,13 +6,12 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Map, Value};
-use varve_testkit::try_wait_for;
 
 use crate::args::Args;
 use crate::cluster::Cluster;
 use crate::programs::{Piped, Program, go_client};
 use crate::stats::{Table, figure, number};
-use crate::usage::{cpu_seconds, measure, memory_mib, peak_heap};
+use crate::usage::{measure, memory_mib, peak_heap, wait_until_idle};
 
 pub(super) const HELP: &str = "Measures each request shape on one member, with etcd's Go client
 
@@ -35,8 +34,6 @@ The longest put is that of another client, which sends one every 20 ms. ~ marks 
   --perf-options TEXT  Options for perf record [default: -F 2000 -g]
   --dir DIR            Where data, results and profiles go [default: target/shapes]";
 
-/// The server is idle if it uses under a tenth of a core for this long, which exceeds a backend commit interval.
-const IDLE: Duration = Duration::from_millis(250);
 const METRICS: [(&str, &str, f64); 4] = [
     ("cpu", "CPU (ms)", 1e3),
     ("wall", "Elapsed (ms)", 1e3),
@@ -55,15 +52,6 @@ fn glob(pattern: &str, name: &str) -> bool {
     rest.is_some_and(|rest| (0..=rest.len()).any(|at| glob(pattern, &rest[at..])))
 }
 
-fn wait_until_idle(pid: u32, limit: Duration) {
-    let idle = try_wait_for(limit, || {
-        let before = cpu_seconds(pid).ok()?;
-        std::thread::sleep(IDLE);
-        (cpu_seconds(pid).ok()? - before < IDLE.as_secs_f64() / 10.0).then_some(())
-    });
-    idle.unwrap_or_else(|| eprintln!("warning: the server is still busy after {limit:?}"));
-}
-
 /// Runs a prepared shape. `clients/shapes/main.go` describes the exchange with the client.
 fn run_shape(client: &mut Piped, shape: &mut Value, pid: u32, limit: Duration) -> Result<()> {
     let mut advance = |shape: &mut Value| {
@@ -77,7 +65,7 @@ fn run_shape(client: &mut Piped, shape: &mut Value, pid: u32, limit: Duration) -
     let work = || {
         advance(shape)?;
         if shape["writes"] == true {
-            wait_until_idle(pid, limit);
+            wait_until_idle(&[pid], limit);
         }
         memory_mib(pid, "RssAnon")
     };
@@ -182,7 +170,7 @@ pub(super) fn run(args: &Args) -> Result<()> {
         while let Ok(mut shape) = client.json() {
             let name = text(&shape["name"]);
             eprintln!("{store}: {name}");
-            wait_until_idle(pid, limit);
+            wait_until_idle(&[pid], limit);
             // perf records from the shell's first line until the shell exits.
             let perf = Program::new("perf")
                 .with(format!("record --pid={pid}"))

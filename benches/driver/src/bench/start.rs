@@ -12,6 +12,8 @@ use crate::usage::measure;
 pub(super) const HELP: &str =
     "Measures the seconds until all members serve, as a median and a range
 
+Polling adds up to a quarter of the time, and at most 50 ms.
+
   NAME=PROGRAM...  The servers to start, instead of --a and --b
   --members N      Members of each cluster [default: 3]
   --rounds N       Starts of each server [default: 5]
