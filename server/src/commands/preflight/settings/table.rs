@@ -135,7 +135,7 @@ impl Setting {
             (Kind::TlsVersion, _) => return format!("TLS1.{value}"),
             (Kind::File | Kind::AllowList, 0) => "unset",
             (Kind::File | Kind::AllowList, 1) => "set",
-            (Kind::AllowList, _) => "lacks some of this member's entries",
+            (Kind::AllowList, _) => "set without some of these entries",
             (Kind::Token, 0) => "simple",
             (Kind::Token, 1) => "jwt",
             (Kind::Token, _) | (_, 0) => "off",

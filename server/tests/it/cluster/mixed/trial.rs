@@ -283,7 +283,7 @@ fn preflight_rejects_weaker_tls_restrictions() {
         ("TLS_AES_256_GCM_SHA384", "is set here and set"),
         (
             "TLS_CHACHA20_POLY1305_SHA256",
-            "is set here, but lacks some",
+            "is set here, but set without some",
         ),
     ] {
         expect(
