@@ -42,6 +42,7 @@ mod listener;
 mod metrics;
 mod peers;
 mod pipeline;
+mod post_queue;
 mod probing;
 mod received;
 mod respond;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{Response, StatusCode};
-use tokio::sync::{Mutex, mpsc};
+use tokio::sync::Mutex;
 use varve_proto::prost::Message as _;
 use varve_proto::raftpb::{Message, MessageType};
 
@@ -17,14 +17,13 @@ use super::error::PeerError;
 use super::headers::{CLUSTER_ID, CLUSTER_ID_MISMATCH, INCOMPATIBLE_VERSION, Identity, text};
 use super::link::Link;
 use super::metrics::count;
+use super::post_queue;
 use super::url::PeerUrl;
 
 const PATH: &str = "/raft";
 const CONTENT_TYPE: &str = "application/protobuf";
 /// Posts under way for one member (etcd's number).
 const POSTERS: usize = 4;
-/// Messages that may wait: enough for a network that is away for less than a second.
-const QUEUE_MESSAGES: usize = 64;
 /// The error of a member that says so in JSON: it removed us. (The other 403, a message to an id it does
 /// not have, comes of an address that changed hands, and is no reason to stop.)
 const REMOVED: &str = "removed member";
@@ -32,7 +31,7 @@ const REMOVED: &str = "removed member";
 /// The queue of one member.
 #[derive(Debug)]
 pub(crate) struct Pipeline {
-    queue: mpsc::Sender<Message>,
+    queue: post_queue::Sender,
 }
 
 impl Pipeline {
@@ -42,7 +41,7 @@ impl Pipeline {
         client: &PeerClient,
         identity: &Arc<Identity>,
     ) -> (Self, Vec<Poster>) {
-        let (queue, messages) = mpsc::channel(QUEUE_MESSAGES);
+        let (queue, messages) = post_queue::channel(link.timings.read);
         let messages = Arc::new(Mutex::new(messages));
         let posters = (0..POSTERS).map(|_| Poster {
             link: Arc::clone(link),
@@ -56,7 +55,7 @@ impl Pipeline {
 
     /// Queues a message; false when there is no room and it was dropped.
     pub(crate) fn send(&self, message: Message) -> bool {
-        self.queue.try_send(message).is_ok()
+        self.queue.send(message)
     }
 }
 
@@ -66,7 +65,7 @@ pub(crate) struct Poster {
     link: Arc<Link>,
     client: PeerClient,
     identity: Arc<Identity>,
-    messages: Arc<Mutex<mpsc::Receiver<Message>>>,
+    messages: Arc<Mutex<post_queue::Receiver>>,
     connection: Option<Connection>,
 }
 

@@ -6,7 +6,7 @@ mod tap;
 mod writer;
 
 pub(crate) use reader::StreamReader;
-pub(crate) use writer::{Sent, StreamWriter};
+pub(crate) use writer::{QUEUE_BYTES, QUEUE_MESSAGES, Sent, StreamWriter};
 
 use std::fmt;
 

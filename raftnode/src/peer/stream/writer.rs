@@ -31,10 +31,10 @@ use crate::peer::status::PeerStatus;
 
 /// Messages that may wait for one receiver (etcd's bound): raft lets 512 appends be in flight, and has a
 /// few more messages for each of them.
-const QUEUE_MESSAGES: usize = 4096;
+pub(crate) const QUEUE_MESSAGES: usize = 4096;
 /// Bytes of data that may wait for one receiver, unless it is a single message: 512 appends of a
 /// mebibyte would otherwise wait in memory for a receiver that hangs.
-const QUEUE_BYTES: usize = 128 << 20;
+pub(crate) const QUEUE_BYTES: usize = 128 << 20;
 /// A piece of the body is at least as long before the socket is given it, if there is more to send.
 const GATHER_BYTES: usize = 64 << 10;
 

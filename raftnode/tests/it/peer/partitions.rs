@@ -67,9 +67,18 @@ async fn a_proposal_after_a_partition_avoids_the_stale_stream() {
     let [follower, mut leader] = partitioned().await;
     redialed(&leader).await;
     // The follower reconnects first, and forwards what has waited as soon as it hears from the leader.
+    // It also responds to the backlog of heartbeats.
     leader.1.heal();
-    follower.0.peers.send(vec![proposal(1)]);
-    assert_eq!(leader.0.message().await, proposal(1));
+    let mut burst = vec![message(MessageType::MsgHeartbeatResp, FOLLOWER, LEADER); 1000];
+    burst.extend((1..=100).map(proposal));
+    follower.0.peers.send(burst);
+    let mut indexes = Vec::new();
+    while indexes.len() < 100 {
+        let received = leader.0.message().await;
+        indexes.extend((received.r#type() == MessageType::MsgProp).then_some(received.index));
+    }
+    indexes.sort_unstable();
+    assert_eq!(indexes, Vec::from_iter(1..=100));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
