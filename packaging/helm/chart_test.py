@@ -63,6 +63,10 @@ class Manifests(Release):
     def deploy(self, **values: object) -> None:
         self.helm("upgrade", "--install", "--no-hooks", **values)
 
+    def delete_claim(self, name: str) -> None:
+        self.kubectl("patch", f"pvc/{name}", '--patch={"metadata":{"finalizers":null}}')
+        self.kubectl("delete", f"pvc/{name}")
+
     def roll_back(self, revision: int) -> None:
         run(os.environ["VARVE_HELM"], "rollback", "db", str(revision), f"--namespace={self.namespace}")
 
@@ -131,12 +135,11 @@ class Manifests(Release):
         self.kubectl("delete", "secret/db-member-tls")
         self.deploy()
 
-    def test_a_changed_password_survives_every_helm_command(self) -> None:
+    def test_a_changed_password_survives_a_rollback_and_an_uninstall(self) -> None:
         # A restore runs no auth Job, which could not finish here.
         self.values |= {"restore": ["restore"], "clusterToken": "2"}
         self.helm("install")
         self.kubectl("patch", "secret/db-root-password", '--patch={"stringData":{"password":"new"}}')
-        self.helm("upgrade")
         self.roll_back(1)
         self.helm("uninstall")
         self.assertEqual(self.secret("db-root-password"), {"password": "new"})
@@ -165,17 +168,19 @@ class Manifests(Release):
         self.kubectl("annotate", "pvc", "--all", "varve/restore-job-")
         self.deploy(clusterToken="2")
 
-    def test_a_finished_restore_counts_only_for_its_own_claims(self) -> None:
-        self.values |= {"members": 1, "clusterToken": "2"}
+    def test_a_finished_restore_counts_after_a_rollback_but_not_for_the_next_restore(self) -> None:
+        self.values |= {"members": 1, "clusterToken": "2", "storage": {"size": "1Gi"}}
         self.deploy(restore=["restore"])
         self.kubectl("patch", "job/db-restore-0", "--subresource=status", '--patch={"status":{"succeeded":1}}')
+        self.rejects("only to helm install", restore=["restore"])
         self.deploy()
+        self.delete_claim("data-db-0")
+        self.create_claim("data-db-0")
         self.roll_back(1)
         for _ in range(2):
             self.deploy()
             self.helm("uninstall")
-        self.kubectl("patch", "pvc/data-db-0", '--patch={"metadata":{"finalizers":null}}')
-        self.kubectl("delete", "pvc/data-db-0")
+        self.delete_claim("data-db-0")
         self.deploy(restore=["restore"])
         self.helm("uninstall")
         self.rejects("data-db-0 has no record")

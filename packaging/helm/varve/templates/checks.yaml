@@ -11,9 +11,12 @@
 {{- end }}
 {{- $claims = .spec.volumeClaimTemplates | default list }}
 {{- end }}
+{{- if and .Values.restore .Release.IsUpgrade }}
+{{- fail "restore applies only to helm install. To start the members, run helm upgrade -f FILE without it." }}
+{{- end }}
 {{- range $index := until 5 }}
 {{- with lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" $.Release.Name $index) }}
-{{- if and $.Values.restore $.Release.IsInstall }}
+{{- if $.Values.restore }}
 {{- fail (printf "cannot restore while the claim %s exists. %s" .metadata.name $procedure) }}
 {{- end }}
 {{- $claims = append $claims . }}

@@ -8,7 +8,8 @@
 {{- $claim := lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $name }}
 {{- with dig "metadata" "annotations" "varve/restore-job" "" $claim }}
 {{- /* A rollback reruns the Job, which then fails on the restored data, so the record takes precedence. */}}
-{{- if ne (get $restored $name) $claim.metadata.uid }}
+{{- $id := dig "metadata" "annotations" "varve/restore-id" $claim.metadata.uid $claim }}
+{{- if ne (get $restored $name) $id }}
 {{- $job := lookup "batch/v1" "Job" $.Release.Namespace . }}
 {{- if not $job }}
 {{- fail (printf "cannot start the members: the claim %s has no record of a finished restore. %s" $name $procedure) }}
@@ -16,7 +17,7 @@
 {{- fail (printf "cannot start the members: the job %s has not succeeded. %s" . $procedure) }}
 {{- end }}
 {{- end }}
-{{- $_ := set $restored $name $claim.metadata.uid }}
+{{- $_ := set $restored $name $id }}
 {{- end }}
 {{- if and (not $claim) (lookup "batch/v1" "Job" $.Release.Namespace (printf "%s-restore-%d" $.Release.Name .)) }}
 {{- fail (printf "cannot start the members: the claim %s was deleted during the restore. %s" $name $procedure) }}
