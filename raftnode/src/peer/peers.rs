@@ -432,9 +432,9 @@ impl Peers {
             tasks.0.push(task.abort_handle());
         }
         Peer {
+            link,
             append,
             message,
-            link,
             pipeline,
             tasks,
         }

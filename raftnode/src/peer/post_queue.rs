@@ -1,7 +1,8 @@
 //! The messages that wait to be posted to one peer.
 //!
-//! Raft retransmits its own messages, so few of them are kept. Forwarded client requests have a queue as large as a
-//! stream's: after a partition, the responses to a backlog of heartbeats would otherwise displace them.
+//! Proposals, reads and other messages have separate queues. After a partition, the responses to a backlog of heartbeats
+//! would otherwise displace client requests. Only proposals are never retransmitted, so their queue is as large as a
+//! stream's.
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use super::stream::{QUEUE_BYTES, QUEUE_MESSAGES};
 const RAFT_MESSAGES: usize = 64;
 
 #[derive(Debug)]
-struct Forwarded {
+struct Proposal {
     message: Message,
     queued_at: Instant,
     _bytes: OwnedSemaphorePermit,
@@ -25,30 +26,35 @@ struct Forwarded {
 #[derive(Debug)]
 pub(super) struct Sender {
     raft: mpsc::Sender<Message>,
-    forwarded: mpsc::Sender<Forwarded>,
+    reads: mpsc::Sender<Message>,
+    proposals: mpsc::Sender<Proposal>,
     bytes: Arc<Semaphore>,
 }
 
 #[derive(Debug)]
 pub(super) struct Receiver {
     raft: mpsc::Receiver<Message>,
-    forwarded: mpsc::Receiver<Forwarded>,
+    reads: mpsc::Receiver<Message>,
+    proposals: mpsc::Receiver<Proposal>,
     max_age: Duration,
 }
 
-/// Forwarded requests are dropped after `max_age`, so that they are not applied long after their clients gave up.
+/// Proposals are dropped after `max_age`, so that they are not applied long after their clients gave up.
 pub(super) fn channel(max_age: Duration) -> (Sender, Receiver) {
-    let (raft, forwarded) = (mpsc::channel(RAFT_MESSAGES), mpsc::channel(QUEUE_MESSAGES));
+    let (raft, reads) = (mpsc::channel(RAFT_MESSAGES), mpsc::channel(RAFT_MESSAGES));
+    let proposals = mpsc::channel(QUEUE_MESSAGES);
     let sender = Sender {
         raft: raft.0,
-        forwarded: forwarded.0,
+        reads: reads.0,
+        proposals: proposals.0,
         bytes: Arc::new(Semaphore::new(QUEUE_BYTES)),
     };
     (
         sender,
         Receiver {
             raft: raft.1,
-            forwarded: forwarded.1,
+            reads: reads.1,
+            proposals: proposals.1,
             max_age,
         },
     )
@@ -57,32 +63,37 @@ pub(super) fn channel(max_age: Duration) -> (Sender, Receiver) {
 impl Sender {
     /// Returns false if the message was dropped because its queue is full.
     pub(super) fn send(&self, message: Message) -> bool {
-        if !matches!(
-            message.r#type(),
-            MessageType::MsgProp | MessageType::MsgReadIndex | MessageType::MsgReadIndexResp
-        ) {
-            return self.raft.try_send(message).is_ok();
+        match message.r#type() {
+            MessageType::MsgProp => self.send_proposal(message),
+            MessageType::MsgReadIndex | MessageType::MsgReadIndexResp => {
+                self.reads.try_send(message).is_ok()
+            }
+            _ => self.raft.try_send(message).is_ok(),
         }
+    }
+
+    fn send_proposal(&self, message: Message) -> bool {
         let size = u32::try_from(message.encoded_len().min(QUEUE_BYTES)).unwrap_or(u32::MAX);
         let Ok(bytes) = Arc::clone(&self.bytes).try_acquire_many_owned(size) else {
             return false;
         };
-        let request = Forwarded {
+        let request = Proposal {
             message,
             queued_at: Instant::now(),
             _bytes: bytes,
         };
-        self.forwarded.try_send(request).is_ok()
+        self.proposals.try_send(request).is_ok()
     }
 }
 
 impl Receiver {
-    /// Serves both queues equally. Returns `None` once the sender is dropped.
+    /// Serves all queues equally. Returns `None` once the sender is dropped.
     pub(super) async fn recv(&mut self) -> Option<Message> {
         loop {
             let request = tokio::select! {
                 message = self.raft.recv() => return message,
-                request = self.forwarded.recv() => request?,
+                message = self.reads.recv() => return message,
+                request = self.proposals.recv() => request?,
             };
             if request.queued_at.elapsed() < self.max_age {
                 return Some(request.message);
@@ -96,6 +107,19 @@ mod tests {
     use varve_proto::raftpb::Entry;
 
     use super::*;
+
+    #[test]
+    fn reads_do_not_share_a_queue() {
+        let (sender, _receiver) = channel(Duration::MAX);
+        let send = |kind: MessageType| {
+            sender.send(Message {
+                r#type: kind.into(),
+                ..Message::default()
+            })
+        };
+        while send(MessageType::MsgProp) || send(MessageType::MsgHeartbeatResp) {}
+        assert!(send(MessageType::MsgReadIndex));
+    }
 
     #[tokio::test]
     async fn proposals_are_bounded_by_size_and_age() {

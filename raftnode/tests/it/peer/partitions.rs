@@ -78,7 +78,7 @@ async fn a_proposal_after_a_partition_avoids_the_stale_stream() {
         indexes.extend((received.r#type() == MessageType::MsgProp).then_some(received.index));
     }
     indexes.sort_unstable();
-    assert_eq!(indexes, Vec::from_iter(1..=100));
+    assert_eq!(indexes, (1..=100).collect::<Vec<_>>());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
