@@ -12,6 +12,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import time
 import tomllib
 import unittest
 from contextlib import closing
@@ -168,22 +169,41 @@ class Manifests(Release):
         self.kubectl("annotate", "pvc", "--all", "varve/restore-job-")
         self.deploy(clusterToken="2")
 
-    def test_a_finished_restore_counts_after_a_rollback_but_not_for_the_next_restore(self) -> None:
-        self.values |= {"members": 1, "clusterToken": "2", "storage": {"size": "1Gi"}}
+    def finish_restore(self, members: int) -> None:
+        self.values |= {"members": members, "clusterToken": "2", "storage": {"size": "1Gi"}}
         self.deploy(restore=["restore"])
-        self.kubectl("patch", "job/db-restore-0", "--subresource=status", '--patch={"status":{"succeeded":1}}')
-        self.rejects("only to helm install", restore=["restore"])
+        jobs = [f"job/db-restore-{index}" for index in range(members)]
+        self.kubectl("patch", *jobs, "--subresource=status", '--patch={"status":{"succeeded":1}}')
+
+    def test_a_finished_restore_counts_while_one_of_its_claims_exists(self) -> None:
+        self.finish_restore(3)
         self.deploy()
         self.delete_claim("data-db-0")
         self.create_claim("data-db-0")
         self.roll_back(1)
-        for _ in range(2):
-            self.deploy()
-            self.helm("uninstall")
-        self.delete_claim("data-db-0")
-        self.deploy(restore=["restore"])
+        self.deploy()
+        for index in range(3):
+            self.delete_claim(f"data-db-{index}")
+        self.roll_back(1)
+        self.rejects("db-restore-0 has not succeeded")
         self.helm("uninstall")
         self.rejects("data-db-0 has no record")
+
+    def test_a_finished_restore_survives_a_reinstall(self) -> None:
+        self.finish_restore(1)
+        self.deploy()
+        self.helm("uninstall")
+        self.deploy()
+        self.assertEqual(self.kubectl("get", "statefulsets", "-oname").split(), ["statefulset.apps/db"])
+
+    def test_a_finished_job_does_not_count_for_a_newer_claim(self) -> None:
+        self.finish_restore(1)
+        self.delete_claim("data-db-0")
+        self.rejects("only to helm install", restore=["restore"])
+        self.rejects("data-db-0 was deleted")
+        time.sleep(1)  # Creation times have a resolution of one second.
+        self.roll_back(1)
+        self.rejects("data-db-0 was deleted")
 
     def test_mounted_secrets_survive_a_change_of_tls_values(self) -> None:
         for tls, names in [({"source": "existing"}, ["member", "root"]), ({"clientCertAuth": False}, ["root"])]:

@@ -1,6 +1,5 @@
 {{- if .Values.restore }}
 {{- $_ := required "a restore needs a new clusterToken" .Values.clusterToken }}
-{{- $id := uuidv4 }}
 {{- range until (int .Values.members) }}
 {{- $member := printf "%s-%d" $.Release.Name . }}
 ---
@@ -14,7 +13,6 @@ metadata:
   annotations:
     # The StatefulSet takes over this claim.
     helm.sh/resource-policy: keep
-    varve/restore-id: {{ quote $id }}
     varve/restore-job: {{ $.Release.Name }}-restore-{{ . }}
     {{- include "varve.claimAnnotations" $ | nindent 4 }}
 spec:

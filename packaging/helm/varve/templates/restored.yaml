@@ -3,24 +3,27 @@
 {{- $procedure := "Follow \"Restore or resize\" in docs/guide/src/helm.md." }}
 {{- $record := lookup "v1" "ConfigMap" .Release.Namespace (print .Release.Name "-restored") }}
 {{- $restored := $record.data | default dict }}
-{{- range until (int .Values.members) }}
+{{- /* A recorded claim proves that the members have run. A rollback then reruns the Jobs, which fail on their data. */}}
+{{- $hasRun := false }}
+{{- range $name, $uid := $restored }}
+{{- $hasRun = or $hasRun (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $name | dig "metadata" "uid" "" | eq $uid) }}
+{{- end }}
+{{- range until ($hasRun | ternary 0 (int .Values.members)) }}
 {{- $name := printf "data-%s-%d" $.Release.Name . }}
 {{- $claim := lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $name }}
-{{- with dig "metadata" "annotations" "varve/restore-job" "" $claim }}
-{{- /* A rollback reruns the Job, which then fails on the restored data, so the record takes precedence. */}}
-{{- $id := dig "metadata" "annotations" "varve/restore-id" $claim.metadata.uid $claim }}
-{{- if ne (get $restored $name) $id }}
-{{- $job := lookup "batch/v1" "Job" $.Release.Namespace . }}
+{{- $job := lookup "batch/v1" "Job" $.Release.Namespace (printf "%s-restore-%d" $.Release.Name .) }}
+{{- $deleted := printf "cannot start the members: the claim %s was deleted during the restore. %s" $name $procedure }}
+{{- if and $job (not $claim) }}
+{{- fail $deleted }}
+{{- else if dig "metadata" "annotations" "varve/restore-job" "" $claim }}
 {{- if not $job }}
 {{- fail (printf "cannot start the members: the claim %s has no record of a finished restore. %s" $name $procedure) }}
 {{- else if not (dig "status" "succeeded" 0 $job) }}
-{{- fail (printf "cannot start the members: the job %s has not succeeded. %s" . $procedure) }}
+{{- fail (printf "cannot start the members: the job %s has not succeeded. %s" $job.metadata.name $procedure) }}
+{{- else if gt $claim.metadata.creationTimestamp $job.metadata.creationTimestamp }}
+{{- fail $deleted }}
 {{- end }}
-{{- end }}
-{{- $_ := set $restored $name $id }}
-{{- end }}
-{{- if and (not $claim) (lookup "batch/v1" "Job" $.Release.Namespace (printf "%s-restore-%d" $.Release.Name .)) }}
-{{- fail (printf "cannot start the members: the claim %s was deleted during the restore. %s" $name $procedure) }}
+{{- $_ := set $restored $name $claim.metadata.uid }}
 {{- end }}
 {{- end }}
 {{- if $restored }}
