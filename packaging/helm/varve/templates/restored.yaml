@@ -19,7 +19,7 @@
 {{- if not $job }}
 {{- fail (printf "cannot start the members: the claim %s has no record of a finished restore. %s" $name $procedure) }}
 {{- else if not (dig "status" "succeeded" 0 $job) }}
-{{- fail (printf "cannot start the members: the job %s has not succeeded. %s" $job.metadata.name $procedure) }}
+{{- fail (printf "cannot start the members: the job %s has not succeeded. If its log says \"not empty\", the claim holds data: keep it. %s" $job.metadata.name $procedure) }}
 {{- else if gt $claim.metadata.creationTimestamp $job.metadata.creationTimestamp }}
 {{- fail $deleted }}
 {{- end }}
