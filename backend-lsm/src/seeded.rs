@@ -9,7 +9,7 @@
 pub enum SeededBug {
     /// A file is deleted before its removal from the manifest is durable.
     RemovedEarly,
-    /// Pairs are marked dead in the manifest before the commit that deletes them is durable.
+    /// Records are marked as deleted in the manifest before the commit that deletes them is durable.
     DeadEarly,
     /// Keys that are deleted or overwritten during a file's rewrite reappear in the new file.
     RevivedByRewrite,

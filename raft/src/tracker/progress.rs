@@ -32,7 +32,7 @@ impl fmt::Display for ProgressState {
     }
 }
 
-/// Replication to one member.
+/// The leader's replication state for one member.
 ///
 /// # Invariants
 /// 1. `matched < next`.
@@ -45,7 +45,7 @@ pub struct Progress {
     pub next: Index,
     /// The replication mode.
     pub state: ProgressState,
-    /// Whether the member was heard from since the last quorum check. Always true of the leader.
+    /// Whether the member was active since the last quorum check. Always true for the leader.
     pub recent_active: bool,
     /// Appends wait for the next heartbeat response: while probing, or with a full window.
     pub paused: bool,

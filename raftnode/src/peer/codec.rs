@@ -62,7 +62,7 @@ pub enum DecodeError {
     /// An append stream frame has an unknown type.
     #[error("unknown frame type {found:#04x} at stream offset {offset}")]
     UnknownKind {
-        /// Byte offset of the kind.
+        /// Byte offset of the frame type.
         offset: u64,
         /// The frame type.
         found: u8,
