@@ -1,4 +1,4 @@
-//! fjall: every batch persisted with `SyncAll`, defaults otherwise.
+//! fjall: every batch persisted with `SyncAll`.
 use std::ops::Range;
 use std::path::Path;
 
@@ -14,7 +14,8 @@ pub(crate) struct Fjall {
 }
 
 pub(crate) fn open(dir: &Path) -> Result<Fjall> {
-    let db = Database::builder(dir).open()?;
+    // The same as redb's default. fjall's own, 32 MiB, would make most reads miss.
+    let db = Database::builder(dir).cache_size(1 << 30).open()?;
     let key = db.keyspace("key", KeyspaceCreateOptions::default)?;
     Ok(Fjall { db, key })
 }

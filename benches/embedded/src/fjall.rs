@@ -1,4 +1,4 @@
-//! fjall with default settings: `PersistMode::SyncData` for durable writes and no persist for buffered ones.
+//! fjall with `PersistMode::SyncData` for durable writes and no persist for buffered ones.
 //!
 //! Writes that read nothing are atomic batches, which is its fastest form. A read-modify-write holds a lock, as its
 //! single-writer transactions do.
@@ -17,7 +17,8 @@ struct Fjall {
 }
 
 pub fn open(dir: &Path) -> Result<Box<dyn Contender>> {
-    let db = Database::builder(dir).open()?;
+    // The same as redb's default. fjall's own, 32 MiB, would make most reads miss.
+    let db = Database::builder(dir).cache_size(1 << 30).open()?;
     let data = db.keyspace("data", KeyspaceCreateOptions::default)?;
     let writer = Mutex::default();
     Ok(Box::new(Fjall { db, data, writer }))
