@@ -136,13 +136,20 @@ class Manifests(Release):
         self.kubectl("delete", "secret/db-member-tls")
         self.deploy()
 
-    def test_a_changed_password_survives_a_rollback_and_an_uninstall(self) -> None:
+    def test_a_changed_password_survives_a_rollback_a_reinstall_and_an_upgrade(self) -> None:
         # A restore runs no auth Job, which could not finish here.
         self.values |= {"restore": ["restore"], "clusterToken": "2"}
         self.helm("install")
         self.kubectl("patch", "secret/db-root-password", '--patch={"stringData":{"password":"new"}}')
         self.roll_back(1)
         self.helm("uninstall")
+        for index in range(3):
+            self.delete_claim(f"data-db-{index}")
+        self.helm("install")
+        self.assertEqual(self.secret("db-root-password"), {"password": "new"})
+        self.kubectl("annotate", "pvc", "--all", "varve/restore-job-")
+        upgrade = json.loads(self.helm("upgrade", "--no-hooks", "-ojson", restore=[]))
+        self.assertEqual([hook["name"] for hook in upgrade["hooks"]], ["db-auth"])
         self.assertEqual(self.secret("db-root-password"), {"password": "new"})
 
     def test_membership_is_fixed(self) -> None:
