@@ -9,6 +9,7 @@ mod recover;
 mod remedy;
 mod sites;
 mod soak;
+mod transport;
 mod volume;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -254,6 +255,7 @@ impl World {
                 reuse_address,
             } => self.add_new(member, via, learner, reuse_address),
             Step::Promote { member } => self.promote(member),
+            Step::LoseResponses { member } => self.lose_responses(member),
             Step::CutOff { member } => self.cut_off(member),
             Step::PromoteStandby { member, how } => self.promote_standby(member, how),
             Step::Remove { member } => self.remove(member),

@@ -15,6 +15,7 @@ mod exec;
 mod files;
 mod finding;
 mod judge;
+mod loss;
 mod member;
 mod model;
 mod network;

@@ -4,14 +4,16 @@ use std::fmt::Write as _;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::Path;
 use std::process::Command;
+use std::sync::Arc;
 use std::{fs, io, thread};
 
 use anyhow::{Context, Result};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use varve_testkit::{CLIENT_PORT, PEER_PORT, try_loopback_address};
 
+use crate::loss::Loss;
 use crate::model::Address;
-use crate::plan::Settings;
+use crate::plan::{Bug, Settings};
 use crate::programs::run;
 use crate::proxy::{self, Partition};
 
@@ -27,6 +29,7 @@ pub(crate) struct Network {
     scheme: &'static str,
     has_proxy: bool,
     partition: Partition,
+    pub(crate) loss: Arc<Loss>,
 }
 
 impl Network {
@@ -55,8 +58,9 @@ impl Network {
             assigned: 0,
             last_client_port: CLIENT_PORT + 100,
             scheme: if settings.peer_tls { "https" } else { "http" },
-            has_proxy: settings.proxy || settings.serving_learners,
+            has_proxy: settings.has_proxy(),
             partition: Partition::default(),
+            loss: Arc::new(Loss::new(settings.bug == Some(Bug::RepeatedPosts))),
         })
     }
 
@@ -67,8 +71,10 @@ impl Network {
             .context("the plan needs too many addresses")?;
         if self.has_proxy {
             let listener = TcpListener::bind((ip, PEER_PORT))?;
-            let partition = self.partition.clone();
-            thread::spawn(move || proxy::serve(&listener, (ip, PROXIED_PORT).into(), &partition));
+            let (partition, loss) = (self.partition.clone(), self.loss.clone());
+            thread::spawn(move || {
+                proxy::serve(&listener, (ip, PROXIED_PORT).into(), &partition, &loss);
+            });
         }
         self.assigned += 1;
         Ok(self.assigned - 1)

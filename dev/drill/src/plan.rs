@@ -107,9 +107,19 @@ pub(crate) enum Bug {
     WatchIgnoresLeader,
     /// Each leader hands over to another voter.
     EndlessTransfers,
+    /// Posted Raft messages arrive twice during `LoseResponses`.
+    RepeatedPosts,
 }
 
 impl Settings {
+    pub(crate) fn has_proxy(&self) -> bool {
+        self.proxy || self.serving_learners
+    }
+
+    pub(crate) fn has_plaintext_proxy(&self) -> bool {
+        self.has_proxy() && !self.peer_tls
+    }
+
     pub(crate) fn priority(&self, name: Name) -> u8 {
         let found = ('a'..='z')
             .zip(&self.priorities)
@@ -182,6 +192,10 @@ pub(crate) enum Step {
         reuse_address: bool,
     },
     Promote {
+        member: Name,
+    },
+    /// Writes to the member's cluster while its Raft messages are posted, and some responses to them are lost.
+    LoseResponses {
         member: Name,
     },
     /// Partitions a serving learner from its peers until it has noticed.
@@ -376,6 +390,7 @@ impl Step {
             Self::Clone { member, to, .. } => return (vec![*member], vec![*to]),
             Self::Twin { of, members } => return (vec![*of], members.clone()),
             Self::Promote { member }
+            | Self::LoseResponses { member }
             | Self::CutOff { member }
             | Self::PromoteStandby { member, .. }
             | Self::Remove { member }

@@ -3,10 +3,13 @@
 use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use std::{fs, thread};
 
 use parking_lot::Mutex;
+
+use crate::loss::Loss;
 
 const POLL: Duration = Duration::from_millis(200);
 const SCANS: usize = 3;
@@ -20,17 +23,26 @@ struct Connection {
     ends: [SocketAddr; 2],
     target: SocketAddr,
     partition: Partition,
+    loss: Arc<Loss>,
+    is_stream: Arc<AtomicBool>,
     /// A process, and whether it is the client. Both directions share this, because the lookup is slow.
     checked: Arc<Mutex<Option<(u32, bool)>>>,
 }
 
-pub(crate) fn serve(listener: &TcpListener, target: SocketAddr, partition: &Partition) {
+pub(crate) fn serve(
+    listener: &TcpListener,
+    target: SocketAddr,
+    partition: &Partition,
+    loss: &Arc<Loss>,
+) {
     let accept = |client: TcpStream| -> io::Result<()> {
         let server = TcpStream::connect(target)?;
         let connection = Connection {
             ends: [client.peer_addr()?, client.local_addr()?],
             target,
             partition: partition.clone(),
+            loss: loss.clone(),
+            is_stream: Arc::default(),
             checked: Arc::default(),
         };
         connection
@@ -53,13 +65,22 @@ impl Connection {
                 while self.is_cut() {
                     thread::sleep(POLL);
                 }
-                if length == 0 || to.write_all(&buffer[..length]).is_err() {
+                let data = &buffer[..length];
+                if data.is_empty() || self.is_lost(data) || to.write_all(data).is_err() {
                     break;
                 }
             }
             drop(to.shutdown(Shutdown::Both));
         });
         Ok(())
+    }
+
+    fn is_lost(&self, data: &[u8]) -> bool {
+        if data.starts_with(b"GET /raft/stream/") {
+            self.is_stream.store(true, Ordering::Relaxed);
+        }
+        let is_stream = self.is_stream.load(Ordering::Relaxed);
+        self.loss.intercept(data, is_stream, self.target)
     }
 
     fn is_cut(&self) -> bool {

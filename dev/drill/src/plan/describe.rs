@@ -112,6 +112,9 @@ impl Display for Step {
                 address(reuse_address)
             ),
             Self::Promote { member } => format!("Promote {member}"),
+            Self::LoseResponses { member } => format!(
+                "Break all peer streams and lose some responses, while writing to the cluster of {member}"
+            ),
             Self::CutOff { member } => {
                 format!("Cut {member} off from its peers, then reconnect it")
             }

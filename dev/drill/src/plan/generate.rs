@@ -55,6 +55,10 @@ pub(crate) fn generate(seed: u64) -> Plan {
     generator.actions();
     // Last, so that the earlier steps of a recorded seed stay the same.
     generator.sites(&mut settings);
+    if settings.size > 1 && settings.has_plaintext_proxy() {
+        let member = generator.pick(&settings.members());
+        generator.steps.push(Step::LoseResponses { member });
+    }
     Plan {
         settings,
         steps: generator.steps,
@@ -493,6 +497,6 @@ mod tests {
     fn a_few_hundred_seeds_draw_every_step() {
         let steps = (0..300).flat_map(|seed| generate(seed).steps);
         let kinds: HashSet<_> = steps.map(|step| std::mem::discriminant(&step)).collect();
-        assert_eq!(kinds.len(), 28);
+        assert_eq!(kinds.len(), 29);
     }
 }
