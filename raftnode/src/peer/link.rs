@@ -6,9 +6,10 @@ use std::sync::atomic::AtomicUsize;
 use parking_lot::RwLock;
 use varve_proto::raftpb::Message;
 
+use super::Hex;
 use super::config::PeerTimings;
 use super::host::{PeerHost, ReceiveError};
-use super::metrics::MemberCounters;
+use super::metrics::{MemberCounters, count};
 use super::status::PeerStatus;
 use super::url::UrlPicker;
 
@@ -58,6 +59,28 @@ impl Link {
             && let Some(host) = self.host.get()
         {
             host.report_reached(self.id);
+        }
+    }
+
+    /// Counts and logs a message that was dropped because its send queue is full or too slow.
+    pub(crate) fn record_drop(&self) {
+        count(&self.counters.sent_failures, 1);
+        let active = self.status.active_since().is_some();
+        // Drops are expected while the member is down.
+        if active {
+            tracing::warn!(
+                local_member_id = %Hex(self.local_id),
+                remote_peer_id = %Hex(self.id),
+                remote_peer_active = active,
+                "dropped internal Raft message since sending buffer is full (overloaded network)"
+            );
+        } else {
+            tracing::debug!(
+                local_member_id = %Hex(self.local_id),
+                remote_peer_id = %Hex(self.id),
+                remote_peer_active = active,
+                "dropped Raft message since sending buffer is full (overloaded network)"
+            );
         }
     }
 

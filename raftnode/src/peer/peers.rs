@@ -112,32 +112,11 @@ impl Peer {
     }
 
     fn dropped(&self, is_snapshot: bool) {
-        dropped(&self.link);
+        self.link.record_drop();
         self.link.report_unreachable();
         if is_snapshot {
             self.link.report_snapshot(false);
         }
-    }
-}
-
-fn dropped(link: &Link) {
-    count(&link.counters.sent_failures, 1);
-    let active = link.status.active_since().is_some();
-    // A member that is down drops much; one that is up should not.
-    if active {
-        tracing::warn!(
-            local_member_id = %Hex(link.local_id),
-            remote_peer_id = %Hex(link.id),
-            remote_peer_active = active,
-            "dropped internal Raft message since sending buffer is full (overloaded network)"
-        );
-    } else {
-        tracing::debug!(
-            local_member_id = %Hex(link.local_id),
-            remote_peer_id = %Hex(link.id),
-            remote_peer_active = active,
-            "dropped Raft message since sending buffer is full (overloaded network)"
-        );
     }
 }
 
@@ -460,7 +439,7 @@ impl Transport for Peers {
                 peer.send(message);
             } else if let Some(remote) = members.remotes.get(&message.to) {
                 if !remote.pipeline.send(message) {
-                    dropped(&remote.link);
+                    remote.link.record_drop();
                 }
             } else {
                 tracing::debug!(

@@ -73,7 +73,8 @@ impl Poster {
     /// Runs until the queue is dropped or the task is aborted.
     pub(crate) async fn run(mut self) {
         loop {
-            let next = self.messages.lock().await.recv().await;
+            let expired = || self.link.record_drop();
+            let next = self.messages.lock().await.recv(expired).await;
             let Some(message) = next else { return };
             let is_snapshot = message.r#type == i32::from(MessageType::MsgSnap);
             let body = Bytes::from(message.encode_to_vec());

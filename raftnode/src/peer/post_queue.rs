@@ -87,8 +87,8 @@ impl Sender {
 }
 
 impl Receiver {
-    /// Serves all queues equally. Returns `None` once the sender is dropped.
-    pub(super) async fn recv(&mut self) -> Option<Message> {
+    /// Serves all queues equally. Calls `expired` for each dropped proposal. Returns `None` once the sender is dropped.
+    pub(super) async fn recv(&mut self, mut expired: impl FnMut()) -> Option<Message> {
         loop {
             let request = tokio::select! {
                 message = self.raft.recv() => return message,
@@ -98,6 +98,7 @@ impl Receiver {
             if request.queued_at.elapsed() < self.max_age {
                 return Some(request.message);
             }
+            expired();
         }
     }
 }
@@ -135,11 +136,13 @@ mod tests {
         };
         assert!(sender.send(proposal.clone()));
         assert!(!sender.send(proposal.clone()));
+        let mut expired = 0;
         assert!(
-            tokio::time::timeout(Duration::ZERO, receiver.recv())
+            tokio::time::timeout(Duration::ZERO, receiver.recv(|| expired += 1))
                 .await
                 .is_err()
         );
+        assert_eq!(expired, 1);
         assert!(sender.send(proposal));
     }
 }

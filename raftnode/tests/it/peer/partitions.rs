@@ -118,3 +118,16 @@ async fn a_posted_proposal_is_not_repeated_when_its_response_is_lost() {
         report = follower.reports.recv() => assert_eq!(report, Some(Report::Unreachable(LEADER))),
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn proposals_that_expire_in_the_queue_count_as_send_failures() {
+    let (follower, leader) = (Member::start(FOLLOWER).await, Member::start(LEADER).await);
+    let proxy = Proxy::new(leader.address);
+    proxy.set(Faults::cut());
+    follower.peers.add_remote(LEADER, &[proxy.url()]);
+    follower.peers.send((0..100).map(proposal).collect());
+    eventually("a failure for each proposal", || {
+        follower.peers.figures().members[0].sent_failures == 100
+    })
+    .await;
+}
