@@ -29,6 +29,7 @@ use directory::Directory;
 
 /// The name of the CA's files.
 const CA: &str = "ca";
+const DEFAULT_CA_DAYS: u32 = 3650;
 
 pub(super) fn run(command: &CertsCommand, format: Format, console: &mut Console<'_>) -> Result<()> {
     if format == Format::Fields {
@@ -86,8 +87,13 @@ fn create(dir: &Directory<'_>, args: &Create, console: &mut Console<'_>) -> Resu
             "{} has certificates but no CA; add their ca.crt and ca.key, or use a new directory",
             args.dir.display()
         );
-        dir.add(CA, &Ca::generate(in_days(args.validity.ca_days))?)?;
+        let days = args.validity.ca_days.unwrap_or(DEFAULT_CA_DAYS);
+        dir.add(CA, &Ca::generate(in_days(days))?)?;
         created.push(CA.to_owned());
+    } else if args.validity.ca_days.is_some() {
+        return Err(bad_arguments(
+            "--ca-days applies only to a new CA; extend this one with `certs renew DIR ca --ca-days N`",
+        ));
     } else if seen.is_empty() {
         return Err(bad_arguments(
             "the CA already exists; pass --member or --client",

@@ -180,6 +180,7 @@ fn bad_input_changes_nothing() {
     pki.rejects("create . --client b --days 0", "--days");
     pki.rejects("renew . ca --days 9", "use --ca-days");
     pki.rejects("renew . --ca-days 9", "needs the name ca");
+    pki.rejects("create . --client b --ca-days 9", "only to a new CA");
     fs::write(pki.path("half.key"), "").unwrap();
     pki.rejects("create . --client half", "without a certificate");
     pki.rejects("create .", "pass --member or --client");
@@ -263,6 +264,20 @@ fn a_certificate_that_names_the_cas_serial_survives_its_renewal() {
     pki.certs("renew . ca");
     let verified = pki.run("openssl", "verify -CAfile ca.crt a.crt");
     assert_eq!(verified.unwrap(), "a.crt: OK\n");
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn a_ca_is_not_renewed_if_its_serial_would_change() {
+    let pki = Pki::new();
+    let create = "req -config /dev/null -x509 -newkey ed25519 -nodes -subj /CN=ca -keyout ca.key -out ca.crt \
+                  -addext basicConstraints=CA:true -set_serial";
+    pki.run("openssl", &format!("{create} -5")).unwrap();
+    pki.rejects("renew . ca", "serial number");
+    for serial in [0, 128] {
+        pki.run("openssl", &format!("{create} {serial}")).unwrap();
+        pki.certs("renew . ca");
+    }
 }
 
 #[test]

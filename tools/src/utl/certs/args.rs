@@ -55,9 +55,9 @@ pub(super) struct Validity {
     /// Validity period of member and client certificates, limited by the CA's expiry
     #[arg(long, value_name = "N", default_value_t = 365, value_parser = value_parser!(u32).range(1..=MAX_DAYS))]
     pub(super) days: u32,
-    /// Validity period of a new CA
-    #[arg(long, value_name = "N", default_value_t = 3650, value_parser = value_parser!(u32).range(1..=MAX_DAYS))]
-    pub(super) ca_days: u32,
+    /// Validity period of a new CA [default: 3650]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=MAX_DAYS))]
+    pub(super) ca_days: Option<u32>,
 }
 
 /// A member, or a client if `hosts` is empty.

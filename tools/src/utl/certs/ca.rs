@@ -137,6 +137,10 @@ impl Ca {
             self.has_signed(&new) && new.subject().as_raw() == old.subject().as_raw(),
             "its subject or issuer has an unsupported structure"
         );
+        ensure!(
+            !old.is_ca() || new.raw_serial() == old.raw_serial(),
+            "its serial number is negative or malformed, and cannot be kept; rotate the CA instead"
+        );
         Ok(signed.pem())
     }
 
