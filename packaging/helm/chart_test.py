@@ -136,6 +136,14 @@ class Manifests(Release):
         self.kubectl("delete", "secret/db-member-tls")
         self.deploy()
 
+    def test_a_lost_second_ca_is_replaced_only_on_request(self) -> None:
+        both = {"cas": ["initial", "next"]}
+        self.deploy(tls=both)
+        self.kubectl("patch", "secret/db-ca", '--patch={"data":{"next.crt":null,"next.key":null}}')
+        self.rejects("trusts a CA that db-ca lacks", tls=both)
+        self.deploy()
+        self.deploy(tls=both)
+
     def test_a_changed_password_survives_a_rollback_a_reinstall_and_an_upgrade(self) -> None:
         # A restore runs no auth Job, which could not finish here.
         self.values |= {"restore": ["restore"], "clusterToken": "2"}

@@ -27,6 +27,15 @@
 {{- if not (dig "data" "ca.crt" "" . | b64dec | contains (trim $ca.Cert)) }}
 {{- fail (printf "the Secret %s does not trust the CA %q, so a new certificate would lock out all clients. Restore the Secret %s-ca, or delete %[1]s to replace the CA." .metadata.name $signer $.Release.Name) }}
 {{- end }}
+{{- $unknown := get .data "ca.crt" | b64dec }}
+{{- range omit $old "signer" }}
+{{- $unknown = replace (b64dec . | trim) "" $unknown }}
+{{- end }}
+{{- range $.Values.tls.cas }}
+{{- if and (trim $unknown) (not (hasKey $old (print . ".crt"))) }}
+{{- fail (printf "the Secret %s-member-tls trusts a CA that %[1]s-ca lacks, and a new CA %[2]q would replace it. Restore the Secret %[1]s-ca, or first upgrade without %[2]q in tls.cas." $.Release.Name .) }}
+{{- end }}
+{{- end }}
 {{- end }}
 apiVersion: v1
 kind: Secret
