@@ -284,4 +284,16 @@ fn the_old_wal_is_never_replayed_onto_a_promoted_database() {
         String::from_utf8_lossy(&rerun.stderr).contains("has changed or moved since"),
         "{rerun:?}"
     );
+
+    // With an unreadable membership, a repair from the old WAL would undo the promotion.
+    let database = group.seats[0].data_dir.join("member/snap/db");
+    let mut corrupt = std::fs::read(&database).unwrap();
+    while let Some(at) = corrupt.windows(9).position(|bytes| bytes == b"\"peerURLs") {
+        corrupt[at] = 0;
+    }
+    std::fs::write(&database, &corrupt).unwrap();
+    group.seats[0].flags = flags(&old);
+    let output = failed_start(&mut group, 0);
+    assert!(output.contains("no source for the database"), "{output}");
+    assert!(std::fs::read(&database).unwrap() == corrupt);
 }
