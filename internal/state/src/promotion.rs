@@ -2,7 +2,7 @@
 //!
 //! The result is staged and appears with one rename, so a crash leaves a complete member or none. Its WAL is always in
 //! `member/wal`; a server with `--wal-dir` moves it at the first start.
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -65,7 +65,7 @@ struct Receipt {
 
 impl Receipt {
     fn read(fs: &DynFs, data_dir: &Path) -> Result<Option<Self>, StartError> {
-        let path = data_dir.join("member").join(RECEIPT);
+        let path = Promoted::receipt_path(data_dir);
         if !fs.exists(&path).map_err(unusable(&path))? {
             return Ok(None);
         }
@@ -74,6 +74,12 @@ impl Receipt {
 }
 
 impl Promoted {
+    /// The file that records a promotion into `data_dir`.
+    #[doc(hidden)]
+    pub fn receipt_path(data_dir: &Path) -> PathBuf {
+        data_dir.join("member").join(RECEIPT)
+    }
+
     /// The promotion that created `data_dir`, if any.
     #[doc(hidden)]
     pub fn of(fs: &DynFs, data_dir: &Path) -> Result<Option<Self>, StartError> {

@@ -21,6 +21,7 @@ mod install;
 mod journal;
 mod network;
 mod partner;
+mod promoted;
 mod quarantine;
 mod restored_wal;
 mod sources;

@@ -243,32 +243,6 @@ impl Repair<'_> {
         }))
     }
 
-    /// Fails if the database is a promoted standby's and the WAL is another cluster's, whose entries would overwrite it.
-    fn check_promoted_wal(&self, database: &Database) -> Result<(), StartError> {
-        let Some(promoted) = varve_state::Promoted::of(&self.fs, &self.dir.root)? else {
-            return Ok(());
-        };
-        let metadata = self.scan(Depth::Beginning)?.metadata;
-        let Some(other) = metadata.filter(|wal| wal.cluster_id != promoted.cluster_id) else {
-            return Ok(());
-        };
-        // The receipt can outlive the database that it describes.
-        let (id, members) = (
-            promoted.member_id,
-            StoredState::read(database, false)?.members,
-        );
-        if !members.is_some_and(|members| members.member(id).is_some() || members.is_removed(id)) {
-            return Ok(());
-        }
-        Err(StartError::Other(format!(
-            "the database was promoted to cluster {:x}, but the WAL in {} belongs to cluster {:x}; set --wal-dir to the \
-             directory that the promoted member has used, or to an empty one if it has never run",
-            promoted.cluster_id,
-            self.dir.wal.display(),
-            other.cluster_id
-        )))
-    }
-
     pub(super) fn archive_source(&self) -> Option<Source> {
         self.config.archive.as_ref().map(|_| Source::Archive)
     }

@@ -285,15 +285,30 @@ fn the_old_wal_is_never_replayed_onto_a_promoted_database() {
         "{rerun:?}"
     );
 
-    // With an unreadable membership, a repair from the old WAL would undo the promotion.
+    // An unreadable membership does not disprove the promotion.
     let database = group.seats[0].data_dir.join("member/snap/db");
     let mut corrupt = std::fs::read(&database).unwrap();
     while let Some(at) = corrupt.windows(9).position(|bytes| bytes == b"\"peerURLs") {
         corrupt[at] = 0;
     }
-    std::fs::write(&database, &corrupt).unwrap();
     group.seats[0].flags = flags(&old);
-    let output = failed_start(&mut group, 0);
-    assert!(output.contains("no source for the database"), "{output}");
-    assert!(std::fs::read(&database).unwrap() == corrupt);
+    for content in [Some(corrupt), Some(Vec::new()), None] {
+        match &content {
+            Some(bytes) => std::fs::write(&database, bytes).unwrap(),
+            None => std::fs::remove_file(&database).unwrap(),
+        }
+        let output = failed_start(&mut group, 0);
+        assert!(output.contains("was promoted to cluster"), "{output}");
+        assert!(std::fs::read(&database).ok() == content);
+    }
+
+    // Once the operator has started over, the receipt no longer blocks a recovery.
+    group.seats[0].flags = flags(&group.dir.path().join("third-wal"));
+    std::fs::remove_dir_all(database.parent().unwrap()).unwrap();
+    group.start_all();
+    group.ctl(&[0], &["put", "account", "third"]);
+    group.seats[0].kill();
+    std::fs::remove_file(&database).unwrap();
+    group.restart(0);
+    assert_eq!(value(&group, 0, "account"), "third");
 }
