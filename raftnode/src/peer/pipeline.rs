@@ -1,4 +1,4 @@
-//! Messages that no stream takes, each posted alone.
+//! Posts the messages that no stream takes.
 //!
 //! Whoever sends puts a message into the queue; four tasks for each member post what is there, each over
 //! a connection of its own that it keeps while it is used.
