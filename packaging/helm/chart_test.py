@@ -139,7 +139,9 @@ class Manifests(Release):
     def test_a_lost_second_ca_is_replaced_only_on_request(self) -> None:
         both = {"cas": ["initial", "next"]}
         self.deploy(tls=both)
-        self.kubectl("patch", "secret/db-ca", '--patch={"data":{"next.crt":null,"next.key":null}}')
+        self.kubectl("patch", "secret/db-ca", '--patch={"data":{"next.key":null}}')
+        self.rejects("has next.crt but no next.key", tls=both)
+        self.kubectl("patch", "secret/db-ca", '--patch={"data":{"next.crt":null}}')
         self.rejects("trusts a CA that db-ca lacks", tls=both)
         self.deploy()
         self.deploy(tls=both)

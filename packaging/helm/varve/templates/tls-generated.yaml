@@ -15,6 +15,7 @@
 {{- $crt := print . ".crt" }}
 {{- $key := print . ".key" }}
 {{- if hasKey $old $crt }}
+{{- $_ := required (printf "the Secret %s-ca has %s but no %s. Restore that Secret." $.Release.Name $crt $key) (get $old $key) }}
 {{- $data = merge $data (pick $old $crt $key) }}
 {{- else }}
 {{- $new := genCAWithKey (print $.Release.Name " " .) 3650 (genPrivateKey "ecdsa") }}
@@ -32,8 +33,8 @@
 {{- $unknown = replace (b64dec . | trim) "" $unknown }}
 {{- end }}
 {{- range $.Values.tls.cas }}
-{{- if and (trim $unknown) (not (hasKey $old (print . ".crt"))) }}
-{{- fail (printf "the Secret %s-member-tls trusts a CA that %[1]s-ca lacks, and a new CA %[2]q would replace it. Restore the Secret %[1]s-ca, or first upgrade without %[2]q in tls.cas." $.Release.Name .) }}
+{{- if and (contains "BEGIN CERTIFICATE" $unknown) (not (hasKey $old (print . ".crt"))) }}
+{{- fail (printf "the Secret %s-member-tls trusts a CA that %[1]s-ca lacks, and a new CA %[2]q would replace it. Restore the Secret %[1]s-ca. If it is lost, first upgrade without %[2]q in tls.cas, which locks out the clients that use the lost CA." $.Release.Name .) }}
 {{- end }}
 {{- end }}
 {{- end }}
