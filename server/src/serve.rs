@@ -131,8 +131,6 @@ impl Bound {
             Box::pin(answer_early(&listeners.peer, early))
         })?;
         let repair = Repair::new(config, storage);
-        let members = running.core.cluster().read().clone();
-        repair.remove_stale_receipt(&members);
         let opened = running.core.open_audit_log();
         let mut outcome = opened
             .and_then(|()| supervisor.started(&running.core))

@@ -21,13 +21,13 @@ mod install;
 mod journal;
 mod network;
 mod partner;
-mod promoted;
 mod quarantine;
 mod restored_wal;
 mod sources;
 mod startup;
 mod stored;
 pub(crate) mod survey;
+mod wal_owner;
 
 use varve_state::StartError;
 use varve_state::data_dir::DataDir;

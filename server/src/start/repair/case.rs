@@ -107,7 +107,7 @@ impl Repair<'_> {
         let has_wal = varve_raftnode::has_wal(&self.fs, &self.dir.wal)?;
         let journal = self.journal()?;
         let database = self.database()?;
-        self.check_promoted_wal(&database)?;
+        self.check_wal_owner(&database)?;
         let is_swapped = self.is_swapped(&database);
         let is_suspect = cause.is_some() || journal.pending.is_some() || is_swapped;
         let restored_at = self.restore_snapshot()?;

@@ -434,6 +434,9 @@ impl Repair<'_> {
     /// Called once the member's threads run.
     pub(crate) fn started(&self, metrics: &Metrics) -> Result<(), StartError> {
         self.note_database();
+        if let Err(error) = self.record_owner() {
+            tracing::warn!(%error, "failed to record the cluster ID");
+        }
         let mut journal = self.journal()?;
         if let Some(action) = journal.completed {
             metrics.faults().count(action);

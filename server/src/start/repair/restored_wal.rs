@@ -31,12 +31,12 @@ impl Repair<'_> {
             .find_map(index))
     }
 
-    fn default_wal(&self) -> PathBuf {
+    pub(super) fn default_wal(&self) -> PathBuf {
         DataDir::new(&self.dir.root, None).wal
     }
 
-    /// The IDs in a WAL that a restore wrote outside the configured directory, and that has never run.
-    pub(super) fn stray_wal(&self) -> Result<Option<Metadata>, StartError> {
+    /// The WAL in `member/wal`, if the member is configured with another directory.
+    pub(super) fn unused_wal(&self) -> Result<Option<LogScan>, StartError> {
         let dir = self.default_wal();
         if self.config.wal_dir.is_none()
             || !varve_raftnode::has_wal(&self.fs, &dir)?
@@ -45,9 +45,16 @@ impl Repair<'_> {
             return Ok(None);
         }
         let scan = LogScan::read(&self.fs, &dir, Depth::Beginning);
-        let scan = scan.map_err(varve_raftnode::Error::from)?;
-        let is_fresh = scan.origin() == Origin::Restored && !scan.has_run;
-        Ok(scan.metadata.filter(|_| is_fresh))
+        Ok(Some(scan.map_err(varve_raftnode::Error::from)?))
+    }
+
+    /// The IDs in a WAL that a restore wrote outside the configured directory, and that has never run.
+    pub(super) fn stray_wal(&self) -> Result<Option<Metadata>, StartError> {
+        let is_fresh = |scan: &LogScan| scan.origin() == Origin::Restored && !scan.has_run;
+        Ok(self
+            .unused_wal()?
+            .filter(is_fresh)
+            .and_then(|scan| scan.metadata))
     }
 
     /// Moves the stray WAL to the configured directory. It has one segment, so it appears there atomically.

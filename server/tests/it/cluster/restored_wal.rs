@@ -269,10 +269,17 @@ fn the_old_wal_is_never_replayed_onto_a_promoted_database() {
         .arg("--data-dir")
         .arg(&group.seats[0].data_dir);
     assert!(promote.output().unwrap().status.success());
+    let database = group.seats[0].data_dir.join("member/snap/db");
+    let aside = group.dir.path().join("db");
+    std::fs::rename(&database, &aside).unwrap();
+    group.seats[0].flags = flags(&new);
+    let output = failed_start(&mut group, 0);
+    assert!(output.contains("repeat `varveutl promote`"), "{output}");
+    std::fs::rename(&aside, &database).unwrap();
     for expected in ["old", VALUE] {
         group.seats[0].flags = flags(&old);
         let output = failed_start(&mut group, 0);
-        assert!(output.contains("was promoted to cluster"), "{output}");
+        assert!(output.contains("directory belongs to cluster"), "{output}");
         group.seats[0].flags = flags(&new);
         group.restart(0);
         assert_eq!(value(&group, 0, "account"), expected);
@@ -285,22 +292,8 @@ fn the_old_wal_is_never_replayed_onto_a_promoted_database() {
         "{rerun:?}"
     );
 
-    // An unreadable membership does not disprove the promotion.
-    let database = group.seats[0].data_dir.join("member/snap/db");
-    let mut corrupt = std::fs::read(&database).unwrap();
-    while let Some(at) = corrupt.windows(9).position(|bytes| bytes == b"\"peerURLs") {
-        corrupt[at] = 0;
-    }
     group.seats[0].flags = flags(&old);
-    for content in [Some(corrupt), Some(Vec::new()), None] {
-        match &content {
-            Some(bytes) => std::fs::write(&database, bytes).unwrap(),
-            None => std::fs::remove_file(&database).unwrap(),
-        }
-        let output = failed_start(&mut group, 0);
-        assert!(output.contains("was promoted to cluster"), "{output}");
-        assert!(std::fs::read(&database).ok() == content);
-    }
+    rejects_the_wal_with_any_database(&mut group);
 
     // Once the operator has started over, the receipt no longer blocks a recovery.
     group.seats[0].flags = flags(&group.dir.path().join("third-wal"));
@@ -311,4 +304,60 @@ fn the_old_wal_is_never_replayed_onto_a_promoted_database() {
     std::fs::remove_file(&database).unwrap();
     group.restart(0);
     assert_eq!(value(&group, 0, "account"), "third");
+}
+
+/// Tries a corrupt, an empty and a missing database, and then puts the intact one back.
+fn rejects_the_wal_with_any_database(group: &mut Group) {
+    let database = group.seats[0].data_dir.join("member/snap/db");
+    let intact = std::fs::read(&database).unwrap();
+    let aside = group.dir.path().join("db");
+    for content in [Some(vec![0xa5; intact.len()]), Some(Vec::new()), None] {
+        match &content {
+            Some(bytes) => std::fs::write(&database, bytes).unwrap(),
+            None => std::fs::rename(&database, &aside).unwrap(),
+        }
+        let output = failed_start(group, 0);
+        assert!(output.contains("directory belongs to cluster"), "{output}");
+        assert!(std::fs::read(&database).ok() == content);
+    }
+    std::fs::rename(aside, &database).unwrap();
+    std::fs::write(&database, intact).unwrap();
+}
+
+#[test]
+fn a_restored_member_rejects_the_old_clusters_wal_at_every_start() {
+    for new_wal in [Some("new-wal"), None] {
+        let mut group = Group::new(vec![crate::harness::binary()]).unwrap();
+        let [mut old, new] = [Some("old-wal"), new_wal].map(|name| {
+            let flag =
+                name.map(|name| format!("--wal-dir={}", group.dir.path().join(name).display()));
+            flag.into_iter()
+                .chain(["--backend=btree".to_owned()])
+                .collect::<Vec<_>>()
+        });
+        old.push("--initial-cluster-token=old".to_owned());
+        group.seats[0].flags.clone_from(&old);
+        group.start_all();
+        let backup = save(&group);
+        for _ in 0..20 {
+            group.ctl(&[0], &["put", "account", "old"]);
+        }
+        restore(&mut group, 0, &backup);
+        rejects_the_wal_with_any_database(&mut group);
+        group.seats[0].flags.clone_from(&new);
+        group.restart(0);
+        group.ctl(&[0], &["put", "account", VALUE]);
+        group.seats[0].stop();
+
+        group.seats[0].flags = old;
+        let output = failed_start(&mut group, 0);
+        assert!(output.contains("directory belongs to cluster"), "{output}");
+        rejects_the_wal_with_any_database(&mut group);
+
+        // A database that lists the WAL's member overrules a stale record.
+        std::fs::write(group.seats[0].data_dir.join("member/cluster-id"), "1").unwrap();
+        group.seats[0].flags = new;
+        group.restart(0);
+        assert_eq!(value(&group, 0, "account"), VALUE);
+    }
 }

@@ -1,0 +1,125 @@
+//! Rejects the WAL of another cluster, typically a stale `--wal-dir` after a restore or a promotion.
+//!
+//! Replaying that WAL would mix two histories, and a repair from its peers would undo the operator's work. The database
+//! has no cluster ID, so other files in the data directory provide it.
+use std::path::PathBuf;
+
+use varve_state::data_dir::unusable;
+use varve_state::database::Database;
+use varve_state::{Promoted, StartError};
+use varve_vfs::durable;
+
+use super::Repair;
+use super::stored::StoredState;
+use crate::member::history::Depth;
+
+/// The cluster that a data directory belongs to, and the file that says so.
+struct Owner {
+    cluster_id: u64,
+    evidence: PathBuf,
+    /// Restored without `--wal-dir`, and never started.
+    is_fresh_restore: bool,
+}
+
+impl Repair<'_> {
+    fn owner_file(&self) -> PathBuf {
+        self.dir.root.join("member/cluster-id")
+    }
+
+    fn recorded_owner(&self) -> Result<Option<u64>, StartError> {
+        let path = self.owner_file();
+        if !self.fs.exists(&path).map_err(unusable(&path))? {
+            return Ok(None);
+        }
+        let bytes = self.fs.read(&path).map_err(unusable(&path))?;
+        Ok(u64::from_str_radix(String::from_utf8_lossy(&bytes).trim(), 16).ok())
+    }
+
+    /// An unreadable leftover in `member/wal` is no evidence, and must not prevent a start.
+    fn owner(&self) -> Result<Option<Owner>, StartError> {
+        let (cluster_id, evidence, is_fresh_restore) = if let Some(id) = self.recorded_owner()? {
+            (id, self.owner_file(), false)
+        } else if let Some(promoted) = Promoted::of(&self.fs, &self.dir.root)? {
+            (
+                promoted.cluster_id,
+                Promoted::receipt_path(&self.dir.root),
+                false,
+            )
+        } else if let Ok(Some(scan)) = self.unused_wal()
+            && let Some(metadata) = &scan.metadata
+        {
+            (
+                metadata.cluster_id,
+                self.default_wal(),
+                self.stray_wal()?.is_some(),
+            )
+        } else {
+            return Ok(None);
+        };
+        Ok(Some(Owner {
+            cluster_id,
+            evidence,
+            is_fresh_restore,
+        }))
+    }
+
+    /// Records the cluster of a member that has started, if its WAL is elsewhere or older evidence could contradict it.
+    pub(super) fn record_owner(&self) -> Result<(), StartError> {
+        if (self.config.wal_dir.is_some() || self.owner()?.is_some())
+            && let Some(wal) = self.scan(Depth::Beginning)?.metadata
+            && self.recorded_owner()? != Some(wal.cluster_id)
+        {
+            let (path, text) = (self.owner_file(), format!("{:x}\n", wal.cluster_id));
+            durable::write_file(&*self.fs, &path, text.as_bytes(), 0o600)
+                .map_err(unusable(&path))?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_wal_owner(&self, database: &Database) -> Result<(), StartError> {
+        let Some(owner) = self.owner()? else {
+            return Ok(());
+        };
+        let scan = self.scan(Depth::Beginning)?;
+        let Some(wal) = &scan.metadata else {
+            return self.check_promoted_database(database);
+        };
+        if wal.cluster_id == owner.cluster_id || !scan.has_run {
+            return Ok(());
+        }
+        // The evidence is stale if an operator has replaced the database too.
+        let may_continue = match StoredState::read(database, false)?.members {
+            // `decide` rejects the WAL from before a fresh restore, even with the same IDs.
+            Some(members) => members.member(wal.node_id).is_some() || owner.is_fresh_restore,
+            None => database.current_path()?.is_some() && self.is_swapped(database),
+        };
+        if may_continue {
+            return Ok(());
+        }
+        Err(StartError::Other(format!(
+            "the data directory belongs to cluster {:x}, but the WAL in {} belongs to cluster {:x}; use the --wal-dir that \
+             this member has had since it was created, restored or promoted, or an empty one if it has never run. To use \
+             this WAL anyway, move {} aside",
+            owner.cluster_id,
+            self.dir.wal.display(),
+            wal.cluster_id,
+            owner.evidence.display()
+        )))
+    }
+
+    /// Keeps a promoted member that has lost its database before its first start from founding an empty cluster.
+    fn check_promoted_database(&self, database: &Database) -> Result<(), StartError> {
+        if let Some(promoted) = Promoted::of(&self.fs, &self.dir.root)?
+            && self
+                .stray_wal()?
+                .is_some_and(|wal| wal.cluster_id == promoted.cluster_id)
+            && database.current_path()?.is_none()
+        {
+            return Err(StartError::Other(format!(
+                "the promoted database in {} is missing; repeat `varveutl promote` into an empty directory",
+                self.dir.snap.display()
+            )));
+        }
+        Ok(())
+    }
+}
