@@ -15,20 +15,23 @@ use crate::peers::routes::Origin;
 impl Repair<'_> {
     /// The index of the `.snap` file that a restore wrote, until later snapshots replace it.
     pub(super) fn restore_snapshot(&self) -> Result<Option<u64>, StartError> {
-        let (snap, prefix) = (&self.dir.snap, format!("{FIRST_TERM:016x}-"));
+        let mut files = self.snapshot_files()?.into_iter();
+        Ok(files.find_map(|(term, index)| (term == FIRST_TERM).then_some(index)))
+    }
+
+    /// The term and the index of each `.snap` file.
+    pub(super) fn snapshot_files(&self) -> Result<Vec<(u64, u64)>, StartError> {
+        let snap = &self.dir.snap;
         if !self.fs.exists(snap).map_err(unusable(snap))? {
-            return Ok(None);
+            return Ok(Vec::new());
         }
-        let index = |name: &String| {
-            let digits = name.strip_prefix(&prefix)?.strip_suffix(".snap")?;
-            u64::from_str_radix(digits, 16).ok()
+        let parse = |name: &String| {
+            let (term, index) = name.strip_suffix(".snap")?.split_once('-')?;
+            let hex = |digits| u64::from_str_radix(digits, 16).ok();
+            hex(term).zip(hex(index))
         };
-        Ok(self
-            .fs
-            .read_dir(snap)
-            .map_err(unusable(snap))?
-            .iter()
-            .find_map(index))
+        let names = self.fs.read_dir(snap).map_err(unusable(snap))?;
+        Ok(names.iter().filter_map(parse).collect())
     }
 
     pub(super) fn default_wal(&self) -> PathBuf {

@@ -1,17 +1,22 @@
 //! Rejects the WAL of another cluster, typically a stale `--wal-dir` after a restore or a promotion.
 //!
 //! Replaying that WAL would mix two histories, and a repair from its peers would undo the operator's work. The database
-//! has no cluster ID, so other files in the data directory provide it.
+//! has no cluster ID, so other files in the data directory provide it. If the ID is unknown or was reused, the `.snap`
+//! files can still show the mismatch.
 use std::path::PathBuf;
 
 use varve_state::data_dir::unusable;
 use varve_state::database::Database;
 use varve_state::{Promoted, StartError};
 use varve_vfs::durable;
+use varve_wal::Wal;
 
 use super::Repair;
 use super::stored::StoredState;
-use crate::member::history::Depth;
+use crate::member::history::{Depth, FIRST_TERM};
+
+const ADVICE: &str = "use the --wal-dir that this member has had since it was created, restored or promoted, or an empty \
+                      one if it has never run";
 
 /// The cluster that a data directory belongs to, and the file that says so.
 struct Owner {
@@ -77,6 +82,14 @@ impl Repair<'_> {
     }
 
     pub(super) fn check_wal_owner(&self, database: &Database) -> Result<(), StartError> {
+        self.check_cluster_id(database)?;
+        if self.config.wal_dir.is_some() {
+            self.check_snapshots(database)?;
+        }
+        Ok(())
+    }
+
+    fn check_cluster_id(&self, database: &Database) -> Result<(), StartError> {
         let Some(owner) = self.owner()? else {
             return Ok(());
         };
@@ -97,14 +110,66 @@ impl Repair<'_> {
             return Ok(());
         }
         Err(StartError::Other(format!(
-            "the data directory belongs to cluster {:x}, but the WAL in {} belongs to cluster {:x}; use the --wal-dir that \
-             this member has had since it was created, restored or promoted, or an empty one if it has never run. To use \
+            "the data directory belongs to cluster {:x}, but the WAL in {} belongs to cluster {:x}; {ADVICE}. To use \
              this WAL anyway, move {} aside",
             owner.cluster_id,
             self.dir.wal.display(),
             wal.cluster_id,
             owner.evidence.display()
         )))
+    }
+
+    /// Fails if the WAL lacks one of the data directory's snapshots, and also contradicts the directory in another way. The
+    /// first alone proves nothing: a crash can leave such a file, and etcd begins a new WAL for a restored database.
+    fn check_snapshots(&self, database: &Database) -> Result<(), StartError> {
+        let (files, scan) = (self.snapshot_files()?, self.scan(Depth::Beginning)?);
+        let Some(wal) = scan.metadata.filter(|_| scan.has_run && !files.is_empty()) else {
+            return Ok(());
+        };
+        // Opening the WAL reports the error.
+        let Ok(records) = Wal::valid_snapshot_entries(&self.fs, &self.dir.wal) else {
+            return Ok(());
+        };
+        let records: Vec<_> = records
+            .iter()
+            .map(|record| (record.term, record.index))
+            .collect();
+        let (Some(first), Some(last)) = (records.first(), records.last()) else {
+            return Ok(());
+        };
+        let unrecorded = files
+            .iter()
+            .filter(|file| file.1 >= first.1 && !records.contains(file));
+        let Some(&(term, index)) = unrecorded.min() else {
+            return Ok(());
+        };
+        let stored = StoredState::read(database, false)?;
+        // `decide` handles a fresh restore.
+        if term == FIRST_TERM && stored.index == Some(index) {
+            return Ok(());
+        }
+
+        let received = self.dir.received_db(last.1);
+        let lacks_snapshot = stored.index.is_some_and(|applied| applied < last.1)
+            && !files.contains(last)
+            && !self.fs.exists(&received).map_err(unusable(&received))?;
+        let lacks_member = stored.members.is_some_and(|members| {
+            members.members().next().is_some()
+                && members.member(wal.node_id).is_none()
+                && !members.is_removed(wal.node_id)
+        });
+        let has_other_ids = lacks_member
+            || self
+                .owner()?
+                .is_some_and(|owner| owner.cluster_id != wal.cluster_id);
+        if lacks_snapshot || has_other_ids && term == FIRST_TERM && self.stray_wal()?.is_none() {
+            return Err(StartError::Other(format!(
+                "the WAL in {} is from another history than the data directory, whose snapshot {term:016x}-{index:016x}.snap \
+                 it does not record; {ADVICE}. To use this WAL anyway, move that file aside",
+                self.dir.wal.display()
+            )));
+        }
+        Ok(())
     }
 
     /// Keeps a promoted member that has lost its database before its first start from founding an empty cluster.

@@ -361,3 +361,46 @@ fn a_restored_member_rejects_the_old_clusters_wal_at_every_start() {
         assert_eq!(value(&group, 0, "account"), VALUE);
     }
 }
+
+#[test]
+fn snapshot_files_reveal_an_old_wal_that_the_cluster_id_check_accepts() {
+    for (old_flag, record) in [
+        // The same IDs, but the old WAL has a later snapshot.
+        ("--snapshot-count=15", None),
+        // Only etcd has run since the restore.
+        ("--initial-cluster-token=old", Some("")),
+        // The same member ID in a cluster of another size.
+        ("--snapshot-count=10000", Some("1")),
+    ] {
+        let mut group = Group::new(vec![crate::harness::binary()]).unwrap();
+        let [old, new] = ["old-wal", "new-wal"].map(|name| {
+            let wal = format!("--wal-dir={}", group.dir.path().join(name).display());
+            vec!["--backend=btree".to_owned(), wal]
+        });
+        group.seats[0].flags = [&old[..], &[old_flag.to_owned()]].concat();
+        group.start_all();
+        let backup = save(&group);
+        for _ in 0..40 {
+            group.ctl(&[0], &["put", "account", "old"]);
+        }
+        group.seats[0].stop();
+        restore(&mut group, 0, &backup);
+        group.seats[0].flags.clone_from(&new);
+        group.restart(0);
+        group.ctl(&[0], &["put", "account", VALUE]);
+        group.seats[0].stop();
+        if let Some(record) = record {
+            std::fs::write(group.seats[0].data_dir.join("member/cluster-id"), record).unwrap();
+        }
+
+        group.seats[0].flags = old;
+        let output = failed_start(&mut group, 0);
+        assert!(
+            output.contains("from another history"),
+            "{old_flag}: {output}"
+        );
+        group.seats[0].flags = new;
+        group.restart(0);
+        assert_eq!(value(&group, 0, "account"), VALUE);
+    }
+}
