@@ -21,6 +21,7 @@ const ADVICE: &str = "use the --wal-dir that this member has had since it was cr
 /// The cluster that a data directory belongs to, and the file that says so.
 struct Owner {
     cluster_id: u64,
+    member_id: u64,
     evidence: PathBuf,
     /// Restored without `--wal-dir`, and never started.
     is_fresh_restore: bool,
@@ -28,43 +29,40 @@ struct Owner {
 
 impl Repair<'_> {
     fn owner_file(&self) -> PathBuf {
-        self.dir.root.join("member/cluster-id")
+        self.dir.root.join("member/identity")
     }
 
-    fn recorded_owner(&self) -> Result<Option<u64>, StartError> {
+    /// The cluster ID and the member ID at the last start.
+    fn recorded_owner(&self) -> Result<Option<[u64; 2]>, StartError> {
         let path = self.owner_file();
         if !self.fs.exists(&path).map_err(unusable(&path))? {
             return Ok(None);
         }
         let bytes = self.fs.read(&path).map_err(unusable(&path))?;
-        Ok(u64::from_str_radix(String::from_utf8_lossy(&bytes).trim(), 16).ok())
+        Ok(serde_json::from_slice(&bytes).ok())
     }
 
     /// An unreadable leftover in `member/wal` is no evidence, and must not prevent a start.
     fn owner(&self) -> Result<Option<Owner>, StartError> {
-        let (cluster_id, evidence, is_fresh_restore) = if let Some(id) = self.recorded_owner()? {
-            (id, self.owner_file(), false)
-        } else if let Some(promoted) = Promoted::of(&self.fs, &self.dir.root)? {
-            (
-                promoted.cluster_id,
-                Promoted::receipt_path(&self.dir.root),
-                false,
-            )
-        } else if let Ok(Some(scan)) = self.unused_wal()
-            && let Some(metadata) = &scan.metadata
-        {
-            (
-                metadata.cluster_id,
-                self.default_wal(),
-                self.stray_wal()?.is_some(),
-            )
-        } else {
+        let owner = |[cluster_id, member_id]: [u64; 2], evidence| Owner {
+            cluster_id,
+            member_id,
+            evidence,
+            is_fresh_restore: false,
+        };
+        if let Some(ids) = self.recorded_owner()? {
+            return Ok(Some(owner(ids, self.owner_file())));
+        }
+        if let Some(promoted) = Promoted::of(&self.fs, &self.dir.root)? {
+            let ids = [promoted.cluster_id, promoted.member_id];
+            return Ok(Some(owner(ids, Promoted::receipt_path(&self.dir.root))));
+        }
+        let Some(wal) = self.unused_wal().ok().and_then(|scan| scan?.metadata) else {
             return Ok(None);
         };
         Ok(Some(Owner {
-            cluster_id,
-            evidence,
-            is_fresh_restore,
+            is_fresh_restore: self.stray_wal()?.is_some(),
+            ..owner([wal.cluster_id, wal.node_id], self.default_wal())
         }))
     }
 
@@ -72,9 +70,10 @@ impl Repair<'_> {
     pub(super) fn record_owner(&self) -> Result<(), StartError> {
         if (self.config.wal_dir.is_some() || self.owner()?.is_some())
             && let Some(wal) = self.scan(Depth::Beginning)?.metadata
-            && self.recorded_owner()? != Some(wal.cluster_id)
+            && self.recorded_owner()? != Some([wal.cluster_id, wal.node_id])
         {
-            let (path, text) = (self.owner_file(), format!("{:x}\n", wal.cluster_id));
+            let path = self.owner_file();
+            let text = format!("[{},{}]", wal.cluster_id, wal.node_id);
             durable::write_file(&*self.fs, &path, text.as_bytes(), 0o600)
                 .map_err(unusable(&path))?;
         }
@@ -119,8 +118,8 @@ impl Repair<'_> {
         )))
     }
 
-    /// Fails if the WAL lacks one of the data directory's snapshots, and also contradicts the directory in another way. The
-    /// first alone proves nothing: a crash can leave such a file, and etcd begins a new WAL for a restored database.
+    /// Fails if the `.snap` files show another history. A file that the WAL does not record needs a second contradiction: a
+    /// crash can leave one, and etcd begins a new WAL for a restored database.
     fn check_snapshots(&self, database: &Database) -> Result<(), StartError> {
         let (files, scan) = (self.snapshot_files()?, self.scan(Depth::Beginning)?);
         let Some(wal) = scan.metadata.filter(|_| scan.has_run && !files.is_empty()) else {
@@ -137,15 +136,19 @@ impl Repair<'_> {
         let (Some(first), Some(last)) = (records.first(), records.last()) else {
             return Ok(());
         };
-        let unrecorded = files
+        let is_unrecorded = |file: &&(u64, u64)| file.1 >= first.1 && !records.contains(file);
+        let unrecorded = files.iter().filter(is_unrecorded).min();
+        // Every restore writes the same record, so that record does not tie the WAL to this directory.
+        let restore = files
             .iter()
-            .filter(|file| file.1 >= first.1 && !records.contains(file));
-        let Some(&(term, index)) = unrecorded.min() else {
+            .find(|file| file.0 == FIRST_TERM && !files.contains(last));
+        let Some(&(term, index)) = unrecorded.or(restore) else {
             return Ok(());
         };
         let stored = StoredState::read(database, false)?;
-        // `decide` handles a fresh restore.
-        if term == FIRST_TERM && stored.index == Some(index) {
+        // `decide` handles a fresh restore, and a lost database whose snapshots match.
+        let is_lost = stored.corruption.is_some() || stored.index == Some(0);
+        if term == FIRST_TERM && stored.index == Some(index) || is_lost && unrecorded.is_none() {
             return Ok(());
         }
 
@@ -158,14 +161,15 @@ impl Repair<'_> {
                 && members.member(wal.node_id).is_none()
                 && !members.is_removed(wal.node_id)
         });
-        let has_other_ids = lacks_member
-            || self
-                .owner()?
-                .is_some_and(|owner| owner.cluster_id != wal.cluster_id);
-        if lacks_snapshot || has_other_ids && term == FIRST_TERM && self.stray_wal()?.is_none() {
+        // A restore with the same token and other members keeps only the member ID.
+        let is_resized =
+            |owner: Owner| owner.member_id == wal.node_id && owner.cluster_id != wal.cluster_id;
+        let has_other_ids = lacks_member || self.owner()?.is_some_and(is_resized);
+        let lacks_restore = term == FIRST_TERM && unrecorded.is_some();
+        if lacks_snapshot || lacks_restore && has_other_ids && self.stray_wal()?.is_none() {
             return Err(StartError::Other(format!(
-                "the WAL in {} is from another history than the data directory, whose snapshot {term:016x}-{index:016x}.snap \
-                 it does not record; {ADVICE}. To use this WAL anyway, move that file aside",
+                "the WAL in {} has other snapshots than the data directory, and may be from another history; {ADVICE}. To \
+                 use this WAL anyway, move member/snap/{term:016x}-{index:016x}.snap aside",
                 self.dir.wal.display()
             )));
         }

@@ -355,7 +355,7 @@ fn a_restored_member_rejects_the_old_clusters_wal_at_every_start() {
         rejects_the_wal_with_any_database(&mut group);
 
         // A database that lists the WAL's member overrules a stale record.
-        std::fs::write(group.seats[0].data_dir.join("member/cluster-id"), "1").unwrap();
+        std::fs::write(group.seats[0].data_dir.join("member/identity"), "[1,1]").unwrap();
         group.seats[0].flags = new;
         group.restart(0);
         assert_eq!(value(&group, 0, "account"), VALUE);
@@ -364,13 +364,11 @@ fn a_restored_member_rejects_the_old_clusters_wal_at_every_start() {
 
 #[test]
 fn snapshot_files_reveal_an_old_wal_that_the_cluster_id_check_accepts() {
-    for (old_flag, record) in [
-        // The same IDs, but the old WAL has a later snapshot.
-        ("--snapshot-count=15", None),
-        // Only etcd has run since the restore.
-        ("--initial-cluster-token=old", Some("")),
-        // The same member ID in a cluster of another size.
-        ("--snapshot-count=10000", Some("1")),
+    for (case, old_flag) in [
+        ("same IDs", "--snapshot-count=15"),
+        ("restored twice", "--snapshot-count=15"),
+        ("only etcd has run", "--initial-cluster-token=old"),
+        ("resized", "--snapshot-count=10000"),
     ] {
         let mut group = Group::new(vec![crate::harness::binary()]).unwrap();
         let [old, new] = ["old-wal", "new-wal"].map(|name| {
@@ -380,6 +378,11 @@ fn snapshot_files_reveal_an_old_wal_that_the_cluster_id_check_accepts() {
         group.seats[0].flags = [&old[..], &[old_flag.to_owned()]].concat();
         group.start_all();
         let backup = save(&group);
+        if case == "restored twice" {
+            restore(&mut group, 0, &backup);
+            std::fs::remove_dir_all(group.dir.path().join("old-wal")).unwrap();
+            group.restart(0);
+        }
         for _ in 0..40 {
             group.ctl(&[0], &["put", "account", "old"]);
         }
@@ -389,16 +392,18 @@ fn snapshot_files_reveal_an_old_wal_that_the_cluster_id_check_accepts() {
         group.restart(0);
         group.ctl(&[0], &["put", "account", VALUE]);
         group.seats[0].stop();
-        if let Some(record) = record {
-            std::fs::write(group.seats[0].data_dir.join("member/cluster-id"), record).unwrap();
+        let record = group.seats[0].data_dir.join("member/identity");
+        let [_, member]: [u64; 2] =
+            serde_json::from_slice(&std::fs::read(&record).unwrap()).unwrap();
+        match case {
+            "only etcd has run" => std::fs::remove_file(record).unwrap(),
+            "resized" => std::fs::write(record, format!("[1,{member}]")).unwrap(),
+            _ => {}
         }
 
         group.seats[0].flags = old;
         let output = failed_start(&mut group, 0);
-        assert!(
-            output.contains("from another history"),
-            "{old_flag}: {output}"
-        );
+        assert!(output.contains("from another history"), "{case}: {output}");
         group.seats[0].flags = new;
         group.restart(0);
         assert_eq!(value(&group, 0, "account"), VALUE);
