@@ -110,7 +110,7 @@ impl Repair<'_> {
         }
         Err(StartError::Other(format!(
             "the data directory belongs to cluster {:x}, but the WAL in {} belongs to cluster {:x}; {ADVICE}. To use \
-             this WAL anyway, move {} aside",
+             this WAL anyway, back up the data directory and move {} aside",
             owner.cluster_id,
             self.dir.wal.display(),
             wal.cluster_id,
@@ -118,11 +118,11 @@ impl Repair<'_> {
         )))
     }
 
-    /// Fails if the `.snap` files show another history. A file that the WAL does not record needs a second contradiction: a
-    /// crash can leave one, and etcd begins a new WAL for a restored database.
+    /// Fails, as etcd 3.7 does, if the data directory lacks the WAL's last snapshot. The reverse needs a second contradiction:
+    /// a crash can leave a `.snap` file without a record, and etcd begins a new WAL for a restored database.
     fn check_snapshots(&self, database: &Database) -> Result<(), StartError> {
         let (files, scan) = (self.snapshot_files()?, self.scan(Depth::Beginning)?);
-        let Some(wal) = scan.metadata.filter(|_| scan.has_run && !files.is_empty()) else {
+        let Some(wal) = scan.metadata.filter(|_| scan.has_run) else {
             return Ok(());
         };
         // Opening the WAL reports the error.
@@ -138,17 +138,16 @@ impl Repair<'_> {
         };
         let is_unrecorded = |file: &&(u64, u64)| file.1 >= first.1 && !records.contains(file);
         let unrecorded = files.iter().filter(is_unrecorded).min();
-        // Every restore writes the same record, so that record does not tie the WAL to this directory.
-        let restore = files
-            .iter()
-            .find(|file| file.0 == FIRST_TERM && !files.contains(last));
-        let Some(&(term, index)) = unrecorded.or(restore) else {
+        if unrecorded.is_none() && (last.1 == 0 || files.contains(last)) {
             return Ok(());
-        };
+        }
         let stored = StoredState::read(database, false)?;
         // `decide` handles a fresh restore, and a lost database whose snapshots match.
         let is_lost = stored.corruption.is_some() || stored.index == Some(0);
-        if term == FIRST_TERM && stored.index == Some(index) || is_lost && unrecorded.is_none() {
+        let is_fresh = stored
+            .index
+            .is_some_and(|index| files.contains(&(FIRST_TERM, index)));
+        if is_fresh || is_lost && unrecorded.is_none() {
             return Ok(());
         }
 
@@ -165,11 +164,12 @@ impl Repair<'_> {
         let is_resized =
             |owner: Owner| owner.member_id == wal.node_id && owner.cluster_id != wal.cluster_id;
         let has_other_ids = lacks_member || self.owner()?.is_some_and(is_resized);
-        let lacks_restore = term == FIRST_TERM && unrecorded.is_some();
+        let lacks_restore = unrecorded.is_some_and(|file| file.0 == FIRST_TERM);
         if lacks_snapshot || lacks_restore && has_other_ids && self.stray_wal()?.is_none() {
             return Err(StartError::Other(format!(
-                "the WAL in {} has other snapshots than the data directory, and may be from another history; {ADVICE}. To \
-                 use this WAL anyway, move member/snap/{term:016x}-{index:016x}.snap aside",
+                "the WAL in {} has other snapshots than the data directory, and may be from another history; {ADVICE}. If \
+                 the data directory was rolled back instead, replace this member with `varvectl member remove` and `member add`. \
+                 To replay this WAL anyway, back up the data directory, move the WAL to member/wal and start without --wal-dir",
                 self.dir.wal.display()
             )));
         }

@@ -366,6 +366,7 @@ fn a_restored_member_rejects_the_old_clusters_wal_at_every_start() {
 fn snapshot_files_reveal_an_old_wal_that_the_cluster_id_check_accepts() {
     for (case, old_flag) in [
         ("same IDs", "--snapshot-count=15"),
+        ("recreated", "--snapshot-count=15"),
         ("restored twice", "--snapshot-count=15"),
         ("only etcd has run", "--initial-cluster-token=old"),
         ("resized", "--snapshot-count=10000"),
@@ -387,9 +388,12 @@ fn snapshot_files_reveal_an_old_wal_that_the_cluster_id_check_accepts() {
             group.ctl(&[0], &["put", "account", "old"]);
         }
         group.seats[0].stop();
-        restore(&mut group, 0, &backup);
+        match case {
+            "recreated" => wipe(&mut group, 0),
+            _ => restore(&mut group, 0, &backup),
+        }
         group.seats[0].flags.clone_from(&new);
-        group.restart(0);
+        group.start_all();
         group.ctl(&[0], &["put", "account", VALUE]);
         group.seats[0].stop();
         let record = group.seats[0].data_dir.join("member/identity");
