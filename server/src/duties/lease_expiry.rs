@@ -113,6 +113,10 @@ async fn revoke(core: Arc<Core>, id: i64, term: u64) {
 /// Fetches the remaining times from the previous leader, which has them only after a leadership transfer.
 async fn fetch_remaining(core: &Core, (id, term): (u64, u64)) -> Option<Vec<(i64, Duration)>> {
     core.linearizable_read().await.ok()?;
+    // Before the read, this member may not have applied the last grants.
+    if core.store().lessor().counts().leases == 0 {
+        return None;
+    }
     let member = core.cluster().read().member(id).cloned()?;
     let body = LeasesRequest {
         term,
@@ -168,9 +172,9 @@ pub(crate) async fn run(core: Arc<Core>) {
         );
         if kept != before {
             // Times that were requested for an earlier promotion must not be adopted.
-            let predecessor = duty.predecessor().filter(|_| {
-                core.config().automation.lease_handover && core.store().lessor().counts().leases > 0
-            });
+            let predecessor = duty
+                .predecessor()
+                .filter(|_| core.config().automation.lease_handover);
             fetching.set(predecessor.map_or_else(Fuse::terminated, |predecessor| {
                 fetch_remaining(&core, predecessor).fuse()
             }));
