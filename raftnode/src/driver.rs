@@ -429,6 +429,8 @@ impl Driver {
             // Its entries are in the messages too; what is left are vectors for the next one.
             self.raw.recycle(ready);
             merge_appends(&mut peers);
+            // A successor can win its election and ask about the transfer before `send` returns.
+            self.publish_transfer();
             #[cfg(feature = "failpoints")]
             fail::fail_point!("raftBeforeLeaderSend", self.leads(), |_| ());
             self.send(peers);
