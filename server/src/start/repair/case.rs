@@ -95,7 +95,7 @@ struct OpenedLog {
 }
 
 impl Repair<'_> {
-    /// Returns `None` if nothing speaks against an ordinary start. That takes only the beginning of the WAL.
+    /// Returns `None` if nothing speaks against an ordinary start. Without `--wal-dir`, that reads only the beginning of the WAL.
     ///
     /// `failures` is the number of attempts to start that have failed since the last repair, and `cause` the last error.
     pub(crate) fn examine(

@@ -2,6 +2,7 @@
 use std::path::PathBuf;
 
 use varve_proto::etcdserverpb::Metadata;
+use varve_snap::SnapName;
 use varve_state::StartError;
 use varve_state::data_dir::{DataDir, unusable};
 use varve_vfs::durable;
@@ -25,13 +26,9 @@ impl Repair<'_> {
         if !self.fs.exists(snap).map_err(unusable(snap))? {
             return Ok(Vec::new());
         }
-        let parse = |name: &String| {
-            let (term, index) = name.strip_suffix(".snap")?.split_once('-')?;
-            let hex = |digits| u64::from_str_radix(digits, 16).ok();
-            hex(term).zip(hex(index))
-        };
         let names = self.fs.read_dir(snap).map_err(unusable(snap))?;
-        Ok(names.iter().filter_map(parse).collect())
+        let files = names.iter().filter_map(|name| SnapName::parse(name));
+        Ok(files.map(|file| (file.term, file.index)).collect())
     }
 
     pub(super) fn default_wal(&self) -> PathBuf {

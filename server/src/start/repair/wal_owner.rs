@@ -125,9 +125,14 @@ impl Repair<'_> {
         let Some(wal) = scan.metadata.filter(|_| scan.has_run) else {
             return Ok(());
         };
-        // Opening the WAL reports the error.
-        let Ok(records) = Wal::valid_snapshot_entries(&self.fs, &self.dir.wal) else {
-            return Ok(());
+        let records = match Wal::valid_snapshot_entries(&self.fs, &self.dir.wal) {
+            Ok(records) => records,
+            // A transient error must not skip the check.
+            Err(error @ (varve_wal::Error::Io { .. } | varve_wal::Error::IoAt { .. })) => {
+                return Err(varve_raftnode::Error::from(error).into());
+            }
+            // Opening the WAL reports the corruption.
+            Err(_) => return Ok(()),
         };
         let records: Vec<_> = records
             .iter()
