@@ -184,14 +184,12 @@ impl ApplyWork {
             .store(last.term, Ordering::SeqCst);
         self.published.applied.advance(last.index);
         let since = last.index - self.snapshot_index;
-        // While an earlier run's entries are replayed the state is ahead of them: no snapshot is of them.
-        let wanted = || {
-            since > 0
-                && last.index >= self.state_machine.durable_index()
-                && self.state_machine.wants_snapshot()
-        };
+        // During a replay, the state is ahead of the entry, so a snapshot would mix two positions.
+        let is_due = since > 0
+            && last.index >= self.state_machine.durable_index()
+            && (since > self.snapshot_count || self.state_machine.wants_snapshot());
         // Only a restore writes a snapshot in the first term, which is how recovery recognizes one.
-        if last.term > 1 && (since > self.snapshot_count || wanted()) {
+        if last.term > 1 && is_due {
             self.start_snapshot(last.index, last.term)?;
         }
         Ok(())

@@ -36,6 +36,8 @@ pub struct Bootstrapped {
     pub snapshot_index: u64,
     /// The configuration at the snapshot.
     pub conf_state: ConfState,
+    /// If set, `conf_state` is the configuration at this later index.
+    configured_at: Option<u64>,
     pub(crate) log: LogStore,
     pub(crate) hard_state: HardState,
     pub(crate) appender: Appender,
@@ -197,6 +199,21 @@ impl Bootstrapped {
         Ok(())
     }
 
+    /// Starts Raft with the configuration at `index`, the state machine's durable index. All entries are still
+    /// replayed, but the state machine must not pass conf changes up to `index` to Raft.
+    #[doc(hidden)]
+    pub fn set_configuration(&mut self, index: u64, conf_state: ConfState) {
+        self.note_committed(index);
+        self.log.set_initial_conf_state(conf_state.clone());
+        (self.configured_at, self.conf_state) = (Some(index), conf_state);
+    }
+
+    /// The entries after the snapshot that pass `test`, including uncommitted ones.
+    #[doc(hidden)]
+    pub fn entries_where(&self, test: impl Fn(&Entry) -> bool) -> Vec<Entry> {
+        self.log.entries_where(test)
+    }
+
     /// Marks entries up to `index` as committed, because the durable state contains them. The commit index in the
     /// WAL is not synced separately, so it can lag after a crash.
     pub fn note_committed(&mut self, index: u64) {
@@ -269,6 +286,7 @@ pub fn create(
         snapshot: None,
         snapshot_index: 0,
         conf_state: ConfState::default(),
+        configured_at: None,
         log: LogStore::default(),
         hard_state: HardState::default(),
         appender,
@@ -394,6 +412,7 @@ pub fn open_with_durable_state(
         is_new: false,
         snapshot_index: metadata.index,
         conf_state: metadata.conf_state,
+        configured_at: None,
         snapshot,
         log,
         hard_state,

@@ -164,6 +164,8 @@ pub(crate) struct Driver {
     /// The configuration after the last conf change that was applied; the core's may be that of a snapshot
     /// which the apply thread has still to come to.
     log_configuration: ConfState,
+    /// The configurations of snapshots that were received since then, by index.
+    received_configurations: Vec<(u64, ConfState)>,
     /// Whether the configuration has this member.
     is_member: bool,
     /// The tick in which this removed member ends.
@@ -216,6 +218,7 @@ impl Driver {
             first_election: FirstElection::default(),
             election_log: ElectionLog::default(),
             log_configuration: ConfState::default(),
+            received_configurations: Vec::new(),
             is_member: false,
             ends_at: None,
             fatal: None,
@@ -405,7 +408,7 @@ impl Driver {
                         if let Some(snapshot) = &message.snapshot {
                             // Whoever writes it passes it on to the apply thread.
                             self.applies_in_flight += 1;
-                            self.configuration_changed(&snapshot.metadata.conf_state);
+                            self.configuration_received(&snapshot.metadata);
                         }
                         let committed = self.published.commit.load(Ordering::Relaxed);
                         self.held.appended(&message.entries, committed);

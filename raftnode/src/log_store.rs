@@ -156,6 +156,15 @@ impl LogStore {
         }
     }
 
+    pub(crate) fn set_initial_conf_state(&self, conf_state: ConfState) {
+        self.log.write().snapshot.metadata.conf_state = conf_state;
+    }
+
+    pub(crate) fn entries_where(&self, test: impl Fn(&Entry) -> bool) -> Vec<Entry> {
+        let log = self.log.read();
+        log.entries.iter().filter(|e| test(e)).cloned().collect()
+    }
+
     /// Records the hard state that was written to the WAL.
     pub fn set_hard_state(&self, hard_state: HardState) {
         self.log.write().hard_state = hard_state;

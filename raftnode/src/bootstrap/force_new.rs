@@ -33,7 +33,10 @@ impl Bootstrapped {
         let last = self.last_index();
         let mut entries = self.entries_up_to(last)?;
         let mut members = members_of(&self.conf_state);
-        for entry in &entries {
+        for entry in entries
+            .iter()
+            .filter(|e| Some(e.index) > self.configured_at)
+        {
             follow(&mut members, entry).map_err(|source| Error::ConfChange {
                 dir: self.wal_dir.clone(),
                 index: entry.index,
@@ -62,6 +65,7 @@ impl Bootstrapped {
         self.appender.save(Some(&state), &appended, true)?;
         entries.extend(appended);
         self.log = LogStore::new(self.snapshot.clone().unwrap_or_default(), state, entries);
+        self.log.set_initial_conf_state(self.conf_state.clone());
         self.hard_state = state;
         Ok(removed)
     }
@@ -114,7 +118,13 @@ fn follow(
                 members.insert(id, true);
             }
             Ok(ConfChangeType::ConfChangeRemoveNode) => {
-                members.remove(&id);
+                // The removal of the last voter is rejected.
+                if members
+                    .iter()
+                    .any(|(other, learns)| *other != id && !learns)
+                {
+                    members.remove(&id);
+                }
             }
             Ok(ConfChangeType::ConfChangeUpdateNode) | Err(_) => {}
         }

@@ -1,7 +1,7 @@
 //! The configuration that the log describes, kept beside the core's.
 use std::sync::atomic::Ordering;
 
-use varve_proto::raftpb::{ConfChangeType, ConfChangeV2, ConfState};
+use varve_proto::raftpb::{ConfChangeType, ConfChangeV2, ConfState, SnapshotMetadata};
 use varve_raft::NONE;
 
 use super::Driver;
@@ -32,6 +32,7 @@ impl Driver {
         index: u64,
         change: &ConfChangeV2,
     ) -> Option<ConfState> {
+        self.pass_snapshots_before(index);
         match self.raw.apply_conf_change_at(index, change) {
             Ok(conf_state) if self.raw.is_superseded(index) => {
                 self.configuration_changed(&conf_state);
@@ -49,6 +50,23 @@ impl Driver {
                 self.fatal.get_or_insert(error);
                 None
             }
+        }
+    }
+
+    pub(super) fn configuration_received(&mut self, snapshot: &SnapshotMetadata) {
+        self.pass_snapshots_before(self.published.applied.get());
+        self.received_configurations
+            .push((snapshot.index, snapshot.conf_state.clone()));
+        self.configuration_changed(&snapshot.conf_state);
+    }
+
+    /// Continues the log's configuration from the last received snapshot before `index`.
+    fn pass_snapshots_before(&mut self, index: u64) {
+        for (_, state) in self
+            .received_configurations
+            .extract_if(.., |(at, _)| *at < index)
+        {
+            self.log_configuration = state;
         }
     }
 

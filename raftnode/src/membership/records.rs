@@ -102,7 +102,9 @@ pub fn record_change(store: &mut Store, change: &MembershipChange) -> Result<(),
             if store.entry(member_path(*id)).is_some() {
                 store.delete(member_path(*id), true, true, NO_TIME)?;
             }
-            store.create(removed_path(*id), "", None, NO_TIME)?;
+            if store.entry(removed_path(*id)).is_none() {
+                store.create(removed_path(*id), "", None, NO_TIME)?;
+            }
         }
     }
     Ok(())
