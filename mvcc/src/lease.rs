@@ -149,6 +149,8 @@ struct State {
 #[derive(Debug)]
 struct Held {
     ttl: i64,
+    /// The TTL in its row, which does not depend on this store's minimum if the lease is replicated.
+    stored_ttl: i64,
     /// Checkpointed remaining seconds, 0 for none.
     remaining: i64,
     /// When it runs out, if that was settled in the current term.
@@ -206,7 +208,7 @@ impl State {
     }
 
     /// Changes the checkpointed time of a lease; its deadline in this term stays. Returns the time to
-    /// live it was granted.
+    /// live in its row.
     fn set_remaining(&mut self, id: i64, remaining: i64) -> Option<i64> {
         let lease = self.leases.get_mut(&id)?;
         if let Some(term) = &mut self.term {
@@ -215,7 +217,7 @@ impl State {
         self.listed.remove(&(lease.seconds(), id));
         lease.remaining = remaining;
         self.listed.insert((lease.seconds(), id));
-        Some(lease.ttl)
+        Some(lease.stored_ttl)
     }
 
     /// Removes a lease. The caller detaches its keys.
@@ -453,18 +455,23 @@ impl Lessor {
 
     /// Adds a lease that was checked.
     pub(crate) fn grant(&self, id: i64, ttl: i64) {
-        self.insert(id, ttl, 0);
+        self.grant_stored_as(id, ttl, ttl);
+    }
+
+    pub(crate) fn grant_stored_as(&self, id: i64, ttl: i64, stored_ttl: i64) {
+        self.insert(id, ttl, stored_ttl, 0);
         self.state.lock().counts.granted += 1;
     }
 
     /// Adds a lease, as granted or as read back.
-    pub(crate) fn insert(&self, id: i64, ttl: i64, remaining: i64) {
+    fn insert(&self, id: i64, ttl: i64, stored_ttl: i64, remaining: i64) {
         let now = self.clock.now_ms();
         let state = &mut *self.state.lock();
         let incarnation = state.next_incarnation;
         state.next_incarnation += 1;
         let mut lease = Held {
             ttl,
+            stored_ttl,
             remaining,
             own: None,
             incarnation,
@@ -500,7 +507,7 @@ impl Lessor {
 
     /// Adds a lease that was read back; one that was granted under a lower minimum is raised to ours.
     pub(crate) fn insert_restored(&self, id: i64, ttl: i64, remaining: i64) {
-        self.insert(id, ttl.max(self.min_ttl_seconds), remaining);
+        self.insert(id, ttl.max(self.min_ttl_seconds), ttl, remaining);
     }
 
     /// Takes the leases of another lessor in place of its own; whether it keeps time stays as it is.

@@ -385,6 +385,20 @@ impl<'a> WriteTxn<'a> {
         Ok(Lease { id, ttl })
     }
 
+    /// Like [`lease_grant`](Self::lease_grant), but stores with different minimum TTLs write the same row. This store's
+    /// minimum applies only to its timer.
+    #[doc(hidden)]
+    pub fn lease_grant_replicated(&mut self, id: i64, ttl: i64) -> Result<Lease> {
+        /// etcd's minimum with the default election timeout.
+        const MIN_STORED_TTL: i64 = 2;
+        self.writable.clone()?;
+        let stored_ttl = ttl.max(MIN_STORED_TTL);
+        let ttl = self.core.lessor.check_grant(id, ttl)?;
+        self.put_lease(id, stored_ttl, 0);
+        self.core.lessor.grant_stored_as(id, ttl, stored_ttl);
+        Ok(Lease { id, ttl })
+    }
+
     fn put_lease(&mut self, id: i64, ttl: i64, remaining_ttl: i64) {
         let message = leasepb::Lease {
             id,
