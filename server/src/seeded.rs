@@ -28,6 +28,8 @@ pub enum RecoveryBug {
     PromotionSkipsTail,
     /// A member without a WAL takes a promoted standby for a peer.
     PromotedPeerIsOwn,
+    /// An entry that adds a learner carries no limit, so each member checks its own.
+    LocalLearnerLimit,
 }
 
 #[cfg(feature = "seeded-bugs")]

@@ -178,7 +178,12 @@ async fn serve(
     let core = Arc::clone(&running.core);
     let mut ending = running.ending.clone();
     let mut tasks = Tasks::default();
-    let mut directory_lost = std::pin::pin!(repair.directory_lost());
+    let mut unusable = Box::pin(async {
+        tokio::select! {
+            error = repair.directory_lost() => error,
+            error = running.fork_check.run(&running.core) => error,
+        }
+    });
 
     let Ports {
         client,
@@ -212,7 +217,7 @@ async fn serve(
     let joined = tokio::select! {
         joined = checked => joined.map(|()| None),
         signal = supervisor.stop_requested() => Ok(Some(signal)),
-        error = &mut directory_lost => Err(error),
+        error = &mut unusable => Err(error),
         ended = ending.wait_for(Option::is_some) => ended_with(ended.ok()),
     };
     let why = match joined {
@@ -236,7 +241,7 @@ async fn serve(
             supervisor.ready(connector);
             tokio::select! {
                 signal = supervisor.stop_requested() => Ok(Some(signal)),
-                error = &mut directory_lost => Err(error),
+                error = &mut unusable => Err(error),
                 ended = ending.wait_for(Option::is_some) => ended_with(ended.ok()),
             }
         }

@@ -42,18 +42,18 @@ use self::archiving::Archiving;
 use self::bootstrap::{Opened, Opening, wal_options};
 use self::host::MemberHost;
 use self::join::FirstStart;
-use self::options::{
-    backend_options, lease_min_ttl_seconds, node_config, peer_config, store_options,
-};
+use self::options::{backend_options, node_config, peer_config, store_options};
 use self::reclaim::give_back_unused;
 use self::repair::{Ended, HttpNetwork, Repair, Startup};
 use self::replica::{Replica, Stored, refuse_removed};
 use self::store_failure::StoreFailure;
 use crate::config::Config;
 use crate::duties::archive::ArchiveTap;
+use crate::duties::fork_check::ForkCheck;
 use crate::member::core::{Core, CoreParts};
 use crate::member::events::{EndingWatch, LeaderElected, MemberObserver};
 use crate::member::remote;
+use crate::member::verdicts::PeerVerdicts;
 use crate::observe::metrics::Metrics;
 use crate::peers::client::PeerClient;
 use crate::peers::links::MemberLinks;
@@ -89,6 +89,7 @@ pub(crate) struct Running {
     pub(crate) peers: Peers,
     /// Whether this start made its log.
     pub(crate) is_new: bool,
+    pub(crate) fork_check: Arc<ForkCheck>,
     store: Store,
     node: Node,
     archiver: Option<ArchiveThreads>,
@@ -241,7 +242,16 @@ fn start_once(
     for remote in &stored.remotes {
         peers.add_remote(remote.id, &remote.peer_urls);
     }
+    let verdicts = PeerVerdicts::new(
+        &config,
+        client.clone(),
+        runtime.clone(),
+        stored.known_members.clone(),
+    );
+    let fork_check = ForkCheck::new(&fs, &dir, &stored.boot);
     let parts = Parts {
+        verdicts,
+        fork_check,
         config,
         metrics,
         peers,
@@ -277,6 +287,8 @@ fn joined_version(
 
 /// What a member is put together from, beside its log.
 struct Parts {
+    verdicts: PeerVerdicts,
+    fork_check: Arc<ForkCheck>,
     config: Config,
     metrics: Arc<Metrics>,
     peers: Peers,
@@ -290,6 +302,8 @@ impl Parts {
     /// Replays the log and starts the threads.
     fn assemble(self, stored: Stored) -> Result<Running, StartError> {
         let Self {
+            verdicts,
+            fork_check,
             config,
             metrics,
             peers,
@@ -317,7 +331,7 @@ impl Parts {
             stored,
             &config,
             &metrics,
-            links.clone(),
+            (links.clone(), Box::new(verdicts)),
             database,
             Arc::new(|| SystemTime::now().into()),
             Seeded::default(),
@@ -367,6 +381,7 @@ impl Parts {
             Arc::clone(&metrics),
             fs.clone(),
             config.automation.early_election,
+            Arc::clone(&fork_check),
         )));
         if let Err(error) = wait_replayed(&node, commit_index, &ending_watch)
             .and_then(|()| refuse_removed(&cluster.read()))
@@ -412,6 +427,7 @@ impl Parts {
             shutdown,
             peers,
             is_new,
+            fork_check,
             store,
             node,
             archiver,

@@ -10,6 +10,7 @@
 //! gRPC, the peer transport's streams, metrics: a client is a function call, the network the caller's.
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -89,6 +90,7 @@ pub(crate) struct Shared {
     checkpoints: Checkpoints,
     seeded: Seeded,
     compat: CompatVersion,
+    max_learners: Arc<AtomicUsize>,
 }
 
 /// A member. Dropping it is what `kill -9` is to a process.
@@ -294,7 +296,15 @@ impl Member {
 
     /// The membership as this member has it.
     pub fn cluster(&self) -> Cluster {
-        self.shared.cluster.read().clone()
+        let mut cluster = self.shared.cluster.read().clone();
+        cluster.max_learners = self.shared.max_learners.load(Ordering::Relaxed);
+        cluster
+    }
+
+    /// Sets `--max-learners`. Call it before the first step.
+    #[doc(hidden)]
+    pub fn set_max_learners(&self, limit: usize) {
+        self.shared.max_learners.store(limit, Ordering::Relaxed);
     }
 
     /// Its cluster ID and its member ID.

@@ -27,6 +27,7 @@ mod migrate;
 mod print;
 mod promote;
 mod recovery;
+mod repair_members;
 mod restore;
 mod salvage;
 mod status;
@@ -80,6 +81,7 @@ fn run(cli: &Cli, console: &mut Console<'_>) -> anyhow::Result<u8> {
         Command::Defrag { data_dir } => defrag::run(data_dir, cli.timeout, console),
         Command::Migrate(args) => migrate::run(args, cli.timeout, console),
         Command::Verify { data_dir, wal_dir } => verify::run(data_dir, wal_dir.as_deref(), console),
+        Command::RepairMembers(args) => repair_members::run(args, cli.timeout, console),
         Command::Salvage(args) => return salvage::run(args, format()?, cli.timeout, console),
         Command::Version => args::version(console),
         Command::Completion { shell } => completion::run(*shell, console),

@@ -27,6 +27,8 @@ mod initial_cluster;
 mod new_cluster;
 mod promotion;
 mod recovery;
+#[doc(hidden)]
+pub mod repair_members;
 mod seeded;
 #[doc(hidden)]
 pub mod stored_log;

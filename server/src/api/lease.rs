@@ -22,6 +22,7 @@ use super::outbound::Outbound;
 use super::{admit, header};
 use crate::admission::cost::Demand;
 use crate::member::core::Core;
+use crate::member::lease_ttl::lease_min_ttl_seconds;
 use crate::member::work::Work;
 use crate::observe::audit::Subject;
 
@@ -55,6 +56,7 @@ pub(super) async fn grant_to(
 
 /// Encodes a request, with a new ID if it has none.
 fn with_id(core: &Core, mut request: LeaseGrantRequest) -> Bytes {
+    request.ttl = request.ttl.max(lease_min_ttl_seconds(core.config()));
     while request.id == 0 {
         // Positive: the sign bit is cleared.
         request.id = (core.next_request_id() & (u64::MAX >> 1)).cast_signed();

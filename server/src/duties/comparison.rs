@@ -111,6 +111,7 @@ pub(crate) fn differences(a: Digest, b: Digest) -> String {
         ("auth", a.auth != b.auth),
         ("leases", a.leases != b.leases),
         ("membership", a.members != b.members),
+        ("Raft configuration", a.conf_state != b.conf_state),
     ];
     let different = parts.iter().filter(|(_, differs)| *differs);
     different
@@ -243,12 +244,12 @@ pub(crate) async fn compare(core: &Arc<Core>, excluded: Option<u64>) -> Option<C
             _ => (voter.id, None),
         }
     });
-    let (own, peers) = tokio::join!(state_of(core, own), join_all(theirs));
-    Some(Comparison {
-        index,
-        own: own.ok()?,
-        peers,
-    })
+    let (own, mut peers) = tokio::join!(state_of(core, own), join_all(theirs));
+    let own = own.ok()?;
+    for state in peers.iter_mut().filter_map(|(_, state)| state.as_mut()) {
+        state.digest = state.digest.comparable_to(own.digest);
+    }
+    Some(Comparison { index, own, peers })
 }
 
 pub(crate) fn other_voters(core: &Core, excluded: Option<u64>) -> Vec<Member> {

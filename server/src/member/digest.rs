@@ -1,6 +1,6 @@
 //! Pins the state at an exact applied index, so that members can compare it while writes continue.
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use varve_mvcc::{ReadView, Store, schema};
 use varve_proto::authpb::{Permission, Role, User};
 use varve_proto::leasepb::Lease;
 use varve_proto::prost::Message as _;
+use varve_proto::raftpb::ConfState;
 use varve_raftnode::membership::Cluster;
 use varve_state::apply::ClusterView;
 
@@ -31,6 +32,7 @@ pub(crate) struct Pinned {
     pub(crate) index: u64,
     view: ReadView,
     cluster: Cluster,
+    conf_state: Option<u32>,
     digest: OnceLock<Result<Digest, String>>,
 }
 
@@ -41,6 +43,7 @@ impl Pinned {
             index: schema::consistent_index(view.backend_view())?.unwrap_or_default(),
             view,
             cluster: cluster.read().clone(),
+            conf_state: None,
             digest: OnceLock::new(),
         })
     }
@@ -67,6 +70,7 @@ impl Pinned {
             auth: self.hash_bucket(auth, schema::AUTH_USERS)?,
             leases: self.hash_bucket(0, schema::LEASE)?,
             members,
+            conf_state: self.conf_state,
         })
     }
 
@@ -123,6 +127,8 @@ type Slot = watch::Sender<Option<Arc<Pinned>>>;
 pub(crate) struct Pins {
     store: Store,
     cluster: ClusterView,
+    /// A checksum of Raft's configuration at the last applied entry.
+    conf_state: AtomicU32,
     slots: Mutex<BTreeMap<u64, Slot>>,
     /// The highest index that was ever requested. It keeps the lock off the apply path.
     highest: AtomicU64,
@@ -139,15 +145,21 @@ impl Pins {
         Arc::new(Self {
             store,
             cluster,
+            conf_state: AtomicU32::new(0),
             slots: Mutex::default(),
             highest: AtomicU64::new(0),
         })
     }
 
     pub(crate) fn current(&self) -> Option<Arc<Pinned>> {
-        Pinned::capture(&self.store, &self.cluster)
-            .ok()
-            .map(Arc::new)
+        let mut pinned = Pinned::capture(&self.store, &self.cluster).ok()?;
+        pinned.conf_state = Some(self.conf_state.load(SeqCst));
+        Some(Arc::new(pinned))
+    }
+
+    pub(crate) fn set_conf_state(&self, state: &ConfState) {
+        self.conf_state
+            .store(crc32c::crc32c(&state.encode_to_vec()), SeqCst);
     }
 
     /// Called by the applier after each entry.

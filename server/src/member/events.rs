@@ -34,6 +34,10 @@ impl ApplyObserver for AppliedObserver {
         self.pins.reached(index);
     }
 
+    fn raft_configured(&self, state: &varve_proto::raftpb::ConfState) {
+        self.pins.set_conf_state(state);
+    }
+
     fn restoring(&self, in_progress: bool) {
         self.metrics.applying_snapshot(in_progress);
     }

@@ -193,7 +193,8 @@ impl LogScan {
     }
 }
 
-/// Applies the conf changes after `indexes.start`, up to and including `indexes.end`.
+/// Applies the conf changes after `indexes.start`, up to and including `indexes.end`. It ignores the learner limit,
+/// so the result is exact only for the initial members, and otherwise only good for finding peers.
 pub(crate) fn follow(
     mut members: Cluster,
     entries: &[Entry],

@@ -33,13 +33,7 @@ impl Core {
         peer_urls: &[String],
         is_learner: bool,
     ) -> Result<(Member, Vec<Member>), Status> {
-        let urls = peer_urls
-            .iter()
-            .map(|url| Url::parse(url))
-            .collect::<Result<Vec<_>, _>>()
-            .ok()
-            .filter(|urls| !urls.is_empty())
-            .ok_or(RpcError::MemberBadUrls)?;
+        let urls = parse_urls(peer_urls)?;
         let mut urls: Vec<String> = urls.iter().map(ToString::to_string).collect();
         urls.sort();
         let member = Member {
@@ -68,15 +62,21 @@ impl Core {
             .await
     }
 
-    /// Gives a member new peer URLs. They are not parsed, as in etcd.
+    /// Gives a member new peer URLs. etcd members panic when they apply invalid ones.
     pub(crate) async fn update_member(
         &self,
         id: u64,
         peer_urls: Vec<String>,
     ) -> Result<Vec<Member>, Status> {
+        self.linearizable_read().await?;
+        let listed = self.cluster().read().member(id).cloned();
+        let listed = listed.ok_or(RpcError::MemberNotFound)?;
+        parse_urls(&peer_urls)?;
         let member = Member {
             id,
             peer_urls,
+            // Older etcd releases copy this into their member list.
+            is_learner: listed.is_learner,
             ..Member::default()
         };
         let kind = ConfChangeType::ConfChangeUpdateNode;
@@ -327,6 +327,7 @@ impl Core {
             node_id,
             context: (!context.is_empty()).then(|| context.into_bytes().into()),
         };
+        let change = self.validate_change(change).await?;
         let voids = self.waiters().voids();
         tokio::select! {
             biased;
@@ -438,6 +439,14 @@ impl Core {
             .checked_sub(HEALTH_INTERVAL)
             .is_some_and(|since| self.links().connected_since(id, since))
     }
+}
+
+fn parse_urls(urls: &[String]) -> Result<Vec<Url>, RpcError> {
+    let parsed: Result<Vec<_>, _> = urls.iter().map(|url| Url::parse(url)).collect();
+    parsed
+        .ok()
+        .filter(|urls| !urls.is_empty())
+        .ok_or(RpcError::MemberBadUrls)
 }
 
 /// Whether a change that adds, promotes or removes a member was applied.

@@ -219,7 +219,7 @@ fn may_replace(
     Ok(())
 }
 
-/// Each member checks its own `--max-learners` when it applies the change. One that rejected the learner would still remove
+/// etcd and Varve 0.2 check their own `--max-learners` when they apply the change. One that rejected the learner would still remove
 /// the old member, and its member list would diverge. An unknown limit counts as the default of one.
 fn check_learner_slot(
     cluster: &Cluster,
@@ -308,7 +308,8 @@ impl Core {
         let host = RunningHost::new(self).await;
         let has_quorum = self.has_quorum().await;
         loop {
-            let cluster = self.cluster().read().clone();
+            let mut cluster = self.cluster().read().clone();
+            cluster.max_learners = self.config().max_learners;
             let changes = match next_changes(&cluster, request, has_quorum, &host) {
                 Ok(changes) => changes,
                 Err(response) => return response,

@@ -38,6 +38,13 @@ pub(crate) struct MemberRequest {
     pub(crate) id: u64,
 }
 
+/// The optional body of [`MAX_LEARNERS`], which Varve 0.2 ignores.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct LimitRequest {
+    /// Asks for the limit that the member checks when it applies an entry, instead of its flag.
+    pub(crate) when_applying: bool,
+}
+
 /// The body of [`LEASES`]. The response lists lease IDs with their remaining milliseconds.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct LeasesRequest {
@@ -184,6 +191,19 @@ pub(crate) struct Digest {
     pub(crate) auth: u32,
     pub(crate) leases: u32,
     pub(crate) members: u32,
+    /// Raft's configuration. Varve 0.2 does not report it.
+    #[serde(default)]
+    pub(crate) conf_state: Option<u32>,
+}
+
+impl Digest {
+    /// Leaves the membership out of a comparison with Varve 0.2, whose uncorrected lists must not outvote this member's.
+    pub(crate) fn comparable_to(mut self, own: Self) -> Self {
+        if self.conf_state.is_none() {
+            (self.members, self.conf_state) = (own.members, own.conf_state);
+        }
+        self
+    }
 }
 
 pub(crate) fn request(

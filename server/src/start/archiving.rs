@@ -53,7 +53,7 @@ impl Archiving {
             &config.initial_cluster_token,
         );
         let local = Local::new(writer, fs, dir.root.join("member"), dir.wal, nonce()?);
-        let source = tap.source(node, cluster.max_learners, nonce()?);
+        let source = tap.source(node, config.max_learners, nonce()?);
         let archiver = Archiver::new(self.repository, self.policy, local, tap.recorder, source);
         metrics.observe_archive(Arc::clone(archiver.health()));
         ArchiveThreads::start(archiver).map_err(failed)

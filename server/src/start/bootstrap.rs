@@ -8,10 +8,11 @@ use std::sync::Arc;
 use varve_backend::Engine;
 use varve_backend_btree::FreelistType;
 use varve_mvcc::{Store, schema};
-use varve_proto::raftpb::{ConfState, Snapshot};
+use varve_proto::raftpb::Snapshot;
 use varve_raftnode::Bootstrapped;
 use varve_raftnode::membership::{Cluster, Member};
 use varve_state::StartError;
+use varve_state::apply::conf_change::conf_state;
 use varve_state::apply::stored_cluster;
 use varve_state::data_dir::DataDir;
 use varve_state::database::Database;
@@ -26,7 +27,7 @@ use crate::member::history::{Depth, FIRST_TERM, LogScan, follow};
 use crate::peers::routes::Origin;
 use crate::start::join::FirstStart;
 pub(crate) use varve_state::database::consistent_index;
-pub(super) use varve_state::stored_log::applied_term;
+pub(super) use varve_state::stored_log::{applied_term, v2_store};
 
 /// An opened data directory.
 pub(crate) struct Opened {
@@ -146,32 +147,19 @@ fn recoverable_index(
     })
 }
 
-/// If the snapshot has no v2 store or no voters, starts the replay at the database's index with the database's membership.
-///
-/// The membership at the snapshot's index is unknown in that case, so replaying conf changes from there could not
-/// distinguish the accepted ones from the rejected ones. etcd records no voters if it began the WAL over a restored database.
+/// If the snapshot has no voters, starts the replay at the database's index with the database's membership. etcd records
+/// none if it began the WAL over a restored database.
 pub(crate) fn recover_membership(
     boot: &mut Bootstrapped,
     store: &Store,
     durable_index: u64,
 ) -> Result<(), StartError> {
-    let lacks_members = |s: &Snapshot| {
-        s.data.as_deref().is_none_or(<[u8]>::is_empty) || s.metadata.conf_state.voters.is_empty()
-    };
+    let lacks_members = |s: &Snapshot| s.metadata.conf_state.voters.is_empty();
     if !boot.snapshot.as_ref().is_some_and(lacks_members) {
         return Ok(());
     }
     let cluster = stored_cluster::read(store, boot.cluster_id, boot.node_id)?;
     start_log_at(boot, durable_index, &cluster)
-}
-
-fn conf_state(cluster: &Cluster) -> ConfState {
-    let learners = cluster.members().filter(|member| member.is_learner);
-    ConfState {
-        voters: cluster.voters().map(|member| member.id).collect(),
-        learners: learners.map(|member| member.id).collect(),
-        ..ConfState::default()
-    }
 }
 
 /// Makes this member the only one of its cluster: the others' removals enter its log as committed.
@@ -289,19 +277,6 @@ pub(crate) fn continue_behind(
         .max(boot.term());
     boot.continue_behind(index, term, conf_state(&cluster), v2.to_json().into())?;
     Ok(())
-}
-
-/// The v2 store of the raft snapshot that the log starts from.
-pub(crate) fn v2_store(boot: &Bootstrapped) -> Result<V2Store, StartError> {
-    let data = boot.snapshot.as_ref().and_then(|s| s.data.as_ref());
-    match data.filter(|d| !d.is_empty()) {
-        Some(json) => V2Store::from_json(json).map_err(|e| {
-            StartError::Other(format!(
-                "failed to parse the v2 store in the .snap file: {e}"
-            ))
-        }),
-        None => Ok(V2Store::new()),
-    }
 }
 
 /// A database with content but without a log is not a new member.

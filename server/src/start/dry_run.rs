@@ -88,8 +88,20 @@ pub(crate) fn run(config: &mut Config, dir: &DataDir) -> Result<DryRun, StartErr
         BackendOptions::default(),
         StoreOptions::default(),
     )?;
+    // Below storage version 3.6, only the rows have the names and the version without a replay.
+    let rows = stored_cluster::read(&stored.store, stored.boot.cluster_id, stored.boot.node_id)?;
+    let mut cluster = stored.membership.cluster.clone();
+    for member in rows.members() {
+        cluster.set_attributes(member.id, member.attributes());
+    }
+    if let Some(version) = rows.version() {
+        cluster.set_version(version);
+    }
+    let has_members =
+        cluster.member(cluster.local_id).is_some() || cluster.is_removed(cluster.local_id);
     let found = DryRun {
-        cluster: stored_cluster::read(&stored.store, stored.boot.cluster_id, stored.boot.node_id)?,
+        // etcd 3.4 advances the database's index only when it writes a key.
+        cluster: if has_members { cluster } else { rows },
         applied_index: stored.durable_index,
         last_index: stored.boot.last_index(),
         has_alarm: has_alarm(stored.store.backend())?,
@@ -100,7 +112,11 @@ pub(crate) fn run(config: &mut Config, dir: &DataDir) -> Result<DryRun, StartErr
         stored,
         config,
         &Arc::new(Metrics::new(config)),
-        MemberLinks::none(found.cluster.local_id),
+        // Nothing is applied.
+        (
+            MemberLinks::none(found.cluster.local_id),
+            Box::new(|_, _, _: &Cluster| false),
+        ),
         database,
         Arc::new(|| SystemTime::now().into()),
         Seeded::default(),

@@ -11,6 +11,7 @@ use varve_raftnode::{Node, PeerHost, ReceiveError, RequestError};
 use varve_state::apply::ClusterView;
 use varve_vfs::DynFs;
 
+use crate::duties::fork_check::ForkCheck;
 use crate::member::copy;
 use crate::member::events::Ending;
 use crate::observe::metrics::Metrics;
@@ -24,6 +25,7 @@ pub(crate) struct MemberHost {
     metrics: Arc<Metrics>,
     fs: DynFs,
     elects_early: bool,
+    fork_check: Arc<ForkCheck>,
 }
 
 impl MemberHost {
@@ -34,6 +36,7 @@ impl MemberHost {
         metrics: Arc<Metrics>,
         fs: DynFs,
         elects_early: bool,
+        fork_check: Arc<ForkCheck>,
     ) -> Self {
         let local_id = cluster.read().local_id;
         Self {
@@ -44,6 +47,7 @@ impl MemberHost {
             metrics,
             fs,
             elects_early,
+            fork_check,
         }
     }
 }
@@ -55,6 +59,9 @@ impl PeerHost for MemberHost {
         }
         if message.to != self.local_id {
             return Err(ReceiveError::NotForUs);
+        }
+        if !self.fork_check.admits(&message, &self.cluster) {
+            return Ok(());
         }
         self.node.receive(message).map_err(|error| match error {
             RequestError::TooMany => ReceiveError::Busy,

@@ -13,6 +13,7 @@ use varve_vfs::DynFs;
 use super::log;
 use super::store_failure::StoreFailure;
 use crate::config::Config;
+use crate::member::lease_ttl::lease_min_ttl_seconds;
 use crate::observe::metrics::Metrics;
 
 /// Applied log entries kept in memory, in bytes. Followers that lag further are sent a snapshot.
@@ -64,16 +65,6 @@ pub(crate) fn backend_options(
         on_failure: Some(failure.observer()),
         ..BackendOptions::default()
     }
-}
-
-/// One and a half election timeouts, rounded up to whole seconds.
-pub(super) fn lease_min_ttl_seconds(config: &Config) -> i64 {
-    i64::try_from(
-        (config.election_timeout.as_millis() * 3)
-            .div_ceil(2)
-            .div_ceil(1000),
-    )
-    .unwrap_or(i64::MAX)
 }
 
 pub(crate) fn store_options(config: &Config, metrics: &Arc<Metrics>) -> StoreOptions {

@@ -74,12 +74,11 @@ fn of_directory(opened: &Opened) -> Result<Option<Minor>, StartError> {
         let text = snapshot.get(bucket, key.as_bytes())?;
         Ok::<_, StartError>(text.and_then(|t| minor(&String::from_utf8_lossy(&t))))
     };
-    if let Some(storage) = recorded(schema::META, schema::META_STORAGE_VERSION)? {
-        return Ok(Some(storage));
-    }
+    let storage = recorded(schema::META, schema::META_STORAGE_VERSION)?;
     let agreed = recorded(schema::CLUSTER, "clusterVersion")?.filter(|v| *v > UNDECIDED);
-    if agreed.is_some() {
-        return Ok(agreed);
+    // `etcdutl migrate` lowers only the storage version.
+    if let Some(newest) = storage.max(agreed) {
+        return Ok(Some(newest));
     }
     // etcd 3.4 keeps the version in `.snap` and the log only.
     let v2 = v2_store(&opened.boot)?;

@@ -2,25 +2,32 @@
 //!
 //! Made from an opened data directory before any thread runs; by `start`, and by `stepped` for a member
 //! that has no threads.
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
 use varve_backend::{Backend, BackendOptions};
 use varve_mvcc::{Store, StoreOptions, schema};
+use varve_proto::raftpb::EntryType;
 use varve_raftnode::membership::{Cluster, Member};
 use varve_raftnode::{Bootstrapped, Fatal};
 use varve_state::Seeded;
 use varve_state::StartError;
-use varve_state::apply::compat::check_cluster_version;
+use varve_state::apply::compat::{check_cluster_version, may_serve_v2};
+use varve_state::apply::conf_change::{Verdicts, promoted};
 use varve_state::apply::downgrade::Downgrade;
-use varve_state::apply::stored_cluster;
+use varve_state::apply::reconcile::Membership;
+use varve_state::apply::stored_cluster::Rows;
 use varve_state::apply::stored_versions::Storage;
 use varve_state::apply::v2_store::{V2View, WallClock, has_user_data};
 use varve_state::apply::waiters::Waiters;
-use varve_state::apply::{Alarms, Applier, ApplierParts, ClusterView};
+use varve_state::apply::{
+    Alarms, Applier, ApplierParts, ClusterView, LocalOptions, has_v2_keys_after,
+};
 use varve_state::auth::AuthStore;
 use varve_state::data_dir::DataDir;
 use varve_state::database::Database;
+use varve_state::stored_log::membership_records;
 use varve_v2store::Store as V2Store;
 
 use crate::config::{CompatVersion, Config, EngineKind};
@@ -42,6 +49,10 @@ pub(crate) struct Stored {
     pub(crate) durable_index: u64,
     /// See [`Opened::remotes`].
     pub(crate) remotes: Vec<Member>,
+    pub(crate) membership: Membership,
+    /// IDs that the files or the joined cluster prove to have been members.
+    pub(crate) known_members: BTreeSet<u64>,
+    v2: V2Store,
 }
 
 /// A state machine, and what it shares with the rest of the member.
@@ -96,8 +107,35 @@ impl Stored {
         }
         boot.note_committed(durable_index);
         recover_membership(&mut boot, &store, durable_index)?;
-        // Last, because it appends to the WAL and must see the database's membership.
-        if config.force_new_cluster && !boot.is_new {
+        let (v2, rows) = (
+            v2_store(&boot)?,
+            Rows::of_store(&store, boot.cluster_id, boot.node_id)?,
+        );
+        let changes = boot.entries_where(|entry| entry.r#type() == EntryType::EntryConfChange);
+        // etcd 3.4 commits rows without the index, so they can be ahead of it.
+        let listed = rows
+            .cluster
+            .members()
+            .chain(&remotes)
+            .map(|member| member.id);
+        let known_members = listed
+            .chain(rows.cluster.removed())
+            .chain(promoted(&changes))
+            .chain([boot.node_id])
+            .collect();
+        let records = membership_records((&database.fs, dir), &boot, rows, &v2, durable_index)?;
+        let is_forced = config.force_new_cluster && !boot.is_new;
+        let conf_state = if is_forced {
+            records.resolve_for_new_cluster()
+        } else {
+            records.resolve().ok_or_else(|| records.mismatch())?
+        };
+        let membership = records.into_membership(&conf_state);
+        boot.set_configuration(durable_index, conf_state);
+        check_version(config, &store, &membership.cluster)?;
+        check_v2_keys(config, &boot, &membership.cluster)?;
+        // Last, because it appends to the WAL.
+        if is_forced {
             force_new_cluster(&mut boot, config)?;
         }
         Ok(Self {
@@ -105,6 +143,9 @@ impl Stored {
             boot,
             durable_index,
             remotes,
+            membership,
+            known_members,
+            v2,
         })
     }
 }
@@ -114,7 +155,7 @@ pub(crate) fn assemble(
     stored: Stored,
     config: &Config,
     metrics: &Arc<Metrics>,
-    links: MemberLinks,
+    (links, verdicts): (MemberLinks, Box<dyn Verdicts>),
     database: Database,
     clock: WallClock,
     seeded: Seeded,
@@ -123,14 +164,16 @@ pub(crate) fn assemble(
         store,
         boot,
         durable_index,
-        remotes: _,
+        membership,
+        v2,
+        ..
     } = stored;
     if let Some(quota_bytes) = config.quota_bytes() {
         tell_quota(quota_bytes, database.kind);
     }
-    let v2 = v2_store(&boot)?;
-    refuse_v2_keys(config, &v2)?;
-    let (v2_is_authority, cluster) = membership(config, &store, &boot, &v2)?;
+    // etcd 3.6 does not start from a snapshot with v2 keys, even if the log deletes them.
+    let needs_snapshot = !config.compat.has_v2_api() && has_user_data(&v2);
+    let cluster = Arc::new(RwLock::new(membership.cluster.clone()));
     let view = store.backend().view();
     let alarms = Alarms::load(&view)?;
     let auth = AuthStore::load(&view, config.auth.simple_ttl, config.auth.bcrypt_cost)?;
@@ -139,12 +182,11 @@ pub(crate) fn assemble(
     let waiters = Arc::new(Waiters::default());
     let v2 = Arc::new(RwLock::new(v2));
     let pins = Pins::new(store.clone(), Arc::clone(&cluster));
-    let applier = Applier::new(ApplierParts {
+    pins.set_conf_state(&boot.conf_state);
+    let parts = ApplierParts {
         store,
         cluster: Arc::clone(&cluster),
         v2: Arc::clone(&v2),
-        clock,
-        v2_is_authority,
         storage,
         alarms: alarms.clone(),
         auth: auth.clone(),
@@ -155,14 +197,21 @@ pub(crate) fn assemble(
             pins: Arc::clone(&pins),
             slow: config.warning_apply_duration,
         }),
-        compat: config.compat,
-        persist_lease_checkpoints: config.lease_checkpoints.persist,
-        quota_bytes: config.quota_bytes(),
+        verdicts,
         durable_index,
         database,
         seeded,
-    })
-    .map_err(|e| bad_v2(&e))?;
+    };
+    let local = LocalOptions {
+        clock,
+        compat: config.compat,
+        persist_lease_checkpoints: config.lease_checkpoints.persist,
+        quota_bytes: config.quota_bytes(),
+    };
+    let mut applier = Applier::new(parts, membership, local);
+    if needs_snapshot {
+        applier.request_snapshot();
+    }
     Ok(Replica {
         applier,
         boot,
@@ -175,10 +224,16 @@ pub(crate) fn assemble(
     })
 }
 
-/// Members from 3.6 on leave the keys of the v2 API out of their snapshots, so they must not begin with any. etcd 3.6
-/// refuses them, too.
-fn refuse_v2_keys(config: &Config, v2: &V2Store) -> Result<(), StartError> {
-    if config.compat.has_v2_api() || !has_user_data(v2) {
+/// Rejects an upgrade to 3.6 that would lose v2 keys. Once the cluster is upgraded, no member can serve or delete them.
+fn check_v2_keys(
+    config: &Config,
+    boot: &Bootstrapped,
+    cluster: &Cluster,
+) -> Result<(), StartError> {
+    if config.compat.has_v2_api()
+        || !may_serve_v2(cluster.version())
+        || !has_v2_keys_after(v2_store(boot)?, boot)
+    {
         return Ok(());
     }
     Err(StartError::Other(format!(
@@ -188,27 +243,7 @@ fn refuse_v2_keys(config: &Config, v2: &V2Store) -> Result<(), StartError> {
     )))
 }
 
-fn bad_v2(error: &serde_json::Error) -> StartError {
-    StartError::Other(format!(
-        "failed to parse a member in the v2 store of the .snap file: {error}"
-    ))
-}
-
-/// The members as the directory has them, and whether the v2 store rather than the database is the
-/// authority on them.
-fn membership(
-    config: &Config,
-    store: &Store,
-    boot: &Bootstrapped,
-    v2: &V2Store,
-) -> Result<(bool, ClusterView), StartError> {
-    let stored = stored_cluster::load(store, boot.cluster_id, boot.node_id)?;
-    let v2_is_authority = stored.is_none();
-    let mut cluster = match stored {
-        Some(cluster) => cluster,
-        None => Cluster::from_v2(v2, boot.cluster_id, boot.node_id).map_err(|e| bad_v2(&e))?,
-    };
-    cluster.max_learners = config.max_learners;
+fn check_version(config: &Config, store: &Store, cluster: &Cluster) -> Result<(), StartError> {
     let view = store.backend().view();
     let check = |compat, version: &str| {
         let other = |e: Fatal| StartError::Other(e.to_string());
@@ -222,7 +257,7 @@ fn membership(
         let [.., newest] = CompatVersion::ALL;
         check(newest, &String::from_utf8_lossy(&version))?;
     }
-    Ok((v2_is_authority, Arc::new(RwLock::new(cluster))))
+    Ok(())
 }
 
 /// A member that knows of its own removal does not come back.

@@ -418,12 +418,16 @@ impl Shared {
         context: String,
     ) -> Reply {
         let id = self.request_ids.next_id();
-        let change = ConfChange {
+        let mut change = ConfChange {
             id,
             r#type: kind.into(),
             node_id,
             context: (!context.is_empty()).then(|| context.into_bytes().into()),
         };
+        if !crate::seeded::RecoveryBug::LocalLearnerLimit.is_enabled() {
+            let limit = self.max_learners.load(std::sync::atomic::Ordering::Relaxed);
+            change = varve_state::apply::conf_change::with_limit(change, limit);
+        }
         let mut outcome = self.waiters.register(id);
         let mut voids = self.waiters.voids();
         loop {

@@ -2,6 +2,7 @@
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -9,9 +10,11 @@ use varve_backend::BackendOptions;
 use varve_backend_btree::BtreeOptions;
 use varve_backend_lsm::LsmOptions;
 use varve_mvcc::{Clock as _, ManualClock, Store, StoreOptions};
+use varve_raftnode::membership::Cluster;
 use varve_raftnode::{NodeConfig, RequestIds, StateMachine, Stepper, Transport};
 use varve_state::Seeded;
 use varve_state::StartError;
+use varve_state::apply::conf_change::learner_count;
 use varve_state::apply::v2_store::WallClock;
 use varve_state::data_dir::DataDir;
 use varve_state::database::EngineOptions;
@@ -177,7 +180,18 @@ pub(super) fn open_with(
         store_options_of(&config, metrics, numbers, &clock),
     )?;
     let store = stored.store.clone();
-    let first_conf_state = stored.boot.conf_state.clone();
+    let first_conf_state = stored
+        .boot
+        .snapshot
+        .as_ref()
+        .map(|s| s.metadata.conf_state.clone())
+        .unwrap_or_default();
+    let max_learners = Arc::new(AtomicUsize::new(config.max_learners));
+    let (known, limit) = (stored.known_members.clone(), Arc::clone(&max_learners));
+    // Like a server that reaches no peer.
+    let verdicts = move |_, id, cluster: &Cluster| {
+        known.contains(&id) || learner_count(cluster) < limit.load(Ordering::Relaxed)
+    };
     let wall_clock = wall_clock(&clock, settings.started_unix_ms);
     let Replica {
         applier,
@@ -192,7 +206,7 @@ pub(super) fn open_with(
         stored,
         &config,
         metrics,
-        MemberLinks::none(id),
+        (MemberLinks::none(id), Box::new(verdicts)),
         database,
         Arc::clone(&wall_clock),
         settings.seeded,
@@ -232,6 +246,7 @@ pub(super) fn open_with(
             checkpoints: Checkpoints::default(),
             seeded: settings.seeded,
             compat: config.compat,
+            max_learners,
         }),
         stepper,
         clock,

@@ -23,6 +23,7 @@ use crate::api::validate;
 use crate::config::{CompatVersion, EngineKind};
 
 mod repair;
+mod same_log;
 
 const TICK_MS: u64 = 100;
 

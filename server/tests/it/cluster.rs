@@ -22,6 +22,7 @@ pub(crate) mod group;
 mod in_turn;
 mod load;
 mod lost_entries;
+mod membership;
 mod mixed;
 mod operator;
 mod processes;

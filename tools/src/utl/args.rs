@@ -12,6 +12,7 @@ use super::archive::args::{ArchiveCommand, Location, RecoveryTarget};
 use super::certs::args::CertsCommand;
 use super::exit::bad_arguments;
 use super::promote::Promote;
+use super::repair_members::RepairMembers;
 use super::salvage::args::Salvage;
 use crate::console::Console;
 use crate::flags::values::duration;
@@ -62,6 +63,8 @@ pub(crate) enum Command {
     Restore(Recovery),
     /// Create a new cluster from a stopped standby's data directory, after losing the primary site
     Promote(Promote),
+    /// Resolve a difference between the Raft configuration and the member list of a stopped member
+    RepairMembers(RepairMembers),
     /// Inspect and verify a `varve --archive` archive
     Archive {
         #[command(subcommand)]

@@ -57,7 +57,7 @@ fn progress(learner: &Examined<'_>, members: &[Examined<'_>]) -> Option<Finding>
 }
 
 fn unequal_limits(members: &[Examined<'_>]) -> Option<Finding> {
-    const WHY: &str = "Each member checks the limit when it applies a change, so unequal limits make the member lists diverge.";
+    const WHY: &str = "etcd and Varve 0.2 check their own limit when they apply a change, so their member lists can diverge. Otherwise, the limit depends on the endpoint.";
     const STEP: &str = "Set the same --max-learners on every member before you add a learner.";
     let limits = || {
         members

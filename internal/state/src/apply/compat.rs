@@ -56,6 +56,11 @@ pub(crate) fn storage_version_for(
         .find(|storage| minor(cluster_version) >= minor(storage))
 }
 
+/// Whether a cluster at this version can have members with the v2 API.
+pub fn may_serve_v2(cluster_version: Option<&str>) -> bool {
+    cluster_version.and_then(minor) < Some((3, 6))
+}
+
 /// Whether checkpoints of leases are kept on disk whatever the flags say: from 3.6 on.
 pub(crate) fn keeps_lease_checkpoints(cluster_version: Option<&str>) -> bool {
     cluster_version.is_some_and(|version| minor(version) >= Some((3, 6)))

@@ -143,7 +143,7 @@ impl Applier {
             }
             let fits = self.fits(quota::LEASE_COST);
             write
-                .lease_grant(grant.id, grant.ttl)
+                .lease_grant_replicated(grant.id, grant.ttl)
                 .map(|lease| Applied::LeaseGrant {
                     revision: write.revision(),
                     id: lease.id,
@@ -242,7 +242,7 @@ impl Applier {
     }
 
     fn fits(&self, cost: u64) -> bool {
-        let Some(limit) = self.parts.quota_bytes else {
+        let Some(limit) = self.local.quota_bytes else {
             return true;
         };
         let sizes = self.parts.store.backend().sizes();

@@ -1,22 +1,22 @@
 //! Entries that change who belongs to the cluster: conf changes, published attributes, versions.
 //!
 //! Source: etcd `server/etcdserver/api/membership/cluster.go`.
-use bytes::Bytes;
 use varve_mvcc::{WriteTxn, schema};
 use varve_proto::etcdserverpb::InternalRaftRequest;
-use varve_proto::prost::Message as _;
-use varve_proto::raftpb::{ConfChange, ConfChangeSingle, ConfChangeV2, Entry};
+use varve_proto::raftpb::{ConfChange, ConfChangeSingle, ConfChangeV2, ConfState, Entry};
 use varve_proto::rpc::{RpcError, Status};
 use varve_raftnode::membership::{
-    Attributes, Cluster, Member, MembershipChange, MembershipError, conf_state_json,
-    record_attributes, record_change, record_version, to_json,
+    Attributes, Cluster, Member, MembershipChange, record_attributes, record_change,
+    record_version, stored_version,
 };
 use varve_raftnode::{Fatal, Reconfigure};
 
 use super::compat;
+use super::conf_change::{self, conf_state, describe, has_listed, learner_count};
 use super::downgrade::Downgrade;
 use super::outcome::Applied;
 use super::state::Applier;
+use super::stored_cluster::{self, RowChange, Rows, conf_state_row, rows_of};
 use super::stored_versions::Storage;
 
 impl Applier {
@@ -57,8 +57,7 @@ impl Applier {
         Ok(())
     }
 
-    /// A change of raft's configuration. One that does not fit the members is applied as a change of
-    /// nothing, so that every member's configuration stays the same.
+    /// Decides a new conf change, and applies it to the member list and to Raft. Both already contain a replayed one.
     pub(super) fn conf_change(
         &mut self,
         entry: &Entry,
@@ -66,117 +65,172 @@ impl Applier {
     ) -> Result<(), Fatal> {
         #[cfg(feature = "failpoints")]
         fail::fail_point!("beforeApplyOneConfChange");
-        let data = entry.data.clone().unwrap_or_default();
-        let change = ConfChange::decode(data).map_err(|e| {
-            format!(
-                "failed to decode the conf change in entry {}: {e}",
-                entry.index
-            )
-        })?;
-        let is_new = self.is_new(entry.index);
-        let verdict = if is_new {
-            self.parts.cluster.read().validate(&change)
-        } else {
-            self.log_cluster.validate(&change)
-        };
-        let mut single = ConfChangeSingle {
-            r#type: change.r#type,
-            node_id: change.node_id,
-        };
-        if let Err(error) = verdict {
-            tracing::warn!(index = entry.index, %error, "a conf change was rejected");
-            single.node_id = 0;
-        }
-        let raft_change = ConfChangeV2 {
-            changes: vec![single],
-            ..ConfChangeV2::default()
-        };
-        let conf_state = raft.apply_conf_change(entry.index, raft_change)?;
-        if let Err(error) = verdict {
-            self.advance(entry);
-            let refused = refusal(error);
-            self.parts.waiters.complete(change.id, Err(refused));
+        let index = entry.index;
+        let change = conf_change::decode(entry)
+            .map_err(|e| format!("failed to decode the conf change in entry {index}: {e}"))?;
+        if !self.is_new(index) {
+            if let Some(effect) = self.replayed_changes.remove(&index) {
+                record_change(&mut self.parts.v2.write(), &effect)?;
+            }
             return Ok(());
         }
-        let logged = self.log_cluster.apply(&change)?;
-        record_change(&mut self.parts.v2.write(), &logged)?;
-        if self.parts.v2_is_authority && !is_new {
-            *self.parts.cluster.write() = self.log_cluster.clone();
-            self.parts.observer.membership_changed(&self.log_cluster);
-        }
-        if !is_new {
-            return Ok(());
-        }
-        let applied = self.parts.cluster.write().apply(&change)?;
-        self.write(entry, |txn| {
-            store_change(txn, &applied);
-            let json = conf_state_json(&conf_state).to_string();
-            txn.put_raw(schema::META, Bytes::from_static(b"confState"), json.into());
-        });
+        let mut cluster = self.parts.cluster.read().clone();
+        let id = change.node_id;
+        if conf_change::is_promotion(&change)
+            && !has_listed(&cluster, id)
+            && self.parts.verdicts.was_missed(id, &cluster)
         {
-            let cluster = self.parts.cluster.read();
-            self.parts.observer.membership_changed(&cluster);
-            log_change(&applied, cluster.local_id);
+            return Err(format!(
+                "entry {index} promotes the learner {id:x}, which the other members list but this one does not; \
+                 start this member again, and replace it (etcdctl member remove, member add) if that fails"
+            )
+            .into());
         }
+        // After a rollback, etcd 3.6 and Varve 0.2 would check their own limit against a replayed entry.
+        self.snapshot_wanted |= conf_change::adds_learner(&change) && learner_count(&cluster) > 0;
+        let verdict = self.decide(index, &change, &cluster);
+        let single = ConfChangeSingle {
+            r#type: change.r#type,
+            node_id: if verdict.is_ok() { id } else { 0 },
+        };
+        let configured = self.reconfigure(raft, index, single)?;
+        if let Err(rejection) = verdict {
+            tracing::warn!(
+                index,
+                error = rejection.message(),
+                "a conf change was rejected"
+            );
+            self.advance(entry);
+            self.parts.waiters.complete(change.id, Err(rejection));
+            return Ok(());
+        }
+        let effect = cluster.apply(&change)?;
+        // An offline replay has no Raft, and so no configuration.
+        if configured != ConfState::default() && configured != conf_state(&cluster) {
+            return Err(format!(
+                "after entry {index}, the Raft configuration has {}, but the member list has {}",
+                describe(&configured),
+                describe(&conf_state(&cluster))
+            )
+            .into());
+        }
+        record_change(&mut self.parts.v2.write(), &effect)?;
+        let mut rows = rows_of(&effect);
+        rows.push(conf_state_row(&cluster));
+        self.parts.cluster.write().clone_from(&cluster);
+        self.write(entry, |txn| stored_cluster::write(txn, rows));
+        self.parts.observer.membership_changed(&cluster);
+        log_change(&effect, cluster.local_id);
         self.parts.waiters.complete(change.id, Ok(Applied::Empty));
         Ok(())
     }
 
-    pub(super) fn set_version(&mut self, entry: &Entry, version: &str) -> Result<(), Fatal> {
-        let downgrade = Downgrade::load(&self.parts.store.backend().view())?;
-        compat::check_cluster_version(self.parts.compat, version, &downgrade)?;
-        let before = self.log_cluster.version().and_then(compat::minor);
-        if compat::minor(version) < before {
-            // The older release does not start from a log that holds the newer version.
-            self.snapshot_wanted = true;
-        }
-        self.log_cluster.set_version(version);
-        record_version(&mut self.parts.v2.write(), version)?;
-        if self.parts.v2_is_authority || self.is_new(entry.index) {
-            self.parts.cluster.write().set_version(version);
-        }
-        let storage_version = compat::storage_version_for(self.parts.compat, version);
-        let members = self.members_to_store();
-        self.write(entry, |txn| {
-            txn.put_raw(
-                schema::CLUSTER,
-                Bytes::from_static(b"clusterVersion"),
-                Bytes::copy_from_slice(version.as_bytes()),
-            );
-            if let Some(storage) = storage_version {
-                store_version(txn, members, storage);
-            }
-        });
-        if self.is_new(entry.index) && storage_version.is_some() {
-            self.parts.storage = Storage::Settled;
-        }
-        self.set_checkpoint_persistence();
-        if self.is_new(entry.index) {
-            tracing::info!(cluster_version = version, "set the cluster version");
+    fn decide(&self, index: u64, change: &ConfChange, cluster: &Cluster) -> Result<(), Status> {
+        conf_change::check(cluster, change)?;
+        if conf_change::adds_learner(change)
+            && conf_change::limit(change).is_none()
+            && !self
+                .parts
+                .verdicts
+                .was_accepted(index, change.node_id, cluster)
+        {
+            return Err(RpcError::TooManyLearners.into());
         }
         Ok(())
     }
 
-    /// Writes the storage version that went missing when an earlier run ended between two steps.
-    pub(super) fn raise_storage_version(&mut self) {
-        self.parts.storage = Storage::Settled;
-        let version = {
-            let cluster = self.parts.cluster.read();
-            cluster
-                .version()
-                .and_then(|v| compat::storage_version_for(self.parts.compat, v))
+    fn reconfigure(
+        &self,
+        raft: &mut dyn Reconfigure,
+        index: u64,
+        single: ConfChangeSingle,
+    ) -> Result<ConfState, Fatal> {
+        let change = ConfChangeV2 {
+            changes: vec![single],
+            ..ConfChangeV2::default()
         };
-        if let Some(version) = version {
-            let members = self.members_to_store();
-            let mut txn = self.parts.store.write();
-            store_version(&mut txn, members, version);
-            txn.end();
-            tracing::info!(storage_version = version, "updated the storage version");
-        }
+        let state = conf_change::sorted(raft.apply_conf_change(index, change)?);
+        self.parts.observer.raft_configured(&state);
+        Ok(state)
     }
 
-    fn members_to_store(&self) -> Vec<Member> {
-        self.parts.cluster.read().members().cloned().collect()
+    pub(super) fn correct_learners(
+        &mut self,
+        index: u64,
+        raft: &mut dyn Reconfigure,
+    ) -> Result<(), Fatal> {
+        for single in std::mem::take(&mut self.learner_corrections) {
+            self.reconfigure(raft, index, single)?;
+        }
+        Ok(())
+    }
+
+    /// Whether the member list still lacks the name or the version that `entry` sets.
+    fn updates_list(&self, entry: &Entry) -> bool {
+        !self.rows_are_authoritative || self.is_new(entry.index)
+    }
+
+    pub(super) fn set_version(&mut self, entry: &Entry, version: &str) -> Result<(), Fatal> {
+        if self.updates_list(entry) {
+            let downgrade = Downgrade::load(&self.parts.store.backend().view())?;
+            compat::check_cluster_version(self.local.compat, version, &downgrade)?;
+        }
+        let before = if self.updates_list(entry) {
+            self.parts.cluster.read().version().map(str::to_owned)
+        } else {
+            stored_version(&self.parts.v2.read())
+        };
+        // The older release does not start from a log that holds the newer version.
+        self.snapshot_wanted |= compat::minor(version) < before.as_deref().and_then(compat::minor);
+        record_version(&mut self.parts.v2.write(), version)?;
+        if self.updates_list(entry) {
+            self.parts.cluster.write().set_version(version);
+        }
+        if self.is_new(entry.index) {
+            let mut rows = self.storage_version_rows()?;
+            rows.push((
+                schema::CLUSTER,
+                "clusterVersion".into(),
+                Some(version.to_owned().into()),
+            ));
+            self.write(entry, |txn| stored_cluster::write(txn, rows));
+            tracing::info!(cluster_version = version, "set the cluster version");
+        }
+        self.set_checkpoint_persistence();
+        Ok(())
+    }
+
+    /// Writes the storage version that went missing when an earlier run ended between two steps.
+    pub(super) fn raise_storage_version(&mut self) -> Result<(), Fatal> {
+        self.parts.storage = Storage::Settled;
+        let rows = self.storage_version_rows()?;
+        if !rows.is_empty() {
+            let mut txn = self.parts.store.write();
+            stored_cluster::write(&mut txn, rows);
+            txn.end();
+            tracing::info!("updated the storage version");
+        }
+        Ok(())
+    }
+
+    /// The storage version for the cluster version, if it has one. It makes the membership rows authoritative, so they
+    /// are replaced in the same write.
+    fn storage_version_rows(&mut self) -> Result<Vec<RowChange>, Fatal> {
+        let cluster = self.parts.cluster.read().clone();
+        let storage = |version| compat::storage_version_for(self.local.compat, version);
+        let Some(version) = cluster.version().and_then(storage) else {
+            return Ok(Vec::new());
+        };
+        let old = Rows::of_store(&self.parts.store, 0, 0)?;
+        self.snapshot_wanted |= conf_state(&old.cluster) != conf_state(&cluster);
+        self.parts.storage = Storage::Settled;
+        let mut rows = old.changes_to(&cluster);
+        rows.push((
+            schema::META,
+            schema::META_STORAGE_VERSION.into(),
+            Some(version.into()),
+        ));
+        Ok(rows)
     }
 
     pub(super) fn set_attributes(
@@ -185,23 +239,32 @@ impl Applier {
         id: u64,
         attributes: &Attributes,
     ) -> Result<(), Fatal> {
-        // One that was removed meanwhile is passed over.
-        if let Some(member) = self.log_cluster.set_attributes(id, attributes.clone()) {
-            record_attributes(&mut self.parts.v2.write(), member)?;
+        // During a replay, the v2 store is behind the member list. Each ignores a member that it does not have.
+        let mut v2 = self.parts.v2.write();
+        if v2.entry(format!("/0/members/{id:x}")).is_some() {
+            let Attributes { name, client_urls } = attributes.clone();
+            record_attributes(
+                &mut v2,
+                &Member {
+                    id,
+                    name,
+                    client_urls,
+                    ..Member::default()
+                },
+            )?;
         }
-        let is_new = self.is_new(entry.index);
-        let member = if self.parts.v2_is_authority || is_new {
-            let mut cluster: parking_lot::RwLockWriteGuard<'_, Cluster> =
-                self.parts.cluster.write();
-            cluster.set_attributes(id, attributes.clone()).cloned()
-        } else {
-            None
-        };
-        self.write(entry, |txn| {
-            if let Some(member) = member {
-                store_change(txn, &MembershipChange::Saved(member));
-            }
-        });
+        drop(v2);
+        let mut rows = Vec::new();
+        if self.updates_list(entry)
+            && let Some(member) = self
+                .parts
+                .cluster
+                .write()
+                .set_attributes(id, attributes.clone())
+        {
+            rows = rows_of(&MembershipChange::Saved(member.clone()));
+        }
+        self.write(entry, |txn| stored_cluster::write(txn, rows));
         Ok(())
     }
 
@@ -214,33 +277,6 @@ impl Applier {
         change(&mut txn);
         txn.set_applied(entry.index, entry.term);
         txn.end();
-    }
-}
-
-/// Records a storage version. With it the buckets become the authority on membership: they are completed.
-fn store_version(txn: &mut WriteTxn<'_>, members: Vec<Member>, version: &'static str) {
-    for member in members {
-        store_change(txn, &MembershipChange::Saved(member));
-    }
-    txn.put_raw(
-        schema::META,
-        Bytes::from_static(schema::META_STORAGE_VERSION.as_bytes()),
-        Bytes::from_static(version.as_bytes()),
-    );
-}
-
-/// Puts a member, or the fact that it is gone, into its bucket.
-pub(crate) fn store_change(txn: &mut WriteTxn<'_>, change: &MembershipChange) {
-    match change {
-        MembershipChange::Saved(member) => {
-            let key = Bytes::from(format!("{:x}", member.id));
-            txn.put_raw(schema::MEMBERS, key, to_json(member).into());
-        }
-        MembershipChange::Removed(id) => {
-            let key = Bytes::from(format!("{id:x}"));
-            txn.delete_raw(schema::MEMBERS, key.clone());
-            txn.put_raw(schema::MEMBERS_REMOVED, key, Bytes::from_static(b"removed"));
-        }
     }
 }
 
@@ -259,18 +295,5 @@ fn log_change(change: &MembershipChange, local_id: u64) {
         MembershipChange::Removed(id) => {
             tracing::info!(local_member_id, member_id = %format_args!("{id:x}"), "removed member");
         }
-    }
-}
-
-/// What the client gets whose change does not fit the members
-/// (etcd `server/etcdserver/api/v3rpc/util.go`).
-fn refusal(error: MembershipError) -> Status {
-    match error {
-        MembershipError::IdRemoved | MembershipError::IdNotFound => RpcError::MemberNotFound.into(),
-        MembershipError::IdExists => RpcError::MemberExist.into(),
-        MembershipError::PeerUrlExists => RpcError::PeerUrlExist.into(),
-        MembershipError::MemberNotLearner => RpcError::MemberNotLearner.into(),
-        MembershipError::TooManyLearners => RpcError::TooManyLearners.into(),
-        other => Status::unknown(other.to_string()),
     }
 }

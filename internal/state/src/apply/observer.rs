@@ -1,6 +1,7 @@
 //! The state machine's notifications to its owner.
 use std::time::Duration;
 
+use varve_proto::raftpb::ConfState;
 use varve_raftnode::membership::Cluster;
 
 /// Receives notifications on the apply thread. `()` ignores them.
@@ -17,6 +18,9 @@ pub trait ApplyObserver: Send + Sync {
 
     /// The membership was loaded or has changed.
     fn membership_changed(&self, _cluster: &Cluster) {}
+
+    /// Raft has reported its configuration at the entry that is being applied.
+    fn raft_configured(&self, _state: &ConfState) {}
 }
 
 impl ApplyObserver for () {}

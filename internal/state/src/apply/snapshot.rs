@@ -12,16 +12,18 @@ use std::path::Path;
 use bytes::Bytes;
 use varve_backend::Export;
 use varve_mvcc::{StoreExport, schema};
-use varve_proto::raftpb::Snapshot;
-use varve_raftnode::membership::Cluster;
+use varve_proto::raftpb::{ConfChangeSingle, ConfChangeType, ConfState, Snapshot};
 use varve_raftnode::{Fatal, StateExport};
 use varve_v2store::Store as V2Store;
 
 use super::compat;
+use super::conf_change::{conf_state, sorted};
 use super::downgrade::Downgrade;
+use super::reconcile::Records;
 use super::state::Applier;
-use super::stored_cluster;
+use super::stored_cluster::Rows;
 use super::stored_versions::Storage;
+use super::v2_store::has_user_data;
 
 /// An image as the transport reads it.
 #[expect(missing_debug_implementations, reason = "`Export` is not `Debug`")]
@@ -35,10 +37,11 @@ impl Read for Image {
 
 impl Applier {
     /// The v2 store's JSON that a snapshot carries: the live tree for a member that stands in for etcd
-    /// 3.5, membership and version alone otherwise.
+    /// 3.5, membership and version alone otherwise. Keys stay as long as the cluster can have a member that serves them.
     pub(super) fn v2_json(&self) -> Result<Bytes, Fatal> {
         let cluster = self.parts.cluster.read();
-        let is_live = compat::v2_store_is_live(self.parts.compat);
+        let is_live = compat::v2_store_is_live(self.local.compat)
+            || compat::may_serve_v2(cluster.version()) && has_user_data(&self.parts.v2.read());
         let json = if is_live && !self.parts.seeded.leaves_out_v2_keys() {
             cluster.complete_v2(&mut self.parts.v2.write())?;
             self.parts.v2.read().to_json()
@@ -122,10 +125,7 @@ impl Applier {
     }
 
     fn restore_cluster(&mut self, snapshot: &Snapshot) -> Result<(), Fatal> {
-        let (cluster_id, local_id, max_learners) = {
-            let cluster = self.parts.cluster.read();
-            (cluster.cluster_id, cluster.local_id, cluster.max_learners)
-        };
+        let previous = self.parts.cluster.read().clone();
         let data = snapshot.data.as_ref().filter(|data| !data.is_empty());
         {
             let mut v2 = self.parts.v2.write();
@@ -136,27 +136,53 @@ impl Applier {
             }
         }
         let store = &self.parts.store;
-        let stored = stored_cluster::load(store, cluster_id, local_id)?;
-        self.parts.v2_is_authority = stored.is_none();
-        let mut cluster = match stored {
-            Some(cluster) => cluster,
-            None if data.is_some() => {
-                Cluster::from_v2(&self.parts.v2.read(), cluster_id, local_id)?
-            }
-            None => stored_cluster::read(store, cluster_id, local_id)?,
+        let rows = Rows::of_store(store, previous.cluster_id, previous.local_id)?;
+        if data.is_none() {
+            rows.cluster.complete_v2(&mut self.parts.v2.write())?;
+        }
+        let records = Records::new(rows, &snapshot.metadata, &self.parts.v2.read(), &[])?;
+        let received = sorted(snapshot.metadata.conf_state.clone());
+        // This member may have proven a configuration that the leader's rows contradict.
+        let is_known = received.voters == conf_state(&previous).voters;
+        let resolved = records
+            .resolve()
+            .or_else(|| is_known.then(|| received.clone()));
+        let Some(resolved) = resolved.filter(|state| state.voters == received.voters) else {
+            return Err(format!(
+                "in the leader's snapshot, {}; upgrade or repair the leader, and start this member again",
+                records.mismatch()
+            )
+            .into());
         };
-        cluster.max_learners = max_learners;
+        self.learner_corrections = learner_changes(&received, &resolved);
+        self.parts.observer.raft_configured(&received);
+        let membership = records.into_membership(&resolved);
+        let cluster = &membership.cluster;
         let view = store.backend().view();
         if let Some(version) = cluster.version() {
             let downgrade = Downgrade::load(&view)?;
-            compat::check_cluster_version(self.parts.compat, version, &downgrade)?;
+            compat::check_cluster_version(self.local.compat, version, &downgrade)?;
         }
-        self.parts.storage = Storage::of(&view, self.parts.compat, cluster.version())?;
-        self.snapshot_wanted = self.parts.storage == Storage::Ahead;
-        self.log_cluster = cluster.clone();
-        self.parts.observer.membership_changed(&cluster);
-        *self.parts.cluster.write() = cluster;
-        self.set_checkpoint_persistence();
+        self.parts.storage = Storage::of(&view, self.local.compat, cluster.version())?;
+        self.adopt(membership);
         Ok(())
     }
+}
+
+fn learner_changes(from: &ConfState, to: &ConfState) -> Vec<ConfChangeSingle> {
+    let mut changes = Vec::new();
+    for (with, without, kind) in [
+        (from, to, ConfChangeType::ConfChangeRemoveNode),
+        (to, from, ConfChangeType::ConfChangeAddLearnerNode),
+    ] {
+        let ids = with
+            .learners
+            .iter()
+            .filter(|id| !without.learners.contains(id));
+        changes.extend(ids.map(|&node_id| ConfChangeSingle {
+            r#type: kind.into(),
+            node_id,
+        }));
+    }
+    changes
 }

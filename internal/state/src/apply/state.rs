@@ -1,20 +1,23 @@
 //! The applier: state, and the walk over committed entries.
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
 use varve_backend::{Backend, ErrorKind};
 use varve_mvcc::{Store, WriteTxn};
-use varve_proto::raftpb::{Entry, EntryType, Snapshot};
-use varve_raftnode::membership::Cluster;
+use varve_proto::raftpb::{ConfChangeSingle, Entry, EntryType, Snapshot};
+use varve_raftnode::membership::MembershipChange;
 use varve_raftnode::{CommitLimit, Fatal, PendingSnapshot, Reconfigure, StateExport, StateMachine};
 
 use super::alarm::Alarms;
 use super::batches::Batches;
 use super::compat;
+use super::conf_change::Verdicts;
 use super::observer::ApplyObserver;
+use super::reconcile::Membership;
 use super::request::is_put;
-use super::stored_cluster::ClusterView;
+use super::stored_cluster::{self, ClusterView};
 use super::stored_versions::{self, Storage};
 use super::v2_store::{V2View, WallClock};
 use super::waiters::Waiters;
@@ -23,45 +26,55 @@ use crate::compat_version::CompatVersion;
 use crate::database::Database;
 use crate::seeded::Seeded;
 
-/// What the applier is made of.
+/// The stored state that an applier continues, and its connections to the rest of the member.
 #[expect(missing_debug_implementations, reason = "contains closures")]
 pub struct ApplierParts {
     pub store: Store,
+    /// Where the applier publishes the member list.
     pub cluster: ClusterView,
     /// The v2 store, at first as it was at the raft snapshot that the log starts from.
     pub v2: V2View,
-    /// What time the v2 store's events tell.
-    pub clock: WallClock,
-    /// Whether the v2 store, not the backend, is the authority on membership: directories that an
-    /// etcd up to 3.5 wrote.
-    pub v2_is_authority: bool,
     /// How the storage version stood to the cluster version at start.
     pub storage: Storage,
     pub alarms: Alarms,
     pub auth: AuthStore,
     pub waiters: Arc<Waiters>,
     pub observer: Box<dyn ApplyObserver>,
-    pub compat: CompatVersion,
-    /// Whether lease checkpoints are persisted regardless of the cluster version.
-    pub persist_lease_checkpoints: bool,
-    /// Backend quota in bytes; `None` when unlimited.
-    pub quota_bytes: Option<u64>,
+    pub verdicts: Box<dyn Verdicts>,
     /// Raft index that the backend contained at start, or when it was replaced.
     pub durable_index: u64,
     pub database: Database,
     pub seeded: Seeded,
 }
 
+/// The member's own settings. They affect responses and file formats, but never what an entry does.
+#[expect(missing_debug_implementations, reason = "contains closures")]
+pub struct LocalOptions {
+    /// The time for the TTLs in v2 responses.
+    pub clock: WallClock,
+    /// The etcd release that must be able to read this member's files. The member stops at a newer cluster version.
+    pub compat: CompatVersion,
+    /// Whether a lease's remaining time survives a restart below version 3.6. etcd without this setting would never
+    /// clear the stored value after a rollback.
+    pub persist_lease_checkpoints: bool,
+    /// A write beyond this size is applied, but its client gets an error.
+    pub quota_bytes: Option<u64>,
+}
+
 /// The state machine of a member.
 #[expect(missing_debug_implementations, reason = "contains closures")]
 pub struct Applier {
     pub parts: ApplierParts,
-    /// Membership by the log alone, from the snapshot on: decides conf changes that are replayed.
-    pub(crate) log_cluster: Cluster,
+    pub(crate) local: LocalOptions,
+    /// The effects of the conf changes that remain to be replayed into the v2 store, by index.
+    pub(super) replayed_changes: BTreeMap<u64, MembershipChange>,
+    /// Whether the member list was loaded from the rows. If not, the replay completes its names and version.
+    pub(crate) rows_are_authoritative: bool,
+    /// Changes that make the learners of a received Raft configuration equal to the member list's.
+    pub(super) learner_corrections: Vec<ConfChangeSingle>,
     /// The last applied entry.
     pub applied: u64,
-    /// Whether the log since the last raft snapshot holds what the release that the cluster was downgraded
-    /// to refuses.
+    /// Whether etcd or an older release could reject or misread the log since the last Raft snapshot.
     pub(super) snapshot_wanted: bool,
     /// Index and term that a seeded bug has still to write.
     pub(super) index_apart: Cell<Option<(u64, u64)>>,
@@ -69,29 +82,42 @@ pub struct Applier {
 }
 
 impl Applier {
-    pub fn new(parts: ApplierParts) -> Result<Self, serde_json::Error> {
-        let (cluster_id, local_id, max_learners) = {
-            let cluster = parts.cluster.read();
-            (cluster.cluster_id, cluster.local_id, cluster.max_learners)
-        };
-        let mut log_cluster = Cluster::from_v2(&parts.v2.read(), cluster_id, local_id)?;
-        log_cluster.max_learners = max_learners;
-        if parts.v2_is_authority {
-            *parts.cluster.write() = log_cluster.clone();
-        }
-        parts.observer.membership_changed(&parts.cluster.read());
-        let applied = parts.durable_index;
-        let snapshot_wanted = parts.storage == Storage::Ahead;
-        let applier = Self {
+    /// Raft must start with the configuration of `membership`.
+    pub fn new(parts: ApplierParts, membership: Membership, local: LocalOptions) -> Self {
+        let mut applier = Self {
+            applied: parts.durable_index,
             parts,
-            log_cluster,
-            applied,
-            snapshot_wanted,
+            local,
+            replayed_changes: BTreeMap::new(),
+            rows_are_authoritative: false,
+            learner_corrections: Vec::new(),
+            snapshot_wanted: false,
             index_apart: Cell::default(),
             batches: Batches::default(),
         };
-        applier.set_checkpoint_persistence();
-        Ok(applier)
+        applier.adopt(membership);
+        applier
+    }
+
+    /// Takes the membership of a database that was just opened or received.
+    pub(super) fn adopt(&mut self, membership: Membership) {
+        self.snapshot_wanted = self.parts.storage == Storage::Ahead;
+        if !membership.corrections.is_empty() {
+            let mut txn = self.parts.store.write();
+            stored_cluster::write(&mut txn, membership.corrections);
+            txn.end();
+            self.snapshot_wanted = true;
+        }
+        self.replayed_changes = membership.replayed;
+        self.rows_are_authoritative = membership.rows_are_authoritative;
+        self.parts.observer.membership_changed(&membership.cluster);
+        *self.parts.cluster.write() = membership.cluster;
+        self.set_checkpoint_persistence();
+    }
+
+    /// Takes a Raft snapshot as soon as the replay is complete.
+    pub fn request_snapshot(&mut self) {
+        self.snapshot_wanted = true;
     }
 
     /// Whether this entry still has to take effect in the backend.
@@ -120,7 +146,7 @@ impl Applier {
         self.parts
             .store
             .lessor()
-            .set_checkpoint_persist(self.parts.persist_lease_checkpoints || by_version);
+            .set_checkpoint_persist(self.local.persist_lease_checkpoints || by_version);
     }
 
     /// Ends the write of an entry's effect, with its index in the same batch.
@@ -161,6 +187,12 @@ impl StateMachine for Applier {
         if let Some(error) = self.parts.store.backend().failure() {
             return Err(error.into());
         }
+        if let Some(first) = entries
+            .first()
+            .filter(|_| !self.learner_corrections.is_empty())
+        {
+            self.correct_learners(first.index, raft)?;
+        }
         self.batches.begin();
         for entry in entries {
             self.catch_up_index();
@@ -171,14 +203,16 @@ impl StateMachine for Applier {
         if self.parts.storage == Storage::Behind
             && entries.last().is_some_and(|e| self.is_new(e.index))
         {
-            self.raise_storage_version();
+            self.raise_storage_version()?;
         }
         Ok(())
     }
 
     fn is_quick(&self, entries: &[Entry]) -> bool {
         let is_put = |entry: &Entry| is_put(entry.data.as_deref().unwrap_or_default());
-        entries.iter().all(is_put) && self.parts.store.backend().has_room()
+        self.learner_corrections.is_empty()
+            && entries.iter().all(is_put)
+            && self.parts.store.backend().has_room()
     }
 
     fn durable_index(&self) -> u64 {
@@ -198,7 +232,7 @@ impl StateMachine for Applier {
         self.snapshot_wanted = false;
         let backend = self.parts.store.backend().clone();
         let (store, cluster) = (self.parts.store.clone(), Arc::clone(&self.parts.cluster));
-        let compat = self.parts.compat;
+        let compat = self.local.compat;
         Ok(PendingSnapshot {
             data,
             make_durable: if self.parts.seeded.releases_early() {

@@ -57,7 +57,7 @@ impl Applier {
                 Applied::Empty
             }
             None => {
-                let now = (self.parts.clock)();
+                let now = (self.local.clock)();
                 let outcome = self.parts.v2.write().apply(request, now);
                 self.advance(entry);
                 Applied::V2(outcome)
@@ -66,6 +66,26 @@ impl Applier {
         self.parts.waiters.complete(request.id, Ok(applied));
         Ok(())
     }
+}
+
+/// Whether the snapshot's v2 store has keys once the entries of `log` are applied to it.
+pub fn has_v2_keys_after(mut v2: varve_v2store::Store, log: &varve_raftnode::Bootstrapped) -> bool {
+    let request = |entry: &Entry| {
+        let is_normal = entry.r#type() == varve_proto::raftpb::EntryType::EntryNormal;
+        let data = entry
+            .data
+            .as_ref()
+            .filter(|data| is_normal && !data.is_empty())?;
+        match super::entry::v3(data) {
+            Ok(_) => None,
+            Err(_) => super::entry::v2(data).ok(),
+        }
+    };
+    let entries = log.entries_where(|entry| request(entry).is_some());
+    for request in entries.iter().filter_map(request) {
+        drop(v2.apply(&request, varve_v2store::Time::UNIX_EPOCH));
+    }
+    super::v2_store::has_user_data(&v2)
 }
 
 #[cfg(test)]

@@ -9,18 +9,21 @@ use varve_mvcc::{Publish, Store, StoreOptions};
 use varve_proto::etcdserverpb::AlarmType;
 use varve_proto::raftpb::Entry;
 use varve_raftnode::StateMachine as _;
-use varve_raftnode::membership::Member;
+use varve_raftnode::membership::{Cluster, Member};
 use varve_v2store::Store as V2Store;
 
 use super::report::Recency;
 use super::source::Source;
+use crate::apply::Applier;
 use crate::apply::compat::check_cluster_version;
+use crate::apply::conf_change::{learner_count, promoted};
 use crate::apply::downgrade::Downgrade;
-use crate::apply::{Applier, stored_cluster};
+use crate::apply::reconcile::Records;
+use crate::apply::stored_cluster::{self, Rows};
 use crate::database::init_auth_revision;
 use crate::error::StartError;
 use crate::new_cluster::FIRST_TERM;
-use crate::recovery::replay::{LEASE_MIN_TTL_SECONDS, NoRaft, offline_applier};
+use crate::recovery::replay::{NoRaft, offline_applier};
 
 pub(super) struct Replayed {
     pub(super) store: Store,
@@ -38,7 +41,6 @@ pub(super) fn replay(
     committed_only: bool,
 ) -> Result<Replayed, StartError> {
     let options = StoreOptions {
-        lease_min_ttl_seconds: LEASE_MIN_TTL_SECONDS,
         publish: Publish::WhenRead,
         manual: true,
         ..StoreOptions::default()
@@ -46,21 +48,35 @@ pub(super) fn replay(
     let store = Store::open(Backend::open(engine, backend)?, options)?;
     init_auth_revision(&store)?;
     let v2 = initial_v2(source, &store)?;
+    let count_to = |index| source.entries.partition_point(|entry| entry.index <= index);
+    let (committed, tail) = source.entries.split_at(count_to(source.commit));
+    let (in_database, unapplied) = committed.split_at(count_to(source.applied.0));
+    let mut warnings = source.warnings.clone();
+    let records = Records::new(
+        Rows::of_store(&store, 0, 0)?,
+        &source.snapshot.metadata,
+        &v2,
+        in_database,
+    )?;
+    check_files_match(source, &records, &store, in_database.last())?;
+    // The new cluster has other members. A learner only has to be right if it is the standby or becomes a voter.
+    let accepted: Vec<_> = promoted(&source.entries)
+        .chain([source.member_id])
+        .collect();
+    let verdicts =
+        move |_, id, cluster: &Cluster| accepted.contains(&id) || learner_count(cluster) == 0;
+    let members = records.resolve_for_new_cluster();
     let mut applier = offline_applier(
         store.clone(),
         source.database.clone(),
         v2,
         source.applied.0,
-        usize::MAX,
+        records.into_membership(&members),
+        Box::new(verdicts),
     )?;
-    let count_to = |index| source.entries.partition_point(|entry| entry.index <= index);
-    let (committed, tail) = source.entries.split_at(count_to(source.commit));
-    let (in_database, unapplied) = committed.split_at(count_to(source.applied.0));
-    let mut warnings = source.warnings.clone();
 
     // These rebuild the v2 store, which is not in the database.
     apply(&mut applier, in_database)?;
-    check_files_match(source, &applier, in_database.last())?;
     apply(&mut applier, unapplied)?;
     let committed_revision = store.revision();
     if !committed_only {
@@ -71,7 +87,7 @@ pub(super) fn replay(
 
     let cluster = applier.parts.cluster.read();
     if let Some(version) = cluster.version() {
-        check_cluster_version(applier.parts.compat, version, &Downgrade::default())
+        check_cluster_version(applier.local.compat, version, &Downgrade::default())
             .map_err(|error| StartError::Other(error.to_string()))?;
     }
     let member = cluster.member(source.member_id).cloned();
@@ -136,22 +152,14 @@ fn initial_v2(source: &Source, store: &Store) -> Result<V2Store, StartError> {
 /// Detects a WAL of another cluster, or from before a restore. `last` is its entry at the database's index.
 fn check_files_match(
     source: &Source,
-    applier: &Applier,
+    records: &Records,
+    store: &Store,
     last: Option<&Entry>,
 ) -> Result<(), StartError> {
-    let (stored, logged) = (applier.parts.cluster.read(), &applier.log_cluster);
-    let is_known = |id| stored.member(id).is_some() || stored.is_removed(id);
-    let mut voters = source.snapshot.metadata.conf_state.voters.clone();
-    if voters.is_empty() {
-        voters.extend(logged.voters().map(|voter| voter.id));
-    }
-    // Before storage version 3.6, the database's member list can be out of date.
-    let has_other_members =
-        !applier.parts.v2_is_authority && !voters.is_empty() && !voters.into_iter().any(is_known);
     // The entries of the first term only add members.
     let has_unlogged_keys =
-        last.is_some_and(|entry| entry.term == FIRST_TERM) && applier.parts.store.revision() > 1;
-    if has_other_members || has_unlogged_keys {
+        last.is_some_and(|entry| entry.term == FIRST_TERM) && store.revision() > 1;
+    if records.are_unrelated() || has_unlogged_keys {
         return Err(StartError::Mismatch {
             path: source.database.path(),
             what: "the WAL does not belong to this database; check --source-wal-dir".to_owned(),

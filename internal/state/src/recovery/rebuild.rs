@@ -2,14 +2,14 @@
 use std::path::{Path, PathBuf};
 
 use varve_archive::{Chain, Position};
-use varve_proto::prost::Message as _;
-use varve_proto::raftpb::{ConfChange, Entry, EntryType};
+use varve_proto::raftpb::Entry;
 use varve_raftnode::StateMachine as _;
 use varve_raftnode::membership::Cluster;
 use varve_vfs::DynFs;
 
 use super::outcome::ReplayError;
 use super::replay::{NoRaft, apply_chain, open};
+use crate::apply::conf_change::{Verdicts, conf_state, has_listed, learner_count, promoted};
 use crate::error::StartError;
 
 /// The input of a rebuild.
@@ -23,9 +23,9 @@ pub struct Rebuild<'a> {
     pub entries: &'a [Entry],
     /// The index that the database must reach.
     pub index: u64,
-    /// The member's `--max-learners`, which decides whether a conf change applies.
+    /// The limit for learners whose entries carry none, if the committed membership does not show their verdict.
     pub max_learners: usize,
-    /// The TTL that shorter leases are raised to.
+    /// Has no effect: the stored TTL of a lease follows from its entry.
     pub lease_min_ttl_seconds: i64,
 }
 
@@ -60,13 +60,8 @@ impl Rebuild<'_> {
         let manual = chain.is_none();
         let mut applier = if let Some(chain) = chain {
             let mut base = chain.fetch_base(self.fs, &path, &mut |_| ())?;
-            let mut applier = open(
-                self.fs,
-                self.dir,
-                Some(&base),
-                self.lease_min_ttl_seconds,
-                manual,
-            )?;
+            let mut applier = open(self.fs, self.dir, Some(&base), manual)?;
+            applier.parts.verdicts = self.verdicts(members);
             let reached = apply_chain(&mut applier, chain, &mut base, &mut |_| ())?.position;
             let end = self
                 .entries
@@ -80,18 +75,12 @@ impl Rebuild<'_> {
             }
             applier
         } else {
-            open(self.fs, self.dir, None, self.lease_min_ttl_seconds, manual)?
+            open(self.fs, self.dir, None, manual)?
         };
+        applier.parts.verdicts = self.verdicts(members);
         for entry in self.entries.chunks(1) {
             let index = entry[0].index;
             if index == applier.applied + 1 && index <= self.index {
-                if entry[0].r#type() == EntryType::EntryConfChange {
-                    let limit = members.map_or(self.max_learners, |members| {
-                        learner_limit(&entry[0], members)
-                    });
-                    applier.parts.cluster.write().max_learners = limit;
-                    applier.log_cluster.max_learners = limit;
-                }
                 applier
                     .apply(entry, &mut NoRaft)
                     .map_err(|error| ReplayError::Entry { index, error })?;
@@ -105,14 +94,10 @@ impl Rebuild<'_> {
                 "the WAL no longer contains this entry",
             ));
         }
-        let roles = |cluster: &Cluster| -> Vec<_> {
-            cluster
-                .members()
-                .map(|member| (member.id, member.is_learner))
-                .collect()
-        };
         if applier.applied == self.index
-            && members.is_some_and(|members| roles(members) != roles(&applier.parts.cluster.read()))
+            && members.is_some_and(|members| {
+                conf_state(members) != conf_state(&applier.parts.cluster.read())
+            })
         {
             return Err(failed(
                 self.index,
@@ -122,16 +107,13 @@ impl Rebuild<'_> {
         applier.parts.store.close().map_err(StartError::from)?;
         Ok(path)
     }
-}
 
-/// A limit that accepts the conf change if its member was ever part of `members`.
-fn learner_limit(entry: &Entry, members: &Cluster) -> usize {
-    match ConfChange::decode(entry.data.clone().unwrap_or_default()) {
-        Ok(change)
-            if members.member(change.node_id).is_some() || members.is_removed(change.node_id) =>
-        {
-            usize::MAX
-        }
-        _ => 0,
+    fn verdicts(&self, members: Option<&Cluster>) -> Box<dyn Verdicts> {
+        let (members, known_to, limit) = (members.cloned(), self.index, self.max_learners);
+        let promoted: Vec<_> = promoted(self.entries).collect();
+        Box::new(move |index, id, cluster: &Cluster| match &members {
+            Some(members) if index <= known_to => has_listed(members, id),
+            _ => promoted.contains(&id) || learner_count(cluster) < limit,
+        })
     }
 }

@@ -14,20 +14,21 @@ use varve_v2store::Store as V2Store;
 use varve_vfs::DynFs;
 
 use super::outcome::{Recovered, ReplayError};
+use crate::apply::conf_change::{Verdicts, learner_count};
+use crate::apply::reconcile::Membership;
+use crate::apply::stored_cluster::{self, Rows};
 use crate::apply::stored_versions::Storage;
 use crate::apply::v2_store::has_user_data;
-use crate::apply::{Alarms, Applier, ApplierParts, stored_cluster};
+use crate::apply::{Alarms, Applier, ApplierParts, LocalOptions};
 use crate::auth::AuthStore;
 use crate::compat_version::CompatVersion;
 use crate::database::{Database, EngineOptions, consistent_index, init_auth_revision};
 use crate::error::StartError;
 use crate::seeded::Seeded;
 
-/// The server's defaults. Archived entries carry password hashes and issue no usable tokens, so only the minimum
-/// lease TTL affects the result.
+/// The server's defaults. A replay issues no usable tokens, and any cost gives a valid password hash.
 const TOKEN_TTL: Duration = Duration::from_mins(5);
 const BCRYPT_COST: u32 = 10;
-pub(crate) const LEASE_MIN_TTL_SECONDS: i64 = 2;
 
 /// The result of a replay, apart from the database.
 pub(super) struct Replayed {
@@ -41,7 +42,7 @@ pub(super) struct Replayed {
 /// What a replay needs in addition to the database.
 #[derive(serde::Deserialize)]
 struct ExtraState<'a> {
-    /// Decides which conf changes are rejected.
+    /// The archived member's limit, for learners whose entries carry none.
     max_learners: usize,
     #[serde(borrow)]
     v2: &'a serde_json::value::RawValue,
@@ -65,7 +66,7 @@ pub(super) fn replay(
     progress: &mut dyn FnMut(u64),
 ) -> Result<Replayed, ReplayError> {
     let mut base = chain.fetch_base(fs, &dir.join("db"), progress)?;
-    let mut applier = open(fs, dir, Some(&base), LEASE_MIN_TTL_SECONDS, false)?;
+    let mut applier = open(fs, dir, Some(&base), false)?;
     if !check_hashes {
         base.checkpoints.clear();
     }
@@ -83,7 +84,7 @@ pub(super) fn replay(
     .filter(has_user_data);
     let cluster = applier.parts.cluster.read().clone();
     if base.extra.is_none() {
-        if v2.take().is_some() || applier.parts.v2_is_authority {
+        if v2.take().is_some() || !applier.rows_are_authoritative {
             recovered.warnings.push(
                 "a version 1 archive cannot restore v2 API keys; any that existed are lost"
                     .to_owned(),
@@ -205,7 +206,6 @@ pub(super) fn open(
     fs: &DynFs,
     dir: &Path,
     base: Option<&Base>,
-    lease_min_ttl_seconds: i64,
     manual: bool,
 ) -> Result<Applier, StartError> {
     let invalid = |error: &dyn std::fmt::Display| {
@@ -215,7 +215,6 @@ pub(super) fn open(
     let engine = database.open()?;
     let durable_index = consistent_index(&*engine)?;
     let options = StoreOptions {
-        lease_min_ttl_seconds,
         publish: Publish::WhenRead,
         manual,
         ..StoreOptions::default()
@@ -246,7 +245,17 @@ pub(super) fn open(
             .map_err(|error| invalid(&error))?,
     }
     let max_learners = extra.map_or(usize::MAX, |extra| extra.max_learners);
-    offline_applier(store, database, v2, durable_index, max_learners)
+    let verdicts = move |_, _, cluster: &Cluster| learner_count(cluster) < max_learners;
+    let membership = Membership::without_log(Rows::of_store(&store, 0, 0)?, &v2)
+        .map_err(|error| invalid(&error))?;
+    offline_applier(
+        store,
+        database,
+        v2,
+        durable_index,
+        membership,
+        Box::new(verdicts),
+    )
 }
 
 /// The server's state machine on a store that contains the entries up to `durable_index`.
@@ -255,32 +264,29 @@ pub(crate) fn offline_applier(
     database: Database,
     v2: V2Store,
     durable_index: u64,
-    max_learners: usize,
+    membership: Membership,
+    verdicts: Box<dyn Verdicts>,
 ) -> Result<Applier, StartError> {
-    let stored = stored_cluster::load(&store, 0, 0)?;
-    let v2_is_authority = stored.is_none();
-    let mut cluster = stored.unwrap_or_else(|| Cluster::new(0, 0));
-    cluster.max_learners = max_learners;
     let view = store.backend().view();
-    Applier::new(ApplierParts {
+    let parts = ApplierParts {
         alarms: Alarms::load(&view)?,
         auth: AuthStore::load(&view, TOKEN_TTL, BCRYPT_COST)?,
         store,
-        cluster: Arc::new(RwLock::new(cluster)),
+        cluster: Arc::new(RwLock::new(membership.cluster.clone())),
         v2: Arc::new(RwLock::new(v2)),
-        clock: Arc::new(|| SystemTime::now().into()),
-        v2_is_authority,
         storage: Storage::Settled,
         waiters: Arc::default(),
         observer: Box::new(()),
-        compat: CompatVersion::ALL.into_iter().max().unwrap_or_default(),
-        persist_lease_checkpoints: false,
-        quota_bytes: None,
+        verdicts,
         durable_index,
         database,
         seeded: Seeded::default(),
-    })
-    .map_err(|error| {
-        StartError::Other(format!("failed to parse a member in the v2 store: {error}"))
-    })
+    };
+    let local = LocalOptions {
+        clock: Arc::new(|| SystemTime::now().into()),
+        compat: CompatVersion::ALL.into_iter().max().unwrap_or_default(),
+        persist_lease_checkpoints: false,
+        quota_bytes: None,
+    };
+    Ok(Applier::new(parts, membership, local))
 }

@@ -20,7 +20,7 @@ use crate::duties::corruption::{HashAnswer, HashRequest, hash};
 use crate::member::history;
 use crate::member::replace::is_replacement;
 use crate::peers::routes::{
-    self, History, HistoryRequest, LeasesRequest, MemberRequest, RejoinRequest,
+    self, History, HistoryRequest, LeasesRequest, LimitRequest, MemberRequest, RejoinRequest,
 };
 
 const CHUNK_BYTES: u64 = 256 << 10;
@@ -88,7 +88,12 @@ impl PeerHttp {
                 ))
             }
             routes::LEASES => to_json(&self.remaining_leases(parse(request).await?).await),
-            routes::MAX_LEARNERS => to_json(&self.core.config().max_learners),
+            routes::MAX_LEARNERS => match parse(request).await {
+                Ok(LimitRequest {
+                    when_applying: true,
+                }) => to_json(&u32::MAX),
+                _ => to_json(&self.core.config().max_learners),
+            },
             routes::PROMOTE => {
                 let MemberRequest { id } = parse(request).await?;
                 if !is_replacement(id) {

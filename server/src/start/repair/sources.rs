@@ -17,7 +17,7 @@ use super::image::Image;
 use super::survey::{Network, Reached, Response};
 use crate::member::copy;
 use crate::member::history::Overlap;
-use crate::start::lease_min_ttl_seconds;
+use crate::member::lease_ttl::lease_min_ttl_seconds;
 
 type Failure = Box<dyn Error + Send + Sync>;
 

@@ -63,7 +63,7 @@ impl StoredState {
         let snapshot = engine.snapshot()?;
         self.index = Some(consistent_index(engine)?);
         self.term = applied_term(engine)?;
-        let members = stored_cluster::read_snapshot(&*snapshot)?;
+        let members = stored_cluster::Rows::of_snapshot(&*snapshot)?.cluster;
         // etcd 3.4 does not update the term.
         self.is_in_first_term =
             self.term == FIRST_TERM && self.index <= Some(members.members().count() as u64);

@@ -46,6 +46,38 @@ fn keys_and_ttls_survive_every_end() {
     server.stop();
 }
 
+#[test]
+fn an_upgrade_is_judged_after_the_replay() {
+    crate::harness::require_varve();
+    // The key is in the WAL, or in a snapshot.
+    for snapshots in ["--snapshot-count=1000", "--snapshot-count=1"] {
+        let dir = scratch();
+        let mut member = member(dir.path());
+        let old = ["--enable-v2", "--compat-version=3.5", snapshots].map(str::to_owned);
+        let new = vec!["--compat-version=3.6".to_owned()];
+        member.flags = old.to_vec();
+        let server = member.start();
+        for _ in 0..5 {
+            assert_eq!(keys(member.address, "PUT", "/key", "value=1").0 / 100, 2);
+        }
+        server.stop();
+        member.flags.clone_from(&new);
+        assert!(
+            member
+                .start_refused()
+                .output
+                .contains("contains v2 API keys")
+        );
+
+        member.flags = old[..2].to_vec();
+        let server = member.start();
+        assert_eq!(keys(member.address, "DELETE", "/key", "").0, 200);
+        server.stop();
+        member.flags = new;
+        member.start().stop();
+    }
+}
+
 /// `v2store-3.4.23` has a key of every kind.
 #[test]
 #[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]

@@ -148,7 +148,8 @@ impl Setting {
 pub(super) fn settings(config: &Config) -> Vec<Setting> {
     const LEASES: &str = "the members would keep different lease times";
     const QUOTA: &str = "this member would fill up first and reject writes, and could raise NOSPACE for the whole cluster";
-    const LEARNERS: &str = "the member lists would diverge when another learner is added";
+    const LEARNERS: &str =
+        "the member lists would diverge if a learner is added while this member cannot reach etcd";
     const LOGINS: &str = "the voters would apply this member's logins with the wrong kind of token";
     let verifies = |tls: Option<&TlsFiles>| {
         tls.is_some_and(|tls| tls.client_cert_auth || tls.trusted_ca.is_some())

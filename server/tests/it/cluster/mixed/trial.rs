@@ -5,6 +5,7 @@ use varve_diagnosis::Metrics;
 
 use crate::cluster::changes::add;
 use crate::cluster::group::{Group, etcd, etcd_36, etcd_37, varve, wait_for};
+use crate::cluster::membership::put_row;
 use crate::cluster::operator::{alter, wait_logged};
 use crate::cluster::secure::secure;
 use crate::harness::{Program, binary, get};
@@ -315,8 +316,12 @@ fn doctor_reports_diverged_member_lists() {
         &[0],
         &["member", "add", "extra", "--learner", "--peer-urls", &url],
     );
-    // A linearizable read waits until the learner has rejected the change.
+    // A linearizable read waits until the learner has applied the change.
     group.ctl_at_last(&[LEARNER], &["get", "k"]);
+    let id = u64::from_str_radix(&group.id(0, extra), 16).unwrap();
+    group.seats[LEARNER].stop();
+    put_row(&group.seats[LEARNER].data_dir, id, "unix://other:0", true);
+    group.restart(LEARNER);
     let report = doctor(&group);
     assert!(report.contains("BAD   The member lists differ"), "{report}");
     assert!(report.contains(&format!("{url}] on m0")), "{report}");

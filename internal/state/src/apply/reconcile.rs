@@ -1,0 +1,293 @@
+//! Determines the membership at the database's index (`docs/adr/0022-one-membership.md`).
+//!
+//! A directory records it twice: in the database's rows, and in the Raft snapshot with the conf changes that follow.
+//! etcd and Varve 0.2 can leave either one wrong. Startup, received snapshots, promotion and `varveutl repair-members`
+//! all resolve that here, without reading a flag.
+use std::collections::{BTreeMap, BTreeSet};
+
+use varve_proto::raftpb::{ConfState, Entry, SnapshotMetadata};
+use varve_raftnode::membership::{Cluster, Member, MembershipChange};
+use varve_v2store::Store as V2Store;
+
+use super::conf_change::{self, conf_state, describe, has_listed};
+use super::stored_cluster::{RowChange, Rows};
+use crate::error::StartError;
+use crate::new_cluster::FIRST_TERM;
+
+const ADVICE: &str = "check that the WAL and the database belong together. Then run `varveutl repair-members --data-dir \
+    DATA_DIR`, which shows both lists, and repeat it with --keep for the one that has the cluster's real members";
+
+/// The membership that a state machine starts with.
+#[derive(Debug)]
+pub struct Membership {
+    /// The member list at the database's index. Raft's configuration must equal it.
+    pub cluster: Cluster,
+    /// The effects of the conf changes that will be replayed, by index. Only the v2 store still needs them.
+    pub(super) replayed: BTreeMap<u64, MembershipChange>,
+    /// What to write to the database if the two records differed.
+    pub(super) corrections: Vec<RowChange>,
+    pub(super) rows_are_authoritative: bool,
+}
+
+/// The two records of the membership.
+#[derive(Debug)]
+pub struct Records {
+    pub rows: Rows,
+    /// The snapshot's configuration after the conf changes up to the database's index.
+    pub(crate) logged: Cluster,
+    replayed: BTreeMap<u64, MembershipChange>,
+    /// The result of all conf changes since the cluster was created or restored, if the WAL still has them.
+    proven: Option<Cluster>,
+    is_restore_snapshot: bool,
+}
+
+impl Records {
+    /// `v2` is the snapshot's v2 store, and `entries` lead from the snapshot to the database's index.
+    pub fn new(
+        rows: Rows,
+        snapshot: &SnapshotMetadata,
+        v2: &V2Store,
+        entries: &[Entry],
+    ) -> Result<Self, StartError> {
+        let stored = &rows.cluster;
+        let in_v2 = Cluster::from_v2(v2, stored.cluster_id, stored.local_id).map_err(|error| {
+            StartError::Other(format!(
+                "failed to parse a member in the v2 store of the .snap file: {error}"
+            ))
+        })?;
+        // etcd records no voters if it began the WAL over a restored database.
+        let (logged, replayed) = if snapshot.index > 0 && snapshot.conf_state.voters.is_empty() {
+            (stored.clone(), BTreeMap::new())
+        } else {
+            let base = list(&snapshot.conf_state, &[&in_v2, stored]);
+            replay(base, entries, &rows, |id| has_listed(stored, id))
+        };
+        Ok(Self {
+            rows,
+            logged,
+            replayed,
+            proven: None,
+            is_restore_snapshot: snapshot.term == FIRST_TERM,
+        })
+    }
+
+    pub fn agree(&self) -> bool {
+        conf_state(&self.logged) == conf_state(&self.rows.cluster)
+    }
+
+    /// Takes all committed conf changes from index 1 on. The database contains those up to `applied`.
+    pub(crate) fn add_whole_log(&mut self, entries: &[Entry], applied: u64) {
+        let rows = &self.rows;
+        let is_listed = |id| {
+            has_listed(&rows.cluster, id) || !rows.is_authoritative && has_listed(&self.logged, id)
+        };
+        let promoted: BTreeSet<_> = conf_change::promoted(entries).collect();
+        let entries = &entries[..entries.partition_point(|entry| entry.index <= applied)];
+        // Learners that only this member rejected, because its limit was lower.
+        let missed: BTreeSet<_> = conf_change::changes(entries)
+            .filter(|(_, change)| conf_change::adds_learner(change))
+            .map(|(_, change)| change.node_id)
+            .filter(|id| promoted.contains(id) && !is_listed(*id))
+            .collect();
+        if !self.agree() || !missed.is_empty() {
+            let was_added = |id| is_listed(id) || missed.contains(&id);
+            self.proven = Some(replay(Cluster::new(0, 0), entries, rows, was_added).0);
+        }
+    }
+
+    /// Whether the database lists none of the log's voters, like the database of another cluster.
+    pub(crate) fn are_unrelated(&self) -> bool {
+        let mut voters = self.logged.voters().peekable();
+        self.rows.is_authoritative
+            && voters.peek().is_some()
+            && !voters.any(|voter| has_listed(&self.rows.cluster, voter.id))
+    }
+
+    /// The true configuration, if the records prove it.
+    pub fn resolve(&self) -> Option<ConfState> {
+        // etcdctl 3.4 restores a database without replacing its members.
+        if self.are_unrelated() && !self.is_restore_snapshot {
+            return None;
+        }
+        if let Some(proven) = &self.proven {
+            return Some(conf_state(proven));
+        }
+        let (logged, stored) = (conf_state(&self.logged), conf_state(&self.rows.cluster));
+        if logged == stored || self.is_restore_snapshot {
+            return Some(logged);
+        }
+        let raft_ran_with_rows = self.rows.conf_state.as_ref() == Some(&stored);
+        let mut extra_voters = self
+            .rows
+            .cluster
+            .voters()
+            .filter(|voter| !logged.voters.contains(&voter.id) && !self.is_former(voter));
+        let has_extra_voters = extra_voters.next().is_some();
+        if !self.rows.is_authoritative {
+            return (!(raft_ran_with_rows && has_extra_voters)).then_some(logged);
+        }
+        if raft_ran_with_rows || logged.voters == stored.voters {
+            return Some(stored);
+        }
+        // What remains is a missed promotion or former members, unless the rows have removed a voter.
+        let is_listed = |id: &u64| self.rows.cluster.member(*id).is_some();
+        (!has_extra_voters && logged.voters.iter().all(is_listed)).then_some(logged)
+    }
+
+    /// Whether the log has removed `member`, or the rows also list one of the log's members at its URL.
+    fn is_former(&self, member: &Member) -> bool {
+        let has_its_url = |other: &Member| {
+            self.logged.member(other.id).is_some()
+                && other
+                    .peer_urls
+                    .iter()
+                    .any(|url| member.peer_urls.contains(url))
+        };
+        self.logged.is_removed(member.id)
+            || self.logged.member(member.id).is_none()
+                && self.rows.cluster.members().any(has_its_url)
+    }
+
+    /// Like [`resolve`](Self::resolve), for a caller that replaces all members. Without a proof, it includes both records.
+    pub fn resolve_for_new_cluster(&self) -> ConfState {
+        self.resolve().unwrap_or_else(|| {
+            let mut all = self.logged.clone();
+            for member in self.rows.cluster.members() {
+                if !has_listed(&all, member.id) {
+                    all.restore_member(member.clone());
+                }
+            }
+            conf_state(&all)
+        })
+    }
+
+    pub fn mismatch(&self) -> StartError {
+        let reason = format!(
+            "the Raft configuration has {}, but the database lists {}",
+            describe(&conf_state(&self.logged)),
+            describe(&conf_state(&self.rows.cluster))
+        );
+        StartError::unrecovered(None, reason, ADVICE)
+    }
+
+    /// The member list with the configuration `chosen`.
+    pub(crate) fn members(&self, chosen: &ConfState) -> Cluster {
+        let mut sources = vec![&self.logged, &self.rows.cluster];
+        if self.rows.is_authoritative {
+            sources.reverse();
+        }
+        sources.extend(&self.proven);
+        list(chosen, &sources)
+    }
+
+    pub fn into_membership(self, chosen: &ConfState) -> Membership {
+        let cluster = self.members(chosen);
+        let (logged, stored) = (conf_state(&self.logged), conf_state(&self.rows.cluster));
+        let mut corrections = Vec::new();
+        if logged != *chosen || self.rows.is_authoritative && stored != *chosen {
+            tracing::warn!(
+                raft = describe(&logged),
+                database = describe(&stored),
+                corrected = describe(chosen),
+                "corrected the membership"
+            );
+            corrections = self.rows.changes_to(&cluster);
+        } else if stored != logged && !logged.voters.is_empty() {
+            tracing::warn!(
+                raft = describe(&logged),
+                database = describe(&stored),
+                "the database's copy of the member list differs; it is unused until an upgrade to 3.6 replaces it"
+            );
+        }
+        Membership {
+            cluster,
+            replayed: self.replayed,
+            corrections,
+            rows_are_authoritative: self.rows.is_authoritative,
+        }
+    }
+}
+
+impl Membership {
+    /// The membership of a state that has no Raft snapshot and no entries to replay.
+    pub(crate) fn without_log(rows: Rows, v2: &V2Store) -> Result<Self, serde_json::Error> {
+        let cluster = if rows.is_authoritative {
+            rows.cluster
+        } else {
+            Cluster::from_v2(v2, 0, 0)?
+        };
+        Ok(Self {
+            cluster: list(&conf_state(&cluster), &[&cluster]),
+            replayed: BTreeMap::new(),
+            corrections: Vec::new(),
+            rows_are_authoritative: rows.is_authoritative,
+        })
+    }
+}
+
+/// The members of `state`, each as the first source lists it. The version and the removed IDs come from the first source.
+fn list(state: &ConfState, sources: &[&Cluster]) -> Cluster {
+    let first = sources[0];
+    let mut cluster = Cluster::new(first.cluster_id, first.local_id);
+    cluster.max_learners = usize::MAX;
+    for &id in state.voters.iter().chain(&state.learners) {
+        let listed = sources.iter().find_map(|source| source.member(id));
+        cluster.restore_member(Member {
+            id,
+            is_learner: state.learners.contains(&id),
+            ..listed.cloned().unwrap_or_default()
+        });
+    }
+    for id in first.removed() {
+        if cluster.member(id).is_none() {
+            cluster.restore_removed(id);
+        }
+    }
+    if let Some(version) = first.version() {
+        cluster.set_version(version);
+    }
+    cluster
+}
+
+/// Repeats conf changes that were decided before. `was_added` replaces the checks that depend on more than the log.
+fn replay(
+    mut cluster: Cluster,
+    entries: &[Entry],
+    rows: &Rows,
+    was_added: impl Fn(u64) -> bool,
+) -> (Cluster, BTreeMap<u64, MembershipChange>) {
+    cluster.max_learners = usize::MAX;
+    let (mut effects, mut added) = (BTreeMap::new(), Vec::new());
+    for (entry, change) in conf_change::changes(entries) {
+        let (id, is_learner) = (change.node_id, conf_change::adds_learner(&change));
+        let effect = match conf_change::addition(&change).filter(|_| entry.term > FIRST_TERM) {
+            Some(_) if (is_learner || rows.is_authoritative) && !was_added(id) => None,
+            // The snapshot's URLs can be missing or newer than this entry, so they are not checked.
+            Some(context) if rows.is_authoritative && !has_listed(&cluster, id) => {
+                let member = Member {
+                    id,
+                    is_learner,
+                    ..context.member
+                };
+                cluster.restore_member(member.clone());
+                added.push(id);
+                Some(MembershipChange::Saved(member))
+            }
+            _ if conf_change::removes_last_voter(&cluster, &change)
+                && !rows.cluster.is_removed(id) =>
+            {
+                None
+            }
+            _ => cluster.apply(&change).ok(),
+        };
+        effects.extend(effect.map(|effect| (entry.index, effect)));
+    }
+    // Without a `.snap` file, the IDs that were removed before the snapshot are unknown.
+    for id in added.into_iter().filter(|id| rows.cluster.is_removed(*id)) {
+        cluster.restore_removed(id);
+    }
+    (cluster, effects)
+}
+
+#[cfg(test)]
+mod tests;

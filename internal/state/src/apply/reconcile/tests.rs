@@ -1,0 +1,136 @@
+use varve_proto::prost::Message as _;
+use varve_proto::raftpb::{ConfChange, ConfChangeType, EntryType};
+use varve_raftnode::membership::{ConfChangeContext, to_json};
+
+use super::*;
+
+fn voters(ids: &[u64]) -> ConfState {
+    ConfState {
+        voters: ids.to_vec(),
+        ..ConfState::default()
+    }
+}
+
+/// IDs that differ by ten have the same URL.
+fn member(id: u64) -> Member {
+    Member {
+        id,
+        peer_urls: vec![format!("http://peer:{}", id % 10)],
+        ..Member::default()
+    }
+}
+
+/// A directory whose snapshot, rows and `meta/confState` have these voters.
+fn records(is_authoritative: bool, snapshot: &[u64], listed: &[u64], meta: &[u64]) -> Records {
+    let mut cluster = Cluster::new(0, 1);
+    for id in listed {
+        cluster.restore_member(member(*id));
+    }
+    let rows = Rows {
+        cluster,
+        conf_state: Some(voters(meta)),
+        is_authoritative,
+    };
+    let snapshot = SnapshotMetadata {
+        conf_state: voters(snapshot),
+        index: 9,
+        term: 2,
+    };
+    Records::new(rows, &snapshot, &V2Store::new(), &[]).unwrap()
+}
+
+/// The log of a cluster that begins with member 1, and adds and promotes `learners`.
+fn grown(learners: &[u64]) -> Vec<Entry> {
+    let (add, learn) = (
+        ConfChangeType::ConfChangeAddNode,
+        ConfChangeType::ConfChangeAddLearnerNode,
+    );
+    let steps = learners
+        .iter()
+        .flat_map(|id| [(learn, *id, false), (add, *id, true)]);
+    let entry = |(index, (kind, node_id, is_promote)): (u64, (ConfChangeType, u64, bool))| {
+        let context = Some(
+            to_json(&ConfChangeContext {
+                member: member(node_id),
+                is_promote,
+            })
+            .into(),
+        );
+        let change = ConfChange {
+            id: 0,
+            r#type: kind.into(),
+            node_id,
+            context,
+        };
+        let data = Some(change.encode_to_vec().into());
+        Entry {
+            r#type: EntryType::EntryConfChange.into(),
+            term: index.min(2),
+            index,
+            data,
+        }
+    };
+    (1..)
+        .zip([(add, 1, false)].into_iter().chain(steps))
+        .map(entry)
+        .collect()
+}
+
+#[test]
+fn authoritative_rows_need_conf_state() {
+    assert_eq!(
+        records(true, &[1], &[1, 2, 3], &[1, 2, 3]).resolve(),
+        Some(voters(&[1, 2, 3]))
+    );
+    assert_eq!(records(true, &[1], &[1, 2, 3], &[1]).resolve(), None);
+    assert_eq!(records(true, &[1, 2], &[1], &[1, 2]).resolve(), None);
+}
+
+#[test]
+fn old_rows_never_override_raft() {
+    assert_eq!(
+        records(false, &[1], &[1, 2, 3], &[]).resolve(),
+        Some(voters(&[1]))
+    );
+    assert_eq!(records(false, &[1], &[1, 2, 3], &[1, 2, 3]).resolve(), None);
+}
+
+#[test]
+fn a_shared_url_proves_a_former_member() {
+    assert_eq!(
+        records(true, &[1, 2], &[1, 2, 11, 12], &[]).resolve(),
+        Some(voters(&[1, 2]))
+    );
+}
+
+#[test]
+fn the_whole_log_decides() {
+    for is_authoritative in [false, true] {
+        for (listed, added, expected) in [
+            // Former members, lost voters, and voters that this member never listed.
+            (&[1, 2, 3][..], &[][..], &[1][..]),
+            (&[1, 2, 3], &[2, 3], &[1, 2, 3]),
+            (&[1], &[2, 3], &[1, 2, 3]),
+        ] {
+            let mut records = records(is_authoritative, &[1], listed, &[1]);
+            records.add_whole_log(&grown(added), 9);
+            let resolved = records.resolve().unwrap();
+            let cluster = records.into_membership(&resolved).cluster;
+            assert!(
+                cluster
+                    .members()
+                    .cloned()
+                    .eq(expected.iter().copied().map(member)),
+                "{cluster:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn another_clusters_database_is_not_adopted() {
+    let mut records = records(true, &[1], &[7, 8], &[7, 8]);
+    records.add_whole_log(&grown(&[]), 9);
+    assert_eq!(records.resolve(), None);
+    assert_eq!(records.resolve_for_new_cluster(), voters(&[1, 7, 8]));
+}

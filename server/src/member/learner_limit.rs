@@ -1,0 +1,47 @@
+//! Validates a conf change before it is proposed, and chooses the learner limit that it carries.
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use varve_proto::raftpb::ConfChange;
+use varve_rpc::Status;
+use varve_state::apply::conf_change::{adds_learner, check, with_limit};
+
+use crate::member::core::Core;
+use crate::peers::routes::{self, LimitRequest};
+
+const LIMIT_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl Core {
+    /// Returns the change to propose. Applying checks it again, because another one may be committed first.
+    pub(super) async fn validate_change(&self, change: ConfChange) -> Result<ConfChange, Status> {
+        let (mut limit, mut has_etcd) = (self.config().max_learners, false);
+        if adds_learner(&change) {
+            for reported in self.limits_of_peers().await {
+                limit = limit.min(reported.unwrap_or(limit));
+                has_etcd |= reported.is_none();
+            }
+        }
+        let limited = with_limit(change.clone(), limit);
+        if check(&self.cluster().read(), &limited).is_err() {
+            // This member may be behind.
+            self.linearizable_read().await?;
+            check(&self.cluster().read(), &limited)?;
+        }
+        // etcd's limit is unknown. Without one in the entry, all members follow etcd's verdict.
+        Ok(if has_etcd { change } else { limited })
+    }
+
+    /// The limit that each responding peer checks when it applies an entry, or `None` if it does not report one.
+    async fn limits_of_peers(&self) -> Vec<Option<usize>> {
+        let mut peers = self.other_members();
+        peers.retain(|peer| peer.is_started() || self.links().is_connected(peer.id));
+        let body = LimitRequest {
+            when_applying: true,
+        };
+        let responses = join_all(peers.iter().map(|peer| {
+            let request = routes::request(routes::MAX_LEARNERS, self.header().cluster_id, &body);
+            self.peer_client().call_member(peer, request, LIMIT_TIMEOUT)
+        }));
+        responses.await.into_iter().flatten().collect()
+    }
+}

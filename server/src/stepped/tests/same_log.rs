@@ -1,0 +1,292 @@
+//! Members that receive the same log reach the same state, whatever their flags, engines, restarts and snapshots.
+use std::sync::{Arc, mpsc};
+
+use bytes::Bytes;
+use fastrand::Rng;
+use varve_backend::{Direction, KeyRange};
+use varve_mvcc::schema;
+use varve_proto::etcdserverpb::{
+    InternalRaftRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RequestHeader,
+};
+use varve_proto::prost::Message as _;
+use varve_proto::raftpb::{
+    ConfChange, ConfChangeType, Entry, EntryType, Message, MessageType, Snapshot,
+};
+use varve_raftnode::membership::{Cluster, Member as Peer, cluster_id, to_json};
+use varve_raftnode::{StateExport, Transport};
+use varve_state::apply::conf_change::{conf_state, with_limit};
+use varve_vfs::SimFs;
+
+use super::{settings, settle};
+use crate::config::{CompatVersion, EngineKind};
+use crate::member::reconfigure::promotion;
+use crate::stepped::Member;
+
+/// The test acts as this member.
+const LEADER: u64 = 2;
+const TERM: u64 = 2;
+
+struct Discard;
+
+impl Transport for Discard {
+    fn send(&self, _: Vec<Message>) {}
+    fn send_snapshot(&self, _: Message, _: StateExport) {}
+}
+
+fn peer(id: u64, port: u64, is_learner: bool) -> Peer {
+    let peer_urls = vec![format!("http://peer:{port}")];
+    Peer {
+        id,
+        peer_urls,
+        is_learner,
+        ..Peer::default()
+    }
+}
+
+fn start(fs: &SimFs, engine: EngineKind, compats: &[CompatVersion], rng: &mut Rng) -> Member {
+    let mut settings = settings();
+    settings.cluster_id = cluster_id(1..=2);
+    settings.initial = vec![peer(1, 1, false), peer(2, 2, false)];
+    let numbers = &mut settings.numbers;
+    numbers.engine = engine;
+    numbers.compat = *rng.choice(compats).unwrap();
+    numbers.snapshot_count = *rng.choice(&[1, 7, 10_000, 10_000]).unwrap();
+    numbers.election_ticks = rng.u64(5..60);
+    let mut member = Member::open(&fs.shared(), &settings, Arc::new(Discard), |m, _, _| m).unwrap();
+    member.set_max_learners(rng.usize(0..4));
+    settle(&mut member);
+    member
+}
+
+fn receive(member: &mut Member, kind: MessageType, message: Message) {
+    let message = Message {
+        r#type: kind.into(),
+        from: LEADER,
+        to: 1,
+        term: TERM,
+        ..message
+    };
+    member.node().receive(message).unwrap();
+    settle(member);
+}
+
+/// Sends the entries that the member has not applied.
+fn catch_up(member: &mut Member, log: &[Entry]) {
+    let index = member.node().status().applied;
+    let message = Message {
+        index,
+        log_term: if index > 2 { TERM } else { 1 },
+        entries: log
+            .iter()
+            .filter(|entry| entry.index > index)
+            .cloned()
+            .collect(),
+        commit: log.len() as u64 + 2,
+        ..Message::default()
+    };
+    receive(member, MessageType::MsgApp, message);
+    assert_eq!(member.node().status().applied, log.len() as u64 + 2);
+}
+
+fn export(member: &mut Member) -> (Snapshot, StateExport) {
+    let (done, exported) = mpsc::channel();
+    member
+        .node()
+        .export(Box::new(move |export| done.send(export).unwrap()))
+        .unwrap();
+    settle(member);
+    exported.try_recv().unwrap().unwrap()
+}
+
+fn state(member: &Member) -> (Cluster, Vec<(Bytes, Bytes)>) {
+    let (view, mut rows) = (member.store().backend().view(), Vec::new());
+    for bucket in [
+        schema::KEY,
+        schema::LEASE,
+        schema::MEMBERS,
+        schema::MEMBERS_REMOVED,
+        schema::CLUSTER,
+    ] {
+        let mut scan = view
+            .scan(bucket, &KeyRange::all(), Direction::Forward)
+            .unwrap();
+        rows.extend(std::iter::from_fn(|| scan.next().unwrap()));
+    }
+    (member.shared.cluster.read().clone(), rows)
+}
+
+fn v2_put(id: u64, path: &str, value: &str) -> Vec<u8> {
+    let (method, path, value) = ("PUT".into(), path.into(), value.into());
+    varve_v2store::Request {
+        id,
+        method,
+        path,
+        value,
+        ..Default::default()
+    }
+    .encode()
+}
+
+/// A change that may well be rejected.
+fn draw_change(index: u64, cluster: &Cluster, rng: &mut Rng) -> ConfChange {
+    let listed = cluster
+        .members()
+        .map(|m| m.id)
+        .chain(cluster.removed().take(1));
+    let listed: Vec<_> = listed.filter(|id| *id > LEADER).chain([999]).collect();
+    let (old, port) = (rng.choice(listed).unwrap(), rng.u64(2..12));
+    let new = if old != 999 && rng.u8(..6) == 0 {
+        old
+    } else {
+        index
+    };
+    let (kind, node_id, context) = match rng.u8(..9) {
+        0..3 => (
+            ConfChangeType::ConfChangeAddLearnerNode,
+            new,
+            to_json(&peer(new, port, true)),
+        ),
+        3 => (
+            ConfChangeType::ConfChangeAddNode,
+            new,
+            to_json(&peer(new, port, false)),
+        ),
+        4..6 => (ConfChangeType::ConfChangeAddNode, old, promotion(old)),
+        6 => (
+            ConfChangeType::ConfChangeUpdateNode,
+            old,
+            to_json(&peer(old, port, false)),
+        ),
+        _ => (ConfChangeType::ConfChangeRemoveNode, old, String::new()),
+    };
+    ConfChange {
+        id: index,
+        r#type: kind.into(),
+        node_id,
+        context: Some(context.into()),
+    }
+}
+
+fn draw_request(id: u64, rng: &mut Rng) -> Vec<u8> {
+    let header = Some(RequestHeader {
+        id,
+        ..RequestHeader::default()
+    });
+    let mut request = InternalRaftRequest {
+        header,
+        ..InternalRaftRequest::default()
+    };
+    let lease = rng.i64(0..4);
+    match rng.u8(..5) {
+        0 => {
+            request.lease_grant = Some(LeaseGrantRequest {
+                id: lease,
+                ttl: rng.i64(0..12),
+            })
+        }
+        1 => request.lease_revoke = Some(LeaseRevokeRequest { id: lease }),
+        2 => {
+            let path = format!("/0/members/{:x}/attributes", rng.u64(1..id));
+            return v2_put(
+                id,
+                &path,
+                &format!(r#"{{"name":"n{id}","clientURLs":["http://c:1"]}}"#),
+            );
+        }
+        _ => {
+            request.put = Some(PutRequest {
+                key: vec![rng.u8(..4)].into(),
+                lease,
+                ..PutRequest::default()
+            })
+        }
+    }
+    request.encode_to_vec()
+}
+
+fn run(seed: u64) {
+    let rng = &mut Rng::with_seed(seed);
+    let engine = *rng.choice(&[EngineKind::Btree, EngineKind::Lsm]).unwrap();
+    let compats = &CompatVersion::ALL[rng.usize(..4)..];
+    let upgrade_at = rng.u64(4..40);
+    let (fs, reference_fs) = (SimFs::new(), SimFs::new());
+    let mut reference = start(&reference_fs, EngineKind::Btree, compats, rng);
+    let mut member = start(&fs, engine, compats, rng);
+    let mut log = Vec::new();
+    for index in 3..60 {
+        let (limit, mut is_from_etcd) = (rng.usize(0..4), false);
+        let (kind, data) = if index == 3 || index == upgrade_at {
+            let version = if index == 3 {
+                "3.4.0"
+            } else {
+                compats[0].cluster_version()
+            };
+            (EntryType::EntryNormal, v2_put(index, "/0/version", version))
+        } else if rng.bool() {
+            let change = draw_change(index, &reference.cluster(), rng);
+            is_from_etcd = rng.u8(..3) == 0;
+            let change = if is_from_etcd {
+                change
+            } else {
+                with_limit(change, limit)
+            };
+            (EntryType::EntryConfChange, change.encode_to_vec())
+        } else {
+            (EntryType::EntryNormal, draw_request(index, rng))
+        };
+        log.push(Entry {
+            r#type: kind.into(),
+            term: TERM,
+            index,
+            data: Some(data.into()),
+        });
+        reference.set_max_learners(limit);
+        catch_up(&mut reference, &log);
+        if is_from_etcd {
+            // The members agree on the first verdict. Later starts have other limits.
+            member.set_max_learners(limit);
+            catch_up(&mut member, &log);
+            member.store().backend().force_commit().unwrap();
+        } else if rng.u8(..12) == 0 {
+            let (snapshot, database) = export(&mut reference);
+            assert!(member.receive_database(index, database));
+            receive(
+                &mut member,
+                MessageType::MsgSnap,
+                Message {
+                    snapshot: Some(snapshot),
+                    ..Message::default()
+                },
+            );
+        } else if rng.bool() {
+            continue;
+        }
+        catch_up(&mut member, &log);
+        if rng.u8(..3) == 0 {
+            if rng.bool() {
+                member.close().unwrap()
+            } else {
+                drop(member)
+            }
+            member = start(&fs, engine, compats, rng);
+            catch_up(&mut member, &log);
+            let configured = export(&mut member).0.metadata.conf_state;
+            assert_eq!(
+                configured,
+                conf_state(&reference.cluster()),
+                "seed {seed}, index {index}"
+            );
+        }
+        assert_eq!(
+            state(&member),
+            state(&reference),
+            "seed {seed}, index {index}"
+        );
+    }
+}
+
+#[test]
+fn random_logs_with_random_restarts() {
+    let seeds = std::env::var("PROPTEST_CASES").map_or(100, |cases| cases.parse().unwrap());
+    (0..seeds).for_each(run);
+}
