@@ -174,6 +174,12 @@ impl World {
              --peer-cert-file={files}/peer.pem\0--peer-key-file={files}/peer.key"
         );
         let is_varve = !server.is_etcd;
+        // A restart with a lower limit must not change the membership. The first member coordinates most additions.
+        let lowers_limit = self.has_site_flags(member)
+            && member.contents.is_intact()
+            && !disk.has_fault()
+            && self.members.keys().next() != Some(&name)
+            && !self.members.values().any(|other| other.config.auto_rejoin);
         for (enabled, flags) in [
             (config.joins, "--initial-cluster-state=existing"),
             (config.force, "--force-new-cluster"),
@@ -182,7 +188,11 @@ impl World {
                 &format!("--wal-dir={}", disk.wal.display()),
             ),
             (settings.peer_tls, &tls),
-            (settings.serving_learners, "--max-learners=3"),
+            (
+                settings.serving_learners && !lowers_limit,
+                "--max-learners=3",
+            ),
+            (lowers_limit, "--max-learners=0"),
             (
                 settings.serving_learners && self.has_site_flags(member),
                 "--serve-as-learner",

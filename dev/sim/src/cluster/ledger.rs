@@ -39,6 +39,8 @@ pub(super) struct Ledger {
     now: BTreeMap<Bytes, Stored>,
     /// The index of each applied request. Requests contain a unique ID.
     requests: BTreeMap<Bytes, u64>,
+    /// Raft's configuration after each conf change, as the database records it.
+    configurations: BTreeMap<u64, Option<Bytes>>,
     versions: Versions,
     /// Who may do what.
     pub(super) permissions: Permissions,
@@ -77,6 +79,29 @@ impl Ledger {
     pub(super) fn applied(&mut self, id: u64, entry: &Entry, is_new: bool, store: &Store) {
         let compared = self.compare(id, entry, is_new, store);
         self.object(compared);
+        if is_new && entry.r#type() == EntryType::EntryConfChange {
+            let compared = self.compare_configuration(id, entry.index, store);
+            self.object(compared);
+        }
+    }
+
+    fn compare_configuration(&mut self, id: u64, index: u64, store: &Store) -> Checked {
+        let own = store
+            .backend()
+            .view()
+            .get(schema::META, schema::META_CONF_STATE.as_bytes());
+        let own = own.map_err(|error| Violation::new(Property::NoFailure, error.to_string()))?;
+        let own = own.map(|json| Bytes::copy_from_slice(&json));
+        if *self
+            .configurations
+            .entry(index)
+            .or_insert_with(|| own.clone())
+            == own
+        {
+            return Ok(());
+        }
+        let what = format!("member {id} has a different configuration at index {index}");
+        Err(Violation::new(Property::StateMachineSafety, what))
     }
 
     fn compare(&mut self, id: u64, entry: &Entry, is_new: bool, store: &Store) -> Checked {

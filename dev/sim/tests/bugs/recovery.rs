@@ -89,3 +89,13 @@ fn a_checkpoint_ends_a_renewed_lease_early() {
         &format!("{}:", Property::Leases),
     );
 }
+
+#[test]
+fn a_local_learner_limit_splits_the_membership() {
+    let cluster = |seed| varve_sim::cluster::run_seed(seed, Seeded::default()).err();
+    assert_detected(
+        RecoveryBug::LocalLearnerLimit,
+        cluster,
+        "a different configuration",
+    );
+}

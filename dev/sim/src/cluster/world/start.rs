@@ -129,6 +129,8 @@ impl World<'_> {
             },
         )
         .map_err(|error| error.to_string())?;
+        // The limit differs between members and between starts.
+        member.set_max_learners(1 + usize::from(settings.started_unix_ms.is_multiple_of(3)));
         member
             .node()
             .set_leader_priority(self.plan.settings.priority_of(id));
