@@ -210,6 +210,7 @@ fn an_unproven_difference_needs_an_operator() {
             NOT_STRICT,
             "--snapshot-count=2",
             "--snapshot-catchup-entries=1",
+            "--compat-version=3.7",
         ],
     );
     wait_logged(&group, 0, "saved snapshot");
@@ -278,8 +279,10 @@ fn a_forked_member_stops_and_keeps_its_data() {
 
 #[test]
 fn starts_after_migrate_to_an_older_storage_version() {
-    let mut group = cluster(1, &["--snapshot-count=2"]);
+    let mut group = cluster(1, &["--snapshot-count=2", "--compat-version=3.7"]);
     group.seats[0].stop();
+    group.flags.clear();
+    group.seats[0].program.flags.clear();
     assert!(utl(
         &["migrate", "--target-version=3.6", "--force"],
         &group.seats[0].data_dir
