@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """Fails if the public Rust API is incompatible with the last release, which is recorded in baseline/.
+Also fails if a new public item is missing from additions.txt, or is an exhaustive type.
 
 Run it through `.ci/run api`, which generates the rustdoc JSON. Unlike cargo-semver-checks, it compares the types of
 parameters, return values and fields. It does not see macro rules, behavior, or the auto traits of `async fn` futures.
@@ -11,10 +12,11 @@ import subprocess
 import sys
 from pathlib import Path
 
-from surface import Api, Surface, breaking_changes
+from surface import Api, Surface, addition_errors, breaking_changes
 
 HERE = Path(__file__).resolve().parent
 BASELINE = HERE / "baseline"
+ADDITIONS = HERE / "additions.txt"
 SEPARATOR = " | "
 
 
@@ -30,11 +32,11 @@ def rustdoc_files() -> list[Path]:
     ]
 
 
-def read_baseline() -> Api:
+def read_api(*files: Path) -> Api:
     api = {}
-    for file in BASELINE.glob("*.txt"):
+    for file in files:
         for line in file.read_text().splitlines():
-            if not line.startswith("#"):
+            if line and not line.startswith("#"):
                 path, *facts = line.split(SEPARATOR)
                 api[path] = set(facts)
     return api
@@ -51,14 +53,18 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--record", metavar="RELEASE", help="make the current API the baseline, under this name")
     release = parser.parse_args().record
-    baseline = read_baseline()
+    baseline = read_api(*BASELINE.glob("*.txt"))
     api = Surface([json.loads(file.read_text()) for file in rustdoc_files()], baseline).api
     if release:
         write_baseline(api, release)
+        header = ADDITIONS.read_text().splitlines(keepends=True)[:2]
+        ADDITIONS.write_text("".join(header))
     elif not baseline:
         sys.exit(f"error: no baseline in {BASELINE}")
     elif changes := breaking_changes(baseline, api):
         sys.exit("\n".join([*changes, f"error: breaking changes to the released API: {len(changes)}"]))
+    elif errors := addition_errors(baseline, api, read_api(ADDITIONS)):
+        sys.exit("\n".join([*errors, f"error: the new public items do not match {ADDITIONS}"]))
     else:
         print(f"all {len(baseline)} released API items are compatible")
 

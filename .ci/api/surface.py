@@ -209,3 +209,15 @@ def breaking_changes(old: Api, new: Api) -> list[str]:
             lines = [f"  - {fact}" for fact in lost] + [f"  + {fact}" for fact in gained]
             changes.append("\n".join([f"{path}:", *lines]))
     return changes
+
+
+def addition_errors(old: Api, new: Api, listed: Api) -> list[str]:
+    """Compares the items that `new` adds with those that were made public on purpose."""
+    added = new.keys() - old.keys()
+    errors = [f"{path}: public, but not listed" for path in sorted(added - listed.keys())]
+    errors += [f"{path}: listed, but not a new public item" for path in sorted(listed.keys() - added)]
+    for path in sorted(added):
+        is_exhaustive = any(fact.startswith("exhaustive") for fact in new[path])
+        if is_exhaustive and "variant" not in new[path] and "exhaustive" not in listed.get(path, ()):
+            errors.append(f"{path}: a new type needs #[non_exhaustive] or a private field")
+    return errors

@@ -5,7 +5,7 @@ import subprocess
 import unittest
 from pathlib import Path
 
-from surface import Api, Surface, breaking_changes
+from surface import Api, Surface, addition_errors, breaking_changes
 
 SOURCE = """
 mod private { pub struct Handle(u8); }
@@ -84,6 +84,26 @@ class ApiCheck(unittest.TestCase):
         for old, new in COMPATIBLE:
             with self.subTest(old=old, new=new):
                 self.assertEqual(self.reported(old, new), [])
+
+    def test_additions_must_be_listed_and_able_to_grow(self) -> None:
+        item: Api = {"demo::New": set()}
+        with_member: Api = {**item, "demo::New::a": set()}
+        cases: list[tuple[str, Api, int]] = [
+            ("", {}, 0),
+            ("", item, 1),
+            ("impl Handle { pub fn close(self) {} }", {}, 1),
+            ("pub use Handle as New;", {}, 1),
+            ("pub struct New(u8);", item, 0),
+            ("pub struct New { pub a: u8 }", with_member, 1),
+            ("pub enum New { a }", with_member, 1),
+            ("pub enum New { a }", {**with_member, "demo::New": {"exhaustive"}}, 0),
+            ("#[non_exhaustive] pub enum New { a }", with_member, 0),
+            ("#[non_exhaustive] pub enum New { a }", item, 1),
+        ]
+        for added, listed, count in cases:
+            with self.subTest(added=added, listed=listed):
+                errors = addition_errors(self.baseline, api_of(SOURCE + added, self.baseline), listed)
+                self.assertEqual(len(errors), count, errors)
 
     def test_a_conversion_may_move_to_another_crate_but_not_disappear(self) -> None:
         old = {"a::Io": {"enum", "impl From<a::Io> for a::Error"}, "a::Error": {"enum", "From<a::Io>"}}
