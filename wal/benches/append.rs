@@ -4,7 +4,7 @@
 //! meets both sides alike; figures are medians. The log is kept under the directory that
 //! `VARVE_BENCH_DIR` names (the temporary directory without it): give one on the disk in question, since
 //! a sync of a file system in memory costs nothing. With `VARVE_BENCH_KEEP=DIR` the log that is replayed
-//! stays in DIR, for other readers (`benches/go-wal`).
+//! stays in DIR, for other readers.
 #![expect(clippy::unwrap_used, reason = "a bench ends at the first surprise")]
 use std::io::Write as _;
 

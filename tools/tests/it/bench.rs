@@ -1,5 +1,5 @@
 //! varve-bench from the outside: exit codes and messages. Against a server it is run by
-//! `benches/compare.sh`, whose figures come from it.
+//! `benches/run compare`, whose figures come from it.
 
 use std::process::{Command, Output};
 

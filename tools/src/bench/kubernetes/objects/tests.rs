@@ -45,7 +45,7 @@ fn real_keys_are_not_mistaken_for_generated_ones() {
 #[test]
 fn values_compress_like_real_objects() {
     let objects = objects();
-    // `benches/kubernetes_calibrate.py` measures 74% for a lease and 36% for a node.
+    // `benches/run calibrate` measures 74% for a lease and 36% for a node.
     for (resource, percent) in [(Resource::Lease, 50..90), (Resource::Node, 25..50)] {
         let value = objects.value(resource, 1, Duration::from_secs(1));
         let compressed = zstd::bulk::compress(&value, 3).unwrap();
