@@ -237,8 +237,8 @@ impl Store {
     }
 
     /// Calls `f` with the last finished compaction revision once that reaches `revision`, either
-    /// immediately or on the background thread. If the store closes first, `f` is dropped without
-    /// being called.
+    /// immediately or on the background thread. If the store closes or fails first, `f` is dropped
+    /// without being called.
     ///
     /// ```
     /// # use std::sync::Arc;
@@ -257,7 +257,12 @@ impl Store {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn on_compaction_done(&self, revision: i64, f: Box<dyn FnOnce(i64) + Send>) {
-        self.core().compactor.when_done(revision, f);
+        let core = self.core();
+        core.compactor.when_done(revision, f);
+        // Checked after registering, so that a concurrent close or failure cannot miss `f`.
+        if core.signal.is_stopped() || self.failure().is_some() {
+            core.compactor.close();
+        }
     }
 
     /// Runs one bounded compaction step, and returns whether work remains.

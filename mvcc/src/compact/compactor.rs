@@ -112,7 +112,12 @@ impl Compactor {
 }
 
 impl Queue {
+    /// Two threads that run steps may record their compactions out of order.
     pub(super) fn finish(&mut self, revision: i64) -> Done {
+        self.set_finished(revision.max(self.finished))
+    }
+
+    fn set_finished(&mut self, revision: i64) -> Done {
         self.finished = revision;
         let waiters = std::mem::take(&mut self.waiters);
         let (done, waiting) = waiters
@@ -156,6 +161,6 @@ impl Paused<'_> {
         *self.running = None;
         let mut queue = self.compactor.queue.lock();
         queue.jobs = resume.into_iter().collect();
-        queue.finish(finished)
+        queue.set_finished(finished)
     }
 }

@@ -1,6 +1,7 @@
 //! Writes that are collected without the write lock, and committed from any thread or task.
 
 use std::fmt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -115,7 +116,10 @@ impl Drop for Promise {
         slot.result = Some(self.1.take().unwrap_or(Err(Error::Closed)));
         let waker = slot.waker.take();
         drop(slot);
-        waker.into_iter().for_each(Waker::wake);
+        if let Some(waker) = waker {
+            // The writer thread must survive to complete the other commits. The panic hook reports the panic.
+            drop(catch_unwind(AssertUnwindSafe(|| waker.wake())));
+        }
     }
 }
 

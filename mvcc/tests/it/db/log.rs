@@ -365,6 +365,44 @@ fn closing_commits_queued_batches_and_rejects_later_ones() {
     assert!(matches!(block_on(blocked), Err(Error::Closed)));
 }
 
+struct PanicOnWake;
+
+impl Wake for PanicOnWake {
+    fn wake(self: Arc<Self>) {
+        panic!("injected");
+    }
+}
+
+#[test]
+fn async_writes_complete_after_a_waker_panics() {
+    let fixture = Fixture::new(EngineKind::Btree);
+    let db = fixture.open();
+    // The open transaction keeps the first write pending until its waker is registered.
+    let transaction = db.begin().unwrap();
+    let submit = || db.write_async(batch(1));
+    let mut first = std::pin::pin!(std::thread::scope(|scope| scope
+        .spawn(submit)
+        .join()
+        .unwrap()));
+    let panics = Arc::new(PanicOnWake);
+    let waker = Waker::from(Arc::clone(&panics));
+    assert!(
+        first
+            .as_mut()
+            .poll(&mut Context::from_waker(&waker))
+            .is_pending()
+    );
+    drop((waker, transaction));
+    varve_testkit::wait_for("the waker to run", || {
+        (Arc::strong_count(&panics) == 1).then_some(())
+    });
+
+    let second = std::pin::pin!(db.write_async(batch(2)));
+    db.close().unwrap();
+    let result = second.poll(&mut Context::from_waker(Waker::noop()));
+    assert!(matches!(result, Poll::Ready(Ok(3))), "{result:?}");
+}
+
 /// Closes the database from the writer thread, once another thread has begun to close it.
 struct CloseOnWake {
     db: Db,
