@@ -15,6 +15,7 @@ mod member;
 mod mutate;
 mod permit;
 mod process;
+mod sample;
 mod wait;
 
 use std::path::{Path, PathBuf};
@@ -27,6 +28,7 @@ pub use member::{is_healthy, member_args};
 pub use mutate::mutations;
 pub use permit::ClusterPermit;
 pub use process::{Process, Signal};
+pub use sample::EtcdSample;
 pub use wait::{TIMEOUT, try_wait_for, wait_for};
 
 /// Returns the path in the environment variable `variable`.

@@ -272,14 +272,17 @@ fn torn_logs_are_repaired_and_corrupt_ones_refused() {
 }
 
 #[test]
-#[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn a_broken_page_of_the_database_is_refused_with_file_and_offset() {
     const PAGE_BYTES: usize = 4096;
     require_varve();
     // The two meta pages; all pages but these; the root page of the newest meta page.
     for broken in ["meta", "data"] {
         let dir = scratch();
-        let mut member = golden_member("basic-3.5.1", dir.path()).unwrap();
+        let mut member = Member::new(dir.path());
+        member.data_dir = varve_testkit::EtcdSample::generate(dir.path())
+            .unwrap()
+            .data_dir;
         member.flags.push("--auto-repair=false".to_owned());
         let db = member.data_dir.join("member/snap/db");
         let mut bytes = std::fs::read(&db).unwrap();

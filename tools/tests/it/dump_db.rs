@@ -421,23 +421,23 @@ fn files_that_are_no_database_are_told() {
 }
 
 #[test]
-#[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn the_digest_of_a_saved_snapshot_is_checked() {
-    members("snapsave-3.5.30", |_, dir| {
-        let saved = dir.parent().unwrap().join("snapshot.db");
-        let Run { code, out, .. } = db(&["check"], &saved);
-        assert_eq!(code, Some(0));
-        assert!(out.ends_with(", digest good\n"), "{out}");
-        let mut bytes = std::fs::read(&saved).unwrap();
-        let last = bytes.len() - 1;
-        bytes[last] ^= 1;
-        let scratch = tempfile::tempdir().unwrap();
-        let copy = scratch.path().join("copy");
-        std::fs::write(&copy, bytes).unwrap();
-        let Run { code, err, .. } = db(&["check"], &copy);
-        assert_eq!(code, Some(1));
-        assert!(err.contains("SHA-256 checksum mismatch"), "{err}");
-    });
+    let scratch = tempfile::tempdir().unwrap();
+    let saved = varve_testkit::EtcdSample::generate(scratch.path())
+        .unwrap()
+        .snapshot;
+    let Run { code, out, .. } = db(&["check"], &saved);
+    assert_eq!(code, Some(0));
+    assert!(out.ends_with(", digest good\n"), "{out}");
+    let mut bytes = std::fs::read(&saved).unwrap();
+    let last = bytes.len() - 1;
+    bytes[last] ^= 1;
+    let copy = scratch.path().join("copy");
+    std::fs::write(&copy, bytes).unwrap();
+    let Run { code, err, .. } = db(&["check"], &copy);
+    assert_eq!(code, Some(1));
+    assert!(err.contains("SHA-256 checksum mismatch"), "{err}");
 }
 
 /// Ends the writer, also when the test fails.

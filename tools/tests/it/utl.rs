@@ -157,32 +157,33 @@ fn status_and_hash_are_printed_as_by_etcdutl() {
 }
 
 #[test]
-#[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn a_snapshot_without_its_checksum_is_refused() {
-    snapshots(|name, file| {
-        let scratch = tempfile::tempdir().unwrap();
-        let restore = |more: &[&str]| {
-            let args = [&["snapshot", "restore", "copy", "--data-dir=new"], more].concat();
-            varveutl(scratch.path(), &args)
-        };
-        let copy = scratch.path().join("copy");
-        let mut bytes = std::fs::read(file).unwrap();
-        let middle = bytes.len() / 2;
-        bytes[middle] ^= 1;
-        std::fs::write(&copy, &bytes).unwrap();
-        let Run { code, err, .. } = restore(&[]);
-        assert_eq!(code, Some(1), "{name}");
-        assert!(err.contains("copy is corrupt: expected sha256 "), "{err}");
-        bytes[middle] ^= 1;
-        bytes.truncate(bytes.len() - 32);
-        std::fs::write(&copy, &bytes).unwrap();
-        let Run { code, err, .. } = restore(&[]);
-        assert_eq!(code, Some(1), "{name}");
-        let why = "Error: snapshot missing hash but --skip-hash-check=false\n";
-        assert_eq!(err, why);
-        assert!(!scratch.path().join("new/member").exists());
-        assert_eq!(restore(&["--skip-hash-check"]).code, Some(0), "{name}");
-    });
+    let scratch = tempfile::tempdir().unwrap();
+    let file = varve_testkit::EtcdSample::generate(scratch.path())
+        .unwrap()
+        .snapshot;
+    let restore = |more: &[&str]| {
+        let args = [&["snapshot", "restore", "copy", "--data-dir=new"], more].concat();
+        varveutl(scratch.path(), &args)
+    };
+    let copy = scratch.path().join("copy");
+    let mut bytes = std::fs::read(file).unwrap();
+    let middle = bytes.len() / 2;
+    bytes[middle] ^= 1;
+    std::fs::write(&copy, &bytes).unwrap();
+    let Run { code, err, .. } = restore(&[]);
+    assert_eq!(code, Some(1));
+    assert!(err.contains("copy is corrupt: expected sha256 "), "{err}");
+    bytes[middle] ^= 1;
+    bytes.truncate(bytes.len() - 32);
+    std::fs::write(&copy, &bytes).unwrap();
+    let Run { code, err, .. } = restore(&[]);
+    assert_eq!(code, Some(1));
+    let why = "Error: snapshot missing hash but --skip-hash-check=false\n";
+    assert_eq!(err, why);
+    assert!(!scratch.path().join("new/member").exists());
+    assert_eq!(restore(&["--skip-hash-check"]).code, Some(0));
 }
 
 /// A small data directory.
