@@ -2,6 +2,7 @@
 use varve_sim::archive::{Stats, run_seed};
 
 #[test]
+#[ignore = "needs time for a long seed sweep"]
 fn every_restore_is_exact_or_names_its_cause() {
     let mut total = Stats::default();
     for seed in 0..150 {

@@ -12,6 +12,7 @@ const SCHEDULES: u64 = 2000;
 const DOWNGRADES: usize = 60;
 
 #[test]
+#[ignore = "needs time for a long seed sweep"]
 fn no_schedule_of_whole_members_violates_anything() {
     let next = AtomicU64::new(0);
     let work = || {

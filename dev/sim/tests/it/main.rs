@@ -3,5 +3,6 @@
 mod archive;
 mod cluster;
 mod cluster_users;
+mod first_seeds;
 mod recovery;
 mod schedules;

@@ -11,6 +11,7 @@ use varve_sim::run;
 const SCHEDULES: u64 = 10_000;
 
 #[test]
+#[ignore = "needs time for a long seed sweep"]
 fn no_schedule_violates_anything() {
     let next = AtomicU64::new(0);
     let work = || {
@@ -55,6 +56,7 @@ fn no_schedule_violates_anything() {
 }
 
 #[test]
+#[ignore = "needs time for a long seed sweep"]
 fn the_real_log_holds_under_the_same_schedules() {
     let mut stats = Stats::default();
     for seed in 1_000_000..1_000_300 {
