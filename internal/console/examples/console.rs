@@ -37,7 +37,7 @@ impl Source for Metrics {
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let endpoint = std::env::args()
         .nth(1)
-        .unwrap_or("127.0.0.1:2379".to_owned());
+        .ok_or("usage: console ENDPOINT [write]")?;
     let (_keep, stop) = tokio::sync::watch::channel(false);
     let console = Console::new(Options {
         client: Client::new(&Config::new([&endpoint]))?,

@@ -12,6 +12,7 @@
 
 use std::ffi::{OsStr, OsString};
 use std::fs;
+use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
@@ -28,8 +29,19 @@ const PAGES: &str = "docs/guide/src";
 /// Variables that name directories of programs: a genuine etcd, and Kubernetes.
 const FURTHER_PROGRAMS: [&str; 2] = ["VARVE_ETCD_DIR", "VARVE_KUBERNETES"];
 
+/// The client ports of the servers and proxies that the pages start.
+const CLIENT_PORTS: [u16; 4] = [2379, 2479, 2579, 23790];
+
+/// A page's commands would write to any other server that listens on one of its ports.
+fn ensure_free(port: u16) -> Result<()> {
+    TcpListener::bind((Ipv4Addr::LOCALHOST, port))
+        .map(drop)
+        .with_context(|| format!("failed to bind port {port}, which the guide's commands use"))
+}
+
 /// Runs the commands of all pages, or of those whose names contain `only`, which then are shown with their output.
 pub(super) fn check(root: &Path, target: &Path, only: Option<&str>) -> Result<String> {
+    CLIENT_PORTS.into_iter().try_for_each(ensure_free)?;
     let path = search_path(target)?;
     let began = Instant::now();
     let mut run = 0;

@@ -29,3 +29,9 @@ fn output_without_a_command_and_unknown_marks_are_refused() {
     let mark = complaint("```bash\nls\n```\n");
     assert!(mark.contains("`bash`"), "{mark}");
 }
+
+#[test]
+fn a_port_in_use_is_an_error() {
+    let server = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    assert!(ensure_free(server.local_addr().unwrap().port()).is_err());
+}
