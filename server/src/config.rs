@@ -237,6 +237,8 @@ pub struct Config {
     pub enable_grpc_gateway: bool,
     /// Whether to serve the v2 API. Requires `compat` to be 3.4 or 3.5.
     pub enable_v2: bool,
+    /// `--v2-deprecation=write-only-skip-check`: v2 keys do not prevent an upgrade to 3.6.
+    pub skip_v2_check: bool,
     /// Access mode of the web console.
     pub console: ConsoleMode,
     /// Whether to enable the profiling endpoints.

@@ -160,14 +160,9 @@ impl Typed {
                 .ok_or_else(|| ConfigError::Usage(format!("flag needs an argument: -{name}")))?,
         };
         if let Some(unsupported) = unsupported {
-            let flag = format!("flag -{name}");
             match unsupported.accept(&value) {
                 Ok(missing) => self.warnings.extend(missing),
-                Err(refusal) => {
-                    let error = refusal.into_error(&flag, &value, ConfigError::Usage);
-                    if !matches!(error, ConfigError::NotSupportedYet { .. }) {
-                        return Err(error);
-                    }
+                Err(error) => {
                     self.not_yet.get_or_insert(error);
                 }
             }

@@ -343,6 +343,7 @@ pub(crate) fn build(
         host_whitelist: Access::parse(flags.host_whitelist.as_deref().unwrap_or("*")),
         enable_grpc_gateway: flags.enable_grpc_gateway.unwrap_or(true),
         enable_v2,
+        skip_v2_check: flags.v2_deprecation.unwrap_or(false),
         console: flags.console.unwrap_or_default(),
         enable_pprof: flags.enable_pprof.unwrap_or(false) || log_level == LogLevel::Debug,
         unsafe_no_fsync: flags.unsafe_no_fsync.unwrap_or(false),

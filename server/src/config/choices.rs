@@ -14,6 +14,15 @@ fn invalid(text: String) -> ConfigError {
     ConfigError::Invalid(text)
 }
 
+/// Parses `--v2-deprecation`, and returns whether it skips the check for v2 keys.
+pub(crate) fn skips_v2_check(text: &str) -> Result<bool, ConfigError> {
+    text.split(',').try_fold(false, |skips, stage| match stage {
+        "write-only-skip-check" => Ok(true),
+        "not-yet" | "write-only" | "write-only-drop-data" | "gone" => Ok(skips),
+        other => Err(invalid(format!("unknown stage {other:?}"))),
+    })
+}
+
 /// Parses the value of `--backend`.
 pub(crate) fn parse_engine(text: &str) -> Result<EngineKind, ConfigError> {
     match text {

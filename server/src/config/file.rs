@@ -15,7 +15,6 @@ use super::argv::{self, Typed, reason};
 use super::environment::Environment;
 use super::error::ConfigError;
 use super::flags::Flags;
-use super::known::Refusal;
 use super::warning::Warning;
 use super::{Run, build, known, variables};
 use settings::{CLIENT_ALLOWED_CN, CLIENT_SKIP_SAN, Setting};
@@ -127,7 +126,8 @@ pub(super) fn configure(
                         warnings.extend(known.old_name(flag));
                         args.push(arg);
                     }
-                    Err(e) if known::is_removed(flag) => {
+                    // etcd validates --v2-deprecation on the command line only.
+                    Err(e) if known::is_removed(flag) || flag == "v2-deprecation" => {
                         warnings.push(Warning::skipped(&key, &reason(&e)));
                     }
                     Err(e) => return Err(wrong(format!("{key}: {}", reason(&e)))),
@@ -136,14 +136,7 @@ pub(super) fn configure(
             (_, None) => match known::unsupported(flag).map(|flag| flag.accept(&value)) {
                 None => warnings.push(Warning::UnknownKey(key)),
                 Some(Ok(warning)) => warnings.extend(warning),
-                // etcd validates these values on the command line only.
-                Some(Err(Refusal::Malformed(reason))) => {
-                    warnings.push(Warning::skipped(&key, &reason));
-                }
-                Some(Err(refusal)) => {
-                    let error = refusal.into_error(flag, &value, ConfigError::Invalid);
-                    unsupported = Some(wrong(error.to_string()));
-                }
+                Some(Err(error)) => unsupported = Some(wrong(error.to_string())),
             },
         }
     }

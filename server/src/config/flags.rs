@@ -10,7 +10,7 @@ use clap::{CommandFactory, FromArgMatches, Parser};
 use varve_state::CompatVersion;
 use varve_syntax::{parse_bool, parse_count, parse_days, parse_duration, parse_int, parse_uint};
 
-use super::choices::{ConsoleMode, cluster_is_new};
+use super::choices::{ConsoleMode, cluster_is_new, skips_v2_check};
 use super::discovery::DiscoveryFlags;
 use super::error::ConfigError;
 use super::gates::check_gates;
@@ -460,6 +460,9 @@ pub(crate) struct Flags {
     /// Enable the v2 API of etcd 3.5 and earlier (default false)
     #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Features")]
     pub enable_v2: Option<bool>,
+    /// write-only-skip-check allows an upgrade to 3.6 although v2 keys exist. etcd's other stages have no effect
+    #[arg(long, value_name = "STAGE", value_parser = skips_v2_check, help_heading = "Features")]
+    pub v2_deprecation: Option<bool>,
     /// Web console under /console: true (read-only), write (read-write) or false (default: read-only, on loopback
     /// listeners only)
     #[arg(long, value_name = "MODE", value_parser = ConsoleMode::from_flag, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Features")]

@@ -12,64 +12,23 @@ use super::warning::Warning;
 pub(crate) struct Unsupported {
     /// Name without dashes.
     pub name: &'static str,
-    kind: Kind,
     /// Values that ask for exactly what this version does.
     honoured: &'static [&'static str],
     /// Whether no value means anything here.
     no_object: bool,
 }
 
-/// How Go reads the value.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Kind {
-    Text,
-    /// Words out of a list, separated by commas.
-    Words,
-}
-
-/// Why a value is not taken.
-#[derive(Debug)]
-pub(crate) enum Refusal {
-    /// etcd does not take it either.
-    Malformed(String),
-    /// It asks for what is not there.
-    NotYet(&'static str),
-}
-
-impl Refusal {
-    /// `source` says where the value stood, `malformed` which kind of error that makes.
-    pub(crate) fn into_error(
-        self,
-        source: &str,
-        value: &str,
-        malformed: fn(String) -> ConfigError,
-    ) -> ConfigError {
-        match self {
-            Self::Malformed(why) => {
-                malformed(format!("invalid value {value:?} for {source}: {why}"))
-            }
-            Self::NotYet(flag) => ConfigError::NotSupportedYet {
-                flag: flag.to_owned(),
-            },
-        }
-    }
-}
-
 impl Unsupported {
     /// Takes a value that changes nothing.
-    pub(crate) fn accept(&self, value: &str) -> Result<Option<Warning>, Refusal> {
-        if self.kind == Kind::Words {
-            return match value.split(',').find(|word| !self.honoured.contains(word)) {
-                Some(word) => Err(Refusal::Malformed(format!("invalid value {word:?}"))),
-                None => Ok(Some(Warning::Ignored(self.name.to_owned()))),
-            };
-        }
+    pub(crate) fn accept(&self, value: &str) -> Result<Option<Warning>, ConfigError> {
         if self.honoured.contains(&value) {
             Ok(None)
         } else if self.no_object {
             Ok(Some(Warning::NoObject(self.name.to_owned())))
         } else {
-            Err(Refusal::NotYet(self.name))
+            Err(ConfigError::NotSupportedYet {
+                flag: self.name.to_owned(),
+            })
         }
     }
 
@@ -79,29 +38,18 @@ impl Unsupported {
     }
 }
 
-const fn of(name: &'static str, kind: Kind, honoured: &'static [&'static str]) -> Unsupported {
+const fn flag(name: &'static str) -> Unsupported {
     Unsupported {
         name,
-        kind,
-        honoured,
+        honoured: &[""],
         no_object: false,
     }
-}
-
-const fn flag(name: &'static str) -> Unsupported {
-    of(name, Kind::Text, &[""])
 }
 
 /// Flags that are refused with "not supported yet", sorted by area as in etcd's help.
 pub(crate) const UNSUPPORTED: &[Unsupported] = &[
     // Member
     flag("experimental-enable-v2v3"),
-    // What is left of the v2 store is the same at every stage; etcd 3.6 ignores the flag, too.
-    of(
-        "v2-deprecation",
-        Kind::Words,
-        &["not-yet", "write-only", "write-only-drop-data", "gone"],
-    ),
     // Monitoring and behaviour
     // Levels of the logger that etcd had up to 3.4, by package.
     flag("log-package-levels").without_object(),
@@ -175,9 +123,8 @@ pub(crate) const FOREIGN_VARIABLES: &[&str] = &["ETCD_UNSUPPORTED_ARCH", "ETCD_V
 /// What the help says of flags that are not as in etcd.
 pub(crate) fn differences() -> String {
     let list = |names: Vec<&str>| format!("--{}", names.join(", --"));
-    let (moot, missing): (Vec<&Unsupported>, Vec<&Unsupported>) = UNSUPPORTED
-        .iter()
-        .partition(|flag| flag.no_object || flag.kind == Kind::Words);
+    let (moot, missing): (Vec<&Unsupported>, Vec<&Unsupported>) =
+        UNSUPPORTED.iter().partition(|flag| flag.no_object);
     let names = |flags: Vec<&Unsupported>| flags.iter().map(|flag| flag.name).collect::<Vec<_>>();
     let moot = [names(moot), IGNORED.to_vec()].concat();
     format!(

@@ -452,9 +452,17 @@ fn help_and_version_are_printed() {
         for flag in [
             "--compat-version",
             "--experimental-enable-v2v3",
-            "--v2-deprecation",
+            "--log-package-levels",
         ] {
             assert!(differences.contains(flag), "{flag}: {differences}");
         }
     }
+}
+
+#[test]
+fn only_one_deprecation_stage_skips_the_v2_check() {
+    let skips = |stage| parse(&["--v2-deprecation", stage]).map(|config| config.skip_v2_check);
+    assert!(skips("write-only-skip-check").unwrap());
+    assert!(!skips("write-only").unwrap());
+    assert!(skips("skip").is_err());
 }

@@ -56,7 +56,7 @@ pub(super) fn read(
             continue;
         }
         let Some(known) = table.get(flag) else {
-            without_effect(flag, value, typed)?;
+            without_effect(flag, value, typed);
             continue;
         };
         let arg = format!("--{}={value}", known.name);
@@ -148,16 +148,10 @@ fn collision(flag: &str, value: &str, set: &BTreeSet<&str>) -> Option<String> {
 }
 
 /// Handles the variable of an etcd flag that Varve does not implement.
-fn without_effect(flag: &str, value: &str, typed: &mut Typed) -> Result<(), ConfigError> {
+fn without_effect(flag: &str, value: &str, typed: &mut Typed) {
     match known::unsupported(flag).map(|unsupported| unsupported.accept(value)) {
         None => typed.warnings.push(Warning::Ignored(flag.to_owned())),
         Some(Ok(warning)) => typed.warnings.extend(warning),
-        Some(Err(refusal)) => {
-            match refusal.into_error(&variable_of(flag), value, ConfigError::Invalid) {
-                error @ ConfigError::NotSupportedYet { .. } => typed.not_yet = Some(error),
-                error => return Err(error),
-            }
-        }
+        Some(Err(error)) => typed.not_yet = Some(error),
     }
-    Ok(())
 }
