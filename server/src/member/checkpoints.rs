@@ -22,6 +22,15 @@ pub(crate) struct Checkpoints {
     in_flight: watch::Sender<BTreeSet<i64>>,
 }
 
+/// Releases the waiting renewals, even if the commit is canceled.
+struct ClearOnDrop<'a>(&'a watch::Sender<BTreeSet<i64>>);
+
+impl Drop for ClearOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.send_modify(BTreeSet::clear);
+    }
+}
+
 impl Checkpoints {
     /// Commits the checkpoints that are due. Only one call may run at a time.
     pub(crate) async fn commit_due<F: Future<Output = Result<Applied, Status>>>(
@@ -39,9 +48,8 @@ impl Checkpoints {
             return Ok(());
         }
         let request = encode(due.iter().map(|lease| (lease.id, lease.remaining_ttl)));
-        let result = commit(request).await;
-        self.in_flight.send_modify(BTreeSet::clear);
-        result.map(drop)
+        let _clear = ClearOnDrop(&self.in_flight);
+        commit(request).await.map(drop)
     }
 
     /// Renews a lease, and returns once no checkpoint in the log can shorten it under the next leader.
@@ -76,3 +84,6 @@ fn encode(remaining: impl IntoIterator<Item = (i64, i64)>) -> Bytes {
         .encode_to_vec()
         .into()
 }
+
+#[cfg(test)]
+mod tests;
