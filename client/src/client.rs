@@ -68,7 +68,8 @@ impl Client {
 
     /// Uses an existing auth token, for example one that a proxy forwards. It is not refreshed.
     #[must_use]
-    pub fn with_token(mut self, token: HeaderValue) -> Self {
+    pub fn with_token(mut self, mut token: HeaderValue) -> Self {
+        token.set_sensitive(true);
         self.metadata.token = Some(token);
         self
     }

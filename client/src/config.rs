@@ -1,9 +1,11 @@
 //! What a client is told.
+use std::fmt;
 use std::time::Duration;
 
 use varve_tls::TlsFiles;
 
 use crate::rpc::in_process::InProcess;
+use crate::secret::Secret;
 
 /// A client's endpoints, credentials, timeouts and size limits.
 ///
@@ -16,7 +18,7 @@ use crate::rpc::in_process::InProcess;
 /// };
 /// # assert_eq!(config.endpoints.len(), 2);
 /// ```
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Config {
     /// The server addresses, in the syntax of [`Endpoint`](crate::Endpoint). Requests are balanced round-robin.
     pub endpoints: Vec<String>,
@@ -44,6 +46,30 @@ pub struct Config {
     pub max_send_bytes: usize,
     /// The maximum response size.
     pub max_receive_bytes: usize,
+}
+
+/// Omits the password.
+impl fmt::Debug for Config {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let user = self
+            .user
+            .as_ref()
+            .map(|(name, password)| (name, Secret::from(password)));
+        f.debug_struct("Config")
+            .field("endpoints", &self.endpoints)
+            .field("tls", &self.tls)
+            .field("in_process", &self.in_process)
+            .field("user", &user)
+            .field("dial_timeout", &self.dial_timeout)
+            .field("request_timeout", &self.request_timeout)
+            .field("wait_for_ready", &self.wait_for_ready)
+            .field("keepalive_time", &self.keepalive_time)
+            .field("keepalive_timeout", &self.keepalive_timeout)
+            .field("keepalive_without_stream", &self.keepalive_without_stream)
+            .field("max_send_bytes", &self.max_send_bytes)
+            .field("max_receive_bytes", &self.max_receive_bytes)
+            .finish()
+    }
 }
 
 impl Config {

@@ -21,6 +21,7 @@ mod naming;
 mod requests;
 mod rpc;
 mod scope;
+mod secret;
 mod services;
 pub mod undo;
 mod watch;
@@ -43,6 +44,8 @@ pub use rpc::endpoint::Endpoint;
 pub use rpc::in_process::InProcess;
 pub use rpc::status::{Code, Status};
 pub use rpc::stream::Exchange;
+#[doc(hidden)]
+pub use secret::Secret;
 pub use watch::Watcher;
 
 pub use http;

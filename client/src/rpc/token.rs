@@ -6,6 +6,7 @@ use http::HeaderValue;
 
 use crate::rpc::status::Status;
 use crate::rpc::wire::Failure;
+use crate::secret::Secret;
 
 /// What servers say of a token that they do not take.
 const INVALID_TOKEN: &str = "etcdserver: invalid auth token";
@@ -17,7 +18,7 @@ const NO_USER: &str = "etcdserver: user name is empty";
 /// Keeps the newest token.
 #[derive(Debug)]
 pub(crate) struct Tokens {
-    user: Option<(String, String)>,
+    user: Secret<Option<(String, String)>>,
     known: Mutex<Known>,
     /// Held by who asks for a token.
     asking: tokio::sync::Mutex<()>,
@@ -34,7 +35,7 @@ enum Known {
 impl Tokens {
     pub(crate) fn new(user: Option<(String, String)>) -> Self {
         Self {
-            user,
+            user: user.into(),
             known: Mutex::new(Known::Nothing),
             asking: tokio::sync::Mutex::new(()),
         }
@@ -59,7 +60,7 @@ impl Tokens {
     where
         F: Future<Output = Result<Option<HeaderValue>, Failure>>,
     {
-        let Some(user) = &self.user else {
+        let Some(user) = &*self.user else {
             return Ok(None);
         };
         let _asking = match self.known() {
@@ -72,7 +73,10 @@ impl Tokens {
             Known::NotNeeded => return Ok(None),
             Known::Nothing => {}
         }
-        let token = ask(user.clone()).await?;
+        let mut token = ask(user.clone()).await?;
+        if let Some(token) = &mut token {
+            token.set_sensitive(true);
+        }
         self.learn(token.clone().map_or(Known::NotNeeded, Known::Token));
         Ok(token)
     }

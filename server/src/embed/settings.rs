@@ -1,5 +1,6 @@
 //! Turns an embedded member's settings into its configuration.
 use std::collections::BTreeMap;
+use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -30,7 +31,7 @@ pub(super) enum Directory {
     Temporary(Arc<TempDir>),
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub(super) struct Settings {
     /// By name, without the dashes.
     pub(super) flags: BTreeMap<String, String>,
@@ -48,6 +49,18 @@ pub(super) fn join(urls: &[Url]) -> String {
         .map(Url::to_string)
         .collect::<Vec<_>>()
         .join(",")
+}
+
+/// Omits the flags' values, which may be credentials.
+impl fmt::Debug for Settings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Settings")
+            .field("flags", &self.flags.keys())
+            .field("directory", &self.directory)
+            .field("custom_engine", &self.custom_engine)
+            .field("memory_map", &self.memory_map)
+            .finish()
+    }
 }
 
 impl Settings {

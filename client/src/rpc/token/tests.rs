@@ -53,3 +53,20 @@ fn a_client_without_a_user_only_repeats() {
     assert!(tokens.renews(&refusal(OLD_REVISION), None));
     assert!(!tokens.renews(&refusal(INVALID_TOKEN), None));
 }
+
+#[tokio::test]
+async fn debug_hides_passwords_and_tokens() {
+    let token = || HeaderValue::from_static("hunter2");
+    let config = crate::Config {
+        user: Some(("alice".to_owned(), "hunter2".to_owned())),
+        ..crate::Config::new(["unix://unused"])
+    };
+    let tokens = Tokens::new(config.user.clone());
+    tokens.get(|_| async { Ok(Some(token())) }).await.unwrap();
+    let client = crate::Client::new(&config).unwrap().with_token(token());
+    let shown = format!("{config:?} {tokens:?} {client:?}");
+    assert!(
+        shown.contains("alice") && !shown.contains("hunter2"),
+        "{shown}"
+    );
+}

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use varve_client::proto::etcdserverpb::request_op::Request;
 use varve_client::proto::etcdserverpb::{DeleteRangeRequest, RequestOp, TxnRequest};
 use varve_client::proto::mvccpb::event::EventType;
-use varve_client::{Client, Config, Mirror, put, watch_prefix};
+use varve_client::{Client, Config, Mirror, Secret, put, watch_prefix};
 
 use crate::ctl::context::{Context, checked};
 use crate::ctl::failure::Failure;
@@ -67,7 +67,7 @@ pub(crate) struct MakeMirror {
         default_value = "",
         hide_default_value = true
     )]
-    dest_user: String,
+    dest_user: Secret<String>,
     /// Password for --dest-user.
     #[arg(
         long,
@@ -75,7 +75,7 @@ pub(crate) struct MakeMirror {
         default_value = "",
         hide_default_value = true
     )]
-    dest_password: String,
+    dest_password: Secret<String>,
 }
 
 /// The other cluster, and what has been copied there.

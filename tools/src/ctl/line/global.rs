@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use varve_client::tls::TlsFiles;
-use varve_client::{Client, Config, Endpoint};
+use varve_client::{Client, Config, Endpoint, Secret};
 
 use crate::ctl::failure::{Exit, Failure};
 use crate::ctl::password;
@@ -77,10 +77,10 @@ pub(crate) struct Global {
     pub(crate) cacert: Option<PathBuf>,
     /// NAME[:PASSWORD] for authentication. Prompts if the password is omitted.
     #[arg(long, global = true, default_value = "", hide_default_value = true)]
-    pub(crate) user: String,
+    pub(crate) user: Secret<String>,
     /// Password for authentication. If set, --user must contain only the name.
     #[arg(long, global = true, default_value = "", hide_default_value = true)]
-    pub(crate) password: String,
+    pub(crate) password: Secret<String>,
     /// JWT to authenticate with, instead of --user and --password.
     #[arg(
         long,
@@ -89,7 +89,7 @@ pub(crate) struct Global {
         default_value = "",
         hide_default_value = true
     )]
-    pub(crate) auth_jwt_token: String,
+    pub(crate) auth_jwt_token: Secret<String>,
     /// Domain to query for SRV records that list the endpoints. Overrides --endpoints.
     #[arg(
         short = 'd',
