@@ -1,4 +1,4 @@
-//! Parses and validates a member's etcd-compatible flags, environment variables and configuration file.
+//! Validates a member's settings, which `varve-settings` declares and reads.
 //!
 //! Called once by `main` before anything is opened; everything else reads the resulting [`Config`].
 //!
@@ -11,63 +11,49 @@
 //! 3. A parsed `Config` is validated and has all defaults applied.
 
 mod archive;
-mod argv;
 mod auth;
 mod automation;
 mod build;
 mod cgroup;
 mod choices;
 mod discovery;
-mod environment;
-mod error;
 mod features;
-mod file;
-mod flags;
 #[cfg(any(test, feature = "fuzzing"))]
 #[cfg_attr(
     not(feature = "fuzzing"),
     expect(unreachable_pub, reason = "exported only for the fuzz targets")
 )]
 pub(crate) mod fuzzing;
-mod gates;
 mod http_proxy;
-mod known;
 mod limits;
 mod proxy_variables;
-mod size;
 mod tls;
 mod traces;
-mod url_list;
-mod variables;
-mod warning;
 
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::CommandFactory;
+use varve_settings::flags::Flags;
+use varve_settings::gates::Gates;
+use varve_settings::sources::{self, Request};
 
 pub use archive::ArchiveConfig;
-use argv::End;
 pub(crate) use automation::Automation;
-pub(crate) use choices::parse_engine;
-pub use choices::{AutoCompaction, ConsoleMode, FreelistKind, MetricsLevel};
+pub use choices::{AutoCompaction, FreelistKind, MetricsLevel};
 pub use discovery::Discovery;
-pub use environment::Environment;
-pub use error::ConfigError;
 pub use features::{CorruptionChecks, LeaseCheckpoints};
-use flags::Flags;
-pub(crate) use gates::Gate;
-use gates::Gates;
-pub use http_proxy::{HttpProxyConfig, ProxyMode};
+pub use http_proxy::HttpProxyConfig;
 pub(crate) use limits::LimitLists;
+pub(crate) use varve_settings::gates::Gate;
+pub(crate) use varve_settings::parse_engine;
+pub use varve_settings::{ConfigError, ConsoleMode, Environment, ProxyMode, Warning};
 pub use varve_state::{
     AuthConfig, CompatVersion, EngineKind, InitialCluster, JwtConfig, TokenKind,
 };
 pub use varve_syntax::{Scheme, Url};
 pub use varve_telemetry::logging::{LogFormat, LogLevel, LogOutput, LogRotation};
 pub use varve_telemetry::spans::TracingConfig;
-pub use warning::Warning;
 
 /// A member's configuration. Fields are named after their flags.
 #[derive(Clone, Debug)]
@@ -325,37 +311,14 @@ impl Config {
     /// # Errors
     /// Returns a [`ConfigError`] if the configuration is invalid. Its `exit_code` is the process's exit status.
     pub fn parse(args: &[String], environment: &Environment) -> Result<Parsed, ConfigError> {
-        let mut typed = argv::typed(args);
-        // What was typed is read first, and to its end or its first mistake, as Go does.
-        let usage = |e: clap::Error| ConfigError::Usage(e.to_string().trim_end().to_owned());
-        let flags = Flags::read(&typed.args).map_err(usage)?;
-        match typed.end {
-            End::All => {}
-            End::Help => {
+        let (flags, mut warnings) = match sources::read(args, environment)? {
+            Request::Run(flags, warnings) => (*flags, warnings),
+            Request::Version(compat) => return Ok(Parsed::Print(version_text(compat))),
+            Request::Help => {
                 let mut command = Self::command_line().no_binary_name(true);
                 return Ok(Parsed::Print(command.render_long_help().to_string()));
             }
-            End::Wrong(error) => return Err(error),
-        }
-        if flags.version == Some(true) {
-            return Ok(Parsed::Print(version_text(
-                flags.compat_version.unwrap_or_default(),
-            )));
-        }
-        if let Some(path) = file::named(&flags, environment) {
-            let mut run = file::load(&path, &typed, environment)?;
-            run.warnings.extend(proxy_variables::warning(
-                &run.config.initial_cluster,
-                environment,
-            ));
-            return Ok(Parsed::Run(Box::new(run)));
-        }
-        let (mut all, inherited) = variables::read(&environment.variables, &mut typed)?;
-        all.append(&mut typed.args);
-        let mut flags = Flags::read(&all).map_err(usage)?;
-        flags.inherited = inherited;
-        flags.unsupported = typed.not_yet;
-        let mut warnings = typed.warnings;
+        };
         let config = build::build(flags, environment.default_host, &mut warnings)?;
         warnings.extend(proxy_variables::warning(
             &config.initial_cluster,
@@ -366,7 +329,7 @@ impl Config {
 
     /// Every flag, and what is other than in etcd.
     pub(crate) fn command_line() -> clap::Command {
-        Flags::command().after_long_help(known::differences())
+        Flags::command()
     }
 
     /// Declares to be this release, with its defaults, unless a flag says which.

@@ -1,12 +1,9 @@
 //! Where a member archives what it applies (`--archive` and its neighbours).
 use std::time::Duration;
 
-use super::error::ConfigError;
+use varve_settings::ConfigError;
+use varve_settings::flags::Flags;
 
-/// What may be lost with the member's disk where `--archive-lag` is not given.
-const DEFAULT_LAG: Duration = Duration::from_secs(5);
-/// A week.
-const DEFAULT_KEEP: Duration = Duration::from_hours(7 * 24);
 /// The archive gets a file in half of this time.
 const MIN_LAG: Duration = Duration::from_millis(100);
 
@@ -24,23 +21,21 @@ pub struct ArchiveConfig {
 }
 
 impl ArchiveConfig {
-    pub(super) fn read(
-        url: Option<&str>,
-        lag: Option<Duration>,
-        keep: Option<Duration>,
-        max_bytes: Option<u64>,
-        has_key: bool,
-    ) -> Result<Option<Self>, ConfigError> {
+    pub(super) fn read(flags: &Flags) -> Result<Option<Self>, ConfigError> {
         let invalid = |text: &str| ConfigError::Invalid(text.to_owned());
-        let Some(url) = url.filter(|url| !url.is_empty()) else {
-            if lag.is_some() || keep.is_some() || max_bytes.is_some() || has_key {
+        let Some(url) = flags.archive.as_deref().filter(|url| !url.is_empty()) else {
+            if flags.archive_lag.is_some()
+                || flags.archive_keep.is_some()
+                || flags.archive_max_bytes.is_some()
+                || flags.archive_key_file.is_some()
+            {
                 return Err(invalid(
                     "--archive-key-file, --archive-lag, --archive-keep and --archive-max-bytes need --archive",
                 ));
             }
             return Ok(None);
         };
-        let lag = lag.unwrap_or(DEFAULT_LAG);
+        let lag = flags.archive_lag();
         if lag < MIN_LAG {
             return Err(invalid("--archive-lag must be at least 100ms"));
         }
@@ -48,8 +43,10 @@ impl ArchiveConfig {
         Ok(Some(Self {
             url: url.to_owned(),
             lag,
-            keep: keep.unwrap_or(DEFAULT_KEEP),
-            max_bytes: max_bytes.filter(|most| *most > 0).unwrap_or(u64::MAX),
+            keep: flags.archive_keep(),
+            max_bytes: Some(flags.archive_max_bytes())
+                .filter(|most| *most > 0)
+                .unwrap_or(u64::MAX),
         }))
     }
 }

@@ -3,41 +3,36 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use varve_settings::flags::Flags;
+use varve_settings::{ConfigError, Warning};
 use varve_state::{AuthConfig, JwtConfig, TokenKind};
 use varve_syntax::parse_duration;
 
-use super::error::ConfigError;
-use super::flags::Flags;
-use super::warning::Warning;
-
-/// Costs that bcrypt knows, and the one that is used when none, or an impossible one, is given.
+/// Costs that bcrypt knows.
 const BCRYPT_COSTS: std::ops::RangeInclusive<u32> = 4..=31;
-const DEFAULT_BCRYPT_COST: u32 = 10;
-const DEFAULT_SIMPLE_TTL: Duration = Duration::from_mins(5);
 const DEFAULT_JWT_TTL: Duration = Duration::from_mins(5);
 
 pub(super) fn read(flags: &Flags, warnings: &mut Vec<Warning>) -> Result<AuthConfig, ConfigError> {
-    let cost = flags.bcrypt_cost.unwrap_or(DEFAULT_BCRYPT_COST);
+    let cost = flags.bcrypt_cost();
     let bcrypt_cost = if BCRYPT_COSTS.contains(&cost) {
         cost
     } else {
+        let default = Flags::default().bcrypt_cost();
         warnings.push(Warning::Unwise(format!(
-            "--bcrypt-cost {cost} is not between 4 and 31; using {DEFAULT_BCRYPT_COST}"
+            "--bcrypt-cost {cost} is not between 4 and 31; using {default}"
         )));
-        DEFAULT_BCRYPT_COST
+        default
     };
-    let spec = flags.auth_token.as_deref().unwrap_or("simple");
+    let spec = &flags.auth_token();
     let token = parse(spec, warnings).map_err(|what| {
         ConfigError::Invalid(format!(
             "auth: invalid auth options: --auth-token={spec}: {what}"
         ))
     })?;
-    let ttl = flags.auth_token_ttl.map(Duration::from_secs);
+    let ttl = flags.auth_token_ttl.filter(|seconds| *seconds > 0);
     Ok(AuthConfig {
         token,
-        simple_ttl: ttl
-            .filter(|ttl| !ttl.is_zero())
-            .unwrap_or(DEFAULT_SIMPLE_TTL),
+        simple_ttl: Duration::from_secs(ttl.unwrap_or_else(|| Flags::default().auth_token_ttl())),
         bcrypt_cost,
     })
 }

@@ -1,5 +1,6 @@
 //! `--disable-actions`: the automatic responses to faults that have no flag of their own.
-use super::error::ConfigError;
+
+use varve_settings::ConfigError;
 
 /// The fields are named after the labels of `varve_automatic_actions_total`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,6 +4,8 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use varve_settings::flags::Flags;
+use varve_settings::{ConfigError, ProxyMode, Warning};
 use varve_state::CompatVersion;
 use varve_state::InitialCluster;
 use varve_syntax::Url;
@@ -14,25 +16,16 @@ use super::auth;
 use super::cgroup;
 use super::choices::{AutoCompaction, FreelistKind, MetricsLevel};
 use super::discovery::{self, Discovery};
-use super::error::ConfigError;
 use super::features;
-use super::flags::Flags;
-use super::http_proxy::{self, ProxyMode};
+use super::http_proxy;
 use super::limits;
 use super::tls;
 use super::traces;
-use super::url_list::UrlList;
-use super::warning::Warning;
 use super::{Access, ArchiveConfig, Config, DependsOnCompat};
 
-const DEFAULT_NAME: &str = "default";
-const DEFAULT_PEER_URL: &str = "http://localhost:2380";
-const DEFAULT_CLIENT_URL: &str = "http://localhost:2379";
 const DEFAULT_INITIAL_CLUSTER: &str = "default=http://localhost:2380";
-/// The least and the default time that reads and writes between members may wait.
+/// The minimum read and write timeout of peer connections.
 const MIN_RAFT_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often etcd's leader looks whether a downgrade is complete.
-const DOWNGRADE_CHECK: Duration = Duration::from_secs(5);
 const MAX_ELECTION_MS: u64 = 50_000;
 const DEFAULT_QUOTA_BYTES: i64 = 2 * 1024 * 1024 * 1024;
 const WARN_REQUEST_BYTES: usize = 10 * 1024 * 1024;
@@ -45,46 +38,44 @@ pub(crate) fn build(
 ) -> Result<Config, ConfigError> {
     let features = features::read(&flags, warnings)?;
     let tracing = traces::read(&flags)?;
-    let limits = limits::read(&flags.limits)?;
+    let limits = limits::read(&flags)?;
     let mut tls = tls::read(&flags, warnings)?;
     let auth = auth::read(&flags, warnings)?;
     let (enable_v2, v2_follows_release) = v2_api(&flags, warnings)?;
-    flags.snapshot_count.take_if(|count| *count == 0);
+    let listen_given = flags.listen_client_urls.is_some();
+    let advertise_given = flags.advertise_client_urls.is_some();
+    unset_empty_values(&mut flags);
+    let defaults = Flags::default();
     let compat = release(flags.compat_version, enable_v2)?;
     let depends_on_compat = DependsOnCompat {
         compat: flags.compat_version.is_none(),
         snapshot_count: flags.snapshot_count.is_none(),
         enable_v2: v2_follows_release,
     };
-    let name = flags.name.unwrap_or_else(|| DEFAULT_NAME.to_owned());
-    let data_dir = match flags.data_dir.filter(|dir| !dir.is_empty()) {
+    let name = flags.name();
+    let data_dir = match flags.data_dir.take().filter(|dir| !dir.is_empty()) {
         Some(dir) => PathBuf::from(dir),
         None => PathBuf::from(format!("{name}.etcd")),
     };
 
     let wal_dir = flags
         .wal_dir
+        .take()
         .filter(|dir| !dir.is_empty())
         .map(PathBuf::from);
-    let http_proxy = http_proxy::read(&flags.http_proxy);
+    let http_proxy = http_proxy::read(&flags);
     let may_be_proxy = http_proxy.mode != ProxyMode::Off
-        || flags.discovery.discovery_fallback == Some(true)
-            && flags
-                .discovery
-                .discovery
-                .as_ref()
-                .is_some_and(|url| !url.is_empty());
+        || flags.discovery_fallback()
+            && flags.discovery.as_ref().is_some_and(|url| !url.is_empty());
 
-    let listen_given = flags.listen_client_urls.is_some();
-    let client_cert_auth = flags.client_cert_auth.unwrap_or(false);
-    let peer_client_cert_auth = flags.peer_client_cert_auth.unwrap_or(false);
-    let advertise_given = flags.advertise_client_urls.is_some();
-    let listen_peer_urls = urls(flags.listen_peer_urls, DEFAULT_PEER_URL)?;
-    let listen_client_urls = urls(flags.listen_client_urls, DEFAULT_CLIENT_URL)?;
-    let listen_client_http_urls = urls(flags.listen_client_http_urls, "")?;
-    let listen_metrics_urls = urls(flags.listen_metrics_urls, "")?;
-    let mut peer_urls = urls(flags.initial_advertise_peer_urls, DEFAULT_PEER_URL)?;
-    let mut client_urls = urls(flags.advertise_client_urls, DEFAULT_CLIENT_URL)?;
+    let client_cert_auth = flags.client_cert_auth();
+    let peer_client_cert_auth = flags.peer_client_cert_auth();
+    let listen_peer_urls = flags.listen_peer_urls();
+    let listen_client_urls = flags.listen_client_urls();
+    let listen_client_http_urls = flags.listen_client_http_urls.take().unwrap_or_default();
+    let listen_metrics_urls = flags.listen_metrics_urls.take().unwrap_or_default();
+    let mut peer_urls = flags.initial_advertise_peer_urls();
+    let mut client_urls = flags.advertise_client_urls();
     let listening = tls::Listening {
         client: &listen_client_urls,
         client_http: &listen_client_http_urls,
@@ -113,29 +104,27 @@ pub(crate) fn build(
     reachable_default(
         &mut peer_urls,
         &listen_peer_urls,
-        DEFAULT_PEER_URL,
+        &defaults.initial_advertise_peer_urls(),
         default_host,
     );
     reachable_default(
         &mut client_urls,
         &listen_client_urls,
-        DEFAULT_CLIENT_URL,
+        &defaults.advertise_client_urls(),
         default_host,
     );
 
     // etcd cannot distinguish its default from an explicit copy of it, and adapts both to the member's name.
-    if flags.from_file || name != DEFAULT_NAME {
+    if flags.from_file || name != defaults.name() {
         flags
             .initial_cluster
             .take_if(|text| text == DEFAULT_INITIAL_CLUSTER);
     }
     let static_cluster = flags.initial_cluster.as_ref();
     let static_cluster = static_cluster.is_some_and(|text| !text.is_empty());
-    flags
-        .discovery
-        .drop_stale_v2(static_cluster, &flags.inherited, warnings);
-    let discovery = discovery::read(flags.discovery, static_cluster)?;
-    if discovery.is_some() && flags.auto_rejoin == Some(true) {
+    discovery::drop_stale_v2(&mut flags, static_cluster, warnings);
+    let discovery = discovery::read(&flags, static_cluster)?;
+    if discovery.is_some() && flags.auto_rejoin() {
         return Err(ConfigError::Invalid("--auto-rejoin finds the cluster through --initial-cluster and cannot be used with discovery".to_owned()));
     }
     if let (Some(Discovery::Srv { domain, .. }), Some(peer)) = (&discovery, &mut tls.peer)
@@ -160,12 +149,12 @@ pub(crate) fn build(
         None => InitialCluster::single(&name, &peer_urls),
     };
 
-    let heartbeat_ms = flags.heartbeat_interval.unwrap_or(100);
-    let election_ms = flags.election_timeout.unwrap_or(1000);
+    let heartbeat_ms = flags.heartbeat_interval();
+    let election_ms = flags.election_timeout();
     check_timers(heartbeat_ms, election_ms)?;
 
-    let quota = flags.quota_backend_bytes.unwrap_or(0);
-    let max_request_bytes = flags.max_request_bytes.unwrap_or(1_572_864);
+    let quota = flags.quota_backend_bytes();
+    let max_request_bytes = flags.max_request_bytes();
     if max_request_bytes > WARN_REQUEST_BYTES {
         warnings.push(Warning::Unwise(format!(
             "max-request-bytes {max_request_bytes} is above the recommended maximum {WARN_REQUEST_BYTES}"
@@ -173,22 +162,20 @@ pub(crate) fn build(
     }
 
     let member_local_address = features::local_address(&features.gates, &peer_urls, warnings);
-    let log_outputs =
-        super::choices::parse_log_outputs(flags.log_outputs.as_deref().unwrap_or("default"))?;
+    let log_outputs = super::choices::parse_log_outputs(&flags.log_outputs())?;
     let log_level = match flags.debug {
         Some(true) => LogLevel::Debug,
-        _ => super::choices::parse_log_level(flags.log_level.as_deref().unwrap_or("info"))?,
+        _ => super::choices::parse_log_level(&flags.log_level())?,
     };
 
     Ok(Config {
         compat,
         depends_on_compat,
-        downgrade_check: Some(flags.downgrade_check_time.unwrap_or(DOWNGRADE_CHECK))
-            .filter(|every| !every.is_zero()),
+        downgrade_check: Some(flags.downgrade_check_time()).filter(|every| !every.is_zero()),
         engine: flags
             .backend
             .as_deref()
-            .map(super::choices::parse_engine)
+            .map(varve_settings::parse_engine)
             .transpose()?,
         name,
         data_dir,
@@ -196,109 +183,82 @@ pub(crate) fn build(
         snapshot_count: flags
             .snapshot_count
             .unwrap_or_else(|| compat.default_snapshot_count()),
-        snapshot_catchup_entries: flags
-            .snapshot_catchup_entries
-            .filter(|n| *n > 0)
-            .unwrap_or(5000),
+        snapshot_catchup_entries: flags.snapshot_catchup_entries(),
         heartbeat_interval: Duration::from_millis(heartbeat_ms),
         election_timeout: Duration::from_millis(election_ms),
-        initial_election_tick_advance: flags.initial_election_tick_advance.unwrap_or(true),
+        initial_election_tick_advance: flags.initial_election_tick_advance(),
         client_tls: tls.client,
         auto_tls: tls.auto_client,
         peer_tls: tls.peer,
         peer_auto_tls: tls.auto_peer,
         tls_limits: tls.limits,
-        self_signed_cert_validity: flags.self_signed_cert_validity.unwrap_or(1),
-        raft_read_timeout: flags
-            .raft_read_timeout
-            .unwrap_or(MIN_RAFT_TIMEOUT)
-            .max(MIN_RAFT_TIMEOUT),
-        raft_write_timeout: flags
-            .raft_write_timeout
-            .unwrap_or(MIN_RAFT_TIMEOUT)
-            .max(MIN_RAFT_TIMEOUT),
+        self_signed_cert_validity: flags.self_signed_cert_validity(),
+        raft_read_timeout: flags.raft_read_timeout().max(MIN_RAFT_TIMEOUT),
+        raft_write_timeout: flags.raft_write_timeout().max(MIN_RAFT_TIMEOUT),
         listen_peer_urls,
         listen_client_urls,
         listen_client_http_urls,
         listen_metrics_urls,
-        max_wals: flags.max_wals.unwrap_or(5),
-        max_snapshots: flags.max_snapshots.unwrap_or(5),
+        max_wals: flags.max_wals(),
+        max_snapshots: flags.max_snapshots(),
         quota_backend_bytes: match quota {
             0 => Some(DEFAULT_QUOTA_BYTES),
             n if n < 0 => None,
             n => Some(n),
         },
-        backend_freelist: FreelistKind::parse(
-            flags
-                .backend_bbolt_freelist_type
-                .as_deref()
-                .unwrap_or("map"),
-            warnings,
-        ),
+        backend_freelist: FreelistKind::parse(&flags.backend_bbolt_freelist_type(), warnings),
         backend_batch_interval: or_default(flags.backend_batch_interval, 100),
         backend_batch_limit: flags
             .backend_batch_limit
             .filter(|n| *n > 0)
             .unwrap_or(10_000),
-        memory_mlock: flags.memory_mlock.unwrap_or(false),
+        memory_mlock: flags.memory_mlock(),
         bootstrap_defrag_bytes: flags
             .bootstrap_defrag_threshold_megabytes
             .filter(|mebibytes| *mebibytes > 0)
             .map(|mebibytes| mebibytes.saturating_mul(1 << 20)),
-        archive: ArchiveConfig::read(
-            flags.archive.as_deref(),
-            flags.archive_lag,
-            flags.archive_keep,
-            flags.archive_max_bytes,
-            flags.archive_key_file.is_some(),
-        )?,
+        archive: ArchiveConfig::read(&flags)?,
         archive_key_file: flags.archive_key_file.as_ref().map(PathBuf::from),
-        auto_repair: flags.auto_repair.unwrap_or(true),
-        auto_rejoin: flags.auto_rejoin.unwrap_or(false),
-        serve_as_learner: flags.serve_as_learner.unwrap_or(false),
-        leader_priority: flags
-            .leader_priority
-            .unwrap_or(varve_raftnode::DEFAULT_LEADER_PRIORITY),
+        auto_repair: flags.auto_repair(),
+        auto_rejoin: flags.auto_rejoin(),
+        serve_as_learner: flags.serve_as_learner(),
+        leader_priority: flags.leader_priority(),
         automation: super::Automation::without(
             flags.disable_actions.as_deref().unwrap_or_default(),
         )?,
-        scrub_rate: flags.scrub_rate.unwrap_or(4 << 20),
-        max_txn_ops: flags.max_txn_ops.unwrap_or(128),
+        scrub_rate: flags.scrub_rate(),
+        max_txn_ops: flags.max_txn_ops(),
         max_request_bytes,
         max_in_flight_bytes: limits::in_flight_bytes(
             flags.max_in_flight_bytes,
             cgroup::memory_limit,
         )?,
         limits,
-        max_concurrent_streams: flags.max_concurrent_streams.unwrap_or(u32::MAX),
-        grpc_keepalive_min_time: flags
-            .grpc_keepalive_min_time
-            .unwrap_or(Duration::from_secs(5)),
-        grpc_keepalive_interval: nonzero(flags.grpc_keepalive_interval, 7200),
-        grpc_keepalive_timeout: nonzero(flags.grpc_keepalive_timeout, 20),
-        socket_reuse_port: flags.socket_reuse_port.unwrap_or(false),
-        socket_reuse_address: flags.socket_reuse_address.unwrap_or(false),
+        max_concurrent_streams: flags.max_concurrent_streams(),
+        grpc_keepalive_min_time: flags.grpc_keepalive_min_time(),
+        grpc_keepalive_interval: nonzero(flags.grpc_keepalive_interval()),
+        grpc_keepalive_timeout: nonzero(flags.grpc_keepalive_timeout()),
+        socket_reuse_port: flags.socket_reuse_port(),
+        socket_reuse_address: flags.socket_reuse_address(),
         initial_advertise_peer_urls: peer_urls,
         advertise_client_urls: client_urls,
         initial_cluster,
         discovery,
         http_proxy,
-        initial_cluster_is_new: flags.initial_cluster_state.unwrap_or(true),
-        initial_cluster_token: flags
-            .initial_cluster_token
-            .unwrap_or_else(|| "etcd-cluster".to_owned()),
-        strict_reconfig_check: flags.strict_reconfig_check.unwrap_or(true),
-        max_learners: flags.max_learners.unwrap_or(1),
-        force_new_cluster: flags.force_new_cluster.unwrap_or(false),
+        initial_cluster_is_new: flags.initial_cluster_state(),
+        initial_cluster_token: flags.initial_cluster_token(),
+        strict_reconfig_check: flags.strict_reconfig_check(),
+        max_learners: flags.max_learners(),
+        force_new_cluster: flags.force_new_cluster(),
         auth,
         corruption: features.corruption,
         lease_checkpoints: features.lease_checkpoints,
         member_local_address,
         gates: features.gates,
-        pre_vote: flags.pre_vote.unwrap_or(true),
+        pre_vote: flags.pre_vote(),
         auto_compaction: AutoCompaction::parse(
-            flags.auto_compaction_mode.as_deref().unwrap_or("periodic"),
-            flags.auto_compaction_retention.as_deref().unwrap_or("0"),
+            &flags.auto_compaction_mode(),
+            &flags.auto_compaction_retention(),
             warnings,
         )?,
         log_level,
@@ -310,22 +270,16 @@ pub(crate) fn build(
             _ => None,
         },
         log_outputs,
-        log_format: super::choices::parse_log_format(
-            flags.log_format.as_deref().unwrap_or("json"),
-        )?,
+        log_format: super::choices::parse_log_format(&flags.log_format())?,
         metrics: {
             check_logger(flags.logger.as_deref(), warnings)?;
-            MetricsLevel::parse(flags.metrics.as_deref().unwrap_or("basic"), warnings)
+            MetricsLevel::parse(&flags.metrics(), warnings)
         },
         tracing,
-        warning_unary_request_duration: or_default(flags.warning_unary_request_duration, 300),
-        warning_apply_duration: flags
-            .warning_apply_duration
-            .unwrap_or(Duration::from_millis(100)),
+        warning_unary_request_duration: flags.warning_unary_request_duration(),
+        warning_apply_duration: flags.warning_apply_duration(),
         watch_progress_notify_interval: flags
-            .watch_progress_notify_interval
-            .filter(|interval| !interval.is_zero())
-            .unwrap_or(Duration::from_mins(10))
+            .watch_progress_notify_interval()
             .max(Duration::from_millis(100)),
         compaction_batch_limit: flags
             .compaction_batch_limit
@@ -339,14 +293,14 @@ pub(crate) fn build(
                 _ => 0,
             },
         ),
-        cors: Access::parse(flags.cors.as_deref().unwrap_or("*")),
-        host_whitelist: Access::parse(flags.host_whitelist.as_deref().unwrap_or("*")),
-        enable_grpc_gateway: flags.enable_grpc_gateway.unwrap_or(true),
+        cors: Access::parse(&flags.cors()),
+        host_whitelist: Access::parse(&flags.host_whitelist()),
+        enable_grpc_gateway: flags.enable_grpc_gateway(),
         enable_v2,
         skip_v2_check: flags.v2_deprecation.unwrap_or(false),
         console: flags.console.unwrap_or_default(),
-        enable_pprof: flags.enable_pprof.unwrap_or(false) || log_level == LogLevel::Debug,
-        unsafe_no_fsync: flags.unsafe_no_fsync.unwrap_or(false),
+        enable_pprof: flags.enable_pprof() || log_level == LogLevel::Debug,
+        unsafe_no_fsync: flags.unsafe_no_fsync(),
     })
 }
 
@@ -396,18 +350,6 @@ fn release(asked: Option<CompatVersion>, enable_v2: bool) -> Result<CompatVersio
     }
 }
 
-/// A list of URLs; an empty one leaves the default, as in etcd.
-fn urls(given: Option<UrlList>, default: &str) -> Result<Vec<Url>, ConfigError> {
-    let given = given.unwrap_or_default().0;
-    if given.is_empty() {
-        UrlList::from_flag(default)
-            .map(|list| list.0)
-            .map_err(invalid)
-    } else {
-        Ok(given)
-    }
-}
-
 fn check_advertised(flag: &str, list: &[Url]) -> Result<(), ConfigError> {
     for url in list {
         if url.host().is_empty() {
@@ -419,11 +361,16 @@ fn check_advertised(flag: &str, list: &[Url]) -> Result<(), ConfigError> {
 
 /// Replaces the default advertise URL where the member listens on every address: nobody else could
 /// reach `localhost`.
-fn reachable_default(advertised: &mut [Url], listen: &[Url], default: &str, host: Option<IpAddr>) {
+fn reachable_default(
+    advertised: &mut [Url],
+    listen: &[Url],
+    default: &[Url],
+    host: Option<IpAddr>,
+) {
     let (Some(host), [one], Some(first)) = (host, &mut *advertised, listen.first()) else {
         return;
     };
-    if one.to_string() == default && first.host() == "0.0.0.0" {
+    if default.contains(one) && first.host() == "0.0.0.0" {
         *one = one.with_address(host, first.port());
     }
 }
@@ -484,7 +431,31 @@ fn or_default(given: Option<Duration>, default_ms: u64) -> Duration {
         .unwrap_or(Duration::from_millis(default_ms))
 }
 
-/// Zero switches the timer off.
-fn nonzero(given: Option<Duration>, default_secs: u64) -> Option<Duration> {
-    Some(given.unwrap_or(Duration::from_secs(default_secs))).filter(|d| !d.is_zero())
+/// Zero disables the timer.
+fn nonzero(duration: Duration) -> Option<Duration> {
+    Some(duration).filter(|d| !d.is_zero())
+}
+
+/// As in etcd, a zero or an empty list selects the default of these settings.
+fn unset_empty_values(flags: &mut Flags) {
+    for count in [
+        &mut flags.snapshot_count,
+        &mut flags.snapshot_catchup_entries,
+    ] {
+        count.take_if(|count| *count == 0);
+    }
+    for duration in [
+        &mut flags.warning_unary_request_duration,
+        &mut flags.watch_progress_notify_interval,
+    ] {
+        duration.take_if(|duration| duration.is_zero());
+    }
+    for urls in [
+        &mut flags.listen_peer_urls,
+        &mut flags.listen_client_urls,
+        &mut flags.initial_advertise_peer_urls,
+        &mut flags.advertise_client_urls,
+    ] {
+        urls.take_if(|urls| urls.is_empty());
+    }
 }

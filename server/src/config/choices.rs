@@ -3,35 +3,12 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use varve_state::EngineKind;
-use varve_syntax::{parse_bool, parse_duration};
+use varve_settings::{ConfigError, Warning};
+use varve_syntax::parse_duration;
 use varve_telemetry::logging::{LogFormat, LogLevel, LogOutput};
-
-use super::error::ConfigError;
-use super::warning::Warning;
 
 fn invalid(text: String) -> ConfigError {
     ConfigError::Invalid(text)
-}
-
-/// Parses `--v2-deprecation`, and returns whether it skips the check for v2 keys.
-pub(crate) fn skips_v2_check(text: &str) -> Result<bool, ConfigError> {
-    text.split(',').try_fold(false, |skips, stage| match stage {
-        "write-only-skip-check" => Ok(true),
-        "not-yet" | "write-only" | "write-only-drop-data" | "gone" => Ok(skips),
-        other => Err(invalid(format!("unknown stage {other:?}"))),
-    })
-}
-
-/// Parses the value of `--backend`.
-pub(crate) fn parse_engine(text: &str) -> Result<EngineKind, ConfigError> {
-    match text {
-        "btree" => Ok(EngineKind::Btree),
-        "lsm" => Ok(EngineKind::Lsm),
-        other => Err(invalid(format!(
-            "unknown --backend {other:?}: expected btree or lsm"
-        ))),
-    }
 }
 
 /// In-memory representation of the btree engine's freelist.
@@ -56,45 +33,6 @@ impl FreelistKind {
                 Self::Map
             }
         }
-    }
-}
-
-/// Access mode of the web console.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum ConsoleMode {
-    /// The console is disabled.
-    Off,
-    /// Read-only access on loopback listeners.
-    #[default]
-    Loopback,
-    /// Read-only access for all clients.
-    Read,
-    /// Read and write access for all clients.
-    Write,
-}
-
-impl ConsoleMode {
-    /// `write`, or whether there is one at all.
-    pub(super) fn from_flag(text: &str) -> Result<Self, String> {
-        match text {
-            "write" => Ok(Self::Write),
-            "read" => Ok(Self::Read),
-            other => match parse_bool(other) {
-                Ok(true) => Ok(Self::Read),
-                Ok(false) => Ok(Self::Off),
-                Err(_) => Err("expected true, write or false".to_owned()),
-            },
-        }
-    }
-}
-
-/// `new` or `existing`: whether the initial cluster is created.
-pub(super) fn cluster_is_new(text: &str) -> Result<bool, String> {
-    match text {
-        "new" => Ok(true),
-        "existing" => Ok(false),
-        _ => Err("expected new or existing".to_owned()),
     }
 }
 

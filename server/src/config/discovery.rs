@@ -1,99 +1,28 @@
 //! How members of a new cluster find each other, where `--initial-cluster` does not say it.
 //!
 //! Source of the checks and texts: `Validate` in etcd's `server/embed/config.go`.
-use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::time::Duration;
 
-use varve_client::Config as ClientConfig;
-use varve_syntax::{parse_bool, parse_duration};
+use varve_client::{Config as ClientConfig, Secret};
+use varve_settings::flags::Flags;
+use varve_settings::{ConfigError, Warning};
 use varve_tls::TlsFiles;
 
-use super::error::ConfigError;
-use super::warning::Warning;
-
-/// The flags, as clap reads them.
-#[derive(clap::Args, Clone, Debug, Default)]
-#[command(next_help_heading = "Discovery")]
-pub(crate) struct DiscoveryFlags {
-    /// v2 discovery URL for bootstrapping, such as <http://host:2379/v2/keys/discovery/TOKEN>
-    #[arg(long, value_name = "URL")]
-    pub discovery: Option<String>,
-    /// HTTP proxy for requests to the v2 discovery service
-    #[arg(long, value_name = "URL")]
-    pub discovery_proxy: Option<String>,
-    /// Action if the discovered cluster is full: exit, or proxy to run as a v2 proxy (default exit)
-    #[arg(long, value_name = "ACTION", value_parser = parse_fallback)]
-    pub discovery_fallback: Option<bool>,
-    /// DNS domain whose SRV records list the cluster members
-    #[arg(long, value_name = "DOMAIN")]
-    pub discovery_srv: Option<String>,
-    /// Service name suffix for DNS SRV discovery
-    #[arg(long, value_name = "NAME")]
-    pub discovery_srv_name: Option<String>,
-    /// Comma-separated endpoints of the v3 discovery service
-    #[arg(long, value_name = "ENDPOINTS")]
-    pub discovery_endpoints: Option<String>,
-    /// Token that identifies the new cluster in the v3 discovery service
-    #[arg(long, value_name = "TOKEN")]
-    pub discovery_token: Option<String>,
-    /// Dial timeout for the v3 discovery service (default 2s)
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
-    pub discovery_dial_timeout: Option<Duration>,
-    /// Request timeout for the v3 discovery service (default 5s)
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
-    pub discovery_request_timeout: Option<Duration>,
-    /// Keepalive ping interval for the v3 discovery service; values below 10s are raised to 10s (default 2s)
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
-    pub discovery_keepalive_time: Option<Duration>,
-    /// Keepalive ping timeout for the v3 discovery service (default 6s)
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
-    pub discovery_keepalive_timeout: Option<Duration>,
-    /// Use plaintext for discovery endpoints without a scheme, unless a certificate is set (default true)
-    #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    pub discovery_insecure_transport: Option<bool>,
-    /// Skip verification of the discovery service's certificate (default false)
-    #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    pub discovery_insecure_skip_tls_verify: Option<bool>,
-    /// Client certificate (PEM) for the discovery service
-    #[arg(long, value_name = "FILE")]
-    pub discovery_cert: Option<String>,
-    /// Private key (PEM) for --discovery-cert
-    #[arg(long, value_name = "FILE")]
-    pub discovery_key: Option<String>,
-    /// CA bundle (PEM) for verifying the discovery service
-    #[arg(long, value_name = "FILE")]
-    pub discovery_cacert: Option<String>,
-    /// User for the discovery service, as name or name:password
-    #[arg(long, value_name = "USER")]
-    pub discovery_user: Option<String>,
-    /// Password for --discovery-user
-    #[arg(long, value_name = "PASSWORD")]
-    pub discovery_password: Option<String>,
-}
-
-impl DiscoveryFlags {
-    /// Drops v2 discovery variables and keys that conflict with another bootstrap method. etcd 3.7 ignores them.
-    pub(super) fn drop_stale_v2(
-        &mut self,
-        static_cluster: bool,
-        inherited: &BTreeSet<String>,
-        warnings: &mut Vec<Warning>,
-    ) {
-        let mut others = self.discovery_srv.iter().chain(&self.discovery_endpoints);
-        if !static_cluster && others.all(String::is_empty) {
-            return;
-        }
-        for (name, value) in [
-            ("discovery", &mut self.discovery),
-            ("discovery-proxy", &mut self.discovery_proxy),
-        ] {
-            if inherited.contains(name) && given(value.take()).is_some() {
-                warnings.push(Warning::skipped(
-                    name,
-                    "another bootstrap method is configured",
-                ));
-            }
+/// Drops v2 discovery variables and keys that conflict with another bootstrap method. etcd 3.7 ignores them.
+pub(super) fn drop_stale_v2(flags: &mut Flags, static_cluster: bool, warnings: &mut Vec<Warning>) {
+    let mut others = flags.discovery_srv.iter().chain(&flags.discovery_endpoints);
+    if !static_cluster && others.all(String::is_empty) {
+        return;
+    }
+    for (name, value) in [
+        ("discovery", &mut flags.discovery),
+        ("discovery-proxy", &mut flags.discovery_proxy),
+    ] {
+        if flags.inherited.contains(name) && given(value.take()).is_some() {
+            warnings.push(Warning::skipped(
+                name,
+                "another bootstrap method is configured",
+            ));
         }
     }
 }
@@ -127,23 +56,16 @@ pub enum Discovery {
     },
 }
 
-fn parse_fallback(text: &str) -> Result<bool, String> {
-    match text {
-        "exit" => Ok(false),
-        "proxy" => Ok(true),
-        other => Err(format!("expected exit or proxy, found {other:?}")),
-    }
-}
-
 fn given(text: Option<String>) -> Option<String> {
     text.filter(|text| !text.is_empty())
 }
 
+fn exposed(secret: Option<&Secret<String>>) -> Option<String> {
+    given(secret.map(|secret| String::clone(secret)))
+}
+
 /// Reads the flags. `static_cluster`: `--initial-cluster` is given.
-pub(super) fn read(
-    flags: DiscoveryFlags,
-    static_cluster: bool,
-) -> Result<Option<Discovery>, ConfigError> {
+pub(super) fn read(flags: &Flags, static_cluster: bool) -> Result<Option<Discovery>, ConfigError> {
     let invalid = |text: &str| Err(ConfigError::Invalid(text.to_owned()));
     let (url, domain) = (
         given(flags.discovery.clone()),
@@ -169,8 +91,8 @@ pub(super) fn read(
         &flags.discovery_cert,
         &flags.discovery_key,
         &flags.discovery_cacert,
-        &flags.discovery_user,
-        &flags.discovery_password,
+        &exposed(flags.discovery_user.as_ref()),
+        &exposed(flags.discovery_password.as_ref()),
     ];
     if proxy.is_some() && of_v3.into_iter().any(|flag| given(flag.clone()).is_some()) {
         return invalid(
@@ -191,16 +113,16 @@ pub(super) fn read(
         return Ok(Some(Discovery::Url {
             url,
             proxy,
-            falls_back_to_proxy: flags.discovery_fallback.unwrap_or(false),
+            falls_back_to_proxy: flags.discovery_fallback(),
         }));
     }
     Ok(domain.map(|domain| Discovery::Srv {
         domain,
-        service: flags.discovery_srv_name.unwrap_or_default(),
+        service: flags.discovery_srv_name.clone().unwrap_or_default(),
     }))
 }
 
-fn client(endpoints: &str, flags: DiscoveryFlags) -> ClientConfig {
+fn client(endpoints: &str, flags: &Flags) -> ClientConfig {
     let path = |file: Option<String>| given(file).map(PathBuf::from);
     let files = [
         &flags.discovery_cert,
@@ -209,30 +131,29 @@ fn client(endpoints: &str, flags: DiscoveryFlags) -> ClientConfig {
     ];
     let certified = files.into_iter().flatten().any(|file| !file.is_empty());
     let tls = (certified
-        || flags.discovery_insecure_transport == Some(false)
-        || flags.discovery_insecure_skip_tls_verify == Some(true))
+        || !flags.discovery_insecure_transport()
+        || flags.discovery_insecure_skip_tls_verify())
     .then(|| TlsFiles {
-        cert: path(flags.discovery_cert).unwrap_or_default(),
-        key: path(flags.discovery_key).unwrap_or_default(),
-        trusted_ca: path(flags.discovery_cacert),
-        skip_server_verification: flags.discovery_insecure_skip_tls_verify.unwrap_or(false),
+        cert: path(flags.discovery_cert.clone()).unwrap_or_default(),
+        key: path(flags.discovery_key.clone()).unwrap_or_default(),
+        trusted_ca: path(flags.discovery_cacert.clone()),
+        skip_server_verification: flags.discovery_insecure_skip_tls_verify(),
         ..TlsFiles::default()
     });
-    let password = given(flags.discovery_password);
-    let user = given(flags.discovery_user).map(|user| match (password, user.split_once(':')) {
-        (Some(password), _) => (user, password),
-        (None, Some((name, password))) => (name.to_owned(), password.to_owned()),
-        (None, None) => (user, String::new()),
-    });
-    let seconds = Duration::from_secs;
+    let password = exposed(flags.discovery_password.as_ref());
+    let user =
+        exposed(flags.discovery_user.as_ref()).map(|user| match (password, user.split_once(':')) {
+            (Some(password), _) => (user, password),
+            (None, Some((name, password))) => (name.to_owned(), password.to_owned()),
+            (None, None) => (user, String::new()),
+        });
     ClientConfig {
         tls,
         user,
-        dial_timeout: flags.discovery_dial_timeout.unwrap_or(seconds(2)),
-        request_timeout: Some(flags.discovery_request_timeout.unwrap_or(seconds(5))),
-        keepalive_time: Some(flags.discovery_keepalive_time.unwrap_or(seconds(2)))
-            .filter(|time| !time.is_zero()),
-        keepalive_timeout: flags.discovery_keepalive_timeout.unwrap_or(seconds(6)),
+        dial_timeout: flags.discovery_dial_timeout(),
+        request_timeout: Some(flags.discovery_request_timeout()),
+        keepalive_time: Some(flags.discovery_keepalive_time()).filter(|time| !time.is_zero()),
+        keepalive_timeout: flags.discovery_keepalive_timeout(),
         ..ClientConfig::new(endpoints.split(',').filter(|endpoint| !endpoint.is_empty()))
     }
 }

@@ -5,13 +5,12 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use varve_settings::flags::Flags;
+use varve_settings::gates::{Gate, Gates, name, named};
+use varve_settings::{ConfigError, Warning};
 use varve_syntax::Url;
 
 use super::Config;
-use super::error::ConfigError;
-use super::flags::Flags;
-use super::gates::{Gate, Gates, name, named};
-use super::warning::Warning;
 
 /// Corruption checks, which compare hashes between members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -120,9 +119,7 @@ pub(super) fn read(flags: &Flags, warnings: &mut Vec<Warning>) -> Result<Feature
                 .to_owned(),
         ));
     }
-    let interval = flags
-        .compact_hash_check_time
-        .unwrap_or(Duration::from_mins(1));
+    let interval = flags.compact_hash_check_time();
     if interval.is_zero() {
         return Err(ConfigError::Invalid(
             "--compact-hash-check-time must be >0 (set to 0s)".to_owned(),

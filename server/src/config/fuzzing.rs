@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::path::{Component, Path};
 
-use clap::{Args as _, FromArgMatches as _};
+use varve_settings::file::settings;
+use varve_settings::flags::Flags;
 
 use super::cgroup;
-use super::file::settings;
-use super::limits::{self, LimitConfig, LimitFlags};
+use super::limits::{self, LimitConfig};
 
 /// Splits `data` at NUL bytes into `/proc/self/cgroup`, `/proc/self/mountinfo` and the content of every other file.
 /// Returns the memory limit, and panics if it came from anything but a limit file below a mount point.
@@ -71,8 +71,7 @@ pub fn limit_flags(data: &[u8]) -> bool {
 }
 
 fn parse<'a>(args: impl Iterator<Item = &'a str>) -> Option<LimitConfig> {
-    let command = LimitFlags::augment_args(clap::Command::new("varve").no_binary_name(true));
-    let mut flags = LimitFlags::from_arg_matches(&command.try_get_matches_from(args).ok()?).ok()?;
+    let mut flags = Flags::read(&args.map(str::to_owned).collect::<Vec<_>>()).ok()?;
     // The result must not depend on the files of the host.
     flags.audit_log = flags.audit_log.map(|_| "audit.log".to_owned());
     flags.limits_file = None;

@@ -2,11 +2,9 @@
 use std::net::IpAddr;
 
 use hyper_util::client::proxy::matcher::Matcher;
+use varve_settings::{Environment, Warning};
 use varve_state::InitialCluster;
 use varve_syntax::Url;
-
-use super::environment::Environment;
-use super::warning::Warning;
 
 pub(super) fn warning(cluster: &InitialCluster, environment: &Environment) -> Option<Warning> {
     let variable = |name: &str| {

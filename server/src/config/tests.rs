@@ -1,3 +1,6 @@
+mod file;
+mod sources;
+
 use std::net::{IpAddr, Ipv4Addr};
 
 use super::*;
@@ -206,28 +209,6 @@ fn flags_without_an_implementation_are_refused_by_name_unless_they_ask_for_what_
     ])
     .unwrap();
     parse_with(&[], &env(&[("ETCD_PROXY", "off"), ("ETCD_DISCOVERY", "")])).unwrap();
-}
-
-#[test]
-fn every_known_name_belongs_to_one_table() {
-    let command = Flags::command();
-    let mut honoured: Vec<String> = Vec::new();
-    for arg in command.get_arguments() {
-        honoured.extend(arg.get_long().map(str::to_owned));
-        honoured.extend(
-            arg.get_all_aliases()
-                .unwrap_or_default()
-                .iter()
-                .map(|a| (*a).to_owned()),
-        );
-    }
-    let mut all: Vec<&str> = honoured.iter().map(String::as_str).collect();
-    all.extend(known::UNSUPPORTED.iter().map(|u| u.name));
-    all.extend(known::IGNORED);
-    let count = all.len();
-    all.sort_unstable();
-    all.dedup();
-    assert_eq!(all.len(), count);
 }
 
 #[test]

@@ -2,12 +2,10 @@
 
 use std::path::PathBuf;
 
+use varve_settings::flags::Flags;
+use varve_settings::{ConfigError, Warning};
 use varve_syntax::Url;
 use varve_tls::{CipherSuite, TlsFiles, TlsVersion};
-
-use super::error::ConfigError;
-use super::flags::Flags;
-use super::warning::Warning;
 
 /// What the flags ask for.
 #[derive(Debug)]
@@ -64,8 +62,7 @@ pub(super) fn read(flags: &Flags, warnings: &mut Vec<Warning>) -> Result<Tls, Co
         skip_client_san_verification: flags.peer_skip_client_san_verification,
     };
     let (client, peer) = (client.files(&common)?, peer.files(&common)?);
-    let mut auto = |flag: Option<bool>, named: bool, whose: &str| {
-        let auto = flag.unwrap_or(false);
+    let mut auto = |auto: bool, named: bool, whose: &str| {
         if auto && named {
             let what = format!("ignoring {whose} auto TLS since certs given");
             warnings.push(Warning::Unwise(what));
@@ -73,8 +70,8 @@ pub(super) fn read(flags: &Flags, warnings: &mut Vec<Warning>) -> Result<Tls, Co
         auto && !named
     };
     Ok(Tls {
-        auto_client: auto(flags.auto_tls, client.is_some(), "client"),
-        auto_peer: auto(flags.peer_auto_tls, peer.is_some(), "peer"),
+        auto_client: auto(flags.auto_tls(), client.is_some(), "client"),
+        auto_peer: auto(flags.peer_auto_tls(), peer.is_some(), "peer"),
         client,
         peer,
         limits: common,

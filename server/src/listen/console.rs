@@ -109,13 +109,13 @@ impl Reach {
     /// `None`: there is no console.
     fn of(config: &Config) -> Option<Self> {
         match config.console {
-            ConsoleMode::Off => None,
             ConsoleMode::Read | ConsoleMode::Write => Some(Self::All),
             ConsoleMode::Loopback => {
                 let urls = client_urls(config).filter(|url| is_loopback(url));
                 let ports: Vec<u16> = urls.map(Url::port).collect();
                 (!ports.is_empty()).then_some(Self::Loopback(ports))
             }
+            _ => None,
         }
     }
 

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::Breach;
 
 /// A crate's directory and the directories of those it may use. `None`: all of them.
-const EDGES: [(&str, Option<&[&str]>); 31] = [
+const EDGES: [(&str, Option<&[&str]>); 32] = [
     ("proto", Some(&[])),
     ("vfs", Some(&[])),
     ("wal", Some(&["proto", "vfs"])),
@@ -59,6 +59,7 @@ const EDGES: [(&str, Option<&[&str]>); 31] = [
             "wal",
         ]),
     ),
+    ("settings", Some(&["client", "state", "syntax"])),
     ("telemetry", Some(&["client", "proto", "rpc", "vfs"])),
     (
         "proxy",

@@ -1,27 +1,27 @@
-use super::{Discovery, DiscoveryFlags, read};
+use super::{Discovery, Flags, read};
 
-fn flag(text: &str) -> Option<String> {
-    Some(text.to_owned())
+fn flag<T: From<String>>(text: &str) -> Option<T> {
+    Some(text.to_owned().into())
 }
 
-fn refused(flags: DiscoveryFlags, static_cluster: bool, text: &str) {
-    let error = read(flags, static_cluster).unwrap_err().to_string();
+fn refused(flags: Flags, static_cluster: bool, text: &str) {
+    let error = read(&flags, static_cluster).unwrap_err().to_string();
     assert!(error.contains(text), "{error}");
 }
 
 #[test]
 fn one_way_is_chosen_and_its_flags_come_together() {
-    let url = || DiscoveryFlags {
+    let url = || Flags {
         discovery: flag("http://a/b"),
         ..Default::default()
     };
     refused(url(), true, "multiple discovery or bootstrap flags are set");
-    let both = DiscoveryFlags {
+    let both = Flags {
         discovery_srv: flag("a"),
         ..url()
     };
     refused(both, false, "multiple discovery or bootstrap flags are set");
-    let token = DiscoveryFlags {
+    let token = Flags {
         discovery_token: flag("t"),
         ..Default::default()
     };
@@ -30,34 +30,34 @@ fn one_way_is_chosen_and_its_flags_come_together() {
         false,
         "both --discovery-token and --discovery-endpoints must be set",
     );
-    let mixed = DiscoveryFlags {
+    let mixed = Flags {
         discovery_proxy: flag("p"),
         discovery_user: flag("u"),
         ..url()
     };
     refused(mixed, false, "both v2 discovery settings");
     assert!(matches!(
-        read(url(), false),
+        read(&url(), false),
         Ok(Some(Discovery::Url { .. }))
     ));
-    let empty = DiscoveryFlags {
+    let empty = Flags {
         discovery: flag(""),
         discovery_srv: flag(""),
         ..Default::default()
     };
-    assert!(read(empty, true).unwrap().is_none());
+    assert!(read(&empty, true).unwrap().is_none());
 }
 
 #[test]
 fn the_client_is_what_the_flags_say() {
-    let flags = DiscoveryFlags {
+    let flags = Flags {
         discovery_endpoints: flag("a:1,b:2"),
         discovery_token: flag("t"),
         discovery_user: flag("root:x:y"),
         discovery_cacert: flag("ca.pem"),
         ..Default::default()
     };
-    let Some(Discovery::Endpoints { client, token }) = read(flags, false).unwrap() else {
+    let Some(Discovery::Endpoints { client, token }) = read(&flags, false).unwrap() else {
         panic!("not by endpoints");
     };
     assert_eq!(token, "t");

@@ -10,7 +10,7 @@ use std::iter::Peekable;
 use std::slice::Iter;
 
 use clap::error::ContextKind;
-use clap::{ArgAction, Command, CommandFactory};
+use clap::{ArgAction, Command};
 
 use super::error::ConfigError;
 use super::flags::Flags;
@@ -18,7 +18,6 @@ use super::known;
 use super::warning::Warning;
 
 /// What was typed, up to where Go stops reading.
-#[derive(Debug)]
 pub(crate) struct Typed {
     /// What clap gets.
     pub args: Vec<String>,

@@ -1,14 +1,26 @@
 //! What the process finds around it, gathered in one place so that parsing stays a pure function.
 
+use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 
 /// Environment variables and the host's own address.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub struct Environment {
     /// Variables whose name and value are UTF-8.
     pub variables: Vec<(String, String)>,
     /// Address of the interface that the default route uses.
     pub default_host: Option<IpAddr>,
+}
+
+/// Omits the values, which may be credentials.
+impl fmt::Debug for Environment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let names: Vec<_> = self.variables.iter().map(|(name, _)| name).collect();
+        f.debug_struct("Environment")
+            .field("variables", &names)
+            .field("default_host", &self.default_host)
+            .finish()
+    }
 }
 
 impl Environment {

@@ -5,6 +5,7 @@
 //! a command line without the flag asks for.
 
 use super::error::ConfigError;
+use super::flags::DECLARATIONS;
 use super::warning::Warning;
 
 /// A flag of etcd 3.4 to 3.6 without an implementation here.
@@ -74,32 +75,15 @@ pub(crate) const IGNORED: &[&str] = &[
     "vv",
 ];
 
-/// Flags that only Varve has.
-pub(crate) const OWN: &[&str] = &[
-    "archive",
-    "archive-keep",
-    "archive-key-file",
-    "archive-lag",
-    "archive-max-bytes",
-    "audit-log",
-    "audit-log-max-bytes",
-    "audit-log-max-files",
-    "auto-rejoin",
-    "auto-repair",
-    "backend",
-    "compat-version",
-    "console",
-    "disable-actions",
-    "fair-admission",
-    "leader-priority",
-    "limits-file",
-    "max-in-flight-bytes",
-    "nospace-auto-compact",
-    "prefix-quota",
-    "scrub-rate",
-    "serve-as-learner",
-    "user-rate-limit",
-];
+/// The flags that only Varve has.
+pub(crate) fn own() -> impl Iterator<Item = &'static str> {
+    let own = DECLARATIONS.iter().filter(|setting| setting.is_varve_only);
+    own.map(|setting| setting.name.as_str())
+}
+
+pub(crate) fn is_own(flag: &str) -> bool {
+    own().any(|own| own == flag)
+}
 
 /// Whether etcd removed this setting by 3.7, and therefore ignores it in the environment and in a file.
 pub(crate) fn is_removed(name: &str) -> bool {
@@ -127,13 +111,15 @@ pub(crate) fn differences() -> String {
         UNSUPPORTED.iter().partition(|flag| flag.no_object);
     let names = |flags: Vec<&Unsupported>| flags.iter().map(|flag| flag.name).collect::<Vec<_>>();
     let moot = [names(moot), IGNORED.to_vec()].concat();
+    let mut own: Vec<_> = own().collect();
+    own.sort_unstable();
     format!(
         "Differences from etcd:\n\n\
          Varve-only flags, which also apply when --config-file is used: {}.\n\n\
          Not supported, and rejected if the v2 API is enabled: {}.\n\n\
          Accepted but ignored: {}.\n\n\
          Flags that etcd has renamed are also accepted under their old names (--experimental-...).",
-        list(OWN.to_vec()),
+        list(own),
         list(names(missing)),
         list(moot),
     )

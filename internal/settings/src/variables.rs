@@ -6,8 +6,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use clap::CommandFactory as _;
-
 use super::argv::{self, Typed, variable_of};
 use super::error::ConfigError;
 use super::flags::Flags;
@@ -45,7 +43,7 @@ pub(super) fn read(
         let Some(value) = unused.remove(name.as_str()) else {
             continue;
         };
-        let is_own = known::OWN.contains(&flag);
+        let is_own = known::is_own(flag);
         if typed.given.contains(flag) && !is_own {
             return Err(ConfigError::Shadowed {
                 variable: name,
@@ -60,14 +58,13 @@ pub(super) fn read(
             continue;
         };
         let arg = format!("--{}={value}", known.name);
-        let problem = match Flags::read(std::slice::from_ref(&arg)) {
+        let problem = match Flags::default().set(&known.name, value) {
             _ if set.contains(known.name.as_str()) => {
                 Some(format!("--{} is already set", known.name))
             }
-            Ok(_) => collision(flag, value, &set),
-            Err(error) if is_own || known::is_removed(flag) => Some(argv::reason(&error)),
-            Err(error) => {
-                let reason = argv::reason(&error);
+            Ok(()) => collision(flag, value, &set),
+            Err(error) if is_own || known::is_removed(flag) => Some(error),
+            Err(reason) => {
                 return Err(ConfigError::Invalid(format!(
                     "invalid value {value:?} for {name}: {reason}"
                 )));
@@ -92,7 +89,7 @@ pub(super) fn read(
 
 /// Whether a variable belongs to a flag that only Varve has.
 pub(super) fn is_own(name: &str) -> bool {
-    known::OWN.iter().any(|flag| variable_of(flag) == name)
+    known::own().any(|flag| variable_of(flag) == name)
 }
 
 /// Returns only the variables of Varve's own flags as arguments. The flags in `given` take precedence.
@@ -107,10 +104,7 @@ pub(super) fn read_own<'a>(
         .cloned()
         .collect();
     let mut typed = argv::typed(&[]);
-    typed.given = given
-        .filter(|flag| known::OWN.contains(&flag.as_str()))
-        .cloned()
-        .collect();
+    typed.given = given.filter(|flag| known::is_own(flag)).cloned().collect();
     let (args, _) = read(&own, &mut typed)?;
     warnings.append(&mut typed.warnings);
     Ok(args)

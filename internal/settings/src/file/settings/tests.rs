@@ -35,7 +35,7 @@ fn keys_become_flags() {
         ),
         (
             "client-transport-security: {allowed-cn: [a, b]}",
-            CLIENT_ALLOWED_CN,
+            "client-cert-allowed-cn",
             "a,b",
         ),
         (

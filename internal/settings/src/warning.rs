@@ -37,7 +37,8 @@ pub enum Warning {
 
 impl Warning {
     /// A warning about a stale or unusable setting that is ignored.
-    pub(super) fn skipped(setting: &str, reason: &str) -> Self {
+    #[doc(hidden)]
+    pub fn skipped(setting: &str, reason: &str) -> Self {
         Self::Unwise(format!("ignoring {setting}: {reason}"))
     }
 }

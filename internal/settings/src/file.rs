@@ -1,38 +1,25 @@
 //! `--config-file`: a member configured by a file instead of flags and variables.
 //!
 //! As in etcd, a file replaces etcd's flags and variables. Varve's own flags and their variables still apply
-//! ([`applies_with_file`]). [`settings`] turns keys into flags, so that both ways share every check.
+//! (`applies_with_file`). [`settings`] turns keys into flags, so that both ways share every check.
 
-pub(super) mod settings;
+pub mod settings;
 mod yaml;
 
 use std::collections::BTreeSet;
 
-use clap::CommandFactory;
-use varve_syntax::parse_bool;
-
 use super::argv::{self, Typed, reason};
 use super::environment::Environment;
 use super::error::ConfigError;
-use super::flags::Flags;
+use super::flags::{Flags, declaration};
 use super::warning::Warning;
-use super::{Run, build, known, variables};
-use settings::{CLIENT_ALLOWED_CN, CLIENT_SKIP_SAN, Setting};
+use super::{known, variables};
+use settings::Setting;
 
 /// Whether a flag still applies when a file is used: Varve's own flags, and two that etcd has no keys for.
 fn applies_with_file(flag: &str) -> bool {
-    known::OWN.contains(&flag) || matches!(flag, "raft-read-timeout" | "raft-write-timeout")
+    declaration(flag).is_some_and(|setting| setting.applies_with_file)
 }
-
-/// Keys whose empty or zero value leaves the default.
-const EMPTY_IS_DEFAULT: [&str; 6] = [
-    "discovery-fallback",
-    "initial-cluster-state",
-    "log-outputs",
-    "proxy",
-    "self-signed-cert-validity",
-    "warning-unary-request-duration",
-];
 
 /// The file that was asked for, by flag or by variable.
 pub(super) fn named(flags: &Flags, environment: &Environment) -> Option<String> {
@@ -50,7 +37,7 @@ pub(super) fn load(
     path: &str,
     typed: &Typed,
     environment: &Environment,
-) -> Result<Run, ConfigError> {
+) -> Result<(Flags, Vec<Warning>), ConfigError> {
     let unreadable = |e: &dyn std::fmt::Display| {
         ConfigError::Invalid(format!("failed to read the configuration file {path}: {e}"))
     };
@@ -78,12 +65,12 @@ fn decode(bytes: &[u8]) -> Result<String, String> {
 }
 
 /// A member from the text of a file.
-pub(super) fn configure(
+fn configure(
     path: &str,
     text: &str,
     typed: &Typed,
     environment: &Environment,
-) -> Result<Run, ConfigError> {
+) -> Result<(Flags, Vec<Warning>), ConfigError> {
     let wrong = |what: String| ConfigError::Invalid(format!("{path}: {what}"));
     let read = settings::read(text).map_err(wrong)?;
     let mut warnings = vec![Warning::FromFile {
@@ -100,40 +87,39 @@ pub(super) fn configure(
     let mut unsupported = None;
     let table = argv::table(&Flags::command());
     let mut given = BTreeSet::new();
-    // A file may name other listeners without saying what to advertise.
-    let mut args = vec!["--advertise-client-urls=http://localhost:2379".to_owned()];
-    let (mut client_cns, mut client_skips_san) = (None, None);
+    let mut args = Vec::new();
+    let mut without_flag = Vec::new();
     for Setting { key, flag, value } in read.known {
         let known = table.get(flag);
-        let is_default = matches!(&*value, "" | "0" | "0ns") && EMPTY_IS_DEFAULT.contains(&flag);
+        let is_default = matches!(&*value, "" | "0" | "0ns")
+            && declaration(flag).is_some_and(|setting| setting.empty_key_is_default);
         if is_default || value.is_empty() && known.is_some_and(|known| known.keeps) {
             continue;
         }
-        match (flag, known) {
-            (CLIENT_ALLOWED_CN, _) => client_cns = Some(value),
-            (CLIENT_SKIP_SAN, _) => client_skips_san = parse_bool(&value).ok(),
-            (_, Some(known)) if known.name != flag && present.contains(known.name.as_str()) => {
+        match known {
+            Some(known) if known.name != flag && present.contains(known.name.as_str()) => {
                 warnings.push(Warning::skipped(
                     &key,
                     &format!("{} is already set", known.name),
                 ));
             }
-            (_, Some(known)) => {
+            Some(known) => {
                 let arg = format!("--{}={value}", known.name);
-                match Flags::read(std::slice::from_ref(&arg)) {
-                    Ok(_) => {
+                match Flags::default().set(&known.name, &value) {
+                    Ok(()) => {
                         given.insert(flag.to_owned());
                         warnings.extend(known.old_name(flag));
                         args.push(arg);
                     }
                     // etcd validates --v2-deprecation on the command line only.
                     Err(e) if known::is_removed(flag) || flag == "v2-deprecation" => {
-                        warnings.push(Warning::skipped(&key, &reason(&e)));
+                        warnings.push(Warning::skipped(&key, &e));
                     }
-                    Err(e) => return Err(wrong(format!("{key}: {}", reason(&e)))),
+                    Err(e) => return Err(wrong(format!("{key}: {e}"))),
                 }
             }
-            (_, None) => match known::unsupported(flag).map(|flag| flag.accept(&value)) {
+            None if declaration(flag).is_some() => without_flag.push((flag, value)),
+            None => match known::unsupported(flag).map(|flag| flag.accept(&value)) {
                 None => warnings.push(Warning::UnknownKey(key)),
                 Some(Ok(warning)) => warnings.extend(warning),
                 Some(Err(error)) => unsupported = Some(wrong(error.to_string())),
@@ -147,13 +133,15 @@ pub(super) fn configure(
     )?);
     args.extend(typed.args.iter().filter(|arg| is_beside(arg)).cloned());
     let mut flags = Flags::read(&args).map_err(|e| wrong(reason(&e)))?;
+    // A file may name other listeners without saying what to advertise.
+    flags.advertise_client_urls.get_or_insert_default();
     flags.inherited = given;
     flags.from_file = true;
     flags.unsupported = unsupported;
-    flags.client_cert_allowed_cn = client_cns;
-    flags.client_skip_client_san_verification = client_skips_san;
-    let config = build::build(flags, environment.default_host, &mut warnings)?;
-    Ok(Run { config, warnings })
+    for (flag, value) in without_flag {
+        flags.set(flag, &value).map_err(wrong)?;
+    }
+    Ok((flags, warnings))
 }
 
 fn is_beside(arg: &str) -> bool {
@@ -178,6 +166,3 @@ fn ignored(typed: &Typed, environment: &Environment) -> Vec<String> {
         });
     flags.chain(variables.cloned()).collect()
 }
-
-#[cfg(test)]
-mod tests;

@@ -1,17 +1,22 @@
-use super::super::{Config, Parsed};
+//! `--config-file`.
 use super::*;
 
 /// What comes of a file, with these flags and variables beside it.
-fn beside(text: &str, args: &[&str], variables: &[(&str, &str)]) -> Result<Run, ConfigError> {
-    let args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
-    let environment = Environment {
-        variables: variables
-            .iter()
-            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
-            .collect(),
-        default_host: None,
-    };
-    configure("f", text, &argv::typed(&args), &environment)
+pub(super) fn beside(
+    text: &str,
+    args: &[&str],
+    variables: &[(&str, &str)],
+) -> Result<Run, ConfigError> {
+    let file = tempfile::NamedTempFile::with_suffix("f").unwrap();
+    std::fs::write(&file, text).unwrap();
+    let args = [&["--config-file", file.path().to_str().unwrap()], args].concat();
+    parse_with(
+        &args,
+        &Environment {
+            default_host: None,
+            ..env(variables)
+        },
+    )
 }
 
 fn config(text: &str) -> Config {
@@ -59,7 +64,6 @@ fn flags_and_variables_have_no_effect_beside_a_file_but_for_those_it_has_no_keys
             "--compat-version=3.5",
             "--raft-read-timeout=9s",
             "--discovery=x",
-            "--config-file=f",
         ],
         &[("ETCD_NAME", "c"), ("ETCD_DATA_DIR", "d"), ("HOME", "/")],
     )
@@ -69,13 +73,15 @@ fn flags_and_variables_have_no_effect_beside_a_file_but_for_those_it_has_no_keys
     assert_eq!(run.config.raft_read_timeout.as_secs(), 9);
     assert_eq!(run.config.data_dir.to_str(), Some("a.etcd"));
     let ignored = ["--discovery", "--name", "ETCD_NAME", "ETCD_DATA_DIR"];
-    assert_eq!(
-        run.warnings[0],
-        Warning::FromFile {
-            path: "f".to_owned(),
-            ignored: ignored.map(str::to_owned).into(),
-        }
-    );
+    let Warning::FromFile {
+        path,
+        ignored: found,
+    } = &run.warnings[0]
+    else {
+        panic!("{:?}", run.warnings)
+    };
+    assert!(path.ends_with('f'));
+    assert_eq!(found, &ignored);
 }
 
 #[test]
@@ -177,7 +183,7 @@ fn varve_only_variables_apply_unless_the_file_or_a_flag_sets_them() {
     .unwrap();
     assert!(config.archive.is_some() && config.auto_repair && !config.auto_rejoin);
     assert_eq!(config.limits.audit_log_max_files, 3);
-    assert_eq!(warnings[0].to_string(), "read the configuration file f");
+    assert!(matches!(&warnings[0], Warning::FromFile { ignored, .. } if ignored.is_empty()));
     for (name, _) in &variables[2..] {
         assert!(
             format!("{warnings:?}").contains(&format!("ignoring {name}: ")),

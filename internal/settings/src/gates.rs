@@ -9,7 +9,7 @@ use varve_syntax::parse_bool;
 
 /// One switch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Gate {
+pub enum Gate {
     /// Every alpha feature that is not named.
     AllAlpha,
     /// Every beta feature that is not named.
@@ -76,16 +76,16 @@ const SINCE_37: [Gate; 2] = [Gate::FastLeaseKeepAlive, Gate::PriorityRequest];
 
 /// Which features are on.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Gates(BTreeMap<Gate, bool>);
+pub struct Gates(BTreeMap<Gate, bool>);
 
 impl Gates {
-    pub(super) fn is_on(&self, gate: Gate) -> bool {
+    pub fn is_on(&self, gate: Gate) -> bool {
         self.0.get(&gate).copied().unwrap_or(false)
     }
 
     /// What was asked for, and the defaults of the rest. A stage that is switched as a whole decides for those of its
     /// gates that nobody named.
-    pub(super) fn complete(asked: &BTreeMap<Gate, bool>) -> Self {
+    pub fn complete(asked: &BTreeMap<Gate, bool>) -> Self {
         let all = GATES.iter().map(|(gate, _, stage, default)| {
             let whole = if *stage == ALPHA {
                 Gate::AllAlpha
@@ -103,7 +103,7 @@ impl Gates {
     }
 
     /// Every gate of this release with its stage, and whether it is on.
-    pub(super) fn list(
+    pub fn list(
         &self,
         release: CompatVersion,
     ) -> impl Iterator<Item = (&'static str, &'static str, bool)> {
@@ -115,7 +115,7 @@ impl Gates {
 }
 
 /// The name that etcd gives it.
-pub(super) fn name(gate: Gate) -> &'static str {
+pub fn name(gate: Gate) -> &'static str {
     GATES
         .iter()
         .find_map(|(known, name, ..)| (*known == gate).then_some(*name))
@@ -128,7 +128,7 @@ pub(super) fn check_gates(text: &str) -> Result<String, String> {
 }
 
 /// Reads `Name=true,Name=false`.
-pub(super) fn named(text: &str) -> Result<BTreeMap<Gate, bool>, String> {
+pub fn named(text: &str) -> Result<BTreeMap<Gate, bool>, String> {
     let mut named = BTreeMap::new();
     for gate in text.split(',').filter(|gate| !gate.is_empty()) {
         let (name, value) = gate

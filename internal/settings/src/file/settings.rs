@@ -1,0 +1,175 @@
+//! From the keys of a configuration file to the flags they stand for.
+//!
+//! Source: the fields of `Config`, `configJSON` and `securityConfig` in etcd's `server/embed/config.go`, releases 3.4 to
+//! 3.7. Go reads a value only into a field of its type: `name: 5` is an error, and a duration is a number of
+//! nanoseconds. It takes keys in any case and passes over those it does not know.
+
+use super::yaml::{self, Value};
+use crate::flags::DECLARATIONS;
+use crate::known;
+use crate::syntax::Kind::{self, Block, Bool, Count, Nanoseconds, Number, Text, Texts};
+
+/// One value of the file, as the flag of that name takes it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Setting {
+    /// The key, behind those of the blocks around it.
+    pub key: String,
+    /// Name of the flag, without dashes.
+    pub flag: &'static str,
+    /// Its value.
+    pub value: String,
+}
+
+/// What a file says.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Settings {
+    /// In the order of the file; the last of a name counts.
+    pub known: Vec<Setting>,
+    /// Keys that nothing reads.
+    pub unknown: Vec<String>,
+    /// Keys that etcd has removed and whose value has the wrong type, each with the reason.
+    pub stale: Vec<(String, String)>,
+}
+
+/// Reads a file's text.
+///
+/// # Errors
+/// What is wrong, and with which key.
+pub fn read(text: &str) -> Result<Settings, String> {
+    let mut settings = Settings::default();
+    match yaml::parse(text)? {
+        Value::Null => {}
+        Value::Map(entries) => settings.take("", entries)?,
+        other => return Err(format!("expected a mapping, found {}", name(&other))),
+    }
+    Ok(settings)
+}
+
+impl Settings {
+    /// Takes the entries of a block.
+    fn take(&mut self, block: &str, entries: Vec<(String, Value)>) -> Result<(), String> {
+        for (key, value) in entries {
+            let key = format!("{block}{key}");
+            let Some((flag, kind)) = field(&key) else {
+                self.unknown.push(key);
+                continue;
+            };
+            let value = match (kind, value) {
+                // It leaves the default.
+                (_, Value::Null) => continue,
+                (Block, Value::Map(entries)) => {
+                    self.take(&format!("{key}."), entries)?;
+                    continue;
+                }
+                // Older releases accept a single name here.
+                (Texts, Value::Text(name)) if flag.contains("-allowed-") => name,
+                (Texts, Value::Text(list)) if known::is_own(flag) => list,
+                (_, value) => match kind.read(&value) {
+                    Ok(value) => value,
+                    Err(what) if known::is_removed(flag) => {
+                        self.stale
+                            .push((key, format!("expected {}, found {what}", kind.name())));
+                        continue;
+                    }
+                    Err(what) => {
+                        return Err(format!("{key} must be {}, found {what}", kind.name()));
+                    }
+                },
+            };
+            self.known.push(Setting { key, flag, value });
+        }
+        Ok(())
+    }
+}
+
+/// The flag of a key, and its type.
+fn field(key: &str) -> Option<(&'static str, Kind)> {
+    let mut keys = DECLARATIONS
+        .iter()
+        .flat_map(|setting| {
+            let alias = setting.alias_key.as_deref().zip(setting.alias.as_deref());
+            let current = setting
+                .key
+                .as_deref()
+                .map(|key| (key, setting.name.as_str()));
+            current
+                .into_iter()
+                .chain(alias)
+                .map(|(key, flag)| (key, flag, setting.kind))
+        })
+        .chain(
+            known::UNSUPPORTED
+                .iter()
+                .map(|flag| (flag.name, flag.name, Text)),
+        );
+    keys.find_map(|(path, flag, kind)| {
+        let (start, rest) = path.split_at_checked(key.len())?;
+        match rest.chars().next() {
+            _ if !start.eq_ignore_ascii_case(key) => None,
+            None => Some((flag, kind)),
+            Some('.') => Some((start, Block)),
+            Some(_) => None,
+        }
+    })
+}
+
+impl Kind {
+    const fn name(self) -> &'static str {
+        match self {
+            Text => "a string (quote values that look like numbers or booleans)",
+            Texts => "a list of strings",
+            Bool => "true or false",
+            Count => "a non-negative integer",
+            Number => "an integer",
+            Nanoseconds => "an integer number of nanoseconds",
+            Self::Duration => "a duration such as 5s",
+            Self::Size => "a size such as 100MiB",
+            Self::Mode => "true, false or the name of a mode",
+            Block => "a mapping",
+        }
+    }
+
+    /// The value as its flag takes it; otherwise what it is instead.
+    fn read(self, value: &Value) -> Result<String, String> {
+        let fits = |number: i128| match self {
+            Count => u64::try_from(number).is_ok(),
+            // The flag checks its own range.
+            Self::Size => true,
+            _ => i64::try_from(number).is_ok(),
+        };
+        match (self, value) {
+            (Text | Self::Duration | Self::Size | Self::Mode, Value::Text(text)) => {
+                Ok(text.clone())
+            }
+            (Bool | Self::Mode, Value::Bool(value)) => Ok(value.to_string()),
+            (Count | Number | Self::Size, Value::Integer(number)) if fits(*number) => {
+                Ok(number.to_string())
+            }
+            (Nanoseconds | Self::Duration, Value::Integer(number)) if fits(*number) => {
+                Ok(format!("{number}ns"))
+            }
+            (Texts, Value::List(values)) => {
+                let texts = values.iter().filter(|value| **value != Value::Null);
+                let texts: Result<Vec<_>, _> = texts.map(|value| Text.read(value)).collect();
+                Ok(texts?.join(","))
+            }
+            (_, Value::Integer(number)) => Err(number.to_string()),
+            (_, Value::Fraction(number)) => Err(number.clone()),
+            (_, other) => Err(name(other).to_owned()),
+        }
+    }
+}
+
+fn name(value: &Value) -> &'static str {
+    match value {
+        Value::Null => "nothing",
+        Value::Bool(_) => "a boolean",
+        Value::Integer(_) | Value::Fraction(_) => "a number",
+        Value::Text(_) => "a string",
+        Value::List(_) => "a list",
+        Value::Map(_) => "a mapping",
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,34 @@
+//! Declares each setting of a member once, and reads it from a flag, a variable or a configuration file.
+//!
+//! **This crate is internal to Varve.** `varve-server` validates the settings, and re-exports the types below.
+#![forbid(unsafe_code)]
+
+mod argv;
+mod choices;
+mod command;
+#[doc(hidden)]
+pub mod declare;
+mod environment;
+mod error;
+#[doc(hidden)]
+pub mod file;
+#[doc(hidden)]
+pub mod flags;
+#[doc(hidden)]
+pub mod gates;
+mod known;
+mod pairs;
+mod size;
+#[doc(hidden)]
+pub mod sources;
+#[doc(hidden)]
+pub mod syntax;
+mod variables;
+mod warning;
+
+#[doc(hidden)]
+pub use choices::parse_engine;
+pub use choices::{ConsoleMode, ProxyMode};
+pub use environment::Environment;
+pub use error::ConfigError;
+pub use warning::Warning;

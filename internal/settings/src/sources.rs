@@ -1,0 +1,45 @@
+//! Combines the command line with the variables or the configuration file.
+
+use varve_state::CompatVersion;
+
+use crate::argv::{self, End};
+use crate::environment::Environment;
+use crate::error::ConfigError;
+use crate::flags::Flags;
+use crate::warning::Warning;
+use crate::{file, variables};
+
+/// The action that a command line requests.
+#[derive(Debug)]
+pub enum Request {
+    Help,
+    Version(CompatVersion),
+    /// Each value is well-formed, but their combination is not validated.
+    Run(Box<Flags>, Vec<Warning>),
+}
+
+/// Reads the arguments (without the program name) and the environment, or the file that they specify.
+pub fn read(args: &[String], environment: &Environment) -> Result<Request, ConfigError> {
+    let mut typed = argv::typed(args);
+    // As in Go, the command line is read first, up to its first error.
+    let usage = |e: clap::Error| ConfigError::Usage(e.to_string().trim_end().to_owned());
+    let flags = Flags::read(&typed.args).map_err(usage)?;
+    match typed.end {
+        End::All => {}
+        End::Help => return Ok(Request::Help),
+        End::Wrong(error) => return Err(error),
+    }
+    if flags.version == Some(true) {
+        return Ok(Request::Version(flags.compat_version.unwrap_or_default()));
+    }
+    if let Some(path) = file::named(&flags, environment) {
+        let (flags, warnings) = file::load(&path, &typed, environment)?;
+        return Ok(Request::Run(Box::new(flags), warnings));
+    }
+    let (mut all, inherited) = variables::read(&environment.variables, &mut typed)?;
+    all.append(&mut typed.args);
+    let mut flags = Flags::read(&all).map_err(usage)?;
+    flags.inherited = inherited;
+    flags.unsupported = typed.not_yet;
+    Ok(Request::Run(Box::new(flags), typed.warnings))
+}

@@ -1,0 +1,222 @@
+//! A setting has the same effect as a flag, a variable and a file key.
+use serde_json::{Value, json};
+use varve_settings::declare::Declaration;
+use varve_settings::flags::{DECLARATIONS, declaration};
+use varve_settings::syntax::Kind;
+
+use super::*;
+
+/// Settings that never change the configuration.
+const WITHOUT_EFFECT: [&str; 1] = ["logger"];
+
+/// Returns a valid value other than the default.
+fn sample(setting: &Declaration) -> &'static str {
+    match (setting.name.as_str(), setting.kind) {
+        ("archive", _) => "file:///archive",
+        ("auth-token", _) => "jwt,sign-method=HS256",
+        ("auto-compaction-mode", _) => "revision",
+        ("backend", _) => "lsm",
+        ("backend-bbolt-freelist-type", _) => "array",
+        ("cipher-suites", _) => "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",
+        ("compat-version", _) => "3.5",
+        ("console", _) => "write",
+        ("disable-actions", _) => "early_election,proposal_retry",
+        ("discovery-fallback", _) => "proxy",
+        ("election-timeout", _) => "2000",
+        ("experimental-txn-mode-write-with-shared-buffer", _) => "false",
+        ("feature-gates", _) => "LeaseCheckpoint=true",
+        ("initial-cluster", _) => "default=http://127.0.0.1:7",
+        ("initial-cluster-state", _) => "existing",
+        ("limits-file", _) => "/dev/null",
+        ("log-format", _) => "console",
+        ("log-level", _) => "warn",
+        ("log-rotation-config-json", _) => r#"{"maxsize":7}"#,
+        ("logger", _) => "capnslog",
+        ("metrics", _) => "extensive",
+        ("prefix-quota" | "user-rate-limit", _) => "a=7,b=8",
+        ("proxy", _) => "readonly",
+        ("tls-min-version" | "tls-max-version", _) => "TLS1.3",
+        ("v2-deprecation", _) => "write-only-skip-check",
+        (_, Kind::Bool) if setting.default == Some("true") => "false",
+        (_, Kind::Bool) => "true",
+        (_, Kind::Duration | Kind::Nanoseconds) => "7s",
+        _ if setting.value_name == "SIZE" => "8MiB",
+        _ if setting.value_name == "URLS" => "http://127.0.0.1:7",
+        _ => "7",
+    }
+}
+
+/// Returns the settings without which `name` is invalid or has no effect. The list may include `name`.
+fn prerequisites(name: &str) -> &'static [&'static str] {
+    match name {
+        "auto-compaction-mode" => &["auto-compaction-retention"],
+        "compact-hash-check-time" => &["experimental-compact-hash-check-enabled"],
+        "discovery-fallback" | "discovery-proxy" => &["discovery"],
+        "discovery-srv" | "discovery-srv-name" => &["discovery-srv"],
+        "enable-log-rotation" | "log-rotation-config-json" => {
+            &["enable-log-rotation", "log-outputs"]
+        }
+        "enable-v2" => &["compat-version"],
+        "experimental-enable-lease-checkpoint-persist" => &["feature-gates"],
+        "listen-client-urls" => &["advertise-client-urls"],
+        "peer-auto-tls" => &[],
+        _ if name.starts_with("archive-") => &["archive"],
+        _ if name.starts_with("audit-log-") => &["audit-log"],
+        _ if name.starts_with("discovery-") => {
+            &["discovery-endpoints", "discovery-token", "discovery-user"]
+        }
+        _ if name.starts_with("distributed-") => &["enable-distributed-tracing"],
+        _ if name.starts_with("peer-") => &[
+            "peer-cert-file",
+            "peer-key-file",
+            "peer-client-cert-file",
+            "peer-client-key-file",
+            "peer-trusted-ca-file",
+        ],
+        _ if name.starts_with("client-") || name.ends_with("-file") => &[
+            "cert-file",
+            "key-file",
+            "client-cert-file",
+            "client-key-file",
+            "trusted-ca-file",
+        ],
+        _ => &[],
+    }
+}
+
+/// A setting under its current or its deprecated names.
+#[derive(Clone, Copy)]
+struct Spelling {
+    setting: &'static Declaration,
+    flag: &'static str,
+    key: Option<&'static str>,
+}
+
+impl Spelling {
+    fn current(setting: &'static Declaration) -> Self {
+        Self {
+            setting,
+            flag: &setting.name,
+            key: setting.key.as_deref(),
+        }
+    }
+
+    fn deprecated(setting: &'static Declaration) -> Option<Self> {
+        Some(Self {
+            setting,
+            flag: setting.alias.as_deref()?,
+            key: setting.alias_key.as_deref(),
+        })
+    }
+}
+
+fn describe(run: Result<Run, ConfigError>) -> Result<String, ConfigError> {
+    let config = run?.config;
+    // `Debug` hides the password.
+    let user = match &config.discovery {
+        Some(Discovery::Endpoints { client, .. }) => client.user.as_ref(),
+        _ => None,
+    };
+    Ok(format!("{config:?} {user:?}"))
+}
+
+fn from_flags(given: &[Spelling]) -> Result<String, ConfigError> {
+    let flag = |one: &Spelling| format!("--{}={}", one.flag, sample(one.setting));
+    let args: Vec<_> = given.iter().map(flag).collect();
+    let args: Vec<_> = args.iter().map(String::as_str).collect();
+    describe(parse_with(&args, &Environment::default()))
+}
+
+fn from_variables(given: &[Spelling]) -> Result<String, ConfigError> {
+    let mut environment = Environment::default();
+    for one in given {
+        let name = format!("ETCD_{}", one.flag.to_uppercase().replace('-', "_"));
+        environment
+            .variables
+            .push((name, sample(one.setting).to_owned()));
+    }
+    describe(parse_with(&[], &environment))
+}
+
+fn from_file(given: &[Spelling]) -> Result<String, ConfigError> {
+    let mut document = json!({});
+    for one in given {
+        let (path, text) = (one.key.unwrap().split('.'), sample(one.setting));
+        *path.fold(&mut document, |block, key| &mut block[key]) = match one.setting.kind {
+            Kind::Bool | Kind::Count | Kind::Number => text.parse().unwrap(),
+            Kind::Nanoseconds => json!(varve_syntax::parse_duration(text).unwrap().as_nanos()),
+            Kind::Texts => text.split(',').collect(),
+            _ => Value::from(text),
+        };
+    }
+    describe(file::beside(&document.to_string(), &[], &[]))
+}
+
+#[test]
+fn every_setting_has_the_same_effect_from_every_source() {
+    let selects_source = |name: &str| matches!(name, "version" | "config-file");
+    for setting in DECLARATIONS
+        .iter()
+        .filter(|setting| !selects_source(&setting.name))
+    {
+        let name = setting.name.as_str();
+        let others = prerequisites(name).iter().filter(|other| **other != name);
+        let others: Vec<_> = others
+            .map(|other| Spelling::current(declaration(other).unwrap()))
+            .collect();
+        let mut results = Vec::new();
+        for spelling in [Spelling::current(setting)]
+            .into_iter()
+            .chain(Spelling::deprecated(setting))
+        {
+            let given = [&others[..], &[spelling]].concat();
+            if setting.has_flag {
+                results.extend([from_flags(&given), from_variables(&given)]);
+            }
+            results.extend(spelling.key.map(|_| from_file(&given)));
+        }
+        results.dedup();
+        assert!(matches!(results[..], [Ok(_)]), "{name}: {results:#?}");
+        assert_eq!(
+            results[0] == from_flags(&others),
+            WITHOUT_EFFECT.contains(&name),
+            "{name}"
+        );
+        assert!(
+            !setting.is_varve_only || setting.has_flag && setting.key.is_some(),
+            "{name}"
+        );
+    }
+}
+
+#[test]
+fn a_file_accepts_a_scrub_rate_with_a_unit() {
+    let run = file::beside("scrub-rate: 8MiB", &[], &[]).unwrap();
+    assert_eq!(run.config.scrub_rate, 8 << 20);
+}
+
+#[test]
+fn the_default_priority_is_the_one_assumed_for_peers() {
+    assert_eq!(
+        parse(&[]).unwrap().leader_priority,
+        varve_raftnode::DEFAULT_LEADER_PRIORITY
+    );
+}
+
+#[test]
+fn debug_hides_passwords() {
+    let args = [
+        "--discovery-endpoints=a:1",
+        "--discovery-token=t",
+        "--discovery-user=alice",
+    ];
+    let environment = env(&[("ETCD_DISCOVERY_PASSWORD", "hunter2")]);
+    let run = parse_with(&args, &environment).unwrap();
+    let flags = Flags::read(&["--discovery-user=alice:hunter2".to_owned()]).unwrap();
+    let builder = crate::Server::builder().flag("discovery-password", "hunter2");
+    let shown = format!("{environment:?} {run:?} {flags:?} {builder:?}");
+    assert!(
+        shown.contains("alice") && !shown.contains("hunter2"),
+        "{shown}"
+    );
+}
