@@ -1,0 +1,168 @@
+//! `--config-file`: a member configured by a file instead of flags and variables.
+//!
+//! As in etcd, a file replaces etcd's flags and variables. Varve's own flags and their variables still apply
+//! (`applies_with_file`). [`settings`] turns keys into flags, so that both ways share every check.
+
+pub mod settings;
+mod yaml;
+
+use std::collections::BTreeSet;
+
+use super::argv::{self, Typed, reason};
+use super::environment::Environment;
+use super::error::ConfigError;
+use super::flags::{Flags, declaration};
+use super::warning::Warning;
+use super::{known, variables};
+use settings::Setting;
+
+/// Whether a flag still applies when a file is used: Varve's own flags, and two that etcd has no keys for.
+fn applies_with_file(flag: &str) -> bool {
+    declaration(flag).is_some_and(|setting| setting.applies_with_file)
+}
+
+/// The file that was asked for, by flag or by variable.
+pub(super) fn named(flags: &Flags, environment: &Environment) -> Option<String> {
+    let variable = argv::variable_of("config-file");
+    let mut variables = environment.variables.iter();
+    let asked = flags.config_file.clone().filter(|path| !path.is_empty());
+    asked.or_else(|| {
+        let (_, path) = variables.find(|(name, path)| *name == variable && !path.is_empty())?;
+        Some(path.clone())
+    })
+}
+
+/// Reads the file at `path`.
+pub(super) fn load(
+    path: &str,
+    typed: &Typed,
+    environment: &Environment,
+) -> Result<(Flags, Vec<Warning>), ConfigError> {
+    let unreadable = |e: &dyn std::fmt::Display| {
+        ConfigError::Invalid(format!("failed to read the configuration file {path}: {e}"))
+    };
+    let text = std::fs::read(path).map_err(|e| unreadable(&e))?;
+    let text = decode(&text).map_err(|e| unreadable(&e))?;
+    configure(path, &text, typed, environment)
+}
+
+/// Decodes UTF-8, or UTF-16 with a byte order mark, as etcd's YAML parser does.
+fn decode(bytes: &[u8]) -> Result<String, String> {
+    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
+        let (pairs, []) = bytes.as_chunks() else {
+            return Err("truncated UTF-16 character".to_owned());
+        };
+        let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
+        String::from_utf16(&units).map_err(|error| error.to_string())
+    };
+    match bytes {
+        [0xff, 0xfe, text @ ..] => utf16(text, u16::from_le_bytes),
+        [0xfe, 0xff, text @ ..] => utf16(text, u16::from_be_bytes),
+        [0xef, 0xbb, 0xbf, text @ ..] | text => {
+            String::from_utf8(text.to_vec()).map_err(|error| error.to_string())
+        }
+    }
+}
+
+/// A member from the text of a file.
+fn configure(
+    path: &str,
+    text: &str,
+    typed: &Typed,
+    environment: &Environment,
+) -> Result<(Flags, Vec<Warning>), ConfigError> {
+    let wrong = |what: String| ConfigError::Invalid(format!("{path}: {what}"));
+    let read = settings::read(text).map_err(wrong)?;
+    let mut warnings = vec![Warning::FromFile {
+        path: path.to_owned(),
+        ignored: ignored(typed, environment),
+    }];
+    warnings.extend(read.unknown.into_iter().map(Warning::UnknownKey));
+
+    for (key, reason) in &read.stale {
+        warnings.push(Warning::skipped(key, reason));
+    }
+
+    let present: BTreeSet<&str> = read.known.iter().map(|setting| setting.flag).collect();
+    let mut unsupported = None;
+    let table = argv::table(&Flags::command());
+    let mut given = BTreeSet::new();
+    let mut args = Vec::new();
+    let mut without_flag = Vec::new();
+    for Setting { key, flag, value } in read.known {
+        let known = table.get(flag);
+        let is_default = matches!(&*value, "" | "0" | "0ns")
+            && declaration(flag).is_some_and(|setting| setting.empty_key_is_default);
+        if is_default || value.is_empty() && known.is_some_and(|known| known.keeps) {
+            continue;
+        }
+        match known {
+            Some(known) if known.name != flag && present.contains(known.name.as_str()) => {
+                warnings.push(Warning::skipped(
+                    &key,
+                    &format!("{} is already set", known.name),
+                ));
+            }
+            Some(known) => {
+                let arg = format!("--{}={value}", known.name);
+                match Flags::default().set(&known.name, &value) {
+                    Ok(()) => {
+                        given.insert(flag.to_owned());
+                        warnings.extend(known.old_name(flag));
+                        args.push(arg);
+                    }
+                    // etcd validates --v2-deprecation on the command line only.
+                    Err(e) if known::is_removed(flag) || flag == "v2-deprecation" => {
+                        warnings.push(Warning::skipped(&key, &e));
+                    }
+                    Err(e) => return Err(wrong(format!("{key}: {e}"))),
+                }
+            }
+            None if declaration(flag).is_some() => without_flag.push((flag, value)),
+            None => match known::unsupported(flag).map(|flag| flag.accept(&value)) {
+                None => warnings.push(Warning::UnknownKey(key)),
+                Some(Ok(warning)) => warnings.extend(warning),
+                Some(Err(error)) => unsupported = Some(wrong(error.to_string())),
+            },
+        }
+    }
+    args.extend(variables::read_own(
+        &environment.variables,
+        given.union(&typed.given),
+        &mut warnings,
+    )?);
+    args.extend(typed.args.iter().filter(|arg| is_beside(arg)).cloned());
+    let mut flags = Flags::read(&args).map_err(|e| wrong(reason(&e)))?;
+    // A file may name other listeners without saying what to advertise.
+    flags.advertise_client_urls.get_or_insert_default();
+    flags.inherited = given;
+    flags.from_file = true;
+    flags.unsupported = unsupported;
+    for (flag, value) in without_flag {
+        flags.set(flag, &value).map_err(wrong)?;
+    }
+    Ok((flags, warnings))
+}
+
+fn is_beside(arg: &str) -> bool {
+    let name = arg.trim_start_matches('-').split('=').next();
+    name.is_some_and(applies_with_file)
+}
+
+/// What was typed or stands in the environment in vain.
+fn ignored(typed: &Typed, environment: &Environment) -> Vec<String> {
+    let flags = typed
+        .given
+        .iter()
+        .filter(|flag| *flag != "config-file" && !applies_with_file(flag))
+        .map(|flag| format!("--{flag}"));
+    let variables = environment
+        .variables
+        .iter()
+        .map(|(name, _)| name)
+        .filter(|name| name.starts_with("ETCD_") && *name != "ETCD_CONFIG_FILE")
+        .filter(|name| {
+            !variables::is_own(name) && !known::FOREIGN_VARIABLES.contains(&name.as_str())
+        });
+    flags.chain(variables.cloned()).collect()
+}
