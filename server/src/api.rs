@@ -31,7 +31,6 @@ mod permit;
 mod probe;
 mod range_stream;
 mod slow;
-pub(crate) mod validate;
 mod watch;
 
 use std::sync::Arc;
@@ -41,14 +40,15 @@ use tokio::sync::Semaphore;
 use varve_proto::etcdserverpb::AlarmRequest;
 use varve_proto::etcdserverpb::alarm_request::AlarmAction;
 use varve_rpc::{
-    EncodedMessage, Kind, Method, Reply, RequestCtx, RequestStream, ResponseSink, RpcError,
-    Services, Status, decode,
+    Code, EncodedMessage, Kind, Method, Reply, RequestCtx, RequestStream, ResponseSink, RpcError,
+    Services, Status, decode, undecodable,
 };
-use varve_state::apply::request::RequestKind;
 use varve_state::auth::Identity;
+use varve_state::propose;
 use varve_telemetry::spans::Tracer;
 
 use crate::admission::cost::Demand;
+use crate::config::CompatVersion;
 use crate::member::core::Core;
 use crate::member::identity::MetadataCache;
 use crate::member::learner;
@@ -145,7 +145,7 @@ impl Api {
             Method::DeleteRange => kv::delete_range(core, work, ctx, message).await,
             Method::Txn => kv::txn(core, work, ctx, message).await,
             Method::LeaseGrant => lease::grant(core, work, ctx, decode(message.clone())?).await,
-            Method::LeaseRevoke => lease::revoke(core, work, ctx, message.clone()).await,
+            Method::LeaseRevoke => lease::revoke(core, work, ctx, decode(message.clone())?).await,
             // Boxed, so that the futures of the frequent calls stay small.
             _ => Box::pin(self.dispatch_other(work, ctx, message.clone())).await,
         };
@@ -219,14 +219,15 @@ async fn administer(
     ctx: &RequestCtx,
     message: Bytes,
 ) -> Result<EncodedMessage, Status> {
+    check_cluster_has(core, ctx.method).await?;
     match ctx.method {
-        Method::Compact => kv::compact(core, message).await,
+        Method::Compact => kv::compact(core, decode(message)?).await,
         Method::MemberList => cluster::member_list(core, decode(message)?).await,
         Method::MemberAdd => cluster::member_add(core, decode(message)?).await,
         Method::MemberRemove => cluster::member_remove(core, decode(message)?).await,
         Method::MemberUpdate => cluster::member_update(core, decode(message)?).await,
         Method::MemberPromote => cluster::member_promote(core, decode(message)?, ctx).await,
-        Method::Alarm => maintenance::alarm(core, message).await,
+        Method::Alarm => maintenance::alarm(core, decode(message)?).await,
         Method::Status => maintenance::status(core),
         Method::Defragment => maintenance::defragment(core).await,
         Method::MoveLeader => maintenance::move_leader(core, decode(message)?).await,
@@ -236,8 +237,10 @@ async fn administer(
         Method::Authenticate => auth::authenticate(core, decode(message)?).await,
         Method::UserAdd => auth::user_add(core, ctx, decode(message)?).await,
         Method::UserChangePassword => auth::user_change_password(core, ctx, decode(message)?).await,
-        method => match auth_request(method) {
-            Some(kind) => auth::call(core, ctx, kind, message).await,
+        method => match propose::decode(method, message) {
+            Some(request) => {
+                auth::call(core, ctx, &*request.map_err(|error| undecodable(&error))?).await
+            }
             None => Err(misrouted(method)),
         },
     }
@@ -369,25 +372,20 @@ fn is_endless(method: Method) -> bool {
     !matches!(method, Method::Snapshot | Method::RangeStream)
 }
 
-/// The calls of the Auth service that go into the log as they come.
-fn auth_request(method: Method) -> Option<RequestKind> {
-    Some(match method {
-        Method::AuthEnable => RequestKind::AuthEnable,
-        Method::AuthDisable => RequestKind::AuthDisable,
-        Method::AuthStatus => RequestKind::AuthStatus,
-        Method::UserGet => RequestKind::AuthUserGet,
-        Method::UserList => RequestKind::AuthUserList,
-        Method::UserDelete => RequestKind::AuthUserDelete,
-        Method::UserGrantRole => RequestKind::AuthUserGrantRole,
-        Method::UserRevokeRole => RequestKind::AuthUserRevokeRole,
-        Method::RoleAdd => RequestKind::AuthRoleAdd,
-        Method::RoleGet => RequestKind::AuthRoleGet,
-        Method::RoleList => RequestKind::AuthRoleList,
-        Method::RoleDelete => RequestKind::AuthRoleDelete,
-        Method::RoleGrantPermission => RequestKind::AuthRoleGrantPermission,
-        Method::RoleRevokePermission => RequestKind::AuthRoleRevokePermission,
-        _ => return None,
-    })
+/// Responds as etcd 3.4 does to the methods whose entries it cannot apply.
+async fn check_cluster_has(core: &Core, method: Method) -> Result<(), Status> {
+    // A downgrade to 3.4 can still be cancelled.
+    let needs_35 = method == Method::AuthStatus
+        || method == Method::Downgrade && core.downgrade()?.target().is_none();
+    if needs_35 && core.oldest_release().await? == CompatVersion::V34 {
+        let text = format!(
+            "unknown method {} for service {}",
+            method.name(),
+            method.service()
+        );
+        return Err(Status::new(Code::Unimplemented, text));
+    }
+    Ok(())
 }
 
 /// Calls a restricted learner answers; a range among them only if it is serializable, which `kv` checks.

@@ -12,6 +12,7 @@ pub(crate) mod handover;
 pub(crate) mod history;
 pub(crate) mod identity;
 pub(crate) mod learner;
+mod oldest;
 mod proposal;
 pub(crate) mod quota;
 mod quota_state;

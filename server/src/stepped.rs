@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use varve_mvcc::{ManualClock, Store};
 use varve_proto::raftpb::ConfState;
@@ -20,13 +21,14 @@ use varve_raftnode::membership::Cluster;
 use varve_raftnode::{
     Node, Observer, RequestIds, Role, StateMachine, Stepper, Transport, WalWrite,
 };
-use varve_rpc::RpcError;
+use varve_rpc::{Method, RpcError, undecodable};
 use varve_state::StartError;
-use varve_state::apply::ClusterView;
 use varve_state::apply::v2_store::WallClock;
 use varve_state::apply::waiters::Waiters;
+use varve_state::apply::{Alarms, ClusterView};
 use varve_state::auth::AuthStore;
 use varve_state::data_dir::DataDir;
+use varve_state::propose::{Proposal, decode};
 use varve_vfs::DynFs;
 
 use crate::config::CompatVersion;
@@ -42,6 +44,7 @@ mod call;
 mod direct;
 mod open;
 mod process;
+mod propose;
 mod publish;
 mod recovery;
 mod versions;
@@ -84,6 +87,7 @@ pub(crate) struct Shared {
     wall_clock: WallClock,
     cluster: ClusterView,
     auth: AuthStore,
+    alarms: Alarms,
     waiters: Arc<Waiters>,
     request_ids: RequestIds,
     checkpoints: Checkpoints,
@@ -277,6 +281,19 @@ impl Member {
         call::begin(&self.shared, user, request)
     }
 
+    /// Begins a request from its wire encoding, which may be malformed. A success is [`Response::Done`].
+    ///
+    /// Supports Put, DeleteRange, LeaseRevoke and the Auth methods that carry no password.
+    pub fn call_encoded(&self, user: &str, method: Method, message: Bytes) -> Call {
+        let (shared, user) = (Arc::clone(&self.shared), user.to_owned());
+        Box::pin(async move {
+            let request = decode(method, message).ok_or(RpcError::NotCapable)?;
+            let request = request.map_err(|error| undecodable(&error))?;
+            shared.process_for(&user, &*request).await?;
+            Ok(Response::Done)
+        })
+    }
+
     /// The handle on the raft node.
     pub fn node(&self) -> &Node {
         &self.shared.node
@@ -335,8 +352,8 @@ impl Shared {
         let due = v2_expiry::due(&self.v2.read(), (self.wall_clock)());
         if let Some(mut request) = due.filter(|_| status.is_leader) {
             request.id = self.request_ids.next_id();
-            let data = request.encode().into();
-            let _refused = self.node.propose_in_term(request.id, data, status.term);
+            let proposal = Proposal::v2(&request, self.cluster.read().version());
+            let _refused = proposal.map(|proposal| proposal.submit(&self.node, Some(status.term)));
         }
     }
 }

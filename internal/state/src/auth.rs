@@ -8,7 +8,8 @@
 //! 1. Every change raises the auth revision by one; enabling does not.
 //! 2. An identity that is older than the rules is refused, so a permission is never honoured after the
 //!    revision that took it away.
-//! 3. Passwords are checked and hashed outside the log: entries carry hashes.
+//! 3. Passwords are checked and hashed outside the log: entries carry hashes. For etcd 3.4, they also carry the
+//!    plaintext.
 //!
 //! # Not here
 //! Which identity a request has: `member::identity`.
@@ -26,6 +27,7 @@ mod store;
 mod token_owner;
 
 pub use change::AuthOutcome;
+pub(crate) use change::is_range;
 #[cfg(feature = "fuzzing")]
 pub use jwt::fuzzing;
 pub use provider::TokenProvider;

@@ -26,6 +26,8 @@ mod error;
 mod initial_cluster;
 mod new_cluster;
 mod promotion;
+#[doc(hidden)]
+pub mod propose;
 mod recovery;
 mod seeded;
 #[doc(hidden)]

@@ -1,23 +1,21 @@
 //! Auth: users, roles, permissions, and logging in.
 //!
 //! Every call goes through the log, also those that only read, as in etcd. Passwords are hashed before, so
-//! that the log never holds one.
+//! that the log holds no plaintext unless etcd 3.4 may have to apply it.
 
 use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use bytes::Bytes;
 use varve_proto::etcdserverpb::{
     AuthEnableResponse, AuthRoleGetResponse, AuthRoleListResponse, AuthStatusResponse,
     AuthUserAddRequest, AuthUserChangePasswordRequest, AuthUserGetResponse, AuthUserListResponse,
     AuthenticateRequest, AuthenticateResponse,
 };
-use varve_proto::prost::Message as _;
 use varve_rpc::{EncodedMessage, Method, RequestCtx, Status};
 use varve_state::apply::Applied;
-use varve_state::apply::request::RequestKind;
 use varve_state::auth::{AuthOutcome, password};
+use varve_state::propose::Proposable;
 
 use super::header;
 use super::kv::unexpected;
@@ -28,15 +26,15 @@ use crate::member::core::Core;
 pub(super) async fn call(
     core: &Arc<Core>,
     ctx: &RequestCtx,
-    kind: RequestKind,
-    message: Bytes,
+    request: &dyn Proposable,
 ) -> Result<EncodedMessage, Status> {
     let mut who = core.identify(ctx).await?;
-    if kind == RequestKind::AuthStatus && core.config().compat >= CompatVersion::V37 {
+    if ctx.method == Method::AuthStatus && core.config().compat >= CompatVersion::V37 {
         // Since etcd 3.7 everybody may ask, so that a client learns that it has to log in.
         who = core.itself();
     }
-    let (revision, outcome) = match core.process_for(&who, kind, message).await? {
+    let oldest = core.oldest_release().await?;
+    let (revision, outcome) = match core.process_at(oldest, &who, request).await? {
         Applied::Auth { revision, outcome } => (revision, outcome),
         other => return Err(unexpected(&other)),
     };
@@ -87,12 +85,12 @@ pub(super) async fn user_add(
     ctx: &RequestCtx,
     mut request: AuthUserAddRequest,
 ) -> Result<EncodedMessage, Status> {
+    let plaintext = std::mem::take(&mut request.password);
+    request.hashed_password.clear();
     if !request.options.is_some_and(|o| o.no_password) {
-        let typed = std::mem::take(&mut request.password);
-        request.hashed_password = hashed(core, typed).await?;
+        (request.password, request.hashed_password) = logged_password(core, plaintext).await?;
     }
-    let message = request.encode_to_vec().into();
-    call(core, ctx, RequestKind::AuthUserAdd, message).await
+    call(core, ctx, &request).await
 }
 
 pub(super) async fn user_change_password(
@@ -101,17 +99,21 @@ pub(super) async fn user_change_password(
     mut request: AuthUserChangePasswordRequest,
 ) -> Result<EncodedMessage, Status> {
     if !request.password.is_empty() {
-        let typed = std::mem::take(&mut request.password);
-        request.hashed_password = hashed(core, typed).await?;
+        (request.password, request.hashed_password) =
+            logged_password(core, request.password).await?;
     }
-    let message = request.encode_to_vec().into();
-    call(core, ctx, RequestKind::AuthUserChangePassword, message).await
+    call(core, ctx, &request).await
 }
 
-/// A password as the log carries it.
-async fn hashed(core: &Core, typed: String) -> Result<String, Status> {
+/// The plaintext and the hash for an entry. etcd 3.4 reads only the former, and later releases prefer the latter.
+async fn logged_password(core: &Core, typed: String) -> Result<(String, String), Status> {
+    let plaintext = match core.oldest_release().await? {
+        CompatVersion::V34 if typed.is_empty() => return Ok((typed, String::new())),
+        CompatVersion::V34 => typed.clone(),
+        _ => String::new(),
+    };
     let cost = core.config().auth.bcrypt_cost;
     let hash = core.hash(move || password::hash(&typed, cost)).await?;
     let hash = hash.map_err(|e| Status::unknown(e.to_string()))?;
-    Ok(STANDARD.encode(hash))
+    Ok((plaintext, STANDARD.encode(hash)))
 }

@@ -11,14 +11,14 @@ use varve_proto::etcdserverpb::{
 use varve_proto::wire;
 use varve_rpc::{EncodedMessage, Reply, RequestCtx, RpcError, Status, decode, undecodable};
 use varve_state::apply::quota;
-use varve_state::apply::request::RequestKind;
 use varve_state::apply::{
     Applied, ApplyError, FlatTxn, Op, TxnApplied, eval_read_only, range_options,
 };
 use varve_state::auth::Identity;
+use varve_state::propose::{ValidTxn, validate};
 
 use super::blocking::blocking;
-use super::{admit, encode, header, listing, validate};
+use super::{admit, encode, header, listing};
 use crate::admission::cost::Demand;
 use crate::admission::prefix_quota;
 use crate::member::core::Core;
@@ -141,10 +141,7 @@ pub(super) async fn put(
         core.access(&who).put(&request)?;
         return Err(exceeded);
     }
-    match work
-        .apply(core.propose_for(&who, RequestKind::Put, message)?)
-        .await?
-    {
+    match work.apply(core.propose_for(&who, &request).await?).await? {
         Applied::Put { revision, prev_kv } => Ok(encode::put(&core.header(), revision, prev_kv)),
         other => Err(unexpected(&other)),
     }
@@ -162,12 +159,10 @@ pub(super) async fn delete_range(
     let who = admit::enter(work, ctx).await?;
     let demand = Demand::delete(core.store(), &request, message.len());
     let demand = admit::with_watchers(work, demand, [(&request.key[..], &request.range_end[..])]);
-    let _turn = listing::turn_if_many(work, ctx, demand, [Op::DeleteRange(request)].iter()).await?;
+    let _turn =
+        listing::turn_if_many(work, ctx, demand, [Op::DeleteRange(request.clone())].iter()).await?;
     work.admit_write(demand).await?;
-    match work
-        .apply(core.propose_for(&who, RequestKind::DeleteRange, message)?)
-        .await?
-    {
+    match work.apply(core.propose_for(&who, &request).await?).await? {
         Applied::DeleteRange {
             revision,
             deleted,
@@ -195,7 +190,7 @@ pub(super) async fn txn(
     let only_reads = only_reads(&request);
     work.audit.subject.take_if(|_| only_reads);
     core.check_txn_quota(&request).await?;
-    validate::txn(&request, core.config().max_txn_ops)?;
+    let request = ValidTxn::new(request, core.config().max_txn_ops)?;
     work.key = first_key(&request).cloned().unwrap_or_default();
     let applied = if only_reads {
         let began = Instant::now();
@@ -205,7 +200,7 @@ pub(super) async fn txn(
         outcome?
     } else if admit::is_compactor(&request, message.len()) {
         let who = admit::exempt(work, ctx).await?;
-        apply_txn(core, work, &who, message).await?
+        apply_txn(core, work, &who, &request).await?
     } else {
         let who = admit::enter(work, ctx).await?;
         let demand = Demand::txn(core.store(), &request, message.len());
@@ -220,9 +215,9 @@ pub(super) async fn txn(
             return Err(exceeded);
         }
         if let Some(subject) = &mut work.audit.subject {
-            *subject = Subject::Txn(request);
+            *subject = Subject::Txn(FlatTxn::clone(&request));
         }
-        apply_txn(core, work, &who, message).await?
+        apply_txn(core, work, &who, &request).await?
     };
     Ok(encode::txn(&core.header(), applied))
 }
@@ -231,12 +226,13 @@ async fn apply_txn(
     core: &Core,
     work: &mut Work,
     who: &Identity,
-    message: &Bytes,
+    request: &ValidTxn,
 ) -> Result<TxnApplied, Status> {
-    match work
-        .apply(core.propose_for(who, RequestKind::Txn, message)?)
-        .await?
-    {
+    if request.reads_history() {
+        // Validation must see the latest compaction.
+        Box::pin(core.linearizable_read()).await?;
+    }
+    match work.apply(core.propose_for(who, request).await?).await? {
         Applied::Txn(applied) => Ok(applied),
         other => Err(unexpected(&other)),
     }
@@ -248,7 +244,7 @@ async fn read_txn(
     core: &Arc<Core>,
     work: &mut Work,
     ctx: &RequestCtx,
-    request: FlatTxn,
+    request: ValidTxn,
 ) -> Result<TxnApplied, Status> {
     if !ranges(&request).all(|range| range.serializable) {
         work.linearizable_read().await?;
@@ -300,11 +296,11 @@ fn only_reads(request: &FlatTxn) -> bool {
     request.operations().all(|op| matches!(op, Op::Range(_)))
 }
 
-pub(super) async fn compact(core: &Arc<Core>, message: Bytes) -> Result<EncodedMessage, Status> {
-    let request: CompactionRequest = decode(message.clone())?;
-    let Applied::Compaction { revision, physical } =
-        core.process(RequestKind::Compaction, message).await?
-    else {
+pub(super) async fn compact(
+    core: &Arc<Core>,
+    request: CompactionRequest,
+) -> Result<EncodedMessage, Status> {
+    let Applied::Compaction { revision, physical } = core.process(&request).await? else {
         return Err(Status::unknown("etcdserver: unknown method"));
     };
     if request.physical {

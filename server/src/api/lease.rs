@@ -4,17 +4,15 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use varve_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
-    LeaseLeasesResponse, LeaseRevokeResponse, LeaseStatus, LeaseTimeToLiveRequest,
-    LeaseTimeToLiveResponse,
+    LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse, LeaseStatus,
+    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
 use varve_proto::prost::Message as _;
 use varve_rpc::{Code, EncodedMessage, RequestCtx, RequestStream, Status, decode};
 use varve_state::apply::Applied;
 use varve_state::apply::quota;
-use varve_state::apply::request::RequestKind;
 use varve_state::auth::{Access, Identity};
 
 use super::kv::unexpected;
@@ -36,9 +34,9 @@ pub(super) async fn grant(
     work.admit_write(Demand::write(work.request_bytes)).await?;
     let request = with_id(core, request);
     if let Some(Subject::Call(_, audited)) = &mut work.audit.subject {
-        audited.clone_from(&request);
+        *audited = request.encode_to_vec().into();
     }
-    let proposal = core.propose_for(&who, RequestKind::LeaseGrant, &request)?;
+    let proposal = core.propose_for(&who, &request).await?;
     let granted = granted(core, work.apply(proposal).await?)?;
     Ok(EncodedMessage::encode(&granted))
 }
@@ -49,17 +47,16 @@ pub(super) async fn grant_to(
     who: &Identity,
     request: LeaseGrantRequest,
 ) -> Result<LeaseGrantResponse, Status> {
-    let applied = core.process_for(who, RequestKind::LeaseGrant, with_id(core, request));
-    granted(core, applied.await?)
+    granted(core, core.process_for(who, &with_id(core, request)).await?)
 }
 
-/// Encodes a request, with a new ID if it has none.
-fn with_id(core: &Core, mut request: LeaseGrantRequest) -> Bytes {
+/// Assigns a lease ID if the request has none.
+fn with_id(core: &Core, mut request: LeaseGrantRequest) -> LeaseGrantRequest {
     while request.id == 0 {
         // Positive: the sign bit is cleared.
         request.id = (core.next_request_id() & (u64::MAX >> 1)).cast_signed();
     }
-    request.encode_to_vec().into()
+    request
 }
 
 fn granted(core: &Core, applied: Applied) -> Result<LeaseGrantResponse, Status> {
@@ -81,16 +78,10 @@ pub(super) async fn revoke(
     core: &Arc<Core>,
     work: &mut Work,
     ctx: &RequestCtx,
-    message: Bytes,
+    request: LeaseRevokeRequest,
 ) -> Result<EncodedMessage, Status> {
     let who = admit::exempt(work, ctx).await?;
-    if message.len() > admit::MAX_EXEMPT_BYTES {
-        work.admit_write(Demand::write(message.len())).await?;
-    }
-    match work
-        .apply(core.propose_for(&who, RequestKind::LeaseRevoke, &message)?)
-        .await?
-    {
+    match work.apply(core.propose_for(&who, &request).await?).await? {
         Applied::LeaseRevoke { revision } => Ok(EncodedMessage::encode(&LeaseRevokeResponse {
             header: Some(header::message(&core.header(), revision)),
         })),

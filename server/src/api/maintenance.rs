@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use bytes::Bytes;
+use varve_proto::etcdserverpb::alarm_request::AlarmAction;
 use varve_proto::etcdserverpb::{
-    AlarmMember, AlarmResponse, AlarmType, DefragmentResponse, DowngradeInfo, HashKvRequest,
-    HashKvResponse, HashResponse, MoveLeaderRequest, MoveLeaderResponse, StatusResponse,
+    AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DefragmentResponse, DowngradeInfo,
+    HashKvRequest, HashKvResponse, HashResponse, MoveLeaderRequest, MoveLeaderResponse,
+    StatusResponse,
 };
 use varve_rpc::{EncodedMessage, RpcError, Status};
 use varve_state::apply::Applied;
-use varve_state::apply::request::RequestKind;
 
 use super::blocking::blocking;
 use super::header;
@@ -24,8 +24,18 @@ mod snapshot;
 pub(super) use downgrade::downgrade;
 pub(super) use snapshot::snapshot;
 
-pub(super) async fn alarm(core: &Arc<Core>, message: Bytes) -> Result<EncodedMessage, Status> {
-    match core.process(RequestKind::Alarm, message).await? {
+pub(super) async fn alarm(
+    core: &Arc<Core>,
+    request: AlarmRequest,
+) -> Result<EncodedMessage, Status> {
+    if request.action() == AlarmAction::Activate && request.alarm == AlarmType::None as i32 {
+        // This has no effect since etcd 3.5, but a 3.4 member would store it.
+        return Ok(EncodedMessage::encode(&AlarmResponse {
+            header: Some(header::message(&core.header(), core.store().revision())),
+            alarms: Vec::new(),
+        }));
+    }
+    match core.process(&request).await? {
         Applied::Alarm { revision, alarms } => Ok(EncodedMessage::encode(&AlarmResponse {
             header: Some(header::message(&core.header(), revision)),
             alarms,

@@ -9,11 +9,12 @@ use std::time::Instant;
 use varve_proto::etcdserverpb::RangeRequest;
 use varve_rpc::{RequestCtx, Status};
 use varve_state::apply::range_options;
+use varve_state::propose::validate;
 
 use super::blocking::blocking;
 use super::outbound::Outbound;
 use super::pairs::Pairs;
-use super::{admit, encode, validate};
+use super::{admit, encode};
 use crate::admission::cost::Demand;
 use crate::member::core::Core;
 use crate::member::work::Work;

@@ -12,8 +12,8 @@ use varve_raftnode::{
     CommitLimit, Fatal, Node, PendingSnapshot, Published, Reconfigure, StateExport, StateMachine,
 };
 use varve_state::apply::Image;
-use varve_state::apply::request::{RequestKind, encode_request};
 use varve_state::apply::v2_store::V2View;
+use varve_state::propose::Proposal;
 
 /// Passes a member's applied entries to the archive's [`Recorder`].
 #[derive(Clone)]
@@ -82,12 +82,9 @@ impl Source for MemberSource {
         }));
     }
 
-    /// An empty `AlarmRequest` lists the alarms. `etcdctl alarm list` puts the same entry into etcd's log.
     fn propose_noop(&self) {
         let id = self.request_ids.lock().u64(..);
-        let _retried_by_the_archiver = self
-            .node
-            .propose(id, encode_request(RequestKind::Alarm, id, &[]));
+        let _retried_by_the_archiver = Proposal::noop(id).submit(&self.node, None);
     }
 
     fn database(&self) -> io::Result<(u64, Box<dyn Read>)> {

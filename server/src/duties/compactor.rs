@@ -6,9 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use varve_proto::etcdserverpb::CompactionRequest;
-use varve_proto::prost::Message as _;
 use varve_rpc::Code;
-use varve_state::apply::request::RequestKind;
 use varve_syntax::format_duration;
 
 use crate::config::AutoCompaction;
@@ -105,8 +103,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         let request = CompactionRequest {
             revision,
             physical: false,
-        }
-        .encode_to_vec();
+        };
         tracing::info!(
             revision,
             compact_period,
@@ -114,7 +111,7 @@ pub(crate) async fn run(core: Arc<Core>) {
             "starting auto {mode} compaction"
         );
         let began = Instant::now();
-        match core.process(RequestKind::Compaction, request.into()).await {
+        match core.process(&request).await {
             // `OutOfRange` means that a client has already compacted further.
             Err(error) if error.code() != Code::OutOfRange => tracing::warn!(
                 revision,

@@ -13,10 +13,8 @@ use serde::{Deserialize, Serialize};
 use varve_mvcc::HashKv;
 use varve_proto::etcdserverpb::alarm_request::AlarmAction;
 use varve_proto::etcdserverpb::{AlarmRequest, AlarmType};
-use varve_proto::prost::Message as _;
 use varve_raftnode::membership::Member;
 use varve_rpc::Status;
-use varve_state::apply::request::RequestKind;
 
 use crate::member::core::Core;
 use crate::peers::client::PeerError;
@@ -299,8 +297,7 @@ async fn raise(core: &Core, member_id: u64) {
         action: AlarmAction::Activate.into(),
         alarm: AlarmType::Corrupt.into(),
     };
-    let alarm = alarm.encode_to_vec().into();
-    if let Err(error) = core.process(RequestKind::Alarm, alarm).await {
+    if let Err(error) = core.process(&alarm).await {
         tracing::warn!(%error, "failed to raise the CORRUPT alarm");
     }
 }

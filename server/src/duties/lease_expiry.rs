@@ -14,10 +14,8 @@ use futures_util::future::Fuse;
 use tokio::task::JoinSet;
 use varve_mvcc::Lessor;
 use varve_proto::etcdserverpb::LeaseRevokeRequest;
-use varve_proto::prost::Message as _;
 use varve_raftnode::Node;
 use varve_rpc::Code;
-use varve_state::apply::request::RequestKind;
 
 use crate::member::core::Core;
 use crate::member::handover::Handover;
@@ -80,7 +78,7 @@ impl Duty {
 
 /// Tells what long leases have left, so that the next leader does not begin them anew.
 async fn checkpoint(core: &Core, term: u64) {
-    let commit = |request| core.process_in_term(RequestKind::LeaseCheckpoint, request, term);
+    let commit = |request| core.process_in_term(request, term);
     let committed = core.checkpoints.commit_due(core.store().lessor(), commit);
     if let Err(error) = committed.await {
         tracing::warn!(%error, "failed to checkpoint leases");
@@ -89,9 +87,9 @@ async fn checkpoint(core: &Core, term: u64) {
 
 /// Revokes a lease that ran out.
 async fn revoke(core: Arc<Core>, id: i64, term: u64) {
-    let request = LeaseRevokeRequest { id }.encode_to_vec();
+    let request = LeaseRevokeRequest { id };
     let mut work = Work::new(&core, Instant::now());
-    let revoked = match core.propose_own_in_term(RequestKind::LeaseRevoke, &request.into(), term) {
+    let revoked = match core.propose_own_in_term(&request, term) {
         Ok(proposal) => {
             work.audit.subject = core.audit().map(|_| Subject::LeaseExpiry(id));
             work.apply(proposal).await

@@ -15,7 +15,6 @@ use varve_proto::etcdserverpb::{
 use varve_proto::leasepb::{LeaseInternalRequest, LeaseInternalResponse};
 use varve_proto::prost::Message;
 use varve_rpc::{RpcError, Status};
-use varve_state::apply::request::RequestKind;
 
 use crate::config::Gate;
 use crate::member::core::Core;
@@ -58,7 +57,7 @@ impl Core {
     pub(crate) async fn renew_here(&self, id: i64) -> Result<varve_mvcc::Result<i64>, Status> {
         let commit = |request| {
             let term = self.raft_status().term;
-            self.process_in_term(RequestKind::LeaseCheckpoint, request, term)
+            self.process_in_term(request, term)
         };
         self.checkpoints
             .renew(self.store().lessor(), id, commit)

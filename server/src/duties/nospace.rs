@@ -11,9 +11,7 @@ use std::time::{Duration, Instant};
 use varve_archive::unix_ms;
 use varve_proto::etcdserverpb::alarm_request::AlarmAction;
 use varve_proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType, CompactionRequest};
-use varve_proto::prost::Message as _;
 use varve_rpc::{Code, RpcError, Status};
-use varve_state::apply::request::RequestKind;
 use varve_syntax::format_duration;
 
 use crate::config::EngineKind;
@@ -229,11 +227,7 @@ impl Task<'_> {
             revision,
             physical: false,
         };
-        let request = request.encode_to_vec().into();
-        match core
-            .process_for(&core.itself(), RequestKind::Compaction, request)
-            .await
-        {
+        match core.process_for(&core.itself(), &request).await {
             Ok(_) => {
                 self.compaction_pause = (2 * self.compaction_pause).min(MAX_COMPACTION_PAUSE);
                 core.metrics().quota().auto_compactions.inc();
@@ -281,9 +275,7 @@ impl Task<'_> {
             member_id: core.member_id(),
             alarm: AlarmType::Nospace.into(),
         };
-        let request = request.encode_to_vec().into();
-        core.process_for(&core.itself(), RequestKind::Alarm, request)
-            .await?;
+        core.process_for(&core.itself(), &request).await?;
         core.metrics().quota().alarms_cleared.inc();
         tracing::info!(
             current_db_size_bytes = core.quota_used_bytes(),

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use varve_state::propose::Proposal;
 use varve_v2store::{Request, Store, Time};
 
 use crate::member::core::Core;
@@ -27,8 +28,11 @@ pub(crate) async fn run(core: Arc<Core>) {
             continue;
         };
         request.id = core.next_request_id();
-        let entry = request.encode().into();
-        if let Err(error) = core.propose_in_term(request.id, entry, term).await {
+        // From 3.6 on, v2 keys are unreachable and stay as they are.
+        let Ok(proposal) = Proposal::v2(&request, core.cluster_version().as_deref()) else {
+            continue;
+        };
+        if let Err(error) = core.replicate(proposal, Some(term)).await {
             tracing::warn!(%error, "failed to delete expired v2 keys");
         }
     }

@@ -13,10 +13,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use varve_proto::membershippb::DowngradeInfoSetRequest;
-use varve_proto::prost::Message as _;
 use varve_rpc::Status;
 use varve_state::apply::compat::{Minor, minor};
-use varve_state::apply::request::RequestKind;
 
 use self::decision::{Decision, Servers, decide, has_arrived};
 use crate::config::CompatVersion;
@@ -115,14 +113,16 @@ async fn end_downgrade(core: &Core, term: u64) -> Result<(), Status> {
     if !downgrade_is_over(core, servers).await? {
         return Ok(());
     }
+    let oldest = core.oldest_release_for_downgrade().await?;
+    if oldest == CompatVersion::V34 {
+        return Ok(());
+    }
     tracing::info!(
         cluster_version = core.cluster_version(),
         "the cluster has been downgraded"
     );
-    let request = DowngradeInfoSetRequest::default().encode_to_vec();
-    core.process_in_term(RequestKind::DowngradeInfoSet, request.into(), term)
-        .await
-        .map(drop)
+    let proposal = core.validate(oldest, &core.itself(), &DowngradeInfoSetRequest::default())?;
+    core.replicate(proposal, Some(term)).await.map(drop)
 }
 
 /// The member that decides, as far as decisions rest on it.

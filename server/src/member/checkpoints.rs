@@ -1,13 +1,11 @@
 //! Lease checkpoints, which tell the next leader how long a lease has left, and the renewals that make them obsolete.
 //!
-//! `commit` proposes an encoded `LeaseCheckpointRequest` in the leader's term, and waits until it is applied.
+//! `commit` proposes a `LeaseCheckpointRequest` in the leader's term, and waits until it is applied.
 use std::collections::BTreeSet;
 
-use bytes::Bytes;
 use tokio::sync::watch;
 use varve_mvcc::Lessor;
 use varve_proto::etcdserverpb::{LeaseCheckpoint, LeaseCheckpointRequest};
-use varve_proto::prost::Message as _;
 use varve_rpc::Status;
 use varve_state::apply::Applied;
 
@@ -27,7 +25,7 @@ impl Checkpoints {
     pub(crate) async fn commit_due<F: Future<Output = Result<Applied, Status>>>(
         &self,
         lessor: &Lessor,
-        commit: impl FnOnce(Bytes) -> F,
+        commit: impl FnOnce(LeaseCheckpointRequest) -> F,
     ) -> Result<(), Status> {
         let mut due = Vec::new();
         self.in_flight.send_if_modified(|in_flight| {
@@ -38,7 +36,7 @@ impl Checkpoints {
         if due.is_empty() {
             return Ok(());
         }
-        let request = encode(due.iter().map(|lease| (lease.id, lease.remaining_ttl)));
+        let request = request_for(due.iter().map(|lease| (lease.id, lease.remaining_ttl)));
         let result = commit(request).await;
         self.in_flight.send_modify(BTreeSet::clear);
         result.map(drop)
@@ -49,14 +47,14 @@ impl Checkpoints {
         &self,
         lessor: &Lessor,
         id: i64,
-        commit: impl Fn(Bytes) -> F,
+        commit: impl Fn(LeaseCheckpointRequest) -> F,
     ) -> Result<varve_mvcc::Result<i64>, Status> {
         if RecoveryBug::RenewalKeepsCheckpoint.is_enabled() {
             return Ok(lessor.renew(id));
         }
         loop {
             if lessor.has_checkpoint(id) && lessor.is_primary() {
-                commit(encode([(id, 0)])).await?;
+                commit(request_for([(id, 0)])).await?;
             }
             let renewed = lessor.renew(id);
             let is_in_flight = self.in_flight.borrow().contains(&id);
@@ -69,10 +67,8 @@ impl Checkpoints {
     }
 }
 
-fn encode(remaining: impl IntoIterator<Item = (i64, i64)>) -> Bytes {
+fn request_for(remaining: impl IntoIterator<Item = (i64, i64)>) -> LeaseCheckpointRequest {
     let checkpoint = |(id, remaining_ttl)| LeaseCheckpoint { id, remaining_ttl };
     let checkpoints = remaining.into_iter().map(checkpoint).collect();
     LeaseCheckpointRequest { checkpoints }
-        .encode_to_vec()
-        .into()
 }

@@ -10,23 +10,22 @@ use tokio::sync::{Semaphore, watch};
 use varve_backend::Export;
 use varve_mvcc::Store;
 use varve_proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType, alarm_request};
-use varve_proto::prost::Message as _;
 use varve_raftnode::membership::Member;
 use varve_raftnode::{Node, RequestIds};
 use varve_rpc::{RpcError, Status};
 use varve_state::StartError;
 use varve_state::apply::downgrade::Downgrade;
-use varve_state::apply::request::RequestKind;
 use varve_state::apply::stored_versions;
 use varve_state::apply::v2_store::V2View;
 use varve_state::apply::waiters::Waiters;
 use varve_state::apply::{Alarms, ClusterView};
 use varve_state::auth::{AuthStore, Identity, TokenProvider};
 use varve_state::data_dir::DataDir;
+use varve_state::propose::Context;
 use varve_vfs::DynFs;
 
 use crate::admission::Admission;
-use crate::config::Config;
+use crate::config::{CompatVersion, Config};
 use crate::member::backlog::BacklogLimit;
 use crate::member::checkpoints::Checkpoints;
 use crate::member::copy;
@@ -388,6 +387,15 @@ impl Core {
         self.parts.auth.own_identity()
     }
 
+    pub(crate) fn proposal_context(&self, oldest: CompatVersion) -> Context<'_> {
+        Context {
+            oldest,
+            store: &self.parts.store,
+            auth: &self.parts.auth,
+            alarms: &self.parts.alarms,
+        }
+    }
+
     /// A new request id.
     pub(crate) fn next_request_id(&self) -> u64 {
         self.parts.request_ids.next_id()
@@ -411,8 +419,7 @@ impl Core {
             action: alarm_request::AlarmAction::Activate.into(),
             alarm: AlarmType::Nospace.into(),
         };
-        let alarm = alarm.encode_to_vec().into();
-        self.process(RequestKind::Alarm, alarm).await.map(drop)
+        self.process(&alarm).await.map(drop)
     }
 
     /// Whether any member has raised the NOSPACE alarm.

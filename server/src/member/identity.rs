@@ -7,11 +7,9 @@ use std::time::Instant;
 use parking_lot::Mutex;
 use prometheus::IntCounter;
 use varve_proto::etcdserverpb::InternalAuthenticateRequest;
-use varve_proto::prost::Message as _;
 use varve_rpc::{GATEWAY, Kind, RequestCtx, RpcError, Status};
 use varve_state::apply::Applied;
 use varve_state::apply::access::Access;
-use varve_state::apply::request::RequestKind;
 use varve_state::auth::TokenOwner;
 use varve_state::auth::simple_token;
 use varve_state::auth::{AuthOutcome, Identity, TokenProvider, password};
@@ -242,8 +240,7 @@ impl Core {
             password: String::new(),
             simple_token: prefix.clone(),
         };
-        let request = request.encode_to_vec().into();
-        let applied = self.process(RequestKind::Authenticate, request).await?;
+        let applied = self.process(&request).await?;
         let Applied::Auth {
             outcome: AuthOutcome::Authenticated { revision, index },
             ..

@@ -1,21 +1,21 @@
 //! Proposes entries and waits until they are applied.
 use std::time::Instant;
 
-use bytes::Bytes;
 use tokio::sync::oneshot;
 use varve_rpc::{Code, RpcError, Status};
 use varve_state::apply::Applied;
-use varve_state::apply::request::{RequestKind, encode_request_of, request_error};
+use varve_state::apply::request::RequestKind;
 use varve_state::apply::waiters::ApplyTrace;
 use varve_state::auth::Identity;
+use varve_state::propose::{Proposable, Proposal, Rejection};
 
 use super::backlog::{Backlog, FREE_ENTRIES};
 use super::core::Core;
-use crate::config::Gate;
+use crate::config::{CompatVersion, Gate};
 
 /// An entry that was proposed. Its owner must pass it to [`Core::forget`].
 #[derive(Debug)]
-pub(crate) struct Proposal {
+pub(crate) struct Pending {
     id: u64,
     /// The label of its latency metric, if it has one.
     kind: Option<RequestKind>,
@@ -31,19 +31,38 @@ impl Core {
     pub(crate) async fn process_for(
         &self,
         who: &Identity,
-        kind: RequestKind,
-        request: Bytes,
+        request: &dyn Proposable,
     ) -> Result<Applied, Status> {
-        self.wait(self.propose_for(who, kind, &request)?).await
+        self.process_at(CompatVersion::V34, who, request).await
     }
 
-    /// Proposes a client's request unchanged.
+    /// Like [`process_for`](Self::process_for), for a request that only releases from `oldest` on must understand.
+    pub(crate) async fn process_at(
+        &self,
+        oldest: CompatVersion,
+        who: &Identity,
+        request: &dyn Proposable,
+    ) -> Result<Applied, Status> {
+        self.wait(self.propose_at(oldest, who, request).await?)
+            .await
+    }
+
+    /// Proposes a request that every supported release understands.
     pub(crate) fn propose_for(
         &self,
         who: &Identity,
-        kind: RequestKind,
-        request: &Bytes,
-    ) -> Result<Proposal, Status> {
+        request: &dyn Proposable,
+    ) -> impl Future<Output = Result<Pending, Status>> {
+        self.propose_at(CompatVersion::V34, who, request)
+    }
+
+    async fn propose_at(
+        &self,
+        oldest: CompatVersion,
+        who: &Identity,
+        request: &dyn Proposable,
+    ) -> Result<Pending, Status> {
+        let kind = request.kind();
         let is_urgent =
             kind == RequestKind::LeaseRevoke && self.config().is_on(Gate::PriorityRequest);
         self.check_backlog(if is_urgent {
@@ -51,47 +70,55 @@ impl Core {
         } else {
             FREE_ENTRIES
         })?;
-        let id = self.next_request_id();
-        let entry = encode_request_of(who, kind, id, request);
-        self.check_size(&entry)?;
-        let mut proposal = self.propose(id, entry)?;
-        proposal.kind = Some(kind);
-        Ok(proposal)
+        let proposal = match self.validate(oldest, who, request) {
+            Err(Rejection::ByState(_)) => {
+                // Boxed, so that the future of every write stays small.
+                Box::pin(self.linearizable_read()).await?;
+                self.validate(oldest, who, request)?
+            }
+            validated => validated?,
+        };
+        self.check_size(&proposal)?;
+        let mut pending = self.submit(proposal, None)?;
+        pending.kind = Some(kind);
+        Ok(pending)
     }
 
-    /// Proposes a client's request that is already encoded as an entry with this ID.
-    pub(crate) fn propose_encoded(&self, id: u64, entry: Bytes) -> Result<Proposal, Status> {
+    pub(crate) fn validate(
+        &self,
+        oldest: CompatVersion,
+        who: &Identity,
+        request: &dyn Proposable,
+    ) -> Result<Proposal, Rejection> {
+        Proposal::new(
+            self.next_request_id(),
+            who,
+            request,
+            &self.proposal_context(oldest),
+        )
+    }
+
+    /// Submits a client's v2 request, subject to the backlog and size limits.
+    pub(crate) fn propose_v2(&self, proposal: Proposal) -> Result<Pending, Status> {
         self.check_backlog(FREE_ENTRIES)?;
-        self.check_size(&entry)?;
-        self.propose(id, entry)
+        self.check_size(&proposal)?;
+        self.submit(proposal, None)
     }
 
-    fn check_size(&self, entry: &Bytes) -> Result<(), RpcError> {
-        if entry.len() > self.config().max_request_bytes {
+    fn check_size(&self, proposal: &Proposal) -> Result<(), RpcError> {
+        if proposal.size() > self.config().max_request_bytes {
             return Err(RpcError::RequestTooLarge);
         }
         Ok(())
     }
 
-    /// Like [`process_in_term`](Self::process_in_term), for an encoded entry.
-    pub(crate) async fn propose_in_term(
+    /// Submits this member's own proposal and waits for its outcome. With a `term`, it must be the leader in that term.
+    pub(crate) async fn replicate(
         &self,
-        id: u64,
-        data: Bytes,
-        term: u64,
+        proposal: Proposal,
+        term: Option<u64>,
     ) -> Result<Applied, Status> {
-        self.wait_for(id, |core| {
-            Ok(core
-                .node()
-                .propose_in_term(id, data, term)
-                .map_err(request_error)?)
-        })
-        .await
-    }
-
-    /// Proposes an encoded entry under this ID and waits for its outcome.
-    pub(crate) async fn propose_and_wait(&self, id: u64, data: Bytes) -> Result<Applied, Status> {
-        self.wait(self.propose(id, data)?).await
+        self.wait(self.submit(proposal, term)?).await
     }
 
     /// Registers for the outcome of the entry `id`, calls `propose`, and waits.
@@ -103,18 +130,16 @@ impl Core {
         self.wait(self.register(id, propose)?).await
     }
 
-    fn propose(&self, id: u64, entry: Bytes) -> Result<Proposal, Status> {
-        self.register(id, |core| {
-            Ok(core.node().propose(id, entry).map_err(request_error)?)
-        })
+    fn submit(&self, proposal: Proposal, term: Option<u64>) -> Result<Pending, Status> {
+        self.register(proposal.id(), |core| proposal.submit(core.node(), term))
     }
 
     fn register(
         &self,
         id: u64,
         propose: impl FnOnce(&Self) -> Result<(), Status>,
-    ) -> Result<Proposal, Status> {
-        let proposal = Proposal {
+    ) -> Result<Pending, Status> {
+        let proposal = Pending {
             id,
             kind: None,
             began: Instant::now(),
@@ -125,8 +150,8 @@ impl Core {
         Ok(proposal)
     }
 
-    async fn wait(&self, proposal: Proposal) -> Result<Applied, Status> {
-        struct Guard<'a>(&'a Core, Proposal);
+    async fn wait(&self, proposal: Pending) -> Result<Applied, Status> {
+        struct Guard<'a>(&'a Core, Pending);
         impl Drop for Guard<'_> {
             fn drop(&mut self) {
                 self.0.forget(&self.1);
@@ -139,7 +164,7 @@ impl Core {
     /// Waits for a proposal. If the wait is cancelled, it can be resumed.
     pub(crate) async fn outcome(
         &self,
-        proposal: &mut Proposal,
+        proposal: &mut Pending,
     ) -> (Result<Applied, Status>, Option<ApplyTrace>) {
         let deadline = (proposal.began + self.request_timeout()).into();
         let outcome = match tokio::time::timeout_at(deadline, &mut proposal.outcome).await {
@@ -160,18 +185,14 @@ impl Core {
     }
 
     /// Stops tracking a proposal, whether or not it has an outcome.
-    pub(crate) fn forget(&self, proposal: &Proposal) {
+    pub(crate) fn forget(&self, proposal: &Pending) {
         self.waiters().forget(proposal.id);
         self.metrics().proposal_ended();
     }
 
     /// Proposes a request of this member's own, and waits until it is applied.
-    pub(crate) async fn process(
-        &self,
-        kind: RequestKind,
-        request: Bytes,
-    ) -> Result<Applied, Status> {
-        self.process_for(&Identity::default(), kind, request).await
+    pub(crate) async fn process(&self, request: &dyn Proposable) -> Result<Applied, Status> {
+        self.process_for(&Identity::default(), request).await
     }
 
     /// Rejects requests while applying is too far behind. A backlog of `free_entries` is always accepted.
@@ -194,29 +215,20 @@ impl Core {
     /// Proposes what only the leader of this term may decide: nothing happens unless this member still is.
     pub(crate) async fn process_in_term(
         &self,
-        kind: RequestKind,
-        request: Bytes,
+        request: impl Proposable,
         term: u64,
     ) -> Result<Applied, Status> {
-        self.wait(self.propose_own_in_term(kind, &request, term)?)
-            .await
+        self.wait(self.propose_own_in_term(&request, term)?).await
     }
 
     /// The first half of [`process_in_term`](Self::process_in_term).
     pub(crate) fn propose_own_in_term(
         &self,
-        kind: RequestKind,
-        request: &Bytes,
+        request: &dyn Proposable,
         term: u64,
-    ) -> Result<Proposal, Status> {
-        let id = self.next_request_id();
-        let data = encode_request_of(&self.itself(), kind, id, request);
-        self.register(id, |core| {
-            Ok(core
-                .node()
-                .propose_in_term(id, data, term)
-                .map_err(request_error)?)
-        })
+    ) -> Result<Pending, Status> {
+        let proposal = self.validate(CompatVersion::V34, &self.itself(), request)?;
+        self.submit(proposal, Some(term))
     }
 
     /// What kept a proposal from being applied in time, as far as this member can tell

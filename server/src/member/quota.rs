@@ -10,10 +10,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use varve_proto::etcdserverpb::AlarmRequest;
-use varve_proto::prost::Message as _;
 use varve_rpc::{RpcError, Status};
 use varve_state::apply::quota::{counted_bytes, txn_cost};
-use varve_state::apply::request::RequestKind;
 use varve_state::apply::{FlatTxn, Op};
 
 use super::core::Core;
@@ -131,8 +129,8 @@ impl Core {
         }
         let commit = async {
             // Listing the alarms changes nothing, and is applied after this member's earlier proposals.
-            let barrier = AlarmRequest::default().encode_to_vec().into();
-            self.process(RequestKind::Alarm, barrier).await?;
+            let barrier = AlarmRequest::default();
+            self.process(&barrier).await?;
             self.commit_backend().await
         };
         // If the cluster or the disk has failed, the write itself reports it.

@@ -7,11 +7,13 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use http::StatusCode;
 use serde::Deserialize;
 use varve_raftnode::membership::{Cluster, Member};
 use varve_syntax::{parse_bool, parse_digits};
 
 use crate::peers::client::{Answer, PeerClient, PeerError};
+use crate::peers::routes;
 
 /// What `/version` answers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -102,6 +104,16 @@ pub(crate) async fn fetch_versions(
 ) -> Option<Versions> {
     let urls = member.peer_urls.clone().into_iter();
     first(urls.map(|url| versions_at(client, member.id, url, timeout))).await
+}
+
+/// Whether a member is known to run Varve, whose own routes accept only POST. etcd responds to them with 404.
+pub(crate) async fn runs_varve(client: &PeerClient, member: &Member, timeout: Duration) -> bool {
+    for url in &member.peer_urls {
+        if let Ok(response) = client.get(url, routes::STATE, timeout).await {
+            return response.status == StatusCode::METHOD_NOT_ALLOWED;
+        }
+    }
+    false
 }
 
 async fn versions_at(

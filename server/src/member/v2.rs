@@ -2,9 +2,9 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use bytes::Bytes;
 use varve_rpc::Status;
 use varve_state::apply::Applied;
+use varve_state::propose::Proposal;
 use varve_v2store::{Code, Error, Event, Request};
 
 use super::core::Core;
@@ -41,10 +41,10 @@ impl Core {
             return event.map(Arc::new);
         }
         request.id = self.next_request_id();
-        let entry = Bytes::from(request.encode());
         let applied = async {
-            work.admit_write(Demand::write(entry.len())).await?;
-            work.apply(self.propose_encoded(request.id, entry)?).await
+            let proposal = Proposal::v2(&request, self.cluster_version().as_deref())?;
+            work.admit_write(Demand::write(proposal.size())).await?;
+            work.apply(self.propose_v2(proposal)?).await
         };
         let applied = applied.await;
         work.finish(applied.as_ref().err());

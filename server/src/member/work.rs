@@ -16,7 +16,7 @@ use varve_rpc::Status;
 use varve_state::apply::Applied;
 
 use super::core::Core;
-use super::proposal::Proposal;
+use super::proposal::Pending;
 use crate::admission::cost::Demand;
 use crate::admission::gate::Ticket;
 use crate::admission::policy::LogState;
@@ -46,7 +46,7 @@ pub(crate) struct Work {
     /// Its share of the write gate.
     ticket: Option<Ticket>,
     reservations: Vec<Reservation>,
-    proposal: Option<Proposal>,
+    proposal: Option<Pending>,
 }
 
 impl Work {
@@ -91,7 +91,7 @@ impl Work {
     }
 
     /// Waits until this request's proposal is applied.
-    pub(crate) async fn apply(&mut self, proposal: Proposal) -> Result<Applied, Status> {
+    pub(crate) async fn apply(&mut self, proposal: Pending) -> Result<Applied, Status> {
         let (proposed, blocked_before) = (proposal.began, self.core.waiters().blocked());
         self.timing
             .begin_raft(proposed, self.core.metrics().wal_sync_micros());
@@ -163,7 +163,7 @@ impl Work {
     }
 
     /// Moves a proposal whose caller has left to a task of its own.
-    fn detach(&mut self, proposal: Proposal) {
+    fn detach(&mut self, proposal: Pending) {
         let runtime = tokio::runtime::Handle::try_current().ok();
         let Some(runtime) = runtime.filter(|_| !self.is_continuation) else {
             return self.core.forget(&proposal);

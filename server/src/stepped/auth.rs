@@ -2,19 +2,16 @@
 //!
 //! Each request names its user, as the certificate of its connection would. So there are no passwords, and no
 //! tokens.
-use bytes::Bytes;
 use varve_proto::etcdserverpb::{
     AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthRoleDeleteRequest,
     AuthRoleGrantPermissionRequest, AuthRoleRevokePermissionRequest, AuthUserAddRequest,
     AuthUserChangePasswordRequest, AuthUserDeleteRequest, AuthUserGrantRoleRequest,
     AuthUserRevokeRoleRequest,
 };
-use varve_proto::prost::Message as _;
-use varve_rpc::{Status, decode, undecodable};
-use varve_state::apply::FlatTxn;
+use varve_rpc::RpcError;
 use varve_state::apply::access::Access;
-use varve_state::apply::request::RequestKind;
 use varve_state::auth::Identity;
+use varve_state::propose::Proposable;
 
 use super::Shared;
 
@@ -39,37 +36,20 @@ pub enum AuthRequest {
 }
 
 impl AuthRequest {
-    /// Kind and message of its entry.
-    pub(super) fn encode(&self) -> (RequestKind, Bytes) {
-        let (kind, message) = match self {
-            Self::Enable => (
-                RequestKind::AuthEnable,
-                AuthEnableRequest {}.encode_to_vec(),
-            ),
-            Self::Disable => (
-                RequestKind::AuthDisable,
-                AuthDisableRequest {}.encode_to_vec(),
-            ),
-            Self::UserAdd(add) => (RequestKind::AuthUserAdd, add.encode_to_vec()),
-            Self::UserDelete(delete) => (RequestKind::AuthUserDelete, delete.encode_to_vec()),
-            Self::UserChangePassword(change) => {
-                (RequestKind::AuthUserChangePassword, change.encode_to_vec())
-            }
-            Self::UserGrantRole(grant) => (RequestKind::AuthUserGrantRole, grant.encode_to_vec()),
-            Self::UserRevokeRole(revoke) => {
-                (RequestKind::AuthUserRevokeRole, revoke.encode_to_vec())
-            }
-            Self::RoleAdd(add) => (RequestKind::AuthRoleAdd, add.encode_to_vec()),
-            Self::RoleDelete(delete) => (RequestKind::AuthRoleDelete, delete.encode_to_vec()),
-            Self::RoleGrantPermission(grant) => {
-                (RequestKind::AuthRoleGrantPermission, grant.encode_to_vec())
-            }
-            Self::RoleRevokePermission(revoke) => (
-                RequestKind::AuthRoleRevokePermission,
-                revoke.encode_to_vec(),
-            ),
-        };
-        (kind, message.into())
+    pub(super) fn as_request(&self) -> &dyn Proposable {
+        match self {
+            Self::Enable => &AuthEnableRequest {},
+            Self::Disable => &AuthDisableRequest {},
+            Self::UserAdd(request) => request,
+            Self::UserDelete(request) => request,
+            Self::UserChangePassword(request) => request,
+            Self::UserGrantRole(request) => request,
+            Self::UserRevokeRole(request) => request,
+            Self::RoleAdd(request) => request,
+            Self::RoleDelete(request) => request,
+            Self::RoleGrantPermission(request) => request,
+            Self::RoleRevokePermission(request) => request,
+        }
     }
 }
 
@@ -82,23 +62,12 @@ impl Shared {
     /// The first half of a seeded bug: permission is asked for where a request is proposed.
     pub(super) fn check_early(
         &self,
-        who: &Identity,
-        kind: RequestKind,
-        request: &Bytes,
-    ) -> Result<(), Status> {
+        user: &str,
+        check: impl FnOnce(&Access<'_>) -> Result<(), RpcError>,
+    ) -> Result<(), RpcError> {
         if !self.seeded.permits_when_proposed() {
             return Ok(());
         }
-        let access = self.access(who);
-        match kind {
-            RequestKind::Put => access.put(&decode(request.clone())?)?,
-            RequestKind::DeleteRange => access.delete_range(&decode(request.clone())?)?,
-            RequestKind::Txn => {
-                let txn = FlatTxn::decode(request).map_err(|error| undecodable(&error))?;
-                access.txn(&txn)?;
-            }
-            _ => {}
-        }
-        Ok(())
+        check(&self.access(&self.auth.certified(user)))
     }
 }

@@ -10,18 +10,18 @@ use tokio::sync::oneshot;
 use varve_mvcc::Error as StoreError;
 use varve_proto::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse,
-    LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveResponse, LeaseRevokeRequest,
-    LeaseRevokeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse, ResponseHeader,
-    ResponseOp, TxnRequest, TxnResponse, response_op,
+    LeaseCheckpointRequest, LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveResponse,
+    LeaseRevokeRequest, LeaseRevokeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,
+    ResponseHeader, ResponseOp, TxnRequest, TxnResponse, response_op,
 };
 use varve_proto::mvccpb::KeyValue;
 use varve_proto::prost::Message as _;
 use varve_proto::raftpb::{ConfChange, ConfChangeType};
 use varve_raftnode::membership::{Member as Peer, to_json};
 use varve_rpc::{RpcError, Status};
-use varve_state::apply::request::{RequestKind, encode_request_of, request_error};
+use varve_state::apply::request::request_error;
 use varve_state::apply::{Applied, OpApplied, TxnApplied, range_options};
-use varve_state::auth::Identity;
+use varve_state::propose::{Proposal, ValidTxn};
 
 use super::Shared;
 use super::auth::{AuthRequest, ROOT};
@@ -105,14 +105,14 @@ pub(super) fn look(shared: &Arc<Shared>, term: u64) -> Look {
         // What fails is due again after the next interval.
         let _failed = shared.checkpoints.commit_due(lessor, commit).await;
         for id in lessor.expired(BATCH) {
-            let request = LeaseRevokeRequest { id }.encode_to_vec();
+            let request = LeaseRevokeRequest { id };
             if careless {
                 // Proposed when this is first polled; nobody waits for the outcome.
                 let revoke = Request::LeaseRevoke(LeaseRevokeRequest { id });
                 let mut revoke = begin(&shared, ROOT, revoke);
                 drop(super::poll(&mut revoke));
             } else {
-                shared.propose_in_term(RequestKind::LeaseRevoke, &request, term);
+                shared.propose_as_leader(&request, term);
             }
         }
     })
@@ -123,11 +123,8 @@ impl Shared {
         match request {
             Request::Put(request) => self.put(user, request).await,
             Request::DeleteRange(request) => {
-                let request = request.encode_to_vec().into();
-                match self
-                    .process_for(user, RequestKind::DeleteRange, request)
-                    .await?
-                {
+                self.check_early(user, |access| access.delete_range(&request))?;
+                match self.process_for(user, &request).await? {
                     Applied::DeleteRange {
                         revision,
                         deleted,
@@ -141,8 +138,8 @@ impl Shared {
                 }
             }
             Request::Txn(request) => {
-                let request = request.encode_to_vec().into();
-                match self.process_for(user, RequestKind::Txn, request).await? {
+                let request = ValidTxn::new((&request).into(), usize::MAX)?;
+                match self.process_for(user, &request).await? {
                     Applied::Txn(applied) => Ok(Response::Txn(txn(applied)?)),
                     other => Err(unexpected(&other)),
                 }
@@ -150,7 +147,7 @@ impl Shared {
             Request::Range(request) => self.range(user, &request).await,
             Request::Compact(request) => {
                 self.auth.rules().check_admin(&self.auth.certified(user))?;
-                match self.process(RequestKind::Compaction, &request).await? {
+                match self.process(&request).await? {
                     Applied::Compaction { revision, .. } => {
                         Ok(Response::Compact(CompactionResponse {
                             header: Some(header(revision)),
@@ -159,33 +156,25 @@ impl Shared {
                     other => Err(unexpected(&other)),
                 }
             }
-            Request::LeaseGrant(request) => {
-                match self.process(RequestKind::LeaseGrant, &request).await? {
-                    Applied::LeaseGrant { revision, id, ttl } => {
-                        Ok(Response::LeaseGrant(LeaseGrantResponse {
-                            header: Some(header(revision)),
-                            id,
-                            ttl,
-                            error: String::new(),
-                        }))
-                    }
-                    other => Err(unexpected(&other)),
+            Request::LeaseGrant(request) => match self.process(&request).await? {
+                Applied::LeaseGrant { revision, id, ttl } => {
+                    Ok(Response::LeaseGrant(LeaseGrantResponse {
+                        header: Some(header(revision)),
+                        id,
+                        ttl,
+                        error: String::new(),
+                    }))
                 }
-            }
-            Request::LeaseRevoke(request) => {
-                let request = request.encode_to_vec().into();
-                match self
-                    .process_for(user, RequestKind::LeaseRevoke, request)
-                    .await?
-                {
-                    Applied::LeaseRevoke { revision } => {
-                        Ok(Response::LeaseRevoke(LeaseRevokeResponse {
-                            header: Some(header(revision)),
-                        }))
-                    }
-                    other => Err(unexpected(&other)),
+                other => Err(unexpected(&other)),
+            },
+            Request::LeaseRevoke(request) => match self.process_for(user, &request).await? {
+                Applied::LeaseRevoke { revision } => {
+                    Ok(Response::LeaseRevoke(LeaseRevokeResponse {
+                        header: Some(header(revision)),
+                    }))
                 }
-            }
+                other => Err(unexpected(&other)),
+            },
             Request::LeaseKeepAlive(id) => self.renew(id).await,
             Request::AddLearner(peer) => {
                 let kind = ConfChangeType::ConfChangeAddLearnerNode;
@@ -203,8 +192,8 @@ impl Shared {
             }
             Request::V2(mut request) => {
                 request.id = self.request_ids.next_id();
-                let data = request.encode().into();
-                match self.propose_encoded(request.id, data).await? {
+                let proposal = Proposal::v2(&request, self.cluster.read().version())?;
+                match self.replicate(proposal).await? {
                     Applied::V2(Ok(Some(event))) => Ok(Response::V2 {
                         key: event.node.key.clone(),
                         value: event.node.value.clone(),
@@ -214,71 +203,22 @@ impl Shared {
                     other => Err(unexpected(&other)),
                 }
             }
-            Request::Auth(change) => {
-                let (kind, request) = change.encode();
-                match self.process_for(user, kind, request).await? {
-                    Applied::Auth { .. } => Ok(Response::Done),
-                    other => Err(unexpected(&other)),
-                }
-            }
+            Request::Auth(change) => match self.process_for(user, change.as_request()).await? {
+                Applied::Auth { .. } => Ok(Response::Done),
+                other => Err(unexpected(&other)),
+            },
         }
     }
 
-    /// Proposes a request that needs no permission, and waits until it is applied.
-    pub(super) async fn process(
-        &self,
-        kind: RequestKind,
-        request: &impl varve_proto::prost::Message,
-    ) -> Result<Applied, Status> {
-        let request = request.encode_to_vec().into();
-        self.propose_and_wait(&Identity::default(), kind, request)
-            .await
-    }
-
-    /// Proposes a user's request, and waits until it is applied.
-    async fn process_for(
-        &self,
-        user: &str,
-        kind: RequestKind,
-        request: Bytes,
-    ) -> Result<Applied, Status> {
-        let who = self.auth.certified(user);
-        self.check_early(&who, kind, &request)?;
-        self.propose_and_wait(&who, kind, request).await
-    }
-
-    async fn propose_and_wait(
-        &self,
-        who: &Identity,
-        kind: RequestKind,
-        request: Bytes,
-    ) -> Result<Applied, Status> {
-        let id = self.request_ids.next_id();
-        let data = encode_request_of(who, kind, id, &request);
-        self.propose_encoded(id, data).await
-    }
-
-    async fn propose_encoded(&self, id: u64, data: Bytes) -> Result<Applied, Status> {
-        let outcome = self.waiters.register(id);
-        self.node.propose(id, data).map_err(request_error)?;
-        outcome.await.map_err(|_| RpcError::Stopped)?
-    }
-
-    /// What only the leader of this term may decide; nobody waits for it.
-    pub(super) fn propose_in_term(&self, kind: RequestKind, request: &[u8], term: u64) {
-        let id = self.request_ids.next_id();
-        let data = encode_request_of(&self.auth.own_identity(), kind, id, request);
-        // Refused, it comes up again with the next look.
-        let _refused = self.node.propose_in_term(id, data, term);
-    }
-
     /// Commits lease checkpoints. In place of a timeout, it fails when this member stops leading in `term`.
-    async fn checkpoint(&self, request: Bytes, term: u64) -> Result<Applied, Status> {
-        let (id, who) = (self.request_ids.next_id(), self.auth.own_identity());
-        let data = encode_request_of(&who, RequestKind::LeaseCheckpoint, id, &request);
-        let outcome = self.waiters.register(id);
-        let proposed = self.node.propose_in_term(id, data, term);
-        proposed.map_err(request_error)?;
+    async fn checkpoint(
+        &self,
+        request: LeaseCheckpointRequest,
+        term: u64,
+    ) -> Result<Applied, Status> {
+        let proposal = self.validate(&self.auth.own_identity(), &request)?;
+        let outcome = self.waiters.register(proposal.id());
+        proposal.submit(&self.node, Some(term))?;
         let deposed = std::future::poll_fn(|_| match self.node.status() {
             status if status.is_leader && status.term == term => Poll::Pending,
             _ => Poll::Ready(()),
@@ -291,18 +231,16 @@ impl Shared {
     }
 
     async fn put(&self, user: &str, request: PutRequest) -> Reply {
-        let request: Bytes = request.encode_to_vec().into();
+        self.check_early(user, |access| access.put(&request))?;
         if self.seeded.answers_early() && self.node.status().is_leader {
-            let id = self.request_ids.next_id();
-            let who = self.auth.certified(user);
-            let data = encode_request_of(&who, RequestKind::Put, id, &request);
-            self.node.propose(id, data).map_err(request_error)?;
+            self.validate(&self.auth.certified(user), &request)?
+                .submit(&self.node, None)?;
             return Ok(Response::Put(PutResponse {
                 header: Some(header(self.store.revision() + 1)),
                 prev_kv: None,
             }));
         }
-        match self.process_for(user, RequestKind::Put, request).await? {
+        match self.process_for(user, &request).await? {
             Applied::Put { revision, prev_kv } => Ok(Response::Put(PutResponse {
                 header: Some(header(revision)),
                 prev_kv: prev_kv.map(|kv| pair(&kv)).transpose()?,

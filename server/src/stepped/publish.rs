@@ -1,7 +1,6 @@
 //! A member tells the cluster its name after its start.
 use std::sync::Arc;
 
-use bytes::Bytes;
 use tokio::sync::oneshot;
 use varve_rpc::Status;
 use varve_state::apply::Applied;
@@ -47,10 +46,10 @@ impl Publishing {
         }
         if !self.done && shared.node.status().leader != 0 {
             let id = shared.request_ids.next_id();
-            let entry: Bytes = attributes_entry(id, shared.id, &self.config);
+            let proposal = attributes_entry(id, shared.id, &self.config, &shared.context());
             let outcome = shared.waiters.register(id);
             // Refused, it comes up again with the next call.
-            if shared.node.propose(id, entry).is_ok() {
+            if proposal.is_ok_and(|proposal| proposal.submit(&shared.node, None).is_ok()) {
                 self.under_way = Some((outcome, 0));
             }
         }

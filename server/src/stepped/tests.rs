@@ -15,11 +15,11 @@ use varve_raftnode::NoPeers;
 use varve_raftnode::membership::{Member as Peer, cluster_id};
 use varve_rpc::decode;
 use varve_state::apply::FlatTxn;
-use varve_state::apply::request::{RequestKind, encode_request};
+use varve_state::apply::request::RequestKind;
+use varve_state::propose::{Proposable, ValidTxn};
 use varve_vfs::SimFs;
 
 use super::*;
-use crate::api::validate;
 use crate::config::{CompatVersion, EngineKind};
 
 mod repair;
@@ -87,26 +87,34 @@ fn look(member: &Member) -> (i64, i64, u32, Vec<i64>) {
     (store.revision(), hash.compact_revision, hash.hash, leases)
 }
 
-/// Whether the service would propose this.
-fn is_accepted(kind: RequestKind, message: &Bytes) -> bool {
-    fn read<M: Message + Default>(message: &Bytes) -> Option<M> {
-        decode(message.clone()).ok()
+/// Decodes a request as its service does.
+fn decoded(kind: RequestKind, message: &Bytes) -> Option<Box<dyn Proposable>> {
+    fn read<M: Proposable + Message + Default + 'static>(
+        message: &Bytes,
+    ) -> Option<Box<dyn Proposable>> {
+        Some(Box::new(decode::<M>(message.clone()).ok()?))
     }
     match kind {
-        RequestKind::Put => read(message).is_some_and(|put| validate::put(&put).is_ok()),
-        RequestKind::DeleteRange => {
-            read(message).is_some_and(|delete| validate::delete_range(&delete).is_ok())
-        }
-        RequestKind::Txn => {
-            FlatTxn::decode(message).is_ok_and(|txn| validate::txn(&txn, 128).is_ok())
-        }
-        RequestKind::Compaction => read::<CompactionRequest>(message).is_some(),
-        RequestKind::LeaseGrant => read::<LeaseGrantRequest>(message).is_some(),
-        RequestKind::LeaseRevoke => read::<LeaseRevokeRequest>(message).is_some(),
-        RequestKind::Alarm => read::<AlarmRequest>(message).is_some(),
-        // Members make the others themselves.
-        _ => true,
+        RequestKind::Txn => Some(Box::new(
+            ValidTxn::new(FlatTxn::decode(message).ok()?, 128).ok()?,
+        )),
+        RequestKind::Put => read::<PutRequest>(message),
+        RequestKind::DeleteRange => read::<DeleteRangeRequest>(message),
+        RequestKind::Compaction => read::<CompactionRequest>(message),
+        RequestKind::LeaseGrant => read::<LeaseGrantRequest>(message),
+        RequestKind::LeaseRevoke => read::<LeaseRevokeRequest>(message),
+        RequestKind::LeaseCheckpoint => read::<LeaseCheckpointRequest>(message),
+        RequestKind::Alarm => read::<AlarmRequest>(message),
+        other => panic!("{other:?} is not generated"),
     }
+}
+
+/// Proposes a request if it is valid, and applies it.
+fn propose(member: &mut Member, request: &dyn Proposable) {
+    member
+        .shared
+        .propose_as_leader(request, member.node().status().term);
+    settle(member);
 }
 
 fn key() -> impl Strategy<Value = Bytes> {
@@ -263,10 +271,9 @@ proptest! {
     ) {
         let fs = SimFs::new();
         let mut member = open(&fs, &settings());
-        for (id, (kind, message)) in (1..).zip(&requests) {
-            if is_accepted(*kind, message) {
-                member.node().propose(id, encode_request(*kind, id, message)).unwrap();
-                settle(&mut member);
+        for (kind, message) in &requests {
+            if let Some(request) = decoded(*kind, message) {
+                propose(&mut member, &*request);
             }
         }
         let held = look(&member);

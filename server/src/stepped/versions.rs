@@ -2,17 +2,16 @@
 use std::sync::Arc;
 
 use varve_backend::View;
-use varve_proto::membershippb::{ClusterVersionSetRequest, DowngradeInfoSetRequest};
-use varve_proto::prost::Message as _;
+use varve_proto::membershippb::DowngradeInfoSetRequest;
 use varve_rpc::{RpcError, Status};
 use varve_state::apply::compat::{Minor, minor, one_below};
 use varve_state::apply::downgrade::Downgrade;
-use varve_state::apply::request::RequestKind;
 use varve_state::apply::stored_versions::storage_version;
 
 use super::Shared;
 use super::call::Look;
 use crate::config::CompatVersion;
+use crate::duties::publish::version_entry;
 use crate::duties::versions::decision::Servers;
 use crate::duties::versions::{Leader, downgrade_is_over, text, version_change};
 
@@ -29,15 +28,14 @@ pub(super) fn look(shared: &Arc<Shared>, releases: Option<Vec<CompatVersion>>) -
         }
         // Whatever is refused comes up again with the next look.
         if let Ok(Some(change)) = version_change(&*shared, servers).await {
-            let request = ClusterVersionSetRequest {
-                ver: text(change.to),
-            };
-            let request = request.encode_to_vec();
-            shared.propose_in_term(RequestKind::ClusterVersionSet, &request, status.term);
+            let id = shared.request_ids.next_id();
+            let proposal = version_entry(id, &text(change.to), &shared.context());
+            let _rejected =
+                proposal.and_then(|proposal| proposal.submit(&shared.node, Some(status.term)));
         }
         if let Ok(true) = downgrade_is_over(&*shared, servers).await {
-            let request = DowngradeInfoSetRequest::default().encode_to_vec();
-            shared.propose_in_term(RequestKind::DowngradeInfoSet, &request, status.term);
+            let request = DowngradeInfoSetRequest::default();
+            shared.propose_as_leader(&request, status.term);
         }
     })
 }
@@ -66,9 +64,7 @@ impl Shared {
             enabled: true,
             ver: text(target),
         };
-        self.process(RequestKind::DowngradeInfoSet, &request)
-            .await
-            .map(drop)
+        self.process(&request).await.map(drop)
     }
 }
 

@@ -22,6 +22,9 @@ const UNFINISHED: [&str; 4] = [
 ];
 const BARE_MATCHES: &str = concat!("matches", "!(");
 
+/// The methods of `Node` that log arbitrary bytes.
+const RAW_PROPOSALS: [&str; 2] = [".propose(", ".propose_in_term("];
+
 /// Whether `file` is a source file that people write.
 pub(super) fn covers(file: &str) -> bool {
     const EXTENSIONS: [&str; 6] = ["rs", "proto", "toml", "sh", "yml", "py"];
@@ -82,6 +85,9 @@ fn check_rust(file: &str, text: &str, breach: &mut impl FnMut(usize, &str)) {
                 number,
                 "the result of this `matches!` is dropped; assert it",
             );
+        }
+        if file.starts_with("server/src/") && RAW_PROPOSALS.iter().any(|call| code.contains(call)) {
+            breach(number, "an entry bypasses validation; submit a `Proposal`");
         }
         if synchronous && !code.starts_with("//") && contains_word(line, "tokio") {
             breach(number, "tokio outside raftnode's transport");

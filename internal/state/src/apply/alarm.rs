@@ -13,6 +13,7 @@ use varve_proto::etcdserverpb::alarm_request::AlarmAction;
 use varve_proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType};
 use varve_proto::prost::Message as _;
 
+use crate::compat_version::CompatVersion;
 use crate::error::StartError;
 
 /// The active alarms; written by the apply thread, read by everybody.
@@ -59,7 +60,12 @@ impl Alarms {
     }
 
     /// Applies an alarm request: the alarms that match or changed.
-    pub fn apply(&self, txn: &mut WriteTxn<'_>, request: &AlarmRequest) -> Vec<AlarmMember> {
+    pub fn apply(
+        &self,
+        txn: &mut WriteTxn<'_>,
+        request: &AlarmRequest,
+        cluster: Option<CompatVersion>,
+    ) -> Vec<AlarmMember> {
         let kind = request.alarm();
         let member = AlarmMember {
             member_id: request.member_id,
@@ -68,9 +74,15 @@ impl Alarms {
         let key = || Bytes::from(member.encode_to_vec());
         let entry = (member.alarm, member.member_id);
         let (alarm, from) = (kind.as_str_name(), request.member_id);
+        // The accessors map unknown values to the default, which etcd does not.
+        let is_none = request.alarm == AlarmType::None as i32;
         match request.action() {
-            AlarmAction::Get => self.list(kind),
-            AlarmAction::Activate if kind == AlarmType::None => Vec::new(),
+            AlarmAction::Get => {
+                let mut alarms = self.list(kind);
+                alarms.retain(|active| is_none || active.alarm == request.alarm);
+                alarms
+            }
+            AlarmAction::Activate if is_none && cluster != Some(CompatVersion::V34) => Vec::new(),
             AlarmAction::Activate => {
                 if self.active.write().insert(entry) {
                     txn.put_raw(schema::ALARM, key(), Bytes::new());

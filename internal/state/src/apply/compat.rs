@@ -80,6 +80,13 @@ pub fn check_cluster_version(
     Ok(())
 }
 
+/// The newest supported release that is not newer than a version. `None` below 3.4, which includes the 3.0 of a
+/// cluster whose version is undecided.
+pub fn release(version: &str) -> Option<CompatVersion> {
+    let mut newest_first = CompatVersion::ALL.into_iter().rev();
+    newest_first.find(|release| minor(release.cluster_version()) <= minor(version))
+}
+
 /// Major and minor of a release.
 pub type Minor = (u32, u32);
 

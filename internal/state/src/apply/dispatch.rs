@@ -5,18 +5,21 @@ use bytes::Bytes;
 use varve_mvcc::WriteTxn;
 use varve_proto::etcdserverpb::{AlarmType, InternalRaftRequest};
 use varve_proto::raftpb::Entry;
-use varve_proto::rpc::RpcError;
+use varve_proto::rpc::{RpcError, Status};
 use varve_raftnode::Fatal;
 
 use super::access::{self, Access};
+use super::compat;
 use super::entry::{self, Asked, NotCarriedOut, Request};
 use super::error::ApplyError;
+use super::mistyped::Mistyped;
 use super::outcome::Applied;
 use super::quota;
 use super::state::Applier;
 use super::txn::{self, FlatTxn, Op};
 use super::waiters::ApplyTrace;
 use crate::auth::Identity;
+use crate::compat_version::CompatVersion;
 
 impl Applier {
     pub(super) fn normal(&mut self, entry: &Entry, data: Bytes) -> Result<(), Fatal> {
@@ -26,17 +29,48 @@ impl Applier {
                 ..
             }) if request.v2.is_some() => self.v2_request(entry, &entry::v2_inside(&data)?),
             Ok(asked) => self.internal(entry, asked),
-            Err(not_v3) => match entry::v2(&data) {
-                Ok(request) => self.v2_request(entry, &request),
-                Err(not_v2) => {
-                    let what = format!(
-                        "neither a v3 request ({not_v3}) nor a v2 request ({not_v2}) in {} bytes",
-                        data.len()
-                    );
-                    Err(NotCarriedOut::new(entry, what).into())
+            Err(not_v3) => match entry::header(&data) {
+                Some(header) => self.malformed(entry, &data, header.id),
+                None => {
+                    let request = entry::v2(&data).map_err(|not_v2| {
+                        let what = format!(
+                            "neither a v3 request ({not_v3}) nor a v2 request ({not_v2}) in {} bytes",
+                            data.len()
+                        );
+                        NotCarriedOut::new(entry, what)
+                    })?;
+                    self.v2_request(entry, &request)
                 }
             },
         }
+    }
+
+    /// Handles a v3 entry that etcd up to 3.6 cannot decode. If the cluster's release cannot either, it has no effect.
+    /// Varve 0.2 logged such requests. The decision depends only on replicated state, so all members agree.
+    fn malformed(&mut self, entry: &Entry, data: &Bytes, id: u64) -> Result<(), Fatal> {
+        let mistyped = match self.cluster_release() {
+            Some(release) if release < CompatVersion::V37 => Mistyped::Reject,
+            _ => Mistyped::Skip,
+        };
+        match entry::v3_with(data, mistyped) {
+            Ok(asked) => self.internal(entry, asked),
+            Err(error) => {
+                tracing::warn!(index = entry.index, %error, "skipped a malformed request in the Raft log");
+                self.advance(entry);
+                let status = Status::internal(format!("failed to decode the request: {error}"));
+                self.parts.waiters.complete(id, Err(status));
+                Ok(())
+            }
+        }
+    }
+
+    /// The release whose rules apply where etcd's releases differ. `None` until the cluster version is decided.
+    fn cluster_release(&self) -> Option<CompatVersion> {
+        self.parts
+            .cluster
+            .read()
+            .version()
+            .and_then(compat::release)
     }
 
     fn internal(&mut self, entry: &Entry, asked: Asked) -> Result<(), Fatal> {
@@ -132,8 +166,8 @@ impl Applier {
                 Ok(()) => Self::delete_range(write, &delete),
                 Err(refused) => Err(refused.into()),
             }
-        } else if request.range.is_some() {
-            // etcd proposes no ranges; one that stands in a log changes nothing.
+        } else if request.range.is_some() || request.downgrade_version_test.is_some() {
+            // Neither changes the state.
             Ok(Applied::Empty)
         } else if let Some(compaction) = request.compaction {
             self.compact(write, compaction.revision)
@@ -167,12 +201,16 @@ impl Applier {
             }
             Ok(Applied::Empty)
         } else if let Some(alarm) = request.alarm {
-            let alarms = alarms.apply(write, &alarm);
+            let alarms = alarms.apply(write, &alarm, self.cluster_release());
             Ok(Applied::Alarm {
                 revision: write.revision(),
                 alarms,
             })
-        } else if let Some(outcome) = self.parts.auth.apply(write, who, &request, entry.index) {
+        } else if let Some(outcome) =
+            self.parts
+                .auth
+                .apply(write, who, &request, entry.index, self.cluster_release())
+        {
             let revision = write.revision();
             outcome
                 .map(|outcome| Applied::Auth { revision, outcome })
@@ -216,7 +254,12 @@ impl Applier {
         access: &Access<'_>,
     ) -> Result<Applied, ApplyError> {
         let cost = quota::txn_cost(request);
-        if no_space && cost > 0 {
+        // No release of etcd 3.4 counts nested puts.
+        let is_counted = || {
+            self.cluster_release() != Some(CompatVersion::V34)
+                || request.operations().any(|op| matches!(op, Op::Put(_)))
+        };
+        if no_space && cost > 0 && is_counted() {
             return Err(RpcError::NoSpace.into());
         }
         access.txn(request)?;

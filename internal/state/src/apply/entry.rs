@@ -8,6 +8,7 @@ use varve_proto::raftpb::Entry;
 use varve_proto::wire::{self, Fields, Shape};
 use varve_v2store::{Malformed, Request as V2Request};
 
+use super::mistyped::Mistyped;
 use super::request::{HEADER_FIELD, RequestKind, is_put};
 use super::txn::{FlatTxn, Unreadable};
 
@@ -108,12 +109,23 @@ pub(super) fn v3(data: &Bytes) -> Result<Asked, Unreadable> {
     if let Some(asked) = put_as_usual(data) {
         return Ok(asked);
     }
+    v3_with(data, Mistyped::Reject)
+}
+
+/// The header of a v3 entry, even if its request is malformed. A v2 entry has none.
+pub(super) fn header(data: &Bytes) -> Option<RequestHeader> {
+    let fields: Vec<_> = Fields::new(data).collect::<Result<_, _>>().ok()?;
+    let header = fields.iter().find(|field| field.number == HEADER_FIELD)?;
+    wire::request_header(&data.slice(header.range().ok()?))
+}
+
+pub(super) fn v3_with(data: &Bytes, mistyped: Mistyped) -> Result<Asked, Unreadable> {
     let (txn, mut request): (_, Box<InternalRaftRequest>) = match split_txn(data) {
         Some((txn, rest)) => (
-            Some(FlatTxn::decode(&txn)?),
-            wire::decode(rest, &V3_REQUEST)?,
+            Some(FlatTxn::decode_with(&txn, mistyped)?),
+            mistyped.decode(&rest, &V3_REQUEST)?,
         ),
-        None => (None, wire::decode(data.clone(), &V3_REQUEST)?),
+        None => (None, mistyped.decode(data, &V3_REQUEST)?),
     };
     let header = request.header.take().unwrap_or_else(|| RequestHeader {
         id: request.id,

@@ -1,10 +1,10 @@
 //! Requests as entries of the log: their envelope, and why one could not enter.
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use varve_proto::rpc::RpcError;
 use varve_proto::wire;
 use varve_raftnode::RequestError;
 
-use crate::auth::Identity;
+use crate::compat_version::CompatVersion;
 
 /// Field numbers of `InternalRaftRequest` that services propose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,6 +69,35 @@ pub enum RequestKind {
 }
 
 impl RequestKind {
+    /// The oldest supported release that knows this request. An older one panics when it applies it.
+    pub(crate) const fn since(self) -> CompatVersion {
+        match self {
+            Self::AuthStatus
+            | Self::ClusterVersionSet
+            | Self::ClusterMemberAttrSet
+            | Self::DowngradeInfoSet => CompatVersion::V35,
+            _ => CompatVersion::V34,
+        }
+    }
+
+    /// Whether the request changes the auth store, which only an administrator may do.
+    pub(crate) const fn changes_auth(self) -> bool {
+        matches!(
+            self,
+            Self::AuthEnable
+                | Self::AuthDisable
+                | Self::AuthUserAdd
+                | Self::AuthUserDelete
+                | Self::AuthUserChangePassword
+                | Self::AuthUserGrantRole
+                | Self::AuthUserRevokeRole
+                | Self::AuthRoleAdd
+                | Self::AuthRoleDelete
+                | Self::AuthRoleGrantPermission
+                | Self::AuthRoleRevokePermission
+        )
+    }
+
     /// etcd's name of the request, as metrics label it.
     pub const fn name(self) -> &'static str {
         match self {
@@ -117,29 +146,36 @@ pub fn request_error(error: RequestError) -> RpcError {
     }
 }
 
-/// `InternalRaftRequest` around the client's bytes, with who made the request: fields ascending, so the header
-/// precedes the requests from 1000 on.
-pub fn encode_request_of(who: &Identity, kind: RequestKind, id: u64, request: &[u8]) -> Bytes {
+/// Encodes an `InternalRaftRequest` around the `size` bytes that `write` appends. Fields are in ascending order, so
+/// the header precedes the requests from 1000 on.
+pub(crate) fn envelope(
+    kind: RequestKind,
+    id: u64,
+    (user, revision): (&[u8], u64),
+    size: usize,
+    write: impl FnOnce(&mut BytesMut),
+) -> Bytes {
     let field = kind as u32;
-    let user_len = match who.user.len() {
+    let user_len = match user.len() {
         0 => 0,
         len => wire::len_delimited_size(2, len),
     };
-    let header_len = wire::field_size(1, id) + user_len + wire::field_size(3, who.revision);
+    let header_len = wire::field_size(1, id) + user_len + wire::field_size(3, revision);
     let mut out = BytesMut::with_capacity(
-        wire::len_delimited_size(field, request.len())
-            + wire::len_delimited_size(HEADER_FIELD, header_len),
+        wire::len_delimited_size(field, size) + wire::len_delimited_size(HEADER_FIELD, header_len),
     );
     if field > HEADER_FIELD {
-        put_header(&mut out, header_len, who, id);
+        put_header(&mut out, header_len, user, revision, id);
     }
-    wire::put_len_delimited(&mut out, field, request);
+    wire::put_len_delimited_head(&mut out, field, size);
+    write(&mut out);
     if field < HEADER_FIELD {
-        put_header(&mut out, header_len, who, id);
+        put_header(&mut out, header_len, user, revision, id);
     }
-    debug_assert!(
-        out.remaining_mut() > 0 || out.len() == out.capacity(),
-        "sized exactly"
+    debug_assert_eq!(
+        out.len(),
+        out.capacity(),
+        "the request reported a wrong size"
     );
     out.freeze()
 }
@@ -147,18 +183,18 @@ pub fn encode_request_of(who: &Identity, kind: RequestKind, id: u64, request: &[
 /// Bytes of a name that fit beside a header's other fields.
 const LONGEST_SHORT_NAME: usize = 24;
 
-fn put_header(out: &mut BytesMut, len: usize, who: &Identity, id: u64) {
+fn put_header(out: &mut BytesMut, len: usize, user: &[u8], revision: u64, id: u64) {
     let mut fields = wire::Short::new()
         .len_delimited_head(HEADER_FIELD, len)
         .uint64(1, id);
-    if who.user.len() > LONGEST_SHORT_NAME {
-        fields.len_delimited_head(2, who.user.len()).put(out);
-        out.extend_from_slice(&who.user);
+    if user.len() > LONGEST_SHORT_NAME {
+        fields.len_delimited_head(2, user.len()).put(out);
+        out.extend_from_slice(user);
         fields = wire::Short::new();
-    } else if !who.user.is_empty() {
-        fields = fields.len_delimited(2, &who.user);
+    } else if !user.is_empty() {
+        fields = fields.len_delimited(2, user);
     }
-    fields.uint64(3, who.revision).put(out);
+    fields.uint64(3, revision).put(out);
 }
 
 /// Whether an entry is a put. Members of any kind propose entries whose first field is the request.
@@ -168,9 +204,12 @@ pub(crate) fn is_put(entry: &[u8]) -> bool {
     entry.first() == Some(&PUT)
 }
 
-/// A request that nobody in particular made.
-pub fn encode_request(kind: RequestKind, id: u64, request: &[u8]) -> Bytes {
-    encode_request_of(&Identity::default(), kind, id, request)
+/// Wraps bytes without validating them, as Varve 0.2 did. For tests of the state machine.
+#[cfg(test)]
+pub(crate) fn encode_request(kind: RequestKind, id: u64, request: &[u8]) -> Bytes {
+    envelope(kind, id, (b"", 0), request.len(), |out| {
+        out.extend_from_slice(request)
+    })
 }
 
 #[cfg(test)]

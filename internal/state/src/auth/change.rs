@@ -16,6 +16,7 @@ use varve_proto::rpc::RpcError;
 use super::rules::{Identity, ROOT, Rules};
 use super::simple_token::SimpleTokens;
 use super::{password, records};
+use crate::compat_version::CompatVersion;
 
 type Outcome = Result<AuthOutcome, RpcError>;
 
@@ -42,6 +43,10 @@ pub(super) struct Change<'a, 't> {
     pub(super) bcrypt_cost: u32,
     /// Raft index of the request.
     pub(super) index: u64,
+    /// The release of the cluster version.
+    pub(super) cluster: Option<CompatVersion>,
+    /// Set if the request was rejected, but an old patch release of the cluster's version accepts it.
+    pub(super) is_disputed: bool,
 }
 
 impl Change<'_, '_> {
@@ -184,7 +189,7 @@ impl Change<'_, '_> {
 
     /// etcd before 3.5 logged passwords as they were typed.
     fn stored_password(&self, typed: &str, hashed: &str) -> Result<Bytes, RpcError> {
-        if !typed.is_empty() && hashed.is_empty() {
+        if hashed.is_empty() && (!typed.is_empty() || self.cluster == Some(CompatVersion::V34)) {
             let hash = password::hash(typed, self.bcrypt_cost);
             return Ok(hash.map_err(|_| RpcError::NoPasswordUser)?.into());
         }
@@ -339,6 +344,8 @@ impl Change<'_, '_> {
     fn role_grant_permission(&mut self, grant: &AuthRoleGrantPermissionRequest) -> Outcome {
         let wanted = grant.perm.as_ref().ok_or(RpcError::PermissionNotGiven)?;
         if !is_range(&wanted.key, &wanted.range_end) {
+            self.is_disputed = self.rules.role(&grant.name).is_some()
+                && matches!(self.cluster, Some(CompatVersion::V34 | CompatVersion::V35));
             return Err(RpcError::InvalidAuthMgmt);
         }
         let role = self.rules.role(&grant.name).ok_or(RpcError::RoleNotFound)?;
@@ -396,7 +403,7 @@ fn is_administration(request: &InternalRaftRequest) -> bool {
 
 /// Whether a permission may be granted for this: one key, a range that ends behind its begin, or one
 /// without an end.
-fn is_range(key: &[u8], range_end: &[u8]) -> bool {
+pub(crate) fn is_range(key: &[u8], range_end: &[u8]) -> bool {
     !key.is_empty() && (range_end.is_empty() || key < range_end || range_end == [0])
 }
 

@@ -150,7 +150,7 @@ impl Rules {
             let permissions = roles.flat_map(|role| &role.key_permission);
             KeySet::new(
                 permissions
-                    .filter(|p| types.contains(&p.perm_type()))
+                    .filter(|p| types.map(i32::from).contains(&p.perm_type))
                     .map(|p| (&p.key, &p.range_end)),
             )
         };

@@ -15,6 +15,7 @@ use super::change::{AuthOutcome, Change};
 use super::records;
 use super::rules::{Access, Identity, ROOT, Rules};
 use super::simple_token::SimpleTokens;
+use crate::compat_version::CompatVersion;
 use crate::error::StartError;
 
 /// The rules as of the last applied entry, and the tokens this member remembers.
@@ -29,6 +30,8 @@ struct Shared {
     enabled: AtomicBool,
     /// That of `rules`, which every request with a token asks for, twice.
     revision: AtomicU64,
+    /// Rejected changes since the start that an old etcd member may have accepted.
+    disputed: AtomicU64,
     rules: RwLock<Arc<Rules>>,
     tokens: SimpleTokens,
     /// For passwords that an etcd before 3.5 left in the log as they were typed.
@@ -43,6 +46,7 @@ impl AuthStore {
             shared: Arc::new(Shared {
                 enabled: AtomicBool::new(rules.is_enabled()),
                 revision: AtomicU64::new(rules.revision()),
+                disputed: AtomicU64::new(0),
                 rules: RwLock::new(Arc::new(rules)),
                 tokens: SimpleTokens::new(token_ttl),
                 bcrypt_cost,
@@ -84,6 +88,18 @@ impl AuthStore {
         self.shared.revision.load(Ordering::Acquire)
     }
 
+    /// The auth revision for the header of a proposal by `who`.
+    ///
+    /// A member that accepted a disputed change has a higher revision, and would drop this member's acknowledged writes
+    /// as outdated. A current identity is therefore logged with the highest revision that any member may have.
+    pub(crate) fn revision_to_log(&self, who: &Identity) -> u64 {
+        if who.revision != 0 && who.revision == self.revision() {
+            who.revision + self.shared.disputed.load(Ordering::Relaxed)
+        } else {
+            who.revision
+        }
+    }
+
     /// The user whom a connection's certificate names, as of now. Nobody, while authentication is off.
     pub fn certified(&self, user: &str) -> Identity {
         if !self.is_enabled() {
@@ -113,6 +129,7 @@ impl AuthStore {
         who: &Identity,
         request: &InternalRaftRequest,
         index: u64,
+        cluster: Option<CompatVersion>,
     ) -> Option<Result<AuthOutcome, RpcError>> {
         let rules = self.rules();
         let mut change = Change {
@@ -121,8 +138,18 @@ impl AuthStore {
             tokens: &self.shared.tokens,
             bcrypt_cost: self.shared.bcrypt_cost,
             index,
+            cluster,
+            is_disputed: false,
         };
         let outcome = change.carry_out(who, request)?;
+        if change.is_disputed {
+            self.shared.disputed.fetch_add(1, Ordering::Relaxed);
+            tracing::warn!(
+                index,
+                "rejected a permission with an invalid range; members that run etcd before 3.4.25 or 3.5.8 have \
+                 accepted it and diverged, so replace them before restarting this member"
+            );
+        }
         let changed = change.rules;
         if outcome.is_ok()
             && (changed.revision() != rules.revision()

@@ -4,16 +4,14 @@ use bytes::Bytes;
 use varve_proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
 use varve_proto::etcdserverpb::request_op::Request;
 use varve_proto::etcdserverpb::{Compare, RequestOp, TxnRequest};
-use varve_proto::prost::Message as _;
-use varve_rpc::{Status, undecodable};
+use varve_rpc::Status;
 use varve_state::apply::quota;
-use varve_state::apply::request::RequestKind;
 use varve_state::apply::{Applied, FlatTxn, TxnApplied};
 use varve_state::auth::Identity;
+use varve_state::propose::ValidTxn;
 
 use crate::admission::prefix_quota;
 use crate::api::kv::unexpected;
-use crate::api::validate;
 use crate::member::core::Core;
 
 /// A key, and the revision that created it; 0 for a key that does not exist. Ordered by age.
@@ -48,10 +46,9 @@ pub(super) async fn if_unchanged(
         success: vec![op(then)],
         failure: otherwise.into_iter().map(op).collect(),
     };
-    let message = Bytes::from(request.encode_to_vec());
-    let request = FlatTxn::decode(&message).map_err(|error| undecodable(&error))?;
+    let request = FlatTxn::from(&request);
     core.check_quota(quota::txn_cost(&request)).await?;
-    validate::txn(&request, core.config().max_txn_ops)?;
+    let request = ValidTxn::new(request, core.config().max_txn_ops)?;
     let reserved = core
         .admission()
         .prefixes
@@ -61,7 +58,7 @@ pub(super) async fn if_unchanged(
         core.access(who).txn(&request)?;
     }
     let _reserved = reserved?;
-    match core.process_for(who, RequestKind::Txn, message).await? {
+    match core.process_for(who, &request).await? {
         Applied::Txn(applied) => Ok(applied),
         other => Err(unexpected(&other)),
     }

@@ -4,17 +4,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use varve_proto::etcdserverpb::DeleteRangeRequest;
-use varve_proto::prost::Message as _;
 use varve_proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 use varve_rpc::{EncodedMessage, RequestCtx, Status};
 use varve_state::apply::Applied;
-use varve_state::apply::request::RequestKind;
+use varve_state::propose::validate;
 
 use super::contender::{Contender, session};
 use super::queue::Queues;
 use crate::admission::gate::Permit;
+use crate::api::header;
 use crate::api::kv::unexpected;
-use crate::api::{header, validate};
 use crate::member::core::Core;
 use crate::member::work::Work;
 
@@ -52,8 +51,7 @@ pub(super) async fn unlock(
     };
     validate::delete_range(&delete)?;
     let who = core.identify(ctx).await?;
-    let message = delete.encode_to_vec().into();
-    let applied = work.apply(core.propose_for(&who, RequestKind::DeleteRange, &message)?);
+    let applied = work.apply(core.propose_for(&who, &delete).await?);
     match applied.await? {
         Applied::DeleteRange { revision, .. } => Ok(EncodedMessage::encode(&UnlockResponse {
             header: Some(header::message(&core.header(), revision)),

@@ -5,10 +5,9 @@
 use varve_proto::etcdserverpb::downgrade_request::DowngradeAction;
 use varve_proto::etcdserverpb::{DowngradeRequest, DowngradeResponse};
 use varve_proto::membershippb::DowngradeInfoSetRequest;
-use varve_proto::prost::Message as _;
 use varve_rpc::{EncodedMessage, RpcError, Status};
 use varve_state::apply::compat::{Minor, minor, one_below};
-use varve_state::apply::request::RequestKind;
+use varve_state::auth::Identity;
 
 use crate::api::header;
 use crate::member::core::Core;
@@ -75,8 +74,9 @@ async fn cancel(core: &Core) -> Result<(), Status> {
 }
 
 async fn set(core: &Core, enabled: bool, ver: String) -> Result<(), Status> {
-    let request = DowngradeInfoSetRequest { enabled, ver }.encode_to_vec();
-    core.process(RequestKind::DowngradeInfoSet, request.into())
+    let oldest = core.oldest_release_for_downgrade().await?;
+    let request = DowngradeInfoSetRequest { enabled, ver };
+    core.process_at(oldest, &Identity::default(), &request)
         .await
         .map(drop)
 }

@@ -4,10 +4,8 @@ use std::path::Path;
 use std::sync::mpsc;
 
 use varve_proto::etcdserverpb::{CompactionRequest, PutRequest};
-use varve_proto::prost::Message as _;
 use varve_proto::raftpb::Snapshot;
 use varve_snap::Snapshotter;
-use varve_state::apply::request::{RequestKind, encode_request};
 use varve_vfs::{CrashRule, Fault, SimFs};
 
 use super::{look, open, settle};
@@ -94,23 +92,20 @@ impl Stopped {
 /// Proposes puts, and a compaction for every tenth request ID.
 fn write(member: &mut Member, ids: std::ops::Range<u64>) {
     for id in ids {
-        let (kind, message) = if id % 10 == 0 {
+        if id % 10 == 0 {
             let request = CompactionRequest {
                 revision: member.store().revision() - 1,
                 physical: false,
             };
-            (RequestKind::Compaction, request.encode_to_vec())
+            super::propose(member, &request);
         } else {
             let request = PutRequest {
                 key: format!("k{}", id % 3).into(),
                 value: id.to_string().into(),
                 ..PutRequest::default()
             };
-            (RequestKind::Put, request.encode_to_vec())
-        };
-        let entry = encode_request(kind, id, &message);
-        member.node().propose(id, entry).unwrap();
-        settle(member);
+            super::propose(member, &request);
+        }
         while member.store().step_compaction().unwrap() {}
     }
 }

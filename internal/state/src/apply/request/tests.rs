@@ -2,6 +2,7 @@ use varve_proto::etcdserverpb::{InternalRaftRequest, PutRequest};
 use varve_proto::prost::Message as _;
 
 use super::*;
+use crate::auth::Identity;
 
 #[test]
 fn a_wrapped_request_decodes_with_its_header() {
@@ -25,7 +26,13 @@ fn a_name_of_any_length_stands_in_the_header() {
             user: vec![b'n'; len].into(),
             revision: u64::MAX,
         };
-        let data = encode_request_of(&who, RequestKind::Put, u64::MAX, b"");
+        let data = envelope(
+            RequestKind::Put,
+            u64::MAX,
+            (&who.user, who.revision),
+            0,
+            |_| (),
+        );
         let request = InternalRaftRequest::decode(data.clone()).unwrap();
         let header = request.header.as_ref().unwrap();
         assert_eq!(

@@ -7,12 +7,16 @@
 //! # Invariants
 //!
 //! 1. A transaction stands before those nested in it.
+//! 2. Every comparison has a known result and target.
 use bytes::Bytes;
+use varve_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use varve_proto::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest,
 };
 use varve_proto::prost::{self, Message};
-use varve_proto::wire::{self, Fields, Shape};
+use varve_proto::wire::{self, Shape};
+
+use crate::apply::mistyped::Mistyped;
 
 /// The whole of a `TxnRequest`.
 #[derive(Clone, Debug, PartialEq)]
@@ -52,11 +56,18 @@ pub enum Unreadable {
 impl FlatTxn {
     /// Reads an encoded `TxnRequest`; keys and values share its buffer.
     pub fn decode(message: &Bytes) -> Result<Self, Unreadable> {
+        Self::decode_with(message, Mistyped::Reject)
+    }
+
+    pub(in crate::apply) fn decode_with(
+        message: &Bytes,
+        mistyped: Mistyped,
+    ) -> Result<Self, Unreadable> {
         let mut nested = Vec::new();
-        let mut levels = vec![Level::decode(message, message, &mut nested)?];
+        let mut levels = vec![Level::decode(message, message, &mut nested, mistyped)?];
         // The outermost transaction is not in the list, so that most requests need none.
         while let Some(inner) = nested.get(levels.len() - 1).copied() {
-            levels.push(Level::decode(message, inner, &mut nested)?);
+            levels.push(Level::decode(message, inner, &mut nested, mistyped)?);
         }
         Ok(Self { levels })
     }
@@ -102,20 +113,23 @@ impl Level {
         whole: &Bytes,
         message: &'a [u8],
         nested: &mut Vec<&'a [u8]>,
+        mistyped: Mistyped,
     ) -> Result<Self, Unreadable> {
         let mut level = Self::default();
-        for field in Fields::tolerant(message) {
+        for field in mistyped.message_fields(message) {
             let field = field?;
             let branch = match field.number {
                 1 => {
-                    level.compare.push(leaf(whole, field.bytes()?)?);
+                    level
+                        .compare
+                        .push(with_known_enums(leaf(whole, field.bytes()?, mistyped)?));
                     continue;
                 }
                 2 => &mut level.success,
                 3 => &mut level.failure,
                 _ => continue,
             };
-            branch.push(Op::decode(whole, field.bytes()?, nested)?);
+            branch.push(Op::decode(whole, field.bytes()?, nested, mistyped)?);
         }
         Ok(level)
     }
@@ -126,18 +140,21 @@ impl Op {
         whole: &Bytes,
         message: &'a [u8],
         nested: &mut Vec<&'a [u8]>,
+        mistyped: Mistyped,
     ) -> Result<Self, Unreadable> {
         let mut op = Self::Nothing;
         // Of several requests in one operation the last counts.
-        for field in Fields::tolerant(message) {
+        for field in mistyped.message_fields(message) {
             let field = field?;
             op = match field.number {
-                1 => Self::Range(leaf(whole, field.bytes()?)?),
+                1 => Self::Range(leaf(whole, field.bytes()?, mistyped)?),
                 2 => {
                     let put = whole.slice_ref(field.bytes()?);
-                    Self::Put(wire::put_request(&put).map_or_else(|| leaf(&put, &put), Ok)?)
+                    Self::Put(
+                        wire::put_request(&put).map_or_else(|| leaf(&put, &put, mistyped), Ok)?,
+                    )
                 }
-                3 => Self::DeleteRange(leaf(whole, field.bytes()?)?),
+                3 => Self::DeleteRange(leaf(whole, field.bytes()?, mistyped)?),
                 4 => {
                     nested.push(field.bytes()?);
                     Self::Txn(nested.len())
@@ -150,8 +167,33 @@ impl Op {
 }
 
 /// A message that holds no others.
-fn leaf<M: Message + Default>(whole: &Bytes, message: &[u8]) -> Result<M, Unreadable> {
-    Ok(wire::decode(whole.slice_ref(message), &Shape::PLAIN)?)
+fn leaf<M: Message + Default>(
+    whole: &Bytes,
+    message: &[u8],
+    mistyped: Mistyped,
+) -> Result<M, Unreadable> {
+    Ok(mistyped.decode(&whole.slice_ref(message), &Shape::PLAIN)?)
+}
+
+/// Replaces a comparison that has an unknown result or target with an equivalent one on the key's version.
+///
+/// In etcd, an unknown target compares as equal. An unknown result holds, except for the value of a missing key.
+fn with_known_enums(compare: Compare) -> Compare {
+    let (result, version) = match (
+        CompareResult::try_from(compare.result),
+        CompareTarget::try_from(compare.target),
+    ) {
+        (Ok(_), Ok(_)) => return compare,
+        (Err(_), Ok(CompareTarget::Value)) => (CompareResult::Greater, 0),
+        (Err(_) | Ok(CompareResult::Equal), _) => (CompareResult::Greater, -1),
+        (Ok(_), Err(_)) => (CompareResult::Less, 0),
+    };
+    Compare {
+        result: result.into(),
+        target: CompareTarget::Version.into(),
+        target_union: Some(TargetUnion::Version(version)),
+        ..compare
+    }
 }
 
 #[cfg(test)]

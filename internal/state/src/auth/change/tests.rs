@@ -41,7 +41,7 @@ impl World {
         };
         self.index += 1;
         let mut txn = self.store.write();
-        let outcome = self.auth.apply(&mut txn, &who, &request, self.index);
+        let outcome = self.auth.apply(&mut txn, &who, &request, self.index, None);
         txn.end();
         outcome.expect("an auth request")
     }

@@ -17,11 +17,12 @@ mod overlap;
 
 use varve_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use varve_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
-use varve_rpc::{Code, RpcError, Status};
-use varve_state::apply::{FlatTxn, Level, Op};
+use varve_proto::rpc::{Code, RpcError, Status};
+
+use crate::apply::{FlatTxn, Level, Op};
 
 /// A Range needs a key and an order that exists.
-pub(crate) fn range(request: &RangeRequest) -> Result<(), RpcError> {
+pub fn range(request: &RangeRequest) -> Result<(), RpcError> {
     if request.key.is_empty() {
         return Err(RpcError::EmptyKey);
     }
@@ -35,7 +36,7 @@ pub(crate) fn range(request: &RangeRequest) -> Result<(), RpcError> {
 }
 
 /// A `RangeStream` can neither sort nor filter.
-pub(crate) fn range_stream(request: &RangeRequest) -> Result<(), Status> {
+pub fn range_stream(request: &RangeRequest) -> Result<(), Status> {
     range(request)?;
     let unsupported = |text: &'static str| Err(Status::new(Code::Unimplemented, text));
     if !is_natural_order(request) {
@@ -50,14 +51,14 @@ pub(crate) fn range_stream(request: &RangeRequest) -> Result<(), Status> {
 /// Whether the keys' own order is the one asked for.
 ///
 /// A target other than the key without an order counts as natural here, though it sorts the answer.
-pub(crate) fn is_natural_order(request: &RangeRequest) -> bool {
+fn is_natural_order(request: &RangeRequest) -> bool {
     let (order, target) = (request.sort_order, request.sort_target);
     order == SortOrder::None as i32
         || (target == SortTarget::Key as i32 && order == SortOrder::Ascend as i32)
 }
 
 /// Whether any of the four filters is set.
-pub(crate) const fn has_revision_bounds(request: &RangeRequest) -> bool {
+const fn has_revision_bounds(request: &RangeRequest) -> bool {
     request.min_mod_revision != 0
         || request.max_mod_revision != 0
         || request.min_create_revision != 0
@@ -65,7 +66,7 @@ pub(crate) const fn has_revision_bounds(request: &RangeRequest) -> bool {
 }
 
 /// A Put needs a key, and may not give what it wants kept.
-pub(crate) const fn put(request: &PutRequest) -> Result<(), RpcError> {
+pub const fn put(request: &PutRequest) -> Result<(), RpcError> {
     if request.key.is_empty() {
         return Err(RpcError::EmptyKey);
     }
@@ -79,7 +80,7 @@ pub(crate) const fn put(request: &PutRequest) -> Result<(), RpcError> {
 }
 
 /// A `DeleteRange` needs a key.
-pub(crate) const fn delete_range(request: &DeleteRangeRequest) -> Result<(), RpcError> {
+pub const fn delete_range(request: &DeleteRangeRequest) -> Result<(), RpcError> {
     if request.key.is_empty() {
         Err(RpcError::EmptyKey)
     } else {
@@ -89,7 +90,7 @@ pub(crate) const fn delete_range(request: &DeleteRangeRequest) -> Result<(), Rpc
 
 /// A transaction stays within `max_ops`, its operations pass their own checks, and no branch writes
 /// a key twice.
-pub(crate) fn txn(request: &FlatTxn, max_ops: usize) -> Result<(), RpcError> {
+pub(super) fn txn(request: &FlatTxn, max_ops: usize) -> Result<(), RpcError> {
     // The limit first: it bounds the work of the second check.
     txn_ops(request, max_ops)?;
     overlap::check(request)

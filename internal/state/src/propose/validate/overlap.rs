@@ -12,8 +12,9 @@ use std::collections::{BTreeMap, HashSet};
 use std::ops::Bound;
 
 use bytes::Bytes;
-use varve_rpc::RpcError;
-use varve_state::apply::{FlatTxn, Op};
+use varve_proto::rpc::RpcError;
+
+use crate::apply::{FlatTxn, Op};
 
 /// What a list of operations writes.
 #[derive(Default)]
