@@ -18,6 +18,7 @@ mod data;
 mod joining;
 mod peers;
 mod permissions;
+mod releases;
 mod report;
 mod settings;
 

@@ -10,6 +10,7 @@ use varve_state::StartError;
 use varve_state::data_dir::DataDir;
 use varve_vfs::RealFs;
 
+use super::releases;
 use super::report::Report;
 use crate::config::Config;
 use crate::start::dry_run::{self, DryRun};
@@ -63,6 +64,9 @@ fn inspect(config: &mut Config, report: &mut Report) -> Result<DryRun, StartErro
         found.applied_index,
         found.last_index
     ));
+    if let Some(version) = found.cluster.version() {
+        releases::check_directory(version, report);
+    }
     // Only a warning, because etcd lets a member restart under a new name.
     if let Some(stored) = found.cluster.member(found.cluster.local_id)
         && !stored.name.is_empty()

@@ -200,6 +200,7 @@ async fn check_version(
     others: &[Member],
     report: &mut Report,
 ) {
+    super::releases::check_members(client, others, report).await;
     let versions = join_all(
         others
             .iter()

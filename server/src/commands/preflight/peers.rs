@@ -7,7 +7,7 @@ use varve_state::apply::compat::minor;
 
 use super::connect::{self, TIMEOUT};
 use super::report::Report;
-use super::settings;
+use super::{releases, settings};
 use crate::config::{Config, EngineKind};
 use crate::member::remote::{fetch_versions, parse_cluster};
 use crate::peers::client::PeerClient;
@@ -97,6 +97,7 @@ pub(super) async fn check(
             Err(cause) => report.error(format!("member {:?} {cause}", member.name)),
         }
     }
+    releases::check_members(&client, &others, report).await;
     let is_learner = local
         .member(local.local_id)
         .is_some_and(|own| own.is_learner);
