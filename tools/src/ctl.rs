@@ -17,6 +17,7 @@ mod failure;
 mod http;
 mod keys;
 mod line;
+mod login;
 mod output;
 mod password;
 mod turns;

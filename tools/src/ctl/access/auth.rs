@@ -12,12 +12,12 @@ use varve_client::{Client, Error};
 use crate::ctl::context::{Context, checked};
 use crate::ctl::failure::{Exit, Failure};
 use crate::ctl::line::global::connect;
+use crate::ctl::login::{Login, try_login};
 use crate::ctl::output::{Answer, say};
 
 /// User and role of whoever may do everything.
 const ROOT: &str = "root";
 const NO_ROOT_ROLE: &str = "etcdserver: root user does not have root role";
-const AUTH_FAILED: &str = "etcdserver: authentication failed";
 const USER_NOT_FOUND: &str = "etcdserver: user name not found";
 const ROLE_EXISTS: &str = "etcdserver: role name already exists";
 
@@ -115,18 +115,18 @@ async fn enable_with_password(context: &Context, path: &Path) -> Result<(), Fail
     let mut config = context.global.config()?;
     config.user = Some((ROOT.to_owned(), password.to_owned()));
     let client = &connect(&config)?.with_timeout(context.global.command_timeout);
-    match client.auth_status(AuthStatusRequest {}).await {
-        Ok(status) if !status.enabled => {
+    match checked(client, try_login(client, ROOT, password).await)? {
+        Login::AuthDisabled => {
             checked(client, replace_root(client, password).await)?;
             checked(client, enable(client).await)
         }
-        Err(Error::Status(status)) if status.message.starts_with(AUTH_FAILED) => Err(Failure::new(
+        Login::Rejected => Err(Failure::new(
             Exit::Error,
             format_args!(
                 "authentication is already enabled with another root password; update {file} or run `user passwd root`"
             ),
         )),
-        other => checked(client, other).map(drop),
+        Login::Accepted => Ok(()),
     }
 }
 

@@ -3,6 +3,7 @@ mod certificates;
 mod clocks;
 mod integrity;
 mod membership;
+mod passwords;
 mod report;
 mod space;
 
@@ -27,6 +28,10 @@ pub(crate) struct Doctor {
     /// keys. 0 skips the check.
     #[arg(long, default_value_t = 1_000_000)]
     keys: usize,
+    /// Maximum number of users to check for an empty password, with a login attempt on each
+    /// member. 0 skips the check.
+    #[arg(long, default_value_t = 20)]
+    users: usize,
 }
 
 impl Doctor {
@@ -71,6 +76,11 @@ impl Doctor {
             .findings
             .extend(membership::check(&client, &seen).await);
         integrity::judge(&client, &seen, has_quorum, &mut report).await;
+        if has_quorum {
+            report
+                .findings
+                .extend(passwords::check(&client, &seen, self.users).await);
+        }
         report.findings.extend(space_findings);
         report.print(context.form.format)
     }

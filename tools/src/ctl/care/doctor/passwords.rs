@@ -1,0 +1,71 @@
+//! Whether a member accepts an empty password. Each member is checked, because their auth stores can differ.
+use futures_util::future::join_all;
+use varve_client::Client;
+use varve_client::proto::etcdserverpb::AuthUserListRequest;
+use varve_diagnosis::Finding;
+
+use crate::ctl::care::survey::Seen;
+use crate::ctl::failure::words;
+use crate::ctl::login::{Login, try_login};
+
+const ROOT: &str = "root";
+
+/// Tries to log in as up to `limit` users, starting with root.
+pub(super) async fn check(client: &Client, seen: &[Seen], limit: usize) -> Vec<Finding> {
+    if limit == 0 || matches!(try_login(client, ROOT, "").await, Ok(Login::AuthDisabled)) {
+        return Vec::new();
+    }
+    let (mut users, mut findings) = (vec![ROOT.to_owned()], Vec::new());
+    match client.user_list(AuthUserListRequest {}).await {
+        Ok(list) => users.extend(list.users.into_iter().filter(|user| user != ROOT)),
+        Err(error) => findings.push(
+            incomplete(format!("Failed to list users: {}.", words(&error)))
+                .step("Use --user root."),
+        ),
+    }
+    if users.len() > limit {
+        findings.push(
+            incomplete(format!("The limit is {limit} users."))
+                .step(format!("varvectl doctor --users {}", users.len())),
+        );
+        users.truncate(limit);
+    }
+    let reachable = seen.iter().filter(|member| member.status.is_ok());
+    let checks = join_all(reachable.map(|member| check_member(client, member, &users))).await;
+    findings.extend(checks.into_iter().flatten());
+    findings
+}
+
+async fn check_member(client: &Client, seen: &Seen, users: &[String]) -> Vec<Finding> {
+    let (member, mut findings) = (seen.name(), Vec::new());
+    let url = seen.member.client_urls.first().map_or("", String::as_str);
+    let client = client.at(url);
+    for user in users {
+        let login = match &client {
+            Ok(client) => try_login(client, user, "")
+                .await
+                .map_err(|error| words(&error)),
+            Err(error) => Err(words(error)),
+        };
+        match login {
+            Ok(Login::Accepted) => findings.push(
+                Finding::bad(
+                    format!("Member {member} accepts an empty password for user {user:?}"),
+                    "Anyone can log in as this user. A password that was set through Varve 0.2 or earlier is empty on \
+                     the members that ran etcd 3.4 at the time.",
+                )
+                .step("Upgrade every Varve member, then set the password again with `varvectl user passwd`."),
+            ),
+            Ok(Login::Rejected | Login::AuthDisabled) => {}
+            Err(why) => {
+                findings.push(incomplete(format!("Member {member}: {why}.")));
+                break;
+            }
+        }
+    }
+    findings
+}
+
+fn incomplete(why: String) -> Finding {
+    Finding::note("The check for empty passwords is incomplete", why)
+}
