@@ -4,6 +4,8 @@
 //! member has a supervisor thread that owns its tokio runtimes, so the handles work with or without an async runtime.
 mod bound;
 mod builder;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
 mod server;
 mod settings;
 mod supervisor;

@@ -44,10 +44,11 @@ mod config;
 mod notify;
 pub mod rpc;
 mod seeded;
-/// Entry points for the fuzz targets in `dev/fuzz/`. They parse untrusted input without a running member.
+/// Entry points for the fuzz targets in `dev/fuzz/`.
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing {
     pub use crate::config::fuzzing::{cgroup_limit, config_file, limit_flags};
+    pub use crate::embed::fuzzing::member_requests;
     pub use crate::listen::fuzzing::connection;
     pub use crate::observe::fuzzing::{audit_search, key_text};
     #[cfg(feature = "failpoints")]
