@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use varve_testkit::HttpRequest;
 
+use crate::grpc;
 use crate::model::KeyValue;
 use crate::record::{self, Write};
 
@@ -48,6 +49,17 @@ impl Api {
             }
             result => result,
         }
+    }
+
+    /// Sends a protobuf message over gRPC with the current token, and discards the response.
+    pub(crate) fn send_encoded(
+        &self,
+        method: &str,
+        message: &[u8],
+        timeout: Duration,
+    ) -> Result<()> {
+        let (path, token) = (format!("/etcdserverpb.{method}"), self.token.lock().clone());
+        grpc::send(self.address, &path, token.as_deref(), message, timeout)
     }
 
     fn call_once(&self, method: &str, request: &Value, timeout: Duration) -> Result<Value> {

@@ -1,6 +1,7 @@
 //! Runs one plan against real processes, and checks the servers after every step.
 
 mod damage;
+mod malformed;
 mod membership;
 mod observe;
 mod operator;
@@ -256,6 +257,7 @@ impl World {
             } => self.add_new(member, via, learner, reuse_address),
             Step::Promote { member } => self.promote(member),
             Step::LoseResponses { member } => self.lose_responses(member),
+            Step::SendMalformed { member } => self.send_malformed(member),
             Step::CutOff { member } => self.cut_off(member),
             Step::PromoteStandby { member, how } => self.promote_standby(member, how),
             Step::Remove { member } => self.remove(member),

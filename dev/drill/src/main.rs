@@ -14,6 +14,7 @@ mod disk;
 mod exec;
 mod files;
 mod finding;
+mod grpc;
 mod judge;
 mod loss;
 mod member;

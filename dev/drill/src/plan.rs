@@ -109,6 +109,8 @@ pub(crate) enum Bug {
     EndlessTransfers,
     /// Posted Raft messages arrive twice during `LoseResponses`.
     RepeatedPosts,
+    /// The valid start of each message takes effect during `SendMalformed`.
+    IgnoresMalformedEnding,
 }
 
 impl Settings {
@@ -196,6 +198,10 @@ pub(crate) enum Step {
     },
     /// Writes to the member's cluster while its Raft messages are posted, and some responses to them are lost.
     LoseResponses {
+        member: Name,
+    },
+    /// Sends gRPC messages that cannot be decoded.
+    SendMalformed {
         member: Name,
     },
     /// Partitions a serving learner from its peers until it has noticed.
@@ -391,6 +397,7 @@ impl Step {
             Self::Twin { of, members } => return (vec![*of], members.clone()),
             Self::Promote { member }
             | Self::LoseResponses { member }
+            | Self::SendMalformed { member }
             | Self::CutOff { member }
             | Self::PromoteStandby { member, .. }
             | Self::Remove { member }

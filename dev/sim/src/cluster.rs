@@ -16,6 +16,7 @@ pub(crate) mod carry;
 mod clients;
 mod fault_bugs;
 mod ledger;
+mod malformed;
 mod permissions;
 mod plan;
 mod report;

@@ -115,6 +115,7 @@ impl Display for Step {
             Self::LoseResponses { member } => format!(
                 "Break all peer streams and lose some responses, while writing to the cluster of {member}"
             ),
+            Self::SendMalformed { member } => format!("Send malformed requests to {member}"),
             Self::CutOff { member } => {
                 format!("Cut {member} off from its peers, then reconnect it")
             }

@@ -59,6 +59,10 @@ pub(crate) fn generate(seed: u64) -> Plan {
         let member = generator.pick(&settings.members());
         generator.steps.push(Step::LoseResponses { member });
     }
+    if seed.is_multiple_of(3) {
+        let member = generator.pick(&settings.members());
+        generator.steps.push(Step::SendMalformed { member });
+    }
     Plan {
         settings,
         steps: generator.steps,

@@ -19,6 +19,8 @@ pub enum FaultBug {
     WatchOutlivesPartition,
     /// Each leader ranks its followers above itself.
     EndlessTransfers,
+    /// A member logs a client's bytes without decoding them.
+    UnvalidatedProposal,
 }
 
 impl FaultBug {

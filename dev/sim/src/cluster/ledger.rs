@@ -11,6 +11,7 @@ use varve_proto::mvccpb::KeyValue;
 use varve_proto::prost::Message as _;
 use varve_proto::raftpb::{Entry, EntryType};
 
+use super::malformed::check_canonical;
 use super::permissions::Permissions;
 use super::v2::Trees;
 use super::versions::Versions;
@@ -132,6 +133,7 @@ impl Ledger {
             let what = format!("the request at index {first} was applied again at index {index}");
             return Err(Violation::new(Property::Atomicity, what));
         }
+        check_canonical(entry)?;
         self.versions.applied(entry)?;
         let revision = store.revision();
         let content = content(store)?;

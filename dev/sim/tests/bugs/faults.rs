@@ -86,3 +86,13 @@ fn endless_transfers_are_found() {
         "does not settle",
     );
 }
+
+#[test]
+fn an_unvalidated_proposal_is_found() {
+    check(
+        FaultBug::UnvalidatedProposal,
+        0..100,
+        Property::StateMachineSafety,
+        "not canonical",
+    );
+}

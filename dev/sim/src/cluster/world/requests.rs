@@ -10,7 +10,7 @@ use crate::check::{Checked, Property, Violation};
 use crate::cluster::clients::{Asked, Pending, pairs};
 use crate::cluster::plan::V2Write;
 use crate::cluster::slot::Standing;
-use crate::cluster::{SLOTS, TICK};
+use crate::cluster::{SLOTS, TICK, malformed};
 use crate::history::{Answer, Call, Outcome, Seen};
 
 impl World<'_> {
@@ -23,6 +23,9 @@ impl World<'_> {
         let awake = self.slots[at(id)].paused_until <= now && self.wake(id, start);
         if !awake {
             return self.outcome(asked, now, Err(RpcError::NoLeader.into()), id);
+        }
+        if let Some(running) = &self.slots[at(id)].running {
+            malformed::send(&running.member, self.stats.requests, self.plan.bug)?;
         }
         self.ask(id, asked, request);
         self.settle(id)
