@@ -23,7 +23,7 @@ mod in_turn;
 mod load;
 mod lost_entries;
 mod mixed;
-mod operator;
+pub(crate) mod operator;
 mod processes;
 mod promotion_auth;
 #[path = "../../../raftnode/tests/it/peer/proxy.rs"]

@@ -301,3 +301,20 @@ fn certificates_and_peers_are_checked_against_the_live_cluster() {
     expect(&mut preflight(&group, 0), 1, "member \"m2\" is down");
     expect(preflight(&group, 0).arg("--offline"), 0, "not checked");
 }
+
+#[test]
+fn a_3_3_directory_is_rejected() {
+    let mut group = Group::new(vec![varve("3.4")]).unwrap();
+    group.seats[0].flags.push("--backend=btree".into());
+    group.start_all();
+    group.wait_version("3.4");
+    group.seats[0].stop();
+    let snap = group.seats[0].data_dir.join("member/snap");
+    crate::cluster::operator::alter(
+        &snap.join("db"),
+        "clusterVersion3.4.0",
+        "clusterVersion3.3.0",
+    );
+    fs::remove_file(snap.join("db.sums")).unwrap();
+    expect(&mut preflight(&group, 0), 1, "etcd 3.3 no longer starts");
+}

@@ -343,6 +343,29 @@ impl Group {
         process.wait_until(TIMEOUT, serves).unwrap();
     }
 
+    /// Waits until every running member reports this cluster version.
+    pub(crate) fn wait_version(&self, version: &str) {
+        let expected = format!("\"etcdcluster\":\"{version}");
+        for seat in self.running() {
+            wait_for("the cluster version", || {
+                crate::harness::get(self.seats[seat].address, "/version")
+                    .filter(|body| body.contains(&expected))
+            });
+        }
+    }
+
+    /// Changes a user's password through one member.
+    pub(crate) fn set_password(&self, seat: usize, user: &str, password: &str) {
+        let input = self.dir.path().join("password");
+        std::fs::write(&input, format!("{password}\n")).unwrap();
+        let mut command = self.command(&[seat], &["user", "passwd", user, "--interactive=false"]);
+        let output = command
+            .stdin(std::fs::File::open(input).unwrap())
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{output:?}");
+    }
+
     /// Id (hexadecimal) of a member by the list that `of` shows.
     #[track_caller]
     pub(crate) fn id(&self, of: usize, seat: usize) -> String {

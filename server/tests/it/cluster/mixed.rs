@@ -1,5 +1,6 @@
 //! Members of this server and real etcds in one cluster.
 
+mod requests;
 mod trial;
 
 use super::changes::add;

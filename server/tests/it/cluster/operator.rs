@@ -55,7 +55,7 @@ pub(super) fn wait_logged(group: &Group, seat: usize, text: &str) {
 }
 
 /// Overwrites each occurrence of `old` in place.
-pub(super) fn alter(path: &Path, old: &str, new: &str) {
+pub(crate) fn alter(path: &Path, old: &str, new: &str) {
     let (bytes, file) = (
         std::fs::read(path).unwrap(),
         std::fs::File::options().write(true).open(path).unwrap(),

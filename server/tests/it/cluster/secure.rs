@@ -11,13 +11,11 @@ use tonic::codegen::http::Uri;
 use tonic::codegen::{Context, Pin, Poll, Service};
 use varve_tls::{ClientTls, TlsFiles};
 
-use super::group::{Group, etcd, etcd_36, varve};
-use super::long;
-use super::traffic::{Plan, Traffic};
+use super::group::Group;
 use crate::certificates::{Authority, Issued};
-use crate::harness::Program;
 
 mod migration;
+mod releases;
 
 /// Makes the connections of a client that has a certificate.
 #[derive(Clone)]
@@ -121,53 +119,5 @@ fn equal_users(group: &Group) {
     assert!(first[0].contains("traffic\n") && first[1].contains("keys\n"));
     for seat in 1..group.seats.len() {
         assert_eq!(told(seat), first);
-    }
-}
-
-/// Exchanges the servers of members one by one for ours on the same directories, and back, under load and
-/// while users come.
-fn exchange_and_back(etcd: Program, compat: &str) -> Result<(), String> {
-    let mut group = Group::new(vec![etcd.clone(), etcd.clone(), etcd.clone()])?;
-    group.flags.push("--bcrypt-cost=4".to_owned());
-    let client = secure(&mut group);
-    group.start_all();
-    found_users(&group);
-    let plan = Plan {
-        progress: false,
-        ..Plan::default()
-    };
-    let traffic = Traffic::start_secure(group.urls(), plan, client);
-    // The short form exchanges one of the three.
-    let count = if long() { group.seats.len() } else { 1 };
-    for (round, program) in [varve(compat), etcd].into_iter().enumerate() {
-        for seat in 0..count {
-            traffic.wait_progress(&group.urls());
-            // As an operator does it: in order.
-            group.seats[seat].stop();
-            group.seats[seat].program = program.clone();
-            group.restart(seat);
-            traffic.wait_progress(&group.urls());
-            let user = format!("user{round}{seat}:pw");
-            group.ctl_at_last(&[seat], &["user", "add", &user]);
-        }
-        traffic.pause();
-        group.equal_hashes();
-        equal_users(&group);
-        traffic.go_on();
-    }
-    traffic.finish();
-    group.equal_hashes();
-    group.assert_no_damage();
-    Ok(())
-}
-
-#[test]
-#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR), etcd 3.6 (VARVE_ETCD36)"]
-fn a_rolling_exchange_with_certificates_and_users_loses_nothing() {
-    etcd()
-        .and_then(|etcd| exchange_and_back(etcd, "3.5"))
-        .unwrap();
-    if long() {
-        exchange_and_back(etcd_36().unwrap(), "3.6").unwrap();
     }
 }
