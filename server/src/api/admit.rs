@@ -21,7 +21,7 @@ const FEW_WATCHERS: u64 = 4;
 const WATCHER_SAMPLING: u32 = 64;
 
 /// A call that is exempt from admission is small. A larger one has been padded, and waits like a write.
-const MAX_EXEMPT_BYTES: usize = 4096;
+pub(super) const MAX_EXEMPT_BYTES: usize = 4096;
 
 /// Whether a read is the health check of `etcdctl endpoint health` or of Kubernetes.
 ///

@@ -81,6 +81,9 @@ pub(super) async fn revoke(
     request: LeaseRevokeRequest,
 ) -> Result<EncodedMessage, Status> {
     let who = admit::exempt(work, ctx).await?;
+    if work.request_bytes > admit::MAX_EXEMPT_BYTES {
+        work.admit_write(Demand::write(work.request_bytes)).await?;
+    }
     match work.apply(core.propose_for(&who, &request).await?).await? {
         Applied::LeaseRevoke { revision } => Ok(EncodedMessage::encode(&LeaseRevokeResponse {
             header: Some(header::message(&core.header(), revision)),
