@@ -237,7 +237,8 @@ fn a_downgrade_to_3_4_ends_when_only_varve_runs() {
     group.start_all();
     group.wait_version("3.5");
     group.ctl(&[0], &["downgrade", "enable", "3.4"]);
-    group.wait_version("3.4");
+    // The second member must have applied the downgrade before it restarts.
+    group.wait_healthy(1);
     for seat in [0, 1] {
         group.seats[seat].stop();
         group.seats[seat].program = varve("3.4");

@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use varve_proto::authpb::permission::Type;
 use varve_proto::etcdserverpb::{
     AuthRoleAddRequest, AuthRoleGetRequest, AuthRoleGrantPermissionRequest, AuthRoleListRequest,
-    AuthRoleRevokePermissionRequest, AuthStatusRequest, AuthUserAddRequest,
-    AuthUserChangePasswordRequest, AuthUserDeleteRequest, AuthUserGetRequest,
-    AuthUserGrantRoleRequest, AuthUserListRequest,
+    AuthRoleRevokePermissionRequest, AuthUserAddRequest, AuthUserChangePasswordRequest,
+    AuthUserDeleteRequest, AuthUserGetRequest, AuthUserGrantRoleRequest, AuthUserListRequest,
 };
 
 use super::users::{log_in, user};
@@ -20,7 +19,6 @@ use crate::harness::{Member, Program, Server, is_varve, scratch};
 /// Everything that the service tells of users and roles.
 #[derive(Debug, PartialEq)]
 struct Accounts {
-    enabled: bool,
     revision: u64,
     /// Users and their roles.
     users: BTreeMap<String, Vec<String>>,
@@ -29,10 +27,13 @@ struct Accounts {
 }
 
 impl Accounts {
-    async fn of(root: &mut Api) -> Self {
+    async fn of(server: &Server, root: &mut Api) -> Self {
         let auth = &mut root.auth;
-        let status = auth.auth_status(AuthStatusRequest {}).await.unwrap();
-        let status = status.into_inner();
+        // A 3.4 cluster has no AuthStatus.
+        let metrics = server.get("/metrics").unwrap();
+        let revision = metrics
+            .lines()
+            .find_map(|line| line.strip_prefix("etcd_debugging_auth_revision "));
         let (mut users, mut roles) = (BTreeMap::new(), BTreeMap::new());
         let names = auth.user_list(AuthUserListRequest {}).await.unwrap();
         for name in names.into_inner().users {
@@ -53,8 +54,7 @@ impl Accounts {
             roles.insert(role, permissions);
         }
         Self {
-            enabled: status.enabled,
-            revision: status.auth_revision,
+            revision: revision.unwrap().parse().unwrap(),
             users,
             roles,
         }
@@ -72,7 +72,6 @@ impl Accounts {
             (name.to_owned(), permissions.collect())
         };
         Self {
-            enabled: true,
             revision: 22,
             users: [
                 user("alice", &["reader"]),
@@ -149,7 +148,7 @@ async fn check_changed(server: &Server) -> Accounts {
     assert!(alice.kv.range(get("fa")).await.is_err());
     assert!(log_in(server, "alice", "alicepw2").await.is_err());
     let mut root = user(server, "root", "rootpw").await;
-    Accounts::of(&mut root).await
+    Accounts::of(server, &mut root).await
 }
 
 /// Opens a golden directory in Varve, changes its users, and has a real etcd open the result.
@@ -166,7 +165,7 @@ fn there_and_back(archive: &str, etcd: Program) -> Result<(), String> {
     let written = block_on(async {
         let mut root = user(&server, "root", "rootpw").await;
         assert_eq!(
-            Accounts::of(&mut root).await,
+            Accounts::of(&server, &mut root).await,
             Accounts::golden(),
             "{archive}"
         );

@@ -79,7 +79,7 @@ fn leaf_op() -> impl Strategy<Value = Option<Request>> {
 
 fn txn(ops: impl Strategy<Value = Option<Request>> + Clone) -> impl Strategy<Value = TxnRequest> {
     let ops = || prop::collection::vec(ops.clone().prop_map(|request| RequestOp { request }), 0..4);
-    let compare = any::<(i32, i64)>().prop_map(|(result, version)| Compare {
+    let compare = (0..4, any::<i64>()).prop_map(|(result, version)| Compare {
         result,
         key: Bytes::from_static(b"c"),
         target_union: Some(TargetUnion::Version(version)),
