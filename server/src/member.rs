@@ -14,6 +14,7 @@ pub(crate) mod identity;
 pub(crate) mod learner;
 mod learner_limit;
 pub(crate) mod lease_ttl;
+mod oldest;
 mod proposal;
 pub(crate) mod quota;
 mod quota_state;

@@ -24,7 +24,7 @@ mod load;
 mod lost_entries;
 mod membership;
 mod mixed;
-mod operator;
+pub(crate) mod operator;
 mod processes;
 mod promotion_auth;
 #[path = "../../../raftnode/tests/it/peer/proxy.rs"]
