@@ -231,6 +231,7 @@ fn check_v2_keys(
     cluster: &Cluster,
 ) -> Result<(), StartError> {
     if config.compat.has_v2_api()
+        || config.skip_v2_check
         || !may_serve_v2(cluster.version())
         || !has_v2_keys_after(v2_store(boot)?, boot)
     {
@@ -238,7 +239,8 @@ fn check_v2_keys(
     }
     Err(StartError::Other(format!(
         "the data directory contains v2 API keys, which etcd {} does not support and this member would lose: \
-         start it with --compat-version 3.5, and add --enable-v2 if you want to delete them",
+         start it with --compat-version 3.5, and add --enable-v2 if you want to delete them. To give them up, \
+         set --v2-deprecation=write-only-skip-check",
         config.compat
     )))
 }

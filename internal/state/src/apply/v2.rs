@@ -1,13 +1,15 @@
 //! Requests of the v2 API in the log: what they do to the store.
 //!
 //! Source: etcd 3.4 `etcdserver/apply_v2.go`.
-use varve_proto::raftpb::Entry;
-use varve_raftnode::Fatal;
+use varve_proto::raftpb::{Entry, EntryType};
 use varve_raftnode::membership::Attributes;
-use varve_v2store::Request;
+use varve_raftnode::{Bootstrapped, Fatal};
+use varve_v2store::{Request, Store, Time};
 
+use super::entry;
 use super::outcome::Applied;
 use super::state::Applier;
+use super::v2_store::has_user_data;
 
 /// What members write for themselves, in the form of a client's request.
 #[derive(Debug, PartialEq, Eq)]
@@ -69,23 +71,26 @@ impl Applier {
 }
 
 /// Whether the snapshot's v2 store has keys once the entries of `log` are applied to it.
-pub fn has_v2_keys_after(mut v2: varve_v2store::Store, log: &varve_raftnode::Bootstrapped) -> bool {
+pub fn has_v2_keys_after(mut v2: Store, log: &Bootstrapped) -> bool {
     let request = |entry: &Entry| {
-        let is_normal = entry.r#type() == varve_proto::raftpb::EntryType::EntryNormal;
+        let is_normal = entry.r#type() == EntryType::EntryNormal;
         let data = entry
             .data
             .as_ref()
             .filter(|data| is_normal && !data.is_empty())?;
-        match super::entry::v3(data) {
-            Ok(_) => None,
-            Err(_) => super::entry::v2(data).ok(),
+        match entry::v3(data).map(|asked| asked.request) {
+            Ok(entry::Request::Other(request)) if request.v2.is_some() => {
+                entry::v2_inside(data).ok()
+            }
+            Err(_) if entry::header(data).is_none() => entry::v2(data).ok(),
+            _ => None,
         }
     };
     let entries = log.entries_where(|entry| request(entry).is_some());
     for request in entries.iter().filter_map(request) {
-        drop(v2.apply(&request, varve_v2store::Time::UNIX_EPOCH));
+        drop(v2.apply(&request, Time::UNIX_EPOCH));
     }
-    super::v2_store::has_user_data(&v2)
+    has_user_data(&v2)
 }
 
 #[cfg(test)]

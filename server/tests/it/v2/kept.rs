@@ -78,6 +78,23 @@ fn an_upgrade_is_judged_after_the_replay() {
     }
 }
 
+#[test]
+fn the_upgrade_check_can_be_skipped() {
+    crate::harness::require_varve();
+    let dir = scratch();
+    let mut member = member(dir.path());
+    let server = member.start();
+    assert_eq!(keys(member.address, "PUT", "/key", "value=1").0, 201);
+    server.stop();
+    member.flags = [
+        "--compat-version=3.6",
+        "--v2-deprecation=write-only-skip-check",
+    ]
+    .map(str::to_owned)
+    .to_vec();
+    member.start().stop();
+}
+
 /// `v2store-3.4.23` has a key of every kind.
 #[test]
 #[ignore = "needs etcd fixtures (VARVE_GOLDEN)"]
