@@ -11,16 +11,13 @@
 
 use bytes::Bytes;
 use parking_lot::MutexGuard;
-use prost::Message;
 use varve_backend::{Bucket, Guard, Run};
-use varve_proto::leasepb;
 
 use crate::compact::compactor::Job;
 use crate::compare::Comparison;
 use crate::core::{Core, Counters, Writer};
 use crate::error::{Error, Result};
 use crate::index::Bounds;
-use crate::lease::Lease;
 use crate::options::Durability;
 use crate::pair::Pair;
 use crate::query::Query;
@@ -28,8 +25,10 @@ use crate::range::{Keys, RangeOptions, RangeResult, prefix_range};
 use crate::record;
 use crate::revision::{Revision, RowKey};
 use crate::rows::{Rows, load};
-use crate::schema::{self, KEY, LEASE};
+use crate::schema::{self, KEY};
 use crate::watch::event::Change;
+
+mod leases;
 
 /// Deleting more keys than this takes long enough to leave readers a picture from before.
 const MANY_KEYS: usize = 64;
@@ -353,82 +352,6 @@ impl<'a> WriteTxn<'a> {
         let stored = record::tombstone(key);
         self.change(RowKey::tombstone(revision), key.clone(), stored);
         Ok(true)
-    }
-
-    /// Grants a lease for `ttl` seconds, or for the store's minimum TTL if that is longer.
-    ///
-    /// # Errors
-    /// [`Error::LeaseExists`], [`Error::LeaseTtlTooLarge`], or [`Error::LeaseNotFound`] if `id` is
-    /// 0.
-    ///
-    /// ```
-    /// # use std::sync::Arc;
-    /// # use varve_backend::MemoryEngine;
-    /// # use varve_mvcc::Store;
-    /// # let store = Store::open_engine(Arc::new(MemoryEngine::new()))?;
-    /// let mut txn = store.write();
-    /// let lease = txn.lease_grant(7, 60)?;
-    /// txn.put("session".into(), "alive".into(), lease.id)?;
-    /// txn.end();
-    ///
-    /// let mut txn = store.write();
-    /// txn.lease_revoke(lease.id)?; // also deletes its keys
-    /// txn.end();
-    /// assert_eq!(store.read().get("session")?, None);
-    /// # Ok::<(), varve_mvcc::Error>(())
-    /// ```
-    pub fn lease_grant(&mut self, id: i64, ttl: i64) -> Result<Lease> {
-        self.writable.clone()?;
-        let ttl = self.core.lessor.check_grant(id, ttl)?;
-        self.put_lease(id, ttl, 0);
-        self.core.lessor.grant(id, ttl);
-        Ok(Lease { id, ttl })
-    }
-
-    /// Like [`lease_grant`](Self::lease_grant), but stores with different minimum TTLs write the same row. This store's
-    /// minimum applies only to its timer.
-    #[doc(hidden)]
-    pub fn lease_grant_replicated(&mut self, id: i64, ttl: i64) -> Result<Lease> {
-        /// etcd's minimum with the default election timeout.
-        const MIN_STORED_TTL: i64 = 2;
-        self.writable.clone()?;
-        let stored_ttl = ttl.max(MIN_STORED_TTL);
-        let ttl = self.core.lessor.check_grant(id, ttl)?;
-        self.put_lease(id, stored_ttl, 0);
-        self.core.lessor.grant_stored_as(id, ttl, stored_ttl);
-        Ok(Lease { id, ttl })
-    }
-
-    fn put_lease(&mut self, id: i64, ttl: i64, remaining_ttl: i64) {
-        let message = leasepb::Lease {
-            id,
-            ttl,
-            remaining_ttl,
-        };
-        let value = message.encode_to_vec().into();
-        self.guard().put(LEASE, schema::lease_key(id), value);
-    }
-
-    /// Revokes a lease, and deletes its keys in ascending order at this transaction's revision.
-    ///
-    /// # Errors
-    /// [`Error::LeaseNotFound`] if the lease does not exist.
-    pub fn lease_revoke(&mut self, id: i64) -> Result<()> {
-        self.writable.clone()?;
-        self.next()?;
-        for key in self.core.lessor.revoke(id)? {
-            self.delete_one(&key)?;
-        }
-        self.guard().delete(LEASE, schema::lease_key(id));
-        Ok(())
-    }
-
-    /// Records a lease's remaining TTL for the next leader; 0 clears the checkpoint. It is written
-    /// to the backend if the lessor persists checkpoints. An unknown lease is ignored.
-    pub fn lease_checkpoint(&mut self, id: i64, remaining_ttl: i64) {
-        if let Some(ttl) = self.core.lessor.checkpoint(id, remaining_ttl) {
-            self.put_lease(id, ttl, remaining_ttl);
-        }
     }
 
     /// Schedules a compaction. Revisions below `revision` become unreadable, and versions that only

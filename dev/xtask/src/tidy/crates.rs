@@ -52,6 +52,7 @@ const EDGES: [(&str, Option<&[&str]>); 32] = [
             "mvcc",
             "proto",
             "raftnode",
+            "snap",
             "syntax",
             "tls",
             "v2store",

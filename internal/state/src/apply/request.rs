@@ -208,7 +208,7 @@ pub(crate) fn is_put(entry: &[u8]) -> bool {
 #[cfg(test)]
 pub(crate) fn encode_request(kind: RequestKind, id: u64, request: &[u8]) -> Bytes {
     envelope(kind, id, (b"", 0), request.len(), |out| {
-        out.extend_from_slice(request)
+        out.extend_from_slice(request);
     })
 }
 

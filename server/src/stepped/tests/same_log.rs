@@ -182,7 +182,7 @@ fn draw_request(id: u64, rng: &mut Rng) -> Vec<u8> {
             request.lease_grant = Some(LeaseGrantRequest {
                 id: lease,
                 ttl: rng.i64(0..12),
-            })
+            });
         }
         1 => request.lease_revoke = Some(LeaseRevokeRequest { id: lease }),
         2 => {
@@ -198,7 +198,7 @@ fn draw_request(id: u64, rng: &mut Rng) -> Vec<u8> {
                 key: vec![rng.u8(..4)].into(),
                 lease,
                 ..PutRequest::default()
-            })
+            });
         }
     }
     request.encode_to_vec()
@@ -264,9 +264,9 @@ fn run(seed: u64) {
         catch_up(&mut member, &log);
         if rng.u8(..3) == 0 {
             if rng.bool() {
-                member.close().unwrap()
+                member.close().unwrap();
             } else {
-                drop(member)
+                drop(member);
             }
             member = start(&fs, engine, compats, rng);
             catch_up(&mut member, &log);
