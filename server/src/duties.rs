@@ -40,6 +40,7 @@ pub(crate) mod quota_alarm;
 pub(crate) mod scrub;
 pub(crate) mod shedding;
 pub(crate) mod times;
+pub(crate) mod unlisted_voters;
 pub(crate) mod v2_expiry;
 pub(crate) mod versions;
 

@@ -50,6 +50,7 @@ use self::store_failure::StoreFailure;
 use crate::config::Config;
 use crate::duties::archive::ArchiveTap;
 use crate::duties::fork_check::ForkCheck;
+use crate::duties::unlisted_voters;
 use crate::member::core::{Core, CoreParts};
 use crate::member::events::{EndingWatch, LeaderElected, MemberObserver};
 use crate::member::remote;
@@ -90,6 +91,7 @@ pub(crate) struct Running {
     /// Whether this start made its log.
     pub(crate) is_new: bool,
     pub(crate) fork_check: Arc<ForkCheck>,
+    pub(crate) unlisted_voters: Vec<varve_raftnode::membership::Member>,
     store: Store,
     node: Node,
     archiver: Option<ArchiveThreads>,
@@ -143,6 +145,9 @@ impl Running {
             archiver.stop();
         }
         self.store.close()?;
+        if self.ending.borrow().is_none() {
+            self.fork_check.stopped_at(self.node.status().commit);
+        }
         Ok(())
     }
 }
@@ -235,6 +240,17 @@ fn start_once(
     if let Some(threshold) = config.bootstrap_defrag_bytes {
         give_back_unused(&stored.store, threshold)?;
     }
+    runtime.block_on(unlisted_voters::check(
+        &client,
+        &stored.membership.cluster,
+        &stored.unlisted_voters,
+    ))?;
+    let fork_check = ForkCheck::new(
+        (&fs, &dir),
+        &stored.boot,
+        stored.membership.may_have_forked,
+        config.force_new_cluster,
+    )?;
     let peers = Peers::new(
         peer_config(&config, &stored.boot, (&fs, &dir), tls, timings),
         runtime.clone(),
@@ -248,7 +264,6 @@ fn start_once(
         runtime.clone(),
         stored.known_members.clone(),
     );
-    let fork_check = ForkCheck::new(&fs, &dir, &stored.boot);
     let parts = Parts {
         verdicts,
         fork_check,
@@ -314,7 +329,7 @@ impl Parts {
         } = self;
         let (commit_index, node_id) = (stored.boot.commit_index(), stored.boot.node_id);
         let tokens = TokenProvider::load(&config.auth)?;
-        let is_new = stored.boot.is_new;
+        let (is_new, unlisted_voters) = (stored.boot.is_new, stored.unlisted_voters.clone());
         let store = stored.store.clone();
         let links = MemberLinks::new(Arc::new(peers.clone()), node_id);
         let fs = database.fs.clone();
@@ -428,6 +443,7 @@ impl Parts {
             peers,
             is_new,
             fork_check,
+            unlisted_voters,
             store,
             node,
             archiver,

@@ -41,11 +41,6 @@ impl DataDir {
         self.snap.join(format!("{index:016x}.snap.db"))
     }
 
-    /// An empty file that exists once the log is known not to have forked under an earlier release.
-    pub fn log_checked(&self) -> PathBuf {
-        self.root.join("member/log-checked")
-    }
-
     /// Makes the directories and proves that they can be written.
     ///
     /// # Errors

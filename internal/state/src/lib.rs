@@ -24,6 +24,8 @@ pub mod dry_run_fs;
 mod engine_kind;
 mod error;
 mod initial_cluster;
+#[doc(hidden)]
+pub mod log_check;
 mod new_cluster;
 mod promotion;
 #[doc(hidden)]

@@ -13,6 +13,7 @@ use crate::data_dir::{DataDir, unusable};
 use crate::database::{Database, EngineOptions, consistent_index};
 use crate::dry_run_fs::DryRunFs;
 use crate::error::StartError;
+use crate::log_check::{LogCheck, allows_fork};
 use crate::stored_log::{applied_term, membership_records, open_wal, v2_store};
 
 /// A record of the membership.
@@ -27,17 +28,18 @@ pub enum Record {
 pub struct Found {
     pub raft: Cluster,
     pub database: Cluster,
-    /// The members that a start would use, if it needs no decision. Nothing is written in that case.
+    /// The members that a start would use, if it needs no decision.
     pub resolved: Option<Cluster>,
 }
 
-/// Reads both records. If they need a decision, makes `keep` the one that the next start uses.
+/// Reads both records, and overwrites the other one with `keep`. `trust_log` skips the next comparison with the peers.
 ///
 /// The decision takes effect with a single atomic write, so the command is safe to interrupt and repeat.
 pub fn repair_members(
     fs: &DynFs,
     dir: &DataDir,
     keep: Option<Record>,
+    trust_log: bool,
     lock_wait: Duration,
 ) -> Result<Found, StartError> {
     let other = |error: &dyn std::fmt::Display| StartError::Other(error.to_string());
@@ -74,7 +76,10 @@ pub fn repair_members(
         database: records.members(&conf_state(&records.rows.cluster)),
         resolved: records.resolve().map(|state| records.members(&state)),
     };
-    let kept = match keep.filter(|_| found.resolved.is_none()) {
+    if trust_log {
+        LogCheck::ConfirmedTo(boot.commit_index()).write(fs, dir, boot.node_id)?;
+    }
+    let kept = match keep.filter(|_| !records.agree()) {
         None => return Ok(found),
         Some(Record::Raft) => &found.raft,
         Some(Record::Database) => &found.database,
@@ -85,12 +90,12 @@ pub fn repair_members(
             boot.node_id
         )));
     }
+    if !trust_log && allows_fork(&conf_state(&found.raft), &conf_state(kept)) {
+        LogCheck::Suspect.write(fs, dir, boot.node_id)?;
+    }
     match boot.snapshot.take() {
-        Some(mut snapshot)
-            if keep == Some(Record::Database)
-                && (!records.rows.is_authoritative || records.are_unrelated()) =>
-        {
-            // The rows would not override this snapshot. Replaying its conf changes on the later list changes nothing.
+        Some(mut snapshot) if keep == Some(Record::Database) => {
+            // Replaying the conf changes after the snapshot on the later list changes nothing.
             kept.complete_v2(&mut v2).map_err(|error| other(&error))?;
             snapshot.data = Some(v2.to_json().into());
             snapshot.metadata.conf_state = conf_state(kept);

@@ -15,6 +15,7 @@ use crate::apply::stored_cluster::Rows;
 use crate::data_dir::DataDir;
 use crate::database::{Database, consistent_index};
 use crate::error::StartError;
+use crate::log_check::LogCheck;
 
 /// The term of the last applied entry, or 0 if the database does not record it.
 pub fn applied_term(engine: &dyn Engine) -> Result<u64, StartError> {
@@ -83,7 +84,7 @@ pub fn membership_records(
     let mut records = Records::new(rows, &snapshot.unwrap_or_default(), v2, old)?;
     let is_in_doubt = !records.agree()
         || promoted(new).any(|id| !has_listed(&records.logged, id))
-        || !fs.exists(&dir.log_checked()).unwrap_or(false);
+        || !LogCheck::read(fs, dir, boot)?.is_confirmed();
     if is_in_doubt && let Some(mut all) = changes_up_to_snapshot(fs, dir, boot)? {
         all.extend(changes);
         records.add_whole_log(&all, applied);

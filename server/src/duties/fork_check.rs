@@ -1,9 +1,9 @@
-//! Compares the log of a directory that another program wrote with the other voters' logs, once.
+//! Compares a log that another program wrote with the other voters' logs (`docs/adr/0022-one-membership.md`).
 //!
 //! Varve 0.2 and etcd 3.6 could run with too few voters and commit entries that the cluster never had. The directory
-//! shows no trace of that, and Raft compares only indexes and terms. Until a quorum has confirmed the log, Raft therefore
-//! hears only from voters that have been compared.
-use std::collections::BTreeMap;
+//! can look intact, and Raft compares only indexes and terms. This module asks the peers, and [`gate`] decides.
+mod gate;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -11,110 +11,114 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
-use varve_proto::raftpb::{Message, MessageType};
+use varve_proto::raftpb::Message;
 use varve_raftnode::Bootstrapped;
 use varve_state::StartError;
-use varve_state::apply::ClusterView;
 use varve_state::data_dir::DataDir;
-use varve_vfs::{DynFs, durable};
+use varve_state::log_check::LogCheck;
+use varve_vfs::DynFs;
 
-use super::comparison::other_voters;
+use self::gate::{Gate, Outcome, Peer};
 use crate::member::core::Core;
 use crate::member::history::{Depth, FIRST_TERM, LogScan, Overlap};
+use crate::member::remote;
 use crate::peers::routes::{self, History, HistoryRequest};
 
 /// Covers a read of the peer's WAL.
 const TIMEOUT: Duration = Duration::from_secs(30);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL: Duration = Duration::from_millis(20);
 /// The pause before a peer is asked again.
 const PAUSE: Duration = Duration::from_millis(500);
 
-const ADVICE: &str = "this member committed entries without its cluster, or the cluster was restored without it. Its data \
-    directory is intact: keep it, and look for writes that only it has (etcd-dump-db diff). Then remove this member \
-    (etcdctl member remove), add it again (etcdctl member add), move its data directory aside, and start it with \
-    --initial-cluster-state=existing";
-
-/// A voter's log compared with the entries that this member had committed at its start.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Peer {
-    /// It has sent a message, but has not been asked yet.
-    Heard,
-    Same,
-    /// It is etcd, or has purged those entries. Asking again would not help.
-    Incomparable,
-    /// It has not committed all of them yet, or its response has failed.
-    Pending,
-    /// It lacks some of them, so it cannot be this log's leader.
-    Shorter,
-    Different,
-}
+const ADVICE: &str = "this member's data directory is intact: keep it, and look for writes that only it has (etcd-dump-db \
+    diff). Then remove this member (etcdctl member remove), add it again (etcdctl member add), move its data directory \
+    aside, and start it with --initial-cluster-state=existing. Only if you know that the logs have not diverged, run \
+    `varveutl repair-members --data-dir DATA_DIR --trust-log` instead";
 
 #[derive(Debug)]
 pub(crate) struct ForkCheck {
     is_done: AtomicBool,
+    /// The commit index at the start.
     commit: u64,
-    peers: Mutex<BTreeMap<u64, Peer>>,
+    gate: Mutex<Gate>,
+    fs: DynFs,
+    dir: DataDir,
+    member_id: u64,
 }
 
 impl ForkCheck {
-    pub(crate) fn new(fs: &DynFs, dir: &DataDir, boot: &Bootstrapped) -> Arc<Self> {
-        let check = Self {
-            is_done: fs.exists(&dir.log_checked()).unwrap_or(false).into(),
-            commit: boot.commit_index(),
-            peers: Mutex::default(),
+    /// Call this before a correction of the membership is written, which removes the reason for `may_have_forked`.
+    pub(crate) fn new(
+        (fs, dir): (&DynFs, &DataDir),
+        boot: &Bootstrapped,
+        may_have_forked: bool,
+        is_forced: bool,
+    ) -> Result<Arc<Self>, StartError> {
+        let (recorded, commit) = (LogCheck::read(fs, dir, boot)?, boot.commit_index());
+        let state = match recorded {
+            _ if is_forced || boot.term() <= FIRST_TERM || commit == 0 => LogCheck::Confirmed,
+            LogCheck::ConfirmedTo(_) => LogCheck::Confirmed,
+            _ if may_have_forked => LogCheck::Suspect,
+            unchanged => unchanged,
         };
-        if boot.term() <= FIRST_TERM || check.commit == 0 {
-            check.finish(fs, dir);
+        let mut gate = Gate::new(
+            boot.node_id,
+            commit,
+            boot.last_index(),
+            state == LogCheck::Suspect,
+        );
+        gate.set_voters(&boot.conf_state.voters);
+        let check = Self {
+            is_done: state.is_confirmed().into(),
+            commit,
+            gate: Mutex::new(gate),
+            fs: fs.clone(),
+            dir: dir.clone(),
+            member_id: boot.node_id,
+        };
+        match state {
+            _ if state == recorded => {}
+            LogCheck::Suspect => state.write(fs, dir, boot.node_id)?,
+            _ => check.record(state),
         }
-        Arc::new(check)
+        Ok(Arc::new(check))
     }
 
-    fn finish(&self, fs: &DynFs, dir: &DataDir) {
-        if !self.is_done.swap(true, Ordering::Relaxed)
-            && let Err(error) = durable::write_file(&**fs, &dir.log_checked(), &[], 0o600)
-        {
-            tracing::warn!(%error, "failed to record the comparison of the log; the next start repeats it");
+    fn record(&self, state: LogCheck) {
+        if let Err(error) = state.write(&self.fs, &self.dir, self.member_id) {
+            tracing::warn!(%error, "failed to record the comparison of the log");
+        }
+    }
+
+    pub(crate) fn stopped_at(&self, commit: u64) {
+        if self.is_done.load(Ordering::Relaxed) {
+            self.record(LogCheck::ConfirmedTo(commit.max(self.commit)));
         }
     }
 
     /// Whether Raft may receive `message`.
-    pub(crate) fn admits(&self, message: &Message, cluster: &ClusterView) -> bool {
-        if self.is_done.load(Ordering::Relaxed) {
-            return true;
-        }
-        let peer = *self.peers.lock().entry(message.from).or_insert(Peer::Heard);
-        match peer {
-            Peer::Heard => !cluster
-                .read()
-                .voters()
-                .any(|voter| voter.id == message.from),
-            Peer::Different => false,
-            Peer::Shorter => !matches!(
-                message.r#type(),
-                MessageType::MsgApp | MessageType::MsgHeartbeat | MessageType::MsgSnap
-            ),
-            Peer::Same | Peer::Incomparable | Peer::Pending => true,
-        }
+    pub(crate) fn admits(&self, message: &Message) -> bool {
+        self.is_done.load(Ordering::Relaxed) || self.gate.lock().admits(message)
     }
 
     /// Returns only if the member must stop.
-    pub(crate) async fn run(&self, core: &Arc<Core>) -> StartError {
+    pub(crate) async fn run(&self, core: &Core) -> StartError {
         if !self.is_done.load(Ordering::Relaxed) {
             if let Err(error) = self.compare(core).await {
                 return error;
             }
-            let (fs, dir) = core.files();
-            self.finish(fs, &dir);
+            self.is_done.store(true, Ordering::Relaxed);
+            self.record(LogCheck::Confirmed);
         }
         std::future::pending().await
     }
 
-    async fn compare(&self, core: &Arc<Core>) -> Result<(), StartError> {
+    async fn compare(&self, core: &Core) -> Result<(), StartError> {
         if self.is_confirmed(core)? {
             return Ok(());
         }
-        let (fs, dir) = core.files();
-        let (fs, wal) = (fs.clone(), dir.wal.clone());
+        let (fs, wal) = (self.fs.clone(), self.dir.wal.clone());
         let scan =
             tokio::task::spawn_blocking(move || LogScan::read(&fs, &wal, Depth::Fingerprints));
         let scan = scan
@@ -123,10 +127,10 @@ impl ForkCheck {
         let scan = scan.map_err(varve_raftnode::Error::from)?;
         let (mut watched, mut watches) = (Vec::new(), FuturesUnordered::new());
         while !self.is_confirmed(core)? {
-            for voter in other_voters(core, None) {
-                if !watched.contains(&voter.id) {
-                    watched.push(voter.id);
-                    watches.push(self.watch(core, &scan, voter.id));
+            for id in self.gate.lock().peer_ids() {
+                if !watched.contains(&id) {
+                    watched.push(id);
+                    watches.push(self.watch(core, &scan, id));
                 }
             }
             tokio::select! {
@@ -137,76 +141,96 @@ impl ForkCheck {
         Ok(())
     }
 
-    /// Whether a quorum has no other entries. Fails if a quorum has.
     fn is_confirmed(&self, core: &Core) -> Result<bool, StartError> {
         let voters: Vec<_> = core.cluster().read().voters().map(|m| m.id).collect();
-        let peers = self.peers.lock();
-        let having = |state| -> Vec<u64> {
-            let ids = voters.iter().copied();
-            ids.filter(|id| peers.get(id) == Some(&state)).collect()
+        let outcome = {
+            let mut gate = self.gate.lock();
+            gate.set_voters(&voters);
+            gate.outcome(core.has_leader())
         };
-        let (different, quorum) = (having(Peer::Different), voters.len() / 2 + 1);
-        if different.len() >= quorum {
-            let reason = format!(
-                "this member's log has forked: the voters {different:x?} have committed other entries up to index {}",
-                self.commit
-            );
-            return Err(StartError::unrecovered(None, reason, ADVICE));
-        }
-        let same = having(Peer::Same).len() + usize::from(voters.contains(&core.member_id()));
-        Ok(same >= quorum || same + having(Peer::Incomparable).len() == voters.len())
+        let reason = match outcome {
+            Outcome::Open => return Ok(false),
+            Outcome::Confirmed => return Ok(true),
+            Outcome::Forked => "this member's log has forked: a quorum has committed other entries",
+            Outcome::Unprovable => {
+                "this member's log may have forked, and the other voters are etcd or have no entries in common to compare"
+            }
+        };
+        self.record(LogCheck::Suspect);
+        Err(StartError::unrecovered(
+            None,
+            format!("{reason} up to index {}", self.commit),
+            ADVICE,
+        ))
     }
 
     /// Asks a voter until its response is final.
     async fn watch(&self, core: &Core, scan: &LogScan, id: u64) {
-        loop {
-            let Some(voter) = core.cluster().read().member(id).cloned() else {
-                return;
-            };
-            let before = self.peers.lock().get(&id).copied();
-            if before.is_none() && !core.links().is_connected(id) {
-                tokio::time::sleep(POLL).await;
-                continue;
-            }
-            let body = HistoryRequest {
-                commit: self.commit,
-            };
-            let request = routes::request(routes::HISTORY, core.header().cluster_id, &body);
-            let state = match core
-                .peer_client()
-                .call_member(&voter, request, TIMEOUT)
-                .await
-            {
-                Ok(Some(history)) => self.classify(scan, &history),
-                Ok(None) => Peer::Incomparable,
-                // A check that cannot run must not cost the quorum.
-                Err(_) => before
-                    .filter(|state| *state == Peer::Different)
-                    .unwrap_or(Peer::Pending),
-            };
-            self.peers.lock().insert(id, state);
-            match state {
-                Peer::Same | Peer::Incomparable => return,
-                Peer::Different if before != Some(state) => tracing::error!(
-                    peer_id = %format_args!("{id:x}"),
+        let mut before = Peer::Unasked;
+        while let Some(peer) = self.ask(core, scan, id).await {
+            let is_final = self.gate.lock().update(id, peer);
+            let peer_id = format!("{id:x}");
+            match peer {
+                _ if peer == before => {}
+                Peer::Different => tracing::error!(
+                    peer_id,
                     "a peer has committed other entries than this member; ignoring it until a quorum shows which log has forked"
                 ),
+                Peer::Compared {
+                    matches: true,
+                    committed,
+                    ..
+                } if committed > scan.last_index() && !core.has_leader() => {
+                    tracing::info!(
+                        peer_id,
+                        committed,
+                        "a peer has committed more entries; waiting for a leader that has them"
+                    );
+                }
                 _ => {}
             }
-            tokio::time::sleep(PAUSE).await;
+            if is_final {
+                return;
+            }
+            before = peer;
+            tokio::time::sleep(if peer == Peer::Down { POLL * 5 } else { PAUSE }).await;
         }
     }
 
-    fn classify(&self, scan: &LogScan, history: &History) -> Peer {
-        match history
-            .anchor
-            .map_or(Overlap::None, |anchor| scan.compare(anchor))
-        {
-            Overlap::Different => Peer::Different,
-            _ if history.last_index < self.commit => Peer::Shorter,
-            _ if history.committed < self.commit => Peer::Pending,
-            Overlap::EqualTo(_) => Peer::Same,
-            Overlap::None => Peer::Incomparable,
+    /// Returns `None` if the member has been removed.
+    async fn ask(&self, core: &Core, scan: &LogScan, id: u64) -> Option<Peer> {
+        let voter = core.cluster().read().member(id).cloned()?;
+        let (client, was_heard) = (core.peer_client(), self.gate.lock().take_heard(id));
+        // A peer that sends Raft messages but cannot be asked must not cost the quorum.
+        let failed = if was_heard { Peer::Failing } else { Peer::Down };
+        let probes = voter
+            .peer_urls
+            .iter()
+            .map(|url| remote::fetch_cluster(client, url, PROBE_TIMEOUT, false));
+        if remote::first(probes.collect::<Vec<_>>()).await.is_none() {
+            return Some(failed);
         }
+        let body = HistoryRequest {
+            commit: self.commit,
+        };
+        let request = routes::request(routes::HISTORY, core.header().cluster_id, &body);
+        let history: History = match client.call_member(&voter, request, TIMEOUT).await {
+            Ok(Some(history)) => history,
+            Ok(None) => return Some(Peer::Etcd),
+            Err(_) => return Some(failed),
+        };
+        Some(
+            match history
+                .anchor
+                .map_or(Overlap::None, |anchor| scan.compare(anchor))
+            {
+                Overlap::Different => Peer::Different,
+                overlap => Peer::Compared {
+                    matches: overlap != Overlap::None,
+                    committed: history.committed,
+                    last_index: history.last_index,
+                },
+            },
+        )
     }
 }

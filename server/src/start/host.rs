@@ -60,7 +60,7 @@ impl PeerHost for MemberHost {
         if message.to != self.local_id {
             return Err(ReceiveError::NotForUs);
         }
-        if !self.fork_check.admits(&message, &self.cluster) {
+        if !self.fork_check.admits(&message) {
             return Ok(());
         }
         self.node.receive(message).map_err(|error| match error {

@@ -52,6 +52,7 @@ pub(crate) struct Stored {
     pub(crate) membership: Membership,
     /// IDs that the files or the joined cluster prove to have been members.
     pub(crate) known_members: BTreeSet<u64>,
+    pub(crate) unlisted_voters: Vec<Member>,
     v2: V2Store,
 }
 
@@ -130,6 +131,12 @@ impl Stored {
         } else {
             records.resolve().ok_or_else(|| records.mismatch())?
         };
+        let later = &changes[changes.partition_point(|entry| entry.index <= durable_index)..];
+        let unlisted_voters = if is_forced {
+            Vec::new()
+        } else {
+            records.unlisted_voters(later)
+        };
         let membership = records.into_membership(&conf_state);
         boot.set_configuration(durable_index, conf_state);
         check_version(config, &store, &membership.cluster)?;
@@ -145,6 +152,7 @@ impl Stored {
             remotes,
             membership,
             known_members,
+            unlisted_voters,
             v2,
         })
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, ValueEnum};
 use varve_raftnode::membership::Cluster;
+use varve_state::apply::conf_change::conf_state;
 use varve_state::data_dir::DataDir;
 use varve_state::repair_members::{Record, repair_members};
 use varve_vfs::RealFs;
@@ -22,6 +23,9 @@ pub(crate) struct RepairMembers {
     /// The list that has the cluster's real members [default: show both and change nothing]
     #[arg(long, value_name = "LIST")]
     keep: Option<Keep>,
+    /// Start without comparing the log with the other voters'. If it has forked, the cluster can lose writes
+    #[arg(long)]
+    trust_log: bool,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -45,23 +49,26 @@ pub(super) fn run(
     } else {
         timeout
     };
-    let found = repair_members(&RealFs::shared(), &dir, keep, lock_wait)
-        .with_context(|| format!("failed to repair the membership in {}", dir.root.display()))?;
+    let repair = |keep, trust_log| {
+        repair_members(&RealFs::shared(), &dir, keep, trust_log, lock_wait)
+            .with_context(|| format!("failed to repair the membership in {}", dir.root.display()))
+    };
+    let found = repair(keep, args.trust_log)?;
     print(console, "raft", &found.raft)?;
     print(console, "database", &found.database)?;
     let kept = keep.map(|keep| match keep {
         Record::Raft => &found.raft,
         Record::Database => &found.database,
     });
-    let Some(next) = found.resolved.as_ref().or(kept) else {
+    let Some(next) = &repair(None, false)?.resolved else {
         bail!(
             "the lists differ; repeat the command with --keep raft or --keep database, whichever has the cluster's real members"
         );
     };
     print(console, "the next start uses", next)?;
-    if kept.is_some_and(|kept| kept != next) {
+    if kept.is_some_and(|kept| conf_state(kept) != conf_state(next)) {
         bail!(
-            "nothing was changed, because the files prove another list; use `varvectl member` or --force-new-cluster to change it"
+            "the conf changes in the WAL lead to another list; use `varvectl member` or --force-new-cluster to change it"
         );
     }
     Ok(())

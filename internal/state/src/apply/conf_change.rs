@@ -56,6 +56,12 @@ pub(crate) fn is_promotion(change: &ConfChange) -> bool {
     context::<ConfChangeContext>(change).is_some_and(|context| context.is_promote)
 }
 
+/// Whether `change` is an update after which older etcd releases list a learner as a voter, and refuse to promote it.
+pub(crate) fn clears_learner_flag(change: &ConfChange) -> bool {
+    change.r#type() == ConfChangeType::ConfChangeUpdateNode
+        && context::<ConfChangeContext>(change).is_some_and(|context| !context.member.is_learner)
+}
+
 /// The IDs that `entries` promote. A client learns a learner's ID only if the cluster has accepted it.
 pub fn promoted(entries: &[Entry]) -> impl Iterator<Item = u64> {
     changes(entries).filter_map(|(_, change)| is_promotion(&change).then_some(change.node_id))

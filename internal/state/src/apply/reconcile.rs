@@ -12,6 +12,7 @@ use varve_v2store::Store as V2Store;
 use super::conf_change::{self, conf_state, describe, has_listed};
 use super::stored_cluster::{RowChange, Rows};
 use crate::error::StartError;
+use crate::log_check::allows_fork;
 use crate::new_cluster::FIRST_TERM;
 
 const ADVICE: &str = "check that the WAL and the database belong together. Then run `varveutl repair-members --data-dir \
@@ -27,6 +28,9 @@ pub struct Membership {
     /// What to write to the database if the two records differed.
     pub(super) corrections: Vec<RowChange>,
     pub(super) rows_are_authoritative: bool,
+    pub(super) snapshot_is_mixed: bool,
+    /// Whether the configuration before the correction could commit without a quorum of this one.
+    pub may_have_forked: bool,
 }
 
 /// The two records of the membership.
@@ -39,6 +43,8 @@ pub struct Records {
     /// The result of all conf changes since the cluster was created or restored, if the WAL still has them.
     proven: Option<Cluster>,
     is_restore_snapshot: bool,
+    /// Whether the snapshot's v2 store differs from its configuration. etcd 3.6 and Varve 0.2 misread the log after it.
+    snapshot_is_mixed: bool,
 }
 
 impl Records {
@@ -60,13 +66,32 @@ impl Records {
             (stored.clone(), BTreeMap::new())
         } else {
             let base = list(&snapshot.conf_state, &[&in_v2, stored]);
-            replay(base, entries, &rows, |id| has_listed(stored, id))
+            // Only etcd 3.4 leaves no `meta/confState`.
+            let is_learner = |id: &u64| {
+                rows.conf_state
+                    .as_ref()
+                    .is_none_or(|state| state.learners.contains(id))
+            };
+            let cleared = in_v2
+                .voters()
+                .map(|voter| voter.id)
+                .chain(cleared_learners(entries));
+            let unpromoted: Vec<_> = cleared.filter(is_learner).collect();
+            replay(
+                base,
+                entries,
+                &rows,
+                |id| has_listed(stored, id),
+                &unpromoted,
+            )
         };
         Ok(Self {
             rows,
             logged,
             replayed,
             proven: None,
+            snapshot_is_mixed: in_v2.members().next().is_some()
+                && conf_state(&in_v2) != conf_change::sorted(snapshot.conf_state.clone()),
             is_restore_snapshot: snapshot.term == FIRST_TERM,
         })
     }
@@ -91,7 +116,11 @@ impl Records {
             .collect();
         if !self.agree() || !missed.is_empty() {
             let was_added = |id| is_listed(id) || missed.contains(&id);
-            self.proven = Some(replay(Cluster::new(0, 0), entries, rows, was_added).0);
+            let learners = conf_state(&self.logged).learners;
+            let unpromoted: Vec<_> = cleared_learners(entries)
+                .filter(|id| learners.contains(id))
+                .collect();
+            self.proven = Some(replay(Cluster::new(0, 0), entries, rows, was_added, &unpromoted).0);
         }
     }
 
@@ -161,6 +190,24 @@ impl Records {
         })
     }
 
+    /// The voters that only unauthoritative rows list, unless the log proves them to be former members or adds them `later`.
+    pub fn unlisted_voters(&self, later: &[Entry]) -> Vec<Member> {
+        if self.rows.is_authoritative || self.proven.is_some() || self.is_restore_snapshot {
+            return Vec::new();
+        }
+        let is_unlisted = |voter: &&Member| {
+            !has_listed(&self.logged, voter.id)
+                && !self.is_former(voter)
+                && conf_change::changes(later).all(|(_, change)| change.node_id != voter.id)
+        };
+        self.rows
+            .cluster
+            .voters()
+            .filter(is_unlisted)
+            .cloned()
+            .collect()
+    }
+
     pub fn mismatch(&self) -> StartError {
         let reason = format!(
             "the Raft configuration has {}, but the database lists {}",
@@ -202,6 +249,8 @@ impl Records {
         Membership {
             cluster,
             replayed: self.replayed,
+            snapshot_is_mixed: self.snapshot_is_mixed,
+            may_have_forked: allows_fork(&logged, chosen),
             corrections,
             rows_are_authoritative: self.rows.is_authoritative,
         }
@@ -220,6 +269,8 @@ impl Membership {
             cluster: list(&conf_state(&cluster), &[&cluster]),
             replayed: BTreeMap::new(),
             corrections: Vec::new(),
+            snapshot_is_mixed: false,
+            may_have_forked: false,
             rows_are_authoritative: rows.is_authoritative,
         })
     }
@@ -249,12 +300,26 @@ fn list(state: &ConfState, sources: &[&Cluster]) -> Cluster {
     cluster
 }
 
-/// Repeats conf changes that were decided before. `was_added` replaces the checks that depend on more than the log.
+/// The IDs whose first promotion follows an update, so that its verdict depends on etcd's patch release.
+fn cleared_learners(entries: &[Entry]) -> impl Iterator<Item = u64> {
+    let mut promoted = BTreeSet::new();
+    conf_change::changes(entries).filter_map(move |(_, change)| {
+        if conf_change::is_promotion(&change) {
+            promoted.insert(change.node_id);
+        }
+        (conf_change::clears_learner_flag(&change) && !promoted.contains(&change.node_id))
+            .then_some(change.node_id)
+    })
+}
+
+/// Repeats conf changes that were decided before. `was_added` and `unpromoted` replace the checks that depend on more
+/// than the log.
 fn replay(
     mut cluster: Cluster,
     entries: &[Entry],
     rows: &Rows,
     was_added: impl Fn(u64) -> bool,
+    unpromoted: &[u64],
 ) -> (Cluster, BTreeMap<u64, MembershipChange>) {
     cluster.max_learners = usize::MAX;
     let (mut effects, mut added) = (BTreeMap::new(), Vec::new());
@@ -278,6 +343,7 @@ fn replay(
             {
                 None
             }
+            _ if conf_change::is_promotion(&change) && unpromoted.contains(&id) => None,
             _ => cluster.apply(&change).ok(),
         };
         effects.extend(effect.map(|effect| (entry.index, effect)));

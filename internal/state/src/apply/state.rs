@@ -101,7 +101,7 @@ impl Applier {
 
     /// Takes the membership of a database that was just opened or received.
     pub(super) fn adopt(&mut self, membership: Membership) {
-        self.snapshot_wanted = self.parts.storage == Storage::Ahead;
+        self.snapshot_wanted = self.parts.storage == Storage::Ahead || membership.snapshot_is_mixed;
         if !membership.corrections.is_empty() {
             let mut txn = self.parts.store.write();
             stored_cluster::write(&mut txn, membership.corrections);

@@ -59,11 +59,15 @@ fn add_former_member(data_dir: &Path) {
 }
 
 pub(super) fn put_row(data_dir: &Path, id: u64, url: &str, is_learner: bool) {
+    let json = format!(r#"{{"id":{id},"peerURLs":["{url}"],"isLearner":{is_learner}}}"#);
+    put(data_dir, schema::MEMBERS, format!("{id:x}"), json);
+}
+
+fn put(data_dir: &Path, bucket: varve_backend::Bucket, key: String, value: String) {
     let snap = data_dir.join("member/snap");
     let database = Database::find(&RealFs::shared(), &snap, None, EngineOptions::default());
     let mut batch = Batch::new();
-    let json = format!(r#"{{"id":{id},"peerURLs":["{url}"],"isLearner":{is_learner}}}"#);
-    batch.put(schema::MEMBERS, format!("{id:x}").into(), json.into());
+    batch.put(bucket, key.into(), value.into());
     database.unwrap().open().unwrap().commit(&batch).unwrap();
 }
 
@@ -264,17 +268,57 @@ fn a_forked_member_stops_and_keeps_its_data() {
     run(&mut group, [1, 2], "committed");
 
     for (seat, dir) in dirs.iter().enumerate() {
-        std::fs::remove_file(dir.join("member/log-checked")).unwrap();
+        std::fs::remove_file(dir.join("member/log-check")).unwrap();
         group.start(seat, &[seat], "existing");
     }
     assert!(!group.seats[0].wait_end().success());
     assert!(group.seats[0].output().contains("log has forked"));
     assert_eq!(value(&group, 1, "k"), "committed");
     assert!(failed_start(&mut group, 0).contains("log has forked"));
+    assert!(
+        std::fs::read_to_string(dirs[0].join("member/log-check"))
+            .unwrap()
+            .contains("suspect")
+    );
     group.seats.iter_mut().for_each(super::group::Seat::kill);
     group.seats[0].flags = vec!["--force-new-cluster".to_owned()];
     group.restart(0);
     assert_eq!(value(&group, 0, "k"), "only in the fork");
+}
+
+#[test]
+fn a_running_voter_disproves_a_snapshot_without_it() {
+    let flags = [
+        NOT_STRICT,
+        "--snapshot-count=1",
+        "--snapshot-catchup-entries=1",
+        "--compat-version=3.5",
+    ];
+    let mut group = cluster(2, &flags);
+    for seat in [0, 1] {
+        wait_logged(&group, seat, "saved snapshot");
+    }
+    let seat = join(&mut group, crate::harness::binary());
+    let id = u64::from_str_radix(&group.id(0, seat), 16).unwrap();
+    group.seats[seat].stop();
+    let (fs, dir) = (RealFs::shared(), group.seats[seat].data_dir.clone());
+    // As Varve 0.2 left it after a replay with a lower learner limit, and one more conf change.
+    let snapshots = varve_snap::Snapshotter::new(fs.clone(), dir.join("member/snap"));
+    let records = varve_wal::Wal::valid_snapshot_entries(&fs, &dir.join("member/wal")).unwrap();
+    let mut snapshot = snapshots.load_newest_valid(&records).unwrap().unwrap();
+    snapshot.metadata.conf_state.voters = vec![id];
+    snapshots.save(&snapshot).unwrap();
+    put(
+        &dir,
+        schema::META,
+        "confState".to_owned(),
+        format!(r#"{{"voters":[{id}]}}"#),
+    );
+
+    assert!(failed_start(&mut group, seat).contains("lacks the voter"));
+    assert!(utl(&["repair-members", "--keep=database"], &dir));
+    group.restart(seat);
+    assert_members(&group, 3);
 }
 
 #[test]

@@ -134,3 +134,48 @@ fn another_clusters_database_is_not_adopted() {
     assert_eq!(records.resolve(), None);
     assert_eq!(records.resolve_for_new_cluster(), voters(&[1, 7, 8]));
 }
+
+#[test]
+fn only_disjoint_quorums_make_a_member_suspect() {
+    for (logged, listed, is_suspect) in [
+        (&[1][..], &[1, 2, 3][..], true),
+        (&[1], &[1, 2], false),
+        (&[1, 2, 4], &[1, 2, 3, 4], false),
+    ] {
+        let membership = records(true, logged, listed, listed).into_membership(&voters(listed));
+        assert_eq!(membership.may_have_forked, is_suspect, "{listed:?}");
+    }
+}
+
+#[test]
+fn the_recorded_role_decides_a_promotion_after_an_update() {
+    let mut log = grown(&[2]);
+    let update = ConfChange {
+        id: 0,
+        r#type: ConfChangeType::ConfChangeUpdateNode.into(),
+        node_id: 2,
+        context: Some(to_json(&member(2)).into()),
+    };
+    log.insert(
+        2,
+        Entry {
+            data: Some(update.encode_to_vec().into()),
+            ..log[2].clone()
+        },
+    );
+    log[3].index = 4;
+    for recorded in [
+        voters(&[1, 2]),
+        ConfState {
+            learners: vec![2],
+            ..voters(&[1])
+        },
+    ] {
+        let mut rows = records(false, &[1], &[1, 2], &[]).rows;
+        rows.conf_state = Some(recorded.clone());
+        let mut records =
+            Records::new(rows, &SnapshotMetadata::default(), &V2Store::new(), &log).unwrap();
+        records.add_whole_log(&log, 4);
+        assert_eq!(records.resolve(), Some(recorded));
+    }
+}
