@@ -15,6 +15,7 @@ pub(crate) mod learner;
 mod learner_limit;
 pub(crate) mod lease_ttl;
 mod oldest;
+mod peer_urls;
 mod proposal;
 pub(crate) mod quota;
 mod quota_state;

@@ -10,7 +10,7 @@ use super::core::Core;
 use super::remote::{fetch_versions, runs_varve};
 use crate::config::CompatVersion;
 
-const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+pub(super) const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Core {
     /// The release of the downgrade target or the cluster version. Until that is decided, queries the members.

@@ -16,7 +16,6 @@ use varve_rpc::{Code, RpcError, Status};
 use varve_state::apply::request::request_error;
 
 use super::remote;
-use crate::config::Url;
 use crate::member::core::Core;
 
 /// How long a member must have been connected to count as healthy.
@@ -33,8 +32,7 @@ impl Core {
         peer_urls: &[String],
         is_learner: bool,
     ) -> Result<(Member, Vec<Member>), Status> {
-        let urls = parse_urls(peer_urls)?;
-        let mut urls: Vec<String> = urls.iter().map(ToString::to_string).collect();
+        let mut urls = self.valid_peer_urls(peer_urls).await?;
         urls.sort();
         let member = Member {
             id: member_id(&urls, "", Some(unix_nanoseconds())),
@@ -71,7 +69,7 @@ impl Core {
         self.linearizable_read().await?;
         let listed = self.cluster().read().member(id).cloned();
         let listed = listed.ok_or(RpcError::MemberNotFound)?;
-        parse_urls(&peer_urls)?;
+        let peer_urls = self.valid_peer_urls(&peer_urls).await?;
         let member = Member {
             id,
             peer_urls,
@@ -439,14 +437,6 @@ impl Core {
             .checked_sub(HEALTH_INTERVAL)
             .is_some_and(|since| self.links().connected_since(id, since))
     }
-}
-
-fn parse_urls(urls: &[String]) -> Result<Vec<Url>, RpcError> {
-    let parsed: Result<Vec<_>, _> = urls.iter().map(|url| Url::parse(url)).collect();
-    parsed
-        .ok()
-        .filter(|urls| !urls.is_empty())
-        .ok_or(RpcError::MemberBadUrls)
 }
 
 /// Whether a change that adds, promotes or removes a member was applied.

@@ -314,6 +314,10 @@ impl Core {
                 Ok(changes) => changes,
                 Err(response) => return response,
             };
+            let valid = self.valid_peer_urls(&request.peer_urls).await;
+            if !valid.is_ok_and(|urls| urls == request.peer_urls) {
+                return RejoinResponse::Wait("not every member can parse these peer URLs; check --initial-advertise-peer-urls".to_owned());
+            }
             for (kind, id, context) in changes {
                 tracing::warn!(peer_urls = request.peer_urls.join(","), change = kind.as_str_name(), member_id = %format_args!("{id:x}"), "replacing a member that lost its WAL");
                 if let Err(error) = self.configure(kind, id, context, || Ok(())).await {

@@ -192,6 +192,8 @@ fn refused(status: &Status, id: &str) -> Answer {
         Answer::message(StatusCode::CONFLICT, "membership: ID exists")
     } else if is(RpcError::PeerUrlExist) {
         Answer::message(StatusCode::CONFLICT, "membership: peerURL exists")
+    } else if is(RpcError::MemberBadUrls) {
+        Answer::message(StatusCode::BAD_REQUEST, status.message())
     } else if is(RpcError::MemberNotFound) {
         no_such(id)
     } else if is(RpcError::UserEmpty) {
