@@ -27,6 +27,7 @@ pub struct Access<'a> {
     rules: Option<Arc<Rules>>,
     lessor: &'a Lessor,
     who: &'a Identity,
+    denies_ambiguous: bool,
 }
 
 impl<'a> Access<'a> {
@@ -35,7 +36,14 @@ impl<'a> Access<'a> {
             rules: auth.is_enabled().then(|| auth.rules()),
             lessor,
             who,
+            denies_ambiguous: false,
         }
+    }
+
+    /// Also denies the ranges that an etcd member might deny.
+    pub(crate) fn for_proposal(mut self) -> Self {
+        self.denies_ambiguous = true;
+        self
     }
 
     /// The second half of a seeded bug.
@@ -44,10 +52,14 @@ impl<'a> Access<'a> {
     }
 
     fn keys(&self, key: &[u8], range_end: &[u8], kind: Kind) -> Result<(), RpcError> {
-        match &self.rules {
-            Some(rules) => rules.check(self.who, key, range_end, kind),
-            None => Ok(()),
+        let Some(rules) = &self.rules else {
+            return Ok(());
+        };
+        rules.check(self.who, key, range_end, kind)?;
+        if self.denies_ambiguous && rules.is_ambiguous(self.who, key, range_end, kind) {
+            return Err(RpcError::PermissionDenied);
         }
+        Ok(())
     }
 
     /// Reading a range, or one key when `range_end` is empty.

@@ -10,6 +10,8 @@ const OPEN_END: &[u8] = &[0];
 pub(super) struct KeySet {
     /// Sorted by their begin.
     ranges: Vec<KeyRange>,
+    /// The permissions before they were merged.
+    granted: Vec<KeyRange>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,6 +54,7 @@ impl KeySet {
         let mut sorted: Vec<KeyRange> = ranges.map(|(key, end)| KeyRange::of(key, end)).collect();
         sorted.sort_by(|a, b| a.begin.cmp(&b.begin));
         let mut ranges: Vec<KeyRange> = Vec::with_capacity(sorted.len());
+        let granted = sorted.clone();
         for range in sorted {
             match ranges.last_mut() {
                 Some(last) if last.reaches(&range.begin) => {
@@ -63,7 +66,18 @@ impl KeySet {
                 _ => ranges.push(range),
             }
         }
-        Self { ranges }
+        Self { ranges, granted }
+    }
+
+    /// Whether etcd may deny a reversed range whose key is permitted.
+    ///
+    /// Its interval tree skips the subtree of each permission that lies between `range_end` and `key`. Whether that
+    /// hides the permission for `key` depends on the tree's shape.
+    pub(super) fn is_ambiguous(&self, key: &[u8], range_end: &[u8]) -> bool {
+        let is_between = |range: &KeyRange| {
+            range.begin.as_ref() >= range_end && range.end.as_deref().is_some_and(|end| end <= key)
+        };
+        range_end > OPEN_END && range_end < key && self.granted.iter().any(is_between)
     }
 
     /// Whether all keys of a request are in the set: of one key when `range_end` is empty.

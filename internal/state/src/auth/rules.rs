@@ -42,6 +42,13 @@ pub(super) struct Account {
 }
 
 impl Account {
+    fn keys(&self, access: Access) -> &KeySet {
+        match access {
+            Access::Read => &self.reads,
+            Access::Write => &self.writes,
+        }
+    }
+
     pub(super) fn has_role(&self, role: &str) -> bool {
         self.record.roles.iter().any(|name| name == role)
     }
@@ -108,15 +115,25 @@ impl Rules {
             return Err(RpcError::AuthOldRevision);
         }
         let user = self.user(&who.user).ok_or(RpcError::PermissionDenied)?;
-        let keys = match access {
-            Access::Read => &user.reads,
-            Access::Write => &user.writes,
-        };
-        if user.is_root || keys.contains(key, range_end) {
+        if user.is_root || user.keys(access).contains(key, range_end) {
             Ok(())
         } else {
             Err(RpcError::PermissionDenied)
         }
+    }
+
+    /// Whether etcd may deny a range that [`check`](Self::check) permits.
+    pub(crate) fn is_ambiguous(
+        &self,
+        who: &Identity,
+        key: &[u8],
+        range_end: &[u8],
+        access: Access,
+    ) -> bool {
+        !range_end.is_empty()
+            && self
+                .user(&who.user)
+                .is_some_and(|user| !user.is_root && user.keys(access).is_ambiguous(key, range_end))
     }
 
     /// Whether `who` may administer the cluster.

@@ -61,6 +61,7 @@ impl Context<'_> {
         if needs_space && self.alarms.is_active(AlarmType::Nospace) {
             return Err(Rejection::ByState(RpcError::NoSpace));
         }
-        check(&Access::new(self.auth, self.store.lessor(), who)).map_err(Rejection::ByState)
+        check(&Access::new(self.auth, self.store.lessor(), who).for_proposal())
+            .map_err(Rejection::ByState)
     }
 }
