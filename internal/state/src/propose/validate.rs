@@ -93,7 +93,44 @@ pub const fn delete_range(request: &DeleteRangeRequest) -> Result<(), RpcError> 
 pub(super) fn txn(request: &FlatTxn, max_ops: usize) -> Result<(), RpcError> {
     // The limit first: it bounds the work of the second check.
     txn_ops(request, max_ops)?;
-    overlap::check(request)
+    overlap::check(request)?;
+    kept_keys_survive(request)
+}
+
+/// Rejects a put with `ignore_value` or `ignore_lease` that can run after its key was deleted. It would fail after the
+/// first write, and etcd would panic. Only a delete without an upper bound gets past the overlap check.
+fn kept_keys_survive(request: &FlatTxn) -> Result<(), RpcError> {
+    let is_unbounded = |delete: &DeleteRangeRequest| delete.range_end[..] == [0];
+    if !request
+        .all_operations()
+        .any(|op| matches!(op, Op::DeleteRange(delete) if is_unbounded(delete)))
+    {
+        return Ok(());
+    }
+    // For each level, the lowest key that it may delete from, and the highest key that it may need.
+    let mut bounds = vec![(None, None); request.levels().len()];
+    for (index, level) in request.levels().iter().enumerate().rev() {
+        let (mut lowest, mut highest) = (None, None);
+        for branch in [&level.success, &level.failure] {
+            let mut deleted_from = None;
+            for op in branch {
+                let (deletes, needs) = match op {
+                    Op::DeleteRange(delete) if is_unbounded(delete) => (Some(&delete.key), None),
+                    Op::Put(put) if put.ignore_value || put.ignore_lease => (None, Some(&put.key)),
+                    Op::Txn(inner) => bounds[*inner],
+                    _ => continue,
+                };
+                if deleted_from.is_some() && deleted_from <= needs {
+                    return Err(RpcError::KeyNotFound);
+                }
+                deleted_from = deleted_from.into_iter().chain(deletes).min();
+                highest = highest.max(needs);
+            }
+            lowest = lowest.into_iter().chain(deleted_from).min();
+        }
+        bounds[index] = (lowest, highest);
+    }
+    Ok(())
 }
 
 /// Checks the operations in their order, so that the first that is wrong decides the answer.
