@@ -101,6 +101,11 @@ pub(super) async fn user_change_password(
     if !request.password.is_empty() {
         (request.password, request.hashed_password) =
             logged_password(core, request.password).await?;
+    } else if let Some(hash) = password::decode_hash(&request.hashed_password)
+        && core.oldest_release().await? > CompatVersion::V34
+    {
+        // Varve 0.2 applies only canonical base64. At 3.4, validation must see the hash to reject it.
+        request.hashed_password = STANDARD.encode(hash);
     }
     call(core, ctx, &request).await
 }

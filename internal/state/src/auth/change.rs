@@ -1,8 +1,6 @@
 //! What each auth request does. Source of the rules and their order: etcd `server/auth/store.go` and
 //! `server/etcdserver/apply/apply_auth.go`.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use varve_mvcc::WriteTxn;
 use varve_proto::authpb::{Permission, Role, User, permission};
@@ -154,8 +152,11 @@ impl Change<'_, '_> {
         }
         Ok(AuthOutcome::Authenticated {
             revision: self.rules.revision,
-            // What an etcd member puts into the token: all that was applied before.
-            index: self.index.saturating_sub(1),
+            // etcd accepts only the token that it would have issued. From 3.5.3 on, that has the previous index.
+            index: match self.cluster {
+                Some(CompatVersion::V34) => self.index,
+                _ => self.index.saturating_sub(1),
+            },
         })
     }
 
@@ -188,13 +189,16 @@ impl Change<'_, '_> {
     }
 
     /// etcd before 3.5 logged passwords as they were typed.
-    fn stored_password(&self, typed: &str, hashed: &str) -> Result<Bytes, RpcError> {
+    fn stored_password(&mut self, typed: &str, hashed: &str) -> Result<Bytes, RpcError> {
         if hashed.is_empty() && (!typed.is_empty() || self.cluster == Some(CompatVersion::V34)) {
             let hash = password::hash(typed, self.bcrypt_cost);
+            // etcd before 3.4.28 truncates a long password instead.
+            self.is_disputed = hash == Err(password::HashError::TooLong)
+                && self.cluster == Some(CompatVersion::V34);
             return Ok(hash.map_err(|_| RpcError::NoPasswordUser)?.into());
         }
-        let hash = STANDARD.decode(hashed);
-        Ok(hash.map_err(|_| RpcError::NoPasswordUser)?.into())
+        let hash = password::decode_hash(hashed);
+        Ok(hash.ok_or(RpcError::NoPasswordUser)?.into())
     }
 
     fn user_get(&self, who: &Identity, name: &str) -> Outcome {

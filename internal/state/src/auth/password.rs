@@ -5,6 +5,8 @@
 
 use std::fmt;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::{GeneralPurpose, PAD};
 use bcrypt::Version;
 
 /// Longest password that bcrypt takes, in bytes.
@@ -36,6 +38,16 @@ pub fn hash(password: &str, cost: u32) -> Result<String, HashError> {
     bcrypt::hash_with_result(password, cost)
         .map(|parts| parts.format_for_version(Version::TwoA))
         .map_err(|e| HashError::Failed(e.to_string()))
+}
+
+/// Decodes a request's `hashedPassword` like Go's `base64.StdEncoding`, which ignores line breaks and trailing bits.
+#[doc(hidden)]
+pub fn decode_hash(encoded: &str) -> Option<Vec<u8>> {
+    const LENIENT: GeneralPurpose = GeneralPurpose::new(
+        &base64::alphabet::STANDARD,
+        PAD.with_decode_allow_trailing_bits(true),
+    );
+    LENIENT.decode(encoded.replace(['\r', '\n'], "")).ok()
 }
 
 /// Whether a password belongs to a stored text.

@@ -146,8 +146,8 @@ impl AuthStore {
             self.shared.disputed.fetch_add(1, Ordering::Relaxed);
             tracing::warn!(
                 index,
-                "rejected a permission with an invalid range; members that run etcd before 3.4.25 or 3.5.8 have \
-                 accepted it and diverged, so replace them before restarting this member"
+                "rejected a permission with an invalid range, or a password over 72 bytes; members that run etcd \
+                 before 3.4.28 or 3.5.8 may have accepted it and diverged, so replace them before restarting this member"
             );
         }
         let changed = change.rules;

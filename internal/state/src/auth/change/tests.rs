@@ -1,6 +1,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use varve_backend::{MemoryEngine, View};
 use varve_mvcc::Store;
 use varve_proto::authpb::UserAddOptions;
