@@ -182,6 +182,8 @@ impl ApplyWork {
         self.published
             .applied_term
             .store(last.term, Ordering::SeqCst);
+        let withheld = self.state_machine.withheld_index().min(last.index);
+        self.published.withheld.store(withheld, Ordering::Relaxed);
         self.published.applied.advance(last.index);
         let since = last.index - self.snapshot_index;
         // During a replay, the state is ahead of the entry, so a snapshot would mix two positions.

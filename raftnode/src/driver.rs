@@ -240,6 +240,7 @@ impl Driver {
         // Before the first snapshot, the voters are known only once the log is replayed.
         if early && (conf_state.voters.len() > 1 || conf_state.voters.is_empty() && !is_new) {
             for _ in 1..self.limits.election_ticks {
+                self.withhold_log();
                 self.raw.tick();
             }
         }
@@ -305,6 +306,7 @@ impl Driver {
             Event::Applied { jobs, responses } => {
                 self.applies_in_flight -= jobs;
                 self.release_responses(responses);
+                self.withhold_log();
                 // The core does not campaign while a conf change waits to be applied: now it may.
                 self.campaign_early();
             }

@@ -199,6 +199,15 @@ impl LogStore {
         log.floor
     }
 
+    /// Compacts the log up to the applied entry `index`, without waiting for a snapshot. The WAL keeps the entries.
+    pub(crate) fn withhold_to(&self, index: u64) {
+        let mut log = self.log.write();
+        while log.base < index && !log.entries.is_empty() {
+            log.pop_front();
+        }
+        log.raise_floor(index);
+    }
+
     /// Evicts entries up to `applied` from memory until at most `keep_bytes` remain.
     pub fn trim(&self, applied: u64, keep_bytes: usize) {
         if self.log.read().bytes <= keep_bytes {

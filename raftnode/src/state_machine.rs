@@ -50,6 +50,12 @@ pub trait StateMachine: Send + 'static {
         false
     }
 
+    /// Members that need an entry up to this index get a snapshot instead. Called after applying entries.
+    #[doc(hidden)]
+    fn withheld_index(&self) -> u64 {
+        0
+    }
+
     /// Starts a snapshot of all applied entries.
     fn snapshot(&mut self) -> Result<PendingSnapshot, Fatal>;
 

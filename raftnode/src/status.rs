@@ -26,6 +26,8 @@ pub struct Published {
     pub(crate) durable: AppliedIndex,
     /// Term of the last applied entry.
     pub(crate) applied_term: AtomicU64,
+    /// The last applied entry that must not be sent to other members.
+    pub(crate) withheld: AtomicU64,
     pub(crate) term: AtomicU64,
     pub(crate) commit: AtomicU64,
     pub(crate) log_bytes: AtomicU64,
@@ -78,6 +80,7 @@ impl Published {
             quorum_at: AtomicU64::default(),
             transfer_term: AtomicU64::default(),
             applied_term: AtomicU64::default(),
+            withheld: AtomicU64::default(),
             term: AtomicU64::default(),
             commit: AtomicU64::default(),
             log_bytes: AtomicU64::default(),

@@ -24,6 +24,7 @@ mod observer;
 mod outcome;
 pub mod quota;
 pub mod reconcile;
+mod reinterpreted;
 pub mod request;
 mod snapshot;
 mod state;

@@ -65,6 +65,17 @@ impl Driver {
         self.raw.report_snapshot(id, status);
     }
 
+    /// Stops serving the entries that the state machine withholds.
+    pub(super) fn withhold_log(&self) {
+        let withheld = self.published.withheld.load(Ordering::Relaxed);
+        if withheld > 0 && self.log.first_index().is_ok_and(|first| first <= withheld) {
+            // The core still reads the entries that it does not know to be applied.
+            let applied = self.raw.basic_status().applied;
+            self.log
+                .withhold_to(withheld.min(applied).min(self.durable.get()));
+        }
+    }
+
     /// Keeps the applied part of the log in memory within its bounds, and publishes the log's sizes.
     pub(super) fn trim_log(&self) {
         let bytes = if self.is_sole_voter() {

@@ -146,6 +146,10 @@ impl StateMachine for Recorded {
         self.inner.wants_snapshot()
     }
 
+    fn withheld_index(&self) -> u64 {
+        self.inner.withheld_index()
+    }
+
     fn snapshot(&mut self) -> Result<PendingSnapshot, Fatal> {
         self.inner.snapshot()
     }

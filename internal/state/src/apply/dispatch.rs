@@ -48,6 +48,9 @@ impl Applier {
     /// Handles a v3 entry that etcd up to 3.6 cannot decode. If the cluster's release cannot either, it has no effect.
     /// Varve 0.2 logged such requests. The decision depends only on replicated state, so all members agree.
     fn malformed(&mut self, entry: &Entry, data: &Bytes, id: u64) -> Result<(), Fatal> {
+        if !self.is_new(entry.index) {
+            self.withhold_log(entry.index);
+        }
         let mistyped = match self.cluster_release() {
             Some(release) if release < CompatVersion::V37 => Mistyped::Reject,
             _ => Mistyped::Skip,
@@ -83,6 +86,7 @@ impl Applier {
             other => other,
         };
         if !self.is_new(entry.index) {
+            self.inspect_replayed(entry.index, &request);
             return Ok(());
         }
         let start = Instant::now();

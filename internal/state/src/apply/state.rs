@@ -16,6 +16,7 @@ use super::compat;
 use super::conf_change::Verdicts;
 use super::observer::ApplyObserver;
 use super::reconcile::Membership;
+use super::reinterpreted::Reinterpreted;
 use super::request::is_put;
 use super::stored_cluster::{self, ClusterView};
 use super::stored_versions::{self, Storage};
@@ -79,6 +80,7 @@ pub struct Applier {
     /// Index and term that a seeded bug has still to write.
     pub(super) index_apart: Cell<Option<(u64, u64)>>,
     pub(super) batches: Batches,
+    pub(super) reinterpreted: Reinterpreted,
 }
 
 impl Applier {
@@ -94,6 +96,7 @@ impl Applier {
             snapshot_wanted: false,
             index_apart: Cell::default(),
             batches: Batches::default(),
+            reinterpreted: Reinterpreted::default(),
         };
         applier.adopt(membership);
         applier
@@ -225,6 +228,10 @@ impl StateMachine for Applier {
 
     fn wants_snapshot(&self) -> bool {
         self.snapshot_wanted
+    }
+
+    fn withheld_index(&self) -> u64 {
+        self.reinterpreted.withheld_index
     }
 
     fn snapshot(&mut self) -> Result<PendingSnapshot, Fatal> {

@@ -30,6 +30,8 @@ pub struct Level {
     pub compare: Vec<Compare>,
     pub success: Vec<Op>,
     pub failure: Vec<Op>,
+    /// Whether a comparison was replaced because its result or target was unknown.
+    pub(in crate::apply) had_unknown_enum: bool,
 }
 
 /// One operation.
@@ -120,9 +122,10 @@ impl Level {
             let field = field?;
             let branch = match field.number {
                 1 => {
-                    level
-                        .compare
-                        .push(with_known_enums(leaf(whole, field.bytes()?, mistyped)?));
+                    let compare: Compare = leaf(whole, field.bytes()?, mistyped)?;
+                    level.had_unknown_enum |= CompareResult::try_from(compare.result).is_err()
+                        || CompareTarget::try_from(compare.target).is_err();
+                    level.compare.push(with_known_enums(compare));
                     continue;
                 }
                 2 => &mut level.success,
