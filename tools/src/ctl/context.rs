@@ -41,6 +41,13 @@ impl Context {
         Ok(client.with_token(token))
     }
 
+    /// Like [`client`](Self::client), without a user or token.
+    pub(crate) fn anonymous_client(&self) -> Result<Client, Failure> {
+        let mut config = self.global.config()?;
+        config.user = None;
+        Ok(connect(&config)?.with_timeout(self.global.command_timeout))
+    }
+
     /// What long work may take.
     pub(crate) fn long_timeout(&self) -> Option<Duration> {
         let given = Some(self.global.command_timeout);

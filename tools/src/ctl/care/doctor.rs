@@ -5,12 +5,13 @@ mod integrity;
 mod membership;
 mod passwords;
 mod report;
+mod revisions;
 mod space;
 
 use clap::Args;
 use futures_util::future::join_all;
 use varve_client::Client;
-use varve_client::proto::etcdserverpb::{AlarmMember, AlarmRequest};
+use varve_client::proto::etcdserverpb::{AlarmMember, AlarmRequest, Member};
 use varve_diagnosis::{
     Examined, Finding, Metrics, diagnose_with_space, lacks_quorum, unassessed_disks,
 };
@@ -38,8 +39,21 @@ impl Doctor {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
         let client = context.client()?;
         let http = Http::new(&context.global)?;
-        let members = match survey::members(&client).await {
-            Ok(members) => members,
+        let anonymous = context.anonymous_client()?;
+        let (client, members) = match survey::members(&client).await {
+            Ok(members) => (client, members),
+            Err(failure)
+                if failure
+                    .message
+                    .as_deref()
+                    .is_some_and(|text| text.contains("authentication failed")) =>
+            {
+                match log_in_elsewhere(&client, &anonymous).await {
+                    Some(found) => found,
+                    None if self.users == 0 => return Err(failure),
+                    None => return report_without_login(context, &anonymous, failure).await,
+                }
+            }
             Err(failure) => return report_without_members(context, &http, failure).await,
         };
         let seen = survey::look(context, &client, &http, &members).await;
@@ -76,14 +90,61 @@ impl Doctor {
             .findings
             .extend(membership::check(&client, &seen).await);
         integrity::judge(&client, &seen, has_quorum, &mut report).await;
-        if has_quorum {
+        report
+            .findings
+            .extend(revisions::check(&client, &http, &seen).await);
+        // A member that rejects the credentials has no status, but still counts toward the quorum.
+        if has_quorum
+            || seen
+                .iter()
+                .any(|seen| seen.metrics.sum("etcd_server_has_leader") >= Some(1.0))
+        {
             report
                 .findings
-                .extend(passwords::check(&client, &seen, self.users).await);
+                .extend(passwords::check(&client, &anonymous, &seen, self.users).await);
+        } else if self.users > 0 {
+            report.add(Finding::note(
+                "Passwords were not checked",
+                "Logging in requires quorum.",
+            ));
         }
         report.findings.extend(space_findings);
         report.print(context.form.format)
     }
+}
+
+/// Finds a member that accepts the credentials, because passwords can differ between members.
+async fn log_in_elsewhere(client: &Client, anonymous: &Client) -> Option<(Client, Vec<Member>)> {
+    let listed = survey::members(anonymous).await.unwrap_or_default();
+    let mut urls = client.endpoints();
+    urls.extend(listed.into_iter().flat_map(|member| member.client_urls));
+    urls.sort();
+    urls.dedup();
+    for url in urls {
+        if let Ok(client) = client.at(&url)
+            && let Ok(members) = survey::members(&client).await
+        {
+            return Some((client, members));
+        }
+    }
+    None
+}
+
+/// The login may have failed because root's password is empty.
+async fn report_without_login(
+    context: &Context,
+    anonymous: &Client,
+    failure: Failure,
+) -> Result<(), Failure> {
+    let mut findings = passwords::check_endpoints(anonymous).await;
+    if !findings.iter().any(Finding::is_bad) {
+        return Err(failure);
+    }
+    findings.push(Finding::note(
+        "The other checks were skipped",
+        format!("Failed to log in: {}.", failure.message.unwrap_or_default()),
+    ));
+    Report { findings }.print(context.form.format)
 }
 
 async fn alarms(client: &Client, members: &[Examined<'_>]) -> Result<Vec<AlarmMember>, String> {

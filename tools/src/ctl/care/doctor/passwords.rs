@@ -10,9 +10,20 @@ use crate::ctl::login::{Login, try_login};
 
 const ROOT: &str = "root";
 
-/// Tries to log in as up to `limit` users, starting with root.
-pub(super) async fn check(client: &Client, seen: &[Seen], limit: usize) -> Vec<Finding> {
-    if limit == 0 || matches!(try_login(client, ROOT, "").await, Ok(Login::AuthDisabled)) {
+/// Tries to log in as up to `limit` users, starting with root. The attempts use `anonymous`, because `client` would
+/// first log in with a password that an affected member rejects.
+pub(super) async fn check(
+    client: &Client,
+    anonymous: &Client,
+    seen: &[Seen],
+    limit: usize,
+) -> Vec<Finding> {
+    if limit == 0
+        || matches!(
+            try_login(anonymous, ROOT, "").await,
+            Ok(Login::AuthDisabled)
+        )
+    {
         return Vec::new();
     }
     let (mut users, mut findings) = (vec![ROOT.to_owned()], Vec::new());
@@ -30,16 +41,31 @@ pub(super) async fn check(client: &Client, seen: &[Seen], limit: usize) -> Vec<F
         );
         users.truncate(limit);
     }
-    let reachable = seen.iter().filter(|member| member.status.is_ok());
-    let checks = join_all(reachable.map(|member| check_member(client, member, &users))).await;
-    findings.extend(checks.into_iter().flatten());
+    let checks = seen.iter().map(|seen| {
+        let url = seen.member.client_urls.first().map_or("", String::as_str);
+        check_member(anonymous, seen.name(), url, &users)
+    });
+    findings.extend(join_all(checks).await.into_iter().flatten());
     findings
 }
 
-async fn check_member(client: &Client, seen: &Seen, users: &[String]) -> Vec<Finding> {
-    let (member, mut findings) = (seen.name(), Vec::new());
-    let url = seen.member.client_urls.first().map_or("", String::as_str);
-    let client = client.at(url);
+/// Checks root on the client's endpoints, for when the members and users cannot be listed.
+pub(super) async fn check_endpoints(anonymous: &Client) -> Vec<Finding> {
+    let (urls, users) = (anonymous.endpoints(), [ROOT.to_owned()]);
+    let checks = urls
+        .iter()
+        .map(|url| check_member(anonymous, url.clone(), url, &users));
+    join_all(checks).await.into_iter().flatten().collect()
+}
+
+async fn check_member(
+    anonymous: &Client,
+    member: String,
+    url: &str,
+    users: &[String],
+) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let client = anonymous.at(url);
     for user in users {
         let login = match &client {
             Ok(client) => try_login(client, user, "")
