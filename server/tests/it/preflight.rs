@@ -318,3 +318,12 @@ fn a_3_3_directory_is_rejected() {
     fs::remove_file(snap.join("db.sums")).unwrap();
     expect(&mut preflight(&group, 0), 1, "etcd 3.3 no longer starts");
 }
+
+#[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
+fn the_patch_release_of_the_replaced_member_is_checked() {
+    let mut group = Group::new(vec![etcd().unwrap()]).unwrap();
+    group.start_all();
+    group.wait_version("3.5");
+    expect(&mut preflight(&group, 0), 0, "\"m0\" runs etcd 3.5.1");
+}

@@ -78,6 +78,8 @@ pub(super) async fn check(
                      make sure that --data-dir is not a stale copy",
                 );
             }
+            let own = live.member(local.local_id).cloned();
+            releases::check_members(&client, own.as_slice(), report).await;
             // Before etcd 3.6, the member list in the database can be out of date.
             others = live
                 .members()
