@@ -1,5 +1,9 @@
 //! What enters the Raft log, and how entries that were not validated are applied.
 
+mod auth;
+mod divergence;
+mod peer_urls;
+
 use bytes::Bytes;
 use tonic::Code;
 use varve_proto::etcdserverpb::InternalRaftRequest;
@@ -32,7 +36,13 @@ fn last_entry(group: &Group) -> Bytes {
 /// Restarts the member with these requests committed at the end of its WAL.
 fn replay(group: &mut Group, requests: &[Vec<u8>]) {
     group.seats[0].stop();
-    let wal = group.seats[0].data_dir.join("member/wal");
+    append(group, 0, requests);
+    group.restart(0);
+}
+
+/// Commits requests at the end of a stopped member's WAL.
+fn append(group: &Group, seat: usize, requests: &[Vec<u8>]) {
+    let wal = group.seats[seat].data_dir.join("member/wal");
     let log = Wal::open(
         &RealFs::shared(),
         &wal,
@@ -54,7 +64,6 @@ fn replay(group: &mut Group, requests: &[Vec<u8>]) {
         log.save(Some(&state), [&entry], true).unwrap();
     }
     log.close().unwrap();
-    group.restart(0);
 }
 
 #[track_caller]
@@ -248,4 +257,30 @@ fn a_downgrade_to_3_4_ends_when_only_varve_runs() {
         let status = send(&group, 0, Method::Downgrade, &[]).unwrap_err();
         (status.code() == Code::Unimplemented).then_some(())
     });
+}
+
+#[test]
+fn a_put_that_needs_a_key_deleted_before_it_is_not_logged() {
+    let group = single("3.7");
+    let delete = |from: &[u8]| field(3, &[&field(1, &[from]), b"\x12\x01\0"]);
+    let inside = |op: &[u8]| field(4, &[&field(2, &[op])]);
+    let txn = |first: &[u8], second: &[u8]| [field(2, &[first]), field(2, &[second])].concat();
+    for ignore in [b"\x28\x01", b"\x30\x01"] {
+        let put = field(2, &[b"\x0a\x01k", ignore]);
+        for request in [
+            txn(&delete(b"k"), &put),
+            txn(&delete(b"\0"), &inside(&put)),
+            txn(&inside(&delete(b"a")), &inside(&put)),
+        ] {
+            assert_not_logged(&group, Method::Txn, &request, Code::InvalidArgument);
+        }
+        for request in [
+            txn(&delete(b"l"), &put),
+            txn(&put, &delete(b"a")),
+            [field(2, &[&delete(b"a")]), field(3, &[&put])].concat(),
+        ] {
+            group.ctl(&[0], &["put", "k", "v"]);
+            send(&group, 0, Method::Txn, &[&request]).unwrap();
+        }
+    }
 }

@@ -1,0 +1,110 @@
+//! Permissions, passwords and tokens that etcd members must treat alike.
+use varve_proto::etcdserverpb::{AuthenticateResponse, InternalRaftRequest};
+use varve_proto::prost::Message as _;
+use varve_proto::rpc::Method;
+
+use super::{last_entry, replay, single};
+use crate::cluster::group::Group;
+use crate::preflight::expect;
+use crate::raw::{field, send};
+
+pub(super) fn enable(group: &Group) {
+    group.ctl(&[0], &["user", "add", "root:pw"]);
+    group.ctl(&[0], &["auth", "enable"]);
+}
+
+fn last_request(group: &Group) -> InternalRaftRequest {
+    InternalRaftRequest::decode(last_entry(group)).unwrap()
+}
+
+fn auth_revision(group: &Group) -> u64 {
+    let metrics = group.seats[0].metrics().unwrap();
+    let value = metrics
+        .lines()
+        .find_map(|line| line.strip_prefix("etcd_debugging_auth_revision "));
+    value.unwrap().parse().unwrap()
+}
+
+#[test]
+fn a_reversed_range_that_etcd_may_deny_is_not_logged() {
+    let group = single("3.7");
+    group.ctl(&[0], &["role", "add", "r"]);
+    group.ctl(&[0], &["user", "add", "u:pw"]);
+    group.ctl(&[0], &["user", "grant-role", "u", "r"]);
+    for (key, end) in [("a", "c"), ("c", "e")] {
+        group.ctl(
+            &[0],
+            &["role", "grant-permission", "r", "readwrite", key, end],
+        );
+    }
+    enable(&group);
+    let input = group.dir.path().join("txn");
+    for (range, is_logged) in [
+        ("d a", false),
+        ("c a", false),
+        ("e d", false),
+        ("d b", true),
+        ("c c", true),
+    ] {
+        std::fs::write(&input, format!("\ndel {range}\nput b v\n\n\n")).unwrap();
+        let mut txn = group.command(&[0], &["--user=u:pw", "txn"]);
+        txn.stdin(std::fs::File::open(&input).unwrap());
+        let text = if is_logged {
+            "SUCCESS"
+        } else {
+            "permission denied"
+        };
+        expect(&mut txn, i32::from(!is_logged), text);
+        assert_eq!(last_request(&group).txn.is_some(), is_logged, "{range}");
+    }
+}
+
+#[test]
+fn password_hashes_are_decoded_like_go_and_logged_canonically() {
+    let mut group = single("3.7");
+    group.ctl(&[0], &["user", "add", "u:pw"]);
+    let change = [field(1, &[b"u"]), field(3, &[b"Q\rR=\n="])].concat();
+    let before = auth_revision(&group);
+    replay(&mut group, &[field(1103, &[&change])]);
+    assert_eq!(auth_revision(&group), before + 1);
+    send(&group, 0, Method::UserChangePassword, &[&change]).unwrap();
+    let logged = last_request(&group).auth_user_change_password.unwrap();
+    assert_eq!(logged.hashed_password, "QQ==");
+}
+
+#[test]
+fn writes_stay_valid_on_a_member_that_accepted_a_long_password() {
+    let mut group = single("3.4");
+    replay(
+        &mut group,
+        &[field(1100, &[b"\x0a\x01u", &field(2, &[&[b'x'; 80]])])],
+    );
+    enable(&group);
+    group.ctl(&[0], &["--user=root:pw", "put", "k", "v"]);
+    assert_eq!(
+        last_request(&group).header.unwrap().auth_revision,
+        auth_revision(&group) + 1
+    );
+}
+
+#[test]
+fn a_token_has_the_index_that_the_clusters_release_expects() {
+    for (compat, offset) in [("3.4", 1), ("3.5", 0)] {
+        let group = single(compat);
+        enable(&group);
+        let wal = group.seats[0].data_dir.join("member/wal");
+        let log = varve_wal::Wal::open_all_read_only(&varve_vfs::RealFs::shared(), &wal).unwrap();
+        let before = log.read_all().unwrap().entries.pop().unwrap().index;
+        let login = send(
+            &group,
+            0,
+            Method::Authenticate,
+            &[b"\x0a\x04root\x12\x02pw"],
+        );
+        let token = AuthenticateResponse::decode(login.unwrap()).unwrap().token;
+        assert_eq!(
+            token.split_once('.').unwrap().1,
+            (before + offset).to_string()
+        );
+    }
+}
