@@ -5,7 +5,9 @@
 //!
 //! # Invariants
 //! 1. Every release from [`Context::oldest`] on understands the entry.
-//! 2. A request that only some releases reject when they apply it is rejected here instead.
+//! 2. A request that only some releases reject when they apply it is rejected here instead, if the proposer's state
+//!    shows the cause. A compaction, alarm or write that commits between this check and the entry can still make
+//!    members disagree, as it does among etcd members. `docs/differences.md` describes the case of a compaction.
 mod context;
 mod requests;
 mod txn;
