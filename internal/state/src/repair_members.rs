@@ -76,6 +76,11 @@ pub fn repair_members(
         database: records.members(&conf_state(&records.rows.cluster)),
         resolved: records.resolve().map(|state| records.members(&state)),
     };
+    if records.are_unrelated() && (trust_log || keep.is_some()) {
+        return Err(other(
+            &"the database lists none of the WAL's voters; check --wal-dir, or start the member with --force-new-cluster",
+        ));
+    }
     if trust_log {
         LogCheck::ConfirmedTo(boot.commit_index()).write(fs, dir, boot.node_id)?;
     }

@@ -57,7 +57,8 @@ impl PeerVerdicts {
         }
     }
 
-    /// Whether `id` has been a member. `verdict_of_34` stands for etcd 3.4, which cannot show that it is up to date.
+    /// Whether `id` has been a member, or is past being a learner if `cluster` has it.
+    /// `verdict_of_34` stands for etcd 3.4, which cannot show that it is up to date.
     fn ask(&self, id: u64, cluster: &Cluster, verdict_of_34: bool) -> Option<bool> {
         let others = cluster.members().filter(|m| m.id != cluster.local_id);
         let urls = others
@@ -71,6 +72,7 @@ impl PeerVerdicts {
             server_version: self.server_version,
             id,
             verdict_of_34,
+            ignores_learner: cluster.member(id).is_some(),
         };
         let queries: Vec<_> = urls.into_iter().map(|url| query(url).run()).collect();
         let (done, verdict) = std::sync::mpsc::channel();
@@ -99,6 +101,10 @@ impl Verdicts for PeerVerdicts {
         })
     }
 
+    fn is_no_longer_learner(&self, id: u64, cluster: &Cluster) -> bool {
+        self.ask(id, cluster, false) == Some(true)
+    }
+
     fn was_missed(&self, id: u64, cluster: &Cluster) -> bool {
         self.ask(id, cluster, false) == Some(true)
     }
@@ -111,6 +117,7 @@ struct Query {
     server_version: &'static str,
     id: u64,
     verdict_of_34: bool,
+    ignores_learner: bool,
 }
 
 impl Query {
@@ -142,7 +149,11 @@ impl Query {
 
     async fn is_listed(&self) -> Option<bool> {
         let cluster = remote::fetch_cluster(&self.client, &self.url, TIMEOUT, false).await?;
-        (cluster.cluster_id == self.cluster_id).then(|| cluster.member(self.id).is_some())
+        (cluster.cluster_id == self.cluster_id).then(|| {
+            cluster
+                .member(self.id)
+                .is_some_and(|member| !(member.is_learner && self.ignores_learner))
+        })
     }
 
     /// Only the stream route reports removed IDs. It opens no stream, because the request names no recipient.

@@ -14,6 +14,11 @@ pub trait Verdicts: Send {
     /// Whether the entry at `index` added the learner `id` to `cluster`. It may block.
     fn was_accepted(&self, index: u64, id: u64, cluster: &Cluster) -> bool;
 
+    /// Whether another member proves that `id`, a learner in `cluster`, has become a voter or has been removed.
+    fn is_no_longer_learner(&self, _id: u64, _cluster: &Cluster) -> bool {
+        false
+    }
+
     /// Whether another member proves that `id` has been a member, although `cluster` has no record of it.
     fn was_missed(&self, _id: u64, _cluster: &Cluster) -> bool {
         false
@@ -46,6 +51,10 @@ fn context<T: serde::de::DeserializeOwned>(change: &ConfChange) -> Option<T> {
 pub(crate) fn addition(change: &ConfChange) -> Option<ConfChangeContext> {
     let adds = adds_learner(change) || change.r#type == ConfChangeType::ConfChangeAddNode as i32;
     context::<ConfChangeContext>(change).filter(|context| adds && !context.is_promote)
+}
+
+pub(crate) fn adds_voter(change: &ConfChange) -> bool {
+    !adds_learner(change) && addition(change).is_some()
 }
 
 pub fn adds_learner(change: &ConfChange) -> bool {

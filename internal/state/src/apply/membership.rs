@@ -66,7 +66,7 @@ impl Applier {
         #[cfg(feature = "failpoints")]
         fail::fail_point!("beforeApplyOneConfChange");
         let index = entry.index;
-        let change = conf_change::decode(entry)
+        let mut change = conf_change::decode(entry)
             .map_err(|e| format!("failed to decode the conf change in entry {index}: {e}"))?;
         if !self.is_new(index) {
             if let Some(effect) = self.replayed_changes.remove(&index) {
@@ -85,6 +85,13 @@ impl Applier {
                  start this member again, and replace it (etcdctl member remove, member add) if that fails"
             )
             .into());
+        }
+        // etcd can give a rejected learner's ID to a voter, which made the learner look accepted.
+        if conf_change::adds_voter(&change)
+            && cluster.member(id).is_some_and(|member| member.is_learner)
+            && self.parts.verdicts.is_no_longer_learner(id, &cluster)
+        {
+            change.context = Some(format!(r#"{{"id":{id},"isPromote":true}}"#).into());
         }
         // After a rollback, etcd 3.6 and Varve 0.2 would check their own limit against a replayed entry.
         self.snapshot_wanted |= conf_change::adds_learner(&change) && learner_count(&cluster) > 0;

@@ -5,7 +5,7 @@
 //! all resolve that here, without reading a flag.
 use std::collections::{BTreeMap, BTreeSet};
 
-use varve_proto::raftpb::{ConfState, Entry, SnapshotMetadata};
+use varve_proto::raftpb::{ConfChange, ConfState, Entry, SnapshotMetadata};
 use varve_raftnode::membership::{Cluster, Member, MembershipChange};
 use varve_v2store::Store as V2Store;
 
@@ -322,10 +322,21 @@ fn replay(
     unpromoted: &[u64],
 ) -> (Cluster, BTreeMap<u64, MembershipChange>) {
     cluster.max_learners = usize::MAX;
+    // etcd gives additions of one URL within a second the same ID. A recorded voter that has its own addition and no
+    // promotion was never a learner.
+    let was_added_as_voter = |id| {
+        let adds_it = |change: ConfChange| conf_change::adds_voter(&change) && change.node_id == id;
+        rows.cluster.voters().any(|voter| voter.id == id)
+            && conf_change::changes(entries)
+                .map(|(_, change)| change)
+                .any(adds_it)
+            && conf_change::promoted(entries).all(|other| other != id)
+    };
     let (mut effects, mut added) = (BTreeMap::new(), Vec::new());
     for (entry, change) in conf_change::changes(entries) {
         let (id, is_learner) = (change.node_id, conf_change::adds_learner(&change));
         let effect = match conf_change::addition(&change).filter(|_| entry.term > FIRST_TERM) {
+            Some(_) if is_learner && was_added_as_voter(id) => None,
             Some(_) if (is_learner || rows.is_authoritative) && !was_added(id) => None,
             // The snapshot's URLs can be missing or newer than this entry, so they are not checked.
             Some(context) if rows.is_authoritative && !has_listed(&cluster, id) => {

@@ -179,3 +179,16 @@ fn the_recorded_role_decides_a_promotion_after_an_update() {
         assert_eq!(records.resolve(), Some(recorded));
     }
 }
+
+#[test]
+fn a_rejected_learner_can_share_its_id_with_a_voter() {
+    let mut log = grown(&[2]);
+    let mut voter = conf_change::decode(&log[1]).unwrap();
+    voter.r#type = ConfChangeType::ConfChangeAddNode.into();
+    log[2].data = Some(voter.encode_to_vec().into());
+    for is_authoritative in [false, true] {
+        let rows = records(is_authoritative, &[1], &[1, 2], &[1, 2]).rows;
+        let records = Records::new(rows, &SnapshotMetadata::default(), &V2Store::new(), &log);
+        assert!(records.unwrap().agree());
+    }
+}
