@@ -12,15 +12,6 @@ use super::entry::Request;
 use super::state::Applier;
 use super::txn::Op;
 
-/// The findings of the replay.
-#[derive(Debug, Default)]
-pub(super) struct Reinterpreted {
-    /// The log up to this index must not be sent to other members.
-    pub(super) withheld_index: u64,
-    /// Whether a transaction had only nested puts. 0.2 rejected it during a NOSPACE alarm, even at version 3.4.
-    has_nested_puts: bool,
-}
-
 impl Applier {
     /// Inspects a request whose effect is already in the database.
     pub(super) fn inspect_replayed(&mut self, index: u64, request: &Request) {

@@ -16,7 +16,6 @@ use super::compat;
 use super::conf_change::Verdicts;
 use super::observer::ApplyObserver;
 use super::reconcile::Membership;
-use super::reinterpreted::Reinterpreted;
 use super::request::is_put;
 use super::stored_cluster::{self, ClusterView};
 use super::stored_versions::{self, Storage};
@@ -81,6 +80,15 @@ pub struct Applier {
     pub(super) index_apart: Cell<Option<(u64, u64)>>,
     pub(super) batches: Batches,
     pub(super) reinterpreted: Reinterpreted,
+}
+
+/// What the replay has found about entries that Varve 0.2 decided differently.
+#[derive(Debug, Default)]
+pub(super) struct Reinterpreted {
+    /// The log up to this index must not be sent to other members.
+    pub(super) withheld_index: u64,
+    /// Whether a transaction had only nested puts. 0.2 rejected it during a NOSPACE alarm, even at version 3.4.
+    pub(super) has_nested_puts: bool,
 }
 
 impl Applier {
