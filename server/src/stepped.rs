@@ -286,6 +286,7 @@ impl Member {
     /// Begins a request from its wire encoding, which may be malformed. A success is [`Response::Done`].
     ///
     /// Supports Put, DeleteRange, LeaseRevoke and the Auth methods that carry no password.
+    #[doc(hidden)]
     pub fn call_encoded(&self, user: &str, method: Method, message: Bytes) -> Call {
         let (shared, user) = (Arc::clone(&self.shared), user.to_owned());
         Box::pin(async move {
