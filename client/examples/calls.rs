@@ -1,7 +1,7 @@
 //! Many calls of one kind, for measuring: `cargo run -rp varve-client --example calls -- 127.0.0.1:2379 put 100000 64`.
 //!
-//! The fourth argument says how many wait for an answer at a time, a fifth how many threads there are: with one, the
-//! default, nobody has to be woken by another thread.
+//! The fourth argument is the number of concurrent requests, and the fifth the number of threads. The default of one
+//! avoids cross-thread wakeups.
 use std::error::Error;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -34,7 +34,7 @@ pub struct Found {
 
 /// Reads both records, and overwrites the other one with `keep`. `trust_log` skips the next comparison with the peers.
 ///
-/// The decision takes effect with a single atomic write, so the command is safe to interrupt and repeat.
+/// Each write is atomic, and the log is marked before the list changes, so the command is safe to interrupt and repeat.
 pub fn repair_members(
     fs: &DynFs,
     dir: &DataDir,
@@ -81,20 +81,20 @@ pub fn repair_members(
             &"the database lists none of the WAL's voters; check --wal-dir, or start the member with --force-new-cluster",
         ));
     }
-    if trust_log {
-        LogCheck::ConfirmedTo(boot.commit_index()).write(fs, dir, boot.node_id)?;
-    }
-    let kept = match keep.filter(|_| !records.agree()) {
-        None => return Ok(found),
-        Some(Record::Raft) => &found.raft,
-        Some(Record::Database) => &found.database,
-    };
-    if kept.member(boot.node_id).is_none() {
+    let kept = keep.filter(|_| !records.agree()).map(|keep| match keep {
+        Record::Raft => &found.raft,
+        Record::Database => &found.database,
+    });
+    if kept.is_some_and(|kept| kept.member(boot.node_id).is_none()) {
         return Err(other(&format_args!(
             "that list does not include this member, {:x}",
             boot.node_id
         )));
     }
+    if trust_log {
+        LogCheck::ConfirmedTo(boot.commit_index()).write(fs, dir, boot.node_id)?;
+    }
+    let Some(kept) = kept else { return Ok(found) };
     if !trust_log && allows_fork(&conf_state(&found.raft), &conf_state(kept)) {
         LogCheck::Suspect.write(fs, dir, boot.node_id)?;
     }

@@ -172,6 +172,10 @@ impl ForkCheck {
             let peer_id = format!("{id:x}");
             match peer {
                 _ if peer == before => {}
+                Peer::Failing => tracing::warn!(
+                    peer_id,
+                    "failed to compare the log with a running peer's; retrying"
+                ),
                 Peer::Different => tracing::error!(
                     peer_id,
                     "a peer has committed other entries than this member; ignoring it until a quorum shows which log has forked"

@@ -76,6 +76,10 @@ impl StateMachine for Observed {
         Ok(())
     }
 
+    fn withheld_index(&self) -> u64 {
+        self.inner.withheld_index()
+    }
+
     fn durable_index(&self) -> u64 {
         self.inner.durable_index()
     }

@@ -45,6 +45,10 @@ impl StateMachine for Witness {
         self.inner.is_quick(entries)
     }
 
+    fn withheld_index(&self) -> u64 {
+        self.inner.withheld_index()
+    }
+
     fn durable_index(&self) -> u64 {
         self.inner.durable_index()
     }

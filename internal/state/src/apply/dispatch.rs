@@ -51,6 +51,8 @@ impl Applier {
         if !self.is_new(entry.index) {
             self.withhold_log(entry.index);
         }
+        // After a rollback, etcd and Varve 0.2 would stop when they replay it.
+        self.request_snapshot();
         let mistyped = match self.cluster_release() {
             Some(release) if release < CompatVersion::V37 => Mistyped::Reject,
             _ => Mistyped::Skip,

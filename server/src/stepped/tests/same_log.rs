@@ -290,3 +290,17 @@ fn random_logs_with_random_restarts() {
     let seeds = std::env::var("PROPTEST_CASES").map_or(100, |cases| cases.parse().unwrap());
     (0..seeds).for_each(run);
 }
+
+#[test]
+fn a_snapshot_keeps_a_malformed_entry_from_being_replayed() {
+    let (fs, settings) = (SimFs::new(), settings());
+    let mut member = super::open(&fs, &settings);
+    // A truncated LeaseRevoke, and a header.
+    let entry = Bytes::from_static(b"\x4a\x01\x08\xa2\x06\x02\x08\x01");
+    member.node().propose(1, entry).unwrap();
+    settle(&mut member);
+    let index = member.node().status().applied;
+    member.close().unwrap();
+    let member = Member::open(&fs.shared(), &settings, Arc::new(Discard), |m, _, _| m).unwrap();
+    assert_eq!(member.node().status().applied, index);
+}

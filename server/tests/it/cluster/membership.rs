@@ -322,6 +322,27 @@ fn a_running_voter_disproves_a_snapshot_without_it() {
 }
 
 #[test]
+fn repair_members_rejects_another_clusters_wal() {
+    let mut group = Group::new(vec![varve("3.7"); 2]).unwrap();
+    for seat in [0, 1] {
+        group.start(seat, &[seat], "new");
+        group.wait_healthy(seat);
+    }
+    // The other WAL must reach this database's index.
+    group.ctl(&[1], &["put", "k", "v"]);
+    for seat in &mut group.seats {
+        seat.stop();
+    }
+    let wal = format!("--wal-dir={}/member/wal", group.seats[1].data_dir.display());
+    assert!(!utl(
+        &["repair-members", "--keep=raft", &wal],
+        &group.seats[0].data_dir
+    ));
+    group.restart(0);
+    assert_members(&group, 1);
+}
+
+#[test]
 fn starts_after_migrate_to_an_older_storage_version() {
     let mut group = cluster(1, &["--snapshot-count=2", "--compat-version=3.7"]);
     group.seats[0].stop();
