@@ -1,4 +1,5 @@
 //! Members that receive the same log reach the same state, whatever their flags, engines, restarts and snapshots.
+use std::path::Path;
 use std::sync::{Arc, mpsc};
 
 use bytes::Bytes;
@@ -14,13 +15,14 @@ use varve_proto::raftpb::{
 };
 use varve_raftnode::membership::{Cluster, Member as Peer, cluster_id, to_json};
 use varve_raftnode::{StateExport, Transport};
+use varve_snap::SnapName;
 use varve_state::apply::conf_change::{conf_state, with_limit};
 use varve_vfs::SimFs;
 
 use super::{settings, settle};
 use crate::config::{CompatVersion, EngineKind};
 use crate::member::reconfigure::promotion;
-use crate::stepped::Member;
+use crate::stepped::{Member, Settings};
 
 /// The test acts as this member.
 const LEADER: u64 = 2;
@@ -43,10 +45,16 @@ fn peer(id: u64, port: u64, is_learner: bool) -> Peer {
     }
 }
 
+fn follower() -> Settings {
+    Settings {
+        cluster_id: cluster_id(1..=2),
+        initial: vec![peer(1, 1, false), peer(2, 2, false)],
+        ..settings()
+    }
+}
+
 fn start(fs: &SimFs, engine: EngineKind, compats: &[CompatVersion], rng: &mut Rng) -> Member {
-    let mut settings = settings();
-    settings.cluster_id = cluster_id(1..=2);
-    settings.initial = vec![peer(1, 1, false), peer(2, 2, false)];
+    let mut settings = follower();
     let numbers = &mut settings.numbers;
     numbers.engine = engine;
     numbers.compat = *rng.choice(compats).unwrap();
@@ -293,14 +301,29 @@ fn random_logs_with_random_restarts() {
 
 #[test]
 fn a_snapshot_keeps_a_malformed_entry_from_being_replayed() {
-    let (fs, settings) = (SimFs::new(), settings());
-    let mut member = super::open(&fs, &settings);
-    // A truncated LeaseRevoke, and a header.
-    let entry = Bytes::from_static(b"\x4a\x01\x08\xa2\x06\x02\x08\x01");
-    member.node().propose(1, entry).unwrap();
+    let fs = SimFs::new();
+    let mut member =
+        Member::open(&fs.shared(), &follower(), Arc::new(Discard), |m, _, _| m).unwrap();
     settle(&mut member);
-    let index = member.node().status().applied;
-    member.close().unwrap();
-    let member = Member::open(&fs.shared(), &settings, Arc::new(Discard), |m, _, _| m).unwrap();
-    assert_eq!(member.node().status().applied, index);
+    let entry = |index, data: Vec<u8>| Entry {
+        term: TERM,
+        index,
+        data: Some(data.into()),
+        ..Entry::default()
+    };
+    let snapshots = || {
+        let files = fs
+            .shared()
+            .read_dir(Path::new("/data/member/snap"))
+            .unwrap();
+        let names = files.iter().filter_map(|file| SnapName::parse(file));
+        names.map(|name| name.index).collect::<Vec<_>>()
+    };
+    let mut log = vec![entry(3, v2_put(3, "/0/version", "3.6.0"))];
+    catch_up(&mut member, &log);
+    assert!(snapshots().is_empty());
+    // A truncated LeaseRevoke, and a header.
+    log.push(entry(4, b"\x4a\x01\x08\xa2\x06\x02\x08\x01".to_vec()));
+    catch_up(&mut member, &log);
+    assert_eq!(snapshots(), [4]);
 }
