@@ -57,13 +57,7 @@ pub(crate) struct Outcome {
 }
 
 impl ApplyThread {
-    pub(crate) fn run(self) {
-        if let Err(error) = self.serve() {
-            self.raft.push(Event::Failed(error));
-        }
-    }
-
-    fn serve(&self) -> Result<(), Fatal> {
+    pub(crate) fn run(&self) -> Result<(), Fatal> {
         let (mut jobs, mut none) = (Vec::new(), Vec::new());
         let mut quiet_bytes = 0;
         let mut reconfigure = RaftHandle { raft: &self.raft };

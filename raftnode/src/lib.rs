@@ -27,6 +27,7 @@ mod log_writer;
 mod mailbox;
 pub mod membership;
 mod node;
+mod panic;
 mod peer;
 mod progress;
 mod raft_thread;

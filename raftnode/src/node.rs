@@ -17,6 +17,7 @@ use crate::config::NodeConfig;
 use crate::error::{Error, RequestError, Result};
 use crate::event::{Done, Event};
 use crate::mailbox::{Announce, Mailbox, Refused};
+use crate::panic::catch_panic;
 use crate::progress::ClusterProgress;
 use crate::roles::Roles;
 use crate::state_machine::{Fatal, Observer, StateExport, StateMachine, Transport};
@@ -94,12 +95,28 @@ impl Node {
         let node = Self::with(events, published, Some(Arc::clone(&turns)));
         let raft = Arc::clone(&turns);
         *node.shared.threads.lock() = vec![
-            spawn("raft", move || raft.run())?,
-            spawn("wal", move || wal.run(&turns))?,
-            spawn("apply", move || apply.run())?,
-            spawn("snapshot", move || snapshot.run())?,
+            node.spawn("raft", move || {
+                raft.run();
+                Ok(())
+            })?,
+            node.spawn("wal", move || wal.run(&turns))?,
+            node.spawn("apply", move || apply.run())?,
+            node.spawn("snapshot", move || snapshot.run())?,
         ];
         Ok(node)
+    }
+
+    /// Starts a thread whose error or panic stops the node.
+    fn spawn(
+        &self,
+        name: &str,
+        run: impl FnOnce() -> std::result::Result<(), Fatal> + Send + 'static,
+    ) -> Result<JoinHandle<()>> {
+        let raft = Arc::clone(&self.shared.raft);
+        std::thread::Builder::new()
+            .name(name.to_owned())
+            .spawn(move || catch_panic(run).unwrap_or_else(|error| raft.push(Event::Failed(error))))
+            .map_err(Error::Thread)
     }
 
     /// A handle on roles that somebody else runs.
@@ -348,11 +365,4 @@ fn request_error(refused: Refused) -> RequestError {
         Refused::Full => RequestError::TooMany,
         Refused::Closed => RequestError::Stopped,
     }
-}
-
-fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>> {
-    std::thread::Builder::new()
-        .name(name.to_owned())
-        .spawn(run)
-        .map_err(Error::Thread)
 }

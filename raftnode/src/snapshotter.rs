@@ -46,14 +46,8 @@ pub(crate) struct SnapshotThread {
 }
 
 impl SnapshotThread {
-    pub(crate) fn run(self) {
-        if let Err(error) = self.serve() {
-            self.raft.push(Event::Failed(error));
-        }
-    }
-
     /// Runs jobs, and removes one released segment at a time between them.
-    fn serve(&self) -> Result<(), Fatal> {
+    pub(crate) fn run(&self) -> Result<(), Fatal> {
         let (mut jobs, mut none, mut pacer) = (Vec::new(), Vec::new(), Pacer::default());
         loop {
             self.jobs

@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 
 use crate::event::Event;
 use crate::mailbox::{Announce, Mailbox};
+use crate::panic::catch_panic;
 use crate::raft_thread::{RaftThread, Turn};
 use crate::state_machine::Fatal;
 use crate::status::Published;
@@ -49,7 +50,7 @@ impl Seat {
         let (Some(raft), None) = (&mut self.raft, &self.ends) else {
             return false;
         };
-        self.ends = match raft.take_turn(is_raft_thread) {
+        self.ends = match catch_panic(|| raft.take_turn(is_raft_thread)) {
             Ok(Turn::Continue) => return true,
             Ok(Turn::Stop) => Some(Ok(())),
             Err(error) => Some(Err(error)),
@@ -86,7 +87,7 @@ impl Turns {
     pub(crate) fn run(&self) {
         let mut seat = self.seat.lock();
         if let Some(raft) = &mut seat.raft
-            && let Err(error) = raft.begin()
+            && let Err(error) = catch_panic(|| raft.begin())
         {
             seat.ends = Some(Err(error));
         }

@@ -16,21 +16,18 @@ pub(crate) struct WalThread {
 
 impl WalThread {
     /// Writes until the raft thread ends, and works on what a write lets go on.
-    pub(crate) fn run(self, turns: &Turns) {
+    pub(crate) fn run(self, turns: &Turns) -> Result<(), Fatal> {
         let (mut jobs, mut none) = (Vec::new(), Vec::new());
         loop {
             self.jobs.drain(&mut jobs, &mut none, Outside::Leave, None);
             if jobs.is_empty() {
-                return;
+                return Ok(());
             }
-            match self.log.write(std::mem::take(&mut jobs)) {
-                Ok(None) => return,
-                Ok(Some(written)) => {
-                    self.raft.push_quietly(written);
-                    turns.help();
-                }
-                Err(error) => return self.raft.push(Event::Failed(error)),
-            }
+            let Some(written) = self.log.write(std::mem::take(&mut jobs))? else {
+                return Ok(());
+            };
+            self.raft.push_quietly(written);
+            turns.help();
         }
     }
 

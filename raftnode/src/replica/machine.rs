@@ -2,7 +2,6 @@
 //! and the transport.
 //!
 //! A normal entry is an 8-byte big-endian request ID followed by the command. Conf changes have etcd's format.
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -16,6 +15,7 @@ use super::shared::{Exit, Shared};
 use super::snapshot;
 use super::state::ReplicatedState;
 use crate::membership::{Cluster, MembershipChange};
+use crate::panic::catch_panic;
 use crate::peer::Peers;
 use crate::state_machine::{
     Fatal, Observer as _, PendingSnapshot, Reconfigure, StateExport, StateMachine,
@@ -79,15 +79,6 @@ fn change_membership(
         return Err(ReplicaError::LastVoter);
     }
     Ok(cluster.apply(change)?)
-}
-
-/// Without this, a panic would end the apply thread and leave a member that votes but never applies.
-fn catch_panic<T>(call: impl FnOnce() -> Result<T, Fatal>) -> Result<T, Fatal> {
-    catch_unwind(AssertUnwindSafe(call)).unwrap_or_else(|panic| {
-        let owned = panic.downcast_ref::<String>().map(String::as_str);
-        let message = owned.or(panic.downcast_ref::<&str>().copied());
-        Err(format!("panicked: {}", message.unwrap_or("no message")).into())
-    })
 }
 
 impl<S: ReplicatedState> StateMachine for Machine<S> {

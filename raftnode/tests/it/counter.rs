@@ -137,7 +137,25 @@ pub(crate) fn start(fs: &DynFs, snapshot_count: u64) -> varve_raftnode::Result<R
         applied: Arc::clone(&applied),
         told,
     };
-    let config = NodeConfig {
+    let observer = Arc::new(Watcher { snapshots });
+    let node = Node::start(
+        boot,
+        &config(snapshot_count),
+        Box::new(counter),
+        Arc::new(NoPeers),
+        observer,
+    )?;
+    Ok(Running {
+        node,
+        applied,
+        told: hear,
+        snapshots: saved,
+        commit_at_start,
+    })
+}
+
+pub(crate) fn config(snapshot_count: u64) -> NodeConfig {
+    NodeConfig {
         tick: Duration::from_millis(10),
         election_ticks: 10,
         pre_vote: true,
@@ -153,22 +171,7 @@ pub(crate) fn start(fs: &DynFs, snapshot_count: u64) -> varve_raftnode::Result<R
         started_unix_ms: 1_700_000_000_000,
         stalled_sync_timeouts: 1,
         commit_delay: Duration::ZERO,
-    };
-    let observer = Arc::new(Watcher { snapshots });
-    let node = Node::start(
-        boot,
-        &config,
-        Box::new(counter),
-        Arc::new(NoPeers),
-        observer,
-    )?;
-    Ok(Running {
-        node,
-        applied,
-        told: hear,
-        snapshots: saved,
-        commit_at_start,
-    })
+    }
 }
 
 fn parse(lines: &[u8]) -> Vec<(u64, Bytes)> {

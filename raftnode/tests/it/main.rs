@@ -14,6 +14,7 @@ mod crash;
 mod deprecated_api;
 mod errors;
 mod example;
+mod panics;
 mod peer;
 mod recovery;
 mod replica;
