@@ -8,11 +8,10 @@ use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use varve_backend::ErrorKind;
-
 use crate::compact::pacer::{Pacer, Step};
 use crate::core::Core;
 use crate::hint::keeper;
+use crate::panic::on_panic;
 
 /// How often a congested backend is checked. Blocking on it would delay watchers.
 const CONGESTION_POLL: Duration = Duration::from_millis(2);
@@ -20,24 +19,10 @@ const CONGESTION_POLL: Duration = Duration::from_millis(2);
 pub(crate) fn spawn(core: Arc<Core>) -> io::Result<JoinHandle<()>> {
     std::thread::Builder::new()
         .name("mvcc-background".into())
-        .spawn(move || run(&core))
-}
-
-/// Fails the store if a callback or the engine panics on this thread, because its work would never finish.
-struct PanicGuard<'a>(&'a Core);
-
-impl Drop for PanicGuard<'_> {
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            let error = ErrorKind::Engine("the background thread panicked".into());
-            self.0.backend.report_failure(&error.into());
-            self.0.compactor.close();
-        }
-    }
+        .spawn(move || on_panic(|| run(&core), || core.fail_after_panic()))
 }
 
 fn run(core: &Arc<Core>) {
-    let _guard = PanicGuard(core);
     // The compaction in progress, and when its next step is due.
     let mut compacting: Option<(Compacting, Instant)> = None;
     let mut until = Some(Instant::now());

@@ -27,6 +27,7 @@ use crate::core::{Core, Counters};
 use crate::error::{Error, Result};
 use crate::hash::{CompactionHasher, HashKv};
 use crate::options::CompactionStep;
+use crate::panic::on_panic;
 use crate::revision::{Revision, RowKey};
 use crate::schema::{self, KEY, META_FINISHED_COMPACT};
 use compactor::{Phase, RowsPhase, Run};
@@ -56,7 +57,7 @@ pub(crate) struct Stepped {
 /// ([`Store::failure`](crate::Store::failure)): no compaction goes on after it, and who waits for one
 /// learns that.
 pub(crate) fn step(core: &Core) -> Result<Stepped> {
-    let stepped = try_step(core);
+    let stepped = on_panic(|| try_step(core), || core.fail_after_panic());
     if stepped.is_err() {
         core.compactor.close();
         return Error::heard(&core.backend.view(), stepped);
@@ -68,6 +69,10 @@ fn try_step(core: &Core) -> Result<Stepped> {
     let mut running = core.compactor.running.lock();
     if running.is_none() {
         let Some(job) = core.compactor.queue.lock().jobs.pop_front() else {
+            // A failure can drop a compaction that a caller is waiting for.
+            if let Some(failure) = core.backend.failure() {
+                return Err(failure.into());
+            }
             return Ok(Stepped {
                 more: false,
                 worked: Duration::ZERO,

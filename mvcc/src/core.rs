@@ -145,6 +145,12 @@ impl Writer {
 }
 
 impl Core {
+    pub(crate) fn fail_after_panic(&self) {
+        let error = varve_backend::ErrorKind::Engine("a background task panicked".into());
+        self.backend.report_failure(&error.into());
+        self.compactor.close();
+    }
+
     pub(crate) fn new(
         backend: Backend,
         options: StoreOptions,

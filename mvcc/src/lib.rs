@@ -29,6 +29,7 @@ mod lease;
 mod measure;
 mod options;
 mod pair;
+mod panic;
 mod query;
 mod range;
 mod read;

@@ -1,7 +1,6 @@
 //! Writes that are collected without the write lock, and committed from any thread or task.
 
 use std::fmt;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -15,6 +14,7 @@ use super::ttl;
 use super::write_set::WriteSet;
 use crate::error::{Error, Result};
 use crate::options::Durability;
+use crate::panic::wake;
 use crate::signal::Signal;
 
 /// Puts and deletions that commit atomically, with [`Db::write`](crate::Db::write) or
@@ -116,10 +116,7 @@ impl Drop for Promise {
         slot.result = Some(self.1.take().unwrap_or(Err(Error::Closed)));
         let waker = slot.waker.take();
         drop(slot);
-        if let Some(waker) = waker {
-            // The writer thread must survive to complete the other commits. The panic hook reports the panic.
-            drop(catch_unwind(AssertUnwindSafe(|| waker.wake())));
-        }
+        waker.into_iter().for_each(wake);
     }
 }
 
@@ -178,9 +175,9 @@ impl AsyncWriter {
 
     fn run(&self, shared: &Shared) {
         while self.signal.wait(None) {
-            self.commit_queued(shared);
+            shared.supervise(|| self.commit_queued(shared));
         }
-        self.commit_queued(shared);
+        shared.supervise(|| self.commit_queued(shared));
     }
 
     /// Commits each batch as a revision of its own, with one sync for all. Wakers run after all locks are released.

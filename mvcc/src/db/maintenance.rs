@@ -23,7 +23,7 @@ pub(super) fn spawn(shared: Arc<Shared>) -> Result<JoinHandle<()>> {
     std::thread::Builder::new()
         .name("mvcc-maintenance".into())
         // An error means that the database closed or failed, which its other operations report.
-        .spawn(move || drop(run(&shared)))
+        .spawn(move || shared.supervise(|| drop(run(&shared))))
         .map_err(Error::Thread)
 }
 

@@ -1,6 +1,7 @@
 //! The state shared by all clones of a `Db` and its maintenance thread.
 
 use std::ops::{Deref, DerefMut};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -130,6 +131,15 @@ impl Shared {
     /// The store, which stays open while the guard exists.
     pub(super) fn store(&self) -> Result<MappedRwLockReadGuard<'_, Store>> {
         RwLockReadGuard::try_map(self.store.read(), Option::as_ref).or(Err(Error::Closed))
+    }
+
+    /// Runs a thread's work, and fails the database if it panics.
+    pub(super) fn supervise(&self, work: impl FnOnce()) {
+        if catch_unwind(AssertUnwindSafe(work)).is_err()
+            && let Ok(store) = self.store()
+        {
+            store.core().fail_after_panic();
+        }
     }
 
     /// The newest revision that readers and watchers may see.

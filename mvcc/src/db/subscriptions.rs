@@ -25,9 +25,7 @@ struct WakerSlot(Mutex<Option<Waker>>);
 impl WakerSlot {
     fn wake(&self) {
         let waker = self.0.lock().take();
-        if let Some(waker) = waker {
-            waker.wake();
-        }
+        waker.into_iter().for_each(crate::panic::wake);
     }
 }
 

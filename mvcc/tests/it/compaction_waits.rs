@@ -73,3 +73,22 @@ fn a_background_panic_fails_the_store_and_drops_waiters() {
     assert!(store.failure().is_some());
     catch_unwind(AssertUnwindSafe(|| store.close())).unwrap_err();
 }
+
+/// `Db::reclaim` steps until its compaction is done, so a step must not report that nothing is left.
+#[test]
+fn a_step_fails_after_a_panic_has_lost_its_compaction() {
+    let options = StoreOptions {
+        on_compaction: Some(Arc::new(|step| {
+            assert!(
+                !matches!(step, CompactionStep::Committed { .. }),
+                "injected"
+            );
+        })),
+        ..manual_options()
+    };
+    let store = open_on(Arc::new(MemoryEngine::new()), options);
+    compact(&store, put(&store, "a", "1"));
+    catch_unwind(AssertUnwindSafe(|| finish_compaction(&store))).unwrap_err();
+    assert!(!store.compaction_done(2));
+    store.step_compaction().unwrap_err();
+}

@@ -9,6 +9,7 @@ mod lifecycle;
 mod links;
 mod log;
 mod model;
+mod panics;
 mod recovery;
 mod retention;
 mod support;
