@@ -24,6 +24,10 @@ class Watchdog(unittest.TestCase):
         status, output = watch(3, "sleep 600 & printf 'test a ... ok\\ntest db::b ... '; wait")
         self.assertEqual((status, output.splitlines()[2:]), (1, ["test db::b hung for over 3 s ... FAILED"]))
 
+    def test_output_does_not_hide_a_hang(self) -> None:
+        status, output = watch(1, "printf 'test a ... '; while :; do echo tick; sleep 0.1; done")
+        self.assertEqual((status, output.splitlines()[-1]), (1, "test a hung for over 1 s ... FAILED"))
+
     def test_slow_tests_that_finished_are_not_named(self) -> None:
         output = "".join(f"test {name} has been running for over 60 seconds\n" for name in "abc")
         self.assertEqual(unfinished_tests(output + "test a ... ok\ntest c - should panic ... FAILED\n"), ["b"])

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """watchdog.py SECONDS PROGRAM [ARGUMENT...]: runs a Rust test executable, and names the tests that hang.
 
-If the program prints nothing for SECONDS, it is killed with its descendants. The test harness announces a test when it
+If no test finishes for SECONDS, the program is killed with its descendants. The test harness announces a test when it
 starts (on one thread) or after 60 s (on several), so use a longer limit than that.
 """
 
@@ -14,6 +14,9 @@ import subprocess
 import sys
 import time
 from pathlib import Path
+
+# A test's child process can print between the name and the result.
+RESULT = re.compile(rb"^(?:test .+ \.\.\. )?(?:ok|FAILED|ignored.*)\n", re.MULTILINE)
 
 
 def unfinished_tests(output: str) -> list[str]:
@@ -37,21 +40,23 @@ def kill_tree(pid: int) -> None:
 def run(limit: float, command: list[str]) -> int:
     with subprocess.Popen(command, stdout=subprocess.PIPE, bufsize=0) as process:
         assert process.stdout
-        output, last_output = bytearray(), time.monotonic()
+        output, last_result = bytearray(), time.monotonic()
         while True:
             # A leaked child may keep the pipe open after the program has exited.
             has_exited = process.poll() is not None
             if select.select([process.stdout], [], [], 0.1)[0] and (chunk := process.stdout.read(1 << 16)):
                 sys.stdout.buffer.write(chunk)
                 sys.stdout.buffer.flush()
+                line_start = output.rfind(b"\n") + 1
                 output += chunk
-                last_output = time.monotonic()
+                if RESULT.search(output, line_start):
+                    last_result = time.monotonic()
             elif has_exited:
                 return process.returncode if process.returncode >= 0 else 128 - process.returncode
-            elif time.monotonic() - last_output > limit:
-                break
             else:
                 time.sleep(0.01)
+            if time.monotonic() - last_result > limit:
+                break
         kill_tree(process.pid)
     for name in unfinished_tests(output.decode(errors="replace")) or command[:1]:
         print(f"\ntest {name} hung for over {limit:g} s ... FAILED")
