@@ -4,7 +4,7 @@ use std::ops::Deref;
 
 /// A password or a token. Dereference it to use the value.
 #[doc(hidden)]
-#[derive(Clone, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Secret<T>(T);
 
 impl<T> From<T> for Secret<T> {

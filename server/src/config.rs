@@ -42,6 +42,7 @@ pub use archive::ArchiveConfig;
 pub(crate) use automation::Automation;
 pub use choices::{AutoCompaction, FreelistKind, MetricsLevel};
 pub use discovery::Discovery;
+pub(crate) use discovery::without_userinfo;
 pub use features::{CorruptionChecks, LeaseCheckpoints};
 pub use http_proxy::HttpProxyConfig;
 pub(crate) use limits::LimitLists;

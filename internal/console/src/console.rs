@@ -155,7 +155,7 @@ impl Console {
             form: Parameters::parse(&form),
             is_secure,
             client: match &session {
-                Some(session) if name != "sign-in" => client.with_token(session.token.clone()),
+                Some(session) if name != "sign-in" => client.with_token((*session.token).clone()),
                 _ => client,
             },
             may_write: self.site.may_write,

@@ -79,10 +79,10 @@ pub(super) fn read(
         inherited.insert(flag.to_owned());
         args.push(arg);
     }
-    for (name, value) in unused {
+    for (name, _) in unused {
         typed
             .warnings
-            .push(Warning::UnknownVariable(format!("{name}={value}")));
+            .push(Warning::UnknownVariable(name.to_string()));
     }
     Ok((args, inherited))
 }

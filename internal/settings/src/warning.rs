@@ -11,7 +11,7 @@ pub enum Warning {
     /// A setting is ignored because it requires an older `--compat-version`.
     /// etcd's sample configuration file contains such a setting.
     Missing(String),
-    /// An `ETCD_` environment variable does not match any flag.
+    /// An `ETCD_` environment variable does not match any flag. This is its name, because the value may be a secret.
     UnknownVariable(String),
     /// A flag or feature is specific to etcd's implementation or runtime, and has no equivalent in Varve.
     NoObject(String),
@@ -51,11 +51,7 @@ impl fmt::Display for Warning {
                 f,
                 "ignoring {name}: it requires --compat-version 3.4 or 3.5"
             ),
-            Self::UnknownVariable(variable) => {
-                // The value may be a secret.
-                let name = variable.split('=').next().unwrap_or_default();
-                write!(f, "unrecognized environment variable {name}")
-            }
+            Self::UnknownVariable(name) => write!(f, "unrecognized environment variable {name}"),
             Self::NoObject(name) => write!(
                 f,
                 "{name} is specific to etcd's implementation and has no effect"

@@ -1,6 +1,7 @@
 //! How members of a new cluster find each other, where `--initial-cluster` does not say it.
 //!
 //! Source of the checks and texts: `Validate` in etcd's `server/embed/config.go`.
+use std::fmt;
 use std::path::PathBuf;
 
 use varve_client::{Config as ClientConfig, Secret};
@@ -28,7 +29,7 @@ pub(super) fn drop_stale_v2(flags: &mut Flags, static_cluster: bool, warnings: &
 }
 
 /// A method of discovering the initial cluster members.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 #[non_exhaustive]
 pub enum Discovery {
     /// Uses a v2 discovery service.
@@ -54,6 +55,43 @@ pub enum Discovery {
         /// Service name suffix; may be empty.
         service: String,
     },
+}
+
+impl fmt::Debug for Discovery {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Url {
+                url,
+                proxy,
+                falls_back_to_proxy,
+            } => f
+                .debug_struct("Url")
+                .field("url", &without_userinfo(url))
+                .field("proxy", &proxy.as_deref().map(without_userinfo))
+                .field("falls_back_to_proxy", falls_back_to_proxy)
+                .finish(),
+            Self::Endpoints { client, token } => f
+                .debug_struct("Endpoints")
+                .field("client", client)
+                .field("token", token)
+                .finish(),
+            Self::Srv { domain, service } => f
+                .debug_struct("Srv")
+                .field("domain", domain)
+                .field("service", service)
+                .finish(),
+        }
+    }
+}
+
+/// Replaces the user and the password if `text` contains a URL.
+pub(crate) fn without_userinfo(text: &str) -> String {
+    match text.split_once("://") {
+        Some((scheme, rest)) if let Some((_, host)) = rest.rsplit_once('@') => {
+            format!("{scheme}://xxxxx@{host}")
+        }
+        _ => text.to_owned(),
+    }
 }
 
 fn given(text: Option<String>) -> Option<String> {

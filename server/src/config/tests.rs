@@ -242,7 +242,7 @@ fn no_variable_reaches_a_flag_that_acts_at_once() {
     for name in ["ETCD_VERSION", "ETCD_HELP", "ETCD_H"] {
         for value in ["v3.5.1", "true", ""] {
             let run = parse_with(&[], &env(&[(name, value)])).unwrap();
-            let warning = Warning::UnknownVariable(format!("{name}={value}"));
+            let warning = Warning::UnknownVariable(name.to_owned());
             assert_eq!(run.warnings, [warning]);
         }
     }
@@ -269,7 +269,7 @@ fn what_has_no_effect_is_said() {
                 current: "warning-apply-duration".to_owned(),
             },
             Warning::Ignored("force".to_owned()),
-            Warning::UnknownVariable("ETCD_FOO=1".to_owned()),
+            Warning::UnknownVariable("ETCD_FOO".to_owned()),
         ]
     );
     assert_eq!(run.config.warning_apply_duration, Duration::from_millis(5));

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use clap::builder::RangedU64ValueParser;
 use clap::{Args, Parser, Subcommand, ValueEnum};
+use varve_client::Secret;
 
 use crate::flags::values::duration;
 use crate::flags::{self, Syntax};
@@ -72,7 +73,7 @@ pub(crate) struct Global {
     pub(crate) trusted_ca: Option<PathBuf>,
     /// User name and password for authentication.
     #[arg(long, global = true, value_name = "NAME:PASSWORD", value_parser = user)]
-    pub(crate) user: Option<(String, String)>,
+    pub(crate) user: Option<Secret<(String, String)>>,
     /// Print results with full precision.
     #[arg(long, global = true)]
     pub(crate) precise: bool,
@@ -397,10 +398,10 @@ fn at_least_one(text: &str) -> Result<usize, String> {
     }
 }
 
-fn user(text: &str) -> Result<(String, String), String> {
+fn user(text: &str) -> Result<Secret<(String, String)>, String> {
     let parts = text.split_once(':').filter(|(name, _)| !name.is_empty());
     let (name, password) = parts.ok_or("must be NAME:PASSWORD")?;
-    Ok((name.to_owned(), password.to_owned()))
+    Ok((name.to_owned(), password.to_owned()).into())
 }
 
 fn positive_duration(text: &str) -> Result<Duration, String> {

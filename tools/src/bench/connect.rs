@@ -41,7 +41,7 @@ async fn connect(endpoint: &str, global: &Global) -> anyhow::Result<Client> {
 pub(crate) fn config(endpoints: &[String], global: &Global) -> Config {
     Config {
         tls: tls(global),
-        user: global.user.clone(),
+        user: global.user.as_deref().cloned(),
         dial_timeout: if global.dial_timeout.is_zero() {
             LONGEST_DIAL
         } else {

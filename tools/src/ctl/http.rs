@@ -35,7 +35,7 @@ pub(crate) struct Http {
 
 #[derive(Debug)]
 enum Login {
-    Token(String),
+    Token(varve_client::Secret<String>),
     /// Authentication is disabled.
     NotNeeded,
     /// The cluster did not respond, for example because it has no quorum.
@@ -277,7 +277,7 @@ async fn log_in(global: &Global) -> Login {
     let method = Method::repeatable("/etcdserverpb.Auth/Authenticate");
     match client.call(method, &request).await {
         Ok(response) => match AuthenticateResponse::decode(response) {
-            Ok(response) => Login::Token(response.token),
+            Ok(response) => Login::Token(response.token.into()),
             Err(error) => Login::Rejected(error.to_string()),
         },
         Err(error) => match (error.code(), words(&error)) {

@@ -5,9 +5,12 @@ use std::process::{Command, Output};
 
 use varve_testkit::{CLIENT_PORT, loopback_address};
 
+/// Never uses the default endpoint, where somebody's server may listen.
 fn bench(args: &[&str]) -> Output {
+    let unused = format!("--endpoints={}:{CLIENT_PORT}", loopback_address());
     Command::new(env!("CARGO_BIN_EXE_varve-bench"))
         .args(args)
+        .args((!args.contains(&"--endpoints")).then_some(unused))
         .output()
         .unwrap()
 }

@@ -93,7 +93,10 @@ pub(crate) async fn sign_in(site: &Site, visit: &Visit) -> Shown {
     };
     let answer = AuthenticateResponse::decode(answer).map_err(|_| unusable())?;
     let token = HeaderValue::from_str(&answer.token).map_err(|_| unusable())?;
-    let session = Session { user, token };
+    let session = Session {
+        user,
+        token: token.into(),
+    };
     let cookie = session
         .to_header(&visit.authority, visit.is_secure)
         .ok_or_else(unusable)?;

@@ -1,6 +1,8 @@
 //! Who is signed in: a cookie with the user's name and the token that the cluster gave.
 use http::header::{COOKIE, HeaderMap, HeaderValue};
 
+use varve_client::Secret;
+
 use super::hosts::port_of;
 use crate::text::bytes::parameter;
 
@@ -9,7 +11,7 @@ use crate::text::bytes::parameter;
 pub(crate) struct Session {
     /// As he typed it: for people. What he may do is decided by the token.
     pub(crate) user: String,
-    pub(crate) token: HeaderValue,
+    pub(crate) token: Secret<HeaderValue>,
 }
 
 /// Cookies know hosts but not ports: a cluster's members may share a host.
@@ -42,7 +44,7 @@ impl Session {
             .ok()?;
         Some(Self {
             user: user.into_owned(),
-            token: HeaderValue::from_str(token).ok()?,
+            token: HeaderValue::from_str(token).ok()?.into(),
         })
     }
 

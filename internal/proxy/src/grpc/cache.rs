@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, HashMap};
 use bytes::Bytes;
 use http::HeaderValue;
 use parking_lot::Mutex;
+use varve_client::Secret;
 use varve_proto::etcdserverpb::RangeRequest;
 use varve_proto::prost::Message as _;
 
@@ -16,7 +17,7 @@ const MAX_ENTRIES: usize = 2048;
 /// What an answer belongs to: the request, and whose rights it was read with.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) struct CacheKey {
-    token: Bytes,
+    token: Secret<Bytes>,
     request: Bytes,
 }
 
@@ -30,7 +31,8 @@ impl CacheKey {
         Self {
             token: token
                 .map(|token| Bytes::copy_from_slice(token.as_bytes()))
-                .unwrap_or_default(),
+                .unwrap_or_default()
+                .into(),
             request: request.encode_to_vec().into(),
         }
     }

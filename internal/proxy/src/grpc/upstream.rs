@@ -7,8 +7,10 @@ use varve_rpc::{EncodedMessage, MessageBuilder, Method, RequestCtx, Status};
 
 /// The token that the client sent.
 pub(super) fn token(ctx: &RequestCtx) -> Option<HeaderValue> {
-    ctx.token()
-        .and_then(|token| HeaderValue::from_str(token).ok())
+    let mut token = HeaderValue::from_str(ctx.token()?).ok()?;
+    // This hides it from `Debug`.
+    token.set_sensitive(true);
+    Some(token)
 }
 
 /// The client that speaks for whoever sent this token.

@@ -64,6 +64,8 @@ impl Settings {
                 // Older releases accept a single name here.
                 (Texts, Value::Text(name)) if flag.contains("-allowed-") => name,
                 (Texts, Value::Text(list)) if known::is_own(flag) => list,
+                (Text, Value::Fraction(text)) if known::is_own(flag) => text,
+                (Text, Value::Integer(number)) if known::is_own(flag) => number.to_string(),
                 (_, value) => match kind.read(&value) {
                     Ok(value) => value,
                     Err(what) if known::is_removed(flag) => {
@@ -153,6 +155,8 @@ impl Kind {
                 let texts: Result<Vec<_>, _> = texts.map(|value| Text.read(value)).collect();
                 Ok(texts?.join(","))
             }
+            // It may be a password.
+            (Text, other) => Err(name(other).to_owned()),
             (_, Value::Integer(number)) => Err(number.to_string()),
             (_, Value::Fraction(number)) => Err(number.clone()),
             (_, other) => Err(name(other).to_owned()),

@@ -48,10 +48,16 @@ pub struct SimpleTokens {
     live: Mutex<Live>,
 }
 
-#[derive(Debug)]
 struct Live {
     by_prefix: HashMap<String, Arc<TokenOwner>>,
     swept: Instant,
+}
+
+/// The prefixes are secrets.
+impl std::fmt::Debug for Live {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} tokens", self.by_prefix.len())
+    }
 }
 
 impl SimpleTokens {

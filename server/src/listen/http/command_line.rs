@@ -1,5 +1,7 @@
 //! The command line for the debug routes, which need no credentials.
 
+use crate::config::without_userinfo;
+
 const MASK: &str = "xxxxx";
 
 /// This process's arguments, with passwords masked.
@@ -27,15 +29,6 @@ fn is_secret(flag: &str) -> bool {
         flag.trim_start_matches('-'),
         "discovery-password" | "discovery-user"
     )
-}
-
-fn without_userinfo(argument: &str) -> String {
-    match argument.split_once("://") {
-        Some((scheme, rest)) if let Some((_, host)) = rest.rsplit_once('@') => {
-            format!("{scheme}://{MASK}@{host}")
-        }
-        _ => argument.to_owned(),
-    }
 }
 
 #[cfg(test)]

@@ -36,7 +36,7 @@ enum Command {
             hide_default_value = true,
             value_name = "PASSWORD"
         )]
-        new_user_password: String,
+        new_user_password: varve_client::Secret<String>,
         /// Create a user without a password, for client certificate (CN) authentication.
         #[arg(long)]
         no_password: bool,
@@ -98,7 +98,7 @@ impl User {
                 let (name, password) = if no_password {
                     (name, String::new())
                 } else {
-                    new_user(name, new_user_password, interactive)?
+                    new_user(name, (*new_user_password).clone(), interactive)?
                 };
                 add(context, name, password, no_password).await
             }

@@ -4,7 +4,7 @@ use super::*;
 fn a_session_comes_back_from_its_cookie() {
     let session = Session {
         user: "J\u{f6}rg; a=b!".to_owned(),
-        token: HeaderValue::from_static("abc.12"),
+        token: HeaderValue::from_static("abc.12").into(),
     };
     let header = session.to_header("localhost:2379", true).expect("a header");
     let text = header.to_str().expect("text");

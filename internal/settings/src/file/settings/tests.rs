@@ -12,6 +12,8 @@ fn settings(text: &str) -> Vec<(&'static str, String)> {
 fn keys_become_flags() {
     for (text, flag, value) in [
         ("name: a", "name", "a"),
+        ("compat-version: 3.5", "compat-version", "3.5"),
+        ("audit-log: 7", "audit-log", "7"),
         ("NAME: a", "name", "a"),
         (r#"{"name": "a"}"#, "name", "a"),
         ("snapshot-count: 1e4", "snapshot-count", "10000"),
@@ -108,7 +110,11 @@ fn a_value_of_another_type_is_refused_with_its_key() {
             "log-outputs: stderr",
             "log-outputs must be a list of strings, found a string",
         ),
-        ("log-outputs: [1]", "found 1"),
+        ("log-outputs: [1]", "found a number"),
+        (
+            "discovery-config: {client: {auth: {password: 1234}}}",
+            "found a number",
+        ),
         (
             "client-transport-security: x",
             "client-transport-security must be a mapping",

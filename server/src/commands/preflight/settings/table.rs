@@ -1,4 +1,6 @@
 //! The settings in which a new member can harm a cluster by differing from its voters.
+//!
+//! The defaults here are etcd's, which apply to a voter that does not set the flag.
 use varve_syntax::parse_bool;
 use varve_tls::{TlsFiles, TlsVersion};
 
