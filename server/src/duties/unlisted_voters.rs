@@ -1,6 +1,7 @@
 //! Watches the voters that only the database lists, below storage version 3.6.
 //!
-//! They are usually members from before a restore. If one runs in this cluster, this member's Raft configuration is wrong.
+//! They are usually members from before a restore by etcdctl 3.4, whose hosts can still boot etcd with the same IDs. If one
+//! runs Varve in this cluster, this member's Raft configuration is wrong.
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -18,7 +19,7 @@ const MAX_PAUSE: Duration = Duration::from_mins(1);
 const ADVICE: &str = "run `varveutl repair-members --data-dir DATA_DIR`, which shows both lists, and repeat it with \
     --keep database. Use --keep raft only if that voter is left over from before a restore";
 
-/// Fails if one of `voters` responds with a member list that has both it and this member.
+/// Fails if one of `voters` runs Varve and responds with a member list that has both it and this member.
 pub(crate) async fn check(
     client: &PeerClient,
     own: &Cluster,
@@ -26,11 +27,15 @@ pub(crate) async fn check(
 ) -> Result<(), StartError> {
     let urls = voters
         .iter()
-        .flat_map(|voter| voter.peer_urls.iter().map(|url| (voter.id, url)));
-    let running = join_all(urls.map(async |(id, url)| {
-        let theirs = remote::fetch_cluster(client, url, TIMEOUT, false).await?;
+        .flat_map(|voter| voter.peer_urls.iter().map(move |url| (voter, url)));
+    let running = join_all(urls.map(async |(voter, url)| {
+        let (id, theirs) = (
+            voter.id,
+            remote::fetch_cluster(client, url, TIMEOUT, false).await?,
+        );
         let lists_both = theirs.member(id).is_some() && theirs.member(own.local_id).is_some();
-        (theirs.cluster_id == own.cluster_id && lists_both && !has_listed(own, id)).then_some(id)
+        let is_missing = theirs.cluster_id == own.cluster_id && lists_both && !has_listed(own, id);
+        (is_missing && remote::runs_varve(client, voter, TIMEOUT).await).then_some(id)
     }));
     let Some(id) = running.await.into_iter().flatten().next() else {
         return Ok(());

@@ -9,10 +9,11 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use tokio::runtime::Handle;
 use varve_raftnode::membership::Cluster;
+use varve_state::apply::compat::release;
 use varve_state::apply::conf_change::{Verdicts, learner_count};
 
 use super::remote;
-use crate::config::Config;
+use crate::config::{CompatVersion, Config};
 use crate::peers::client::PeerClient;
 use crate::peers::routes;
 
@@ -92,12 +93,16 @@ impl Verdicts for PeerVerdicts {
         }
         let learners = learner_count(cluster);
         self.ask(id, cluster, learners == 0).unwrap_or_else(|| {
+            // etcd has no flag for the limit before 3.6.
+            let has_flag = cluster.version().and_then(release) >= Some(CompatVersion::V36);
+            let limit = if has_flag { self.fallback_limit } else { 1 };
             tracing::warn!(
                 index,
                 member_id = %format_args!("{id:x}"),
-                "no peer has reported whether a learner was added; checking this member's --max-learners"
+                limit,
+                "no peer has reported whether a learner was added; checking the limit as etcd does"
             );
-            learners < self.fallback_limit
+            learners < limit
         })
     }
 

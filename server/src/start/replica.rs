@@ -216,7 +216,12 @@ pub(crate) fn assemble(
         persist_lease_checkpoints: config.lease_checkpoints.persist,
         quota_bytes: config.quota_bytes(),
     };
+    let adds_voters = membership.adds_voters;
     let mut applier = Applier::new(parts, membership, local);
+    if adds_voters {
+        // A snapshot makes the correction final, so a quorum of the corrected voters must first commit an entry.
+        applier.defer_snapshot(boot.last_index() + 1);
+    }
     if needs_snapshot {
         applier.request_snapshot();
     }

@@ -31,6 +31,10 @@ pub struct Membership {
     pub(super) snapshot_is_mixed: bool,
     /// Whether the configuration before the correction could commit without a quorum of this one.
     pub may_have_forked: bool,
+    /// Whether the correction adds voters, which may turn out not to exist.
+    pub adds_voters: bool,
+    /// The index of a replayed promotion that was rejected for a reason that the log does not show.
+    pub(super) disputed: Option<u64>,
 }
 
 /// The two records of the membership.
@@ -39,12 +43,22 @@ pub struct Records {
     pub rows: Rows,
     /// The snapshot's configuration after the conf changes up to the database's index.
     pub(crate) logged: Cluster,
-    replayed: BTreeMap<u64, MembershipChange>,
+    replayed: Replayed,
     /// The result of all conf changes since the cluster was created or restored, if the WAL still has them.
     proven: Option<Cluster>,
     is_restore_snapshot: bool,
     /// Whether the snapshot's v2 store differs from its configuration. etcd 3.6 and Varve 0.2 misread the log after it.
     snapshot_is_mixed: bool,
+}
+
+/// The outcomes of conf changes that were decided before.
+#[derive(Debug, Default)]
+struct Replayed {
+    effects: BTreeMap<u64, MembershipChange>,
+    /// See [`Membership::disputed`].
+    disputed: Option<u64>,
+    /// Learners for which nothing records whether their promotion was accepted.
+    in_doubt: Vec<u64>,
 }
 
 impl Records {
@@ -63,26 +77,24 @@ impl Records {
         })?;
         // etcd records no voters if it began the WAL over a restored database.
         let (logged, replayed) = if snapshot.index > 0 && snapshot.conf_state.voters.is_empty() {
-            (stored.clone(), BTreeMap::new())
+            (stored.clone(), Replayed::default())
         } else {
             let base = list(&snapshot.conf_state, &[&in_v2, stored]);
-            // Only etcd 3.4 leaves no `meta/confState`.
-            let is_learner = |id: &u64| {
-                rows.conf_state
-                    .as_ref()
-                    .is_none_or(|state| state.learners.contains(id))
+            let was_promoted = |id| match &rows.conf_state {
+                Some(state) => Some(!state.learners.contains(&id)),
+                // etcd 3.4 leaves no `meta/confState`. A release that keeps the learner flag accepts the promotion.
+                None => stored
+                    .member(id)
+                    .is_none_or(|member| member.is_learner)
+                    .then_some(true),
             };
-            let cleared = in_v2
-                .voters()
-                .map(|voter| voter.id)
-                .chain(cleared_learners(entries));
-            let unpromoted: Vec<_> = cleared.filter(is_learner).collect();
+            let updated = in_v2.voters().map(|voter| voter.id).collect();
             replay(
                 base,
                 entries,
                 &rows,
                 |id| has_listed(stored, id),
-                &unpromoted,
+                (updated, &was_promoted),
             )
         };
         Ok(Self {
@@ -117,10 +129,15 @@ impl Records {
         if !self.agree() || !missed.is_empty() {
             let was_added = |id| is_listed(id) || missed.contains(&id);
             let learners = conf_state(&self.logged).learners;
-            let unpromoted: Vec<_> = cleared_learners(entries)
-                .filter(|id| learners.contains(id))
-                .collect();
-            self.proven = Some(replay(Cluster::new(0, 0), entries, rows, was_added, &unpromoted).0);
+            let was_promoted = |id| Some(!learners.contains(&id));
+            let (cluster, _) = replay(
+                Cluster::new(0, 0),
+                entries,
+                rows,
+                was_added,
+                (BTreeSet::new(), &was_promoted),
+            );
+            self.proven = Some(cluster);
         }
     }
 
@@ -136,6 +153,14 @@ impl Records {
     pub fn resolve(&self) -> Option<ConfState> {
         // etcdctl 3.4 restores a database without replacing its members.
         if self.are_unrelated() && !self.is_restore_snapshot {
+            return None;
+        }
+        if self
+            .replayed
+            .in_doubt
+            .iter()
+            .any(|id| self.logged.member(*id).is_some())
+        {
             return None;
         }
         if let Some(proven) = &self.proven {
@@ -191,6 +216,7 @@ impl Records {
     }
 
     /// The voters that only unauthoritative rows list, unless the log proves them to be former members or adds them `later`.
+    /// Returns none if every quorum of Raft's configuration would overlap with every quorum that counts them.
     pub fn unlisted_voters(&self, later: &[Entry]) -> Vec<Member> {
         if self.rows.is_authoritative || self.proven.is_some() || self.is_restore_snapshot {
             return Vec::new();
@@ -200,12 +226,20 @@ impl Records {
                 && !self.is_former(voter)
                 && conf_change::changes(later).all(|(_, change)| change.node_id != voter.id)
         };
-        self.rows
+        let unlisted: Vec<_> = self
+            .rows
             .cluster
             .voters()
             .filter(is_unlisted)
             .cloned()
-            .collect()
+            .collect();
+        let (logged, mut all) = (conf_state(&self.logged), conf_state(&self.logged));
+        all.voters.extend(unlisted.iter().map(|voter| voter.id));
+        if allows_fork(&logged, &all) {
+            unlisted
+        } else {
+            Vec::new()
+        }
     }
 
     pub fn mismatch(&self) -> StartError {
@@ -231,7 +265,13 @@ impl Records {
         let cluster = self.members(chosen);
         let (logged, stored) = (conf_state(&self.logged), conf_state(&self.rows.cluster));
         let mut corrections = Vec::new();
-        if logged != *chosen || self.rows.is_authoritative && stored != *chosen {
+        // The proof against former members ends with the first WAL segment, so its result must be stored.
+        let has_former_members = (self.proven.is_some() || self.is_restore_snapshot)
+            && stored.voters.iter().any(|id| cluster.member(*id).is_none());
+        if logged != *chosen
+            || self.rows.is_authoritative && stored != *chosen
+            || has_former_members
+        {
             tracing::warn!(
                 raft = describe(&logged),
                 database = describe(&stored),
@@ -246,9 +286,19 @@ impl Records {
                 "the database's copy of the member list differs; it is unused until an upgrade to 3.6 replaces it"
             );
         }
+        let adds_voters =
+            !logged.voters.is_empty() && chosen.voters.iter().any(|id| !logged.voters.contains(id));
+        if adds_voters && self.proven.is_none() {
+            tracing::warn!(
+                "Raft now counts voters that only the database lists. If they are left over from before a restore, this \
+                 member will find no quorum: stop it, and run `varveutl repair-members --data-dir DATA_DIR --keep raft`"
+            );
+        }
         Membership {
             cluster,
-            replayed: self.replayed,
+            adds_voters,
+            disputed: self.replayed.disputed,
+            replayed: self.replayed.effects,
             snapshot_is_mixed: self.snapshot_is_mixed,
             may_have_forked: allows_fork(&logged, chosen),
             corrections,
@@ -271,6 +321,8 @@ impl Membership {
             corrections: Vec::new(),
             snapshot_is_mixed: false,
             may_have_forked: false,
+            adds_voters: false,
+            disputed: None,
             rows_are_authoritative: rows.is_authoritative,
         })
     }
@@ -300,27 +352,18 @@ fn list(state: &ConfState, sources: &[&Cluster]) -> Cluster {
     cluster
 }
 
-/// The IDs whose first promotion follows an update, so that its verdict depends on etcd's patch release.
-fn cleared_learners(entries: &[Entry]) -> impl Iterator<Item = u64> {
-    let mut promoted = BTreeSet::new();
-    conf_change::changes(entries).filter_map(move |(_, change)| {
-        if conf_change::is_promotion(&change) {
-            promoted.insert(change.node_id);
-        }
-        (conf_change::clears_learner_flag(&change) && !promoted.contains(&change.node_id))
-            .then_some(change.node_id)
-    })
-}
-
-/// Repeats conf changes that were decided before. `was_added` and `unpromoted` replace the checks that depend on more
+/// Repeats conf changes that were decided before. `was_added` and `was_promoted` replace the checks that depend on more
 /// than the log.
+///
+/// Whether a learner that was updated through etcd can be promoted depends on the patch release. `updated` has the
+/// learners for which that happened before `entries`.
 fn replay(
     mut cluster: Cluster,
     entries: &[Entry],
     rows: &Rows,
     was_added: impl Fn(u64) -> bool,
-    unpromoted: &[u64],
-) -> (Cluster, BTreeMap<u64, MembershipChange>) {
+    (mut updated, was_promoted): (BTreeSet<u64>, &dyn Fn(u64) -> Option<bool>),
+) -> (Cluster, Replayed) {
     cluster.max_learners = usize::MAX;
     // etcd gives additions of one URL within a second the same ID. A recorded voter that has its own addition and no
     // promotion was never a learner.
@@ -332,9 +375,11 @@ fn replay(
                 .any(adds_it)
             && conf_change::promoted(entries).all(|other| other != id)
     };
-    let (mut effects, mut added) = (BTreeMap::new(), Vec::new());
+    let (mut replayed, mut added) = (Replayed::default(), Vec::new());
     for (entry, change) in conf_change::changes(entries) {
         let (id, is_learner) = (change.node_id, conf_change::adds_learner(&change));
+        let is_valid = conf_change::check(&cluster, &change).is_ok();
+        let is_promotion = conf_change::is_promotion(&change);
         let effect = match conf_change::addition(&change).filter(|_| entry.term > FIRST_TERM) {
             Some(_) if is_learner && was_added_as_voter(id) => None,
             Some(_) if (is_learner || rows.is_authoritative) && !was_added(id) => None,
@@ -354,16 +399,34 @@ fn replay(
             {
                 None
             }
-            _ if conf_change::is_promotion(&change) && unpromoted.contains(&id) => None,
+            _ if is_promotion
+                && is_valid
+                && updated.contains(&id)
+                && was_promoted(id) != Some(true) =>
+            {
+                replayed
+                    .in_doubt
+                    .extend(was_promoted(id).is_none().then_some(id));
+                None
+            }
             _ => cluster.apply(&change).ok(),
         };
-        effects.extend(effect.map(|effect| (entry.index, effect)));
+        match effect {
+            Some(effect) => {
+                if conf_change::clears_learner_flag(&change) {
+                    updated.insert(id);
+                }
+                replayed.effects.insert(entry.index, effect);
+            }
+            None if is_promotion && is_valid => replayed.disputed = Some(entry.index),
+            None => {}
+        }
     }
     // Without a `.snap` file, the IDs that were removed before the snapshot are unknown.
     for id in added.into_iter().filter(|id| rows.cluster.is_removed(*id)) {
         cluster.restore_removed(id);
     }
-    (cluster, effects)
+    (cluster, replayed)
 }
 
 #[cfg(test)]

@@ -45,7 +45,7 @@ impl Applier {
         if index > self.reinterpreted.withheld_index {
             tracing::info!(
                 index,
-                "Varve 0.2 applies this entry differently; members that lack it will get a snapshot"
+                "Varve 0.2 or etcd decided this entry differently; members that lack it will get a snapshot"
             );
             self.reinterpreted.withheld_index = self.parts.durable_index;
             self.request_snapshot();

@@ -76,6 +76,8 @@ pub struct Applier {
     pub applied: u64,
     /// Whether etcd or an older release could reject or misread the log since the last Raft snapshot.
     pub(super) snapshot_wanted: bool,
+    /// Such a snapshot waits until this entry has been applied.
+    snapshot_from: u64,
     /// Index and term that a seeded bug has still to write.
     pub(super) index_apart: Cell<Option<(u64, u64)>>,
     pub(super) batches: Batches,
@@ -102,6 +104,7 @@ impl Applier {
             rows_are_authoritative: false,
             learner_corrections: Vec::new(),
             snapshot_wanted: false,
+            snapshot_from: 0,
             index_apart: Cell::default(),
             batches: Batches::default(),
             reinterpreted: Reinterpreted::default(),
@@ -119,6 +122,9 @@ impl Applier {
             txn.end();
             self.snapshot_wanted = true;
         }
+        if let Some(index) = membership.disputed {
+            self.withhold_log(index);
+        }
         self.replayed_changes = membership.replayed;
         self.rows_are_authoritative = membership.rows_are_authoritative;
         self.parts.observer.membership_changed(&membership.cluster);
@@ -129,6 +135,11 @@ impl Applier {
     /// Takes a Raft snapshot as soon as the replay is complete.
     pub fn request_snapshot(&mut self) {
         self.snapshot_wanted = true;
+    }
+
+    /// Takes no requested snapshot before the entry at `index` has been applied.
+    pub fn defer_snapshot(&mut self, index: u64) {
+        self.snapshot_from = index;
     }
 
     /// Whether this entry still has to take effect in the backend.
@@ -235,7 +246,7 @@ impl StateMachine for Applier {
     }
 
     fn wants_snapshot(&self) -> bool {
-        self.snapshot_wanted
+        self.snapshot_wanted && self.applied >= self.snapshot_from
     }
 
     fn withheld_index(&self) -> u64 {

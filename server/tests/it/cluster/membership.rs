@@ -140,6 +140,20 @@ fn follows_a_higher_limit_of_etcd() {
 }
 
 #[test]
+#[ignore = "needs etcd 3.4 (VARVE_ETCD34)"]
+fn a_learner_that_etcd_34_rejected_last_stays_rejected() {
+    let mut group = Group::new(vec![etcd_34().unwrap()]).unwrap();
+    group.flags = vec![NOT_STRICT.to_owned()];
+    group.start_all();
+    group.ctl(&[0], &["put", "k", "v"]);
+    add_learner(&group, 0, "first").unwrap();
+    assert_eq!(add_learner(&group, 0, "second"), None);
+    group.seats[0].program = varve("3.4");
+    restart_with(&mut group, 0, &["--max-learners=2"]);
+    assert_members(&group, 2);
+}
+
+#[test]
 fn fatal_changes_are_rejected() {
     let group = cluster(1, &[NOT_STRICT]);
     let id = group.id(0, 0);
@@ -202,7 +216,7 @@ fn former_members_do_not_return() {
             .output()
             .matches("corrected the membership")
             .count();
-        assert_eq!(corrections, usize::from(version == "3.6"));
+        assert_eq!(corrections, 1, "{version}");
     }
 }
 
@@ -235,6 +249,43 @@ fn an_unproven_difference_needs_an_operator() {
         assert!(utl(&["repair-members"], dir));
     }
     group.restart(seat);
+    assert_members(&group, 2);
+}
+
+/// etcdctl 3.4 restores a database with the old cluster's rows and `meta/confState`.
+#[test]
+fn voters_that_never_respond_do_not_enter_a_snapshot() {
+    let flags = [
+        NOT_STRICT,
+        "--snapshot-count=2",
+        "--snapshot-catchup-entries=1",
+        "--compat-version=3.7",
+    ];
+    let mut group = cluster(1, &flags);
+    wait_logged(&group, 0, "saved snapshot");
+    // Its WAL begins with the leader's snapshot, so the log proves nothing.
+    let seat = join(&mut group, crate::harness::binary());
+    let ids = [0, seat].map(|seat| u64::from_str_radix(&group.id(0, seat), 16).unwrap());
+    group.seats[seat].stop();
+    group.seats[0].kill();
+    let dir = group.seats[seat].data_dir.clone();
+    add_former_member(&dir);
+    put(
+        &dir,
+        schema::META,
+        "confState".to_owned(),
+        format!(r#"{{"voters":[99,{},{}]}}"#, ids[0], ids[1]),
+    );
+    group
+        .flags
+        .retain(|flag| !flag.starts_with("--snapshot-count"));
+    group.start(seat, &[seat], "existing");
+    wait_logged(&group, seat, "--keep raft");
+    wait_logged(&group, seat, "is starting a new election");
+    group.seats[seat].stop();
+    // The two records still differ, so the operator can choose.
+    assert!(utl(&["repair-members", "--keep=raft"], &dir));
+    group.start_all();
     assert_members(&group, 2);
 }
 

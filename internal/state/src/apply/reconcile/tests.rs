@@ -147,14 +147,20 @@ fn only_disjoint_quorums_make_a_member_suspect() {
     }
 }
 
-#[test]
-fn the_recorded_role_decides_a_promotion_after_an_update() {
+/// The log of [`grown`] with the learner 2, which gets the URL of `url_of` before its promotion.
+fn updated_before_promotion(url_of: u64) -> Vec<Entry> {
     let mut log = grown(&[2]);
     let update = ConfChange {
         id: 0,
         r#type: ConfChangeType::ConfChangeUpdateNode.into(),
         node_id: 2,
-        context: Some(to_json(&member(2)).into()),
+        context: Some(
+            to_json(&Member {
+                id: 2,
+                ..member(url_of)
+            })
+            .into(),
+        ),
     };
     log.insert(
         2,
@@ -164,6 +170,57 @@ fn the_recorded_role_decides_a_promotion_after_an_update() {
         },
     );
     log[3].index = 4;
+    log
+}
+
+#[test]
+fn without_a_recorded_role_only_an_accepted_update_casts_doubt() {
+    for (url_of, is_listed_as_learner, expected) in [
+        (1, false, Some(voters(&[1, 2]))),
+        (2, true, Some(voters(&[1, 2]))),
+        (2, false, None),
+    ] {
+        let (log, mut rows) = (
+            updated_before_promotion(url_of),
+            records(false, &[1], &[1], &[]).rows,
+        );
+        rows.conf_state = None;
+        rows.cluster.restore_member(Member {
+            is_learner: is_listed_as_learner,
+            ..member(2)
+        });
+        let mut records =
+            Records::new(rows, &SnapshotMetadata::default(), &V2Store::new(), &log).unwrap();
+        records.add_whole_log(&log, 4);
+        assert_eq!(records.resolve(), expected, "{url_of}");
+    }
+}
+
+#[test]
+fn a_proof_against_former_members_is_stored_below_3_6() {
+    let mut records = records(false, &[1], &[1, 2, 3], &[1, 2, 3]);
+    records.add_whole_log(&grown(&[]), 9);
+    let corrections = records.into_membership(&voters(&[1])).corrections;
+    assert!(corrections.contains(&(varve_mvcc::schema::MEMBERS, "2".into(), None)));
+}
+
+#[test]
+fn unlisted_voters_matter_only_if_they_allow_a_fork() {
+    assert_eq!(
+        records(false, &[1], &[1, 2, 3], &[])
+            .unlisted_voters(&[])
+            .len(),
+        2
+    );
+    assert_eq!(
+        records(false, &[1, 2, 3], &[1, 2, 3, 4], &[]).unlisted_voters(&[]),
+        []
+    );
+}
+
+#[test]
+fn the_recorded_role_decides_a_promotion_after_an_update() {
+    let log = updated_before_promotion(2);
     for recorded in [
         voters(&[1, 2]),
         ConfState {
@@ -176,7 +233,10 @@ fn the_recorded_role_decides_a_promotion_after_an_update() {
         let mut records =
             Records::new(rows, &SnapshotMetadata::default(), &V2Store::new(), &log).unwrap();
         records.add_whole_log(&log, 4);
-        assert_eq!(records.resolve(), Some(recorded));
+        assert_eq!(records.resolve().as_ref(), Some(&recorded));
+        // A new member would accept the rejected promotion, so it must not get that entry.
+        let disputed = records.into_membership(&recorded).disputed;
+        assert_eq!(disputed, recorded.learners.first().map(|_| 4));
     }
 }
 
