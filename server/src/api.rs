@@ -159,6 +159,13 @@ impl Api {
         message: Bytes,
     ) -> Result<EncodedMessage, Status> {
         let (method, core) = (ctx.method, &self.core);
+        if matches!(
+            method,
+            Method::LeaseLeases | Method::Hash | Method::Status | Method::Defragment
+        ) {
+            // These requests have no fields, but can still be malformed.
+            decode::<()>(message.clone())?;
+        }
         let permit = admit::other_call(work, ctx).await?;
         if work.audit.subject.is_some() {
             // A call that is cancelled must still be recorded with its user.
@@ -331,6 +338,7 @@ impl Api {
                         .audit()
                         .map(|_| Subject::Call(method, Bytes::new()));
                     permit::check(&self.core, ctx, &message).await?;
+                    decode::<()>(message)?;
                     call.work.client = Some(self.core.known_client(ctx));
                     let _one_of_few = self.snapshots.acquire().await;
                     maintenance::snapshot(&self.core, out).await

@@ -43,6 +43,5 @@ pub use outcome::{Applied, OpApplied, TxnApplied};
 pub use snapshot::Image;
 pub use state::{Applier, ApplierParts, LocalOptions};
 pub use stored_cluster::ClusterView;
-pub(crate) use txn::dry_run;
 pub use txn::{FlatTxn, Level, Op, eval_read_only};
 pub use v2::has_v2_keys_after;

@@ -17,6 +17,7 @@
 mod change;
 mod jwt;
 mod key_set;
+mod names;
 mod order;
 pub mod password;
 mod provider;
@@ -31,6 +32,7 @@ pub(crate) use change::is_range;
 #[cfg(feature = "fuzzing")]
 pub use jwt::fuzzing;
 pub use provider::TokenProvider;
+pub(crate) use records::RecordKey;
 pub use rules::{Access, Identity, Rules};
 pub use store::AuthStore;
 pub use token_owner::TokenOwner;

@@ -6,8 +6,8 @@
 //! # Invariants
 //! 1. Every release from [`Context::oldest`] on understands the entry.
 //! 2. A request that only some releases reject when they apply it is rejected here instead, if the proposer's state
-//!    shows the cause. A compaction, alarm or write that commits between this check and the entry can still make
-//!    members disagree, as it does among etcd members. `docs/differences.md` describes the case of a compaction.
+//!    shows the cause. An alarm or an auth change that commits between this check and the entry can still make
+//!    members disagree, as it does among etcd members.
 mod context;
 mod requests;
 mod txn;
@@ -52,8 +52,23 @@ impl Proposal {
         if kind.changes_auth() && context.may_skip_permissions() {
             context.check_admin(who)?;
         }
-        request.check(who, context)?;
-        let user = (&who.user[..], context.auth.revision_to_log(who));
+        // etcd checks a request's form, then the alarms, then the permissions.
+        match request.check(who, context) {
+            Err(invalid @ Rejection::Invalid(_)) => return Err(invalid),
+            checked => context
+                .check_alarms(kind, request.needs_space())
+                .and(checked)?,
+        }
+        // Only older releases check an administrator's auth revision here. All accept one that cannot be outdated.
+        let is_exempt = kind == RequestKind::LeaseRevoke
+            && context.auth.is_enabled()
+            && context.check_admin(who).is_ok();
+        let revision = if is_exempt {
+            u64::MAX
+        } else {
+            context.auth.revision_to_log(who)
+        };
+        let user = (&who.user[..], revision);
         let entry = envelope(kind, id, user, request.size(), |out| request.write(out));
         Ok(Self { id, entry })
     }

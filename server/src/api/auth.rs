@@ -101,10 +101,8 @@ pub(super) async fn user_change_password(
     if !request.password.is_empty() {
         (request.password, request.hashed_password) =
             logged_password(core, request.password).await?;
-    } else if let Some(hash) = password::decode_hash(&request.hashed_password)
-        && core.oldest_release().await? > CompatVersion::V34
-    {
-        // Varve 0.2 applies only canonical base64. At 3.4, validation must see the hash to reject it.
+    } else if let Some(hash) = password::decode_hash(&request.hashed_password) {
+        // Varve 0.2 applies only canonical base64.
         request.hashed_password = STANDARD.encode(hash);
     }
     call(core, ctx, &request).await
@@ -113,7 +111,6 @@ pub(super) async fn user_change_password(
 /// The plaintext and the hash for an entry. etcd 3.4 reads only the former, and later releases prefer the latter.
 async fn logged_password(core: &Core, typed: String) -> Result<(String, String), Status> {
     let plaintext = match core.oldest_release().await? {
-        CompatVersion::V34 if typed.is_empty() => return Ok((typed, String::new())),
         CompatVersion::V34 => typed.clone(),
         _ => String::new(),
     };

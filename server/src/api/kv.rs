@@ -228,12 +228,8 @@ async fn apply_txn(
     who: &Identity,
     request: &ValidTxn,
 ) -> Result<TxnApplied, Status> {
-    if request.reads_history() {
-        // Validation must see the latest compaction.
-        Box::pin(core.linearizable_read()).await?;
-    }
     match work.apply(core.propose_for(who, request).await?).await? {
-        Applied::Txn(applied) => Ok(applied),
+        Applied::Txn(applied) => Ok(request.outcome(applied)),
         other => Err(unexpected(&other)),
     }
 }

@@ -140,7 +140,7 @@ impl Shared {
             Request::Txn(request) => {
                 let request = ValidTxn::new((&request).into(), usize::MAX)?;
                 match self.process_for(user, &request).await? {
-                    Applied::Txn(applied) => Ok(Response::Txn(txn(applied)?)),
+                    Applied::Txn(applied) => Ok(Response::Txn(txn(request.outcome(applied))?)),
                     other => Err(unexpected(&other)),
                 }
             }

@@ -6,7 +6,8 @@ mod peer_urls;
 
 use bytes::Bytes;
 use tonic::Code;
-use varve_proto::etcdserverpb::InternalRaftRequest;
+use varve_proto::etcdserverpb::request_op::Request;
+use varve_proto::etcdserverpb::{InternalRaftRequest, TxnResponse};
 use varve_proto::prost::Message as _;
 use varve_proto::raftpb::Entry;
 use varve_proto::rpc::Method;
@@ -77,8 +78,7 @@ fn assert_not_logged(group: &Group, method: Method, message: &[u8], code: Code) 
 #[test]
 fn invalid_requests_are_not_logged() {
     let group = single("3.7");
-    let future_range = field(2, &[&field(1, &[b"\x0a\x01k\x20\x63"])]);
-    let future_range = [future_range, field(2, &[&put_op("k", "v")])].concat();
+    let long_name = field(1, &[&vec![b'n'; 32_769]]);
     for (method, message, code) in [
         (Method::LeaseRevoke, &b"\x0a\x01x"[..], Code::Internal),
         (Method::UserGet, b"\x0a\x01\xe9", Code::Internal),
@@ -99,7 +99,10 @@ fn invalid_requests_are_not_logged() {
             Code::InvalidArgument,
         ),
         (Method::Alarm, b"\x08\x01\x18\x09", Code::FailedPrecondition),
-        (Method::Txn, &future_range, Code::OutOfRange),
+        (Method::RoleAdd, &long_name, Code::InvalidArgument),
+        (Method::UserAdd, &long_name, Code::InvalidArgument),
+        (Method::Status, b"\x7a", Code::Internal),
+        (Method::Defragment, b"\x7a", Code::Internal),
         (Method::Txn, &nested(5000, "k"), Code::InvalidArgument),
     ] {
         assert_not_logged(&group, method, message, code);
@@ -123,6 +126,55 @@ fn requests_that_old_releases_fail_to_reject_are_not_logged() {
     }
     group.ctl(&[0], &["--user=root:pw", "alarm", "disarm"]);
     assert_not_logged(&group, Method::Txn, &nested(2, "k"), Code::InvalidArgument);
+}
+
+#[test]
+fn writes_that_an_alarm_rejects_are_not_logged() {
+    let group = single("3.5");
+    send(&group, 0, Method::Alarm, &[b"\x08\x01\x10\x01\x18\x01"]).unwrap();
+    assert_not_logged(&group, Method::Put, b"\x0a\x01k", Code::ResourceExhausted);
+    assert_not_logged(
+        &group,
+        Method::LeaseGrant,
+        b"\x08\x09",
+        Code::ResourceExhausted,
+    );
+    send(&group, 0, Method::Alarm, &[b"\x08\x01\x10\x01\x18\x02"]).unwrap();
+    for (method, message) in [
+        (Method::Put, &b"\x0a\x01k"[..]),
+        (Method::DeleteRange, b"\x0a\x01k"),
+        (Method::Compact, b"\x08\x01"),
+        (Method::LeaseGrant, b"\x08\x09"),
+        (Method::LeaseRevoke, b"\x08\x09"),
+    ] {
+        assert_not_logged(&group, method, message, Code::DataLoss);
+    }
+    assert_not_logged(&group, Method::Put, b"", Code::InvalidArgument);
+}
+
+#[test]
+fn a_transaction_that_reads_history_is_logged_with_nested_checks() {
+    let group = single("3.6");
+    let range = field(2, &[&field(1, &[b"\x0a\x01k\x20\x01"])]);
+    let response = send(
+        &group,
+        0,
+        Method::Txn,
+        &[&range, &field(2, &[&put_op("k", "v")])],
+    )
+    .unwrap();
+    assert_eq!(TxnResponse::decode(response).unwrap().responses.len(), 2);
+    let logged = InternalRaftRequest::decode(last_entry(&group))
+        .unwrap()
+        .txn
+        .unwrap();
+    let Some(Request::RequestTxn(checks)) = &logged.success[2].request else {
+        panic!("{logged:?}");
+    };
+    assert!(
+        matches!(&checks.success[0].request, Some(Request::RequestRange(range)) if range.revision == 1)
+    );
+    assert!(logged.failure.is_empty());
 }
 
 #[test]
@@ -174,8 +226,8 @@ fn a_3_4_cluster_rejects_newer_requests() {
 }
 
 #[test]
-fn malformed_entries_are_applied_as_the_clusters_release_decodes_them() {
-    for (compat, keys, roles) in [("3.6", "z\nv\n", ""), ("3.7", "p\n\nt\nv\nz\nv\n", "r\n")] {
+fn malformed_entries_are_applied_as_etcd_3_7_decodes_them() {
+    for compat in ["3.6", "3.7"] {
         let mut group = single(compat);
         let requests = [
             field(9, &[b"\x0a\x01x"]),
@@ -188,8 +240,11 @@ fn malformed_entries_are_applied_as_the_clusters_release_decodes_them() {
             field(5, &[b"\x0a\x01a\x12\x00"]),
         ];
         replay(&mut group, &requests);
-        assert_eq!(group.ctl(&[0], &["get", "", "--prefix"]), keys);
-        assert_eq!(group.ctl(&[0], &["role", "list"]), roles);
+        assert_eq!(
+            group.ctl(&[0], &["get", "", "--prefix"]),
+            "p\n\nt\nv\nz\nv\n"
+        );
+        assert_eq!(group.ctl(&[0], &["role", "list"]), "r\n");
     }
 }
 

@@ -18,7 +18,7 @@ use super::quota;
 use super::state::Applier;
 use super::txn::{self, FlatTxn, Op};
 use super::waiters::ApplyTrace;
-use crate::auth::Identity;
+use crate::auth::{Identity, RecordKey};
 use crate::compat_version::CompatVersion;
 
 impl Applier {
@@ -45,19 +45,15 @@ impl Applier {
         }
     }
 
-    /// Handles a v3 entry that etcd up to 3.6 cannot decode. If the cluster's release cannot either, it has no effect.
-    /// Varve 0.2 logged such requests. The decision depends only on replicated state, so all members agree.
+    /// Handles a v3 entry that etcd up to 3.6 cannot decode, as 3.7 does. If 3.7 cannot either, it has no effect.
+    /// Varve 0.2 logged such requests.
     fn malformed(&mut self, entry: &Entry, data: &Bytes, id: u64) -> Result<(), Fatal> {
         if !self.is_new(entry.index) {
             self.withhold_log(entry.index);
         }
         // After a rollback, etcd and Varve 0.2 would stop when they replay it.
         self.request_snapshot();
-        let mistyped = match self.cluster_release() {
-            Some(release) if release < CompatVersion::V37 => Mistyped::Reject,
-            _ => Mistyped::Skip,
-        };
-        match entry::v3_with(data, mistyped) {
+        match entry::v3_with(data, Mistyped::Skip) {
             Ok(asked) => self.internal(entry, asked),
             Err(error) => {
                 tracing::warn!(index = entry.index, %error, "skipped a malformed request in the Raft log");
@@ -91,6 +87,8 @@ impl Applier {
             self.inspect_replayed(entry.index, &request);
             return Ok(());
         }
+        // After a rollback, etcd and Varve 0.2 would stop when they replay it.
+        self.snapshot_wanted |= adds_unstorable_name(&request);
         let start = Instant::now();
         let op = name(&request);
         let mut write = self.parts.store.write();
@@ -215,7 +213,7 @@ impl Applier {
         } else if let Some(outcome) =
             self.parts
                 .auth
-                .apply(write, who, &request, entry.index, self.cluster_release())
+                .apply(write, who, &request, entry, self.cluster_release())
         {
             let revision = write.revision();
             outcome
@@ -313,6 +311,16 @@ fn within(fits: bool, applied: Applied) -> Result<Applied, ApplyError> {
 /// The store's revision once this write ends.
 fn after(write: &WriteTxn<'_>) -> i64 {
     write.revision() + i64::from(write.changes() > 0)
+}
+
+fn adds_unstorable_name(request: &Request) -> bool {
+    let Request::Other(request) = request else {
+        return false;
+    };
+    let user = request.auth_user_add.as_ref().map(|add| &add.name);
+    let role = request.auth_role_add.as_ref().map(|add| &add.name);
+    user.or(role)
+        .is_some_and(|name| RecordKey::new(name.as_bytes()).is_err())
 }
 
 /// Whether a member whose data is in doubt refuses the request.

@@ -8,9 +8,7 @@ mod flat;
 use std::cmp::Ordering;
 
 use bytes::Bytes;
-use varve_mvcc::{
-    Comparison, KeyField, Lessor, RangeOptions, RangeResult, ReadView, Store, WriteTxn,
-};
+use varve_mvcc::{Comparison, KeyField, Lessor, RangeOptions, RangeResult, ReadView, WriteTxn};
 use varve_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use varve_proto::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest, RangeRequest};
 use varve_proto::rpc::RpcError;
@@ -107,12 +105,6 @@ pub fn eval_read_only(request: &FlatTxn, view: &ReadView) -> Result<TxnApplied, 
         succeeded: path.succeeded(0),
         responses,
     })
-}
-
-/// Returns the error with which a transaction would fail if it were applied now.
-pub(crate) fn dry_run(request: &FlatTxn, store: &Store) -> Result<(), ApplyError> {
-    let view = store.read();
-    check(&view, &Path::choose(&view, request)?, Some(store.lessor()))
 }
 
 impl<'a> Path<'a> {

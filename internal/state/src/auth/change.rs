@@ -3,14 +3,16 @@
 
 use bytes::Bytes;
 use varve_mvcc::WriteTxn;
-use varve_proto::authpb::{Permission, Role, User, permission};
+use varve_proto::authpb::{Permission, Role, permission};
 use varve_proto::etcdserverpb::{
     AuthRoleGrantPermissionRequest, AuthRoleRevokePermissionRequest, AuthUserAddRequest,
-    AuthUserChangePasswordRequest, AuthUserGrantRoleRequest, AuthUserRevokeRoleRequest,
-    InternalAuthenticateRequest, InternalRaftRequest,
+    AuthUserChangePasswordRequest, InternalAuthenticateRequest, InternalRaftRequest,
 };
 use varve_proto::rpc::RpcError;
+use varve_proto::wire::to_text;
 
+use super::names::Names;
+use super::records::User;
 use super::rules::{Identity, ROOT, Rules};
 use super::simple_token::SimpleTokens;
 use super::{password, records};
@@ -36,6 +38,7 @@ pub enum AuthOutcome {
 /// An auth request on its way through the rules and the buckets.
 pub(super) struct Change<'a, 't> {
     pub(super) rules: Rules,
+    pub(super) names: &'a Names,
     pub(super) txn: &'a mut WriteTxn<'t>,
     pub(super) tokens: &'a SimpleTokens,
     pub(super) bcrypt_cost: u32,
@@ -57,11 +60,11 @@ impl Change<'_, '_> {
         if let Some(login) = &request.authenticate {
             return Some(self.authenticate(login));
         }
-        if let Some(get) = &request.auth_user_get {
-            return Some(self.user_get(who, &get.name));
+        if request.auth_user_get.is_some() {
+            return Some(self.user_get(who));
         }
-        if let Some(get) = &request.auth_role_get {
-            return Some(self.role_get(who, &get.role));
+        if request.auth_role_get.is_some() {
+            return Some(self.role_get(who));
         }
         if !is_administration(request) {
             return None;
@@ -84,18 +87,18 @@ impl Change<'_, '_> {
             })
         } else if let Some(add) = &request.auth_user_add {
             self.user_add(add)
-        } else if let Some(delete) = &request.auth_user_delete {
-            self.user_delete(&delete.name)
+        } else if request.auth_user_delete.is_some() {
+            self.user_delete()
         } else if let Some(change) = &request.auth_user_change_password {
             self.user_change_password(change)
-        } else if let Some(grant) = &request.auth_user_grant_role {
-            self.user_grant_role(grant)
-        } else if let Some(revoke) = &request.auth_user_revoke_role {
-            self.user_revoke_role(revoke)
-        } else if let Some(add) = &request.auth_role_add {
-            self.role_add(&add.name)
-        } else if let Some(delete) = &request.auth_role_delete {
-            self.role_delete(&delete.role)
+        } else if request.auth_user_grant_role.is_some() {
+            self.user_grant_role()
+        } else if request.auth_user_revoke_role.is_some() {
+            self.user_revoke_role()
+        } else if request.auth_role_add.is_some() {
+            self.role_add()
+        } else if request.auth_role_delete.is_some() {
+            self.role_delete()
         } else if let Some(grant) = &request.auth_role_grant_permission {
             self.role_grant_permission(grant)
         } else if let Some(revoke) = &request.auth_role_revoke_permission {
@@ -142,12 +145,13 @@ impl Change<'_, '_> {
     /// The password was checked before the request entered the log.
     fn authenticate(&mut self, login: &InternalAuthenticateRequest) -> Outcome {
         self.rules
-            .password_hash(&login.name)
+            .password_hash(&self.names.subject)
             .map_err(|refused| match refused {
                 RpcError::NoPasswordUser => RpcError::AuthFailed,
                 refused => refused,
             })?;
-        if !login.simple_token.is_empty() {
+        // The decoded form of a name that is not UTF-8 could be another user's.
+        if !login.simple_token.is_empty() && self.names.subject == login.name {
             self.tokens.assign(&login.simple_token, &login.name);
         }
         Ok(AuthOutcome::Authenticated {
@@ -161,16 +165,17 @@ impl Change<'_, '_> {
     }
 
     fn put_user(&mut self, user: User) -> Outcome {
-        records::put_user(self.txn, &user);
+        records::put_user(self.txn, &user)?;
         self.rules.insert_user(user);
         self.changed()
     }
 
     fn user_add(&mut self, add: &AuthUserAddRequest) -> Outcome {
-        if add.name.is_empty() {
+        let name = &self.names.subject;
+        if name.is_empty() {
             return Err(RpcError::UserEmpty);
         }
-        if self.rules.user(&add.name).is_some() {
+        if self.rules.user(name).is_some() {
             return Err(RpcError::UserAlreadyExist);
         }
         let options = add.options.unwrap_or_default();
@@ -179,13 +184,13 @@ impl Change<'_, '_> {
         } else {
             self.stored_password(&add.password, &add.hashed_password)?
         };
-        tracing::info!(user_name = add.name, "added a user");
         self.put_user(User {
-            name: Bytes::copy_from_slice(add.name.as_bytes()),
+            name: name.clone(),
             password,
             roles: Vec::new(),
             options: Some(options),
         })
+        .inspect(|_| tracing::info!(user_name = add.name, "added a user"))
     }
 
     /// etcd before 3.5 logged passwords as they were typed.
@@ -201,32 +206,34 @@ impl Change<'_, '_> {
         Ok(hash.ok_or(RpcError::NoPasswordUser)?.into())
     }
 
-    fn user_get(&self, who: &Identity, name: &str) -> Outcome {
-        if name != who.user {
+    fn user_get(&self, who: &Identity) -> Outcome {
+        let name = &self.names.subject;
+        if *name != who.user {
             self.rules.check_admin(who)?;
         }
         let user = self.rules.user(name).ok_or(RpcError::UserNotFound)?;
-        Ok(AuthOutcome::Names(user.record.roles.clone()))
+        Ok(AuthOutcome::Names(names(user.record.roles.iter())))
     }
 
-    fn user_delete(&mut self, name: &str) -> Outcome {
+    fn user_delete(&mut self) -> Outcome {
+        let name = &self.names.subject;
         if self.rules.enabled && name == ROOT {
             return Err(RpcError::InvalidAuthMgmt);
         }
         self.rules
             .users
-            .remove(name.as_bytes())
+            .remove(name)
             .ok_or(RpcError::UserNotFound)?;
         records::delete_user(self.txn, name);
-        self.tokens.forget_user(name);
-        tracing::info!(user_name = name, "deleted a user");
+        self.tokens.forget_user(&to_text(name));
+        tracing::info!(user_name = to_text(name), "deleted a user");
         self.changed()
     }
 
     fn user_change_password(&mut self, change: &AuthUserChangePasswordRequest) -> Outcome {
         let user = self
             .rules
-            .user(&change.name)
+            .user(&self.names.subject)
             .ok_or(RpcError::UserNotFound)?;
         let mut user = user.record.clone();
         user.password = if user.options.is_some_and(|o| o.no_password) {
@@ -239,67 +246,68 @@ impl Change<'_, '_> {
         self.put_user(user)
     }
 
-    fn user_grant_role(&mut self, grant: &AuthUserGrantRoleRequest) -> Outcome {
-        let user = self.rules.user(&grant.user).ok_or(RpcError::UserNotFound)?;
-        if grant.role != ROOT && self.rules.role(&grant.role).is_none() {
+    fn user_grant_role(&mut self) -> Outcome {
+        let Names { subject, role } = self.names;
+        let user = self.rules.user(subject).ok_or(RpcError::UserNotFound)?;
+        if role != ROOT && self.rules.role(role).is_none() {
             return Err(RpcError::RoleNotFound);
         }
         let mut user = user.record.clone();
-        let Err(place) = user.roles.binary_search(&grant.role) else {
+        let Err(place) = user.roles.binary_search(role) else {
             return Ok(AuthOutcome::Done);
         };
-        user.roles.insert(place, grant.role.clone());
+        user.roles.insert(place, role.clone());
         tracing::info!(
-            user_name = grant.user,
-            role = grant.role,
+            user_name = to_text(subject),
+            role = to_text(role),
             "granted a role to a user"
         );
         self.put_user(user)
     }
 
-    fn user_revoke_role(&mut self, revoke: &AuthUserRevokeRoleRequest) -> Outcome {
-        if self.rules.enabled && revoke.name == ROOT && revoke.role == ROOT {
+    fn user_revoke_role(&mut self) -> Outcome {
+        let Names { subject, role } = self.names;
+        if self.rules.enabled && subject == ROOT && role == ROOT {
             return Err(RpcError::InvalidAuthMgmt);
         }
-        let user = self
-            .rules
-            .user(&revoke.name)
-            .ok_or(RpcError::UserNotFound)?;
-        if !user.has_role(&revoke.role) {
+        let user = self.rules.user(subject).ok_or(RpcError::UserNotFound)?;
+        if !user.has_role(role) {
             return Err(RpcError::RoleNotGranted);
         }
         let mut user = user.record.clone();
-        user.roles.retain(|role| *role != revoke.role);
+        user.roles.retain(|other| other != role);
         tracing::info!(
-            user_name = revoke.name,
-            role = revoke.role,
+            user_name = to_text(subject),
+            role = to_text(role),
             "revoked a role from a user"
         );
         self.put_user(user)
     }
 
-    fn put_role(&mut self, name: &str, role: Role) -> Outcome {
-        records::put_role(self.txn, &role);
-        self.rules.set_role(name, Some(role));
+    fn put_role(&mut self, role: Role) -> Outcome {
+        records::put_role(self.txn, &role)?;
+        self.rules.set_role(&self.names.subject, Some(role));
         self.changed()
     }
 
-    fn role_add(&mut self, name: &str) -> Outcome {
+    fn role_add(&mut self) -> Outcome {
+        let name = &self.names.subject;
         if name.is_empty() {
             return Err(RpcError::RoleEmpty);
         }
         if self.rules.role(name).is_some() {
             return Err(RpcError::RoleAlreadyExist);
         }
-        tracing::info!(role_name = name, "created a role");
         let role = Role {
-            name: Bytes::copy_from_slice(name.as_bytes()),
+            name: name.clone(),
             key_permission: Vec::new(),
         };
-        self.put_role(name, role)
+        self.put_role(role)
+            .inspect(|_| tracing::info!(role_name = to_text(name), "created a role"))
     }
 
-    fn role_get(&self, who: &Identity, name: &str) -> Outcome {
+    fn role_get(&self, who: &Identity) -> Outcome {
+        let name = &self.names.subject;
         let holds = self
             .rules
             .user(&who.user)
@@ -320,7 +328,8 @@ impl Change<'_, '_> {
         Ok(AuthOutcome::Permissions(permissions))
     }
 
-    fn role_delete(&mut self, name: &str) -> Outcome {
+    fn role_delete(&mut self) -> Outcome {
+        let name = &self.names.subject;
         if self.rules.enabled && name == ROOT {
             return Err(RpcError::InvalidAuthMgmt);
         }
@@ -338,21 +347,24 @@ impl Change<'_, '_> {
             .collect();
         for mut user in holders {
             user.roles.retain(|role| role != name);
-            records::put_user(self.txn, &user);
+            records::put_user(self.txn, &user)?;
             self.rules.insert_user(user);
         }
-        tracing::info!(role_name = name, "deleted a role");
+        tracing::info!(role_name = to_text(name), "deleted a role");
         self.changed()
     }
 
     fn role_grant_permission(&mut self, grant: &AuthRoleGrantPermissionRequest) -> Outcome {
         let wanted = grant.perm.as_ref().ok_or(RpcError::PermissionNotGiven)?;
         if !is_range(&wanted.key, &wanted.range_end) {
-            self.is_disputed = self.rules.role(&grant.name).is_some()
+            self.is_disputed = self.rules.role(&self.names.subject).is_some()
                 && matches!(self.cluster, Some(CompatVersion::V34 | CompatVersion::V35));
             return Err(RpcError::InvalidAuthMgmt);
         }
-        let role = self.rules.role(&grant.name).ok_or(RpcError::RoleNotFound)?;
+        let role = self
+            .rules
+            .role(&self.names.subject)
+            .ok_or(RpcError::RoleNotFound)?;
         let mut role = Role::clone(role);
         let permissions = &mut role.key_permission;
         // Only the first permission of a key is compared, as in etcd: the records must be the same.
@@ -367,13 +379,13 @@ impl Change<'_, '_> {
             role_name = grant.name,
             "granted or updated a role permission"
         );
-        self.put_role(&grant.name, role)
+        self.put_role(role)
     }
 
     fn role_revoke_permission(&mut self, revoke: &AuthRoleRevokePermissionRequest) -> Outcome {
         let role = self
             .rules
-            .role(&revoke.role)
+            .role(&self.names.subject)
             .ok_or(RpcError::RoleNotFound)?;
         let mut role = Role::clone(role);
         let before = role.key_permission.len();
@@ -383,7 +395,7 @@ impl Change<'_, '_> {
             return Err(RpcError::PermissionNotGranted);
         }
         tracing::info!(role_name = revoke.role, "revoked a role permission");
-        self.put_role(&revoke.role, role)
+        self.put_role(role)
     }
 }
 

@@ -8,16 +8,51 @@
 //! | `authRoles` | name | `authpb.Role` |
 
 use bytes::Bytes;
-use varve_backend::{Bucket, Direction, KeyRange, View};
+use varve_backend::{Bucket, Direction, KeyRange, MAX_KEY_LEN, View};
 use varve_mvcc::{WriteTxn, schema};
-use varve_proto::authpb::{Role, User};
+use varve_proto::authpb::{Role, UserAddOptions};
 use varve_proto::prost::Message;
+use varve_proto::rpc::RpcError;
 
 use super::rules::Rules;
 use crate::error::StartError;
 
 const ENABLED: &[u8] = b"authEnabled";
 const REVISION: &[u8] = b"authRevision";
+
+/// `authpb.User`, with role names that need not be UTF-8.
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct User {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub(super) name: Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub(super) password: Bytes,
+    /// Sorted.
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub(super) roles: Vec<Bytes>,
+    #[prost(message, optional, tag = "4")]
+    pub(super) options: Option<UserAddOptions>,
+}
+
+/// A name that is short enough to be a key in the database. A longer one would fail the backend, as it does in etcd.
+pub(crate) struct RecordKey<'a>(&'a [u8]);
+
+impl<'a> RecordKey<'a> {
+    pub(crate) fn new(name: &'a [u8]) -> Result<Self, RpcError> {
+        if name.len() > MAX_KEY_LEN {
+            return Err(RpcError::InvalidAuthMgmt);
+        }
+        Ok(Self(name))
+    }
+
+    fn put(self, txn: &mut WriteTxn<'_>, bucket: Bucket, record: &impl Message) {
+        txn.put_raw(
+            bucket,
+            Bytes::copy_from_slice(self.0),
+            record.encode_to_vec().into(),
+        );
+    }
+}
 
 /// Reads everything.
 pub(super) fn load(view: &View) -> Result<Rules, StartError> {
@@ -28,7 +63,7 @@ pub(super) fn load(view: &View) -> Result<Rules, StartError> {
         ..Rules::default()
     };
     for role in all::<Role>(view, schema::AUTH_ROLES)? {
-        rules.set_role("", Some(role));
+        rules.set_role(b"", Some(role));
     }
     for user in all::<User>(view, schema::AUTH_USERS)? {
         rules.insert_user(user);
@@ -76,26 +111,18 @@ pub(super) fn put_revision(txn: &mut WriteTxn<'_>, revision: u64) {
     txn.put_raw(schema::AUTH, Bytes::from_static(REVISION), value);
 }
 
-pub(super) fn put_user(txn: &mut WriteTxn<'_>, user: &User) {
-    txn.put_raw(
-        schema::AUTH_USERS,
-        user.name.clone(),
-        user.encode_to_vec().into(),
-    );
+pub(super) fn put_user(txn: &mut WriteTxn<'_>, user: &User) -> Result<(), RpcError> {
+    RecordKey::new(&user.name).map(|key| key.put(txn, schema::AUTH_USERS, user))
 }
 
-pub(super) fn delete_user(txn: &mut WriteTxn<'_>, name: &str) {
-    txn.delete_raw(schema::AUTH_USERS, Bytes::copy_from_slice(name.as_bytes()));
+pub(super) fn delete_user(txn: &mut WriteTxn<'_>, name: &Bytes) {
+    txn.delete_raw(schema::AUTH_USERS, name.clone());
 }
 
-pub(super) fn put_role(txn: &mut WriteTxn<'_>, role: &Role) {
-    txn.put_raw(
-        schema::AUTH_ROLES,
-        role.name.clone(),
-        role.encode_to_vec().into(),
-    );
+pub(super) fn put_role(txn: &mut WriteTxn<'_>, role: &Role) -> Result<(), RpcError> {
+    RecordKey::new(&role.name).map(|key| key.put(txn, schema::AUTH_ROLES, role))
 }
 
-pub(super) fn delete_role(txn: &mut WriteTxn<'_>, name: &str) {
-    txn.delete_raw(schema::AUTH_ROLES, Bytes::copy_from_slice(name.as_bytes()));
+pub(super) fn delete_role(txn: &mut WriteTxn<'_>, name: &Bytes) {
+    txn.delete_raw(schema::AUTH_ROLES, name.clone());
 }

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use varve_proto::authpb::Role;
 use varve_proto::authpb::permission::Type as PermissionType;
-use varve_proto::authpb::{Role, User};
 use varve_proto::rpc::RpcError;
 
 use super::key_set::KeySet;
+use super::records::User;
 
 /// The user, and the role, that may do everything.
 pub(crate) const ROOT: &str = "root";
@@ -49,8 +50,8 @@ impl Account {
         }
     }
 
-    pub(super) fn has_role(&self, role: &str) -> bool {
-        self.record.roles.iter().any(|name| name == role)
+    pub(super) fn has_role(&self, role: impl AsRef<[u8]>) -> bool {
+        self.record.roles.iter().any(|name| name == role.as_ref())
     }
 }
 
@@ -78,12 +79,12 @@ impl Rules {
         self.users.get(name.as_ref())
     }
 
-    pub(super) fn role(&self, name: &str) -> Option<&Arc<Role>> {
-        self.roles.get(name.as_bytes())
+    pub(super) fn role(&self, name: &[u8]) -> Option<&Arc<Role>> {
+        self.roles.get(name)
     }
 
     /// The password hash of a user who may log in with a password.
-    pub fn password_hash(&self, name: &str) -> Result<Bytes, RpcError> {
+    pub fn password_hash(&self, name: impl AsRef<[u8]>) -> Result<Bytes, RpcError> {
         if !self.enabled {
             return Err(RpcError::AuthNotEnabled);
         }
@@ -168,6 +169,8 @@ impl Rules {
             KeySet::new(
                 permissions
                     .filter(|p| types.map(i32::from).contains(&p.perm_type))
+                    // Old etcd releases store such a permission. etcd sorts the empty key last, so it covers nothing.
+                    .filter(|p| !p.key.is_empty())
                     .map(|p| (&p.key, &p.range_end)),
             )
         };
@@ -182,10 +185,10 @@ impl Rules {
     }
 
     /// Puts a role in, or takes it out, and gives its users what they may do now.
-    pub(super) fn set_role(&mut self, name: &str, role: Option<Role>) {
+    pub(super) fn set_role(&mut self, name: &[u8], role: Option<Role>) {
         match role {
             Some(role) => self.roles.insert(role.name.clone(), Arc::new(role)),
-            None => self.roles.remove(name.as_bytes()),
+            None => self.roles.remove(name),
         };
         let holders: Vec<User> = self
             .users

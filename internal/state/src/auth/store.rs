@@ -9,9 +9,11 @@ use parking_lot::RwLock;
 use varve_backend::View;
 use varve_mvcc::WriteTxn;
 use varve_proto::etcdserverpb::InternalRaftRequest;
+use varve_proto::raftpb::Entry;
 use varve_proto::rpc::RpcError;
 
 use super::change::{AuthOutcome, Change};
+use super::names::Names;
 use super::records;
 use super::rules::{Access, Identity, ROOT, Rules};
 use super::simple_token::SimpleTokens;
@@ -121,18 +123,19 @@ impl AuthStore {
         &self.shared.tokens
     }
 
-    /// Carries out an auth request; `None` when the request is none. `who` made it; `index` is its
-    /// raft index.
+    /// Carries out an auth request; `None` when the request is none. `who` made it, and it was decoded from
+    /// `entry`.
     pub fn apply(
         &self,
         txn: &mut WriteTxn<'_>,
         who: &Identity,
         request: &InternalRaftRequest,
-        index: u64,
+        entry: &Entry,
         cluster: Option<CompatVersion>,
     ) -> Option<Result<AuthOutcome, RpcError>> {
-        let rules = self.rules();
+        let (rules, index) = (self.rules(), entry.index);
         let mut change = Change {
+            names: &Names::of(&entry.data.clone().unwrap_or_default()),
             rules: Rules::clone(&rules),
             txn,
             tokens: &self.shared.tokens,

@@ -5,6 +5,7 @@ use varve_proto::rpc::{RpcError, Status};
 
 use crate::apply::Alarms;
 use crate::apply::access::Access;
+use crate::apply::request::RequestKind;
 use crate::auth::{AuthStore, Identity};
 use crate::compat_version::CompatVersion;
 
@@ -48,19 +49,32 @@ impl Context<'_> {
             .map_err(Rejection::ByState)
     }
 
-    /// Runs the state machine's checks of a key-value request, in its order.
-    pub(super) fn check_access(
+    /// With both alarms raised, etcd 3.4 and 3.5 enforce only the last, and neither once one is disarmed.
+    pub(super) fn check_alarms(
         &self,
-        who: &Identity,
+        kind: RequestKind,
         needs_space: bool,
-        check: impl FnOnce(&Access<'_>) -> Result<(), RpcError>,
     ) -> Result<(), Rejection> {
-        if self.alarms.is_active(AlarmType::Corrupt) {
+        use RequestKind::{Compaction, DeleteRange, LeaseGrant, LeaseRevoke, Put, Txn};
+        let is_write = matches!(
+            kind,
+            Put | Txn | DeleteRange | Compaction | LeaseGrant | LeaseRevoke
+        );
+        if is_write && self.alarms.is_active(AlarmType::Corrupt) {
             return Err(Rejection::ByState(RpcError::Corrupt));
         }
         if needs_space && self.alarms.is_active(AlarmType::Nospace) {
             return Err(Rejection::ByState(RpcError::NoSpace));
         }
+        Ok(())
+    }
+
+    /// Runs the state machine's permission checks of a key-value request.
+    pub(super) fn check_access(
+        &self,
+        who: &Identity,
+        check: impl FnOnce(&Access<'_>) -> Result<(), RpcError>,
+    ) -> Result<(), Rejection> {
         check(&Access::new(self.auth, self.store.lessor(), who).for_proposal())
             .map_err(Rejection::ByState)
     }

@@ -10,7 +10,7 @@ use varve_proto::{membershippb, wire};
 use super::context::{Context, Rejection};
 use super::validate;
 use crate::apply::request::RequestKind;
-use crate::auth::{Identity, is_range};
+use crate::auth::{Identity, RecordKey, is_range};
 use crate::compat_version::CompatVersion;
 
 /// Keeps other crates from implementing [`Proposable`].
@@ -21,6 +21,10 @@ pub trait Proposable: Sealed + Send + Sync {
     fn kind(&self) -> RequestKind;
     /// Rejects a request that is invalid, or that members might apply differently.
     fn check(&self, who: &Identity, context: &Context<'_>) -> Result<(), Rejection>;
+    /// Whether a NOSPACE alarm rejects it.
+    fn needs_space(&self) -> bool {
+        matches!(self.kind(), RequestKind::Put | RequestKind::LeaseGrant)
+    }
     /// The length of the canonical encoding.
     fn size(&self) -> usize;
     /// Appends the canonical encoding.
@@ -102,7 +106,7 @@ proposable! {
     AuthUserRevokeRole: pb::AuthUserRevokeRoleRequest;
     AuthUserList: pb::AuthUserListRequest;
     AuthRoleList: pb::AuthRoleListRequest;
-    AuthRoleAdd: pb::AuthRoleAddRequest;
+    AuthRoleAdd: pb::AuthRoleAddRequest, check_role_add;
     AuthRoleDelete: pb::AuthRoleDeleteRequest;
     AuthRoleGet: pb::AuthRoleGetRequest;
     AuthRoleRevokePermission: pb::AuthRoleRevokePermissionRequest;
@@ -155,7 +159,7 @@ fn check_delete(
 ) -> Result<(), Rejection> {
     validate::delete_range(delete).map_err(Rejection::Invalid)?;
     if context.may_skip_permissions() {
-        context.check_access(who, false, |access| access.delete_range(delete))?;
+        context.check_access(who, |access| access.delete_range(delete))?;
     }
     Ok(())
 }
@@ -170,7 +174,7 @@ fn check_revoke(
     context: &Context<'_>,
 ) -> Result<(), Rejection> {
     if context.may_skip_permissions() {
-        context.check_access(who, false, |access| access.lease_revoke(revoke.id))?;
+        context.check_access(who, |access| access.lease_revoke(revoke.id))?;
     }
     Ok(())
 }
@@ -188,22 +192,30 @@ fn check_alarm(alarm: &pb::AlarmRequest, _: &Identity, _: &Context<'_>) -> Resul
 fn check_user_add(
     add: &pb::AuthUserAddRequest,
     _: &Identity,
-    context: &Context<'_>,
+    _: &Context<'_>,
 ) -> Result<(), Rejection> {
-    check_password(&add.password, &add.hashed_password, context)
+    RecordKey::new(add.name.as_bytes())
+        .map(drop)
+        .map_err(Rejection::Invalid)
 }
 
+fn check_role_add(
+    add: &pb::AuthRoleAddRequest,
+    _: &Identity,
+    _: &Context<'_>,
+) -> Result<(), Rejection> {
+    RecordKey::new(add.name.as_bytes())
+        .map(drop)
+        .map_err(Rejection::Invalid)
+}
+
+/// Without the plaintext, etcd 3.4 sets the empty password, and later releases set the hash.
 fn check_password_change(
     change: &pb::AuthUserChangePasswordRequest,
     _: &Identity,
     context: &Context<'_>,
 ) -> Result<(), Rejection> {
-    check_password(&change.password, &change.hashed_password, context)
-}
-
-/// etcd 3.4 ignores the hash, so a hash alone would set the empty password there.
-fn check_password(plaintext: &str, hash: &str, context: &Context<'_>) -> Result<(), Rejection> {
-    if context.oldest == CompatVersion::V34 && plaintext.is_empty() && !hash.is_empty() {
+    if context.oldest == CompatVersion::V34 && change.password.is_empty() {
         return Err(Rejection::Invalid(RpcError::NotCapable));
     }
     Ok(())

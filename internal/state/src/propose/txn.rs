@@ -2,7 +2,7 @@
 use std::ops::Deref;
 
 use bytes::BytesMut;
-use varve_proto::etcdserverpb::Compare;
+use varve_proto::etcdserverpb::{Compare, RangeRequest};
 use varve_proto::prost::Message as _;
 use varve_proto::prost::encoding::message;
 use varve_proto::rpc::RpcError;
@@ -12,7 +12,7 @@ use super::context::{Context, Rejection};
 use super::requests::{Proposable, Sealed};
 use super::validate;
 use crate::apply::request::RequestKind;
-use crate::apply::{ApplyError, FlatTxn, Op, dry_run};
+use crate::apply::{FlatTxn, Op, TxnApplied};
 use crate::auth::Identity;
 
 /// etcd 3.7 decodes 10,000 nested messages. The entry and the innermost request are two, and each level adds two.
@@ -22,7 +22,9 @@ const MAX_DEPTH: usize = 4999;
 #[derive(Debug)]
 pub struct ValidTxn {
     txn: FlatTxn,
-    /// The encoded size of each level.
+    /// The transaction to log, if it has [revision checks](revision_checks).
+    checked: Option<FlatTxn>,
+    /// The encoded size of each logged level.
     sizes: Vec<usize>,
 }
 
@@ -32,22 +34,37 @@ impl ValidTxn {
         if txn.levels().len() > MAX_DEPTH && depth(&txn) > MAX_DEPTH {
             return Err(RpcError::TooManyOps);
         }
-        let mut sizes = vec![0; txn.levels().len()];
+        let checks = [true, false].map(|branch| revision_checks(&txn, branch));
+        let checked = checks
+            .iter()
+            .any(|ops| !ops.is_empty())
+            .then(|| txn.with_nested(checks));
+        let levels = checked.as_ref().unwrap_or(&txn).levels();
+        let mut sizes = vec![0; levels.len()];
         // All field numbers here take one byte.
         let framed = |size| len_delimited_size(1, size);
-        for (index, level) in txn.levels().iter().enumerate().rev() {
+        for (index, level) in levels.iter().enumerate().rev() {
             let compares = level.compare.iter().map(Compare::encoded_len);
             let ops = level.success.iter().chain(&level.failure);
             let ops = ops.map(|op| framed(request_size(op, &sizes)));
             sizes[index] = compares.chain(ops).map(framed).sum();
         }
-        Ok(Self { txn, sizes })
+        Ok(Self {
+            txn,
+            checked,
+            sizes,
+        })
     }
 
-    /// Whether a range names a revision, which may be compacted or in the future.
-    pub fn reads_history(&self) -> bool {
-        self.all_operations()
-            .any(|op| matches!(op, Op::Range(range) if range.revision != 0))
+    /// Turns the outcome of the logged transaction into that of the client's.
+    pub fn outcome(&self, mut applied: TxnApplied) -> TxnApplied {
+        let checks = revision_checks(self, applied.succeeded).len();
+        if checks > 0 {
+            applied
+                .responses
+                .truncate(applied.responses.len() - checks - 1);
+        }
+        applied
     }
 
     /// Writes a level's comparisons, and returns its operations with their field numbers.
@@ -56,7 +73,7 @@ impl ValidTxn {
         index: usize,
         out: &mut BytesMut,
     ) -> impl Iterator<Item = (u32, &'a Op)> + use<'a> {
-        let level = &self.levels()[index];
+        let level = &self.checked.as_ref().unwrap_or(self).levels()[index];
         message::encode_repeated(1, &level.compare, out);
         let success = level.success.iter().map(|op| (2, op));
         success.chain(level.failure.iter().map(|op| (3, op)))
@@ -78,18 +95,13 @@ impl Proposable for ValidTxn {
         RequestKind::Txn
     }
 
-    /// Older patch releases overlook nested operations in their space and permission checks. Before 3.7, etcd also
-    /// drops the ranges from another member's transaction, and so applies the writes of one that a range fails.
+    /// Older patch releases overlook nested operations in their space and permission checks.
     fn check(&self, who: &Identity, context: &Context<'_>) -> Result<(), Rejection> {
-        let needs_space = self.all_operations().any(|op| matches!(op, Op::Put(_)));
-        context.check_access(who, needs_space, |access| access.txn(self))?;
-        if !self.reads_history() {
-            return Ok(());
-        }
-        dry_run(self, context.store).map_err(|error| match error {
-            ApplyError::Refused(error) => Rejection::ByState(error),
-            ApplyError::Broken(_) => Rejection::ByState(RpcError::Stopped),
-        })
+        context.check_access(who, |access| access.txn(self))
+    }
+
+    fn needs_space(&self) -> bool {
+        self.all_operations().any(|op| matches!(op, Op::Put(_)))
     }
 
     fn size(&self) -> usize {
@@ -121,6 +133,31 @@ impl Proposable for ValidTxn {
             }
         }
     }
+}
+
+/// Cheap ranges that fail if and only if one of a branch's own ranges has a compacted or future revision.
+///
+/// Before 3.7, etcd drops the outermost ranges from another member's transaction, and so applies the writes of one that
+/// such a range fails. It keeps nested ranges, so these are logged in a nested transaction at the end of the branch.
+fn revision_checks(txn: &FlatTxn, succeeded: bool) -> Vec<Op> {
+    let ranges = txn.levels()[0]
+        .branch(succeeded)
+        .iter()
+        .filter_map(|op| match op {
+            Op::Range(range) if range.revision != 0 => Some(range),
+            _ => None,
+        });
+    let oldest = ranges.clone().min_by_key(|range| range.revision);
+    let newest = ranges.max_by_key(|range| range.revision);
+    let check = |range: &RangeRequest| {
+        Op::Range(RangeRequest {
+            key: range.key.clone(),
+            revision: range.revision,
+            count_only: true,
+            ..RangeRequest::default()
+        })
+    };
+    oldest.into_iter().chain(newest).map(check).collect()
 }
 
 fn request_size(op: &Op, sizes: &[usize]) -> usize {

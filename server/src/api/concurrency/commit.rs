@@ -59,7 +59,7 @@ pub(super) async fn if_unchanged(
     }
     let _reserved = reserved?;
     match core.process_for(who, &request).await? {
-        Applied::Txn(applied) => Ok(applied),
+        Applied::Txn(applied) => Ok(request.outcome(applied)),
         other => Err(unexpected(&other)),
     }
 }

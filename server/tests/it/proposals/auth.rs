@@ -108,3 +108,75 @@ fn a_token_has_the_index_that_the_clusters_release_expects() {
         );
     }
 }
+
+#[test]
+fn a_logged_name_that_cannot_be_stored_is_skipped() {
+    for kind in [1100, 1200] {
+        let mut group = single("3.6");
+        replay(
+            &mut group,
+            &[field(kind, &[&field(1, &[&vec![b'n'; 32_769]])])],
+        );
+        group.ctl(&[0], &["put", "k", "v"]);
+        assert_eq!(
+            group.ctl(&[0], &["user", "list"]) + &group.ctl(&[0], &["role", "list"]),
+            ""
+        );
+        group.seats[0].stop();
+        let files = std::fs::read_dir(group.seats[0].data_dir.join("member/snap")).unwrap();
+        assert!(
+            files
+                .map(|file| file.unwrap().path())
+                .any(|path| path.extension() == Some("snap".as_ref()))
+        );
+    }
+}
+
+#[test]
+fn logged_names_keep_their_bytes() {
+    let mut group = single("3.6");
+    group.ctl(&[0], &["user", "add", "u:pw"]);
+    let role = |name: &[u8]| field(1200, &[&field(1, &[name])]);
+    let grant = field(1203, &[b"\x0a\x01\xe9\x12\x03\x12\x01k"]);
+    let give = field(1104, &[b"\x0a\x01u\x12\x01\xe9"]);
+    replay(
+        &mut group,
+        &[
+            role(b"\xe9"),
+            role(b"\xe8"),
+            role(&[0xff; 11_000]),
+            grant,
+            give,
+        ],
+    );
+    group.seats[0].stop();
+    group.restart(0);
+    enable(&group);
+    assert_eq!(
+        group
+            .ctl(&[0], &["--user=root:pw", "role", "list"])
+            .matches('\u{fffd}')
+            .count(),
+        11_002
+    );
+    group.ctl(&[0], &["--user=u:pw", "get", "k"]);
+}
+
+#[test]
+fn an_administrators_revocation_is_never_outdated() {
+    let group = single("3.5");
+    send(&group, 0, Method::LeaseGrant, &[b"\x08\x7f\x10\x07"]).unwrap();
+    enable(&group);
+    group.ctl(&[0], &["--user=root:pw", "lease", "revoke", "7"]);
+    assert_eq!(last_request(&group).header.unwrap().auth_revision, u64::MAX);
+}
+
+#[test]
+fn an_empty_password_is_logged_with_its_hash_at_3_4() {
+    let group = single("3.4");
+    send(&group, 0, Method::UserAdd, &[b"\x0a\x01u"]).unwrap();
+    assert_ne!(
+        last_request(&group).auth_user_add.unwrap().hashed_password,
+        ""
+    );
+}

@@ -74,6 +74,27 @@ impl FlatTxn {
         Ok(Self { levels })
     }
 
+    /// Returns a copy whose success and failure branches end with a nested transaction of these operations, if any.
+    pub(crate) fn with_nested(&self, branches: [Vec<Op>; 2]) -> Self {
+        let mut levels = self.levels.clone();
+        for (is_success, ops) in [true, false]
+            .into_iter()
+            .zip(branches)
+            .filter(|(_, ops)| !ops.is_empty())
+        {
+            let nested = Op::Txn(levels.len());
+            let Level {
+                success, failure, ..
+            } = &mut levels[0];
+            if is_success { success } else { failure }.push(nested);
+            levels.push(Level {
+                success: ops,
+                ..Level::default()
+            });
+        }
+        Self { levels }
+    }
+
     /// Every transaction, the outermost first.
     pub fn levels(&self) -> &[Level] {
         &self.levels

@@ -8,8 +8,11 @@ use varve_mvcc::Store;
 use varve_proto::authpb::UserAddOptions;
 use varve_proto::etcdserverpb::{
     AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthRoleDeleteRequest,
-    AuthRoleGetRequest, AuthUserDeleteRequest, AuthUserGetRequest, AuthUserListRequest,
+    AuthRoleGetRequest, AuthUserDeleteRequest, AuthUserGetRequest, AuthUserGrantRoleRequest,
+    AuthUserListRequest, AuthUserRevokeRoleRequest,
 };
+use varve_proto::prost::Message as _;
+use varve_proto::raftpb::Entry;
 
 use super::*;
 use crate::auth::{Access, AuthStore};
@@ -43,7 +46,12 @@ impl World {
         };
         self.index += 1;
         let mut txn = self.store.write();
-        let outcome = self.auth.apply(&mut txn, &who, &request, self.index, None);
+        let entry = Entry {
+            index: self.index,
+            data: Some(request.encode_to_vec().into()),
+            ..Entry::default()
+        };
+        let outcome = self.auth.apply(&mut txn, &who, &request, &entry, None);
         txn.end();
         outcome.expect("an auth request")
     }

@@ -18,7 +18,7 @@ fn role(name: &'static str, permissions: &[(PermissionType, &'static str, &'stat
 fn user(name: &'static str, roles: &[&str]) -> User {
     User {
         name: Bytes::from_static(name.as_bytes()),
-        roles: roles.iter().map(|role| (*role).to_owned()).collect(),
+        roles: roles.iter().map(|role| (*role).to_owned().into()).collect(),
         ..User::default()
     }
 }
@@ -44,8 +44,8 @@ fn rules() -> Rules {
             (PermissionType::Readwrite, "m", "n"),
         ],
     );
-    rules.set_role("reader", Some(reader));
-    rules.set_role("writer", Some(writer));
+    rules.set_role(b"reader", Some(reader));
+    rules.set_role(b"writer", Some(writer));
     rules.insert_user(user("alice", &["reader", "writer"]));
     rules.insert_user(user("root", &["root"]));
     rules
@@ -71,7 +71,7 @@ fn permissions_of_all_roles_add_up() {
 fn a_permission_taken_away_ends_with_its_revision() {
     let mut rules = rules();
     let alice = who("alice", 7);
-    rules.set_role("reader", Some(role("reader", &[])));
+    rules.set_role(b"reader", Some(role("reader", &[])));
     assert_eq!(
         rules.check(&alice, b"b", b"", Access::Read),
         Err(RpcError::PermissionDenied)
@@ -110,4 +110,20 @@ fn nobody_is_refused_in_etcds_words() {
         Rules::default().check(&nobody, b"a", b"", Access::Write),
         Ok(())
     );
+}
+
+#[test]
+fn a_permission_with_an_empty_key_grants_nothing() {
+    for end in ["", "\0", "z"] {
+        let mut rules = rules();
+        rules.set_role(
+            b"old",
+            Some(role("old", &[(PermissionType::Readwrite, "", end)])),
+        );
+        rules.insert_user(user("bob", &["old"]));
+        assert_eq!(
+            rules.check(&who("bob", 7), b"a", b"", Access::Read),
+            Err(RpcError::PermissionDenied)
+        );
+    }
 }

@@ -70,6 +70,16 @@ fn agree(etcd: Program, version: &str) {
             drop(send(&group, seat, method, &[message]));
         }
     }
+    // A range at a future revision fails the transaction, also on the member that did not receive it.
+    let future = field(2, &[&field(1, &[b"\x0a\x01k\x20\xff\x7f"])]);
+    send(
+        &group,
+        VARVE,
+        Method::Txn,
+        &[&future, &field(2, &[&put_op("never", "v")])],
+    )
+    .unwrap_err();
+    assert_same(&group, &["get", "never"]);
     if version == "3.7" {
         put_nested(&group.seats[VARVE].client_url(), &[4999]);
     }
