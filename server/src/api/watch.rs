@@ -26,7 +26,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::{Fuse, FusedFuture as _};
 use tokio::sync::Notify;
 use varve_diagnosis::reports::Usage;
-use varve_mvcc::{Event, WatchItem, WatchMonitor, WatchOptions, WatchStream};
+use varve_mvcc::{Event, WatchError, WatchItem, WatchMonitor, WatchOptions, WatchStream};
 use varve_proto::etcdserverpb::{
     WatchCreateRequest, WatchRequest, watch_create_request::FilterType, watch_request::RequestUnion,
 };
@@ -88,6 +88,7 @@ pub(super) async fn serve(
         monitor: stream.monitor(),
         stream,
         watchers: HashMap::new(),
+        next_id: 0,
         caller: None,
         progress_queued: false,
     };
@@ -202,7 +203,10 @@ struct Session<'a> {
     outbox: Outbox<'a>,
     stream: WatchStream,
     monitor: WatchMonitor,
+    /// As in etcd, a compacted watcher keeps its ID until the client cancels it. The store releases the ID while the
+    /// notice is still queued, and that notice would end a new watcher with the same ID.
     watchers: HashMap<i64, Watcher>,
+    next_id: i64,
     /// Set once the stream has a watcher.
     caller: Option<(Arc<Client>, Registration<'a>)>,
     /// Whether the store's queue may hold a progress response for all watchers.
@@ -259,17 +263,31 @@ impl Session<'_> {
                 .register(Arc::clone(&client), self.monitor.clone());
             self.caller = Some((client, registration));
         }
-        let created = self.stream.watch(creation.options);
-        let (id, revision) = created.map_err(|reason| reason.to_string())?;
+        let mut options = creation.options;
+        while options.id.is_none() && self.watchers.contains_key(&self.next_id) {
+            self.next_id += 1;
+        }
+        let is_assigned = options.id.is_none();
+        let id = *options.id.get_or_insert(self.next_id);
+        // The store reports an invalid request, which etcd checks first.
+        let has_keys = matches!(&options.end[..], [] | [0]) || options.key < options.end;
+        if self.watchers.contains_key(&id) && has_keys && options.start_revision >= 0 {
+            return Err(WatchError::DuplicateId.to_string());
+        }
+        let (_, revision) = self
+            .stream
+            .watch(options)
+            .map_err(|reason| reason.to_string())?;
+        self.next_id += i64::from(is_assigned);
         self.watchers.insert(id, creation.watcher);
         Ok((id, revision))
     }
 
     async fn cancel(&mut self, id: i64) -> Result<(), Status> {
-        if !self.stream.cancel(id) {
+        if self.watchers.remove(&id).is_none() {
             return Ok(());
         }
-        self.watchers.remove(&id);
+        self.stream.cancel(id);
         // What is still queued for it must not be taken for a later watcher's of the same id.
         self.drain_queued().await?;
         let answer = Answer {
@@ -320,7 +338,7 @@ impl Session<'_> {
                     id,
                     compact_revision,
                 } => {
-                    if self.watchers.remove(&id).is_some() {
+                    if self.watchers.contains_key(&id) {
                         let answer = Answer {
                             watch_id: id,
                             canceled: true,

@@ -318,6 +318,39 @@ fn a_watcher_from_before_the_compaction_is_told_so_after_its_creation() {
 }
 
 #[test]
+fn a_compacted_watcher_keeps_its_id_until_it_is_cancelled() {
+    with_server(&[], async |client| {
+        client.put("k", "1").await;
+        client.put("k", "2").await;
+        let compaction = CompactionRequest {
+            revision: 3,
+            physical: true,
+        };
+        client.kv.compact(compaction).await.unwrap();
+        let mut stream = Stream::open(client);
+        let first = WatchCreateRequest {
+            watch_id: 1,
+            start_revision: 2,
+            ..prefix("k")
+        };
+        stream.create(first.clone()).await;
+        assert_eq!(stream.next().await.compact_revision, 3);
+        assert_eq!(stream.create(prefix("a")).await.watch_id, 0);
+        assert_eq!(stream.create(prefix("b")).await.watch_id, 2);
+        assert!(
+            stream
+                .create(first.clone())
+                .await
+                .cancel_reason
+                .contains("duplicate")
+        );
+        stream.cancel(1).await;
+        assert!(stream.next().await.canceled);
+        assert!(!stream.create(first).await.canceled);
+    });
+}
+
+#[test]
 fn a_cancelled_watcher_is_answered_once_and_hears_nothing_more() {
     with_server(&[], async |client| {
         let mut stream = Stream::open(client);
