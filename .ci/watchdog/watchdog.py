@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""watchdog.py SECONDS PROGRAM [ARGUMENT...]: runs a Rust test executable, and names the tests that hang.
+"""watchdog.py SECONDS PROGRAM [ARGUMENT...]: runs `cargo test` or a test executable, and names the tests that hang.
 
 If no test finishes for SECONDS, the program is killed with its descendants. The test harness announces a test when it
 starts (on one thread) or after 60 s (on several), so use a longer limit than that.

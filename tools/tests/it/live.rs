@@ -110,10 +110,14 @@ impl Drop for StopOnDrop<'_> {
 
 #[test]
 fn a_log_that_grows_and_is_cut_is_never_called_damaged() {
+    (0..4).for_each(dump_a_growing_log);
+}
+
+/// The writer is much faster than the tool, so only the `first` command is sure to race with it.
+fn dump_a_growing_log(first: usize) {
     let scratch = tempfile::tempdir().unwrap();
     let dir = scratch.path().join("member/wal");
     let options = WalOptions {
-        // At most 400 segments, all of which the tool opens at once.
         segment_size_bytes: 256 << 10,
         ..WalOptions::default()
     };
@@ -136,22 +140,25 @@ fn a_log_that_grows_and_is_cut_is_never_called_damaged() {
     };
     log.save(Some(&state(5)), &batch(1), false).unwrap();
     let (stop, mut next) = (AtomicBool::new(false), 6);
+    let (grew, has_grown) = std::sync::mpsc::channel();
     std::thread::scope(|scope| {
         let stopped = StopOnDrop(&stop);
         let stop = &stop;
         let writer = scope.spawn(move || {
-            while !stop.load(Ordering::Relaxed) && next < 30_000 {
+            while !stop.load(Ordering::Relaxed) && next < 1500 {
                 log.save(Some(&state(next + 4)), &batch(next), false)
                     .unwrap();
                 // The WAL keeps every segment open and locked until it is released.
                 log.release_to(next).unwrap();
                 next += 5;
+                let _unheard = grew.send(());
             }
             log.close().unwrap();
             next - 1
         });
+        has_grown.recv().unwrap();
         let mut last = 0;
-        for (_, args) in COMMANDS[..4].repeat(4) {
+        for (_, args) in COMMANDS[..4].repeat(2).into_iter().skip(first).take(4) {
             let Run { code, out, err } = run_in(scratch.path(), "etcd-dump-wal", args);
             assert_eq!(code, Some(0), "{args:?}: {err}");
             assert!(!err.contains("error:"), "{args:?}: {err}");
