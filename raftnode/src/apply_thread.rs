@@ -182,7 +182,7 @@ impl ApplyWork {
         let since = last.index - self.snapshot_index;
         // During a replay, the state is ahead of the entry, so a snapshot would mix two positions.
         let is_due = since > 0
-            && last.index >= self.state_machine.durable_index()
+            && last.index >= self.state_machine.first_snapshot_index()
             && (since > self.snapshot_count || self.state_machine.wants_snapshot());
         // Only a restore writes a snapshot in the first term, which is how recovery recognizes one.
         if last.term > 1 && is_due {

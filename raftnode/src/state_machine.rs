@@ -50,6 +50,12 @@ pub trait StateMachine: Send + 'static {
         false
     }
 
+    /// No snapshot is taken before the entry at this index has been applied.
+    #[doc(hidden)]
+    fn first_snapshot_index(&self) -> u64 {
+        self.durable_index()
+    }
+
     /// Members that need an entry up to this index get a snapshot instead. Called after applying entries.
     #[doc(hidden)]
     fn withheld_index(&self) -> u64 {

@@ -20,7 +20,7 @@ use crate::api::{Api, CoreProbe};
 use crate::config::{CompatVersion, Config};
 use crate::duties::{
     Duties, compactor, corruption, lease_expiry, limits_file, nospace, promotion, publish,
-    quota_alarm, scrub, shedding, times, unlisted_voters, v2_expiry, versions,
+    quota_alarm, scrub, shedding, times, v2_expiry, versions,
 };
 use crate::listen::console::{ConsoleHttp, Dial};
 use crate::listen::gateway::Gateway;
@@ -182,7 +182,7 @@ async fn serve(
         tokio::select! {
             error = repair.directory_lost() => error,
             error = running.fork_check.run(&running.core) => error,
-            error = unlisted_voters::watch(&running.core, &running.unlisted_voters) => error,
+            error = running.unlisted_voters.watch(&running.core) => error,
         }
     });
 

@@ -50,7 +50,7 @@ use self::store_failure::StoreFailure;
 use crate::config::Config;
 use crate::duties::archive::ArchiveTap;
 use crate::duties::fork_check::ForkCheck;
-use crate::duties::unlisted_voters;
+use crate::duties::unlisted_voters::UnlistedVoters;
 use crate::member::core::{Core, CoreParts};
 use crate::member::events::{EndingWatch, LeaderElected, MemberObserver};
 use crate::member::remote;
@@ -91,7 +91,7 @@ pub(crate) struct Running {
     /// Whether this start made its log.
     pub(crate) is_new: bool,
     pub(crate) fork_check: Arc<ForkCheck>,
-    pub(crate) unlisted_voters: Vec<varve_raftnode::membership::Member>,
+    pub(crate) unlisted_voters: UnlistedVoters,
     store: Store,
     node: Node,
     archiver: Option<ArchiveThreads>,
@@ -240,10 +240,10 @@ fn start_once(
     if let Some(threshold) = config.bootstrap_defrag_bytes {
         give_back_unused(&stored.store, threshold)?;
     }
-    runtime.block_on(unlisted_voters::check(
+    runtime.block_on(stored.unlisted_voters.check(
         &client,
         &stored.membership.cluster,
-        &stored.unlisted_voters,
+        stored.boot.commit_index(),
     ))?;
     let fork_check = ForkCheck::new(
         (&fs, &dir),
@@ -263,6 +263,7 @@ fn start_once(
         client.clone(),
         runtime.clone(),
         stored.known_members.clone(),
+        stored.last_entry_of_34,
     );
     let parts = Parts {
         verdicts,

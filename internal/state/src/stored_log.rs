@@ -82,6 +82,7 @@ pub fn membership_records(
     let (old, new) = changes.split_at(changes.partition_point(|entry| entry.index <= applied));
     let snapshot = boot.snapshot.as_ref().map(|s| s.metadata.clone());
     let mut records = Records::new(rows, &snapshot.unwrap_or_default(), v2, old)?;
+    records.add_later_changes(new);
     let is_in_doubt = !records.agree()
         || promoted(new).any(|id| !has_listed(&records.logged, id))
         || !LogCheck::read(fs, dir, boot)?.is_confirmed();

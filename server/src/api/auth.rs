@@ -10,7 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use varve_proto::etcdserverpb::{
     AuthEnableResponse, AuthRoleGetResponse, AuthRoleListResponse, AuthStatusResponse,
     AuthUserAddRequest, AuthUserChangePasswordRequest, AuthUserGetResponse, AuthUserListResponse,
-    AuthenticateRequest, AuthenticateResponse,
+    AuthenticateResponse,
 };
 use varve_rpc::{EncodedMessage, Method, RequestCtx, Status};
 use varve_state::apply::Applied;
@@ -69,9 +69,18 @@ pub(super) async fn call(
     })
 }
 
+/// `AuthenticateRequest`. Before 3.7, etcd accepts passwords that are not UTF-8, and their users must still log in.
+#[derive(prost::Message)]
+pub(super) struct Login {
+    #[prost(string, tag = "1")]
+    name: String,
+    #[prost(bytes = "bytes", tag = "2")]
+    password: bytes::Bytes,
+}
+
 pub(super) async fn authenticate(
     core: &Arc<Core>,
-    request: AuthenticateRequest,
+    request: Login,
 ) -> Result<EncodedMessage, Status> {
     let token = core.log_in(request.name, request.password).await?;
     Ok(EncodedMessage::encode(&AuthenticateResponse {

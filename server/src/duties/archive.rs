@@ -146,6 +146,10 @@ impl StateMachine for Recorded {
         self.inner.wants_snapshot()
     }
 
+    fn first_snapshot_index(&self) -> u64 {
+        self.inner.first_snapshot_index()
+    }
+
     fn withheld_index(&self) -> u64 {
         self.inner.withheld_index()
     }

@@ -1,63 +1,124 @@
 //! Watches the voters that only the database lists, below storage version 3.6.
 //!
-//! They are usually members from before a restore by etcdctl 3.4, whose hosts can still boot etcd with the same IDs. If one
-//! runs Varve in this cluster, this member's Raft configuration is wrong.
+//! They are usually members from before a restore, whose hosts can still boot with the same IDs. If one proves that it
+//! belongs to this cluster, this member's Raft configuration is wrong.
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use varve_raftnode::membership::{Cluster, Member};
 use varve_state::StartError;
 use varve_state::apply::conf_change::has_listed;
+use varve_vfs::DynFs;
 
 use crate::member::core::Core;
+use crate::member::history::{Depth, FIRST_TERM, LogScan, Overlap};
 use crate::member::remote;
 use crate::peers::client::PeerClient;
+use crate::peers::routes::{self, History, HistoryRequest};
 
-const TIMEOUT: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Covers a read of the peer's WAL.
+const TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_PAUSE: Duration = Duration::from_mins(1);
 
 const ADVICE: &str = "run `varveutl repair-members --data-dir DATA_DIR`, which shows both lists, and repeat it with \
     --keep database. Use --keep raft only if that voter is left over from before a restore";
 
-/// Fails if one of `voters` runs Varve and responds with a member list that has both it and this member.
-pub(crate) async fn check(
-    client: &PeerClient,
-    own: &Cluster,
-    voters: &[Member],
-) -> Result<(), StartError> {
-    let urls = voters
-        .iter()
-        .flat_map(|voter| voter.peer_urls.iter().map(move |url| (voter, url)));
-    let running = join_all(urls.map(async |(voter, url)| {
-        let (id, theirs) = (
-            voter.id,
-            remote::fetch_cluster(client, url, TIMEOUT, false).await?,
-        );
-        let lists_both = theirs.member(id).is_some() && theirs.member(own.local_id).is_some();
-        let is_missing = theirs.cluster_id == own.cluster_id && lists_both && !has_listed(own, id);
-        (is_missing && remote::runs_varve(client, voter, TIMEOUT).await).then_some(id)
-    }));
-    let Some(id) = running.await.into_iter().flatten().next() else {
-        return Ok(());
-    };
-    let reason = format!(
-        "the Raft configuration lacks the voter {id:x}, which is running and which the database lists"
-    );
-    Err(StartError::unrecovered(None, reason, ADVICE))
+#[derive(Clone, Debug)]
+pub(crate) struct UnlistedVoters {
+    voters: Vec<Member>,
+    fs: DynFs,
+    wal: PathBuf,
 }
 
-/// Repeats [`check`], for voters that start later.
-pub(crate) async fn watch(core: &Core, voters: &[Member]) -> StartError {
-    if voters.is_empty() {
-        return std::future::pending().await;
-    }
-    let mut pause = TIMEOUT;
-    loop {
-        tokio::time::sleep(pause).await;
-        let own = core.cluster().read().clone();
-        if let Err(error) = check(core.peer_client(), &own, voters).await {
-            return error;
+impl UnlistedVoters {
+    pub(crate) fn new(voters: Vec<Member>, fs: &DynFs, wal: &Path) -> Self {
+        Self {
+            voters,
+            fs: fs.clone(),
+            wal: wal.to_owned(),
         }
-        pause = (pause + pause / 4).min(MAX_PAUSE);
+    }
+
+    /// Fails if one of the voters belongs to this cluster. `commit` is this member's commit index.
+    pub(crate) async fn check(
+        &self,
+        client: &PeerClient,
+        own: &Cluster,
+        commit: u64,
+    ) -> Result<(), StartError> {
+        let missing = self
+            .voters
+            .iter()
+            .filter(|voter| !has_listed(own, voter.id));
+        let proven = join_all(missing.map(async |voter| {
+            self.belongs(client, own, commit, voter)
+                .await?
+                .then_some(voter.id)
+        }));
+        let Some(id) = proven.await.into_iter().flatten().next() else {
+            return Ok(());
+        };
+        let reason = format!(
+            "the Raft configuration lacks the voter {id:x}, which is running and which the database lists"
+        );
+        Err(StartError::unrecovered(None, reason, ADVICE))
+    }
+
+    /// Whether `voter` lists both itself and this member, and either has a quorum or has this member's log. A restore
+    /// can reproduce the IDs, so they prove nothing. Returns `None` if it is down or runs etcd.
+    async fn belongs(
+        &self,
+        client: &PeerClient,
+        own: &Cluster,
+        commit: u64,
+        voter: &Member,
+    ) -> Option<bool> {
+        let probes = voter
+            .peer_urls
+            .iter()
+            .map(|url| remote::fetch_cluster(client, url, PROBE_TIMEOUT, false));
+        let theirs = remote::first(probes.collect::<Vec<_>>()).await?;
+        if theirs.cluster_id != own.cluster_id
+            || [voter.id, own.local_id]
+                .iter()
+                .any(|id| theirs.member(*id).is_none())
+        {
+            return Some(false);
+        }
+        let request = routes::request(routes::HISTORY, own.cluster_id, &HistoryRequest { commit });
+        let history: History = client.call_member(voter, request, TIMEOUT).await.ok()??;
+        if history.is_current {
+            return Some(true);
+        }
+        // The entries of the first term follow from the flags.
+        let anchor = history.anchor.filter(|anchor| anchor.term > FIRST_TERM)?;
+        let (fs, wal) = (self.fs.clone(), self.wal.clone());
+        let scan =
+            tokio::task::spawn_blocking(move || LogScan::read(&fs, &wal, Depth::Fingerprints));
+        Some(matches!(
+            scan.await.ok()?.ok()?.compare(anchor),
+            Overlap::EqualTo(_)
+        ))
+    }
+
+    /// Repeats [`check`](Self::check), for voters that start later.
+    pub(crate) async fn watch(&self, core: &Core) -> StartError {
+        if self.voters.is_empty() {
+            return std::future::pending().await;
+        }
+        let mut pause = PROBE_TIMEOUT;
+        loop {
+            tokio::time::sleep(pause).await;
+            let own = core.cluster().read().clone();
+            if let Err(error) = self
+                .check(core.peer_client(), &own, core.node().status().commit)
+                .await
+            {
+                return error;
+            }
+            pause = (pause + pause / 4).min(MAX_PAUSE);
+        }
     }
 }

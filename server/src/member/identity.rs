@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::OnceLock;
 use std::time::Instant;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use prometheus::IntCounter;
 use varve_proto::etcdserverpb::InternalAuthenticateRequest;
@@ -207,13 +208,12 @@ impl Core {
     }
 
     /// A token for name and password.
-    pub(crate) async fn log_in(&self, name: String, typed: String) -> Result<String, Status> {
+    pub(crate) async fn log_in(&self, name: String, typed: Bytes) -> Result<String, Status> {
         self.linearizable_read().await?;
-        let typed: Arc<str> = typed.into();
         loop {
             let rules = self.auth().rules();
             let stored = rules.password_hash(&name)?;
-            let password = Arc::clone(&typed);
+            let password = typed.clone();
             let matches = self
                 .hash(move || password::matches(&password, &stored))
                 .await?;

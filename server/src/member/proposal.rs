@@ -78,7 +78,7 @@ impl Core {
             }
             validated => validated?,
         };
-        self.check_size(&proposal)?;
+        self.check_size(proposal.size() - request.added_size())?;
         let mut pending = self.submit(proposal, None)?;
         pending.kind = Some(kind);
         Ok(pending)
@@ -101,12 +101,12 @@ impl Core {
     /// Submits a client's v2 request, subject to the backlog and size limits.
     pub(crate) fn propose_v2(&self, proposal: Proposal) -> Result<Pending, Status> {
         self.check_backlog(FREE_ENTRIES)?;
-        self.check_size(&proposal)?;
+        self.check_size(proposal.size())?;
         self.submit(proposal, None)
     }
 
-    fn check_size(&self, proposal: &Proposal) -> Result<(), RpcError> {
-        if proposal.size() > self.config().max_request_bytes {
+    fn check_size(&self, size: usize) -> Result<(), RpcError> {
+        if size > self.config().max_request_bytes {
             return Err(RpcError::RequestTooLarge);
         }
         Ok(())

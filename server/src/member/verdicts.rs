@@ -9,11 +9,10 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use tokio::runtime::Handle;
 use varve_raftnode::membership::Cluster;
-use varve_state::apply::compat::release;
 use varve_state::apply::conf_change::{Verdicts, learner_count};
 
 use super::remote;
-use crate::config::{CompatVersion, Config};
+use crate::config::Config;
 use crate::peers::client::PeerClient;
 use crate::peers::routes;
 
@@ -33,6 +32,7 @@ pub(crate) struct PeerVerdicts {
     server_version: &'static str,
     /// Decides as in etcd if no peer can.
     fallback_limit: usize,
+    last_entry_of_34: u64,
 }
 
 impl PeerVerdicts {
@@ -41,6 +41,7 @@ impl PeerVerdicts {
         client: PeerClient,
         runtime: Handle,
         known_members: BTreeSet<u64>,
+        last_entry_of_34: u64,
     ) -> Self {
         let initial = config.initial_cluster.members("").unwrap_or_default();
         let others = initial
@@ -55,6 +56,7 @@ impl PeerVerdicts {
             own_urls: own_urls.map(ToString::to_string).collect(),
             server_version: config.compat.server_version(),
             fallback_limit: config.max_learners,
+            last_entry_of_34,
         }
     }
 
@@ -93,9 +95,12 @@ impl Verdicts for PeerVerdicts {
         }
         let learners = learner_count(cluster);
         self.ask(id, cluster, learners == 0).unwrap_or_else(|| {
-            // etcd has no flag for the limit before 3.6.
-            let has_flag = cluster.version().and_then(release) >= Some(CompatVersion::V36);
-            let limit = if has_flag { self.fallback_limit } else { 1 };
+            // etcd 3.4 has a fixed limit, and can stop before its database shows that it has decided an entry.
+            let limit = if index <= self.last_entry_of_34 {
+                1
+            } else {
+                self.fallback_limit
+            };
             tracing::warn!(
                 index,
                 member_id = %format_args!("{id:x}"),

@@ -31,6 +31,7 @@ use varve_state::stored_log::membership_records;
 use varve_v2store::Store as V2Store;
 
 use crate::config::{CompatVersion, Config, EngineKind};
+use crate::duties::unlisted_voters::UnlistedVoters;
 use crate::member::digest::Pins;
 use crate::member::events::AppliedObserver;
 use crate::observe::metrics::Metrics;
@@ -52,7 +53,9 @@ pub(crate) struct Stored {
     pub(crate) membership: Membership,
     /// IDs that the files or the joined cluster prove to have been members.
     pub(crate) known_members: BTreeSet<u64>,
-    pub(crate) unlisted_voters: Vec<Member>,
+    pub(crate) unlisted_voters: UnlistedVoters,
+    /// The end of the log if etcd 3.4 wrote the directory, or else 0.
+    pub(crate) last_entry_of_34: u64,
     v2: V2Store,
 }
 
@@ -124,6 +127,11 @@ impl Stored {
             .chain(promoted(&changes))
             .chain([boot.node_id])
             .collect();
+        let last_entry_of_34 = if durable_index > 0 && rows.is_of_etcd_34() {
+            boot.last_index()
+        } else {
+            0
+        };
         let records = membership_records((&database.fs, dir), &boot, rows, &v2, durable_index)?;
         let is_forced = config.force_new_cluster && !boot.is_new;
         let conf_state = if is_forced {
@@ -131,12 +139,12 @@ impl Stored {
         } else {
             records.resolve().ok_or_else(|| records.mismatch())?
         };
-        let later = &changes[changes.partition_point(|entry| entry.index <= durable_index)..];
         let unlisted_voters = if is_forced {
             Vec::new()
         } else {
-            records.unlisted_voters(later)
+            records.unlisted_voters()
         };
+        let unlisted_voters = UnlistedVoters::new(unlisted_voters, &database.fs, &dir.wal);
         let membership = records.into_membership(&conf_state);
         boot.set_configuration(durable_index, conf_state);
         check_version(config, &store, &membership.cluster)?;
@@ -153,6 +161,7 @@ impl Stored {
             membership,
             known_members,
             unlisted_voters,
+            last_entry_of_34,
             v2,
         })
     }

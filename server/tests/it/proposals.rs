@@ -175,6 +175,21 @@ fn a_transaction_that_reads_history_is_logged_with_nested_checks() {
         matches!(&checks.success[0].request, Some(Request::RequestRange(range)) if range.revision == 1)
     );
     assert!(logged.failure.is_empty());
+    // The checks do not count toward the client's limit.
+    let large = field(
+        2,
+        &[&field(
+            1,
+            &[&field(1, &[&vec![b'k'; 1 << 20]]), b"\x20\x01"],
+        )],
+    );
+    send(
+        &group,
+        0,
+        Method::Txn,
+        &[&large, &field(2, &[&put_op("k", "v")])],
+    )
+    .unwrap();
 }
 
 #[test]

@@ -76,6 +76,10 @@ impl StateMachine for Observed {
         Ok(())
     }
 
+    fn first_snapshot_index(&self) -> u64 {
+        self.inner.first_snapshot_index()
+    }
+
     fn withheld_index(&self) -> u64 {
         self.inner.withheld_index()
     }

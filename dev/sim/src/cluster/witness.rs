@@ -45,6 +45,10 @@ impl StateMachine for Witness {
         self.inner.is_quick(entries)
     }
 
+    fn first_snapshot_index(&self) -> u64 {
+        self.inner.first_snapshot_index()
+    }
+
     fn withheld_index(&self) -> u64 {
         self.inner.withheld_index()
     }

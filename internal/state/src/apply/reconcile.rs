@@ -46,6 +46,8 @@ pub struct Records {
     replayed: Replayed,
     /// The result of all conf changes since the cluster was created or restored, if the WAL still has them.
     proven: Option<Cluster>,
+    /// The members that a conf change after the database's index names.
+    changed_later: Vec<u64>,
     is_restore_snapshot: bool,
     /// Whether the snapshot's v2 store differs from its configuration. etcd 3.6 and Varve 0.2 misread the log after it.
     snapshot_is_mixed: bool,
@@ -81,9 +83,10 @@ impl Records {
         } else {
             let base = list(&snapshot.conf_state, &[&in_v2, stored]);
             let was_promoted = |id| match &rows.conf_state {
-                Some(state) => Some(!state.learners.contains(&id)),
-                // etcd 3.4 leaves no `meta/confState`. A release that keeps the learner flag accepts the promotion.
-                None => stored
+                Some(state) if state.voters.contains(&id) => Some(true),
+                Some(state) if state.learners.contains(&id) => Some(false),
+                // etcd 3.4 does not maintain `meta/confState`. A release that keeps the learner flag accepts the promotion.
+                _ => stored
                     .member(id)
                     .is_none_or(|member| member.is_learner)
                     .then_some(true),
@@ -102,6 +105,7 @@ impl Records {
             logged,
             replayed,
             proven: None,
+            changed_later: Vec::new(),
             snapshot_is_mixed: in_v2.members().next().is_some()
                 && conf_state(&in_v2) != conf_change::sorted(snapshot.conf_state.clone()),
             is_restore_snapshot: snapshot.term == FIRST_TERM,
@@ -215,31 +219,29 @@ impl Records {
         })
     }
 
-    /// The voters that only unauthoritative rows list, unless the log proves them to be former members or adds them `later`.
-    /// Returns none if every quorum of Raft's configuration would overlap with every quorum that counts them.
-    pub fn unlisted_voters(&self, later: &[Entry]) -> Vec<Member> {
+    /// Takes the conf changes after the database's index. etcd 3.4 commits their rows without that index.
+    pub(crate) fn add_later_changes(&mut self, entries: &[Entry]) {
+        self.changed_later = conf_change::changes(entries)
+            .map(|(_, change)| change.node_id)
+            .collect();
+    }
+
+    /// The voters that only unauthoritative rows list, unless the log proves them to be former members or adds them later.
+    pub fn unlisted_voters(&self) -> Vec<Member> {
         if self.rows.is_authoritative || self.proven.is_some() || self.is_restore_snapshot {
             return Vec::new();
         }
         let is_unlisted = |voter: &&Member| {
             !has_listed(&self.logged, voter.id)
                 && !self.is_former(voter)
-                && conf_change::changes(later).all(|(_, change)| change.node_id != voter.id)
+                && !self.changed_later.contains(&voter.id)
         };
-        let unlisted: Vec<_> = self
-            .rows
+        self.rows
             .cluster
             .voters()
             .filter(is_unlisted)
             .cloned()
-            .collect();
-        let (logged, mut all) = (conf_state(&self.logged), conf_state(&self.logged));
-        all.voters.extend(unlisted.iter().map(|voter| voter.id));
-        if allows_fork(&logged, &all) {
-            unlisted
-        } else {
-            Vec::new()
-        }
+            .collect()
     }
 
     pub fn mismatch(&self) -> StartError {
@@ -267,7 +269,10 @@ impl Records {
         let mut corrections = Vec::new();
         // The proof against former members ends with the first WAL segment, so its result must be stored.
         let has_former_members = (self.proven.is_some() || self.is_restore_snapshot)
-            && stored.voters.iter().any(|id| cluster.member(*id).is_none());
+            && stored
+                .voters
+                .iter()
+                .any(|id| cluster.member(*id).is_none() && !self.changed_later.contains(id));
         if logged != *chosen
             || self.rows.is_authoritative && stored != *chosen
             || has_former_members

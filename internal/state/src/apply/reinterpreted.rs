@@ -40,6 +40,13 @@ impl Applier {
         }
     }
 
+    /// Varve 0.2 granted all keys for a permission with an empty key, so any write may depend on one.
+    pub(super) fn inspect_permissions(&mut self) {
+        if self.parts.auth.rules().has_permission_without_key() {
+            self.withhold_log(self.parts.durable_index);
+        }
+    }
+
     /// Withholds all replayed entries, because the later ones may depend on the decision about the one at `index`.
     pub(super) fn withhold_log(&mut self, index: u64) {
         if index > self.reinterpreted.withheld_index {

@@ -76,7 +76,7 @@ pub struct Applier {
     pub applied: u64,
     /// Whether etcd or an older release could reject or misread the log since the last Raft snapshot.
     pub(super) snapshot_wanted: bool,
-    /// Such a snapshot waits until this entry has been applied.
+    /// Every snapshot waits until this entry has been applied.
     snapshot_from: u64,
     /// Index and term that a seeded bug has still to write.
     pub(super) index_apart: Cell<Option<(u64, u64)>>,
@@ -110,6 +110,7 @@ impl Applier {
             reinterpreted: Reinterpreted::default(),
         };
         applier.adopt(membership);
+        applier.inspect_permissions();
         applier
     }
 
@@ -137,7 +138,7 @@ impl Applier {
         self.snapshot_wanted = true;
     }
 
-    /// Takes no requested snapshot before the entry at `index` has been applied.
+    /// Takes no snapshot before the entry at `index` has been applied.
     pub fn defer_snapshot(&mut self, index: u64) {
         self.snapshot_from = index;
     }
@@ -246,7 +247,11 @@ impl StateMachine for Applier {
     }
 
     fn wants_snapshot(&self) -> bool {
-        self.snapshot_wanted && self.applied >= self.snapshot_from
+        self.snapshot_wanted
+    }
+
+    fn first_snapshot_index(&self) -> u64 {
+        self.snapshot_from.max(self.parts.durable_index)
     }
 
     fn withheld_index(&self) -> u64 {

@@ -182,7 +182,7 @@ impl Change<'_, '_> {
         let password = if options.no_password {
             Bytes::new()
         } else {
-            self.stored_password(&add.password, &add.hashed_password)?
+            self.stored_password(&add.hashed_password)?
         };
         self.put_user(User {
             name: name.clone(),
@@ -194,7 +194,8 @@ impl Change<'_, '_> {
     }
 
     /// etcd before 3.5 logged passwords as they were typed.
-    fn stored_password(&mut self, typed: &str, hashed: &str) -> Result<Bytes, RpcError> {
+    fn stored_password(&mut self, hashed: &str) -> Result<Bytes, RpcError> {
+        let typed = &self.names.second;
         if hashed.is_empty() && (!typed.is_empty() || self.cluster == Some(CompatVersion::V34)) {
             let hash = password::hash(typed, self.bcrypt_cost);
             // etcd before 3.4.28 truncates a long password instead.
@@ -239,7 +240,7 @@ impl Change<'_, '_> {
         user.password = if user.options.is_some_and(|o| o.no_password) {
             Bytes::new()
         } else {
-            self.stored_password(&change.password, &change.hashed_password)?
+            self.stored_password(&change.hashed_password)?
         };
         self.tokens.forget_user(&change.name);
         tracing::info!(user_name = change.name, "changed a password of a user");
@@ -247,7 +248,10 @@ impl Change<'_, '_> {
     }
 
     fn user_grant_role(&mut self) -> Outcome {
-        let Names { subject, role } = self.names;
+        let Names {
+            subject,
+            second: role,
+        } = self.names;
         let user = self.rules.user(subject).ok_or(RpcError::UserNotFound)?;
         if role != ROOT && self.rules.role(role).is_none() {
             return Err(RpcError::RoleNotFound);
@@ -266,7 +270,10 @@ impl Change<'_, '_> {
     }
 
     fn user_revoke_role(&mut self) -> Outcome {
-        let Names { subject, role } = self.names;
+        let Names {
+            subject,
+            second: role,
+        } = self.names;
         if self.rules.enabled && subject == ROOT && role == ROOT {
             return Err(RpcError::InvalidAuthMgmt);
         }

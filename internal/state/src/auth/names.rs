@@ -1,4 +1,4 @@
-//! The user and role names of a logged request. etcd before 3.7 accepts any bytes, which the decoded request loses.
+//! The names and the password of a logged request. etcd before 3.7 accepts any bytes, which the decoded request loses.
 
 use bytes::Bytes;
 use varve_proto::wire::Fields;
@@ -10,8 +10,8 @@ const FIRST_AUTH_FIELD: u32 = 1000;
 pub(super) struct Names {
     /// The user or role that the request is about.
     pub(super) subject: Bytes,
-    /// The role that is granted to the user, or revoked.
-    pub(super) role: Bytes,
+    /// The role that is granted to the user or revoked, or the plaintext password.
+    pub(super) second: Bytes,
 }
 
 impl Names {
@@ -20,7 +20,7 @@ impl Names {
         let request = last_field(entry, |number| number >= FIRST_AUTH_FIELD);
         Self {
             subject: last_field(&request, |number| number == 1),
-            role: last_field(&request, |number| number == 2),
+            second: last_field(&request, |number| number == 2),
         }
     }
 }

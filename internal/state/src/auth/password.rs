@@ -31,7 +31,8 @@ impl fmt::Display for HashError {
 }
 
 /// The text that is stored for a password, such as `$2a$10$...`.
-pub fn hash(password: &str, cost: u32) -> Result<String, HashError> {
+pub fn hash(password: impl AsRef<[u8]>, cost: u32) -> Result<String, HashError> {
+    let password = password.as_ref();
     if password.len() > MAX_BYTES {
         return Err(HashError::TooLong);
     }
@@ -51,7 +52,7 @@ pub fn decode_hash(encoded: &str) -> Option<Vec<u8>> {
 }
 
 /// Whether a password belongs to a stored text.
-pub fn matches(password: &str, stored: &[u8]) -> bool {
+pub fn matches(password: impl AsRef<[u8]>, stored: &[u8]) -> bool {
     let Ok(stored) = std::str::from_utf8(stored) else {
         return false;
     };

@@ -137,6 +137,11 @@ impl Rules {
                 .is_some_and(|user| !user.is_root && user.keys(access).is_ambiguous(key, range_end))
     }
 
+    pub(crate) fn has_permission_without_key(&self) -> bool {
+        let mut permissions = self.roles.values().flat_map(|role| &role.key_permission);
+        permissions.any(|permission| permission.key.is_empty())
+    }
+
     /// Whether `who` may administer the cluster.
     pub fn check_admin(&self, who: &Identity) -> Result<(), RpcError> {
         if !self.enabled {

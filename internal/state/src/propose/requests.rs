@@ -27,6 +27,10 @@ pub trait Proposable: Sealed + Send + Sync {
     }
     /// The length of the canonical encoding.
     fn size(&self) -> usize;
+    /// The part of [`size`](Self::size) that the client did not send.
+    fn added_size(&self) -> usize {
+        0
+    }
     /// Appends the canonical encoding.
     fn write(&self, out: &mut BytesMut);
 }

@@ -39,16 +39,7 @@ impl ValidTxn {
             .iter()
             .any(|ops| !ops.is_empty())
             .then(|| txn.with_nested(checks));
-        let levels = checked.as_ref().unwrap_or(&txn).levels();
-        let mut sizes = vec![0; levels.len()];
-        // All field numbers here take one byte.
-        let framed = |size| len_delimited_size(1, size);
-        for (index, level) in levels.iter().enumerate().rev() {
-            let compares = level.compare.iter().map(Compare::encoded_len);
-            let ops = level.success.iter().chain(&level.failure);
-            let ops = ops.map(|op| framed(request_size(op, &sizes)));
-            sizes[index] = compares.chain(ops).map(framed).sum();
-        }
+        let sizes = level_sizes(checked.as_ref().unwrap_or(&txn));
         Ok(Self {
             txn,
             checked,
@@ -108,6 +99,12 @@ impl Proposable for ValidTxn {
         self.sizes[0]
     }
 
+    fn added_size(&self) -> usize {
+        self.checked
+            .as_ref()
+            .map_or(0, |_| self.size() - level_sizes(&self.txn)[0])
+    }
+
     fn write(&self, out: &mut BytesMut) {
         let (mut ops, mut outer) = (self.enter(0, out), Vec::new());
         loop {
@@ -157,7 +154,22 @@ fn revision_checks(txn: &FlatTxn, succeeded: bool) -> Vec<Op> {
             ..RangeRequest::default()
         })
     };
-    oldest.into_iter().chain(newest).map(check).collect()
+    let mut checks: Vec<_> = oldest.into_iter().chain(newest).map(check).collect();
+    checks.dedup();
+    checks
+}
+
+fn level_sizes(txn: &FlatTxn) -> Vec<usize> {
+    let mut sizes = vec![0; txn.levels().len()];
+    // All field numbers here take one byte.
+    let framed = |size| len_delimited_size(1, size);
+    for (index, level) in txn.levels().iter().enumerate().rev() {
+        let compares = level.compare.iter().map(Compare::encoded_len);
+        let ops = level.success.iter().chain(&level.failure);
+        let ops = ops.map(|op| framed(request_size(op, &sizes)));
+        sizes[index] = compares.chain(ops).map(framed).sum();
+    }
+    sizes
 }
 
 fn request_size(op: &Op, sizes: &[usize]) -> usize {

@@ -47,7 +47,7 @@ fn inner(revision: i64) -> Option<ResponseHeader> {
 }
 
 /// The message's bytes must be what prost writes for `expected`.
-fn check(message: EncodedMessage, expected: &impl varve_proto::prost::Message) {
+fn check(message: EncodedMessage, expected: &impl prost::Message) {
     assert_eq!(message.len(), expected.encoded_len());
     assert_eq!(message.to_bytes(), expected.encode_to_vec());
 }

@@ -4,7 +4,7 @@ use tonic::client::Grpc;
 use tonic::transport::Endpoint;
 use tonic_prost::ProstCodec;
 use varve_proto::etcdserverpb::compare::{CompareResult, CompareTarget};
-use varve_proto::etcdserverpb::{AuthRoleAddRequest, Compare, PutRequest, TxnRequest};
+use varve_proto::etcdserverpb::{AuthRoleDeleteRequest, Compare, PutRequest, TxnRequest};
 use varve_proto::prost::Message;
 use varve_proto::v3electionpb::{CampaignRequest, LeaderKey, ProclaimRequest};
 use varve_testkit::Signal;
@@ -104,8 +104,8 @@ fn a_cancelled_proclamation_keeps_its_permit() {
 
 #[test]
 fn a_cancelled_auth_call_keeps_its_permit() {
-    let name = "x".repeat(BYTES);
-    assert_bounded("/etcdserverpb.Auth/RoleAdd", &AuthRoleAddRequest { name });
+    let role = "x".repeat(BYTES);
+    assert_bounded("/etcdserverpb.Auth/RoleDelete", &AuthRoleDeleteRequest { role });
 }
 
 #[test]

@@ -276,9 +276,7 @@ fn voters_that_never_respond_do_not_enter_a_snapshot() {
         "confState".to_owned(),
         format!(r#"{{"voters":[99,{},{}]}}"#, ids[0], ids[1]),
     );
-    group
-        .flags
-        .retain(|flag| !flag.starts_with("--snapshot-count"));
+    group.seats[seat].flags = vec!["--snapshot-count=1".to_owned()];
     group.start(seat, &[seat], "existing");
     wait_logged(&group, seat, "--keep raft");
     wait_logged(&group, seat, "is starting a new election");

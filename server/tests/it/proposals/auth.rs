@@ -180,3 +180,19 @@ fn an_empty_password_is_logged_with_its_hash_at_3_4() {
         ""
     );
 }
+
+#[test]
+fn a_password_from_etcd_need_not_be_utf_8() {
+    let mut group = single("3.4");
+    let credentials = b"\x0a\x01u\x12\x04caf\xe9";
+    replay(&mut group, &[field(1100, &[credentials])]);
+    enable(&group);
+    send(&group, 0, Method::Authenticate, &[credentials]).unwrap();
+    send(
+        &group,
+        0,
+        Method::Authenticate,
+        &[b"\x0a\x01u\x12\x04caf\xe8"],
+    )
+    .unwrap_err();
+}

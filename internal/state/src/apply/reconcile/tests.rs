@@ -205,17 +205,12 @@ fn a_proof_against_former_members_is_stored_below_3_6() {
 }
 
 #[test]
-fn unlisted_voters_matter_only_if_they_allow_a_fork() {
-    assert_eq!(
-        records(false, &[1], &[1, 2, 3], &[])
-            .unlisted_voters(&[])
-            .len(),
-        2
-    );
-    assert_eq!(
-        records(false, &[1, 2, 3], &[1, 2, 3, 4], &[]).unlisted_voters(&[]),
-        []
-    );
+fn a_voter_that_the_log_adds_later_is_not_a_former_member() {
+    let mut records = records(false, &[1], &[1, 2], &[]);
+    records.add_later_changes(&grown(&[2])[1..]);
+    assert_eq!(records.unlisted_voters(), []);
+    records.add_whole_log(&grown(&[]), 9);
+    assert_eq!(records.into_membership(&voters(&[1])).corrections, []);
 }
 
 #[test]
