@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use varve_testkit::HttpRequest;
 
-use crate::grpc;
+use crate::grpc::Channel;
 use crate::model::KeyValue;
 use crate::record::{self, Write};
 
@@ -59,7 +59,12 @@ impl Api {
         timeout: Duration,
     ) -> Result<()> {
         let (path, token) = (format!("/etcdserverpb.{method}"), self.token.lock().clone());
-        grpc::send(self.address, &path, token.as_deref(), message, timeout)
+        let channel = Channel::connect(self.address)?;
+        let mut call = channel.start(&path, token.as_deref(), &[message.to_vec()], false)?;
+        call.wait(timeout, |_| false)
+            .status
+            .map(drop)
+            .context("timed out")
     }
 
     fn call_once(&self, method: &str, request: &Value, timeout: Duration) -> Result<Value> {

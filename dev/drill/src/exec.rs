@@ -257,6 +257,7 @@ impl World {
             } => self.add_new(member, via, learner, reuse_address),
             Step::Promote { member } => self.promote(member),
             Step::LoseResponses { member } => self.lose_responses(member),
+            Step::Send(_) => Err(skip("only a comparison sends generated requests")),
             Step::SendMalformed { member } => self.send_malformed(member),
             Step::CutOff { member } => self.cut_off(member),
             Step::PromoteStandby { member, how } => self.promote_standby(member, how),

@@ -35,6 +35,10 @@ pub(crate) enum Symptom {
     PromotionFailed,
     /// Leadership keeps changing, or stays with a voter that does not have the highest priority.
     LeaderUnsettled,
+    /// Two servers respond differently to one request.
+    ResponseDiffers,
+    /// Two servers hold different data after the same requests.
+    StateDiffers,
 }
 
 impl Symptom {

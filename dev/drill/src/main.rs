@@ -10,6 +10,7 @@ mod advice;
 mod api;
 mod campaign;
 mod clients;
+mod compare;
 mod disk;
 mod exec;
 mod files;
@@ -25,6 +26,7 @@ mod programs;
 mod proxy;
 mod record;
 mod report;
+mod requests;
 mod sandbox;
 mod shrink;
 mod usage;
@@ -41,6 +43,7 @@ use clap::Parser;
 use crate::campaign::{Campaign, Totals};
 use crate::plan::{Plan, generate};
 use crate::programs::{Programs, Server};
+use crate::requests::Generator;
 
 /// Runs random operator actions and faults against real server processes
 #[derive(Debug, Parser)]
@@ -58,6 +61,10 @@ struct Options {
     /// Apply recoverable faults to one cluster for this long (180 to 43200), and check that its resource use is level
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(plan::soak::SECONDS), conflicts_with_all = ["replay", "time_limit"])]
     soak: Option<u32>,
+    /// Instead of operator actions, send this many generated requests per seed to the server, to etcd and to a mixed
+    /// cluster, and compare the results
+    #[arg(long, value_name = "COUNT", conflicts_with_all = ["replay", "soak", "no_etcd"])]
+    requests: Option<NonZero<usize>>,
     /// Number of plans to run concurrently
     #[arg(long, value_name = "N", default_value = "4")]
     jobs: NonZero<usize>,
@@ -67,7 +74,7 @@ struct Options {
     /// Server to test, with varveutl or etcdutl in the same directory (default: this workspace's varve)
     #[arg(long, value_name = "PATH")]
     server: Option<PathBuf>,
-    /// etcd 3.7, with etcdutl in the same directory
+    /// etcd 3.7, with etcdutl in the same directory. Generated requests can be compared with 3.4 to 3.7
     #[arg(long, value_name = "PATH", env = "VARVE_ETCD37")]
     etcd: Option<PathBuf>,
     /// Run without etcd: skip swaps, and accept every listed case without a comparison
@@ -122,21 +129,24 @@ fn run(options: &Options) -> Result<ExitCode> {
         .or(options.soak.map(|_| 0))
         .into_iter()
         .flat_map(|first| (first..=u64::MAX).take(count));
-    let generated = seeds.map(|seed| match options.soak {
-        Some(seconds) => (format!("soak-{seed}"), plan::soak::plan(seed, seconds)),
-        None => (format!("seed-{seed}"), generate(seed)),
+    let requests = options.requests.map(Generator::new).transpose()?;
+    let generated = seeds.map(|seed| match (options.soak, &requests) {
+        (Some(seconds), _) => (format!("soak-{seed}"), plan::soak::plan(seed, seconds)),
+        (_, Some(requests)) => (format!("requests-{seed}"), plan::comparison(seed, requests)),
+        _ => (format!("seed-{seed}"), generate(seed)),
     });
-    let plans = saved
-        .collect::<Result<Vec<_>>>()?
-        .into_iter()
-        .chain(generated);
+    let saved = saved.collect::<Result<Vec<_>>>()?;
+    let compares = |(_, plan): &(_, Plan)| plan.settings.mixed.is_some();
+    let only_compares = requests.is_some()
+        || options.seed.is_none() && options.soak.is_none() && saved.iter().all(compares);
+    let plans = saved.into_iter().chain(generated);
     if options.print {
         plans.for_each(|(label, plan)| println!("{label}:\n{plan}\n"));
         return Ok(ExitCode::SUCCESS);
     }
 
     let campaign = Campaign {
-        programs: find_programs(options)?,
+        programs: find_programs(options, only_compares)?,
         output: std::path::absolute(&options.output)?,
         jobs: options.jobs.get(),
         time_limit: options.time_limit.map(Duration::from_secs),
@@ -164,7 +174,7 @@ fn load(path: &Path) -> Result<Plan> {
     read().with_context(|| format!("failed to read the plan {}", path.display()))
 }
 
-fn find_programs(options: &Options) -> Result<Programs> {
+fn find_programs(options: &Options, only_compares: bool) -> Result<Programs> {
     let optional = |path: &Option<PathBuf>, is_off: bool, flag: &str, variable: &str| {
         if options.soak.is_some() {
             return Ok(None);
@@ -184,13 +194,26 @@ fn find_programs(options: &Options) -> Result<Programs> {
     let mut programs = Programs {
         server: Server::find(options.server.as_ref().unwrap_or(&own))?,
         etcd: optional(&options.etcd, options.no_etcd, "etcd", "VARVE_ETCD37")?,
-        previous: optional(
-            &options.previous,
-            options.no_previous,
-            "previous",
-            "VARVE_PREVIOUS",
-        )?,
+        previous: None,
+        dump: own.with_file_name("etcd-dump-db"),
     };
+    if let Some(etcd) = &programs.etcd {
+        ensure!(etcd.is_etcd, "--etcd {} is not etcd", etcd.path.display());
+    }
+    if only_compares {
+        ensure!(
+            programs.dump.is_file(),
+            "{} does not exist",
+            programs.dump.display()
+        );
+        return Ok(programs);
+    }
+    programs.previous = optional(
+        &options.previous,
+        options.no_previous,
+        "previous",
+        "VARVE_PREVIOUS",
+    )?;
     for utl in programs
         .etcd
         .iter()
@@ -198,9 +221,6 @@ fn find_programs(options: &Options) -> Result<Programs> {
         .map(Server::utl)
     {
         ensure!(utl.is_file(), "{} does not exist", utl.display());
-    }
-    if let Some(etcd) = &programs.etcd {
-        ensure!(etcd.is_etcd, "--etcd {} is not etcd", etcd.path.display());
     }
     if programs.server.is_etcd && programs.previous.is_some() {
         programs.previous = Some(programs.server.clone());

@@ -9,9 +9,12 @@ pub(crate) mod soak;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use fastrand::Rng;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use generate::generate;
+
+use crate::requests::{Generator, Request};
 
 /// A member's label in a plan. The initial members are `a`, `b` and so on.
 pub(crate) type Name = char;
@@ -74,6 +77,31 @@ impl Plan {
     }
 }
 
+/// A plan that compares the server with etcd on generated requests.
+pub(crate) fn comparison(seed: u64, requests: &Generator) -> Plan {
+    let mixed = Mixed {
+        etcd_receives: seed & 1 != 0,
+        etcd_leads: seed & 2 != 0,
+    };
+    let requests = requests.generate(&mut Rng::with_seed(seed));
+    Plan {
+        settings: Settings {
+            size: 1,
+            mixed: Some(mixed),
+            ..Settings::default()
+        },
+        steps: requests.into_iter().map(Step::Send).collect(),
+    }
+}
+
+/// The roles in a comparison's cluster of one etcd member and one Varve member.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Mixed {
+    pub(crate) etcd_receives: bool,
+    pub(crate) etcd_leads: bool,
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Settings {
@@ -95,6 +123,8 @@ pub(crate) struct Settings {
     pub(crate) serving_learners: bool,
     /// The leader priorities of `a`, `b` and so on. If there are any, they replace `leader`.
     pub(crate) priorities: Vec<u8>,
+    /// Makes the plan a comparison, in which all other settings but `bug` are unused.
+    pub(crate) mixed: Option<Mixed>,
     pub(crate) bug: Option<Bug>,
 }
 
@@ -111,6 +141,8 @@ pub(crate) enum Bug {
     RepeatedPosts,
     /// The valid start of each message takes effect during `SendMalformed`.
     IgnoresMalformedEnding,
+    /// In a comparison, the server acknowledges deletes without applying them.
+    IgnoresDeletes,
 }
 
 impl Settings {
@@ -200,6 +232,8 @@ pub(crate) enum Step {
     LoseResponses {
         member: Name,
     },
+    /// The only step of a comparison.
+    Send(Request),
     /// Sends gRPC messages that cannot be decoded.
     SendMalformed {
         member: Name,
@@ -359,8 +393,13 @@ pub(crate) enum File {
 
 impl Step {
     fn validate(&self, settings: &Settings) -> Result<()> {
+        ensure!(
+            matches!(self, Self::Send(_)) == settings.mixed.is_some(),
+            "Send needs the setting `mixed`, which allows no other step"
+        );
         match self {
             Self::Wait => return Ok(()),
+            Self::Send(request) => return request.messages().map(drop),
             Self::Soak { seconds, .. } => {
                 let (min, max) = soak::SECONDS.into_inner();
                 ensure!(

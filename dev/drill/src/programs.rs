@@ -6,11 +6,16 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
 
+/// The major, minor and patch numbers of an etcd release.
+pub(crate) type Version = [u32; 3];
+
 /// A build of Varve or etcd.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Server {
     pub(crate) path: PathBuf,
     pub(crate) is_etcd: bool,
+    /// For Varve, the newest release that it emulates.
+    pub(crate) version: Version,
     /// Whether it has serving learners and leader priorities.
     pub(crate) has_site_flags: bool,
 }
@@ -22,9 +27,17 @@ impl Server {
         let is_etcd = !version.to_lowercase().contains("varve");
         let has_site_flags =
             !is_etcd && run(Command::new(&path).arg("--help"))?.contains("--serve-as-learner");
+        let number = version
+            .lines()
+            .find_map(|line| line.strip_prefix("etcd Version: "));
+        let parts = number.into_iter().flat_map(|number| number.split('.'));
+        let parts: Vec<_> = parts.map_while(|part| part.parse().ok()).collect();
+        let version = Version::try_from(parts.as_slice())
+            .with_context(|| format!("{} reports no etcd version", path.display()))?;
         Ok(Self {
             path,
             is_etcd,
+            version,
             has_site_flags,
         })
     }
@@ -41,6 +54,8 @@ pub(crate) struct Programs {
     pub(crate) server: Server,
     pub(crate) etcd: Option<Server>,
     pub(crate) previous: Option<Server>,
+    /// `etcd-dump-db`.
+    pub(crate) dump: PathBuf,
 }
 
 impl Programs {
@@ -51,6 +66,7 @@ impl Programs {
             previous: self.previous.as_ref().map(|_| etcd.clone()),
             etcd: Some(etcd.clone()),
             server: etcd,
+            dump: self.dump.clone(),
         })
     }
 }

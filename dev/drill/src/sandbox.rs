@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use varve_testkit::Process;
 
-use crate::exec;
 use crate::finding::Outcome;
 use crate::plan::Plan;
 use crate::programs::{Programs, run};
+use crate::{compare, exec};
 
 const JOB: &str = "job.json";
 const OUTCOME: &str = "outcome.json";
@@ -89,7 +89,10 @@ pub(crate) fn work(dir: &Path) -> Result<()> {
             std::process::exit(2);
         }
     });
-    let (plan, programs) = serde_json::from_slice(&fs::read(dir.join(JOB))?)?;
-    let outcome = exec::run(&plan, &programs, dir)?;
+    let (plan, programs): (Plan, _) = serde_json::from_slice(&fs::read(dir.join(JOB))?)?;
+    let outcome = match plan.settings.mixed {
+        Some(mixed) => compare::run(&plan, mixed, &programs, dir)?,
+        None => exec::run(&plan, &programs, dir)?,
+    };
     Ok(fs::write(dir.join(OUTCOME), serde_json::to_vec(&outcome)?)?)
 }

@@ -2,6 +2,9 @@
 
 use crate::plan::{Layout, Origin, Plan, Settings, Step};
 
+/// The number of steps that are tried one by one.
+const SHORT: usize = 16;
+
 /// Returns a smaller plan for which `fails` still holds. It makes one pass, because every attempt runs servers.
 pub(crate) fn shrink(mut plan: Plan, mut fails: impl FnMut(&Plan) -> bool) -> Plan {
     let mut attempt = |plan: &mut Plan, change: &dyn Fn(&mut Plan)| {
@@ -26,6 +29,7 @@ pub(crate) fn shrink(mut plan: Plan, mut fails: impl FnMut(&Plan) -> bool) -> Pl
             origin,
             leader,
             auto_rejoin,
+            mixed,
             ..
         } = plan.settings;
         plan.settings = Settings {
@@ -33,9 +37,21 @@ pub(crate) fn shrink(mut plan: Plan, mut fails: impl FnMut(&Plan) -> bool) -> Pl
             origin,
             leader,
             auto_rejoin,
+            mixed,
             ..Settings::default()
         };
     });
+    // A long plan first loses halves, then quarters and so on.
+    let mut length = plan.steps.len() / 2;
+    while length > 1 && plan.steps.len() > SHORT {
+        for start in (0..plan.steps.len() - 1).step_by(length).rev() {
+            attempt(&mut plan, &|plan| {
+                let end = (start + length).min(plan.steps.len() - 1);
+                plan.steps.drain(start.min(end)..end);
+            });
+        }
+        length /= 2;
+    }
     for index in (0..plan.steps.len()).rev() {
         attempt(&mut plan, &|plan| drop(plan.steps.remove(index)));
     }
@@ -105,6 +121,26 @@ mod tests {
             !plan.steps.is_empty()
         });
         assert_eq!(shrunk, plan(3, &['a']));
+    }
+
+    #[test]
+    fn a_long_plan_needs_few_attempts() {
+        let fill = |member| Step::Fill {
+            members: vec![member],
+        };
+        let mut steps = vec![Step::Wait; 1000];
+        (steps[321], steps[999]) = (fill('a'), fill('b'));
+        let settings = Settings {
+            size: 3,
+            ..Settings::default()
+        };
+        let mut attempts = 0;
+        let shrunk = shrink(Plan { settings, steps }, |plan| {
+            attempts += 1;
+            plan.steps.contains(&fill('a')) && plan.steps.contains(&fill('b'))
+        });
+        assert_eq!(shrunk.steps, [fill('a'), fill('b')]);
+        assert!(attempts < 40, "{attempts}");
     }
 
     #[test]

@@ -22,6 +22,7 @@ fn build(root: &Path, options: &[&str]) -> Result<Command> {
         "--workspace",
         "--example=embed",
         "--bin=varve-drill",
+        "--bin=etcd-dump-db",
     ]);
     if !options.iter().any(|option| option.starts_with("--server")) {
         cargo.args(["--bin=varve", "--bin=varveutl"]);

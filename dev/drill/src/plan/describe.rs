@@ -13,6 +13,12 @@ impl Display for Plan {
             writeln!(f, "{number:3}. {step}.")?;
         }
         let last = self.steps.len() + 1;
+        if self.settings.mixed.is_some() {
+            return write!(
+                f,
+                "{last:3}. Compare the databases. Kill all members, swap their programs and compare again."
+            );
+        }
         write!(
             f,
             "{last:3}. End all faults, and start every stopped member."
@@ -22,6 +28,14 @@ impl Display for Plan {
 
 impl Display for Settings {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        if let Some(mixed) = self.mixed {
+            let [leader, receiver] = [mixed.etcd_leads, mixed.etcd_receives]
+                .map(|is_etcd| if is_etcd { "etcd" } else { "Varve" });
+            return write!(
+                f,
+                "Start Varve, etcd and a cluster of both, in which {leader} leads and {receiver} gets the requests."
+            );
+        }
         let members = self.members();
         write!(f, "Start a cluster of {}", list(&members))?;
         let options = [
@@ -97,6 +111,7 @@ impl Display for Step {
             }
             Self::Swap { members } => format!("Swap {} to etcd, or back", list(members)),
             Self::Upgrade { members } => format!("Upgrade {}", list(members)),
+            Self::Send(request) => request.to_string(),
             Self::Wait => "Wait 13 s".to_owned(),
             Self::Soak { seed, seconds } => format!(
                 "For {seconds} s, apply the recoverable faults of seed {seed} to b and c, one at a time"

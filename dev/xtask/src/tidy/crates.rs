@@ -102,7 +102,8 @@ const EDGES: [(&str, Option<&[&str]>); 32] = [
 
 /// Crates that may be asynchronous. `raftnode` may in its transport (see `sources`); `proto` has
 /// tonic behind a feature.
-const ASYNC: [&str; 14] = [
+const ASYNC: [&str; 15] = [
+    "drill",
     "proxy",
     "telemetry",
     "state",

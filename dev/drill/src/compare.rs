@@ -1,0 +1,419 @@
+//! Sends one sequence of requests to Varve, to etcd and to a mixed cluster, and compares the results: check 10.
+
+mod buckets;
+mod differences;
+mod node;
+mod response;
+mod watches;
+
+use std::fmt::{self, Display};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use serde_json::{Value, json};
+use varve_testkit::try_wait_for;
+
+use self::differences::Exchange;
+use self::node::{DEADLINE, Node};
+use self::response::Response;
+use self::watches::Watch;
+use crate::disk::mount_tmpfs;
+use crate::finding::{Finding, Outcome, Symptom};
+use crate::plan::{Bug, Mixed, Plan, Step};
+use crate::programs::{Programs, Version, run as run_command};
+use crate::requests::{Body, Form, Request, User};
+
+/// The positions of the members. The first three get the requests, and the last two form the mixed cluster.
+const VARVE: usize = 0;
+const ETCD: usize = 1;
+const MIXED: usize = 2;
+const MIXED_PEER: usize = 3;
+const MAX_OPEN_WATCHES: usize = 8;
+
+/// The error that ends a comparison with a finding.
+#[derive(Debug)]
+struct Found(Symptom, String);
+
+impl Display for Found {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.1)
+    }
+}
+
+impl std::error::Error for Found {}
+
+#[derive(Debug)]
+struct Comparison {
+    nodes: [Node; 4],
+    etcd: Version,
+    dump: PathBuf,
+    bug: Option<Bug>,
+    watches: Vec<Watch>,
+    step: usize,
+}
+
+/// Must run in separate namespaces, which also clean up after it.
+pub(crate) fn run(plan: &Plan, mixed: Mixed, programs: &Programs, dir: &Path) -> Result<Outcome> {
+    mount_tmpfs(&dir.join("mnt"))?;
+    run_command(Command::new("ip").args(["link", "set", "lo", "up"]))?;
+    let (varve, etcd) = (
+        &programs.server,
+        programs.etcd.as_ref().context("a comparison needs etcd")?,
+    );
+    let mut nodes = [
+        Node::new("varve", varve, dir)?,
+        Node::new("etcd", etcd, dir)?,
+        Node::new("mixed-varve", varve, dir)?,
+        Node::new("mixed-etcd", etcd, dir)?,
+    ];
+    let both = format!(
+        "{},{}",
+        nodes[MIXED].initial_cluster, nodes[MIXED_PEER].initial_cluster
+    );
+    nodes[MIXED].initial_cluster.clone_from(&both);
+    nodes[MIXED_PEER].initial_cluster = both;
+    if mixed.etcd_receives {
+        nodes.swap(MIXED, MIXED_PEER);
+    }
+    let mut comparison = Comparison {
+        nodes,
+        etcd: etcd.version,
+        dump: programs.dump.clone(),
+        bug: plan.settings.bug,
+        watches: Vec::new(),
+        step: 0,
+    };
+    let findings = match comparison.run(plan, mixed) {
+        Ok(()) => Vec::new(),
+        Err(error) => {
+            // A member that has exited explains any other error.
+            let Found(symptom, text) = comparison
+                .check_running()
+                .err()
+                .unwrap_or(error)
+                .downcast()?;
+            vec![Finding {
+                check: 10,
+                symptom,
+                step: comparison.step,
+                history: 0,
+                case: None,
+                text,
+            }]
+        }
+    };
+    Ok(Outcome {
+        findings,
+        ..Outcome::default()
+    })
+}
+
+impl Comparison {
+    fn run(&mut self, plan: &Plan, mixed: Mixed) -> Result<()> {
+        self.start_all()?;
+        self.prepare(mixed)?;
+        for step in &plan.steps {
+            let Step::Send(request) = step else {
+                bail!("a comparison can only send requests");
+            };
+            self.step += 1;
+            if !self.send(request)? {
+                break;
+            }
+        }
+        self.finish_watches()?;
+        self.compare_state()?;
+        self.swap_programs()?;
+        self.compare_state()
+    }
+
+    fn start_all(&mut self) -> Result<()> {
+        for node in &mut self.nodes {
+            node.launch(self.etcd)?;
+        }
+        for index in 0..self.nodes.len() {
+            let serves = try_wait_for(DEADLINE, || match self.check_running() {
+                Ok(()) => self.nodes[index]
+                    .serves()
+                    .map(|serves| serves.then_some(()))
+                    .transpose(),
+                Err(error) => Some(Err(error)),
+            });
+            let name = self.nodes[index].name;
+            serves
+                .ok_or_else(|| Found(Symptom::Unavailable, format!("{name} does not serve")))??;
+        }
+        Ok(())
+    }
+
+    /// Waits for the cluster versions, and moves the mixed cluster's leadership.
+    fn prepare(&mut self, mixed: Mixed) -> Result<()> {
+        for node in &mut self.nodes {
+            let is_settled = try_wait_for(DEADLINE, || node.has_version(self.etcd).then_some(()));
+            is_settled.with_context(|| format!("{} has no cluster version", node.name))?;
+        }
+        let [leader, follower] = if mixed.etcd_leads == mixed.etcd_receives {
+            [MIXED, MIXED_PEER]
+        } else {
+            [MIXED_PEER, MIXED]
+        };
+        let status = self.nodes[leader].call("Status", &json!({}))?.body;
+        if status["leader"] != status["header"]["member_id"] {
+            let moved = self.nodes[follower].call(
+                "MoveLeader",
+                &json!({"targetID": status["header"]["member_id"]}),
+            )?;
+            ensure!(moved.is_ok(), "failed to move the leadership: {moved}");
+        }
+        Ok(())
+    }
+
+    fn check_running(&mut self) -> Result<()> {
+        for node in &mut self.nodes {
+            let process = node.process()?;
+            if let Some(status) = process.try_wait()? {
+                let output = process.output();
+                let line = output
+                    .lines()
+                    .find(|line| line.contains("panic") || line.contains("fatal"));
+                bail!(Found(
+                    Symptom::Crash,
+                    format!(
+                        "{} exited ({status}): {:.500}",
+                        node.name,
+                        line.unwrap_or_default()
+                    )
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns false if the drill can no longer log in as root.
+    fn send(&mut self, request: &Request) -> Result<bool> {
+        let (method, messages) = (request.method(), request.messages()?);
+        let message = messages.first().unwrap_or(&Value::Null);
+        if !self.can_compare(method, message)? {
+            return Ok(true);
+        }
+        // A compaction would race with the watchers that are catching up.
+        if method == "Compact" || self.watches.len() == MAX_OPEN_WATCHES {
+            self.finish_watches()?;
+        }
+        if method == "Watch" && !message.is_null() {
+            self.watches
+                .push(Watch::open(self.step, request, &mut self.nodes[..=MIXED])?);
+            return Ok(true);
+        }
+        if matches!(method, "LeaseTimeToLive" | "LeaseKeepAlive") {
+            // The leader responds to these, even before it has applied what the receiving member has.
+            self.nodes[MIXED_PEER].call("Range", &json!({"key": "AA=="}))?;
+        }
+        let varve = if self.bug == Some(Bug::IgnoresDeletes) && method == "DeleteRange" {
+            Response::default()
+        } else {
+            self.nodes[VARVE].send(request)?
+        };
+        let exchange = Exchange {
+            request,
+            message,
+            varve: &varve,
+            etcd: self.etcd,
+        };
+        let mut responses = vec![(VARVE, varve.clone())];
+        for index in [ETCD, MIXED] {
+            if !(self.nodes[index].server.is_etcd && exchange.is_skipped()) {
+                responses.push((index, self.nodes[index].send(request)?));
+            }
+        }
+        self.check_running()?;
+        self.compare_responses(&exchange, &responses)?;
+        self.clean_up(method, message, &responses)
+    }
+
+    /// Whether the request's effect is the same on any two clusters of one program, and leaves them available.
+    fn can_compare(&mut self, method: &str, message: &Value) -> Result<bool> {
+        Ok(match method {
+            "V2" => self.etcd < [3, 6, 0],
+            _ if message.is_null() => true,
+            // The voter would never start.
+            "MemberAdd" => message["isLearner"] == true || message["peerURLs"].is_null(),
+            // An outdated follower or leader loses the token, and the call times out.
+            "MemberPromote" => !differences::is_outdated(self.etcd),
+            // The cluster version would change at an unknown time.
+            "Downgrade" => {
+                message["action"] != 1
+                    || !message["version"].as_str().is_some_and(|version| {
+                        version.starts_with(&format!("3.{}", self.etcd[1] - 1))
+                    })
+            }
+            // etcd would grant a lease with a random ID.
+            "Proclaim" | "Resign" => {
+                message["leader"].is_null() || !message["leader"]["lease"].is_null()
+            }
+            // Without a lease, the key has a random name. Behind another key, the call waits.
+            "Lock" | "Campaign" => {
+                let name = message["name"].as_str().unwrap_or_default();
+                let [key, end] =
+                    ['/', '0'].map(|last| BASE64_STANDARD.encode(format!("{name}{last}")));
+                let queue =
+                    self.nodes[VARVE].call("Range", &json!({"key": key, "range_end": end}))?;
+                let own = format!("{name}/{}", message["lease"]);
+                let mut keys = queue.body["kvs"].as_array().into_iter().flatten();
+                !message["lease"].is_null()
+                    && !name.contains('\\')
+                    && keys.all(|kv| kv["key"] == own)
+            }
+            _ => true,
+        })
+    }
+
+    fn compare_responses(
+        &self,
+        exchange: &Exchange<'_>,
+        responses: &[(usize, Response)],
+    ) -> Result<()> {
+        let method = exchange.request.method();
+        // These depend on the number of members, or on which one leads.
+        let is_local = matches!(method, "MoveLeader" | "V2");
+        let expected = exchange.comparable(exchange.varve);
+        for (index, response) in responses
+            .iter()
+            .filter(|(index, _)| *index != MIXED || !is_local)
+        {
+            let found = exchange.comparable(response);
+            if found != expected {
+                let name = self.nodes[*index].name;
+                let text = format!(
+                    "the responses to {method} differ:\n  varve: {expected}\n  {name}: {found}"
+                );
+                bail!(Found(Symptom::ResponseDiffers, text));
+            }
+        }
+        Ok(())
+    }
+
+    /// Undoes effects that depend on chance or time. Returns false if the drill can no longer log in as root.
+    fn clean_up(
+        &mut self,
+        method: &str,
+        message: &Value,
+        responses: &[(usize, Response)],
+    ) -> Result<bool> {
+        for (index, response) in responses.iter().filter(|(_, response)| response.is_ok()) {
+            let node = &mut self.nodes[*index];
+            match method {
+                "LeaseGrant" if message["ID"].is_null() || message["TTL"].as_i64() < Some(1000) => {
+                    node.call("LeaseRevoke", &json!({"ID": response.body["ID"]}))?;
+                }
+                "MemberAdd" => {
+                    node.call(
+                        "MemberRemove",
+                        &json!({"ID": response.body["member"]["ID"]}),
+                    )?;
+                    // etcd derives the ID from the URLs and the second, and rejects a removed ID.
+                    std::thread::sleep(Duration::from_secs(node.server.is_etcd.into()));
+                }
+                "AuthEnable" | "AuthDisable" | "UserAdd" | "UserDelete" | "UserChangePassword" => {
+                    self.nodes.iter_mut().for_each(Node::log_out);
+                    return Ok(self.nodes[VARVE].call("UserList", &json!({}))?.is_ok());
+                }
+                _ => {}
+            }
+        }
+        Ok(true)
+    }
+
+    fn finish_watches(&mut self) -> Result<()> {
+        for watch in std::mem::take(&mut self.watches) {
+            let (step, request) = (watch.step, watch.request.clone());
+            let message = request.messages()?.swap_remove(0);
+            let compare = |responses: &[Response]| {
+                let exchange = Exchange {
+                    request: &request,
+                    message: &message,
+                    varve: &responses[VARVE],
+                    etcd: self.etcd,
+                };
+                let responses: Vec<_> = responses.iter().cloned().enumerate().collect();
+                self.compare_responses(&exchange, &responses)
+            };
+            let responses = watch.finish(|responses| compare(responses).is_ok())?;
+            if let Err(error) = compare(&responses) {
+                bail!(Found(
+                    Symptom::ResponseDiffers,
+                    format!("for the stream of step {step}, {error}")
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// The members commit their databases and finish compactions in the background, so this waits for them to agree.
+    fn compare_state(&mut self) -> Result<()> {
+        for pair in [[VARVE, ETCD], [MIXED, MIXED_PEER], [MIXED, ETCD]] {
+            let (mut difference, began) = (Ok(None), Instant::now());
+            try_wait_for(DEADLINE / 3, || {
+                difference = buckets::difference(
+                    &self.dump,
+                    pair.map(|index| &self.nodes[index]),
+                    self.etcd,
+                );
+                let agrees = matches!(difference, Ok(None));
+                if !agrees {
+                    // Each attempt starts many processes.
+                    std::thread::sleep(began.elapsed());
+                }
+                agrees.then_some(())
+            });
+            if let Some(text) = difference? {
+                bail!(Found(Symptom::StateDiffers, text));
+            }
+        }
+        // The v2 store is not in the database.
+        let target = "/v2/keys/?recursive=true&quorum=true".to_owned();
+        let body = Body::V2 {
+            method: "GET".to_owned(),
+            target,
+            form: String::new(),
+        };
+        let list = Request {
+            user: User::Anonymous,
+            form: Form::Canonical,
+            body,
+        };
+        for pair in [[VARVE, ETCD], [MIXED, MIXED_PEER]]
+            .into_iter()
+            .filter(|_| self.etcd < [3, 6, 0])
+        {
+            let [first, second] = pair.map(|index| self.nodes[index].send(&list));
+            let (mut first, mut second) = (first?, second?);
+            first.normalize("V2", &Value::Null);
+            second.normalize("V2", &Value::Null);
+            ensure!(
+                first == second,
+                Found(
+                    Symptom::StateDiffers,
+                    format!("the v2 stores differ:\n  {first}\n  {second}")
+                )
+            );
+        }
+        self.check_running()
+    }
+
+    /// Starts each directory under the other program.
+    fn swap_programs(&mut self) -> Result<()> {
+        for node in &mut self.nodes {
+            node.process()?.kill()?;
+        }
+        let servers = self.nodes.each_ref().map(|node| node.server.clone());
+        for (node, other) in self.nodes.iter_mut().zip([ETCD, VARVE, MIXED_PEER, MIXED]) {
+            node.server = servers[other].clone();
+        }
+        self.start_all()
+    }
+}

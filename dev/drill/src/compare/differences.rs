@@ -1,0 +1,197 @@
+//! The intended differences from etcd. Each names the row of `docs/differences.md` that gives its reason.
+
+use serde_json::Value;
+
+use super::response::{Response, mask, remove, visit};
+use crate::programs::Version;
+use crate::requests::{Form, Request, User};
+
+/// A request, and what Varve responded.
+#[derive(Debug)]
+pub(super) struct Exchange<'a> {
+    pub(super) request: &'a Request,
+    pub(super) message: &'a Value,
+    pub(super) varve: &'a Response,
+    pub(super) etcd: Version,
+}
+
+enum Effect {
+    /// The request has no effect on Varve, and etcd does not get it.
+    Skip(fn(&Exchange<'_>) -> bool),
+    /// A part of both responses is not compared.
+    Mask(fn(&Exchange<'_>, &mut Response)),
+    /// Some rows of the databases are not compared.
+    Rows(fn(&mut Vec<Value>, Version)),
+}
+
+const NOT_CAPABLE: &str = "etcdserver: not capable";
+const INVALID_ARGUMENT: u64 = 3;
+const PERMISSION_DENIED: u64 = 7;
+const RESOURCE_EXHAUSTED: u64 = 8;
+
+/// Whether a release is older than the minimum in the migration guide.
+pub(super) fn is_outdated([_, minor, patch]: Version) -> bool {
+    matches!((minor, patch), (4, ..44) | (5, ..33) | (6, ..14) | (7, ..1))
+}
+
+const PATCHES: &str = "Behavior that a later patch release changed";
+const WITHOUT_LOGIN: &str = "A malformed request, an invalid peer URL or a negative start revision, without the required permission";
+const REVERSED: &str = "A reversed range that spans one of the user's permissions";
+const DETAILS_OF_34: &str = "Errors of the JSON gateway, and the header of `Alarm`, at 3.4";
+
+#[rustfmt::skip]
+const DIFFERENCES: &[(&str, Effect)] = &[
+    ("The error for a request that cannot be decoded", Effect::Mask(|it, response| {
+        if it.is_undecodable() {
+            (response.error, response.body) = Default::default();
+        }
+    })),
+    (WITHOUT_LOGIN, Effect::Skip(|it| {
+        let is_denied = it.varve.code == PERMISSION_DENIED || it.varve.error == "etcdserver: user name is empty";
+        is_denied && (it.message.is_null() || matches!(it.method(), "MemberAdd" | "MemberUpdate"))
+    })),
+    (WITHOUT_LOGIN, Effect::Mask(|it, response| {
+        if it.method() == "Watch" && it.messages().to_string().contains(r#""start_revision":-"#) {
+            mask(&mut response.body, &["cancel_reason"]);
+        }
+    })),
+    ("A request field with the wrong wire type", Effect::Skip(|it| {
+        it.etcd >= [3, 7, 0] && it.request.form == Form::Mistyped && it.is_undecodable()
+    })),
+    ("A user or role name that is not UTF-8", Effect::Skip(|it| {
+        it.etcd < [3, 7, 0] && it.request.form == Form::InvalidText && it.is_undecodable()
+    })),
+    ("A password that is not UTF-8", Effect::Skip(|it| it.method() == "Authenticate" && it.request.form == Form::InvalidText)),
+    ("A read with an explicit empty `range_end`", Effect::Skip(|it| {
+        it.etcd < [3, 7, 0] && it.request.form == Form::ExplicitDefaults && is_read(it)
+    })),
+    ("`RangeStream` before 3.7", Effect::Skip(|it| it.etcd < [3, 7, 0] && it.method() == "RangeStream")),
+    ("Keys-only ranges at 3.7", Effect::Mask(|it, response| {
+        visit(&mut response.body, &mut |kv| {
+            if it.etcd >= [3, 7, 0] && kv.get("value").is_none() && let Value::Object(fields) = kv {
+                fields.remove("lease");
+            }
+        });
+    })),
+    ("An unknown alarm action, or raising an unknown alarm type", Effect::Skip(|it| {
+        let raises_none = it.message["action"] == 1 && it.message["alarm"].is_null();
+        it.method() == "Alarm" && (raises_none || it.varve.error == NOT_CAPABLE)
+    })),
+    ("A permission of an unknown type", Effect::Skip(|it| {
+        !(0..3).contains(&it.message["perm"]["permType"].as_i64().unwrap_or_default()) && !it.varve.is_ok()
+    })),
+    (REVERSED, Effect::Skip(|it| {
+        it.request.user == User::Restricted && has_reversed_range(it.message) && (is_read(it) || !it.varve.is_ok())
+    })),
+    (REVERSED, Effect::Mask(|it, response| {
+        if it.method() == "Watch" && it.request.user == User::Restricted && has_reversed_range(&it.messages()) {
+            mask(&mut response.body, &["cancel_reason"]);
+        }
+    })),
+    ("A password change without a plaintext password, at 3.4", Effect::Skip(|it| {
+        it.etcd < [3, 5, 0] && it.method() == "UserChangePassword" && it.varve.error == NOT_CAPABLE
+    })),
+    (DETAILS_OF_34, Effect::Skip(|it| it.etcd < [3, 5, 0] && it.varve.http_status == Some(501))),
+    (DETAILS_OF_34, Effect::Mask(|it, response| {
+        if it.etcd < [3, 5, 0] && it.method() == "Alarm" {
+            remove(&mut response.body, &["header"]);
+        }
+        if it.etcd < [3, 5, 0] && it.method() != "V2" && response.code != 0 {
+            response.http_status = None;
+        }
+    })),
+    ("`meta/confState` at 3.4", Effect::Rows(|rows, etcd| rows.retain(|row| etcd >= [3, 5, 0] || row["key"] != "confState"))),
+    (PATCHES, Effect::Skip(|it| {
+        let is_rejected = matches!(it.varve.code, INVALID_ARGUMENT | PERMISSION_DENIED | RESOURCE_EXHAUSTED)
+            || it.varve.error.starts_with("bcrypt")
+            || it.etcd < [3, 5, 0] && it.is_undecodable();
+        let is_other_hash = it.method() == "HashKV" && (it.varve.http_status.is_some() || !it.message["revision"].is_null());
+        is_outdated(it.etcd) && (is_rejected || is_other_hash || it.method() == "RoleGet" && it.message["role"] == "root")
+    })),
+    (PATCHES, Effect::Mask(|it, response| {
+        if is_outdated(it.etcd) && it.method() == "Watch" && it.varve.body.to_string().contains(r#""cancel_reason":""#) {
+            *response = Response::default();
+        }
+    })),
+    (PATCHES, Effect::Rows(|rows, etcd| {
+        // etcd 3.5.1 omits the client URLs.
+        for row in rows.iter_mut().filter(|row| is_outdated(etcd) && row["bucket"] == "members") {
+            remove(row, &["value"]);
+        }
+    })),
+    ("Tombstone at the compaction revision", Effect::Rows(|rows, etcd| {
+        let compacted = rows.iter().find(|row| row["key"] == "finishedCompactRev").map(|row| row["value"]["main"].clone());
+        rows.retain(|row| !is_outdated(etcd) || row["tombstone"] != true || Some(&row["revision"]["main"]) != compacted.as_ref());
+    })),
+];
+
+fn is_read(exchange: &Exchange<'_>) -> bool {
+    let text = exchange.message.to_string();
+    matches!(exchange.request.method(), "Range" | "RangeStream" | "Txn")
+        && !text.contains("request_put")
+        && !text.contains("request_delete")
+}
+
+fn has_reversed_range(message: &Value) -> bool {
+    let mut found = false;
+    visit(&mut message.clone(), &mut |range| {
+        // Escapes sort before letters, which is wrong only for `\xff`.
+        let [key, end] = ["key", "range_end"]
+            .map(|field| range[field].as_str().map(|text| text.replace("\\xff", "~")));
+        found |= end.as_ref().is_some_and(|end| end != "\\x00") && end < key;
+    });
+    found
+}
+
+impl Exchange<'_> {
+    fn method(&self) -> &str {
+        self.request.method()
+    }
+
+    fn messages(&self) -> Value {
+        self.request.messages().unwrap_or_default().into()
+    }
+
+    fn is_undecodable(&self) -> bool {
+        self.message.is_null() && !self.varve.is_ok()
+    }
+
+    pub(super) fn is_skipped(&self) -> bool {
+        DIFFERENCES
+            .iter()
+            .any(|(_, effect)| matches!(effect, Effect::Skip(applies) if applies(self)))
+    }
+
+    /// Returns the part of a response that must be equal on all servers.
+    pub(super) fn comparable(&self, response: &Response) -> Response {
+        let mut response = response.clone();
+        response.normalize(self.request.method(), self.message);
+        for (_, effect) in DIFFERENCES {
+            if let Effect::Mask(mask) = effect {
+                mask(self, &mut response);
+            }
+        }
+        response
+    }
+}
+
+pub(super) fn drop_rows(rows: &mut Vec<Value>, etcd: Version) {
+    for (_, effect) in DIFFERENCES {
+        if let Effect::Rows(drop) = effect {
+            drop(rows, etcd);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_difference_is_documented() {
+        let page = include_str!("../../../../docs/differences.md");
+        for (case, _) in DIFFERENCES {
+            assert!(page.contains(&format!("\n| {case} |")), "{case}");
+        }
+    }
+}
