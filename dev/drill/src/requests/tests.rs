@@ -9,7 +9,7 @@ fn methods() -> Vec<MethodDescriptor> {
     let services = schema::services().unwrap();
     services
         .iter()
-        .flat_map(|service| service.methods())
+        .flat_map(ServiceDescriptor::methods)
         .collect()
 }
 

@@ -105,7 +105,10 @@ fn a_cancelled_proclamation_keeps_its_permit() {
 #[test]
 fn a_cancelled_auth_call_keeps_its_permit() {
     let role = "x".repeat(BYTES);
-    assert_bounded("/etcdserverpb.Auth/RoleDelete", &AuthRoleDeleteRequest { role });
+    assert_bounded(
+        "/etcdserverpb.Auth/RoleDelete",
+        &AuthRoleDeleteRequest { role },
+    );
 }
 
 #[test]
