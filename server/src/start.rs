@@ -263,7 +263,6 @@ fn start_once(
         client.clone(),
         runtime.clone(),
         stored.known_members.clone(),
-        stored.last_entry_of_34,
     );
     let parts = Parts {
         verdicts,

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use tokio::runtime::Handle;
 use varve_raftnode::membership::Cluster;
@@ -14,10 +15,11 @@ use varve_state::apply::conf_change::{Verdicts, learner_count};
 use super::remote;
 use crate::config::Config;
 use crate::peers::client::PeerClient;
-use crate::peers::routes;
+use crate::peers::routes::{self, LimitRequest};
 
 /// How long applying may wait. All reachable members may be waiting at the same entry.
 const TIMEOUT: Duration = Duration::from_secs(4);
+const LIMIT_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_millis(100);
 /// The delay of a rejection. If the peers have diverged, one that lists the learner takes precedence.
 const GRACE: Duration = Duration::from_millis(200);
@@ -30,9 +32,7 @@ pub(crate) struct PeerVerdicts {
     initial_urls: Vec<String>,
     own_urls: Vec<String>,
     server_version: &'static str,
-    /// Decides as in etcd if no peer can.
-    fallback_limit: usize,
-    last_entry_of_34: u64,
+    own_limit: usize,
 }
 
 impl PeerVerdicts {
@@ -41,7 +41,6 @@ impl PeerVerdicts {
         client: PeerClient,
         runtime: Handle,
         known_members: BTreeSet<u64>,
-        last_entry_of_34: u64,
     ) -> Self {
         let initial = config.initial_cluster.members("").unwrap_or_default();
         let others = initial
@@ -55,9 +54,34 @@ impl PeerVerdicts {
             initial_urls: others.flat_map(|member| member.peer_urls).collect(),
             own_urls: own_urls.map(ToString::to_string).collect(),
             server_version: config.compat.server_version(),
-            fallback_limit: config.max_learners,
-            last_entry_of_34,
+            own_limit: config.max_learners,
         }
+    }
+
+    /// The limit for an entry that no peer has a verdict on. Members that wait at the same entry find the same one.
+    fn lowest_limit(&self, cluster: &Cluster) -> usize {
+        let others: Vec<_> = cluster
+            .members()
+            .filter(|m| m.id != cluster.local_id)
+            .cloned()
+            .collect();
+        let (client, cluster_id) = (self.client.clone(), cluster.cluster_id);
+        let (done, reported) = std::sync::mpsc::channel();
+        self.runtime.spawn(async move {
+            let limits = join_all(others.iter().map(|peer| {
+                let request = routes::request(
+                    routes::MAX_LEARNERS,
+                    cluster_id,
+                    &LimitRequest {
+                        when_applying: false,
+                    },
+                );
+                client.call_member::<usize>(peer, request, LIMIT_TIMEOUT)
+            }));
+            done.send(limits.await.into_iter().flatten().flatten().min())
+        });
+        let lowest = reported.recv_timeout(TIMEOUT).ok().flatten();
+        lowest.map_or(self.own_limit, |lowest| lowest.min(self.own_limit))
     }
 
     /// Whether `id` has been a member, or is past being a learner if `cluster` has it.
@@ -95,17 +119,12 @@ impl Verdicts for PeerVerdicts {
         }
         let learners = learner_count(cluster);
         self.ask(id, cluster, learners == 0).unwrap_or_else(|| {
-            // etcd 3.4 has a fixed limit, and can stop before its database shows that it has decided an entry.
-            let limit = if index <= self.last_entry_of_34 {
-                1
-            } else {
-                self.fallback_limit
-            };
+            let limit = self.lowest_limit(cluster);
             tracing::warn!(
                 index,
                 member_id = %format_args!("{id:x}"),
                 limit,
-                "no peer has reported whether a learner was added; checking the limit as etcd does"
+                "no peer has reported whether a learner was added; checking the lowest --max-learners of the running members"
             );
             learners < limit
         })

@@ -54,8 +54,6 @@ pub(crate) struct Stored {
     /// IDs that the files or the joined cluster prove to have been members.
     pub(crate) known_members: BTreeSet<u64>,
     pub(crate) unlisted_voters: UnlistedVoters,
-    /// The end of the log if etcd 3.4 wrote the directory, or else 0.
-    pub(crate) last_entry_of_34: u64,
     v2: V2Store,
 }
 
@@ -127,11 +125,6 @@ impl Stored {
             .chain(promoted(&changes))
             .chain([boot.node_id])
             .collect();
-        let last_entry_of_34 = if durable_index > 0 && rows.is_of_etcd_34() {
-            boot.last_index()
-        } else {
-            0
-        };
         let records = membership_records((&database.fs, dir), &boot, rows, &v2, durable_index)?;
         let is_forced = config.force_new_cluster && !boot.is_new;
         let conf_state = if is_forced {
@@ -161,7 +154,6 @@ impl Stored {
             membership,
             known_members,
             unlisted_voters,
-            last_entry_of_34,
             v2,
         })
     }

@@ -188,7 +188,7 @@ pub(super) fn open_with(
         .unwrap_or_default();
     let max_learners = Arc::new(AtomicUsize::new(config.max_learners));
     let (known, limit) = (stored.known_members.clone(), Arc::clone(&max_learners));
-    // Like a server that reaches no peer.
+    // Like a server that reaches no peer, and so checks its own limit.
     let verdicts = move |_, id, cluster: &Cluster| {
         known.contains(&id) || learner_count(cluster) < limit.load(Ordering::Relaxed)
     };

@@ -52,7 +52,7 @@ impl Applier {
         if index > self.reinterpreted.withheld_index {
             tracing::info!(
                 index,
-                "Varve 0.2 or etcd decided this entry differently; members that lack it will get a snapshot"
+                "Varve 0.2 or etcd may have decided this entry differently; members that lack it will get a snapshot"
             );
             self.reinterpreted.withheld_index = self.parts.durable_index;
             self.request_snapshot();
@@ -69,6 +69,12 @@ fn auth_change_differs(request: &InternalRaftRequest) -> bool {
             && password_differs(&add.password, &add.hashed_password)
     } else if let Some(change) = &request.auth_user_change_password {
         password_differs(&change.password, &change.hashed_password)
+    } else if let Some(revoke) = &request.auth_role_revoke_permission {
+        // Earlier writes may depend on it; see `inspect_permissions`.
+        revoke.key.is_empty()
+    } else if request.auth_role_delete.is_some() {
+        // The role may have had such a permission.
+        true
     } else {
         let grant = request.auth_role_grant_permission.as_ref();
         grant

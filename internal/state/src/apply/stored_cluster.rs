@@ -75,11 +75,6 @@ impl Rows {
         })
     }
 
-    /// Whether no later release has changed the membership since etcd 3.4 created these rows.
-    pub fn is_of_etcd_34(&self) -> bool {
-        self.conf_state.is_none()
-    }
-
     /// The changes that make the rows equal to `cluster`.
     pub(crate) fn changes_to(&self, cluster: &Cluster) -> Vec<RowChange> {
         let old = &self.cluster;

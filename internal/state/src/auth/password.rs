@@ -79,7 +79,7 @@ mod tests {
     fn passwords_of_more_than_72_bytes_are_refused() {
         let empty = hash("", 4).unwrap();
         assert!(matches("", empty.as_bytes()));
-        assert_eq!(hash(&"x".repeat(73), 4), Err(HashError::TooLong));
-        assert!(hash(&"x".repeat(72), 4).is_ok());
+        assert_eq!(hash("x".repeat(73), 4), Err(HashError::TooLong));
+        assert!(hash("x".repeat(72), 4).is_ok());
     }
 }

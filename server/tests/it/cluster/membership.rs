@@ -142,15 +142,19 @@ fn follows_a_higher_limit_of_etcd() {
 #[test]
 #[ignore = "needs etcd 3.4 (VARVE_ETCD34)"]
 fn a_learner_that_etcd_34_rejected_last_stays_rejected() {
-    let mut group = Group::new(vec![etcd_34().unwrap()]).unwrap();
+    let mut group = Group::new(vec![etcd_34().unwrap(); 2]).unwrap();
     group.flags = vec![NOT_STRICT.to_owned()];
     group.start_all();
     group.ctl(&[0], &["put", "k", "v"]);
     add_learner(&group, 0, "first").unwrap();
     assert_eq!(add_learner(&group, 0, "second"), None);
-    group.seats[0].program = varve("3.4");
-    restart_with(&mut group, 0, &["--max-learners=2"]);
-    assert_members(&group, 2);
+    for seat in &mut group.seats {
+        seat.stop();
+        seat.program = varve("3.4");
+    }
+    group.seats[0].flags = vec!["--max-learners=2".to_owned()];
+    group.start_all();
+    assert_members(&group, 3);
 }
 
 #[test]

@@ -42,6 +42,7 @@ fn a_new_member_gets_a_snapshot_only_for_an_entry_that_0_2_decides_differently()
         (field(1200, &[b"\x08\x01\x0a\x01r"]), true),
         (txn(b"\x08\x04"), true),
         (field(1203, &[b"\x0a\x01r\x12\x05\x08\x07\x12\x01k"]), true),
+        (field(1204, &[b"\x0a\x01r\x1a\x01\0"]), true),
         (txn(b"\x08\x01"), false),
     ] {
         let mut group = cluster("3.7", 1);
