@@ -19,7 +19,6 @@ use crate::peers::routes::{self, LimitRequest};
 
 /// How long applying may wait. All reachable members may be waiting at the same entry.
 const TIMEOUT: Duration = Duration::from_secs(4);
-const LIMIT_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_millis(100);
 /// The delay of a rejection. If the peers have diverged, one that lists the learner takes precedence.
 const GRACE: Duration = Duration::from_millis(200);
@@ -58,7 +57,8 @@ impl PeerVerdicts {
         }
     }
 
-    /// The limit for an entry that no peer has a verdict on. Members that wait at the same entry find the same one.
+    /// The limit for an entry that no peer has a verdict on. A peer responds only after its replay at startup, so one
+    /// whose own limit rejects the entry must not wait here.
     fn lowest_limit(&self, cluster: &Cluster) -> usize {
         let others: Vec<_> = cluster
             .members()
@@ -76,11 +76,11 @@ impl PeerVerdicts {
                         when_applying: false,
                     },
                 );
-                client.call_member::<usize>(peer, request, LIMIT_TIMEOUT)
+                client.call_member::<usize>(peer, request, TIMEOUT)
             }));
             done.send(limits.await.into_iter().flatten().flatten().min())
         });
-        let lowest = reported.recv_timeout(TIMEOUT).ok().flatten();
+        let lowest = reported.recv_timeout(2 * TIMEOUT).ok().flatten();
         lowest.map_or(self.own_limit, |lowest| lowest.min(self.own_limit))
     }
 
@@ -119,7 +119,7 @@ impl Verdicts for PeerVerdicts {
         }
         let learners = learner_count(cluster);
         self.ask(id, cluster, learners == 0).unwrap_or_else(|| {
-            let limit = self.lowest_limit(cluster);
+            let limit = if learners < self.own_limit { self.lowest_limit(cluster) } else { self.own_limit };
             tracing::warn!(
                 index,
                 member_id = %format_args!("{id:x}"),

@@ -178,10 +178,14 @@ fn default_of(field: &FieldDescriptor) -> Field {
     }
 }
 
+/// The number of fields in the canonical encoding.
 fn count_fields(message: &Message) -> usize {
     let count = |(_, value): &(_, Field)| match value {
         Field::Message(inner) => 1 + count_fields(inner),
         _ => 1,
     };
-    message.iter().map(count).sum()
+    let encoded = message
+        .iter()
+        .filter(|(field, value)| !is_plain(field) || !is_default(value));
+    encoded.map(count).sum()
 }

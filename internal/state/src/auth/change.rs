@@ -12,8 +12,7 @@ use varve_proto::rpc::RpcError;
 use varve_proto::wire::to_text;
 
 use super::names::Names;
-use super::records::User;
-use super::rules::{Identity, ROOT, Rules};
+use super::rules::{Identity, ROOT, Rules, User};
 use super::simple_token::SimpleTokens;
 use super::{password, records};
 use crate::compat_version::CompatVersion;

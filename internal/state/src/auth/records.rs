@@ -10,29 +10,15 @@
 use bytes::Bytes;
 use varve_backend::{Bucket, Direction, KeyRange, MAX_KEY_LEN, View};
 use varve_mvcc::{WriteTxn, schema};
-use varve_proto::authpb::{Role, UserAddOptions};
+use varve_proto::authpb::Role;
 use varve_proto::prost::Message;
 use varve_proto::rpc::RpcError;
 
-use super::rules::Rules;
+use super::rules::{Rules, User};
 use crate::error::StartError;
 
 const ENABLED: &[u8] = b"authEnabled";
 const REVISION: &[u8] = b"authRevision";
-
-/// `authpb.User`, with role names that need not be UTF-8.
-#[derive(Clone, PartialEq, Message)]
-pub(super) struct User {
-    #[prost(bytes = "bytes", tag = "1")]
-    pub(super) name: Bytes,
-    #[prost(bytes = "bytes", tag = "2")]
-    pub(super) password: Bytes,
-    /// Sorted.
-    #[prost(bytes = "bytes", repeated, tag = "3")]
-    pub(super) roles: Vec<Bytes>,
-    #[prost(message, optional, tag = "4")]
-    pub(super) options: Option<UserAddOptions>,
-}
 
 /// A name that is short enough to be a key in the database. A longer one would fail the backend, as it does in etcd.
 pub(crate) struct RecordKey<'a>(&'a [u8]);

@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use varve_proto::authpb::Role;
 use varve_proto::authpb::permission::Type as PermissionType;
+use varve_proto::authpb::{Role, UserAddOptions};
 use varve_proto::rpc::RpcError;
 
 use super::key_set::KeySet;
-use super::records::User;
 
 /// The user, and the role, that may do everything.
 pub(crate) const ROOT: &str = "root";
@@ -30,6 +29,20 @@ pub enum Access {
     Read,
     /// Putting and deleting.
     Write,
+}
+
+/// `authpb.User`, with role names that need not be UTF-8.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct User {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub(super) name: Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub(super) password: Bytes,
+    /// Sorted.
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub(super) roles: Vec<Bytes>,
+    #[prost(message, optional, tag = "4")]
+    pub(super) options: Option<UserAddOptions>,
 }
 
 /// A user, with the keys that all roles together permit.
