@@ -2,8 +2,9 @@
 //!
 //! etcd and Varve 0.2 decide such an entry by their own `--max-learners`, and the log does not record the result. Only
 //! etcd's peer routes are used, so that any release can respond.
+use std::cell::Cell;
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -32,6 +33,14 @@ pub(crate) struct PeerVerdicts {
     own_urls: Vec<String>,
     server_version: &'static str,
     own_limit: usize,
+    silence: Cell<Option<Silence>>,
+}
+
+/// The result of a wait in which no peer had a verdict. The entries that follow at once do not wait again.
+#[derive(Clone, Copy)]
+struct Silence {
+    noticed: Instant,
+    lowest_limit: Option<usize>,
 }
 
 impl PeerVerdicts {
@@ -54,6 +63,7 @@ impl PeerVerdicts {
             own_urls: own_urls.map(ToString::to_string).collect(),
             server_version: config.compat.server_version(),
             own_limit: config.max_learners,
+            silence: Cell::default(),
         }
     }
 
@@ -118,16 +128,30 @@ impl Verdicts for PeerVerdicts {
             return true;
         }
         let learners = learner_count(cluster);
-        self.ask(id, cluster, learners == 0).unwrap_or_else(|| {
-            let limit = if learners < self.own_limit { self.lowest_limit(cluster) } else { self.own_limit };
-            tracing::warn!(
-                index,
-                member_id = %format_args!("{id:x}"),
-                limit,
-                "no peer has reported whether a learner was added; checking the lowest --max-learners of the running members"
-            );
-            learners < limit
-        })
+        let recent = self
+            .silence
+            .get()
+            .filter(|silence| silence.noticed.elapsed() < TIMEOUT);
+        if recent.is_none()
+            && let Some(verdict) = self.ask(id, cluster, learners == 0)
+        {
+            return verdict;
+        }
+        let lowest_limit = recent
+            .and_then(|silence| silence.lowest_limit)
+            .or_else(|| (learners < self.own_limit).then(|| self.lowest_limit(cluster)));
+        self.silence.set(Some(Silence {
+            noticed: recent.map_or_else(Instant::now, |silence| silence.noticed),
+            lowest_limit,
+        }));
+        let limit = lowest_limit.unwrap_or(self.own_limit);
+        tracing::warn!(
+            index,
+            member_id = %format_args!("{id:x}"),
+            limit,
+            "no peer has reported whether a learner was added; checking the lowest --max-learners of the running members"
+        );
+        learners < limit
     }
 
     fn is_no_longer_learner(&self, id: u64, cluster: &Cluster) -> bool {

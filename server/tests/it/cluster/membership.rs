@@ -147,7 +147,9 @@ fn a_learner_that_etcd_34_rejected_last_stays_rejected() {
     group.start_all();
     group.ctl(&[0], &["put", "k", "v"]);
     add_learner(&group, 0, "first").unwrap();
-    assert_eq!(add_learner(&group, 0, "second"), None);
+    for name in ["second", "third", "fourth"] {
+        assert_eq!(add_learner(&group, 0, name), None);
+    }
     for seat in &mut group.seats {
         seat.stop();
         seat.program = varve("3.4");
