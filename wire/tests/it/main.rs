@@ -25,6 +25,3 @@ mod rules;
 mod session;
 mod sessions;
 mod steady;
-
-#[global_allocator]
-static MEMORY: cap::Cap<std::alloc::System> = cap::Cap::new(std::alloc::System, usize::MAX);

@@ -4,13 +4,10 @@ use bytes::Bytes;
 use varve_wire::hpack::Block;
 use varve_wire::{Event, Options};
 
-use super::MEMORY;
 use super::client::*;
 
-/// Other tests run meanwhile and allocate. So it is tried until nobody does: if a request needed memory, no try would
-/// ever succeed.
-const TRIES: u32 = 100_000;
-const REQUESTS: u32 = 10;
+/// All responses together must fit into the initial connection window, because the client never extends it.
+const ROUNDS: u32 = 50;
 
 #[test]
 fn a_repeated_request_allocates_nothing() {
@@ -19,10 +16,9 @@ fn a_repeated_request_allocates_nothing() {
     let status = Block::trailers().with("grpc-status", "0");
     let message = Bytes::from_static(&[0; 40]);
     let mut next = 1;
-    for _ in 0..TRIES {
+    let mut run = || {
         // Eight streams at a time, as a busy client has them.
-        let before = MEMORY.total_allocated();
-        for _ in 0..REQUESTS {
+        for _ in 0..ROUNDS {
             for stream in 0..8 {
                 client.send(HEADERS, END_HEADERS, next + 2 * stream, POST);
                 client.send(DATA, END_STREAM, next + 2 * stream, &[0; 100]);
@@ -46,9 +42,8 @@ fn a_repeated_request_allocates_nothing() {
             client.connection.wrote(bytes);
             assert!(bytes > 8 * 40 && client.connection.streams() == 0);
         }
-        if MEMORY.total_allocated() == before {
-            return;
-        }
-    }
-    panic!("every try allocated");
+    };
+    // The counts cover this thread only. The first run grows the buffers.
+    assert_ne!(allocation_counter::measure(&mut run).count_total, 0);
+    assert_eq!(allocation_counter::measure(&mut run).count_total, 0);
 }
