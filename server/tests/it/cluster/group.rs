@@ -440,6 +440,8 @@ impl Group {
         let ends_etcd = |line: &str| {
             line.contains("etcdserver/server.go") && line.contains("this member must be removed")
         };
+        // etcd ignores the status of `/version`, parses a 503 "the member is starting" as JSON, and asks again later.
+        let peer_is_starting = |line: &str| line.contains("invalid character 'h' in literal true");
         for seat in &self.seats {
             for line in seat.output().lines().take_while(|line| !ends_etcd(line)) {
                 let lower = line.to_lowercase();
@@ -451,7 +453,7 @@ impl Group {
                 ]
                 .iter()
                 .any(|what| lower.contains(what));
-                assert!(!bad, "{}: {line}", seat.name);
+                assert!(!bad || peer_is_starting(line), "{}: {line}", seat.name);
             }
         }
     }
