@@ -4,7 +4,7 @@
 //! etcd's peer routes are used, so that any release can respond.
 use std::cell::Cell;
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -33,14 +33,8 @@ pub(crate) struct PeerVerdicts {
     own_urls: Vec<String>,
     server_version: &'static str,
     own_limit: usize,
-    silence: Cell<Option<Silence>>,
-}
-
-/// The result of a wait in which no peer had a verdict. The entries that follow at once do not wait again.
-#[derive(Clone, Copy)]
-struct Silence {
-    noticed: Instant,
-    lowest_limit: Option<usize>,
+    /// The index of the last entry that was rejected without a peer's verdict.
+    last_rejected: Cell<Option<u64>>,
 }
 
 impl PeerVerdicts {
@@ -63,7 +57,7 @@ impl PeerVerdicts {
             own_urls: own_urls.map(ToString::to_string).collect(),
             server_version: config.compat.server_version(),
             own_limit: config.max_learners,
-            silence: Cell::default(),
+            last_rejected: Cell::default(),
         }
     }
 
@@ -127,31 +121,29 @@ impl Verdicts for PeerVerdicts {
         if self.known_members.contains(&id) {
             return true;
         }
+        // Adjacent entries have the same leader, and a rejection leaves the members unchanged, so the verdict repeats.
+        if self.last_rejected.get().map(|last| last + 1) == Some(index) {
+            self.last_rejected.set(Some(index));
+            return false;
+        }
         let learners = learner_count(cluster);
-        let recent = self
-            .silence
-            .get()
-            .filter(|silence| silence.noticed.elapsed() < TIMEOUT);
-        if recent.is_none()
-            && let Some(verdict) = self.ask(id, cluster, learners == 0)
-        {
+        if let Some(verdict) = self.ask(id, cluster, learners == 0) {
             return verdict;
         }
-        let lowest_limit = recent
-            .and_then(|silence| silence.lowest_limit)
-            .or_else(|| (learners < self.own_limit).then(|| self.lowest_limit(cluster)));
-        self.silence.set(Some(Silence {
-            noticed: recent.map_or_else(Instant::now, |silence| silence.noticed),
-            lowest_limit,
-        }));
-        let limit = lowest_limit.unwrap_or(self.own_limit);
+        let limit = if learners < self.own_limit {
+            self.lowest_limit(cluster)
+        } else {
+            self.own_limit
+        };
         tracing::warn!(
             index,
             member_id = %format_args!("{id:x}"),
             limit,
             "no peer has reported whether a learner was added; checking the lowest --max-learners of the running members"
         );
-        learners < limit
+        let accepted = learners < limit;
+        self.last_rejected.set((!accepted).then_some(index));
+        accepted
     }
 
     fn is_no_longer_learner(&self, id: u64, cluster: &Cluster) -> bool {

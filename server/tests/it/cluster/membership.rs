@@ -142,6 +142,17 @@ fn follows_a_higher_limit_of_etcd() {
 #[test]
 #[ignore = "needs etcd 3.4 (VARVE_ETCD34)"]
 fn a_learner_that_etcd_34_rejected_last_stays_rejected() {
+    assert_members(&migrate_after_rejections([2, 1]), 3);
+}
+
+#[test]
+#[ignore = "needs etcd 3.4 (VARVE_ETCD34)"]
+fn members_agree_on_each_undecided_learner() {
+    assert_members(&migrate_after_rejections([3, 2]), 4);
+}
+
+/// Replaces etcd 3.4 with Varve members that have these limits, after it has accepted one learner and rejected three.
+fn migrate_after_rejections(limits: [u32; 2]) -> Group {
     let mut group = Group::new(vec![etcd_34().unwrap(); 2]).unwrap();
     group.flags = vec![NOT_STRICT.to_owned()];
     group.start_all();
@@ -150,13 +161,13 @@ fn a_learner_that_etcd_34_rejected_last_stays_rejected() {
     for name in ["second", "third", "fourth"] {
         assert_eq!(add_learner(&group, 0, name), None);
     }
-    for seat in &mut group.seats {
+    for (seat, limit) in group.seats.iter_mut().zip(limits) {
         seat.stop();
         seat.program = varve("3.4");
+        seat.flags = vec![format!("--max-learners={limit}")];
     }
-    group.seats[0].flags = vec!["--max-learners=2".to_owned()];
     group.start_all();
-    assert_members(&group, 3);
+    group
 }
 
 #[test]
