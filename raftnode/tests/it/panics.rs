@@ -125,7 +125,7 @@ fn every_thread_reports_its_panic() {
         let trap = Trap { thread, failures };
         let node = start(trap.clone());
         // The entry is written, applied and included in a snapshot.
-        let append = Message {
+        let mut append = Message {
             r#type: MessageType::MsgApp.into(),
             from: 2,
             to: 1,
@@ -140,8 +140,10 @@ fn every_thread_reports_its_panic() {
             commit: 4,
             ..Message::default()
         };
-        let _stopped = node.receive(append);
         let error = wait_for(thread, || {
+            // The Raft thread writes the WAL itself until the second voter is applied. Each new term is another write.
+            append.term += 1;
+            let _stopped = node.receive(append.clone());
             // The Raft thread runs this callback, unless the WAL thread gets there first.
             let trap = trap.clone();
             let _stopped = node.progress(Box::new(move |_| {
