@@ -156,7 +156,7 @@ impl Display for Request {
                 form,
             } => format!("{method} {target} with the form {form:?}"),
         };
-        let user = self.user.name().unwrap_or("nobody");
+        let user = self.user.name().unwrap_or("anonymous");
         write!(f, "As {user}, send {text:.700}")
     }
 }

@@ -5,7 +5,7 @@ use std::process::{Command, Output};
 
 use varve_testkit::{CLIENT_PORT, loopback_address};
 
-/// Never uses the default endpoint, where somebody's server may listen.
+/// Never uses the default endpoint, where an unrelated server may be listening.
 fn bench(args: &[&str]) -> Output {
     let unused = format!("--endpoints={}:{CLIENT_PORT}", loopback_address());
     Command::new(env!("CARGO_BIN_EXE_varve-bench"))
