@@ -125,6 +125,12 @@ impl Api {
         response.is_ok_and(|response| response.status() == 200)
     }
 
+    pub(crate) fn cluster_version(&self, timeout: Duration) -> Result<Value> {
+        let request = HttpRequest::get("/version").timeout(timeout);
+        let mut versions: Value = serde_json::from_slice(request.send(self.address)?.body())?;
+        Ok(versions["etcdcluster"].take())
+    }
+
     pub(crate) fn read_all(&self, timeout: Duration) -> Result<Vec<KeyValue>> {
         let mut request = all_keys();
         request["serializable"] = self.reads_locally.into();

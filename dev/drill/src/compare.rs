@@ -1,12 +1,14 @@
 //! Sends one sequence of requests to Varve, to etcd and to a mixed cluster, and compares the results: check 10.
 
+mod audit;
 mod buckets;
 mod differences;
 mod node;
 mod response;
 mod watches;
 
-use std::fmt::{self, Display};
+use std::collections::BTreeMap;
+use std::fmt::{self, Display, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -25,7 +27,7 @@ use crate::disk::mount_tmpfs;
 use crate::finding::{Finding, Outcome, Symptom};
 use crate::plan::{Bug, Mixed, Plan, Step};
 use crate::programs::{Programs, Version, run as run_command};
-use crate::requests::{Body, Form, Request, User};
+use crate::requests::{Body, Form, PASSWORDS, Request, User};
 
 /// The positions of the members. The first three get the requests, and the last two form the mixed cluster.
 const VARVE: usize = 0;
@@ -54,6 +56,10 @@ struct Comparison {
     bug: Option<Bug>,
     watches: Vec<Watch>,
     step: usize,
+    /// The first differing response to each method. The run continues while the state is equal.
+    differences: BTreeMap<String, Finding>,
+    omitted: usize,
+    is_swapped: bool,
 }
 
 /// Must run in separate namespaces, which also clean up after it.
@@ -86,30 +92,37 @@ pub(crate) fn run(plan: &Plan, mixed: Mixed, programs: &Programs, dir: &Path) ->
         bug: plan.settings.bug,
         watches: Vec::new(),
         step: 0,
+        differences: BTreeMap::new(),
+        omitted: 0,
+        is_swapped: false,
     };
-    let findings = match comparison.run(plan, mixed) {
-        Ok(()) => Vec::new(),
-        Err(error) => {
-            // A member that has exited explains any other error.
-            let Found(symptom, text) = comparison
-                .check_running()
-                .err()
-                .unwrap_or(error)
-                .downcast()?;
-            vec![Finding {
-                check: 10,
-                symptom,
-                step: comparison.step,
-                history: 0,
-                case: None,
-                text,
-            }]
+    let result = comparison.run(plan, mixed);
+    // A member that has exited explains any other error.
+    let ending = comparison.check_running().and(result).err();
+    let mut findings = Vec::new();
+    if let Some(error) = ending {
+        findings.push(comparison.finding(error.downcast()?));
+    }
+    let mut differences: Vec<_> = comparison.differences.into_values().collect();
+    differences.sort_by_key(|finding| finding.step);
+    findings.extend(differences);
+    // The first finding is the verdict.
+    if let Some((first, others)) = findings.split_first_mut() {
+        for Finding { step, text, .. } in &*others {
+            write!(first.text, "\nAlso at step {step}: {text}")?;
         }
-    };
+    }
     Ok(Outcome {
         findings,
         ..Outcome::default()
     })
+}
+
+fn changes_logins(method: &str) -> bool {
+    matches!(
+        method,
+        "AuthEnable" | "AuthDisable" | "UserAdd" | "UserDelete" | "UserChangePassword"
+    )
 }
 
 impl Comparison {
@@ -121,10 +134,12 @@ impl Comparison {
                 bail!("a comparison can only send requests");
             };
             self.step += 1;
-            if !self.send(request)? {
-                break;
-            }
+            self.send(request)?;
         }
+        println!(
+            "etcd did not get {} of {} requests",
+            self.omitted, self.step
+        );
         self.finish_watches()?;
         self.compare_state()?;
         self.swap_programs()?;
@@ -193,12 +208,34 @@ impl Comparison {
         Ok(())
     }
 
-    /// Returns false if the drill can no longer log in as root.
-    fn send(&mut self, request: &Request) -> Result<bool> {
+    fn finding(&self, Found(symptom, text): Found) -> Finding {
+        Finding {
+            check: 10,
+            symptom,
+            step: self.step,
+            history: 0,
+            case: None,
+            text: if self.is_swapped {
+                format!("after each member was restarted under the other program, {text}")
+            } else {
+                text
+            },
+        }
+    }
+
+    /// Records a differing response, and ends the run if the state differs too.
+    fn note_difference(&mut self, method: &str, text: String) -> Result<()> {
+        let finding = self.finding(Found(Symptom::ResponseDiffers, text));
+        self.differences.entry(method.to_owned()).or_insert(finding);
+        self.audit()
+    }
+
+    fn send(&mut self, request: &Request) -> Result<()> {
         let (method, messages) = (request.method(), request.messages()?);
         let message = messages.first().unwrap_or(&Value::Null);
         if !self.can_compare(method, message)? {
-            return Ok(true);
+            self.omitted += 1;
+            return Ok(());
         }
         // A compaction would race with the watchers that are catching up.
         if method == "Compact" || self.watches.len() == MAX_OPEN_WATCHES {
@@ -207,11 +244,11 @@ impl Comparison {
         if method == "Watch" && !message.is_null() {
             self.watches
                 .push(Watch::open(self.step, request, &mut self.nodes[..=MIXED])?);
-            return Ok(true);
+            return Ok(());
         }
         if matches!(method, "LeaseTimeToLive" | "LeaseKeepAlive") {
             // The leader responds to these, even before it has applied what the receiving member has.
-            self.nodes[MIXED_PEER].call("Range", &json!({"key": "AA=="}))?;
+            self.nodes[MIXED_PEER].catch_up()?;
         }
         let varve = if self.bug == Some(Bug::IgnoresDeletes) && method == "DeleteRange" {
             Response::default()
@@ -231,8 +268,14 @@ impl Comparison {
             }
         }
         self.check_running()?;
-        self.compare_responses(&exchange, &responses)?;
-        self.clean_up(method, message, &responses)
+        self.omitted += usize::from(exchange.is_skipped());
+        self.clean_up(method, message, &responses)?;
+        if let Some(text) = self.difference(&exchange, &responses) {
+            self.note_difference(method, text)?;
+        } else if varve.is_ok() && changes_logins(method) {
+            self.audit_logins()?;
+        }
+        Ok(())
     }
 
     /// Whether the request's effect is the same on any two clusters of one program, and leaves them available.
@@ -240,6 +283,12 @@ impl Comparison {
         Ok(match method {
             "V2" => self.etcd < [3, 6, 0],
             _ if message.is_null() => true,
+            // The drill could no longer log in as root.
+            "UserAdd" | "UserChangePassword" if message["name"] == "root" => {
+                PASSWORDS.iter().any(|known| message["password"] == *known)
+                    && message["hashedPassword"].is_null()
+                    && message["options"]["no_password"].is_null()
+            }
             // The voter would never start.
             "MemberAdd" => message["isLearner"] == true || message["peerURLs"].is_null(),
             // An outdated follower or leader loses the token, and the call times out.
@@ -272,11 +321,11 @@ impl Comparison {
         })
     }
 
-    fn compare_responses(
+    fn difference(
         &self,
         exchange: &Exchange<'_>,
         responses: &[(usize, Response)],
-    ) -> Result<()> {
+    ) -> Option<String> {
         let method = exchange.request.method();
         // These depend on the number of members, or on which one leads.
         let is_local = matches!(method, "MoveLeader" | "V2");
@@ -288,22 +337,21 @@ impl Comparison {
             let found = exchange.comparable(response);
             if found != expected {
                 let name = self.nodes[*index].name;
-                let text = format!(
+                return Some(format!(
                     "the responses to {method} differ:\n  varve: {expected}\n  {name}: {found}"
-                );
-                bail!(Found(Symptom::ResponseDiffers, text));
+                ));
             }
         }
-        Ok(())
+        None
     }
 
-    /// Undoes effects that depend on chance or time. Returns false if the drill can no longer log in as root.
+    /// Undoes effects that depend on chance or time.
     fn clean_up(
         &mut self,
         method: &str,
         message: &Value,
         responses: &[(usize, Response)],
-    ) -> Result<bool> {
+    ) -> Result<()> {
         for (index, response) in responses.iter().filter(|(_, response)| response.is_ok()) {
             let node = &mut self.nodes[*index];
             match method {
@@ -318,17 +366,18 @@ impl Comparison {
                     // etcd derives the ID from the URLs and the second, and rejects a removed ID.
                     std::thread::sleep(Duration::from_secs(node.server.is_etcd.into()));
                 }
-                "AuthEnable" | "AuthDisable" | "UserAdd" | "UserDelete" | "UserChangePassword" => {
+                _ if changes_logins(method) => {
                     self.nodes.iter_mut().for_each(Node::log_out);
-                    return Ok(self.nodes[VARVE].call("UserList", &json!({}))?.is_ok());
+                    self.nodes[MIXED_PEER].catch_up()?;
                 }
                 _ => {}
             }
         }
-        Ok(true)
+        Ok(())
     }
 
     fn finish_watches(&mut self) -> Result<()> {
+        let began = Instant::now();
         for watch in std::mem::take(&mut self.watches) {
             let (step, request) = (watch.step, watch.request.clone());
             let message = request.messages()?.swap_remove(0);
@@ -340,14 +389,11 @@ impl Comparison {
                     etcd: self.etcd,
                 };
                 let responses: Vec<_> = responses.iter().cloned().enumerate().collect();
-                self.compare_responses(&exchange, &responses)
+                self.difference(&exchange, &responses)
             };
-            let responses = watch.finish(|responses| compare(responses).is_ok())?;
-            if let Err(error) = compare(&responses) {
-                bail!(Found(
-                    Symptom::ResponseDiffers,
-                    format!("for the stream of step {step}, {error}")
-                ));
+            let responses = watch.finish(began, |responses| compare(responses).is_none())?;
+            if let Some(text) = compare(&responses) {
+                self.note_difference("Watch", format!("for the stream of step {step}, {text}"))?;
             }
         }
         Ok(())
@@ -355,6 +401,12 @@ impl Comparison {
 
     /// The members commit their databases and finish compactions in the background, so this waits for them to agree.
     fn compare_state(&mut self) -> Result<()> {
+        self.audit()?;
+        // This commits the databases. Otherwise, they could agree because both lack the last requests.
+        for node in &mut self.nodes {
+            let response = node.call("Hash", &json!({}))?;
+            ensure!(response.is_ok(), "failed to hash {}: {response}", node.name);
+        }
         for pair in [[VARVE, ETCD], [MIXED, MIXED_PEER], [MIXED, ETCD]] {
             let (mut difference, began) = (Ok(None), Instant::now());
             try_wait_for(DEADLINE / 3, || {
@@ -402,11 +454,23 @@ impl Comparison {
                 )
             );
         }
+        self.check_panics()
+    }
+
+    /// Also finds a panic that a process has survived.
+    fn check_panics(&mut self) -> Result<()> {
+        for node in &mut self.nodes {
+            let output = node.process()?.output();
+            if let Some(line) = output.lines().find(|line| line.contains("panicked at")) {
+                bail!(Found(Symptom::Crash, format!("{}: {line:.500}", node.name)));
+            }
+        }
         self.check_running()
     }
 
     /// Starts each directory under the other program.
     fn swap_programs(&mut self) -> Result<()> {
+        self.is_swapped = true;
         for node in &mut self.nodes {
             node.process()?.kill()?;
         }

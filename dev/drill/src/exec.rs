@@ -1,5 +1,6 @@
 //! Runs one plan against real processes, and checks the servers after every step.
 
+mod aging;
 mod damage;
 mod malformed;
 mod membership;
@@ -11,6 +12,7 @@ mod remedy;
 mod sites;
 mod soak;
 mod transport;
+mod versions;
 mod volume;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,7 +33,7 @@ use crate::finding::{Outcome, Symptom};
 use crate::member::{Config, Member, Program};
 use crate::model::{Address, Extent, History, HistoryId};
 use crate::network::Network;
-use crate::plan::{Name, Origin, Pace, Plan, Settings, Shutdown, Step};
+use crate::plan::{Name, Origin, Pace, Plan, Settings, Shutdown, Step, Tool};
 use crate::programs::Programs;
 use crate::record::Writes;
 
@@ -90,7 +92,9 @@ struct World {
     network: Network,
     clients: Arc<Clients>,
     members: BTreeMap<Name, Member>,
-    /// Addresses that a member has moved away from.
+    /// How often each member has been started.
+    starts: BTreeMap<Name, usize>,
+    /// Addresses that a member has moved away from, or was not added at.
     vacated: Vec<Address>,
     /// The newest snapshot of each cluster.
     snapshots: BTreeMap<usize, (PathBuf, Extent)>,
@@ -125,6 +129,7 @@ fn run_steps(plan: &Plan, programs: &Programs, dir: &Path) -> Result<Outcome> {
         began: Instant::now(),
         clients: Arc::default(),
         members: BTreeMap::new(),
+        starts: BTreeMap::new(),
         vacated: Vec::new(),
         snapshots: BTreeMap::new(),
         copies: None,
@@ -200,7 +205,7 @@ impl World {
         self.write_keys('a', INITIAL_WRITES);
         if self.settings.origin == Origin::Restored {
             self.observe()?;
-            self.restore(&names, Pace::AtOnce, false, false)?;
+            self.restore(&names, Pace::AtOnce, false, (Tool::Own, false))?;
             self.await_initial_cluster(&names)?;
         }
         self.require_service(&names, DEADLINE, "the cluster is new")?;
@@ -244,6 +249,8 @@ impl World {
         )?;
         match *step {
             Step::Swap { ref members } => self.each(members, Self::swap),
+            Step::UpgradeVersion { member } => self.upgrade_version(member),
+            Step::Age { member, aging } => self.age(member, aging),
             Step::Wait => {
                 self.wait(LONG_WAIT);
                 Ok(())
@@ -272,7 +279,8 @@ impl World {
                 pace,
                 new_token,
                 bump_revision,
-            } => self.restore(members, pace, new_token, bump_revision),
+                tool,
+            } => self.restore(members, pace, new_token, (tool, bump_revision)),
             Step::Recreate { ref members, pace } => self.recreate(members, pace),
             Step::Twin { of, ref members } => self.twin(of, members),
             Step::Force {
@@ -345,7 +353,7 @@ impl World {
             .map(|_| self.network.assign())
             .collect::<Result<Vec<_>>>()?;
         let history = self.clients.model.lock().found(token, &addresses);
-        self.history(history).may_send_snapshots = self.settings.frequent_snapshots;
+        self.history(history).may_send_snapshots = self.settings.may_send_snapshots();
         let (cluster, archive) = (self.unique(), self.scratch("archive"));
         std::fs::create_dir(&archive)?;
         for ((name, flag), address) in names.iter().zip(addresses) {
@@ -359,6 +367,7 @@ impl World {
                 joins: false,
                 force: false,
                 auto_rejoin: self.settings.auto_rejoin,
+                version: self.settings.version,
                 archive: archive.clone(),
             };
             self.create_member(*name, config, history, cluster)?;

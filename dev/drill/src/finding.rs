@@ -35,6 +35,8 @@ pub(crate) enum Symptom {
     PromotionFailed,
     /// Leadership keeps changing, or stays with a voter that does not have the highest priority.
     LeaderUnsettled,
+    /// The cluster version does not follow the versions of its members.
+    UpgradeStalled,
     /// Two servers respond differently to one request.
     ResponseDiffers,
     /// Two servers hold different data after the same requests.

@@ -15,6 +15,7 @@ mod disk;
 mod exec;
 mod files;
 mod finding;
+mod flags;
 mod grpc;
 mod judge;
 mod loss;
@@ -31,17 +32,18 @@ mod sandbox;
 mod shrink;
 mod usage;
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::num::NonZero;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use clap::Parser;
 
 use crate::campaign::{Campaign, Totals};
-use crate::plan::{Plan, generate};
+use crate::plan::{Plan, Tool, generate};
 use crate::programs::{Programs, Server};
 use crate::requests::Generator;
 
@@ -77,7 +79,13 @@ struct Options {
     /// etcd 3.7, with etcdutl in the same directory. Generated requests can be compared with 3.4 to 3.7
     #[arg(long, value_name = "PATH", env = "VARVE_ETCD37")]
     etcd: Option<PathBuf>,
-    /// Run without etcd: skip swaps, and accept every listed case without a comparison
+    /// etcdctl 3.4, for restores
+    #[arg(long, value_name = "PATH", env = "VARVE_ETCDCTL34")]
+    etcdctl34: Option<PathBuf>,
+    /// Directory with etcdctl and etcdutl 3.5, for restores
+    #[arg(long, value_name = "DIR", env = "VARVE_ETCD_DIR")]
+    etcd35_dir: Option<PathBuf>,
+    /// Run without etcd and its tools: skip swaps, and accept every listed case without a comparison
     #[arg(long)]
     no_etcd: bool,
     /// varve binary of the previous release
@@ -195,6 +203,7 @@ fn find_programs(options: &Options, only_compares: bool) -> Result<Programs> {
         server: Server::find(options.server.as_ref().unwrap_or(&own))?,
         etcd: optional(&options.etcd, options.no_etcd, "etcd", "VARVE_ETCD37")?,
         previous: None,
+        tools: BTreeMap::new(),
         dump: own.with_file_name("etcd-dump-db"),
     };
     if let Some(etcd) = &programs.etcd {
@@ -214,13 +223,24 @@ fn find_programs(options: &Options, only_compares: bool) -> Result<Programs> {
         "previous",
         "VARVE_PREVIOUS",
     )?;
-    for utl in programs
-        .etcd
-        .iter()
-        .chain([&programs.server])
-        .map(Server::utl)
-    {
-        ensure!(utl.is_file(), "{} does not exist", utl.display());
+    let tools = &mut programs.tools;
+    tools.insert(Tool::Own, programs.server.utl());
+    if let Some(previous) = &programs.previous {
+        tools.insert(Tool::Previous, previous.utl());
+    }
+    if let Some(etcd) = &programs.etcd {
+        let (Some(etcdctl34), Some(dir)) = (&options.etcdctl34, &options.etcd35_dir) else {
+            bail!("VARVE_ETCDCTL34 or VARVE_ETCD_DIR is not set; see dev/drill/README.md");
+        };
+        tools.extend([
+            (Tool::Etcdctl34, etcdctl34.clone()),
+            (Tool::Etcdctl35, dir.join("etcdctl")),
+            (Tool::Etcdutl35, dir.join("etcdutl")),
+            (Tool::Etcdutl37, etcd.utl()),
+        ]);
+    }
+    for path in tools.values() {
+        ensure!(path.is_file(), "{} does not exist", path.display());
     }
     if programs.server.is_etcd && programs.previous.is_some() {
         programs.previous = Some(programs.server.clone());

@@ -35,6 +35,8 @@ pub(crate) struct Config {
     pub(crate) joins: bool,
     pub(crate) force: bool,
     pub(crate) auto_rejoin: bool,
+    /// The minor number in `--compat-version`.
+    pub(crate) version: Option<u8>,
     pub(crate) archive: PathBuf,
 }
 

@@ -14,10 +14,14 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use generate::generate;
 
+use crate::flags::Flags;
 use crate::requests::{Generator, Request};
 
 /// A member's label in a plan. The initial members are `a`, `b` and so on.
 pub(crate) type Name = char;
+
+/// The minor number of the newest cluster version.
+pub(crate) const NEWEST: u8 = 7;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -33,6 +37,10 @@ impl Plan {
         ensure!(
             (1..=7).contains(&plan.settings.size),
             "the size must be between 1 and 7"
+        );
+        ensure!(
+            (plan.settings.version).is_none_or(|minor| (4..NEWEST).contains(&minor)),
+            "the version must be 4, 5 or 6"
         );
         for (number, step) in (1..).zip(&plan.steps) {
             step.validate(&plan.settings)
@@ -107,6 +115,9 @@ pub(crate) struct Mixed {
 pub(crate) struct Settings {
     pub(crate) size: usize,
     pub(crate) origin: Origin,
+    /// The minor number of the cluster's first version, unless that is the newest.
+    pub(crate) version: Option<u8>,
+    pub(crate) flags: Flags,
     pub(crate) layout: Layout,
     /// Leadership goes to the first serving member from this position on, which makes runs repeatable.
     pub(crate) leader: usize,
@@ -115,10 +126,8 @@ pub(crate) struct Settings {
     pub(crate) auth: bool,
     pub(crate) peer_tls: bool,
     pub(crate) archive: bool,
-    pub(crate) lease_checkpoints: bool,
     pub(crate) proxy: bool,
     pub(crate) host_names: bool,
-    pub(crate) frequent_snapshots: bool,
     /// Implies the proxy, which can cut a learner off.
     pub(crate) serving_learners: bool,
     /// The leader priorities of `a`, `b` and so on. If there are any, they replace `leader`.
@@ -148,6 +157,11 @@ pub(crate) enum Bug {
 impl Settings {
     pub(crate) fn has_proxy(&self) -> bool {
         self.proxy || self.serving_learners
+    }
+
+    /// Whether a leader may discard entries that a follower needs.
+    pub(crate) fn may_send_snapshots(&self) -> bool {
+        self.flags.values.contains_key("snapshot-count")
     }
 
     pub(crate) fn has_plaintext_proxy(&self) -> bool {
@@ -211,6 +225,14 @@ pub(crate) enum Step {
     Upgrade {
         members: Vec<Name>,
     },
+    /// Restarts the members of a cluster in turn with the next `--compat-version`.
+    UpgradeVersion {
+        member: Name,
+    },
+    Age {
+        member: Name,
+        aging: Aging,
+    },
     /// Long enough for background tasks such as the first scrub.
     Wait,
     /// One recoverable fault after another.
@@ -264,6 +286,8 @@ pub(crate) enum Step {
         pace: Pace,
         new_token: bool,
         bump_revision: bool,
+        #[serde(default)]
+        tool: Tool,
     },
     /// Starts an empty cluster with a new token on the same addresses.
     Recreate {
@@ -333,6 +357,34 @@ pub(crate) enum Step {
 pub(crate) enum Shutdown {
     Term,
     Kill,
+}
+
+/// Overwrites a few keys, with leases that are granted and revoked.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Aging {
+    pub(crate) writes: u16,
+    pub(crate) value_bytes: u16,
+    pub(crate) compact: bool,
+    pub(crate) defragment: bool,
+}
+
+/// The program that restores a snapshot.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Tool {
+    #[default]
+    Own,
+    Previous,
+    Etcdutl37,
+    Etcdutl35,
+    Etcdctl35,
+    Etcdctl34,
+}
+
+impl Tool {
+    pub(crate) fn can_bump_revision(self) -> bool {
+        matches!(self, Self::Own | Self::Previous | Self::Etcdutl37)
+    }
 }
 
 /// How the members of a cluster get their new directories.
@@ -435,6 +487,8 @@ impl Step {
             Self::Clone { member, to, .. } => return (vec![*member], vec![*to]),
             Self::Twin { of, members } => return (vec![*of], members.clone()),
             Self::Promote { member }
+            | Self::UpgradeVersion { member }
+            | Self::Age { member, .. }
             | Self::LoseResponses { member }
             | Self::SendMalformed { member }
             | Self::CutOff { member }

@@ -1,10 +1,13 @@
 //! The external programs that a run uses.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
+
+use crate::plan::Tool;
 
 /// The major, minor and patch numbers of an etcd release.
 pub(crate) type Version = [u32; 3];
@@ -16,8 +19,8 @@ pub(crate) struct Server {
     pub(crate) is_etcd: bool,
     /// For Varve, the newest release that it emulates.
     pub(crate) version: Version,
-    /// Whether it has serving learners and leader priorities.
-    pub(crate) has_site_flags: bool,
+    /// The flags in its help text.
+    pub(crate) flags: BTreeSet<String>,
 }
 
 impl Server {
@@ -25,8 +28,12 @@ impl Server {
         let path = std::path::absolute(path)?;
         let version = run(Command::new(&path).arg("--version"))?;
         let is_etcd = !version.to_lowercase().contains("varve");
-        let has_site_flags =
-            !is_etcd && run(Command::new(&path).arg("--help"))?.contains("--serve-as-learner");
+        let help = Command::new(&path).arg("--help").output()?;
+        let help = String::from_utf8([help.stdout, help.stderr].concat())?;
+        let flags = help.lines().filter_map(|line| {
+            let usage = line.trim_start().strip_prefix("--")?;
+            Some(usage.split([' ', '[']).next()?.to_owned())
+        });
         let number = version
             .lines()
             .find_map(|line| line.strip_prefix("etcd Version: "));
@@ -38,7 +45,7 @@ impl Server {
             path,
             is_etcd,
             version,
-            has_site_flags,
+            flags: flags.collect(),
         })
     }
 
@@ -54,6 +61,8 @@ pub(crate) struct Programs {
     pub(crate) server: Server,
     pub(crate) etcd: Option<Server>,
     pub(crate) previous: Option<Server>,
+    /// The programs that can restore a snapshot.
+    pub(crate) tools: BTreeMap<Tool, PathBuf>,
     /// `etcd-dump-db`.
     pub(crate) dump: PathBuf,
 }
@@ -65,6 +74,7 @@ impl Programs {
         Some(Self {
             previous: self.previous.as_ref().map(|_| etcd.clone()),
             etcd: Some(etcd.clone()),
+            tools: BTreeMap::from([(Tool::Own, etcd.utl())]),
             server: etcd,
             dump: self.dump.clone(),
         })

@@ -9,11 +9,27 @@ pub(crate) type Writes = BTreeSet<Write>;
 
 const MARKER: &str = "drill-value-";
 const DIGITS: usize = 6;
-/// The only key that is overwritten. A soak uses it to fill files.
+const AGED: &str = "aged/";
+/// A soak overwrites this key to fill files.
 pub(crate) const PADDING_KEY: &str = "padding";
 
 pub(crate) fn padding() -> String {
     "x".repeat(64 << 10)
+}
+
+/// A key that is overwritten and deleted to age a database.
+pub(crate) fn aged_key(number: u32) -> String {
+    format!("{AGED}{number}")
+}
+
+pub(crate) fn is_aged(key: &str) -> bool {
+    key.starts_with(AGED)
+}
+
+pub(crate) fn aged_value(key: &str, bytes: usize) -> String {
+    let mut value = key.repeat(bytes / key.len() + 1);
+    value.truncate(bytes);
+    value
 }
 
 pub(crate) fn key(write: Write) -> String {

@@ -7,6 +7,7 @@ mod v2;
 
 use std::fmt::{self, Display, Formatter};
 use std::num::NonZero;
+use std::ops::Range;
 
 use anyhow::{Context as _, Result};
 use base64::Engine as _;
@@ -20,6 +21,9 @@ use self::draw::Drawer;
 
 /// The users' passwords. The drill logs in with the first that works.
 pub(crate) const PASSWORDS: [&str; 2] = ["pw", "other"];
+pub(crate) const USERS: [&str; 3] = ["root", "alice", "bob"];
+/// The usual lease IDs.
+pub(crate) const LEASES: Range<i64> = 1..4;
 /// `--max-request-bytes`. Some values are longer.
 pub(crate) const MAX_REQUEST_BYTES: usize = 8192;
 /// `--max-txn-ops`. Some transactions have more.
@@ -65,6 +69,14 @@ pub(crate) enum Form {
     /// A string is not UTF-8.
     InvalidText,
 }
+
+const ODD_FORMS: [Form; 5] = [
+    Form::Unusual,
+    Form::ExplicitDefaults,
+    Form::Truncated,
+    Form::Mistyped,
+    Form::InvalidText,
+];
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -189,10 +201,15 @@ impl Generator {
     }
 
     pub(crate) fn generate(&self, rng: &mut Rng) -> Vec<Request> {
-        // A sequence that favors a few services reaches deeper states than one that uses all alike.
+        // A sequence that favors a few services and encodings reaches deeper states than one that uses all alike.
+        // One that omits some also gets past their bugs.
+        let mut forms = vec![Form::Canonical; 11];
+        for form in ODD_FORMS {
+            forms.extend(std::iter::repeat_n(form, [0, 1, 2, 5][rng.usize(..4)]));
+        }
         let mut methods = Vec::new();
         for service in &self.services {
-            let weight = [1, 1, 4][rng.usize(..3)];
+            let weight = [1, 1, 4, 16][rng.usize(..4)];
             for method in service.methods() {
                 methods.extend(std::iter::repeat_n(
                     method.clone(),
@@ -214,7 +231,7 @@ impl Generator {
             }
             let method = &methods[rng.usize(..methods.len())];
             writes += i64::from(matches!(method.name(), "Put" | "Txn"));
-            requests.push(draw_request(rng, method, writes / 3));
+            requests.push(draw_request(rng, method, &forms, writes / 3));
             // An alarm rejects most writes, so it must not last.
             if method.name() == "Alarm" {
                 disarm_at.get_or_insert(requests.len() + 15);
@@ -238,7 +255,12 @@ fn frequency(method: &str) -> usize {
     }
 }
 
-fn draw_request(rng: &mut Rng, method: &MethodDescriptor, revision: i64) -> Request {
+fn draw_request(
+    rng: &mut Rng,
+    method: &MethodDescriptor,
+    forms: &[Form],
+    revision: i64,
+) -> Request {
     let user = [
         User::Root,
         User::Root,
@@ -248,15 +270,9 @@ fn draw_request(rng: &mut Rng, method: &MethodDescriptor, revision: i64) -> Requ
         User::Anonymous,
     ][rng.usize(..6)];
     let is_stream = method.is_client_streaming() || method.is_server_streaming();
-    let is_json = !is_stream && rng.u8(..4) == 0;
-    let form = match rng.u8(..20) {
-        0 => Form::Truncated,
-        1 => Form::Mistyped,
-        2 if !is_json => Form::InvalidText,
-        3..7 => Form::Unusual,
-        7..9 if !is_json => Form::ExplicitDefaults,
-        _ => Form::Canonical,
-    };
+    let form = forms[rng.usize(..forms.len())];
+    let needs_grpc = is_stream || matches!(form, Form::InvalidText | Form::ExplicitDefaults);
+    let is_json = !needs_grpc && rng.u8(..4) == 0;
     let draw = |rng: &mut Rng| {
         Drawer {
             rng,

@@ -27,6 +27,7 @@ pub(crate) fn shrink(mut plan: Plan, mut fails: impl FnMut(&Plan) -> bool) -> Pl
         let Settings {
             size,
             origin,
+            version,
             leader,
             auto_rejoin,
             mixed,
@@ -35,12 +36,26 @@ pub(crate) fn shrink(mut plan: Plan, mut fails: impl FnMut(&Plan) -> bool) -> Pl
         plan.settings = Settings {
             size,
             origin,
+            version,
+            flags: plan.settings.flags.clone(),
             leader,
             auto_rejoin,
             mixed,
             ..Settings::default()
         };
     });
+    // All flags go at once, then halves, and so on.
+    let mut count = plan.settings.flags.values.len();
+    while count > 0 {
+        let names: Vec<_> = plan.settings.flags.values.keys().cloned().collect();
+        for names in names.chunks(count) {
+            attempt(&mut plan, &|plan| {
+                let flags = &mut plan.settings.flags.values;
+                flags.retain(|name, _| !names.contains(name));
+            });
+        }
+        count /= 2;
+    }
     // A long plan first loses halves, then quarters and so on.
     let mut length = plan.steps.len() / 2;
     while length > 1 && plan.steps.len() > SHORT {
@@ -66,7 +81,7 @@ pub(crate) fn shrink(mut plan: Plan, mut fails: impl FnMut(&Plan) -> bool) -> Pl
     plan
 }
 
-const SIMPLIFICATIONS: [fn(&mut Settings); 14] = [
+const SIMPLIFICATIONS: [fn(&mut Settings); 13] = [
     |settings| settings.size = settings.size.min(3),
     |settings| settings.origin = Origin::New,
     |settings| settings.layout = Layout::Plain,
@@ -75,10 +90,9 @@ const SIMPLIFICATIONS: [fn(&mut Settings); 14] = [
     |settings| settings.auth = false,
     |settings| settings.peer_tls = false,
     |settings| settings.archive = false,
-    |settings| settings.lease_checkpoints = false,
     |settings| settings.proxy = false,
     |settings| settings.host_names = false,
-    |settings| settings.frequent_snapshots = false,
+    |settings| settings.version = None,
     |settings| settings.serving_learners = false,
     |settings| settings.priorities.clear(),
 ];
@@ -148,15 +162,20 @@ mod tests {
         let fill = |members: &[char]| Step::Fill {
             members: members.to_vec(),
         };
-        let needed = Settings {
+        let mut needed = Settings {
             size: 3,
             lsm: true,
             ..Settings::default()
         };
+        needed.flags.fix("b", "1");
+        let mut flags = needed.flags.clone();
+        flags.fix("a", "1");
+        flags.fix("c", "1");
         let plan = Plan {
             settings: Settings {
                 size: 5,
                 auth: true,
+                flags,
                 ..needed.clone()
             },
             steps: vec![Step::Wait, fill(&['a', 'b', 'c']), fill(&['a']), Step::Wait],
@@ -164,7 +183,9 @@ mod tests {
         let fills_b =
             |step: &Step| matches!(step, Step::Fill { members } if members.contains(&'b'));
         let shrunk = shrink(plan, |plan| {
-            plan.settings.lsm && plan.steps.iter().any(fills_b)
+            plan.settings.lsm
+                && plan.settings.flags.values.contains_key("b")
+                && plan.steps.iter().any(fills_b)
         });
         assert_eq!(
             shrunk,

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::response::{Response, mask, remove, visit};
 use crate::programs::Version;
-use crate::requests::{Form, Request, User};
+use crate::requests::{Form, MAX_REQUEST_BYTES, Request, User};
 
 /// A request, and what Varve responded.
 #[derive(Debug)]
@@ -25,9 +25,15 @@ enum Effect {
 }
 
 const NOT_CAPABLE: &str = "etcdserver: not capable";
-const INVALID_ARGUMENT: u64 = 3;
 const PERMISSION_DENIED: u64 = 7;
-const RESOURCE_EXHAUSTED: u64 = 8;
+
+/// The errors of checks that the outdated releases lack.
+const LATER_ERRORS: [&str; 4] = [
+    "invalid sort option",
+    "invalid auth management",
+    "permission not given",
+    "bcrypt",
+];
 
 /// Whether a release is older than the minimum in the migration guide.
 pub(super) fn is_outdated([_, minor, patch]: Version) -> bool {
@@ -37,6 +43,7 @@ pub(super) fn is_outdated([_, minor, patch]: Version) -> bool {
 const PATCHES: &str = "Behavior that a later patch release changed";
 const WITHOUT_LOGIN: &str = "A malformed request, an invalid peer URL or a negative start revision, without the required permission";
 const REVERSED: &str = "A reversed range that spans one of the user's permissions";
+const TOMBSTONE: &str = "Tombstone at the compaction revision";
 const DETAILS_OF_34: &str = "Errors of the JSON gateway, and the header of `Alarm`, at 3.4";
 
 #[rustfmt::skip]
@@ -47,8 +54,8 @@ const DIFFERENCES: &[(&str, Effect)] = &[
         }
     })),
     (WITHOUT_LOGIN, Effect::Skip(|it| {
-        let is_denied = it.varve.code == PERMISSION_DENIED || it.varve.error == "etcdserver: user name is empty";
-        is_denied && (it.message.is_null() || matches!(it.method(), "MemberAdd" | "MemberUpdate"))
+        let is_malformed = it.message.is_null() || it.message.to_string().len() > MAX_REQUEST_BYTES;
+        it.is_denied() && (is_malformed || matches!(it.method(), "MemberAdd" | "MemberUpdate"))
     })),
     (WITHOUT_LOGIN, Effect::Mask(|it, response| {
         if it.method() == "Watch" && it.messages().to_string().contains(r#""start_revision":-"#) {
@@ -67,8 +74,9 @@ const DIFFERENCES: &[(&str, Effect)] = &[
     })),
     ("`RangeStream` before 3.7", Effect::Skip(|it| it.etcd < [3, 7, 0] && it.method() == "RangeStream")),
     ("Keys-only ranges at 3.7", Effect::Mask(|it, response| {
+        let applies = it.etcd >= [3, 7, 0] && it.message.to_string().contains("keys_only");
         visit(&mut response.body, &mut |kv| {
-            if it.etcd >= [3, 7, 0] && kv.get("value").is_none() && let Value::Object(fields) = kv {
+            if applies && kv.get("value").is_none() && let Value::Object(fields) = kv {
                 fields.remove("lease");
             }
         });
@@ -102,15 +110,23 @@ const DIFFERENCES: &[(&str, Effect)] = &[
     })),
     ("`meta/confState` at 3.4", Effect::Rows(|rows, etcd| rows.retain(|row| etcd >= [3, 5, 0] || row["key"] != "confState"))),
     (PATCHES, Effect::Skip(|it| {
-        let is_rejected = matches!(it.varve.code, INVALID_ARGUMENT | PERMISSION_DENIED | RESOURCE_EXHAUSTED)
-            || it.varve.error.starts_with("bcrypt")
+        let is_rejected = it.is_denied() && !matches!(it.method(), "Range" | "UserAdd" | "UserDelete" | "RoleAdd" | "RoleDelete")
+            || LATER_ERRORS.iter().any(|error| it.varve.error.contains(error))
             || it.etcd < [3, 5, 0] && it.is_undecodable();
-        let is_other_hash = it.method() == "HashKV" && (it.varve.http_status.is_some() || !it.message["revision"].is_null());
+        // Later releases respond with the hash of a compaction, even of one at revision 0.
+        let is_other_hash = it.method() == "HashKV"
+            && (it.varve.http_status.is_some() || !it.message["revision"].is_null() || it.varve.body["compact_revision"] == -1);
         is_outdated(it.etcd) && (is_rejected || is_other_hash || it.method() == "RoleGet" && it.message["role"] == "root")
     })),
     (PATCHES, Effect::Mask(|it, response| {
         if is_outdated(it.etcd) && it.method() == "Watch" && it.varve.body.to_string().contains(r#""cancel_reason":""#) {
             *response = Response::default();
+        }
+    })),
+    (PATCHES, Effect::Mask(|it, response| {
+        // A restart of etcd 3.5.1 loads only the leases from 1 to `i64::MAX - 1`.
+        if is_outdated(it.etcd) && let Some(Value::Array(leases)) = response.body.get_mut("leases") {
+            leases.retain(|lease| lease["ID"].as_i64().is_none_or(|id| (1..i64::MAX).contains(&id)));
         }
     })),
     (PATCHES, Effect::Rows(|rows, etcd| {
@@ -119,7 +135,18 @@ const DIFFERENCES: &[(&str, Effect)] = &[
             remove(row, &["value"]);
         }
     })),
-    ("Tombstone at the compaction revision", Effect::Rows(|rows, etcd| {
+    (TOMBSTONE, Effect::Mask(|it, response| {
+        if is_outdated(it.etcd) && it.method() == "Watch" {
+            let messages = it.request.messages().unwrap_or_default();
+            let is_start = |revision: &Value| messages.iter().any(|message| message["create_request"]["start_revision"] == *revision);
+            visit(&mut response.body, &mut |events| {
+                if let Value::Array(events) = events {
+                    events.retain(|event| event["type"] != 1 || !is_start(&event["kv"]["mod_revision"]));
+                }
+            });
+        }
+    })),
+    (TOMBSTONE, Effect::Rows(|rows, etcd| {
         let compacted = rows.iter().find(|row| row["key"] == "finishedCompactRev").map(|row| row["value"]["main"].clone());
         rows.retain(|row| !is_outdated(etcd) || row["tombstone"] != true || Some(&row["revision"]["main"]) != compacted.as_ref());
     })),
@@ -150,6 +177,10 @@ impl Exchange<'_> {
 
     fn messages(&self) -> Value {
         self.request.messages().unwrap_or_default().into()
+    }
+
+    fn is_denied(&self) -> bool {
+        self.varve.code == PERMISSION_DENIED || self.varve.error == "etcdserver: user name is empty"
     }
 
     fn is_undecodable(&self) -> bool {

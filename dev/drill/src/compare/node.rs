@@ -115,6 +115,11 @@ impl Node {
         })
     }
 
+    /// Returns once the member has applied all acknowledged writes. Permissions are checked after that.
+    pub(super) fn catch_up(&mut self) -> Result<()> {
+        self.serves().map(drop)
+    }
+
     /// Calls a method as root.
     pub(super) fn call(&mut self, method: &str, message: &Value) -> Result<Response> {
         self.send(&Request::new(method, message)?)

@@ -14,12 +14,11 @@ const DEADLINE_EXCEEDED: u64 = 4;
 const UNAVAILABLE: u64 = 14;
 
 /// Fields whose values depend on the member, its files or the time. Only their presence is compared.
-const LOCAL_FIELDS: [&str; 17] = [
+const LOCAL_FIELDS: [&str; 16] = [
     "cluster_id",
     "member_id",
     "raft_term",
     "token",
-    "member",
     "members",
     "leader",
     "raftIndex",
@@ -115,6 +114,7 @@ impl Response {
                 mask(&mut self.body, &["TTL"]);
                 sort(self.body.get_mut("keys"));
             }
+            "MemberAdd" => mask(&mut self.body, &["ID"]),
             "LeaseLeases" => sort(self.body.get_mut("leases")),
             "Alarm" => sort(self.body.get_mut("alarms")),
             "V2" => visit(&mut self.body, &mut |node| sort(node.get_mut("nodes"))),

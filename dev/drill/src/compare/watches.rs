@@ -20,8 +20,8 @@ pub(super) struct Watch {
     pub(super) step: usize,
     pub(super) request: Request,
     calls: Vec<Call>,
-    opened: Instant,
-    has_cancel: bool,
+    /// The watchers for which the stream has a cancellation.
+    canceled: Vec<i64>,
 }
 
 impl Watch {
@@ -62,13 +62,20 @@ impl Watch {
             step,
             request: request.clone(),
             calls,
-            opened: Instant::now(),
-            has_cancel: count("cancel_request") > 0,
+            canceled: messages
+                .iter()
+                .filter_map(|message| Some(watch_id(message.get("cancel_request")?)))
+                .collect(),
         })
     }
 
-    /// Returns each member's responses, as soon as they `agree` or when the deadline has passed.
-    pub(super) fn finish(mut self, agree: impl Fn(&[Response]) -> bool) -> Result<Vec<Response>> {
+    /// Returns each member's responses, as soon as they `agree` or when the deadline has passed. No write may follow
+    /// `quiet_since`.
+    pub(super) fn finish(
+        mut self,
+        quiet_since: Instant,
+        agree: impl Fn(&[Response]) -> bool,
+    ) -> Result<Vec<Response>> {
         let began = Instant::now();
         loop {
             let mut responses = Vec::new();
@@ -76,10 +83,10 @@ impl Watch {
                 let received = call.wait(POLL, |_| false);
                 responses.push(summarize(
                     Response::from_grpc("Watch", &received)?,
-                    self.has_cancel,
+                    &self.canceled,
                 ));
             }
-            if self.opened.elapsed() > CATCH_UP && agree(&responses)
+            if quiet_since.elapsed() > CATCH_UP && agree(&responses)
                 || began.elapsed() > DEADLINE / 3
             {
                 return Ok(responses);
@@ -89,13 +96,19 @@ impl Watch {
     }
 }
 
+fn watch_id(message: &Value) -> i64 {
+    message["watch_id"].as_i64().unwrap_or_default()
+}
+
 /// Groups the responses by watcher, and drops progress notifications and the batching of events.
-fn summarize(mut response: Response, has_cancel: bool) -> Response {
+fn summarize(mut response: Response, canceled: &[i64]) -> Response {
     let mut watchers = BTreeMap::<String, Vec<Value>>::new();
     for mut message in response.body.as_array().cloned().unwrap_or_default() {
         let items = match message.get_mut("events").map(Value::take) {
             // A cancellation races with the events, and with the notice of a compaction.
-            _ if has_cancel && message["created"].is_null() => Vec::new(),
+            _ if canceled.contains(&watch_id(&message)) && message["created"].is_null() => {
+                Vec::new()
+            }
             Some(Value::Array(events)) => events,
             _ if message["created"] == true => vec![message.clone()],
             _ if message["canceled"] == true => vec![
@@ -105,7 +118,7 @@ fn summarize(mut response: Response, has_cancel: bool) -> Response {
         };
         if !items.is_empty() {
             watchers
-                .entry(message["watch_id"].as_i64().unwrap_or_default().to_string())
+                .entry(watch_id(&message).to_string())
                 .or_default()
                 .extend(items);
         }

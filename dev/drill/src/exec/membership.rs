@@ -134,7 +134,12 @@ impl World {
         let endpoint = self.coordinator(via, usize::from(!learner), false)?;
         let address = self.claim_address(reuse_address)?;
         let role = if learner { Role::Learner } else { Role::Voter };
-        self.join(&endpoint, name, name.to_string(), address, role)
+        let result = self.join(&endpoint, name, name.to_string(), address, role);
+        // The operator may try again later.
+        if result.is_err() && !self.history(endpoint.source.history).membership_unknown {
+            self.vacated.push(address);
+        }
+        result
     }
 
     /// Adds a retired member to the cluster of `via`, with an empty disk.

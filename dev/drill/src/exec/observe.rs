@@ -110,7 +110,9 @@ impl World {
         serving.retain(|name| self.members[name].is_awake());
         self.check_copies(&served);
         // A requested transfer overrides priorities.
-        if self.settings.priorities.is_empty() || !self.programs.server.has_site_flags {
+        if self.settings.priorities.is_empty()
+            || !self.programs.server.flags.contains("leader-priority")
+        {
             self.place_leaders(&serving);
         }
         self.log(format_args!("   serving: {serving:?}"));

@@ -15,14 +15,15 @@ use crate::files;
 use crate::finding::Case;
 use crate::member::{Config, Contents, Program};
 use crate::model::Extent;
-use crate::plan::{Copying, File, Name, Others, Pace, Shutdown};
-use crate::programs::run;
+use crate::plan::{Copying, File, Name, Others, Pace, Shutdown, Tool};
+use crate::programs::{Programs, run};
 
 /// The writes after a snapshot or a backup that make it differ from the live data.
 pub(super) const LATER_WRITES: usize = 5;
 
-/// A snapshot to restore, and whether to bump its revision.
-type Backup<'a> = (&'a Path, &'a Extent, bool);
+/// The program that restores, and whether it bumps the revision.
+type Restorer = (Tool, bool);
+type Backup<'a> = (&'a Path, &'a Extent, Restorer);
 
 impl World {
     pub(super) fn restore(
@@ -30,7 +31,7 @@ impl World {
         names: &[Name],
         pace: Pace,
         new_token: bool,
-        bump: bool,
+        restorer: Restorer,
     ) -> Result<()> {
         let first = self.existing(names)?[0];
         let cluster = self.active(first)?.cluster;
@@ -43,7 +44,7 @@ impl World {
         let snapshot = self.snapshots.get(&cluster).cloned();
         let (path, extent) =
             snapshot.ok_or_else(|| skip("no intact member can provide a snapshot"))?;
-        self.rebuild(names, pace, new_token, Some((&path, &extent, bump)))
+        self.rebuild(names, pace, new_token, Some((&path, &extent, restorer)))
     }
 
     pub(super) fn save_snapshot(&mut self, name: Name) -> Result<()> {
@@ -101,7 +102,7 @@ impl World {
                 .restore(extent, &token, &addresses),
             None => self.clients.model.lock().found(&token, &addresses),
         };
-        self.history(history).may_send_snapshots |= self.settings.frequent_snapshots;
+        self.history(history).may_send_snapshots |= self.settings.may_send_snapshots();
         let affected = if pace == Pace::RestEmpty {
             &cluster
         } else {
@@ -143,9 +144,20 @@ impl World {
         }
     }
 
-    fn restore_member(&mut self, name: Name, (snapshot, extent, bump): Backup<'_>) -> Result<()> {
+    fn restore_member(
+        &mut self,
+        name: Name,
+        (snapshot, extent, (tool, bump)): Backup<'_>,
+    ) -> Result<()> {
         let staged = self.scratch("restored");
-        let mut command = Command::new(self.programs.server.utl());
+        let Programs { tools, server, .. } = &self.programs;
+        // etcd does not correct what older tools leave behind.
+        let path = tools.get(&tool).filter(|_| !server.is_etcd);
+        let mut command = Command::new(path.cloned().unwrap_or_else(|| server.utl()));
+        self.log(format_args!(
+            "   restoring {name} with {}",
+            command.get_program().display()
+        ));
         command
             .args(["snapshot", "restore"])
             .arg(snapshot)

@@ -1,5 +1,6 @@
 //! Starts, stops and swaps processes.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::{Command, ExitStatus};
@@ -14,7 +15,8 @@ use crate::advice;
 use crate::api::Api;
 use crate::clients::Endpoint;
 use crate::finding::{Case, Symptom};
-use crate::member::{Harms, Program, Running};
+use crate::flags::{SCRATCH, remove_unusable};
+use crate::member::{Harms, Member, Program, Running};
 use crate::model::Source;
 use crate::plan::{Bug, File, Name, Shutdown};
 use crate::programs::{Server, run};
@@ -53,6 +55,7 @@ impl World {
             .network
             .next_client_address(self.members[&name].config.address);
         let mut command = self.command(name, &format!("http://{client}"));
+        *self.starts.entry(name).or_default() += 1;
         self.log(format_args!("   starting {name}: {command:?}"));
         let process = Process::spawn(&mut command, self.dir.join(format!("{name}.log")))?;
         let mut api = Api::new(client);
@@ -121,8 +124,8 @@ impl World {
         }
     }
 
-    fn server(&self, program: Program) -> &Server {
-        match program {
+    pub(super) fn server(&self, member: &Member) -> &Server {
+        match member.config.program {
             Program::Etcd => self.programs.etcd.as_ref(),
             Program::Previous => self.programs.previous.as_ref(),
             Program::Server => None,
@@ -145,7 +148,66 @@ impl World {
     fn command(&self, name: Name, client_url: &str) -> Command {
         let (member, settings) = (&self.members[&name], &self.settings);
         let (config, disk) = (&member.config, &member.disk);
-        let server = self.server(config.program);
+        let server = self.server(member);
+        let file = |name: &str| self.dir.join("mnt").join(name).display().to_string();
+        let version = config.version.map(|minor| format!("3.{minor}"));
+        let (on, tls) = (|| "true".to_owned(), settings.peer_tls);
+        let planned = [
+            (
+                true,
+                "listen-peer-urls",
+                self.network.listen_url(config.address),
+            ),
+            (true, "initial-cluster", self.initial_cluster(name)),
+            (true, "initial-cluster-token", config.token.clone()),
+            (true, "election-timeout", "500".into()),
+            (true, "bcrypt-cost", "4".into()),
+            (true, "strict-reconfig-check", "false".into()),
+            (config.joins, "initial-cluster-state", "existing".into()),
+            (config.force, "force-new-cluster", on()),
+            (config.auto_rejoin, "auto-rejoin", on()),
+            (
+                version.is_some(),
+                "compat-version",
+                version.unwrap_or_default(),
+            ),
+            (
+                disk.has_separate_wal(),
+                "wal-dir",
+                disk.wal.display().to_string(),
+            ),
+            (tls, "peer-client-cert-auth", on()),
+            (tls, "peer-trusted-ca-file", file("ca.pem")),
+            (tls, "peer-cert-file", file("peer.pem")),
+            (tls, "peer-key-file", file("peer.key")),
+            (settings.serving_learners, "serve-as-learner", on()),
+            (
+                !settings.priorities.is_empty(),
+                "leader-priority",
+                settings.priority(name).to_string(),
+            ),
+            (
+                settings.lsm && !disk.snap.join("db").exists(),
+                "backend",
+                "lsm".into(),
+            ),
+            (
+                settings.archive,
+                "archive",
+                format!("file://{}", config.archive.display()),
+            ),
+            (settings.archive, "archive-lag", "1s".into()),
+        ];
+        let mut flags: BTreeMap<_, _> = planned
+            .into_iter()
+            .filter_map(|(is_set, flag, value)| is_set.then_some((flag, value)))
+            .collect();
+        let starts = self.starts.get(&name).copied().unwrap_or_default();
+        for (flag, value) in settings.flags.at(name, starts, server.is_etcd) {
+            flags.insert(flag, value.replace(SCRATCH, &file(&name.to_string())));
+        }
+        flags.retain(|flag, _| server.flags.contains(*flag));
+        remove_unusable(&mut flags);
         let mut command = Command::new(&server.path);
         command
             .args(member_args(
@@ -154,80 +216,11 @@ impl World {
                 client_url,
                 &self.peer_url(name),
             ))
-            .arg(format!(
-                "--listen-peer-urls={}",
-                self.network.listen_url(config.address)
-            ))
-            .arg(format!("--initial-cluster={}", self.initial_cluster(name)))
-            .arg(format!("--initial-cluster-token={}", config.token))
-            .args([
-                "--heartbeat-interval=100",
-                "--election-timeout=500",
-                "--bcrypt-cost=4",
-            ])
-            // The check needs five seconds of uptime. The drill counts the quorum itself.
-            .arg("--strict-reconfig-check=false");
-        let files = self.dir.join("mnt");
-        let files = files.display();
-        let tls = format!(
-            "--peer-client-cert-auth\0--peer-trusted-ca-file={files}/ca.pem\0\
-             --peer-cert-file={files}/peer.pem\0--peer-key-file={files}/peer.key"
-        );
-        let is_varve = !server.is_etcd;
-        // A restart with a lower limit must not change the membership. The first member coordinates most additions.
-        let lowers_limit = self.has_site_flags(member)
-            && member.contents.is_intact()
-            && !disk.has_fault()
-            && self.members.keys().next() != Some(&name)
-            && !self.members.values().any(|other| other.config.auto_rejoin);
-        for (enabled, flags) in [
-            (config.joins, "--initial-cluster-state=existing"),
-            (config.force, "--force-new-cluster"),
-            (
-                disk.has_separate_wal(),
-                &format!("--wal-dir={}", disk.wal.display()),
-            ),
-            (settings.peer_tls, &tls),
-            (
-                settings.serving_learners && !lowers_limit,
-                "--max-learners=3",
-            ),
-            (lowers_limit, "--max-learners=0"),
-            (
-                settings.serving_learners && self.has_site_flags(member),
-                "--serve-as-learner",
-            ),
-            (
-                !settings.priorities.is_empty() && self.has_site_flags(member),
-                &format!("--leader-priority={}", settings.priority(name)),
-            ),
-            (self.is_soak, "--max-wals=2"),
-            (
-                settings.frequent_snapshots,
-                "--snapshot-count=10\0--snapshot-catchup-entries=5",
-            ),
-            (
-                settings.lease_checkpoints,
-                "--feature-gates=LeaseCheckpoint=true,LeaseCheckpointPersist=true",
-            ),
-            (is_varve && config.auto_rejoin, "--auto-rejoin"),
-            (
-                is_varve && settings.lsm && !disk.snap.join("db").exists(),
-                "--backend=lsm",
-            ),
-            (
-                is_varve && settings.archive,
-                &format!(
-                    "--archive=file://{}\0--archive-lag=1s",
-                    config.archive.display()
-                ),
-            ),
-        ] {
-            if enabled {
-                // Paths can contain spaces.
-                command.args(flags.split('\0'));
-            }
-        }
+            .args(
+                flags
+                    .iter()
+                    .map(|(flag, value)| format!("--{flag}={value}")),
+            );
         command
     }
 
@@ -341,6 +334,10 @@ impl World {
     pub(super) fn swap(&mut self, name: Name) -> Result<()> {
         require(self.programs.etcd.is_some(), "--no-etcd is set")?;
         let member = self.active(name)?;
+        require(
+            member.config.version.is_none(),
+            "the cluster is older than etcd",
+        )?;
         // etcd does not verify its database.
         require(
             member.contents.is_intact() && !member.disk.has_fault() && member.forcing.is_none(),

@@ -14,7 +14,7 @@ use crate::model::{HistoryId, Source};
 use crate::plan::{Name, Shutdown};
 
 /// The server delays a second replacement for 120 election timeouts.
-const REPLACEMENT_HOLD: Duration = Duration::from_mins(1);
+const REPLACEMENT_HOLD: Duration = Duration::from_secs(72);
 const POLL: Duration = Duration::from_millis(200);
 
 impl World {

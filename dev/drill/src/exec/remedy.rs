@@ -14,7 +14,7 @@ use crate::files;
 use crate::finding::{Case, Symptom};
 use crate::member::{Contents, Harms, Member, Program};
 use crate::model::Extent;
-use crate::plan::{File, Name, Others, Pace, Part, Shutdown};
+use crate::plan::{File, Name, Others, Pace, Part, Shutdown, Tool};
 use crate::programs::run;
 
 impl World {
@@ -213,7 +213,7 @@ impl World {
         }
         let cluster = self.cluster_of(name)?;
         if advice.backup {
-            self.restore(&cluster, Pace::AtOnce, true, false)?;
+            self.restore(&cluster, Pace::AtOnce, true, (Tool::Own, false))?;
             return Ok(Some(("restored a backup on all members".to_owned(), name)));
         }
         let Contents {

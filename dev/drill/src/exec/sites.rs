@@ -11,7 +11,7 @@ use super::{DEADLINE, REQUEST, SHORT_DEADLINE, World, require, skip};
 use crate::api::number;
 use crate::files;
 use crate::finding::Symptom;
-use crate::member::{Contents, Member, Program};
+use crate::member::{Contents, Member};
 use crate::model::HistoryId;
 use crate::plan::{Bug, Name, Shutdown};
 use crate::programs::run;
@@ -21,19 +21,15 @@ const STABLE: Duration = Duration::from_secs(12);
 const POLL: Duration = Duration::from_millis(250);
 
 impl World {
-    pub(super) fn has_site_flags(&self, member: &Member) -> bool {
-        member.config.program == Program::Server && self.programs.server.has_site_flags
-    }
-
     fn is_standby(&self, member: &Member) -> bool {
         self.settings.serving_learners
-            && self.has_site_flags(member)
+            && self.server(member).flags.contains("serve-as-learner")
             && !member.is_retired
             && !self.is_voter(member)
     }
 
     /// Whether no listed case and no unknown outcome can excuse a failure.
-    fn is_sound(&self, id: HistoryId) -> bool {
+    pub(super) fn is_sound(&self, id: HistoryId) -> bool {
         let history = self.history(id);
         history.cases.is_empty() && !history.diverged && !history.membership_unknown
     }
@@ -137,7 +133,7 @@ impl World {
             .lock()
             .restore(&extent, &token, &[address]);
         self.history(extent.history).cases = inherited;
-        self.history(extent.history).may_send_snapshots |= self.settings.frequent_snapshots;
+        self.history(extent.history).may_send_snapshots |= self.settings.may_send_snapshots();
         let member = self.member(name);
         (member.cluster, member.backup) = (cluster, None);
         (member.config.token, member.config.peers) = (token, Vec::new());
@@ -173,9 +169,11 @@ impl World {
             && !history.diverged
             && !history.membership_unknown
             && history.forgeries.is_empty()
-            && voters
-                .iter()
-                .all(|name| self.has_site_flags(&self.members[name]))
+            && voters.iter().all(|name| {
+                self.server(&self.members[name])
+                    .flags
+                    .contains("leader-priority")
+            })
         {
             self.check_leader(id, &voters)?;
         }

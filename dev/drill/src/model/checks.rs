@@ -139,7 +139,9 @@ impl Model {
             format!("skipped the events between revisions {after} and {revision}")
         } else if !is_delete {
             return self.check_pair(source, pair);
-        } else if record::parse_key(key).is_some_and(|write| write < history.floor) {
+        } else if record::is_aged(key)
+            || record::parse_key(key).is_some_and(|write| write < history.floor)
+        {
             return;
         } else if let Some(write) = record::parse_lease_key(key)
             && history.possible.contains(&write)
@@ -156,7 +158,10 @@ impl Model {
         let Source {
             name, history: id, ..
         } = source;
-        if pair.key == record::PADDING_KEY && pair.value == record::padding() {
+        if pair.key == record::PADDING_KEY && pair.value == record::padding()
+            || record::is_aged(&pair.key)
+                && pair.value == record::aged_value(&pair.key, pair.value.len())
+        {
             return;
         }
         let leased = record::parse_lease_key(&pair.key);
@@ -226,24 +231,20 @@ impl Model {
     /// Checks a member list. `None` is an address that the drill did not assign.
     pub(crate) fn check_members(&mut self, source: Source, listed: &[(Option<Address>, Role)]) {
         let history = &self.histories[source.history];
-        let voters = listed.iter().filter(|(_, role)| *role == Role::Voter);
-        let is_expected = |address: Address| history.members.contains_key(&address);
-        let extra = voters
-            .filter(|(address, _)| !address.is_some_and(is_expected))
-            .count();
         // An automatic rejoin replaces a voter with a learner that has a placeholder URL at first.
         let placeholders = listed
             .iter()
             .filter(|member| **member == (None, Role::Learner))
             .count();
-        let addresses: BTreeSet<_> = listed.iter().filter_map(|(address, _)| *address).collect();
-        let missing = history
-            .voters()
-            .filter(|address| !addresses.contains(address))
-            .count();
+        let mut addresses: BTreeSet<_> =
+            listed.iter().filter_map(|(address, _)| *address).collect();
+        addresses.retain(|address| history.members.contains_key(address));
+        // This includes a second member at one address.
+        let extra = listed.len() - placeholders - addresses.len();
+        let missing = history.members.len() - addresses.len();
         if !history.membership_unknown && (extra > 0 || missing > placeholders) {
             let text = format!(
-                "the member list of {} lacks {missing} of the cluster's voters, and has {extra} that do not belong to it",
+                "the member list of {} lacks {missing} of the cluster's members, and has {extra} that do not belong to it",
                 source.name
             );
             self.report(1, Symptom::WrongMembership, source.history, text);

@@ -291,10 +291,16 @@ fn the_member_list_has_the_voters_or_their_replacements() {
     assert_eq!(listing(&[(Some(2), Role::Voter)]), []);
     assert_eq!(listing(&[(None, Role::Learner)]), []);
     assert_eq!(listing(&[]), [(1, Symptom::WrongMembership)]);
-    assert_eq!(
-        listing(&[(Some(2), Role::Voter), (Some(3), Role::Voter)]),
-        [(1, Symptom::WrongMembership)]
-    );
+    for extra in [
+        (Some(3), Role::Voter),
+        (Some(2), Role::Voter),
+        (Some(3), Role::Learner),
+    ] {
+        assert_eq!(
+            listing(&[(Some(2), Role::Voter), extra]),
+            [(1, Symptom::WrongMembership)]
+        );
+    }
 }
 
 #[test]

@@ -4,11 +4,16 @@ use std::fmt::{self, Display, Formatter};
 
 use super::{
     Copying, File, Harm, Layout, Name, Origin, Others, Pace, Part, Plan, Settings, Shutdown, Step,
+    Tool,
 };
 
 impl Display for Plan {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         writeln!(f, "  0. {}", self.settings)?;
+        let flags = &self.settings.flags;
+        if !flags.values.is_empty() {
+            writeln!(f, "     At each start of a member, draw:{flags}")?;
+        }
         for (number, step) in (1..).zip(&self.steps) {
             writeln!(f, "{number:3}. {step}.")?;
         }
@@ -38,6 +43,9 @@ impl Display for Settings {
         }
         let members = self.members();
         write!(f, "Start a cluster of {}", list(&members))?;
+        if let Some(minor) = self.version {
+            write!(f, "; --compat-version=3.{minor}")?;
+        }
         let options = [
             (self.origin == Origin::Restored, "restored from a snapshot"),
             (
@@ -61,10 +69,8 @@ impl Display for Settings {
             (self.auth, "auth enabled"),
             (self.peer_tls, "peer mTLS"),
             (self.archive, "--archive"),
-            (self.lease_checkpoints, "lease checkpoints"),
             (self.proxy, "a TCP proxy before each peer port"),
             (self.host_names, "host names in peer URLs"),
-            (self.frequent_snapshots, "--snapshot-count=10"),
             (self.serving_learners, "--serve-as-learner"),
         ];
         for (_, text) in options.iter().filter(|(enabled, _)| *enabled) {
@@ -111,6 +117,16 @@ impl Display for Step {
             }
             Self::Swap { members } => format!("Swap {} to etcd, or back", list(members)),
             Self::Upgrade { members } => format!("Upgrade {}", list(members)),
+            Self::UpgradeVersion { member } => {
+                format!("Restart the cluster of {member} in turn with the next --compat-version")
+            }
+            Self::Age { member, aging } => format!(
+                "Through {member}, overwrite keys with {} values of {} bytes, some of them leased{}{}",
+                aging.writes,
+                aging.value_bytes,
+                when(&aging.compact, "; compact"),
+                when(&aging.defragment, "; defragment")
+            ),
             Self::Send(request) => request.to_string(),
             Self::Wait => "Wait 13 s".to_owned(),
             Self::Soak { seed, seconds } => format!(
@@ -155,8 +171,9 @@ impl Display for Step {
                 pace,
                 new_token,
                 bump_revision,
+                tool,
             } => format!(
-                "Save a snapshot, write more keys, and restore it with {} token{} on {}{pace}",
+                "Save a snapshot, write more keys, and restore it{tool} with {} token{} on {}{pace}",
                 if *new_token { "a new" } else { "the same" },
                 when(bump_revision, " and --bump-revision"),
                 list(members)
@@ -265,6 +282,19 @@ impl Display for Shutdown {
         f.write_str(match self {
             Self::Term => "SIGTERM",
             Self::Kill => "SIGKILL",
+        })
+    }
+}
+
+impl Display for Tool {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Own => "",
+            Self::Previous => " using the previous release's varveutl",
+            Self::Etcdutl37 => " using etcdutl 3.7",
+            Self::Etcdutl35 => " using etcdutl 3.5",
+            Self::Etcdctl35 => " using etcdctl 3.5",
+            Self::Etcdctl34 => " using etcdctl 3.4",
         })
     }
 }

@@ -6,13 +6,16 @@
 use fastrand::Rng;
 
 use super::{
-    Copying, File, Harm, Layout, Name, Origin, Others, Pace, Part, Plan, Settings, Shutdown, Step,
+    Aging, Copying, File, Harm, Layout, NEWEST, Name, Origin, Others, Pace, Part, Plan, Settings,
+    Shutdown, Step, Tool,
 };
+use crate::flags::Flags;
 
 type Draw = fn(&mut Generator);
 
 /// Each kind of action, with the percentage of seeds that enable it.
-const KINDS: [(u8, Draw); 18] = [
+const KINDS: [(u8, Draw); 19] = [
+    (12, Generator::age),
     (12, Generator::stop),
     (8, Generator::freeze),
     (12, Generator::restart),
@@ -33,6 +36,19 @@ const KINDS: [(u8, Draw); 18] = [
     (15, Generator::io_errors),
 ];
 
+/// The same for the seeds that have only planned maintenance. No listed case can hide a failure there.
+const MAINTENANCE: [(u8, Draw); 9] = [
+    (70, Generator::rolling_restart),
+    (60, Generator::restart),
+    (50, Generator::add),
+    (50, Generator::add_learners),
+    (25, Generator::remove),
+    (15, Generator::readdress),
+    (15, Generator::swap),
+    (30, Generator::age),
+    (20, Generator::restore_all),
+];
+
 /// No more clusters or members are added beyond this number of members.
 const MAX_MEMBERS: usize = 7;
 
@@ -41,19 +57,33 @@ pub(crate) fn generate(seed: u64) -> Plan {
         rng: Rng::with_seed(seed),
         clusters: Vec::new(),
         focus: 'a',
+        version: None,
         created: 0,
         steps: Vec::new(),
         pending: Vec::new(),
     };
-    let mut settings = generator.settings();
+    let has_faults = generator.chance(60);
+    let mut settings = generator.settings(has_faults);
+    (settings.flags, generator.version) = (Flags::draw(seed), settings.version);
     generator.clusters.push(settings.members());
     generator.created = settings.size;
     generator.focus = generator.pick(&settings.members());
     if settings.origin == Origin::PreviousRelease {
         generator.upgrade();
     }
-    generator.actions();
-    // Last, so that the earlier steps of a recorded seed stay the same.
+    let first = generator.steps.len();
+    if generator.chance(20) {
+        generator.age();
+    }
+    if settings.version.is_some() && generator.chance(50) {
+        generator.restore_all();
+    }
+    if has_faults {
+        generator.actions(&KINDS, 3);
+    } else {
+        generator.actions(&MAINTENANCE, 4);
+    }
+    generator.upgrade_versions(&settings, first);
     generator.sites(&mut settings);
     if settings.size > 1 && settings.has_plaintext_proxy() {
         let member = generator.pick(&settings.members());
@@ -62,6 +92,11 @@ pub(crate) fn generate(seed: u64) -> Plan {
     if seed.is_multiple_of(3) {
         let member = generator.pick(&settings.members());
         generator.steps.push(Step::SendMalformed { member });
+    }
+    // etcd needs the same limit on all members, and a rejoin waits while any member's limit is reached.
+    let swaps = |step: &Step| matches!(step, Step::Swap { .. });
+    if settings.auto_rejoin || generator.steps.iter().any(swaps) {
+        settings.flags.fix("max-learners", &MAX_MEMBERS.to_string());
     }
     Plan {
         settings,
@@ -74,6 +109,7 @@ struct Generator {
     /// The members of each cluster, assuming that every step succeeds.
     clusters: Vec<Vec<Name>>,
     focus: Name,
+    version: Option<u8>,
     created: usize,
     steps: Vec<Step>,
     /// Steps that complete or undo earlier ones.
@@ -93,11 +129,13 @@ impl Generator {
         choices[self.below(choices.len())]
     }
 
-    fn settings(&mut self) -> Settings {
+    fn settings(&mut self, has_faults: bool) -> Settings {
         use Layout::{DataMount, DatabaseMount, Plain, WalMount};
         let size = self.pick(&[1, 1, 1, 3, 3, 3, 3, 3, 3, 5]);
+        let is_old = self.chance(if has_faults { 12 } else { 45 });
         Settings {
             size,
+            version: is_old.then(|| self.pick(&[4, 4, 5, 6])),
             origin: match self.below(10) {
                 0 => Origin::PreviousRelease,
                 1..=3 => Origin::Restored,
@@ -106,26 +144,24 @@ impl Generator {
             layout: self.pick(&[Plain, Plain, DataMount, WalMount, DatabaseMount]),
             leader: self.below(size),
             lsm: self.chance(25),
-            auto_rejoin: self.chance(55),
+            auto_rejoin: self.chance(if has_faults { 55 } else { 10 }),
             auth: self.chance(15),
             peer_tls: self.chance(15),
             archive: self.chance(20),
-            lease_checkpoints: self.chance(25),
             proxy: self.chance(15),
             host_names: self.chance(20),
-            frequent_snapshots: self.chance(25),
             ..Settings::default()
         }
     }
 
-    fn actions(&mut self) {
+    fn actions(&mut self, all: &[(u8, Draw)], at_least: usize) {
         let mut kinds = Vec::new();
         while kinds.len() < 2 {
-            kinds = KINDS.to_vec();
+            kinds = all.to_vec();
             kinds.retain(|(percent, _)| self.chance(*percent));
         }
         let mut kind = self.below(kinds.len());
-        for _ in 0..3 + self.below(3) {
+        for _ in 0..at_least + self.below(3) {
             // Two different actions in a row are more likely to interact than a repeated one.
             if self.chance(85) {
                 kind = (kind + 1 + self.below(kinds.len() - 1)) % kinds.len();
@@ -141,6 +177,32 @@ impl Generator {
             self.steps
                 .insert(position.min(self.steps.len()), Step::Wait);
         }
+    }
+
+    /// Inserts the upgrades to the newest version anywhere from the step `first` on, but mostly late.
+    fn upgrade_versions(&mut self, settings: &Settings, first: usize) {
+        for _ in settings.version.unwrap_or(NEWEST)..NEWEST {
+            let anywhere = first + self.below(self.steps.len() - first + 1);
+            let position = self.pick(&[anywhere, self.steps.len()]);
+            let mut remaining = settings.members();
+            remaining.retain(|member| self.clusters[0].contains(member));
+            let member = remaining.first().copied().unwrap_or('a');
+            self.steps.insert(position, Step::UpgradeVersion { member });
+        }
+    }
+
+    fn age(&mut self) {
+        // The largest logs are replayed and sent in several batches.
+        let (writes, value_bytes) =
+            self.pick(&[(100, 100), (100, 60_000), (400, 100), (400, 15_000)]);
+        let aging = Aging {
+            writes,
+            value_bytes,
+            compact: self.chance(70),
+            defragment: self.chance(25),
+        };
+        let member = self.member();
+        self.steps.push(Step::Age { member, aging });
     }
 
     fn sites(&mut self, settings: &mut Settings) {
@@ -291,6 +353,13 @@ impl Generator {
         self.steps.push(Step::Restart { members, how });
     }
 
+    fn rolling_restart(&mut self) {
+        for member in self.whole_cluster() {
+            let (members, how) = (vec![member], self.shutdown());
+            self.steps.push(Step::Restart { members, how });
+        }
+    }
+
     fn swap(&mut self) {
         let members = self.members(20);
         let step = Step::Swap { members };
@@ -299,11 +368,22 @@ impl Generator {
     }
 
     fn add(&mut self) {
+        let learner = self.chance(50);
+        self.add_member(learner);
+    }
+
+    fn add_learners(&mut self) {
+        for _ in 0..self.pick(&[1, 2, 2]) {
+            self.add_member(true);
+        }
+    }
+
+    fn add_member(&mut self, learner: bool) {
         let via = self.member();
         let Some(names) = self.new_names(1) else {
             return self.remove();
         };
-        let (member, learner, reuse_address) = (names[0], self.chance(50), self.chance(50));
+        let (member, reuse_address) = (names[0], self.chance(50));
         self.cluster(via).push(member);
         if learner {
             self.pending.push(Step::Promote { member });
@@ -340,13 +420,32 @@ impl Generator {
     }
 
     fn restore(&mut self) {
-        let step = Step::Restore {
-            members: self.members(50),
-            pace: self.pace(),
-            new_token: self.chance(35),
-            bump_revision: self.chance(30),
+        let (members, pace, new_token) = (self.members(50), self.pace(), self.chance(35));
+        self.push_restore(members, pace, new_token);
+    }
+
+    fn restore_all(&mut self) {
+        let (members, new_token) = (self.whole_cluster(), self.chance(60));
+        self.push_restore(members, Pace::AtOnce, new_token);
+    }
+
+    fn push_restore(&mut self, members: Vec<Name>, pace: Pace, new_token: bool) {
+        use Tool::{Etcdctl34, Etcdctl35, Etcdutl35, Etcdutl37, Own, Previous};
+        let contemporary = match self.version {
+            Some(4) => Etcdctl34,
+            Some(5) => Etcdutl35,
+            _ => Own,
         };
-        self.steps.push(step);
+        let any = self.pick(&[Own, Previous, Etcdutl37, Etcdutl35, Etcdctl35, Etcdctl34]);
+        let tool = self.pick(&[contemporary, any]);
+        let bump_revision = self.chance(30) && tool.can_bump_revision();
+        self.steps.push(Step::Restore {
+            members,
+            pace,
+            new_token,
+            bump_revision,
+            tool,
+        });
     }
 
     fn recreate(&mut self) {
@@ -501,6 +600,6 @@ mod tests {
     fn a_few_hundred_seeds_draw_every_step() {
         let steps = (0..300).flat_map(|seed| generate(seed).steps);
         let kinds: HashSet<_> = steps.map(|step| std::mem::discriminant(&step)).collect();
-        assert_eq!(kinds.len(), 30);
+        assert_eq!(kinds.len(), 32);
     }
 }

@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use fastrand::Rng;
 
 use super::{File, Harm, Name, Part, Plan, Settings, Shutdown, Step};
+use crate::flags::Flags;
 
 /// The member that gets no faults, so that a leak can accumulate in its process.
 pub(crate) const SURVIVOR: Name = 'a';
@@ -13,13 +14,20 @@ pub(crate) const SURVIVOR: Name = 'a';
 pub(crate) const SECONDS: RangeInclusive<i64> = 180..=43_200;
 
 pub(crate) fn plan(seed: u64, seconds: u32) -> Plan {
+    let mut flags = Flags::default();
+    flags.fix("snapshot-count", "10");
+    flags.fix("snapshot-catchup-entries", "5");
+    flags.fix("max-wals", "2");
+    flags.fix(
+        "feature-gates",
+        "LeaseCheckpoint=true,LeaseCheckpointPersist=true",
+    );
     Plan {
         settings: Settings {
             size: 3,
             lsm: seed % 2 == 1,
             auto_rejoin: true,
-            lease_checkpoints: true,
-            frequent_snapshots: true,
+            flags,
             ..Settings::default()
         },
         steps: vec![Step::Soak { seed, seconds }],

@@ -4,7 +4,7 @@
 use fastrand::Rng;
 use protox::prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 
-use super::{Form, MAX_REQUEST_BYTES, MAX_TXN_OPS, PASSWORDS};
+use super::{Form, LEASES, MAX_REQUEST_BYTES, MAX_TXN_OPS, PASSWORDS};
 
 /// The fields in order. A repeated field has one entry per element.
 pub(super) type Message = Vec<(FieldDescriptor, Field)>;
@@ -92,7 +92,7 @@ impl Drawer<'_> {
                     &[0, -1, 1, MAX_TTL, MAX_TTL + 1, i64::MAX, i64::MIN],
                 );
             }
-            "lease" | "ID" => self.rng.i64(1..4),
+            "lease" | "ID" => self.rng.i64(LEASES),
             _ if name.contains("rev") => {
                 self.revision + 3 - self.rng.i64(0..30).min(self.revision + 2)
             }

@@ -35,9 +35,8 @@ fn drawn(message: &Message, fields: &mut BTreeSet<String>) {
 #[test]
 fn every_method_and_field_is_drawn() {
     let rng = &mut Rng::with_seed(1);
-    let requests = Generator::new(NonZero::new(5000).unwrap())
-        .unwrap()
-        .generate(rng);
+    let generator = Generator::new(NonZero::new(2000).unwrap()).unwrap();
+    let requests: Vec<_> = (0..8).flat_map(|_| generator.generate(rng)).collect();
     let (mut expected, mut found) = Default::default();
     for method in methods() {
         assert!(
