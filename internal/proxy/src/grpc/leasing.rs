@@ -31,7 +31,7 @@ use varve_rpc::{Method, Status};
 
 use super::namespace::Namespace;
 use super::upstream::call;
-use owned::{Owned, Step, Write};
+use owned::{Owned, Step, Version, Write};
 
 mod owned;
 mod session;
@@ -114,18 +114,21 @@ impl Leasing {
         };
         let known = match step {
             Step::Known(known) => known,
-            Step::Ask { writes } => {
+            Step::Ask(version) => {
                 let found: RangeResponse = call(client, Method::Range, &whole).await?;
-                if let Some(writes) = writes.filter(|_| may_take) {
-                    self.owned.lock().learn(&owner, writes, &found, reader);
+                if let Some(version) = version.filter(|_| may_take) {
+                    self.owned.lock().learn(&owner, version, &found, reader);
                 }
                 found
             }
-            Step::Take { lease } => match self.take(client, &owner, lease, &whole, reader).await {
-                Some(found) => found,
-                // The rights to own keys may be missing, not those to read them.
-                None => call(client, Method::Range, &whole).await?,
-            },
+            Step::Take { lease, version } => {
+                let taken = self.take(client, &owner, lease, version, &whole, reader);
+                match taken.await {
+                    Some(found) => found,
+                    // The rights to own keys may be missing, not those to read them.
+                    None => call(client, Method::Range, &whole).await?,
+                }
+            }
         };
         Ok(owned::selected(known, request))
     }
@@ -136,6 +139,7 @@ impl Leasing {
         client: &Client,
         owner: &Bytes,
         lease: i64,
+        version: Version,
         request: &RangeRequest,
         reader: Bytes,
     ) -> Option<RangeResponse> {
@@ -172,7 +176,7 @@ impl Leasing {
         found.header = Some(header);
         let mut owned = self.owned.lock();
         match revision {
-            Some(revision) => owned.taken(owner, lease, revision, &found, reader),
+            Some(revision) => owned.taken(owner, version, revision, &found, reader),
             None => owned.not_taken(owner),
         }
         Some(found)

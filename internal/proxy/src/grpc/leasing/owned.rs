@@ -24,11 +24,27 @@ struct Key {
     revision: i64,
     /// Writes of this proxy that are under way.
     writing: usize,
-    /// Writes of this proxy so far.
+    /// Writes of this proxy that have begun.
     writes: u64,
     answer: Option<RangeResponse>,
     /// Tokens of those who have read it.
     readers: HashSet<Bytes>,
+}
+
+/// A period in which a key is owned and not written. A response is current only if its whole read was within one.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Version {
+    number: u64,
+    writes: u64,
+}
+
+impl Key {
+    fn version(&self) -> Option<Version> {
+        (self.writing == 0).then_some(Version {
+            number: self.number,
+            writes: self.writes,
+        })
+    }
 }
 
 /// How a key is to be read.
@@ -36,10 +52,10 @@ struct Key {
 pub(super) enum Step {
     /// This is all there is to it.
     Known(RangeResponse),
-    /// From the cluster. With `writes`, the answer is to be remembered unless there was a further write.
-    Ask { writes: Option<u64> },
+    /// From the cluster. The response may be cached if the key still has this version.
+    Ask(Option<Version>),
     /// In a transaction that makes it this lease's.
-    Take { lease: i64 },
+    Take { lease: i64, version: Version },
 }
 
 /// A write to a key in possession.
@@ -84,20 +100,18 @@ impl Owned {
         now: Instant,
     ) -> Step {
         let Some(session) = self.session.filter(|session| now < session.until) else {
-            return Step::Ask { writes: None };
+            return Step::Ask(None);
         };
         if let Some(key) = self.keys.get(owner) {
             let known = key.answer.as_ref();
             return match known.filter(|_| key.readers.contains(reader)) {
                 Some(answer) => Step::Known(answer.clone()),
-                None => Step::Ask {
-                    writes: (key.revision > 0).then_some(key.writes),
-                },
+                None => Step::Ask(key.version().filter(|_| key.revision > 0)),
             };
         }
         let wanted = self.wanted.get(owner);
         if !may_take || wanted.is_some_and(|since| now < *since + PAUSE) {
-            return Step::Ask { writes: None };
+            return Step::Ask(None);
         }
         self.taken += 1;
         let key = Key {
@@ -105,31 +119,28 @@ impl Owned {
             ..Key::default()
         };
         self.keys.insert(owner.clone(), key);
-        let lease = session.lease;
-        Step::Take { lease }
+        Step::Take {
+            lease: session.lease,
+            version: Version {
+                number: self.taken,
+                writes: 0,
+            },
+        }
     }
 
     /// The cluster has made this proxy the owner, if that is still so.
     pub(super) fn taken(
         &mut self,
         owner: &Bytes,
-        lease: i64,
+        version: Version,
         revision: i64,
         answer: &RangeResponse,
         reader: Bytes,
     ) {
-        let is_current = self.session.is_some_and(|session| session.lease == lease);
-        let Some(key) = self
-            .keys
-            .get_mut(owner)
-            .filter(|key| is_current && key.revision == 0)
-        else {
-            return;
-        };
-        key.revision = revision;
-        if key.writes == 0 {
-            key.answer = Some(answer.clone());
-            key.readers.insert(reader);
+        let key = self.keys.get_mut(owner);
+        if let Some(key) = key.filter(|key| key.number == version.number) {
+            key.revision = revision;
+            self.learn(owner, version, answer, reader);
         }
     }
 
@@ -138,18 +149,18 @@ impl Owned {
         self.keys.remove(owner);
     }
 
-    /// Remembers an answer of the cluster, unless there was a write since it was asked.
+    /// Remembers an answer of the cluster, unless a write or a change of owner overlapped the read.
     pub(super) fn learn(
         &mut self,
         owner: &Bytes,
-        writes: u64,
+        version: Version,
         answer: &RangeResponse,
         reader: Bytes,
     ) {
         // What hangs on a lease ends without notice.
         let has_lease = answer.kvs.iter().any(|kv| kv.lease != 0);
         if let Some(key) = self.keys.get_mut(owner)
-            && (key.writing, key.writes) == (0, writes)
+            && key.version() == Some(version)
             && !has_lease
         {
             key.answer = Some(answer.clone());

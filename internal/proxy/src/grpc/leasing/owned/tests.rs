@@ -36,11 +36,8 @@ impl Fixture {
             reader: Bytes::new(),
         };
         fixture.owned.keep(LEASE, now + Duration::from_secs(8), now);
-        assert_eq!(fixture.read(), Step::Take { lease: LEASE });
-        let reader = fixture.reader.clone();
-        fixture
-            .owned
-            .taken(&fixture.key, LEASE, 3, &answer("a", 0), reader);
+        let version = fixture.take();
+        fixture.taken(version, "a");
         assert_eq!(fixture.read(), Step::Known(answer("a", 0)));
         fixture
     }
@@ -49,15 +46,28 @@ impl Fixture {
         self.owned.read(&self.key, &self.reader, true, self.now)
     }
 
+    /// Starts to acquire the key.
+    fn take(&mut self) -> Version {
+        match self.read() {
+            Step::Take {
+                lease: LEASE,
+                version,
+            } => version,
+            step => panic!("{step:?} does not acquire the key"),
+        }
+    }
+
+    fn taken(&mut self, version: Version, value: &'static str) {
+        let (answer, reader) = (answer(value, 0), self.reader.clone());
+        self.owned.taken(&self.key, version, 3, &answer, reader);
+    }
+
+    /// Completes a read at the cluster.
     fn learn(&mut self, step: &Step, answer: &RangeResponse) {
-        let Step::Ask {
-            writes: Some(writes),
-        } = step
-        else {
-            panic!("{step:?} is not remembered");
-        };
-        self.owned
-            .learn(&self.key, *writes, answer, self.reader.clone());
+        if let Step::Ask(Some(version)) = step {
+            self.owned
+                .learn(&self.key, *version, answer, self.reader.clone());
+        }
     }
 }
 
@@ -65,24 +75,27 @@ impl Fixture {
 fn nothing_is_known_once_the_lease_may_have_ended() {
     let mut fixture = Fixture::new();
     fixture.now += Duration::from_secs(8);
-    assert_eq!(fixture.read(), Step::Ask { writes: None });
+    assert_eq!(fixture.read(), Step::Ask(None));
 }
 
 #[test]
 fn an_answer_from_before_the_end_of_a_write_is_not_remembered() {
     let mut fixture = Fixture::new();
-    let before = Step::Ask { writes: Some(0) };
+    fixture.reader = "new".into();
+    let before = fixture.read();
     let write = fixture.owned.begin_write(&fixture.key).unwrap();
     assert_eq!(write.revision, 3);
     let meanwhile = fixture.read();
     for asked in [&before, &meanwhile] {
         fixture.learn(asked, &answer("old", 0));
-        assert_eq!(fixture.read(), Step::Ask { writes: Some(1) });
+        assert_eq!(fixture.read(), Step::Ask(None));
     }
     fixture.owned.end_write(&fixture.key, write);
-    fixture.learn(&before, &answer("old", 0));
+    for asked in [&before, &meanwhile] {
+        fixture.learn(asked, &answer("old", 0));
+    }
     let after = fixture.read();
-    assert_eq!(after, Step::Ask { writes: Some(1) });
+    assert!(matches!(after, Step::Ask(Some(_))), "{after:?}");
     // What hangs on a lease may go at any time.
     fixture.learn(&after, &answer("leased", 1));
     assert_eq!(fixture.read(), after);
@@ -95,15 +108,30 @@ fn a_key_that_others_want_is_left_to_them_for_a_while() {
     let mut fixture = Fixture::new();
     let (key, now) = (fixture.key.clone(), fixture.now);
     fixture.owned.let_go(&key, now);
-    assert_eq!(fixture.read(), Step::Ask { writes: None });
+    assert_eq!(fixture.read(), Step::Ask(None));
     fixture.now += PAUSE;
-    assert_eq!(fixture.read(), Step::Take { lease: LEASE });
+    let version = fixture.take();
     // Wanted before the cluster's answer is here: it counts for nothing.
     fixture.owned.let_go(&key, now);
-    fixture
-        .owned
-        .taken(&key, LEASE, 9, &answer("b", 0), Bytes::new());
-    assert_eq!(fixture.read(), Step::Take { lease: LEASE });
+    fixture.taken(version, "b");
+    fixture.take();
+}
+
+#[test]
+fn a_response_from_an_earlier_ownership_is_not_cached() {
+    let mut fixture = Fixture::new();
+    fixture.reader = "new".into();
+    let read = fixture.read();
+    let [first, second] = [(); 2].map(|()| {
+        fixture.owned.let_go(&fixture.key, fixture.now);
+        fixture.now += PAUSE;
+        fixture.take()
+    });
+    fixture.taken(first, "old");
+    assert_eq!(fixture.read(), Step::Ask(None));
+    fixture.taken(second, "new");
+    fixture.learn(&read, &answer("old", 0));
+    assert_eq!(fixture.read(), Step::Known(answer("new", 0)));
 }
 
 #[test]
