@@ -110,13 +110,14 @@ impl Cache {
         writes: u64,
     ) {
         let mut state = self.0.lock();
+        // The previous response is older than this one, even if this one cannot be cached.
+        state.remove(&question);
         if state.writes != writes || request.revision > 0 && request.revision < state.compacted {
             return;
         }
-        state.remove(&question);
         state.clock += 1;
         let used = state.clock;
-        let range = (request.revision == 0).then(|| Range {
+        let range = (request.revision <= 0).then(|| Range {
             key: request.key.clone(),
             end: request.range_end.clone(),
         });

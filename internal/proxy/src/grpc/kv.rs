@@ -104,12 +104,13 @@ impl Kv {
         let Some(ordering) = &self.ordering else {
             return self.read_once(client, &request).await;
         };
+        let floor = ordering.floor();
         for _ in 0..Ordering::attempts(client.endpoints().len()) {
             let answer = self.read_once(client, &request).await?;
             let header = RangeResponse::decode(answer.clone())
                 .ok()
                 .and_then(|answer| answer.header);
-            if ordering.admits(header.map_or(0, |header| header.revision)) {
+            if ordering.admits(header.map_or(0, |header| header.revision), floor) {
                 return Ok(answer);
             }
         }

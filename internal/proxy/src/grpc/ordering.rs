@@ -14,9 +14,15 @@ const ROUNDS: usize = 5;
 pub(super) struct Ordering(AtomicI64);
 
 impl Ordering {
-    /// Whether an answer of this revision may be shown.
-    pub(super) fn admits(&self, revision: i64) -> bool {
-        self.0.fetch_max(revision, Order::Relaxed) <= revision
+    /// The oldest revision that a read starting now may return. Concurrent reads may finish in any order.
+    pub(super) fn floor(&self) -> i64 {
+        self.0.load(Order::Relaxed)
+    }
+
+    /// Records a response's revision, and returns whether a read with this floor may return it.
+    pub(super) fn admits(&self, revision: i64, floor: i64) -> bool {
+        self.0.fetch_max(revision, Order::Relaxed);
+        revision >= floor
     }
 
     /// Attempts at a read.
@@ -40,7 +46,16 @@ mod tests {
     #[test]
     fn revisions_never_go_back() {
         let ordering = Ordering::default();
-        let admitted = [3, 5, 4, 5, 6].map(|revision| ordering.admits(revision));
+        let admitted = [3, 5, 4, 5, 6].map(|revision| ordering.admits(revision, ordering.floor()));
         assert_eq!(admitted, [true, true, false, true, true]);
+    }
+
+    #[test]
+    fn a_concurrent_read_does_not_make_a_response_stale() {
+        let ordering = Ordering::default();
+        let floor = ordering.floor();
+        assert!(ordering.admits(5, floor));
+        assert!(ordering.admits(4, floor));
+        assert_eq!(ordering.floor(), 5);
     }
 }

@@ -49,6 +49,29 @@ fn a_write_forgets_what_it_touches_and_what_is_on_its_way() {
 }
 
 #[test]
+fn a_negative_revision_is_the_current_one() {
+    let (cache, request) = (Cache::default(), range("a", "", -1));
+    add(&cache, &request, "1");
+    cache.invalidate(b"a", b"");
+    assert_eq!(get(&cache, &request), Ok(None));
+}
+
+#[test]
+fn a_read_that_overlaps_an_unrelated_write_evicts_the_older_response() {
+    let (cache, request) = (Cache::default(), range("a", "", 0));
+    add(&cache, &request, "old");
+    let writes = cache.writes();
+    cache.invalidate(b"b", b"");
+    cache.add(
+        CacheKey::new(None, &request),
+        &request,
+        "new".into(),
+        writes,
+    );
+    assert_eq!(get(&cache, &request), Ok(None));
+}
+
+#[test]
 fn answers_belong_to_who_may_read_them() {
     let cache = Cache::default();
     let request = range("a", "", 0);
