@@ -1,92 +1,85 @@
-//! Whether the cluster has a leader, for clients that want to know (`hasleader`).
+//! Detects leader loss for clients that require a leader (`hasleader`).
 //!
-//! A watcher of a key that nobody writes, on a stream that members end when they lose their leader. It runs while somebody
-//! asks.
-use std::sync::Arc;
+//! These clients share a probe: a watch stream to the cluster, which a member ends when it loses its leader. The stream
+//! has no watchers, so it needs no credentials.
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use varve_client::Client;
-use varve_proto::etcdserverpb::WatchCreateRequest;
+use tokio::task::AbortHandle;
+use varve_client::{Client, Error};
+use varve_rpc::{Method, RpcError};
 
-/// Never written; etcd's name for it.
-const KEY: &str = "__lostleader";
-/// No store comes that far.
-const NEVER: i64 = i64::MAX - 2;
+use super::upstream::upstream;
+
+/// Delay before the probe reconnects.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Starts looking when somebody asks.
+/// Runs a probe while any client requires a leader.
 #[derive(Debug)]
 pub(super) struct Leader {
     client: Client,
-    /// Gone when the last one who asked is.
-    lost: Mutex<std::sync::Weak<watch::Sender<bool>>>,
+    probe: Mutex<Weak<LeaderLost>>,
 }
 
-/// Tells when the leader is lost.
+/// One probe. Dropping it closes the stream.
 #[derive(Debug)]
 pub(super) struct LeaderLost {
-    lost: watch::Receiver<bool>,
-    /// Keeps the task at work.
-    _sender: Arc<watch::Sender<bool>>,
+    is_lost: watch::Receiver<bool>,
+    task: AbortHandle,
 }
 
 impl Leader {
     pub(super) fn new(client: Client) -> Self {
         Self {
             client: client.requiring_leader(),
-            lost: Mutex::default(),
+            probe: Mutex::default(),
         }
     }
 
-    pub(super) fn subscribe(&self) -> LeaderLost {
-        let mut lost = self.lost.lock();
-        let sender = lost.upgrade().unwrap_or_else(|| {
-            let sender = Arc::new(watch::Sender::new(false));
-            *lost = Arc::downgrade(&sender);
-            drop(tokio::spawn(look(
-                self.client.clone(),
-                Arc::downgrade(&sender),
-            )));
-            sender
-        });
-        LeaderLost {
-            lost: sender.subscribe(),
-            _sender: sender,
+    pub(super) fn subscribe(&self) -> Arc<LeaderLost> {
+        let mut current = self.probe.lock();
+        if let Some(probe) = current.upgrade().filter(|probe| !*probe.is_lost.borrow()) {
+            return probe;
         }
-    }
-}
-
-impl LeaderLost {
-    /// Waits until there is no leader.
-    pub(super) async fn wait(&mut self) {
-        if self.lost.wait_for(|lost| *lost).await.is_err() {
-            std::future::pending::<()>().await;
-        }
-    }
-}
-
-async fn look(client: Client, lost: std::sync::Weak<watch::Sender<bool>>) {
-    while let Some(sender) = lost.upgrade() {
-        let request = WatchCreateRequest {
-            key: KEY.into(),
-            start_revision: NEVER,
-            ..WatchCreateRequest::default()
-        };
-        let watching = async {
-            if let Ok(mut watcher) = client.watch(request).await {
-                sender.send_replace(false);
-                // It ends when the leader is lost, and says nothing before.
-                while let Some(Ok(_)) = watcher.next().await {}
+        let (lost, is_lost) = watch::channel(false);
+        let client = self.client.clone();
+        let task = tokio::spawn(async move {
+            while !ends_without_leader(&client).await {
+                tokio::time::sleep(PAUSE).await;
             }
-        };
-        tokio::select! {
-            () = watching => {}
-            () = sender.closed() => return,
-        }
-        sender.send_replace(true);
-        drop(sender);
-        tokio::time::sleep(PAUSE).await;
+            lost.send_replace(true);
+        });
+        let task = task.abort_handle();
+        let probe = Arc::new(LeaderLost { is_lost, task });
+        *current = Arc::downgrade(&probe);
+        probe
     }
+}
+
+impl Drop for LeaderLost {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+/// Waits until the probe reports leader loss. Without a probe, it never returns.
+pub(super) async fn lost(probe: Option<&LeaderLost>) {
+    if let Some(probe) = probe {
+        let mut is_lost = probe.is_lost.clone();
+        if is_lost.wait_for(|is_lost| *is_lost).await.is_ok() {
+            return;
+        }
+    }
+    std::future::pending::<()>().await;
+}
+
+/// Holds a stream open, and returns whether it ended because the member has no leader.
+async fn ends_without_leader(client: &Client) -> bool {
+    let ended = async {
+        let mut stream = client.exchange::<()>(upstream(Method::Watch)).await?;
+        stream.next().await
+    };
+    matches!(ended.await, Err(Error::Status(status)) if status.message == RpcError::NoLeader.text())
 }

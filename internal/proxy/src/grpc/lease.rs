@@ -7,7 +7,7 @@ use varve_proto::etcdserverpb::{
 };
 use varve_rpc::{EncodedMessage, RequestStream, ResponseSink, RpcError, Status, decode};
 
-use super::leader::LeaderLost;
+use super::leader::{self, LeaderLost};
 
 /// Answers waited for at once on a stream; further requests wait to be read.
 const MAX_WAITING: usize = 1024;
@@ -27,22 +27,16 @@ async fn last_word(client: &Client, id: i64) -> Result<LeaseKeepAliveResponse, S
 /// Serves one stream until its client ends it.
 pub(super) async fn serve(
     client: &Client,
-    mut lost: Option<LeaderLost>,
+    probe: Option<&LeaderLost>,
     mut requests: RequestStream,
     out: ResponseSink,
 ) -> Result<(), Status> {
     let mut waiting = tokio::task::JoinSet::new();
     let mut half_closed = false;
     while !half_closed || !waiting.is_empty() {
-        let lost = async {
-            match &mut lost {
-                Some(lost) => lost.wait().await,
-                None => std::future::pending().await,
-            }
-        };
         tokio::select! {
             () = out.closed() => return Ok(()),
-            () = lost => return Err(RpcError::NoLeader.into()),
+            () = leader::lost(probe) => return Err(RpcError::NoLeader.into()),
             message = requests.next(), if !half_closed && waiting.len() < MAX_WAITING => match message {
                 Some(message) => {
                     let LeaseKeepAliveRequest { id } = decode(message?)?;

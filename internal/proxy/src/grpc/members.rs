@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use varve_client::{Client, Error, range_prefix};
 use varve_proto::etcdserverpb::{
@@ -16,6 +17,9 @@ use super::options::Options;
 
 /// Pause after a registration was lost: etcd's rate.
 const PAUSE: Duration = Duration::from_secs(1);
+
+/// Timeout for reading the registrations.
+const LIST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A registration. `Metadata` is JSON in a text.
 #[derive(Debug, Deserialize, Serialize)]
@@ -40,6 +44,8 @@ pub(super) struct Members {
     prefix: String,
     ttl: i64,
     namespace: Namespace,
+    /// The last registrations that could be read.
+    registered: Mutex<Vec<Member>>,
 }
 
 impl Members {
@@ -49,27 +55,31 @@ impl Members {
             prefix: options.resolver_prefix.clone(),
             ttl: options.resolver_ttl,
             namespace,
+            registered: Mutex::default(),
         }
     }
 
     /// The proxies, or this one alone; `None`: the cluster's own members, as nothing is advertised.
-    pub(super) async fn list(&self, client: &Client) -> Result<Option<MemberListResponse>, Error> {
+    pub(super) async fn list(&self, client: &Client) -> Option<MemberListResponse> {
         if self.advertised.is_empty() {
-            return Ok(None);
+            return None;
         }
-        let mut members = Vec::new();
         if !self.prefix.is_empty() {
-            let prefix = self.namespace.key(self.prefix.as_bytes());
-            let registered = client.range(range_prefix(prefix)).await?;
-            members = registrations(&registered);
+            let prefix = self.namespace.key(format!("{}/", self.prefix).as_bytes());
+            let client = client.clone().with_timeout(LIST_TIMEOUT);
+            match client.range(range_prefix(prefix)).await {
+                Ok(found) => *self.registered.lock() = registrations(&found),
+                Err(error) => tracing::debug!(%error, "failed to list registered proxies"),
+            }
         }
+        let mut members = self.registered.lock().clone();
         if members.is_empty() {
             members.push(member(hostname(), self.advertised.clone()));
         }
-        Ok(Some(MemberListResponse {
+        Some(MemberListResponse {
             members,
             ..MemberListResponse::default()
-        }))
+        })
     }
 
     /// Registers this proxy and returns when the registration is lost.

@@ -10,7 +10,7 @@ use varve_proto::prost::Message as _;
 use varve_rpc::{Code, Method, Reply, RequestCtx, RequestStream, ResponseSink, Services, Status};
 
 use super::kv::{Kv, forward};
-use super::leader::{Leader, LeaderLost};
+use super::leader::Leader;
 use super::members::Members;
 use super::namespace::Namespace;
 use super::options::Options;
@@ -115,7 +115,7 @@ impl Proxy {
                     .call(ctx.method, &client, token.as_ref(), message)
                     .await
             }
-            Method::MemberList => match self.members.list(&client).await.map_err(refusal)? {
+            Method::MemberList => match self.members.list(&self.client).await {
                 Some(proxies) => Ok(proxies.encode_to_vec().into()),
                 None => forward(&client, ctx.method, &message).await,
             },
@@ -144,11 +144,12 @@ impl Proxy {
     ) -> Result<(), Status> {
         let token = token(&ctx);
         let client = speaking_for(&self.client, token.clone());
-        let lost =
-            || -> Option<LeaderLost> { ctx.requires_leader().then(|| self.leader.subscribe()) };
+        let needs_probe = matches!(ctx.method, Method::Watch | Method::LeaseKeepAlive);
+        let probe = (needs_probe && ctx.requires_leader()).then(|| self.leader.subscribe());
+        let probe = probe.as_deref();
         match ctx.method {
-            Method::Watch => watch::serve(&self.ranges, client, token, lost(), requests, out).await,
-            Method::LeaseKeepAlive => lease::serve(&client, lost(), requests, out).await,
+            Method::Watch => watch::serve(&self.ranges, client, token, probe, requests, out).await,
+            Method::LeaseKeepAlive => lease::serve(&client, probe, requests, out).await,
             Method::RangeStream => {
                 let text = "method RangeStream not implemented";
                 Err(Status::new(Code::Unimplemented, text))

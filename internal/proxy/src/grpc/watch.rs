@@ -5,7 +5,9 @@
 //!
 //! # Invariants
 //! 1. A watcher's `created` precedes everything else about it: both go through the stream's queue.
-//! 2. Nobody waits for a client: what does not fit into its queue is not put there.
+//! 2. Create requests are answered in order, because clients match the responses by position. The next request is read
+//!    only after the previous `created` was sent.
+//! 3. Nobody waits for a client: what does not fit into its queue is not put there.
 mod group;
 mod receiver;
 mod response;
@@ -22,7 +24,7 @@ use varve_proto::etcdserverpb::{
 };
 use varve_rpc::{Method, RequestStream, ResponseSink, RpcError, SinkClosed, Status, decode};
 
-use super::leader::LeaderLost;
+use super::leader::{self, LeaderLost};
 use super::upstream::call;
 pub(super) use group::Ranges;
 use group::{Range, WatcherId};
@@ -39,7 +41,7 @@ pub(super) async fn serve(
     ranges: &Arc<Ranges>,
     client: Client,
     token: Option<HeaderValue>,
-    mut lost: Option<LeaderLost>,
+    probe: Option<&LeaderLost>,
     mut requests: RequestStream,
     out: ResponseSink,
 ) -> Result<(), Status> {
@@ -52,38 +54,28 @@ pub(super) async fn serve(
         behind: Arc::default(),
         watchers: HashMap::new(),
         next_id: 0,
+        creating: None,
     };
     let behind = Arc::clone(&session.behind);
     let mut half_closed = false;
     loop {
-        let lost = async {
-            match &mut lost {
-                Some(lost) => lost.wait().await,
-                None => std::future::pending().await,
-            }
-        };
         tokio::select! {
             () = out.closed() => return Ok(()),
-            () = lost => return Err(RpcError::NoLeader.into()),
-            message = requests.next(), if !half_closed => match message {
+            () = leader::lost(probe) => return Err(RpcError::NoLeader.into()),
+            message = requests.next(), if !half_closed && session.creating.is_none() => match message {
                 Some(message) => {
                     let request: WatchRequest = decode(message?)?;
                     if let Some(answer) = session.request(request).await? {
+                        // A canceled watcher's queued events precede its `canceled`.
+                        session.send_queued(&mut items, &out).await?;
                         out.send(answer.encode()).await?;
                     }
                 }
                 None => half_closed = true,
             },
-            Some(item) = items.recv() => {
-                session.ended(&item);
-                out.send(item.encode()).await?;
-            }
+            Some(item) = items.recv() => session.send(&item, &out).await?,
             () = behind.notified() => {
-                // What is in the queue goes first.
-                while let Ok(item) = items.try_recv() {
-                    session.ended(&item);
-                    out.send(item.encode()).await?;
-                }
+                session.send_queued(&mut items, &out).await?;
                 session.catch_up();
             }
         }
@@ -99,6 +91,8 @@ struct Session {
     behind: Arc<Notify>,
     watchers: HashMap<i64, (Range, WatcherId)>,
     next_id: i64,
+    /// The watcher whose `created` has not been sent.
+    creating: Option<i64>,
 }
 
 impl Session {
@@ -156,6 +150,7 @@ impl Session {
             .ranges
             .join(&range, receiver, revision, self.token.clone());
         self.watchers.insert(id, (range, seat));
+        self.creating = Some(id);
         None
     }
 
@@ -184,11 +179,28 @@ impl Session {
         }
     }
 
-    /// Forgets a watcher that the cluster ended.
-    fn ended(&mut self, item: &Item) {
-        if item.is_last() {
-            self.watchers.remove(&item.watch_id());
+    /// Sends the items that are queued now.
+    async fn send_queued(
+        &mut self,
+        items: &mut mpsc::Receiver<Item>,
+        out: &ResponseSink,
+    ) -> Result<(), SinkClosed> {
+        for _ in 0..items.len() {
+            if let Ok(item) = items.try_recv() {
+                self.send(&item, out).await?;
+            }
         }
+        Ok(())
+    }
+
+    async fn send(&mut self, item: &Item, out: &ResponseSink) -> Result<(), SinkClosed> {
+        let id = item.watch_id();
+        // A watcher's first item is its `created`.
+        self.creating.take_if(|creating| *creating == id);
+        if item.is_last() {
+            self.watchers.remove(&id);
+        }
+        out.send(item.encode()).await
     }
 }
 

@@ -2,16 +2,19 @@
 use std::time::Duration;
 
 use varve_client::proto::etcdserverpb::{
-    Compare, LeaseGrantRequest, LeaseRevokeRequest, MemberListRequest, PutRequest, RangeRequest,
-    RequestOp, TxnRequest, compare, request_op,
+    AuthEnableRequest, AuthRoleAddRequest, AuthUserAddRequest, AuthUserGrantRoleRequest,
+    CompactionRequest, Compare, LeaseGrantRequest, LeaseRevokeRequest, MemberListRequest,
+    PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCancelRequest, WatchCreateRequest,
+    WatchRequest, WatchResponse, compare, request_op, watch_request::RequestUnion,
 };
 use varve_client::tls::TlsFiles;
-use varve_client::{Client, Config, put, range_prefix, watch_prefix};
+use varve_client::{Client, Config, Error, Method, put, range_prefix, watch_prefix};
 
 use super::{Process, ask, block_on, client};
 use crate::harness::{Member, Server, own_address, scratch};
 
 struct Proxied {
+    member: Member,
     server: Server,
     proxy: Process,
     address: String,
@@ -21,7 +24,8 @@ struct Proxied {
 /// A member and a proxy with these flags.
 fn proxied(flags: &[&str]) -> Proxied {
     let dir = scratch();
-    let server = Member::new(dir.path()).start();
+    let member = Member::new(dir.path());
+    let server = member.start();
     let address = format!("{}:23790", own_address());
     let (listen, endpoints) = (
         format!("--listen-addr={address}"),
@@ -41,6 +45,7 @@ fn proxied(flags: &[&str]) -> Proxied {
     let mut proxy = Process::start(dir.path(), &args);
     proxy.wait_for("started gRPC proxy");
     Proxied {
+        member,
         server,
         proxy,
         address,
@@ -118,6 +123,128 @@ fn a_watcher_of_the_past_reads_all_of_it_and_goes_on() {
             }
             assert!(revisions.windows(2).all(|pair| pair[0] + 1 == pair[1]));
         }
+    });
+}
+
+fn watch_from(prefix: &'static str, start_revision: i64) -> WatchCreateRequest {
+    WatchCreateRequest {
+        start_revision,
+        ..watch_prefix(prefix)
+    }
+}
+
+#[test]
+fn a_watcher_of_a_future_revision_hides_no_events_from_others() {
+    let proxied = proxied(&[]);
+    block_on(async {
+        let client = client(&proxied.address);
+        let _future = client.watch(watch_from("w/", 1000)).await.unwrap();
+        let mut current = client.watch(watch_prefix("w/")).await.unwrap();
+        assert_eq!(current.revision(), 1);
+        client.put("w/a", "x").await.unwrap();
+        assert_eq!(current.next().await.unwrap().unwrap().events.len(), 1);
+    });
+}
+
+#[test]
+fn compaction_cancels_only_the_watchers_that_need_compacted_revisions() {
+    let proxied = proxied(&[]);
+    block_on(async {
+        let client = client(&proxied.address);
+        let mut old = client.watch(watch_prefix("w/")).await.unwrap();
+        for _ in 0..3 {
+            client.put("other", "x").await.unwrap();
+        }
+        let request = CompactionRequest {
+            revision: 4,
+            physical: true,
+        };
+        client.compact(request).await.unwrap();
+        let mut new = client.watch(watch_prefix("w/")).await.unwrap();
+        // The shared watcher resumes from revision 2.
+        proxied.server.stop();
+        let server = proxied.member.start();
+        let ended = old.next().await.unwrap();
+        assert!(matches!(ended, Err(Error::Compacted { revision: 4 })));
+        super::client(&server.url()).put("w/a", "x").await.unwrap();
+        assert_eq!(new.next().await.unwrap().unwrap().events.len(), 1);
+    });
+}
+
+#[test]
+fn pipelined_watch_requests_are_answered_in_order() {
+    let proxied = proxied(&[]);
+    block_on(async {
+        let client = client(&proxied.address);
+        let _shared = client.watch(watch_prefix("shared/")).await.unwrap();
+        let stream = client.exchange::<WatchResponse>(Method::once("/etcdserverpb.Watch/Watch"));
+        let mut stream = stream.await.unwrap();
+        for request in [
+            RequestUnion::CreateRequest(watch_prefix("a/")),
+            RequestUnion::CreateRequest(watch_from("invalid/", -1)),
+            RequestUnion::CreateRequest(watch_prefix("shared/")),
+            RequestUnion::CreateRequest(watch_prefix("b/")),
+            RequestUnion::CancelRequest(WatchCancelRequest { watch_id: 2 }),
+        ] {
+            let request_union = Some(request);
+            stream.send(&WatchRequest { request_union });
+        }
+        for expected in [(0, true), (-1, true), (1, true), (2, true), (2, false)] {
+            let response = stream.next().await.unwrap().unwrap();
+            assert_eq!((response.watch_id, response.created), expected);
+        }
+    });
+}
+
+#[test]
+fn requiring_a_leader_and_listing_members_work_with_authentication() {
+    let proxied = proxied(&["--resolver-prefix=proxies", "--resolver-ttl=600"]);
+    block_on(async {
+        let (direct, root) = (client(&proxied.server.url()), || "root".to_owned());
+        let user = AuthUserAddRequest {
+            name: root(),
+            password: root(),
+            ..AuthUserAddRequest::default()
+        };
+        direct.user_add(user).await.unwrap();
+        let role = AuthRoleAddRequest { name: root() };
+        direct.role_add(role).await.unwrap();
+        let grant = AuthUserGrantRoleRequest {
+            user: root(),
+            role: root(),
+        };
+        direct.user_grant_role(grant).await.unwrap();
+        direct.auth_enable(AuthEnableRequest {}).await.unwrap();
+
+        let mut config = Config::new([&proxied.address]);
+        config.user = Some((root(), root()));
+        let through = Client::new(&config).unwrap().requiring_leader();
+        let mut watcher = through.watch(watch_prefix("w/")).await.unwrap();
+        for _ in 0..10 {
+            through.put("w/a", "x").await.unwrap();
+            watcher.next().await.unwrap().unwrap();
+        }
+
+        let anonymous = client(&proxied.address);
+        let listed = anonymous.member_list(MemberListRequest::default()).await;
+        assert_eq!(listed.unwrap().members.len(), 1);
+    });
+}
+
+#[test]
+fn proxies_under_a_longer_resolver_prefix_are_not_listed() {
+    let proxied = proxied(&["--resolver-prefix=proxies", "--resolver-ttl=600"]);
+    block_on(async {
+        let client = client(&proxied.address);
+        let other = r#"{"Op":0,"Addr":"other:1"}"#;
+        client.put("proxies2/other:1", other).await.unwrap();
+        let listed = client.member_list(MemberListRequest::default()).await;
+        let urls = listed
+            .unwrap()
+            .members
+            .into_iter()
+            .flat_map(|m| m.client_urls);
+        assert_eq!(urls.collect::<Vec<_>>(), [&*proxied.address]);
     });
 }
 

@@ -74,6 +74,8 @@ struct Feed {
     start: i64,
     /// The newest revision it has passed; `None` until the cluster has the watcher.
     seen: Option<i64>,
+    /// The store's revision when the cluster created the watcher.
+    created_at: i64,
     receivers: HashMap<WatcherId, Member>,
     task: Option<AbortHandle>,
 }
@@ -85,10 +87,18 @@ struct Member {
 }
 
 impl Feed {
-    /// Whether it will bring everything that this receiver wants.
-    fn suits(&self, next: i64) -> bool {
+    /// The newest store revision known from this feed or from `revision`. A feed that starts in the future has passed
+    /// revisions that do not exist yet.
+    fn now(&self, revision: i64) -> i64 {
+        let delivered = self.seen.filter(|seen| *seen >= self.start);
+        revision.max(self.created_at).max(delivered.unwrap_or(0))
+    }
+
+    /// Whether it will deliver every event from `next` on, or with 0, every event after the current revision.
+    fn suits(&self, next: i64, revision: i64) -> bool {
         match self.seen {
-            Some(seen) => next == 0 || next > seen,
+            Some(seen) if next == 0 => self.now(revision) >= seen,
+            Some(seen) => next > seen,
             None if self.start == 0 => next == 0,
             None => next >= self.start,
         }
@@ -191,9 +201,10 @@ impl Ranges {
     ) {
         self.spare(1);
         let next = member.receiver.next;
-        if let Some(feed) = state.feeds.iter_mut().find(|feed| feed.suits(next)) {
-            if let Some(seen) = feed.seen
-                && member.receiver.created(revision.max(seen)) == Delivery::Behind
+        let mut feeds = state.feeds.iter_mut();
+        if let Some(feed) = feeds.find(|feed| feed.suits(next, revision)) {
+            if feed.seen.is_some()
+                && member.receiver.created(feed.now(revision)) == Delivery::Behind
             {
                 self.spare(-1);
                 state.parked.insert(seat, member.receiver);
@@ -208,6 +219,7 @@ impl Ranges {
             id,
             start: next,
             seen: None,
+            created_at: 0,
             receivers: HashMap::from([(seat, member)]),
             task: None,
         });
@@ -252,6 +264,7 @@ impl Ranges {
             let Some(feed) = feeds.iter_mut().find(|feed| feed.id == id) else {
                 return false;
             };
+            feed.created_at = revision;
             feed.seen = Some(if feed.start == 0 {
                 revision
             } else {
@@ -320,8 +333,8 @@ impl Ranges {
         false
     }
 
-    /// The cluster ended a feed's watcher. Tells the clients, save those that have another token than the one which was
-    /// refused: with theirs the feed may go on. Returns from where.
+    /// The cluster ended a feed's watcher. Cancels the receivers that the error applies to: those that need compacted
+    /// revisions, or those whose token was used. Returns the revision and token to resume with for the others.
     fn failed(
         &self,
         range: &Range,
@@ -332,10 +345,15 @@ impl Ranges {
         self.with_line(range, |state| {
             let at = state.feeds.iter().position(|feed| feed.id == id)?;
             let feed = &mut state.feeds[at];
-            let is_history_gone = matches!(error, Error::Compacted { .. });
+            let position = feed.seen.map_or(feed.start, |seen| seen + 1);
             let before = feed.receivers.len();
             feed.receivers.retain(|_, member| {
-                let stays = !is_history_gone && member.token.as_ref() != used;
+                let next = member.receiver.next;
+                let stays = match error {
+                    // The second condition rules out repeating the request that failed.
+                    Error::Compacted { revision } => next >= *revision && next > position,
+                    _ => member.token.as_ref() != used,
+                };
                 if !stays {
                     member.receiver.end(last_answer(error));
                 }
@@ -343,19 +361,16 @@ impl Ranges {
             });
             let left = feed.receivers.len();
             self.spare(i64::try_from(left).unwrap_or(0) - i64::try_from(before).unwrap_or(0));
-            let next = feed
-                .receivers
-                .values()
-                .next()
-                .map(|member| member.token.clone());
-            let start = feed.seen.map_or(feed.start, |seen| seen + 1);
-            if next.is_some() {
+            let members = feed.receivers.values();
+            let oldest = members.min_by_key(|member| member.receiver.next);
+            let resume = oldest.map(|member| (member.receiver.next, member.token.clone()));
+            if let Some((start, _)) = resume {
                 (feed.start, feed.seen) = (start, None);
             } else {
                 state.feeds.swap_remove(at);
                 self.spare(1);
             }
-            next.map(|token| (start, token))
+            resume
         })
     }
 }

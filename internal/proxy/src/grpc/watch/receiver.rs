@@ -168,6 +168,7 @@ impl Receiver {
         let revision = happened.revision();
         if happened.events.is_empty() {
             if !self.wants_progress || revision + 1 < self.next {
+                self.next = self.next.max(revision + 1);
                 return Delivery::Done;
             }
             return self.send(happened.header, Arc::default(), revision);

@@ -107,5 +107,6 @@ fn progress_comes_to_who_wants_it() {
         next(&mut items);
         receiver.deliver(&mut progress());
         assert_eq!(next(&mut items).is_some(), wanted);
+        assert_eq!(receiver.next, 10);
     }
 }
