@@ -57,6 +57,7 @@ pub(crate) fn fail(why: &str) -> ExitCode {
 
 /// Runs a command until it fails or a signal asks it to end.
 pub(crate) fn run(command: impl Future<Output = Result<(), String>>) -> ExitCode {
+    crate::run::descriptors::raise_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build();

@@ -1,5 +1,5 @@
 //! Runs a member or a v2 proxy as the main task of a process.
-mod descriptors;
+pub(crate) mod descriptors;
 #[cfg(feature = "failpoints")]
 pub(crate) mod failpoints;
 mod signals;
@@ -20,6 +20,7 @@ use signals::Signals;
 pub fn run(config: Config) -> Result<(), StartError> {
     #[cfg(feature = "failpoints")]
     failpoints::start().map_err(StartError::Other)?;
+    descriptors::raise_limit();
     if v2_proxy::is_proxy(&config) {
         return v2_proxy::run(config);
     }
@@ -53,6 +54,5 @@ fn member(mut config: Config) -> Result<(), StartError> {
     let signals = Signals::listen().map_err(|error| {
         StartError::Other(format!("failed to install signal handlers: {error}"))
     })?;
-    descriptors::raise_limit();
     Bound::new(&mut config)?.run(&config, &Storage::default(), &signals)
 }

@@ -99,6 +99,9 @@ pub use self::{
     socket::{Io, Stream},
     stream::{RequestStream, ResponseSink, SinkClosed, TrySendError},
 };
+#[cfg(feature = "server")]
+#[doc(hidden)]
+pub use port::set_options as set_tcp_options;
 
 #[cfg(test)]
 #[cfg(feature = "server")]

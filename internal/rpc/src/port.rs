@@ -331,7 +331,8 @@ impl Gate {
     }
 }
 
-fn set_options(stream: &TcpStream) -> io::Result<()> {
+/// Disables Nagle's algorithm and enables TCP keepalive.
+pub fn set_options(stream: &TcpStream) -> io::Result<()> {
     let options = SockRef::from(stream);
     options.set_tcp_nodelay(true)?;
     options.set_tcp_keepalive(&TcpKeepalive::new().with_time(TCP_KEEPALIVE))

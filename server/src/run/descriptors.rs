@@ -4,7 +4,7 @@ use rustix::process::{Resource, getrlimit, setrlimit};
 
 /// Raises the limit to what the system allows, as every program in Go does when it starts. Shells and service managers
 /// often set a soft limit of 1,024, which a few hundred clients reach.
-pub(super) fn raise_limit() {
+pub(crate) fn raise_limit() {
     let mut limit = getrlimit(Resource::Nofile);
     if limit.current == limit.maximum {
         return;

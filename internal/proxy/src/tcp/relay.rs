@@ -22,8 +22,9 @@ const PIPE_BYTES: usize = 1 << 20;
 
 /// Passes bytes on until both sides are done, or one of them breaks.
 pub(super) async fn relay(mut client: TcpStream, mut member: TcpStream) -> io::Result<()> {
-    client.set_nodelay(true)?;
-    member.set_nodelay(true)?;
+    // Neither side can detect that the other has vanished, because the gateway acknowledges its TCP keepalives.
+    varve_rpc::set_tcp_options(&client)?;
+    varve_rpc::set_tcp_options(&member)?;
     let (from_client, to_client) = client.split();
     let (from_member, to_member) = member.split();
     tokio::try_join!(

@@ -34,6 +34,32 @@ fn a_gateway_passes_clients_on_and_leaves_out_who_is_gone() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn proxies_raise_their_file_descriptor_limit() {
+    let dir = scratch();
+    for (command, ready) in [
+        ("gateway", "ready to proxy"),
+        ("grpc-proxy", "started gRPC"),
+    ] {
+        let script = r#"ulimit -n 500 && ulimit -Sn 200 && exec "$0" "$@""#;
+        let mut shell = std::process::Command::new("sh");
+        shell
+            .args(["-c", script])
+            .arg(crate::harness::binary().path)
+            .args([command, "start"])
+            .arg(format!("--listen-addr={}:23790", own_address()))
+            .arg(format!("--endpoints={}:{CLIENT_PORT}", own_address()));
+        let mut proxy = Process::run(dir.path(), &mut shell);
+        proxy.wait_for(ready);
+        let limits = std::fs::read_to_string(format!("/proc/{}/limits", proxy.0.id())).unwrap();
+        let line = limits
+            .lines()
+            .find_map(|l| l.strip_prefix("Max open files"));
+        assert_eq!(line.unwrap().split_whitespace().next(), Some("500"));
+    }
+}
+
+#[test]
 fn a_gateway_is_not_its_own_member() {
     let dir = scratch();
     let address = format!("{}:1", own_address());

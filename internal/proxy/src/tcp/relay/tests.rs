@@ -18,6 +18,22 @@ fn bytes(length: usize, seed: usize) -> Vec<u8> {
 }
 
 #[tokio::test]
+async fn both_connections_use_tcp_keepalive() {
+    use std::os::fd::AsFd as _;
+
+    let (mut client, near) = pair().await;
+    let (far, mut member) = pair().await;
+    let sockets = [&near, &far].map(|stream| stream.as_fd().try_clone_to_owned().unwrap());
+    drop(tokio::spawn(relay(near, far)));
+    client.write_u8(1).await.unwrap();
+    member.read_u8().await.unwrap();
+    for socket in sockets {
+        let socket = tokio::net::TcpSocket::from_std_stream(socket.into());
+        assert!(socket.keepalive().unwrap());
+    }
+}
+
+#[tokio::test]
 async fn messages_of_any_size_arrive_whole_both_ways_and_the_end_is_passed_on() {
     let (mut client, near) = pair().await;
     let (far, mut member) = pair().await;
