@@ -93,6 +93,8 @@ pub struct Config {
     pub auto_tls: bool,
     /// TLS settings for peer connections, or `None` if no certificate is configured.
     pub peer_tls: Option<varve_tls::TlsFiles>,
+    /// `--peer-trusted-ca-file`, which a v2 proxy needs even without a peer certificate.
+    pub(crate) peer_trusted_ca: Option<PathBuf>,
     /// Whether to generate a self-signed certificate for peer connections if none is configured.
     pub peer_auto_tls: bool,
     /// TLS version and cipher suite limits, to be applied to generated certificates.

@@ -22,6 +22,7 @@ use varve_vfs::RealFs;
 use crate::config::{Config, Discovery, ProxyMode};
 use crate::launch;
 use crate::launch::common_name;
+use crate::listen::http::WithCors;
 use crate::listen::own_certificates;
 use crate::listen::peer_http::NoServices;
 use crate::listen::ports;
@@ -59,7 +60,7 @@ pub(crate) fn run(mut config: Config) -> Result<(), StartError> {
         );
         let endpoint = Endpoint::new(
             Arc::new(NoServices),
-            Arc::new(handler),
+            Arc::new(WithCors::new(handler, &config)),
             ConnOptions::default(),
         );
         let (stop, stopped) = watch::channel(false);
@@ -110,7 +111,7 @@ impl MemberSource for PeerSource {
 
 /// Starts from the peer URLs of the previous run, or else from those that the flags lead to.
 async fn open_members(config: &Config) -> Result<Members<PeerSource>, StartError> {
-    let tls = config.peer_tls.as_ref().map(TlsFiles::client).transpose()?;
+    let tls = Some(peer_tls(config).client()?);
     let client = varve_raftnode::PeerClient::new(tls, PeerTimings::new(config.election_timeout));
     let (dir, proxy) = (config.data_dir.join("proxy"), &config.http_proxy);
     let members = Members::open(
@@ -143,14 +144,11 @@ async fn find(config: &Config) -> Result<Vec<String>, StartError> {
 /// The HTTP client for requests to members.
 fn fetcher(config: &Config) -> Result<Fetcher<http_body_util::Full<bytes::Bytes>>, StartError> {
     // As etcd: who has no certificate for clients shows the one for members.
-    let tls = config
-        .client_tls
-        .clone()
-        .or_else(|| config.peer_tls.clone());
-    if let Some(files) = &tls
-        && let Ok(Some(common_name)) =
-            common_name(files.client.as_ref().map_or(&files.cert, |pair| &pair.0))
-    {
+    let tls = config.client_tls.clone();
+    let mut tls = tls.unwrap_or_else(|| peer_tls(config));
+    tls.skip_server_verification |= config.auto_tls;
+    let cert = tls.client.as_ref().map_or(&tls.cert, |pair| &pair.0);
+    if let Ok(Some(common_name)) = common_name(cert) {
         // etcd's v2 proxy has no such restriction, and often runs with a member's certificate.
         tracing::warn!(
             common_name,
@@ -158,12 +156,7 @@ fn fetcher(config: &Config) -> Result<Fetcher<http_body_util::Full<bytes::Bytes>
         );
     }
     let dialing = Dialing {
-        tls: Some(tls.unwrap_or_default())
-            .filter(|_| has_secure(config))
-            .map(|files| TlsFiles {
-                skip_server_verification: config.auto_tls || files.skip_server_verification,
-                ..files
-            }),
+        tls: Some(tls),
         via: None,
         dial_timeout: config.http_proxy.dial_timeout,
         read_timeout: config.http_proxy.read_timeout,
@@ -172,7 +165,10 @@ fn fetcher(config: &Config) -> Result<Fetcher<http_body_util::Full<bytes::Bytes>
     Ok(Fetcher::new(&dialing)?)
 }
 
-/// Whether members may have to be reached with TLS: certificates are there, or auto TLS.
-fn has_secure(config: &Config) -> bool {
-    config.client_tls.is_some() || config.peer_tls.is_some() || config.auto_tls
+/// The TLS settings for peer URLs. A proxy has no peer listener, so it may have a CA bundle and no certificate.
+fn peer_tls(config: &Config) -> TlsFiles {
+    config.peer_tls.clone().unwrap_or_else(|| TlsFiles {
+        trusted_ca: config.peer_trusted_ca.clone(),
+        ..config.tls_limits.clone()
+    })
 }

@@ -190,6 +190,11 @@ pub(crate) fn build(
         client_tls: tls.client,
         auto_tls: tls.auto_client,
         peer_tls: tls.peer,
+        peer_trusted_ca: flags
+            .peer_trusted_ca_file
+            .as_deref()
+            .filter(|path| !path.is_empty())
+            .map(PathBuf::from),
         peer_auto_tls: tls.auto_peer,
         tls_limits: tls.limits,
         self_signed_cert_validity: flags.self_signed_cert_validity(),

@@ -24,13 +24,15 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::{HeaderMap, Request, Response};
+use http::{HeaderMap, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 use varve_console::Console;
 use varve_rpc::{Account, HttpBody, HttpHandler, Peer, discard, should_drain};
 
 use super::v2::{self, V2Api};
 use super::{gateway, reports};
+use crate::config::Config;
+use access::AccessControl;
 pub(crate) use operations::Operations;
 pub(crate) use probe::Probe;
 use query::Query;
@@ -67,6 +69,40 @@ impl<H: HttpHandler> HttpHandler for WithProfiles<H> {
         Box::pin(async move {
             let response = pprof::answer(uri.path(), Query(uri.query().unwrap_or(""))).await;
             response.map(whole)
+        })
+    }
+}
+
+/// Applies `--cors` to another handler.
+pub(crate) struct WithCors<H> {
+    handler: H,
+    access: AccessControl,
+}
+
+impl<H> WithCors<H> {
+    pub(crate) fn new(handler: H, config: &Config) -> Self {
+        let access = AccessControl::new(config.cors.clone(), config.host_whitelist.clone());
+        Self { handler, access }
+    }
+}
+
+impl<H: HttpHandler> HttpHandler for WithCors<H> {
+    fn handle(
+        &self,
+        request: Request<HttpBody>,
+        peer: Peer,
+    ) -> Pin<Box<dyn Future<Output = Response<HttpBody>> + Send + '_>> {
+        let headers = self.access.marks(&request);
+        Box::pin(async move {
+            let mut response = if request.method() == Method::OPTIONS {
+                response::empty(StatusCode::OK).map(whole)
+            } else {
+                self.handler.handle(request, peer).await
+            };
+            for (name, value) in headers {
+                response.headers_mut().insert(name, value);
+            }
+            response
         })
     }
 }

@@ -1,6 +1,7 @@
 //! One request, passed on to the first member that answers.
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, header};
@@ -9,6 +10,7 @@ use varve_rpc::fetch::Fetcher;
 use varve_rpc::{HttpBody, HttpHandler, Peer, read_whole};
 
 use super::members::{MemberSource, Members};
+use super::metrics::Metrics;
 
 /// Longest request: it is kept for the next member.
 const MAX_REQUEST_BYTES: usize = 64 << 20;
@@ -31,6 +33,7 @@ pub struct Handler<S> {
     members: Arc<Members<S>>,
     fetcher: Fetcher<Full<Bytes>>,
     is_readonly: bool,
+    metrics: Metrics,
 }
 
 impl<S: MemberSource> Handler<S> {
@@ -40,10 +43,17 @@ impl<S: MemberSource> Handler<S> {
             members,
             fetcher,
             is_readonly,
+            metrics: Metrics::new(),
         }
     }
 
     async fn answer(&self, request: Request<HttpBody>, peer: Peer) -> Response<HttpBody> {
+        if request.uri().path() == "/metrics" {
+            return match self.metrics.render() {
+                Ok(text) => typed(whole(StatusCode::OK, &text), prometheus::TEXT_FORMAT),
+                Err(error) => refused(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()),
+            };
+        }
         if self.is_readonly && request.method() != Method::GET {
             return whole(StatusCode::NOT_IMPLEMENTED, "");
         }
@@ -56,6 +66,8 @@ impl<S: MemberSource> Handler<S> {
             return whole(StatusCode::OK, &format!("{text}\n"));
         }
         let (mut parts, body) = request.into_parts();
+        let began = Instant::now();
+        self.metrics.received(&parts.method);
         let body = match read_whole(body, MAX_REQUEST_BYTES).await {
             Ok(body) => body,
             Err(error) => {
@@ -65,6 +77,7 @@ impl<S: MemberSource> Handler<S> {
         };
         let members = self.members.available();
         if members.is_empty() {
+            self.metrics.dropped(&parts.method, "zero_endpoints");
             let text = "zero endpoints currently available";
             return refused(StatusCode::SERVICE_UNAVAILABLE, text);
         }
@@ -84,15 +97,21 @@ impl<S: MemberSource> Handler<S> {
             let request = Request::from_parts(parts.clone(), Full::new(body.clone()));
             match self.fetcher.send(request).await {
                 Ok(mut answer) => {
+                    self.metrics
+                        .handled(&parts.method, answer.status(), began.elapsed());
                     remove_single_hop(answer.headers_mut());
                     return answer.map(|body| body.map_err(Into::into).boxed_unsync());
                 }
                 Err(error) => {
                     tracing::warn!(url = member, error, "failed to direct request");
+                    self.metrics
+                        .dropped(&parts.method, "failed_sending_request");
                     self.members.failed(member);
                 }
             }
         }
+        self.metrics
+            .dropped(&parts.method, "failed_getting_response");
         let text = format!("unable to get response from {} endpoint(s)", members.len());
         refused(StatusCode::BAD_GATEWAY, &text)
     }
@@ -131,9 +150,12 @@ fn whole(status: StatusCode, text: &str) -> Response<HttpBody> {
 /// An error of the proxy itself, in the v2 API's form.
 fn refused(status: StatusCode, why: &str) -> Response<HttpBody> {
     let text = serde_json::json!({ "message": format!("httpproxy: {why}") });
-    let mut response = whole(status, &text.to_string());
-    let json = HeaderValue::from_static("application/json");
-    response.headers_mut().insert(header::CONTENT_TYPE, json);
+    typed(whole(status, &text.to_string()), "application/json")
+}
+
+fn typed(mut response: Response<HttpBody>, content_type: &'static str) -> Response<HttpBody> {
+    let value = HeaderValue::from_static(content_type);
+    response.headers_mut().insert(header::CONTENT_TYPE, value);
     response
 }
 

@@ -2,9 +2,11 @@
 use std::path::Path;
 use std::process::Command;
 
+use varve_testkit::HttpRequest;
+
 use super::{Process, ask, with_v2_member};
 use crate::harness::{
-    CLIENT_PORT, Member, PEER_PORT, Program, binary, own_address, test_varve_and_etcd,
+    CLIENT_PORT, Member, PEER_PORT, Program, binary, own_address, scratch, test_varve_and_etcd,
 };
 
 fn a_proxy_of_the_v2_api_passes_requests_on(program: Program) {
@@ -23,6 +25,7 @@ fn passes_requests_on(dir: &Path, member: &Member) {
             .args([
                 &format!("--proxy={mode}"),
                 &format!("--proxy-failure-wait={failure_wait}"),
+                "--cors=http://page:80",
                 "--data-dir",
             ])
             .arg(dir.join(mode))
@@ -48,6 +51,15 @@ fn passes_requests_on(dir: &Path, member: &Member) {
     );
     let (_, body) = asked("GET", "/v2/config/local/proxy", "");
     assert!(body.contains(&server.url()), "{body}");
+    let (_, metrics) = asked("GET", "/metrics", "");
+    let handled = r#"etcd_proxy_handled_total{code="201",method="PUT"} 1"#;
+    assert!(metrics.contains(handled), "{metrics}");
+    for method in ["OPTIONS", "GET"] {
+        let request = HttpRequest::new(method, "/v2/keys/a").header("Origin", "http://page:80");
+        let response = request.send((address, CLIENT_PORT)).unwrap();
+        let allowed = response.header("access-control-allow-origin");
+        assert_eq!((response.status(), allowed), (200, Some("http://page:80")));
+    }
     let (readonly, _proxy) = start("readonly", &cluster);
     assert_eq!(
         ask(readonly, CLIENT_PORT, "PUT", "/v2/keys/a", "value=2").0,
@@ -66,4 +78,41 @@ fn passes_requests_on(dir: &Path, member: &Member) {
     drop(proxy);
     let (address, _proxy) = start("on", "nobody=http://127.0.0.1:1");
     assert_eq!(ask(address, CLIENT_PORT, "GET", "/v2/keys/a", "").0, 200);
+}
+
+#[test]
+fn a_proxy_needs_only_a_ca_bundle_to_reach_tls_members() {
+    let dir = scratch();
+    let authority = crate::certificates::Authority::new(dir.path());
+    let mut member = Member::new(dir.path());
+    let issued = authority.issue("member", 1, &[member.address.into()]);
+    let peer = format!("https://{}:{PEER_PORT}", member.address);
+    let client = format!("{}:{CLIENT_PORT}", member.address);
+    member.flags.extend([
+        format!("--listen-client-urls=http://{client},https://{client}"),
+        format!("--advertise-client-urls=https://{client}"),
+        format!("--listen-peer-urls={peer}"),
+        format!("--initial-advertise-peer-urls={peer}"),
+        format!("--initial-cluster=s1={peer}"),
+        format!("--cert-file={}", issued.cert),
+        format!("--key-file={}", issued.key),
+        format!("--peer-cert-file={}", issued.cert),
+        format!("--peer-key-file={}", issued.key),
+    ]);
+    let _server = member.start();
+    let address = own_address();
+    let mut proxy = Process::start(
+        dir.path(),
+        &[
+            "--proxy=on",
+            &format!("--data-dir={}", dir.path().join("proxy").display()),
+            &format!("--listen-client-urls=http://{address}:{CLIENT_PORT}"),
+            &format!("--initial-cluster=s1={peer}"),
+            &format!("--peer-trusted-ca-file={}", authority.ca()),
+        ],
+    );
+    proxy.wait_for("v2 proxy started listening");
+    varve_testkit::wait_for("the proxy to reach the member", || {
+        (ask(address, CLIENT_PORT, "GET", "/version", "").0 == 200).then_some(())
+    });
 }
