@@ -48,6 +48,7 @@ pub struct PeerTimings {
     /// The delay between attempts to open a stream.
     pub redial: Duration,
     /// The response timeout after a snapshot is sent, during which the receiver syncs it. 0.5 s per MiB is added.
+    /// Without that addition, it is also the timeout for a stalled write of a snapshot.
     pub snapshot_answer: Duration,
 }
 
@@ -60,6 +61,15 @@ impl PeerTimings {
             write: Duration::from_secs(5),
             redial: Duration::from_millis(100),
             snapshot_answer: Duration::from_mins(2),
+        }
+    }
+
+    /// The timeouts of a snapshot transfer, which starts over after a failure. Its writes stall while the receiver syncs,
+    /// and on a slow link until a large part of the socket buffer has drained.
+    pub(crate) fn for_snapshots(self) -> Self {
+        Self {
+            write: self.write.max(self.snapshot_answer),
+            ..self
         }
     }
 

@@ -40,6 +40,7 @@ struct Inner {
     identity: Arc<Identity>,
     timings: PeerTimings,
     client: PeerClient,
+    snapshot_client: PeerClient,
     snapshotter: Snapshotter,
     metrics: PeerMetrics,
     host: Arc<HostSlot>,
@@ -137,11 +138,14 @@ impl Peers {
     /// # Errors
     /// The version or an advertised URL is invalid.
     pub fn new(config: PeerConfig, runtime: Handle) -> Result<Self, PeerError> {
+        let client = |timings| {
+            PeerClient::new(config.tls.clone(), timings).from_address(config.local_address)
+        };
         let inner = Inner {
             identity: Arc::new(Identity::new(&config)?),
             timings: config.timings,
-            client: PeerClient::new(config.tls.clone(), config.timings)
-                .from_address(config.local_address),
+            client: client(config.timings),
+            snapshot_client: client(config.timings.for_snapshots()),
             snapshotter: config.snapshotter(),
             metrics: PeerMetrics::default(),
             host: Arc::default(),
@@ -462,7 +466,7 @@ impl Transport for Peers {
             return;
         };
         let sender = SnapshotSender {
-            client: inner.client.clone(),
+            client: inner.snapshot_client.clone(),
             identity: Arc::clone(&inner.identity),
             outcome: Outcome::new(Arc::clone(&peer.link)),
             message,

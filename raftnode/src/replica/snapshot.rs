@@ -1,6 +1,6 @@
 //! The snapshot format of a replica: one line of JSON with the membership, followed by the state.
 //!
-//! Snapshot messages are limited to 64 MiB, so the leader sends only the header in the message. The state follows as
+//! Some releases reject snapshot messages over 64 MiB, so the leader sends only the header there. The state follows as
 //! the snapshot's database, which the receiver stores in a separate file. That file has no checksum of its own, so
 //! the header then contains one.
 use std::io::Cursor;

@@ -14,8 +14,9 @@ use varve_snap::Snapshotter;
 use crate::peer::codec::MessageDecoder;
 use crate::peer::received::ReceivedBody;
 
-/// Most bytes of the message before the database (etcd 3.6): metadata, and the membership as JSON.
-const MAX_ENVELOPE_BYTES: u64 = 64 << 20;
+/// The size limit of the message before the database, as in etcd 3.4 and 3.5. The message holds the whole v2 store with
+/// its event history. Memory is allocated only for bytes that have arrived.
+const MAX_ENVELOPE_BYTES: u64 = 1 << 40;
 /// Pieces that may wait for the disk.
 const PIECES_BEHIND: usize = 8;
 

@@ -1,11 +1,12 @@
 //! Snapshots between two of our members.
 use std::io::{Cursor, Read};
+use std::time::Duration;
 
 use bytes::Bytes;
 use varve_proto::raftpb::{ConfState, Message, MessageType, Snapshot, SnapshotMetadata};
 use varve_raftnode::{ReceiveError, StateExport, Transport as _};
 
-use super::member::{Member, Report, eventually, message};
+use super::member::{Member, Options, Report, eventually, message};
 use super::proxy::{Faults, Proxy};
 
 const A: u64 = 0xa1;
@@ -206,4 +207,42 @@ async fn a_snapshot_whose_link_breaks_is_reported_and_leaves_nothing() {
         b.peers.figures().members[0].snapshot_receive_failures == 1
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_snapshot_can_carry_a_v2_store_of_over_64_mib() {
+    let (mut a, mut b) = (Member::start(A).await, Member::start(B).await);
+    a.add(&b);
+    let mut sent = snapshot(A, B);
+    sent.snapshot.as_mut().unwrap().data = Some(vec![b' '; 65 << 20].into());
+    a.peers
+        .send_snapshot(sent.clone(), export(5, Cursor::new(database(5))));
+    assert_eq!(a.report().await, Report::Snapshot(B, true));
+    assert!(b.message().await == sent);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_snapshot_transfer_outlasts_the_write_timeout_of_messages() {
+    let write = Duration::from_millis(100);
+    let mut a = Member::with(Options {
+        write,
+        ..Options::new(A)
+    })
+    .await;
+    let b = Member::with(Options {
+        read: Duration::from_mins(2),
+        ..Options::new(B)
+    })
+    .await;
+    let to_b = Proxy::new(b.address);
+    to_b.set(Faults::cut());
+    a.add_at(B, &to_b.url());
+    a.peers.send_snapshot(
+        snapshot(A, B),
+        export(32 << 20, std::io::repeat(1).take(32 << 20)),
+    );
+    // Long enough to fill every buffer on the way.
+    tokio::time::sleep(write * 20).await;
+    to_b.set(Faults::default());
+    assert_eq!(a.report().await, Report::Snapshot(B, true));
 }
