@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use varve_proto::raftpb::{ConfChange, Message, MessageType, Snapshot};
+use varve_proto::raftpb::{ConfChange, EntryType, Message, MessageType, Snapshot};
+use varve_raft::{LOCAL_APPEND_THREAD, LOCAL_APPLY_THREAD};
 
 use crate::bootstrap::Bootstrapped;
 use crate::clock::Clock;
@@ -23,6 +24,17 @@ use crate::roles::Roles;
 use crate::state_machine::{Fatal, Observer, StateExport, StateMachine, Transport};
 use crate::status::{Published, Status};
 use crate::turns::{self, Turns};
+
+/// Why a peer's message must not reach the Raft core, where it would cause a fatal error.
+fn malformation(message: &Message) -> Option<&'static str> {
+    if [LOCAL_APPEND_THREAD, LOCAL_APPLY_THREAD].contains(&message.from) {
+        return Some("the sender's ID is reserved for local storage");
+    }
+    let mut types = message.entries.iter().map(|entry| entry.r#type);
+    types
+        .any(|kind| EntryType::try_from(kind).is_err())
+        .then_some("unknown entry type")
+}
 
 /// A handle on a running member; clones share it.
 #[derive(Clone)]
@@ -231,8 +243,12 @@ impl Node {
             .store(enabled, Ordering::Relaxed);
     }
 
-    /// Delivers a message from a peer. A rejected message is safe to drop.
+    /// Delivers a message from a peer. A rejected message is safe to drop. A malformed one is logged and ignored.
     pub fn receive(&self, message: Message) -> std::result::Result<(), RequestError> {
+        if let Some(reason) = malformation(&message) {
+            tracing::warn!(from = %format_args!("{:x}", message.from), reason, "dropped a malformed Raft message");
+            return Ok(());
+        }
         let is_proposal = message.r#type == MessageType::MsgProp as i32;
         let message = Box::new(message);
         // A proposal that was passed on here waits for a leader, like one of this member.

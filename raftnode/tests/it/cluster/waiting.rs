@@ -140,6 +140,37 @@ fn what_others_passed_on_ends_when_their_clients_must_have_given_up() {
 }
 
 #[test]
+fn malformed_messages_from_a_peer_stop_no_member() {
+    let mut world = world();
+    let leader = world.elect();
+    let proposal = Message {
+        r#type: MessageType::MsgProp as i32,
+        from: 1 + leader % 3,
+        to: leader,
+        entries: vec![Entry {
+            r#type: 9,
+            ..Entry::default()
+        }],
+        ..Message::default()
+    };
+    let applied = Message {
+        r#type: MessageType::MsgStorageApplyResp as i32,
+        from: varve_raft::LOCAL_APPLY_THREAD,
+        to: leader,
+        entries: vec![Entry {
+            index: 1000,
+            ..Entry::default()
+        }],
+        ..Message::default()
+    };
+    for message in [proposal, applied] {
+        world.node(leader).receive(message).unwrap();
+        world.put(leader);
+    }
+    world.agree();
+}
+
+#[test]
 fn requests_that_nobody_waits_for_leave_room_for_others() {
     let mut world = world();
     let alone = alone(&mut world);
