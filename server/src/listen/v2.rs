@@ -22,6 +22,7 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use http::{HeaderName, Method, Request, Response, StatusCode};
 use hyper::body::Body as _;
+use percent_encoding::percent_decode_str;
 use varve_rpc::{HttpBody, HttpHandler, Peer};
 
 use super::budget;
@@ -112,6 +113,7 @@ impl V2Api {
         // The paths of etcd's router: with a slash at the end, what is below it belongs to it, too.
         let path = asked.path().strip_prefix("/v2/").unwrap_or_default();
         let (first, rest) = path.split_once('/').unwrap_or((path, ""));
+        let rest = &*percent_decode_str(rest).decode_utf8_lossy();
         match (first, rest) {
             ("keys", _) => keys::answer(self, asked).await,
             ("members", _) => members::answer(self, asked, rest).await,

@@ -11,9 +11,10 @@ mod verified;
 
 use http::{Method, StatusCode};
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use super::answer::Answer;
-use super::{Asked, CLUSTER_ID, V2Api};
+use super::{Asked, CLUSTER_ID, V2Api, body};
 use error::AuthError;
 use records::{Role, User};
 pub(super) use users::Users;
@@ -42,7 +43,7 @@ struct Enabled {
     enabled: bool,
 }
 
-/// `rest` is the path below `/v2/auth/`.
+/// `rest` is the decoded path below `/v2/auth/`.
 pub(super) async fn answer(api: &V2Api, asked: &Asked, rest: &str) -> Result<Answer, Answer> {
     let (kind, name) = rest.split_once('/').unwrap_or((rest, ""));
     let name = name.trim_end_matches('/');
@@ -50,7 +51,7 @@ pub(super) async fn answer(api: &V2Api, asked: &Asked, rest: &str) -> Result<Ans
     if !is_switch && !["users", "roles"].contains(&kind) {
         return Err(Answer::text(StatusCode::NOT_FOUND, "404 page not found\n"));
     }
-    if name.contains('/') {
+    if name.contains('/') || matches!(name, "." | "..") {
         return Err(bad("Invalid path"));
     }
     let changes: &[&str] = &["GET", "PUT", "DELETE"];
@@ -180,8 +181,14 @@ async fn role(users: &Users, asked: &Asked, name: &str) -> Result<Answer, Answer
     }
 }
 
-fn parse<'a, T: serde::Deserialize<'a>>(body: &'a [u8]) -> Result<T, Answer> {
-    serde_json::from_slice(body).map_err(|_| bad("Invalid JSON in request body."))
+/// Decodes the first JSON value. etcd ignores the rest of the body.
+fn parse<T: DeserializeOwned>(json: &[u8]) -> Result<T, Answer> {
+    let first = serde_json::Deserializer::from_slice(json)
+        .into_iter()
+        .next();
+    first
+        .and_then(|value| value.and_then(body::decode).ok())
+        .ok_or_else(|| bad("Invalid JSON in request body."))
 }
 
 fn bad(message: &str) -> Answer {

@@ -1,6 +1,8 @@
 //! Bodies of requests.
 use bytes::Bytes;
 use http::{HeaderMap, Method, StatusCode, header};
+use serde::de::{DeserializeOwned, Error as _};
+use serde_json::Value;
 use varve_rpc::{BodyError, HttpBody, read_whole};
 
 use super::answer::Answer;
@@ -28,6 +30,25 @@ pub(super) fn form<'a>(method: &Method, headers: &HeaderMap, body: &'a [u8]) -> 
     } else {
         b""
     }
+}
+
+/// Decodes a JSON object as Go does: field names are case-insensitive, and `null` is the same as a missing field. `T` must
+/// name its fields in lowercase.
+pub(super) fn decode<T: DeserializeOwned>(value: Value) -> serde_json::Result<T> {
+    if value.is_array() {
+        return Err(serde_json::Error::custom("expected an object"));
+    }
+    serde_json::from_value(normalized(value))
+}
+
+fn normalized(value: Value) -> Value {
+    let Value::Object(fields) = value else {
+        return value;
+    };
+    let fields = fields.into_iter().filter(|(_, value)| !value.is_null());
+    fields
+        .map(|(name, value)| (name.to_ascii_lowercase(), normalized(value)))
+        .collect()
 }
 
 /// What the body is, without its parameters.

@@ -3,6 +3,7 @@ use std::time::{Instant, SystemTime};
 
 use bytes::Bytes;
 use http::{HeaderName, Method, StatusCode};
+use percent_encoding::percent_decode_str;
 use varve_v2store::{KEYS, KeysRequest, WatchOptions};
 
 use super::answer::{Answer, ETCD_INDEX};
@@ -37,7 +38,15 @@ async fn carry_out(api: &V2Api, asked: &Asked) -> Result<Answer, Answer> {
         b"" => b"/",
         key => key,
     };
-    let user = api.users.check_key(asked, key, request.recursive).await?;
+    // As in etcd, permissions see a trailing slash, so `/app/*` covers the directory `/app/` but not the key `/app`.
+    let mut named = key.to_vec();
+    if key != b"/" && percent_decode_str(asked.path()).last() == Some(b'/') {
+        named.push(b'/');
+    }
+    let user = api
+        .users
+        .check_key(asked, &named, request.recursive)
+        .await?;
     let mut work = Work::new(&api.core, Instant::now());
     (work.key, work.request_bytes) = (Bytes::copy_from_slice(key), asked.body.len() + path.len());
     let audited = match *method {

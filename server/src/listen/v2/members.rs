@@ -34,7 +34,7 @@ struct Collection {
 /// What a client says of a member that it adds or changes.
 #[derive(Deserialize)]
 struct Described {
-    #[serde(rename = "peerURLs", default)]
+    #[serde(rename = "peerurls", default)]
     peer_urls: Vec<String>,
 }
 
@@ -49,7 +49,7 @@ impl From<&Member> for Shown {
     }
 }
 
-/// `rest` is the path below `/v2/members/`.
+/// `rest` is the decoded path below `/v2/members/`.
 pub(super) async fn answer(api: &V2Api, asked: &Asked, rest: &str) -> Result<Answer, Answer> {
     asked.allow(&["GET", "POST", "DELETE", "PUT"])?;
     let user = match *asked.method() {
@@ -170,8 +170,9 @@ fn described(asked: &Asked) -> Result<Vec<String>, Answer> {
         return Err(Answer::message(StatusCode::UNSUPPORTED_MEDIA_TYPE, &text));
     }
     let bad = |text: &str| Answer::message(StatusCode::BAD_REQUEST, text);
-    let described: Described =
-        serde_json::from_slice(&asked.body).map_err(|e| bad(&e.to_string()))?;
+    let described: Described = serde_json::from_slice(&asked.body)
+        .and_then(body::decode)
+        .map_err(|e| bad(&e.to_string()))?;
     if described.peer_urls.is_empty() {
         return Err(bad("no valid URLs given"));
     }

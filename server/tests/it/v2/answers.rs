@@ -1,7 +1,7 @@
 //! What the server answers beside the store's own words, compared with a genuine etcd 3.4 header by header.
 use std::net::Ipv4Addr;
 
-use super::http::ask;
+use super::http::{ask, keys};
 use super::member;
 use crate::cluster::group::etcd_34;
 use crate::harness::{Member, scratch};
@@ -154,6 +154,53 @@ const REQUESTS: &[(&str, &str, &str, &str)] = &[
     ("DELETE", "/v2/auth/users/w", "", ""),
     ("DELETE", "/v2/auth/roles/root", "", ""),
     ("DELETE", "/v2/auth/roles/x", "", ""),
+    // Escaped names, and JSON as Go decodes it.
+    (
+        "PUT",
+        "/v2/auth/users/j%C3%BC%20x%40y",
+        r#"{"user":"jü x@y","password":"pw","grant":null}"#,
+        "",
+    ),
+    ("GET", "/v2/auth/users/j%C3%BC%20x%40y", "", ""),
+    ("DELETE", "/v2/auth/users/j%C3%BC%20x%40y", "", ""),
+    ("GET", "/v2/auth/users/a%2Fb", "", ""),
+    (
+        "PUT",
+        "/v2/auth/users/c",
+        r#"{"User":"c","Password":"pw","Roles":["a","a"]} rest"#,
+        "",
+    ),
+    (
+        "PUT",
+        "/v2/auth/users/c",
+        r#"{"user":"c","password":null,"grant":["b"]}"#,
+        "",
+    ),
+    ("PUT", "/v2/auth/users/d", r#"["d","pw"]"#, ""),
+    (
+        "PUT",
+        "/v2/auth/roles/my%20role",
+        r#"{"role":"my role","permissions":{"KV":{"Read":["/x"],"Write":["/x"]}}}"#,
+        "",
+    ),
+    (
+        "PUT",
+        "/v2/auth/roles/my%20role",
+        r#"{"role":"my role","permissions":null,"revoke":{"kv":{"read":["/x"],"Write":["/x"]}}}"#,
+        "",
+    ),
+    (
+        "PUT",
+        "/v2/members/%61bc",
+        r#"{"peerUrls":["http://10.0.0.9:2380"]}"#,
+        "",
+    ),
+    (
+        "PUT",
+        "/v2/auth/roles/r",
+        r#"{"role":"r","grant":{"kv":{"read":["/dir/*"],"write":["/dir/*"]}}}"#,
+        "",
+    ),
     (
         "PUT",
         "/v2/auth/users/root",
@@ -182,6 +229,13 @@ const REQUESTS: &[(&str, &str, &str, &str)] = &[
     ("PUT", "/v2/keys/a/c", "value=2", "dTpwdw=="),
     ("GET", "/v2/keys/a?recursive=true", "", "dTpwdw=="),
     ("DELETE", "/v2/keys/a/b?recursive=true", "", "dTpwdw=="),
+    ("POST", "/v2/keys/dir/", "value=1", "dTpwdw=="),
+    ("GET", "/v2/keys/dir/?recursive=true", "", "dTpwdw=="),
+    ("GET", "/v2/keys/dir%2F", "", "dTpwdw=="),
+    ("GET", "/v2/keys/dir", "", "dTpwdw=="),
+    ("PUT", "/v2/keys/a/b/", "value=3", "dTpwdw=="),
+    ("DELETE", "/v2/keys/dir/?recursive=true", "", "dTpwdw=="),
+    ("DELETE", "/v2/auth/users/%72oot", "", "cm9vdDpwdw=="),
     ("GET", "/v2/keys/guest", "", "dTp3cm9uZw=="),
     ("GET", "/v2/keys/guest", "", "nonsense"),
     ("GET", "/v2/members", "", ""),
@@ -247,4 +301,34 @@ fn answers_are_those_of_etcd_3_4_to_the_last_header() {
     for server in servers {
         server.stop();
     }
+}
+
+/// etcd redirects these requests to the clean path.
+#[test]
+fn escaped_dot_segments_bypass_no_check() {
+    let dir = scratch();
+    let member = member(dir.path());
+    let at = member.address;
+    let server = member.start();
+    let status =
+        |method, target, body| ask(at, method, target, ("application/json", body), "").status;
+    assert_eq!(keys(at, "PUT", "/public/a", "value=1").0, 201);
+    assert_eq!(keys(at, "PUT", "/secret", "value=1").0, 201);
+    let root = r#"{"user":"root","password":"pw"}"#;
+    assert_eq!(status("PUT", "/v2/auth/users/root", root), 201);
+    let guest = r#"{"role":"guest","permissions":{"kv":{"read":["/public/*"]}}}"#;
+    assert_eq!(status("PUT", "/v2/auth/roles/guest", guest), 201);
+    for target in ["/v2/auth/users/%2e%2e", "/v2/auth/users/..%2fenabled"] {
+        assert_eq!(status("DELETE", target, ""), 400, "{target}");
+    }
+    assert_eq!(status("PUT", "/v2/auth/enable", ""), 200);
+    assert_eq!(keys(at, "GET", "/public/", "").0, 200);
+    for key in [
+        "/public/%2e%2e/secret",
+        "/public/..%2fsecret/",
+        "/public/%2e%2e/",
+    ] {
+        assert_eq!(keys(at, "GET", key, "").0, 401, "{key}");
+    }
+    server.stop();
 }

@@ -49,7 +49,8 @@ impl Users {
 
     /// The user that a request names, by password or by its connection's certificate.
     async fn identify(&self, asked: &Asked) -> Result<Option<User>, Stranger> {
-        let Some(credentials) = asked.head.headers.get(header::AUTHORIZATION) else {
+        let credentials = asked.head.headers.get(header::AUTHORIZATION);
+        let Some(credentials) = credentials.filter(|value| !value.is_empty()) else {
             let certified = asked.peer.common_name.as_deref();
             return Ok(certified.and_then(|name| self.user(name).ok()));
         };

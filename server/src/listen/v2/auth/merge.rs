@@ -27,6 +27,7 @@ pub(super) fn user(old: &User, change: &User, password: Option<String>) -> Resul
         roles.retain(|known| known != role);
     }
     roles.sort();
+    roles.dedup();
     Ok(User {
         user: old.user.clone(),
         password: password.unwrap_or_else(|| old.password.clone()),
@@ -68,6 +69,7 @@ fn granted(known: List, new: Option<&[String]>, kind: &str) -> Result<List, Auth
         known.push(pattern.clone());
     }
     known.sort();
+    known.dedup();
     Ok(Some(known))
 }
 
@@ -76,6 +78,7 @@ fn revoked(known: List, gone: Option<&[String]>) -> List {
     let mut known = known.unwrap_or_default();
     known.retain(|pattern| !gone.unwrap_or_default().contains(pattern));
     known.sort();
+    known.dedup();
     Some(known)
 }
 
