@@ -2,9 +2,12 @@
 //!
 //! Asked at start, on a tokio runtime, by the name servers of `/etc/resolv.conf`.
 use std::cmp::Reverse;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use hickory_resolver::TokioResolver;
+use hickory_resolver::config::{NameServerConfig, ResolverConfig};
+use hickory_resolver::net::runtime::TokioRuntimeProvider;
 use hickory_resolver::proto::rr::RData;
-use hickory_resolver::{ResolverBuilder, TokioResolver};
 
 /// One record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,15 +58,22 @@ pub fn service(base: &str, is_secure: bool, suffix: &str) -> String {
 pub async fn lookup(service: &str, domain: &str) -> Result<Vec<Target>, String> {
     let name = format!("_{service}._tcp.{domain}");
     let failed = |error: &dyn std::fmt::Display| format!("lookup {name}: {error}");
-    let resolver = TokioResolver::builder_tokio().and_then(ResolverBuilder::build);
-    let resolver = resolver.map_err(|e| failed(&e))?;
+    let builder = TokioResolver::builder_tokio().unwrap_or_else(|error| {
+        tracing::debug!(%error, "failed to read the DNS configuration; using only its name servers");
+        let text = std::fs::read("/etc/resolv.conf").unwrap_or_default();
+        let servers = name_servers(&String::from_utf8_lossy(&text));
+        let servers = servers.into_iter().map(NameServerConfig::udp_and_tcp);
+        let config = ResolverConfig::from_parts(None, Vec::new(), servers.collect());
+        TokioResolver::builder_with_config(config, TokioRuntimeProvider::default())
+    });
+    let resolver = builder.build().map_err(|e| failed(&e))?;
     let answer = resolver.srv_lookup(name.as_str()).await;
     let answer = answer.map_err(|e| failed(&e))?;
     let records = answer.answers().iter().map(|record| &record.data);
     let mut targets: Vec<Target> = records
         .filter_map(|data| match data {
             RData::SRV(srv) => Some(Target {
-                host: srv.target.to_utf8().trim_end_matches('.').to_owned(),
+                host: srv.target.to_ascii().trim_end_matches('.').to_owned(),
                 port: srv.port,
                 priority: srv.priority,
                 weight: srv.weight,
@@ -73,6 +83,19 @@ pub async fn lookup(service: &str, domain: &str) -> Result<Vec<Target>, String> 
         .collect();
     targets.sort_by_key(|target| (target.priority, Reverse(target.weight)));
     Ok(targets)
+}
+
+/// The name servers in a `resolv.conf`. Without any, the C library and Go query the local host.
+fn name_servers(conf: &str) -> Vec<IpAddr> {
+    let server = |line: &str| {
+        let mut words = line.strip_prefix("nameserver")?.split_whitespace();
+        words.next()?.parse().ok()
+    };
+    let servers: Vec<IpAddr> = conf.lines().filter_map(server).collect();
+    if servers.is_empty() {
+        return vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
+    }
+    servers
 }
 
 /// Where the cluster of a domain serves its clients: whether with TLS, and the record.
@@ -105,4 +128,19 @@ pub async fn client_urls(domain: &str, suffix: &str) -> Result<Vec<String>, Stri
         format!("{scheme}://{}", target.address())
     });
     Ok(urls.collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_local_host_is_the_default_name_server() {
+        let servers = |conf| format!("{:?}", name_servers(conf));
+        assert_eq!(
+            servers("nameserver x\nnameserver\t10.0.0.1 # a\n"),
+            "[10.0.0.1]"
+        );
+        assert_eq!(servers("# nameserver 10.0.0.1\n"), "[127.0.0.1, ::1]");
+    }
 }

@@ -5,7 +5,7 @@ mod connector;
 mod once;
 
 use bytes::Bytes;
-use http::{HeaderMap, Request, Response, StatusCode, header};
+use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, Uri, header};
 use http_body::Body;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
@@ -27,6 +27,7 @@ const MAX_ANSWER_BYTES: usize = 16 << 20;
 #[derive(Clone, Debug)]
 pub struct Fetcher<B> {
     client: legacy::Client<Connector, B>,
+    proxy_authorization: Option<HeaderValue>,
 }
 
 /// A whole answer.
@@ -48,16 +49,33 @@ where
 {
     /// Fails if the TLS files cannot be loaded.
     pub fn new(dialing: &Dialing) -> Result<Self, TlsError> {
-        let connector = Connector::new(dialing)?;
+        Self::with_proxy_authorization(dialing, None)
+    }
+
+    /// Like [`new`](Self::new), with a `Proxy-Authorization` header for the proxy in [`Dialing::via`].
+    #[doc(hidden)]
+    pub fn with_proxy_authorization(
+        dialing: &Dialing,
+        proxy_authorization: Option<HeaderValue>,
+    ) -> Result<Self, TlsError> {
+        let connector = Connector::new(dialing, proxy_authorization.clone())?;
         let mut builder = legacy::Client::builder(TokioExecutor::new());
         builder.pool_timer(TokioTimer::new());
         Ok(Self {
             client: builder.build(connector),
+            proxy_authorization,
         })
     }
 
     /// Sends a request to the absolute URL that it names.
-    pub async fn send(&self, request: Request<B>) -> Result<Response<Incoming>, String> {
+    pub async fn send(&self, mut request: Request<B>) -> Result<Response<Incoming>, String> {
+        // In a tunnel, the header would reach the server. The connector sends it with CONNECT instead.
+        if let Some(value) = &self.proxy_authorization
+            && request.uri().scheme_str() != Some("https")
+        {
+            let headers = request.headers_mut();
+            headers.insert(header::PROXY_AUTHORIZATION, value.clone());
+        }
         self.client
             .request(request)
             .await
@@ -84,11 +102,20 @@ impl Fetcher<Full<Bytes>> {
                     body: body.map_err(|error| error.to_string())?.to_bytes(),
                 });
             };
-            parts.uri = location
-                .parse()
+            parts.uri = redirected(&parts.uri, location)
                 .map_err(|e| format!("redirected to {location}: {e}"))?;
         }
         Err("too many redirects".to_owned())
+    }
+}
+
+/// Resolves a `Location` header, which may lack the scheme and the host.
+fn redirected(from: &Uri, location: &str) -> Result<Uri, http::uri::InvalidUri> {
+    let scheme = from.scheme_str().unwrap_or_default();
+    match from.authority() {
+        _ if location.starts_with("//") => format!("{scheme}:{location}").parse(),
+        Some(host) if location.starts_with('/') => format!("{scheme}://{host}{location}").parse(),
+        _ => location.parse(),
     }
 }
 

@@ -14,7 +14,7 @@ use varve_state::StartError;
 use varve_state::apply::compat::minor;
 
 use super::advice;
-use crate::config::{Config, Url};
+use crate::config::{Config, Scheme, Url};
 use crate::member::remote;
 use crate::peers::client::PeerClient;
 
@@ -22,6 +22,9 @@ use crate::peers::client::PeerClient;
 const BOOTSTRAPPED_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a member of a running cluster is asked for its members.
 const MEMBERS_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a first start waits for a host name to appear in DNS, as in etcd.
+const DNS_TIMEOUT: Duration = Duration::from_secs(30);
+const DNS_RETRY: Duration = Duration::from_secs(1);
 /// The oldest cluster a member joins.
 const MIN_CLUSTER: (u32, u32) = (3, 0);
 
@@ -104,6 +107,7 @@ async fn new_cluster(config: &Config, client: &impl Remote) -> Result<FirstStart
         .initial_cluster
         .urls(&config.name)
         .unwrap_or_default();
+    wait_for_dns(mine, &advertised).await;
     if !same_urls(mine, &advertised).await {
         config
             .initial_cluster
@@ -184,6 +188,7 @@ async fn running(
     let fitting = remote::first(others.iter().map(async |url| {
         let running = client.cluster(url, MEMBERS_TIMEOUT, true).await?;
         let mut members = local.clone();
+        wait_for_dns(&peer_urls(&local), &peer_urls(running.members())).await;
         match assign_ids(&mut members, &running).await {
             Ok(()) => Some((running, members)),
             Err(why) => {
@@ -235,6 +240,41 @@ pub(crate) async fn assign_ids(local: &mut [Member], running: &Cluster) -> Resul
         }
     }
     Ok(())
+}
+
+fn peer_urls<'a>(members: impl IntoIterator<Item = &'a Member>) -> Vec<String> {
+    let urls = members.into_iter().flat_map(|member| &member.peer_urls);
+    urls.cloned().collect()
+}
+
+/// Waits for the host names that must be resolved to compare two lists. The DNS record of a new host, such as a pod, often
+/// appears after its process has started.
+async fn wait_for_dns(a: &[String], b: &[String]) {
+    if a.len() != b.len() {
+        return;
+    }
+    let only_in = |these: &[String], those: &[String]| -> Vec<Url> {
+        let urls = these.iter().filter(|url| !those.contains(url));
+        urls.filter_map(|url| Url::parse(url).ok()).collect()
+    };
+    let (a, b) = (only_in(a, b), only_in(b, a));
+    // No address makes URLs with different schemes or ports equal.
+    let can_match = |url: &Url, others: &[Url]| {
+        matches!(url.scheme(), Scheme::Http | Scheme::Https)
+            && others
+                .iter()
+                .any(|other| (other.scheme(), other.port()) == (url.scheme(), url.port()))
+    };
+    let of_a = a.iter().filter(|url| can_match(url, &b));
+    let of_b = b.iter().filter(|url| can_match(url, &a));
+    let lookups = of_a.chain(of_b).map(async |url| {
+        while let Err(error) = tokio::net::lookup_host((url.host(), url.port())).await {
+            tracing::warn!(%url, retry_interval = ?DNS_RETRY, %error, "failed to resolve URL Host");
+            tokio::time::sleep(DNS_RETRY).await;
+        }
+    });
+    // After a timeout, the comparison reports the mismatch.
+    drop(tokio::time::timeout(DNS_TIMEOUT, join_all(lookups)).await);
 }
 
 /// Whether two lists name the same listeners: by text, or by what the names resolve to.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use http::Uri;
+use http::{HeaderValue, Uri};
 use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_util::client::legacy::connect::{Connected, Connection};
 use hyper_util::rt::TokioIo;
@@ -46,17 +46,22 @@ pub(crate) struct Connector {
     unix_socket: Option<PathBuf>,
     tls: Option<ClientTls>,
     via: Option<Arc<str>>,
+    proxy_authorization: Option<HeaderValue>,
     dial_timeout: Option<Duration>,
     read_timeout: Option<Duration>,
     write_timeout: Option<Duration>,
 }
 
 impl Connector {
-    pub(super) fn new(dialing: &Dialing) -> Result<Self, TlsError> {
+    pub(super) fn new(
+        dialing: &Dialing,
+        proxy_authorization: Option<HeaderValue>,
+    ) -> Result<Self, TlsError> {
         Ok(Self {
             unix_socket: None,
             tls: dialing.tls.as_ref().map(TlsFiles::client).transpose()?,
             via: dialing.via.as_deref().map(Arc::from),
+            proxy_authorization,
             dial_timeout: dialing.dial_timeout,
             read_timeout: dialing.read_timeout,
             write_timeout: dialing.write_timeout,
@@ -86,7 +91,14 @@ impl Connector {
             };
             stream.set_nodelay(true)?;
             if self.via.is_some() && is_secure {
-                tunnel(&mut stream, uri.host().unwrap_or_default(), port).await?;
+                let authorization = self.proxy_authorization.as_ref();
+                tunnel(
+                    &mut stream,
+                    uri.host().unwrap_or_default(),
+                    port,
+                    authorization,
+                )
+                .await?;
             }
             crate::Stream::Tcp(stream)
         };
@@ -112,8 +124,18 @@ impl Connector {
 }
 
 /// Asks an HTTP proxy for a way through.
-async fn tunnel(stream: &mut TcpStream, host: &str, port: u16) -> io::Result<()> {
-    let request = format!("CONNECT {host}:{port} HTTP/1.1\r\nHost: {host}:{port}\r\n\r\n");
+async fn tunnel(
+    stream: &mut TcpStream,
+    host: &str,
+    port: u16,
+    authorization: Option<&HeaderValue>,
+) -> io::Result<()> {
+    let authorization = authorization
+        .and_then(|value| value.to_str().ok())
+        .map(|value| format!("Proxy-Authorization: {value}\r\n"))
+        .unwrap_or_default();
+    let request =
+        format!("CONNECT {host}:{port} HTTP/1.1\r\nHost: {host}:{port}\r\n{authorization}\r\n");
     stream.write_all(request.as_bytes()).await?;
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {

@@ -4,9 +4,12 @@
 //! the cluster. Source: etcd 3.4 `etcdserver/api/v2discovery/discovery.go`.
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use http::{Method, Request, header};
+use http::{HeaderValue, Method, Request, header};
 use http_body_util::Full;
+use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use varve_rpc::fetch::{Dialing, Fetcher};
 use varve_tls::TlsFiles;
@@ -89,7 +92,9 @@ struct State {
 
 struct Service {
     fetcher: Fetcher<Full<Bytes>>,
+    /// The discovery URL without its query.
     url: String,
+    query: Option<String>,
     /// Last part of this member's key; empty for who only looks.
     own: String,
     patience: Patience,
@@ -118,24 +123,24 @@ pub(super) async fn look_up(url: &str, proxy: Option<&str>) -> Result<String, V2
 
 impl Service {
     fn new(url: &str, proxy: Option<&str>, own: String) -> Result<Self, V2Error> {
-        let url = url.trim_end_matches('/');
         let uri: http::Uri = url.parse().map_err(|_| V2Error::InvalidUrl)?;
         if !matches!(uri.scheme_str(), Some("http" | "https")) {
             return Err(V2Error::InvalidUrl);
         }
-        let via = proxy.map(|proxy| {
-            let (_, address) = proxy.split_once("://").unwrap_or(("", proxy));
-            address.trim_end_matches('/').to_owned()
-        });
+        let (via, authorization) = proxy.map(parse_proxy).unzip();
         let dialing = Dialing {
-            tls: (uri.scheme_str() == Some("https")).then(TlsFiles::default),
+            // An http URL can redirect to https.
+            tls: Some(TlsFiles::default()),
             via,
             dial_timeout: Some(DIAL_TIMEOUT),
             ..Dialing::default()
         };
+        let fetcher = Fetcher::with_proxy_authorization(&dialing, authorization.flatten());
+        let url = url.split(['?', '#']).next().unwrap_or_default();
         Ok(Self {
-            fetcher: Fetcher::new(&dialing).map_err(|e| V2Error::Silent(e.to_string()))?,
-            url: url.to_owned(),
+            fetcher: fetcher.map_err(|e| V2Error::Silent(e.to_string()))?,
+            url: url.trim_end_matches('/').to_owned(),
+            query: uri.query().map(str::to_owned),
             own,
             patience: Patience::default(),
         })
@@ -149,9 +154,13 @@ impl Service {
         form: &str,
         timeout: Option<Duration>,
     ) -> Result<Option<(Node, i64)>, V2Error> {
+        let mut url = format!("{}{path}", self.url);
+        if let Some(query) = &self.query {
+            url.extend([if path.contains('?') { "&" } else { "?" }, query]);
+        }
         let request = Request::builder()
             .method(method)
-            .uri(format!("{}{path}", self.url))
+            .uri(url)
             .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded")
             .body(Bytes::copy_from_slice(form.as_bytes()));
         let asking = self.fetcher.ask(request.map_err(|_| V2Error::InvalidUrl)?);
@@ -290,6 +299,24 @@ impl Service {
     }
 }
 
+/// Splits `--discovery-proxy` into `host:port` and the `Proxy-Authorization` header.
+fn parse_proxy(proxy: &str) -> (String, Option<HeaderValue>) {
+    let (_, rest) = proxy.split_once("://").unwrap_or(("", proxy));
+    let authority = rest.split('/').next().unwrap_or_default();
+    let (user, host) = authority.rsplit_once('@').unwrap_or(("", authority));
+    let has_port = host.contains(':') && !host.ends_with(']');
+    let address = format!("{host}{}", if has_port { "" } else { ":80" });
+    if user.is_empty() {
+        return (address, None);
+    }
+    let mut credentials: Vec<u8> = percent_decode_str(user).collect();
+    if !user.contains(':') {
+        credentials.push(b':');
+    }
+    let header = format!("Basic {}", STANDARD.encode(credentials));
+    (address, header.parse().ok())
+}
+
 /// Takes a registration; the directory of the configuration is none.
 fn add(members: &mut Registry, node: Node) {
     let key = node.key.rsplit('/').next().unwrap_or_default();
@@ -315,4 +342,54 @@ fn form_encode(text: &str) -> String {
         }
     }
     encoded
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncBufReadExt as _, BufReader};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    /// The headers of the first request that a proxy with a password receives.
+    async fn sent_to_proxy(url: &str) -> String {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let proxy = format!("http://u:p%40@{}/", listener.local_addr().unwrap());
+        let received = async {
+            let mut stream = BufReader::new(listener.accept().await.unwrap().0);
+            let mut head = String::new();
+            while stream.read_line(&mut head).await.unwrap() > 2 {}
+            head
+        };
+        tokio::select! {
+            head = received => head,
+            result = look_up(url, Some(&proxy)) => panic!("{result:?}"),
+        }
+    }
+
+    #[tokio::test]
+    async fn the_proxy_receives_its_credentials() {
+        for (url, start) in [
+            (
+                "http://d.test/t/?a=b",
+                "GET http://d.test/t/_config/size?a=b ",
+            ),
+            ("https://d.test/t", "CONNECT d.test:443 "),
+        ] {
+            let head = sent_to_proxy(url).await;
+            assert!(head.starts_with(start), "{head}");
+            assert!(head.contains("uthorization: Basic dTpwQA==\r\n"), "{head}");
+        }
+    }
+
+    #[test]
+    fn the_proxy_port_defaults_to_80() {
+        for (proxy, address) in [
+            ("p", "p:80"),
+            ("http://[::1]/", "[::1]:80"),
+            ("[::1]:1", "[::1]:1"),
+        ] {
+            assert_eq!(parse_proxy(proxy), (address.to_owned(), None));
+        }
+    }
 }

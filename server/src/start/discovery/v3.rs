@@ -6,6 +6,7 @@
 use varve_client::proto::etcdserverpb::WatchCreateRequest;
 use varve_client::proto::mvccpb::KeyValue;
 use varve_client::{Client, Config, Error, range_prefix, watch_prefix};
+use varve_rpc::RpcError;
 
 use super::registry::{Patience, Registration, Registry, parse_size};
 
@@ -20,7 +21,7 @@ pub(super) enum V3Error {
     ClusterFull,
     #[error("discovery: invalid peer URL")]
     InvalidUrl,
-    /// The client cannot be set up.
+    /// The client cannot be set up, or its password is wrong.
     #[error(transparent)]
     Client(#[from] Error),
 }
@@ -47,7 +48,13 @@ pub(super) async fn join(
     id: u64,
     own: &str,
 ) -> Result<String, V3Error> {
-    let prefix = format!("/_etcd/registry/{token}");
+    // etcd joins the token as a path, and all members must use the same keys.
+    let segments = token
+        .split('/')
+        .filter(|segment| !matches!(*segment, "" | "."));
+    let prefix = segments.fold("/_etcd/registry".to_owned(), |path, segment| {
+        path + "/" + segment
+    });
     let mut service = Service {
         client: Client::new(config)?,
         own_key: format!("{prefix}/members/{id:x}"),
@@ -83,6 +90,7 @@ impl Service<'_> {
                         Ok(state)
                     };
                 }
+                Err(error) if is_failed_login(&error) => return Err(error.into()),
                 Err(error) => self.patience.wait("cluster status check", &error).await,
             }
         }
@@ -169,6 +177,12 @@ impl Service<'_> {
             }
         }
     }
+}
+
+fn is_failed_login(error: &Error) -> bool {
+    error
+        .status()
+        .is_some_and(|status| status.message == RpcError::AuthFailed.text())
 }
 
 /// Takes a registration, or says what is wrong with it.

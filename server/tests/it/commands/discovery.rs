@@ -3,9 +3,9 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 use std::process::Command;
 
-use varve_client::proto::etcdserverpb::MemberListRequest;
+use varve_client::proto::etcdserverpb::{MemberAddRequest, MemberListRequest};
 
-use super::dns::{DOMAIN, NameServer};
+use super::dns::{self, DOMAIN, NameServer};
 use super::{Process, ask, block_on, client, with_v2_member};
 use crate::harness::{
     CLIENT_PORT, Member, PEER_PORT, Program, binary, own_address, scratch, test_varve_and_etcd,
@@ -92,7 +92,80 @@ fn by_keys_at_another_cluster() {
     block_on(keys.put("/_etcd/registry/right/_config/size", "3")).unwrap();
     // Nobody takes part who registers nothing of use.
     block_on(keys.put("/_etcd/registry/right/members/1", "nonsense")).unwrap();
-    check(dir.path(), &how("right"));
+    // The token is a path.
+    check(dir.path(), &how("/right/"));
+}
+
+#[test]
+fn a_wrong_password_for_the_discovery_service_fails_the_start() {
+    let dir = scratch();
+    let service = Member::new(dir.path()).start();
+    for args in [
+        &["user", "add", "root:pw"][..],
+        &["user", "grant-role", "root", "root"],
+        &["auth", "enable"],
+    ] {
+        let mut ctl = Command::new(varve_testkit::program("varvectl"));
+        let output = ctl
+            .args(["--endpoints", &service.url(), "--command-timeout=1m"])
+            .args(args)
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{output:?}");
+    }
+    let how = [
+        format!("--discovery-endpoints={}", service.url()),
+        "--discovery-token=t".to_owned(),
+        "--discovery-user=root:wrong".to_owned(),
+    ];
+    let (address, mut command) = (own_address(), Command::new(binary().path));
+    let refused = member(
+        dir.path(),
+        0,
+        address,
+        &address.to_string(),
+        &mut command,
+        &how,
+    )
+    .refused();
+    assert!(refused.contains("authentication failed"), "{refused}");
+}
+
+#[test]
+#[ignore = "needs root, to create a mount namespace"]
+fn a_first_start_waits_for_its_host_name() {
+    let dir = scratch();
+    let names = NameServer::start(dir.path(), Vec::new(), &[]).unwrap();
+    let url = |host: &dyn std::fmt::Display| format!("http://{host}:{PEER_PORT}");
+    let start = |at, address: Ipv4Addr, how: &[String]| {
+        let mut command = names.command(&binary().path);
+        let mut process = member(
+            dir.path(),
+            at,
+            address,
+            &address.to_string(),
+            &mut command,
+            how,
+        );
+        process.wait_for("failed to resolve URL Host");
+        names.add_host(address);
+        process.wait_for("ready to serve client requests");
+        process
+    };
+    let (first, second) = (own_address(), own_address());
+    let cluster = format!("--initial-cluster=d0={}", url(&dns::host(0)));
+    let _first = start(0, first, std::slice::from_ref(&cluster));
+    let request = MemberAddRequest {
+        peer_urls: vec![url(&second)],
+        is_learner: true,
+    };
+    block_on(client(&format!("{first}:{CLIENT_PORT}")).member_add(request)).unwrap();
+    let cluster = format!("{cluster},d1={}", url(&dns::host(1)));
+    start(
+        1,
+        second,
+        &[cluster, "--initial-cluster-state=existing".to_owned()],
+    );
 }
 
 fn by_a_directory_of_the_v2_api(program: Program) {
@@ -123,7 +196,8 @@ fn by_a_directory(dir: &Path, service: &Member) {
         "discovery: invalid URL",
     );
     assert_eq!(put("/v2/keys/discovery/right/_config/size", "value=3"), 201);
-    check(dir, &url("right"));
+    // The service redirects to the clean path, without naming its host.
+    check(dir, &url("/right?ignored=1"));
     // Two members of one name.
     assert_eq!(put("/v2/keys/discovery/twice/_config/size", "value=2"), 201);
     assert_eq!(
@@ -146,6 +220,7 @@ fn by_srv_records() {
         ("_etcd-client._tcp", CLIENT_PORT),
     ];
     let names = NameServer::start(dir.path(), addresses.clone(), &services).unwrap();
+    names.configure("search invalid..domain");
     let how = |suffix: &str| {
         vec![
             format!("--discovery-srv={DOMAIN}"),
@@ -153,7 +228,7 @@ fn by_srv_records() {
         ]
     };
     let start = |at: usize, address, suffix| {
-        let host = format!("m{at}.{DOMAIN}");
+        let host = dns::host(at);
         let mut command = names.command(&binary().path);
         member(dir.path(), at, address, &host, &mut command, &how(suffix))
     };

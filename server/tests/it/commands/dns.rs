@@ -4,6 +4,7 @@
 use std::net::{Ipv4Addr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::{Arc, Mutex};
 
 use crate::harness::own_address;
 
@@ -11,9 +12,18 @@ pub(super) const DOMAIN: &str = "varve.test";
 const A: u16 = 1;
 const SRV: u16 = 33;
 
-/// Serves the hosts `m0`, `m1`.. of the domain, and SRV records for them, until the tests end.
+/// The name of a host. The second one is in Punycode, which must reach the resolver unchanged.
+pub(super) fn host(at: usize) -> String {
+    match at {
+        1 => format!("xn--bcher-kva.{DOMAIN}"),
+        _ => format!("m{at}.{DOMAIN}"),
+    }
+}
+
+/// Serves the [hosts](host) of the domain, and SRV records for them, until the tests end.
 pub(super) struct NameServer {
     resolv_conf: PathBuf,
+    hosts: Arc<Mutex<Vec<Ipv4Addr>>>,
 }
 
 impl NameServer {
@@ -36,16 +46,29 @@ impl NameServer {
             .iter()
             .map(|(name, port)| (format!("{name}.{DOMAIN}"), *port))
             .collect();
+        let hosts = Arc::new(Mutex::new(hosts));
+        let served = Arc::clone(&hosts);
         std::thread::spawn(move || {
             let mut question = [0; 512];
             while let Ok((length, from)) = socket.recv_from(&mut question) {
-                let answer = answer(&question[..length], &hosts, &services);
+                let answer = answer(&question[..length], &served.lock().unwrap(), &services);
                 drop(socket.send_to(&answer, from));
             }
         });
         let resolv_conf = dir.join("resolv.conf");
         std::fs::write(&resolv_conf, format!("nameserver {address}\n")).unwrap();
-        Ok(Self { resolv_conf })
+        Ok(Self { resolv_conf, hosts })
+    }
+
+    /// Publishes the next host.
+    pub(super) fn add_host(&self, address: Ipv4Addr) {
+        self.hosts.lock().unwrap().push(address);
+    }
+
+    /// Appends a line to `resolv.conf`.
+    pub(super) fn configure(&self, line: &str) {
+        let text = std::fs::read_to_string(&self.resolv_conf).unwrap();
+        std::fs::write(&self.resolv_conf, format!("{text}{line}\n")).unwrap();
     }
 
     /// A command that runs `program` with this name server.
@@ -77,7 +100,6 @@ fn answer(question: &[u8], hosts: &[Ipv4Addr], services: &[(String, u16)]) -> Ve
     let asked = &question[12..end];
     let kind = u16::from_be_bytes([question[end], question[end + 1]]);
     let is = |name: &str| asked.eq_ignore_ascii_case(&encode(name));
-    let host = |at: usize| format!("m{at}.{DOMAIN}");
     let mut records: Vec<Vec<u8>> = Vec::new();
     let mut exists = false;
     for (at, address) in hosts.iter().enumerate() {
