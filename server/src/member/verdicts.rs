@@ -1,7 +1,7 @@
 //! Finds out from the peers whether a learner was added by an entry that carries no limit.
 //!
-//! etcd and Varve 0.2 decide such an entry by their own `--max-learners`, and the log does not record the result. Only
-//! etcd's peer routes are used, so that any release can respond.
+//! etcd and Varve 0.2 decide such an entry by their own `--max-learners`, and the log does not record the result. A Varve
+//! peer reports its verdict directly. For other peers, it is inferred from etcd's peer routes, which needs a quorum.
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use varve_state::apply::conf_change::{Verdicts, learner_count};
 use super::remote;
 use crate::config::Config;
 use crate::peers::client::PeerClient;
-use crate::peers::routes::{self, LimitRequest};
+use crate::peers::routes::{self, LimitRequest, VerdictRequest};
 
 /// How long applying may wait. All reachable members may be waiting at the same entry.
 const TIMEOUT: Duration = Duration::from_secs(4);
@@ -33,7 +33,7 @@ pub(crate) struct PeerVerdicts {
     own_urls: Vec<String>,
     server_version: &'static str,
     own_limit: usize,
-    /// The index of the last entry that was rejected without a peer's verdict.
+    /// The index of the last entry that was rejected.
     last_rejected: Cell<Option<u64>>,
 }
 
@@ -61,9 +61,34 @@ impl PeerVerdicts {
         }
     }
 
-    /// The limit for an entry that no peer has a verdict on. A peer responds only after its replay at startup, so one
-    /// whose own limit rejects the entry must not wait here.
-    fn lowest_limit(&self, cluster: &Cluster) -> usize {
+    /// Decides an entry that no peer has reported a verdict on.
+    fn fall_back(&self, entry: VerdictRequest, cluster: &Cluster) -> bool {
+        let learners = learner_count(cluster);
+        let mut limit = self.own_limit;
+        // A peer responds only after its replay at startup, so a member whose own limit rejects the entry must not wait.
+        if learners < limit {
+            let (verdicts, limits): (Vec<_>, Vec<_>) =
+                self.verdicts_and_limits(entry, cluster).into_iter().unzip();
+            if let Some(verdict) = verdicts.into_iter().flatten().max() {
+                return verdict;
+            }
+            limit = limits.into_iter().flatten().fold(limit, usize::min);
+        }
+        tracing::warn!(
+            index = entry.index,
+            member_id = %format_args!("{:x}", entry.id),
+            limit,
+            "no peer has reported whether a learner was added; checking the lowest --max-learners of the running members"
+        );
+        learners < limit
+    }
+
+    /// Each peer's `--max-learners`, and its verdict in case it has applied the entry meanwhile.
+    fn verdicts_and_limits(
+        &self,
+        entry: VerdictRequest,
+        cluster: &Cluster,
+    ) -> Vec<(Option<bool>, Option<usize>)> {
         let others: Vec<_> = cluster
             .members()
             .filter(|m| m.id != cluster.local_id)
@@ -72,25 +97,26 @@ impl PeerVerdicts {
         let (client, cluster_id) = (self.client.clone(), cluster.cluster_id);
         let (done, reported) = std::sync::mpsc::channel();
         self.runtime.spawn(async move {
-            let limits = join_all(others.iter().map(|peer| {
-                let request = routes::request(
-                    routes::MAX_LEARNERS,
-                    cluster_id,
-                    &LimitRequest {
-                        when_applying: false,
-                    },
+            let flag = LimitRequest {
+                when_applying: false,
+            };
+            let responses = join_all(others.iter().map(|peer| async {
+                let verdict = routes::request(routes::VERDICT, cluster_id, &entry);
+                let limit = routes::request(routes::MAX_LEARNERS, cluster_id, &flag);
+                let (verdict, limit) = tokio::join!(
+                    client.call_member::<Option<bool>>(peer, verdict, TIMEOUT),
+                    client.call_member::<usize>(peer, limit, TIMEOUT),
                 );
-                client.call_member::<usize>(peer, request, TIMEOUT)
+                (verdict.ok().flatten().flatten(), limit.ok().flatten())
             }));
-            done.send(limits.await.into_iter().flatten().flatten().min())
+            done.send(responses.await)
         });
-        let lowest = reported.recv_timeout(2 * TIMEOUT).ok().flatten();
-        lowest.map_or(self.own_limit, |lowest| lowest.min(self.own_limit))
+        reported.recv_timeout(2 * TIMEOUT).unwrap_or_default()
     }
 
     /// Whether `id` has been a member, or is past being a learner if `cluster` has it.
-    /// `verdict_of_34` stands for etcd 3.4, which cannot show that it is up to date.
-    fn ask(&self, id: u64, cluster: &Cluster, verdict_of_34: bool) -> Option<bool> {
+    /// `added_at` is the index of the entry that adds it as a learner, if that entry is being decided.
+    fn ask(&self, id: u64, cluster: &Cluster, added_at: Option<u64>) -> Option<bool> {
         let others = cluster.members().filter(|m| m.id != cluster.local_id);
         let urls = others
             .flat_map(|member| &member.peer_urls)
@@ -102,7 +128,8 @@ impl PeerVerdicts {
             cluster_id: cluster.cluster_id,
             server_version: self.server_version,
             id,
-            verdict_of_34,
+            added_at,
+            verdict_of_34: added_at.is_some() && learner_count(cluster) == 0,
             ignores_learner: cluster.member(id).is_some(),
         };
         let queries: Vec<_> = urls.into_iter().map(|url| query(url).run()).collect();
@@ -122,36 +149,21 @@ impl Verdicts for PeerVerdicts {
             return true;
         }
         // Adjacent entries have the same leader, and a rejection leaves the members unchanged, so the verdict repeats.
-        if self.last_rejected.get().map(|last| last + 1) == Some(index) {
-            self.last_rejected.set(Some(index));
-            return false;
-        }
-        let learners = learner_count(cluster);
-        if let Some(verdict) = self.ask(id, cluster, learners == 0) {
-            return verdict;
-        }
-        let limit = if learners < self.own_limit {
-            self.lowest_limit(cluster)
-        } else {
-            self.own_limit
-        };
-        tracing::warn!(
-            index,
-            member_id = %format_args!("{id:x}"),
-            limit,
-            "no peer has reported whether a learner was added; checking the lowest --max-learners of the running members"
-        );
-        let accepted = learners < limit;
+        let follows_rejection = self.last_rejected.get().map(|last| last + 1) == Some(index);
+        let accepted = !follows_rejection
+            && self
+                .ask(id, cluster, Some(index))
+                .unwrap_or_else(|| self.fall_back(VerdictRequest { index, id }, cluster));
         self.last_rejected.set((!accepted).then_some(index));
         accepted
     }
 
     fn is_no_longer_learner(&self, id: u64, cluster: &Cluster) -> bool {
-        self.ask(id, cluster, false) == Some(true)
+        self.ask(id, cluster, None) == Some(true)
     }
 
     fn was_missed(&self, id: u64, cluster: &Cluster) -> bool {
-        self.ask(id, cluster, false) == Some(true)
+        self.ask(id, cluster, None) == Some(true)
     }
 }
 
@@ -161,6 +173,8 @@ struct Query {
     cluster_id: u64,
     server_version: &'static str,
     id: u64,
+    added_at: Option<u64>,
+    /// Assumed for etcd 3.4, which cannot show that it is up to date.
     verdict_of_34: bool,
     ignores_learner: bool,
 }
@@ -182,6 +196,13 @@ impl Query {
     async fn verdict(&self) -> Option<bool> {
         if self.is_listed().await? {
             return Some(true);
+        }
+        if let Some(index) = self.added_at {
+            let entry = VerdictRequest { index, id: self.id };
+            let request = routes::request(routes::VERDICT, self.cluster_id, &entry);
+            if let Some(verdict) = self.client.call(&self.url, request, TIMEOUT).await.ok()? {
+                return verdict;
+            }
         }
         // This route does a linearizable read, after which the peer has applied the committed entry.
         let read = self.client.get(&self.url, "/downgrade/enabled", TIMEOUT);
@@ -225,5 +246,59 @@ impl Query {
             StatusCode::NOT_FOUND => Some(false),
             _ => None,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use varve_raftnode::PeerTimings;
+
+    use super::*;
+
+    /// Serves a peer that has rejected entry 5 and has applied nothing after it.
+    fn peer() -> String {
+        use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        std::thread::spawn(move || {
+            for mut stream in listener.incoming().flatten() {
+                let (mut reader, mut head) = (BufReader::new(&stream), String::new());
+                while reader.read_line(&mut head).unwrap_or(0) > 2 {}
+                let length = head.split_once("content-length: ");
+                let length = length.and_then(|(_, rest)| rest.lines().next()?.parse().ok());
+                let mut body = String::new();
+                drop(reader.take(length.unwrap_or(0)).read_to_string(&mut body));
+                let json = match serde_json::from_str(&body) {
+                    Ok(VerdictRequest { index: 5, .. }) => "false",
+                    Ok(_) => "null",
+                    Err(_) => r#"[{"id":2,"peerURLs":[]}]"#,
+                };
+                drop(write!(
+                    stream,
+                    "HTTP/1.1 200 OK\r\nx-etcd-cluster-id: 1\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{json}",
+                    json.len()
+                ));
+            }
+        });
+        url
+    }
+
+    #[test]
+    fn a_peers_rejection_also_applies_to_the_next_entry() {
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        let client = varve_raftnode::PeerClient::new(None, PeerTimings::new(TIMEOUT));
+        let verdicts = PeerVerdicts {
+            client: PeerClient::new(client),
+            runtime: runtime.handle().clone(),
+            known_members: BTreeSet::new(),
+            initial_urls: vec![peer()],
+            own_urls: Vec::new(),
+            server_version: "3.4.45",
+            own_limit: 2,
+            last_rejected: Cell::default(),
+        };
+        let cluster = Cluster::new(1, 1);
+        assert!(!verdicts.was_accepted(5, 10, &cluster));
+        assert!(!verdicts.was_accepted(6, 11, &cluster));
     }
 }

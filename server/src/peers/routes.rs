@@ -22,6 +22,7 @@ pub(crate) const PROMOTE: &str = "/varve/promote";
 pub(crate) const REJOIN: &str = "/varve/rejoin";
 pub(crate) const SNAPSHOT: &str = "/varve/snapshot";
 pub(crate) const STATE: &str = "/varve/state";
+pub(crate) const VERDICT: &str = "/varve/verdict";
 
 pub(crate) const CLUSTER_ID: &str = "x-etcd-cluster-id";
 /// Set on the 503 of a starting member that has never had any data.
@@ -43,6 +44,14 @@ pub(crate) struct MemberRequest {
 pub(crate) struct LimitRequest {
     /// Asks for the limit that the member checks when it applies an entry, instead of its flag.
     pub(crate) when_applying: bool,
+}
+
+/// The body of [`VERDICT`]. The response is whether the entry at `index` added the learner `id`, or `null` if the member
+/// has not applied it. It needs no quorum.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct VerdictRequest {
+    pub(crate) index: u64,
+    pub(crate) id: u64,
 }
 
 /// The body of [`LEASES`]. The response lists lease IDs with their remaining milliseconds.

@@ -13,6 +13,7 @@ use varve_proto::prost::Message as _;
 use varve_raftnode::StateExport;
 use varve_raftnode::membership::to_json;
 use varve_rpc::HttpBody;
+use varve_state::apply::conf_change::has_listed;
 
 use super::{PeerHttp, json, read_body, text, wrong_method};
 use crate::duties::comparison;
@@ -21,6 +22,7 @@ use crate::member::history;
 use crate::member::replace::is_replacement;
 use crate::peers::routes::{
     self, History, HistoryRequest, LeasesRequest, LimitRequest, MemberRequest, RejoinRequest,
+    VerdictRequest,
 };
 
 const CHUNK_BYTES: u64 = 256 << 10;
@@ -111,6 +113,12 @@ impl PeerHttp {
                     .rejoin(&parse::<RejoinRequest>(request).await?)
                     .await,
             ),
+            routes::VERDICT => {
+                let VerdictRequest { index, id } = parse(request).await?;
+                // The index is read first, so that the member list is at least as new.
+                let has_applied = self.core.node().status().applied >= index;
+                to_json(&has_applied.then(|| has_listed(&self.core.cluster().read(), id)))
+            }
             routes::SNAPSHOT => return self.snapshot(parse(request).await?).await,
             _ => return Err(text(StatusCode::NOT_FOUND, "404 page not found")),
         };

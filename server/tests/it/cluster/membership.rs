@@ -153,6 +153,15 @@ fn members_agree_on_each_undecided_learner() {
 
 /// Replaces etcd 3.4 with Varve members that have these limits, after it has accepted one learner and rejected three.
 fn migrate_after_rejections(limits: [u32; 2]) -> Group {
+    let mut group = stopped_after_rejections();
+    for (seat, limit) in group.seats.iter_mut().zip(limits) {
+        seat.flags = vec![format!("--max-learners={limit}")];
+    }
+    group.start_all();
+    group
+}
+
+fn stopped_after_rejections() -> Group {
     let mut group = Group::new(vec![etcd_34().unwrap(); 2]).unwrap();
     group.flags = vec![NOT_STRICT.to_owned()];
     group.start_all();
@@ -161,13 +170,43 @@ fn migrate_after_rejections(limits: [u32; 2]) -> Group {
     for name in ["second", "third", "fourth"] {
         assert_eq!(add_learner(&group, 0, name), None);
     }
-    for (seat, limit) in group.seats.iter_mut().zip(limits) {
+    // The follower must know that those entries are committed.
+    for seat in [0, 1] {
+        value(&group, seat, "k");
+    }
+    for seat in &mut group.seats {
         seat.stop();
         seat.program = varve("3.4");
-        seat.flags = vec![format!("--max-learners={limit}")];
     }
-    group.start_all();
     group
+}
+
+#[test]
+#[ignore = "needs etcd 3.4 (VARVE_ETCD34)"]
+fn a_peer_reports_a_rejection_without_a_quorum() {
+    let mut group = stopped_after_rejections();
+    // The first member decides alone, with the limit that etcd had.
+    group.start(0, &[0, 1], "existing");
+    peer_json(&group, 0, "/members");
+    group.seats[0].stop();
+    group.flags = vec![
+        "--max-learners=2".to_owned(),
+        "--election-timeout=50000".to_owned(),
+        "--initial-election-tick-advance=false".to_owned(),
+    ];
+    for seat in [0, 1] {
+        group.start(seat, &[0, 1], "existing");
+        let members = peer_json(&group, seat, "/members");
+        assert_eq!(members.as_array().unwrap().len(), 3, "{members}");
+    }
+}
+
+/// Waits for the response of a peer route, which a member serves after its replay, also without a leader.
+pub(super) fn peer_json(group: &Group, seat: usize, path: &str) -> serde_json::Value {
+    super::group::wait_for(path, || {
+        let body = crate::harness::get_from_peer(group.seats[seat].address, path)?;
+        serde_json::from_str(&body).ok()
+    })
 }
 
 #[test]
