@@ -31,6 +31,8 @@ pub(super) use varve_state::stored_log::{applied_term, v2_store};
 
 /// An opened data directory.
 pub(crate) struct Opened {
+    pub(crate) fs: DynFs,
+    pub(crate) dir: DataDir,
     pub(crate) engine: Arc<dyn Engine>,
     pub(crate) boot: Bootstrapped,
     /// Whom a joining member learnt of from the cluster it joins; empty otherwise.
@@ -86,6 +88,8 @@ pub(super) fn open_with(
         None => engine,
     };
     Ok(Opened {
+        fs: fs.clone(),
+        dir: dir.clone(),
         engine,
         boot,
         remotes,

@@ -5,9 +5,12 @@
 //! was not told to be raised can always go back to the etcd that it came from.
 use varve_backend::Bucket;
 use varve_mvcc::schema;
-use varve_raftnode::membership::stored_version;
+use varve_raftnode::membership::{stored_version, to_json};
 use varve_state::StartError;
 use varve_state::apply::compat::{Minor, minor};
+use varve_state::apply::highest_version_after;
+use varve_state::data_dir::unusable;
+use varve_vfs::durable;
 
 use super::bootstrap::{Opened, consistent_index, v2_store};
 use crate::config::{CompatVersion, Config};
@@ -16,6 +19,8 @@ use crate::config::{CompatVersion, Config};
 const UNDECIDED: Minor = (3, 0);
 /// The last release that recorded no term beside the index.
 const WITHOUT_TERM: Minor = (3, 4);
+/// Holds a member's ID and the version of the cluster when it joined.
+const JOINED_FILE: &str = "member/joined-version";
 
 /// Has the member stand in for the release that fits, and tells the operator what that means. `joined` is the
 /// version of the cluster that a new member joins.
@@ -24,9 +29,7 @@ pub(super) fn settle(
     opened: &Opened,
     joined: Option<&str>,
 ) -> Result<(), StartError> {
-    let stored = of_directory(opened)?;
-    let found = stored.or_else(|| joined.and_then(minor).filter(|v| *v > UNDECIDED));
-    let Some(found) = found else {
+    let Some(found) = of_directory(opened)?.max(joined_version(opened, joined)?) else {
         return Ok(());
     };
     config.stand_in_for(release_for(found));
@@ -66,9 +69,35 @@ fn release_for(found: Minor) -> CompatVersion {
         .unwrap_or(CompatVersion::V34)
 }
 
-/// What the directory is of: the release of its schema, or the version that its cluster agreed on. `None` for
-/// a new one and for one whose cluster has not agreed on anything.
+/// The version of the cluster that this member joined, until its database has caught up with its own addition. Before
+/// that, the directory has no version, or an old one from the beginning of the log. `reported` is stored for restarts.
+fn joined_version(opened: &Opened, reported: Option<&str>) -> Result<Option<Minor>, StartError> {
+    let (fs, id) = (&opened.fs, opened.boot.node_id);
+    let path = opened.dir.root.join(JOINED_FILE);
+    if let Some(version) = reported.and_then(minor).filter(|v| *v > UNDECIDED) {
+        let json = to_json(&(id, version));
+        durable::write_file(&**fs, &path, json.as_bytes(), 0o600).map_err(unusable(&path))?;
+        return Ok(Some(version));
+    }
+    let snapshot = opened.engine.snapshot()?;
+    let own_row = snapshot.get(schema::MEMBERS, format!("{id:x}").as_bytes())?;
+    if own_row.is_some() || !fs.exists(&path).map_err(unusable(&path))? {
+        return Ok(None);
+    }
+    let json = fs.read(&path).map_err(unusable(&path))?;
+    let stored = serde_json::from_slice::<(u64, Minor)>(&json).ok();
+    Ok(stored.and_then(|(member_id, version)| (member_id == id).then_some(version)))
+}
+
+/// The highest version among the applied state and the WAL entries that the database lacks, which the member must be able
+/// to apply. `None` for a new directory, or if the cluster version is undecided.
 fn of_directory(opened: &Opened) -> Result<Option<Minor>, StartError> {
+    let logged = highest_version_after(&opened.boot, consistent_index(&*opened.engine)?);
+    Ok(of_applied_state(opened)?.max(logged.filter(|v| *v > UNDECIDED)))
+}
+
+/// The storage version or the cluster version that the database or the Raft snapshot records.
+fn of_applied_state(opened: &Opened) -> Result<Option<Minor>, StartError> {
     let snapshot = opened.engine.snapshot()?;
     let recorded = |bucket: Bucket, key: &str| {
         let text = snapshot.get(bucket, key.as_bytes())?;

@@ -81,6 +81,7 @@ impl Stored {
             engine,
             mut boot,
             remotes,
+            ..
         } = opened;
         let mut durable_index = consistent_index(&*engine)?;
         let is_ahead_of_wal = boot.lacks_entry(durable_index, applied_term(&*engine)?);

@@ -1,11 +1,13 @@
 //! Requests of the v2 API in the log: what they do to the store.
 //!
 //! Source: etcd 3.4 `etcdserver/apply_v2.go`.
+use bytes::Bytes;
 use varve_proto::raftpb::{Entry, EntryType};
 use varve_raftnode::membership::Attributes;
 use varve_raftnode::{Bootstrapped, Fatal};
 use varve_v2store::{Request, Store, Time};
 
+use super::compat::{Minor, minor};
 use super::entry;
 use super::outcome::Applied;
 use super::state::Applier;
@@ -72,25 +74,45 @@ impl Applier {
 
 /// Whether the snapshot's v2 store has keys once the entries of `log` are applied to it.
 pub fn has_v2_keys_after(mut v2: Store, log: &Bootstrapped) -> bool {
-    let request = |entry: &Entry| {
-        let is_normal = entry.r#type() == EntryType::EntryNormal;
-        let data = entry
-            .data
-            .as_ref()
-            .filter(|data| is_normal && !data.is_empty())?;
-        match entry::v3(data).map(|asked| asked.request) {
-            Ok(entry::Request::Other(request)) if request.v2.is_some() => {
-                entry::v2_inside(data).ok()
-            }
-            Err(_) if entry::header(data).is_none() => entry::v2(data).ok(),
-            _ => None,
-        }
-    };
-    let entries = log.entries_where(|entry| request(entry).is_some());
-    for request in entries.iter().filter_map(request) {
+    let entries = log.entries_where(|entry| request_in(entry).is_some());
+    for request in entries.iter().filter_map(request_in) {
         drop(v2.apply(&request, Time::UNIX_EPOCH));
     }
     has_user_data(&v2)
+}
+
+/// The highest cluster version that the entries after `applied` set, as a v2 or a v3 request.
+pub fn highest_version_after(log: &Bootstrapped, applied: u64) -> Option<Minor> {
+    let version = |entry: &Entry| {
+        if let Some(request) = request_in(entry) {
+            let is_version = OwnWrite::of(&request) == Some(OwnWrite::Version);
+            return minor(request.value.to_str().filter(|_| is_version)?);
+        }
+        match entry::v3(normal_data(entry)?).ok()?.request {
+            entry::Request::Other(request) => minor(&request.cluster_version_set?.ver),
+            _ => None,
+        }
+    };
+    let entries = log.entries_where(|entry| entry.index > applied && version(entry).is_some());
+    entries.iter().filter_map(version).max()
+}
+
+fn normal_data(entry: &Entry) -> Option<&Bytes> {
+    let is_normal = entry.r#type() == EntryType::EntryNormal;
+    entry
+        .data
+        .as_ref()
+        .filter(|data| is_normal && !data.is_empty())
+}
+
+/// The v2 request that `entry` holds, if any.
+fn request_in(entry: &Entry) -> Option<Request> {
+    let data = normal_data(entry)?;
+    match entry::v3(data).map(|asked| asked.request) {
+        Ok(entry::Request::Other(request)) if request.v2.is_some() => entry::v2_inside(data).ok(),
+        Err(_) if entry::header(data).is_none() => entry::v2(data).ok(),
+        _ => None,
+    }
 }
 
 #[cfg(test)]

@@ -9,6 +9,8 @@ use varve_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use varve_proto::etcdserverpb::{DowngradeRequest, StatusRequest, StatusResponse};
 
 use super::group::{Group, etcd, etcd_36, etcd_37, varve, wait_for};
+use super::membership::peer_json;
+use super::operator::copy_dir;
 use crate::client::block_on;
 use crate::harness::{Program, binary, get};
 
@@ -258,6 +260,80 @@ fn a_member_becomes_what_the_cluster_that_it_joins_is_of() {
     super::changes::add(&mut group, &[0], false, joining);
     group.wait_healthy(joining);
     assert!(status(&group, joining).unwrap().version.starts_with("3.5."));
+}
+
+/// The release that a member runs as, without its patch number.
+fn runs_as(group: &Group, seat: usize) -> String {
+    peer_json(group, seat, "/version")["etcdserver"]
+        .as_str()
+        .unwrap()[..3]
+        .to_owned()
+}
+
+#[test]
+fn a_lost_database_does_not_upgrade_the_cluster() {
+    for version in ["3.4", "3.5", "3.6"] {
+        let mut group = Group::new(vec![varve(version)]).unwrap();
+        group.start_all();
+        wait_version(&group, &format!("{version}.0"));
+        group.seats[0].stop();
+        std::fs::remove_dir_all(group.seats[0].data_dir.join("member/snap")).unwrap();
+        group.seats[0].program = varve_without_flags();
+        group.restart(0);
+        assert_eq!(runs_as(&group, 0), version);
+    }
+}
+
+#[test]
+fn an_upgrade_that_only_the_wal_has_counts() {
+    let mut group = Group::new(vec![varve("3.5")]).unwrap();
+    group.start_all();
+    wait_version(&group, "3.5.0");
+    group.seats[0].stop();
+    let snap = group.seats[0].data_dir.join("member/snap");
+    let old = group.dir.path().join("old");
+    copy_dir(&snap, &old);
+    group.seats[0].program = varve("3.6");
+    group.restart(0);
+    wait_version(&group, "3.6.0");
+    group.seats[0].stop();
+    std::fs::remove_dir_all(&snap).unwrap();
+    std::fs::rename(&old, &snap).unwrap();
+    group.seats[0].program = varve_without_flags();
+    group.restart(0);
+    assert_eq!(runs_as(&group, 0), "3.6");
+}
+
+#[test]
+fn a_member_keeps_the_version_that_it_joined_at_until_it_has_caught_up() {
+    let mut group = Group::new(vec![varve("3.6"); 2]).unwrap();
+    group.start_all();
+    wait_version(&group, "3.6.0");
+    let joining = group.add_seat(varve_without_flags());
+    let url = group.seats[joining].peer_url();
+    let add = ["member", "add", "new", "--learner", "--peer-urls", &url];
+    group.ctl_at_last(&[0], &add);
+    // Without a leader, the new member receives no entries.
+    for seat in [0, 1] {
+        group.seats[seat].stop();
+    }
+    group.start(0, &[0], "existing");
+    assert_eq!(runs_as(&group, 0), "3.6");
+    for _ in 0..2 {
+        group.start(joining, &[0, 1, joining], "existing");
+        assert_eq!(runs_as(&group, joining), "3.6");
+        group.seats[joining].kill();
+    }
+
+    // After a downgrade, the version at joining no longer counts.
+    group.restart(1);
+    group.start(joining, &[joining], "existing");
+    let enable = DowngradeAction::Enable.into();
+    downgrade(&group, 1, enable, "3.5").unwrap();
+    wait_version(&group, "3.5.0");
+    group.seats[joining].stop();
+    group.start(joining, &[joining], "existing");
+    assert_eq!(runs_as(&group, joining), "3.5");
 }
 
 #[test]
