@@ -26,6 +26,7 @@ struct Plan {
     samples: VecDeque<i64>,
     since_last: u32,
     last: i64,
+    has_started: bool,
 }
 
 impl Plan {
@@ -35,6 +36,7 @@ impl Plan {
             samples: VecDeque::new(),
             since_last: 0,
             last: 0,
+            has_started: false,
         }
     }
 
@@ -54,7 +56,13 @@ impl Plan {
     fn look(&mut self, revision: i64) -> Option<i64> {
         let due = match self.mode {
             AutoCompaction::Off => return None,
-            AutoCompaction::Revision(keep) => revision - keep,
+            AutoCompaction::Revision(keep) => {
+                // As in etcd, nothing is due at startup, when watchers are about to resume from old revisions.
+                if !std::mem::replace(&mut self.has_started, true) {
+                    return None;
+                }
+                revision - keep
+            }
             AutoCompaction::Periodic(period) => {
                 let interval = self.interval()?;
                 let window = period.as_nanos().div_ceil(interval.as_nanos().max(1));
@@ -147,6 +155,12 @@ mod tests {
         plan.compacted(50);
         assert_eq!(plan.look(150), None);
         assert_eq!(plan.look(151), Some(51));
+    }
+
+    #[test]
+    fn the_revision_mode_waits_one_interval_after_startup() {
+        let mut plan = Plan::new(AutoCompaction::Revision(100));
+        assert_eq!([150, 150].map(|now| plan.look(now)), [None, Some(50)]);
     }
 
     /// One look a minute, ten minutes to keep: the revision compacted is always ten minutes old.
