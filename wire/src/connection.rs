@@ -306,6 +306,12 @@ impl Connection {
         self.out.len()
     }
 
+    /// Whether more than half of the connection's receive window is held by data that is not
+    /// [released](Self::release). While that lasts, the window does not reopen, and every stream will stall.
+    pub const fn is_congested(&self) -> bool {
+        self.receive.unreleased() > self.options.connection_window_bytes / 2
+    }
+
     /// Open streams.
     pub fn streams(&self) -> usize {
         self.streams.len()

@@ -17,9 +17,9 @@ pub struct Options {
     /// Least time between two pings of a client with open streams. The third ping in a row that comes too soon ends
     /// the connection. `None` lets clients ping as they like.
     pub min_ping_interval: Option<Duration>,
-    /// Frames that cost work and lead nowhere, such as a request that is cancelled before it is answered. A client may
-    /// send so many at once; then one for each request that is answered, and a hundredth of them each second. One more
-    /// ends the connection.
+    /// The budget for frames that cost work without progress, such as a ping or a reset within 10 ms of its request.
+    /// Each finished response and each DATA frame sent restores one, and each second a hundredth of the budget.
+    /// Exceeding it ends the connection.
     pub max_idle_frames: u32,
 }
 

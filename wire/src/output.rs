@@ -11,6 +11,8 @@ use crate::frame;
 const COPY_BYTES: usize = 1024;
 /// A larger buffer is not kept once it is written.
 const KEPT_BYTES: usize = 64 << 10;
+/// The HPACK instruction that sets the dynamic table's size to zero.
+const EMPTY_TABLE: &[u8] = &[0x20];
 
 /// What waits for the socket.
 #[derive(Debug, Default)]
@@ -23,6 +25,8 @@ pub(crate) struct Output {
     before: usize,
     /// The frame of data that the tail ends with, if it can grow.
     open: Option<OpenFrame>,
+    /// Whether the next header block must begin with a dynamic table size update.
+    shrinks_table: bool,
 }
 
 /// A frame of data at the end of the tail.
@@ -39,6 +43,21 @@ impl Output {
     /// Where frames are written.
     pub(crate) const fn buffer(&mut self) -> &mut BytesMut {
         &mut self.tail
+    }
+
+    /// Confirms a smaller HPACK table in the next header block (RFC 7541, section 4.2). Decoders require that, even
+    /// though no block uses the table.
+    pub(crate) const fn shrink_table(&mut self) {
+        self.shrinks_table = true;
+    }
+
+    /// Appends a header block.
+    pub(crate) fn block(&mut self, stream: u32, block: &[u8], ends: bool) {
+        if std::mem::take(&mut self.shrinks_table) {
+            frame::put_block(&mut self.tail, stream, &[EMPTY_TABLE, block].concat(), ends);
+        } else {
+            frame::put_block(&mut self.tail, stream, block, ends);
+        }
     }
 
     /// Appends a frame of data, or lets the stream's last one grow if nothing follows it. Small pieces of an answer

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// A supply that such frames use up. Answered requests and time refill it.
+/// A supply that such frames use up. Responses and time refill it.
 #[derive(Debug)]
 pub(crate) struct Patience {
     most: u32,
@@ -19,7 +19,8 @@ impl Patience {
         }
     }
 
-    /// Takes note of a request that was answered.
+    /// Credits a finished response or a DATA frame. gRPC clients follow each DATA frame with a ping, to estimate
+    /// the bandwidth.
     pub(crate) fn earn(&mut self) {
         self.left = self.most.min(self.left.saturating_add(1));
     }

@@ -61,9 +61,9 @@ impl Silence {
     pub fn check(&mut self, now: Duration, heard: Duration, is_idle: bool) -> (Due, Duration) {
         self.pinged = self.pinged.filter(|pinged| heard < *pinged);
         let at = match self.pinged {
-            Some(pinged) => pinged + self.times.timeout,
-            None if is_idle && !self.times.while_idle => now + self.times.interval,
-            None => heard + self.times.interval,
+            Some(pinged) => pinged.saturating_add(self.times.timeout),
+            None if is_idle && !self.times.while_idle => now.saturating_add(self.times.interval),
+            None => heard.saturating_add(self.times.interval),
         };
         if now < at {
             return (Due::Nothing, at);
@@ -72,7 +72,7 @@ impl Silence {
             Some(_) => Due::End,
             None => Due::Ping,
         };
-        (due, now + self.times.timeout)
+        (due, now.saturating_add(self.times.timeout))
     }
 }
 

@@ -1,6 +1,7 @@
 //! The open streams of a connection, in places that are used again.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -42,6 +43,8 @@ pub(crate) enum End {
 pub(crate) struct Stream {
     /// 0 in a free place.
     number: u32,
+    /// When the stream was opened.
+    pub(crate) opened: Duration,
     /// Whether the other side has sent all that it will.
     pub(crate) is_received: bool,
     /// Whether this side has sent all of its request.

@@ -30,6 +30,11 @@ impl ReceiveWindow {
         left.is_some()
     }
 
+    /// Bytes that arrived and are not released yet.
+    pub(crate) const fn unreleased(self) -> u32 {
+        self.size.saturating_sub(self.open + self.released)
+    }
+
     /// Releases bytes that arrived before. Returns the increment to tell the client, once it is worth a frame.
     pub(crate) fn release(&mut self, bytes: u32) -> Option<u32> {
         self.released += bytes;

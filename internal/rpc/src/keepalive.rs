@@ -1,9 +1,13 @@
 //! The keepalive timer of an HTTP/2 connection, for servers and clients.
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use tokio::time::{Instant, Sleep, sleep_until};
 use varve_wire::{Due, Keepalive, Silence};
+
+/// The longest single sleep. An interval or timeout of `Duration::MAX` would overflow an `Instant`.
+const MAX_SLEEP: Duration = Duration::from_hours(24);
 
 /// Detects a dead peer. Traffic does not reset the timer: it is rescheduled when it fires, which is cheaper.
 #[derive(Debug)]
@@ -20,7 +24,7 @@ impl KeepaliveTimer {
         Self {
             silence: Silence::new(times),
             began,
-            timer: Box::pin(sleep_until(began + times.interval)),
+            timer: Box::pin(sleep_until(began + times.interval.min(MAX_SLEEP))),
         }
     }
 
@@ -32,6 +36,7 @@ impl KeepaliveTimer {
             let since = |then: Instant| then.saturating_duration_since(self.began);
             let (now, heard) = (since(Instant::now()), since(heard));
             let (due, again) = self.silence.check(now, heard, is_idle);
+            let again = again.min(now + MAX_SLEEP);
             self.timer.as_mut().reset(self.began + again);
             if due != Due::Nothing {
                 return Poll::Ready(due);

@@ -23,7 +23,7 @@ impl Connection {
         };
         open.is_answered = true;
         self.pings.answered();
-        frame::put_block(self.out.buffer(), stream.number(), head.as_bytes(), ends);
+        self.out.block(stream.number(), head.as_bytes(), ends);
         if ends {
             self.end(stream);
         }
@@ -46,6 +46,7 @@ impl Connection {
             open.send.take(length);
             self.send.take(length);
             self.pings.answered();
+            self.patience.earn();
             self.out.data(stream.number(), data, self.max_data_bytes);
         } else {
             open.queued_bytes += length;
@@ -70,7 +71,7 @@ impl Connection {
         let number = stream.number();
         match trailers {
             Some(block) => {
-                frame::put_block(self.out.buffer(), number, block.as_bytes(), true);
+                self.out.block(number, block.as_bytes(), true);
             }
             None if self.out.end(number) => {}
             None => {
@@ -143,6 +144,10 @@ impl Connection {
             self.send.take(length);
             self.pings.answered();
             let is_last = length == stream.queued_bytes;
+            let is_tiny = !is_last && length < TINY_BYTES;
+            if !is_tiny {
+                self.patience.earn();
+            }
             let ends = is_last && stream.end == End::Data;
             let flags = if ends { frame::END_STREAM } else { 0 };
             frame::put_head(self.out.buffer(), length, frame::DATA, flags, id.number());
@@ -153,9 +158,7 @@ impl Connection {
             }
             if !is_last {
                 stream.line_up(id, &mut self.line);
-                if length < TINY_BYTES
-                    && let Err(error) = self.bear(1)
-                {
+                if is_tiny && let Err(error) = self.bear(1) {
                     self.fail(error);
                 }
                 continue;
@@ -164,7 +167,7 @@ impl Connection {
                 End::Open => self.events.push_back(Event::Sent { stream: id }),
                 End::Data => self.end(id),
                 End::Trailers => {
-                    frame::put_block(self.out.buffer(), id.number(), &stream.trailers, true);
+                    self.out.block(id.number(), &stream.trailers, true);
                     self.end(id);
                 }
             }

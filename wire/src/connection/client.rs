@@ -52,7 +52,7 @@ impl Connection {
         let number = self.last;
         let (id, stream) = self.begin_stream(number);
         stream.is_sent = ends;
-        frame::put_block(self.out.buffer(), number, head.as_bytes(), ends);
+        self.out.block(number, head.as_bytes(), ends);
         Some(id)
     }
 
@@ -144,6 +144,7 @@ impl Connection {
     /// Opens a stream with the windows of a new one.
     pub(super) fn begin_stream(&mut self, number: u32) -> (StreamId, &mut Stream) {
         let (id, stream) = self.streams.open(number);
+        stream.opened = self.now;
         stream.receive = ReceiveWindow::new(self.options.stream_window_bytes);
         stream.send = SendWindow::new(self.stream_send);
         (id, stream)

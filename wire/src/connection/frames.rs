@@ -1,6 +1,8 @@
 //! Frames that are not part of a request: settings, pings, windows, the end of things.
 #![deny(clippy::indexing_slicing, clippy::as_conversions)]
 
+use std::time::Duration;
+
 use bytes::BytesMut;
 
 use super::{Connection, Event, Phase, Side, Stop};
@@ -9,6 +11,10 @@ use crate::{Error, Reason, window};
 
 /// Longest payload of data that is sent, whatever the client allows: other streams want their turn.
 const MAX_DATA_BYTES: usize = 64 << 10;
+/// An earlier reset is a rapid reset. A later one is a caller that stopped waiting, as all do during an outage.
+const RAPID_RESET: Duration = Duration::from_millis(10);
+/// The initial size of the peer's HPACK table.
+const INITIAL_TABLE_BYTES: u32 = 4096;
 
 impl Connection {
     /// Takes a frame.
@@ -77,7 +83,7 @@ impl Connection {
                 frame::MAX_CONCURRENT_STREAMS => {
                     self.max_open = usize::try_from(value).unwrap_or(usize::MAX);
                 }
-                // The size of the other side's header table is among them: nothing is ever put there.
+                frame::HEADER_TABLE_SIZE if value < INITIAL_TABLE_BYTES => self.out.shrink_table(),
                 _ => {}
             }
         }
@@ -159,13 +165,13 @@ impl Connection {
         let Some(stream) = self.streams.find(frame.stream) else {
             return Ok(None);
         };
-        let was_answered = self.streams.get(stream).is_some_and(|open| {
+        let is_rapid = self.streams.get(stream).is_some_and(|open| {
             // Frames behind this one are mistakes, not late ones.
             open.is_received = true;
-            open.is_answered
+            !open.is_answered && self.now.saturating_sub(open.opened) < RAPID_RESET
         });
         self.close(stream);
-        if !was_answered {
+        if is_rapid {
             self.bear(1)?;
         }
         Ok(Some(Event::Reset { stream, reason }))

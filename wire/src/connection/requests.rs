@@ -83,7 +83,7 @@ impl Connection {
             Err(Flaw::Malformed) => return self.refuse(number, Reason::PROTOCOL_ERROR),
             Err(Flaw::TooLong) => {
                 let answer = Block::response(431);
-                frame::put_block(self.out.buffer(), number, answer.as_bytes(), true);
+                self.out.block(number, answer.as_bytes(), true);
                 return self.refuse(number, Reason::NO_ERROR);
             }
         };

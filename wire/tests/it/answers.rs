@@ -262,3 +262,14 @@ fn a_ping_is_answered_and_ours_are_asked() {
     assert_eq!((said[0].flags, &said[0].payload[..]), (1, &b"12345678"[..]));
     assert_eq!((said[1].kind, said[1].flags), (PING, 0));
 }
+
+#[test]
+fn a_smaller_header_table_is_confirmed_once() {
+    let mut client = Client::new(Options::default());
+    client.send(SETTINGS, 0, 0, &[0, 1, 0, 0, 0, 0]);
+    for (number, expected) in [(1, &b"\x20\x88"[..]), (3, b"\x88")] {
+        let stream = client.ask(number);
+        client.connection.head(stream, &Block::response(200), true);
+        assert_eq!(client.read().last().unwrap().payload, expected);
+    }
+}

@@ -1,5 +1,7 @@
 //! One test for each known attack. Bounds are counts, never times.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use varve_wire::hpack::Block;
 use varve_wire::{Event, Options, Reason};
@@ -46,6 +48,38 @@ fn rapid_reset() {
         client.send(HEADERS, END_HEADERS | END_STREAM, 2 * round + 1, POST);
         client.send(RST_STREAM, 0, 2 * round + 1, &[0, 0, 0, 8]);
     });
+}
+
+/// During an outage, every caller stops waiting.
+#[test]
+fn canceling_requests_that_waited_is_no_attack() {
+    let mut client = client();
+    for number in 0..2 * MOST {
+        client.ask(2 * number + 1);
+    }
+    client.now += Duration::from_millis(100);
+    for number in 0..2 * MOST {
+        client.send(RST_STREAM, 0, 2 * number + 1, &[0, 0, 0, 8]);
+    }
+    assert_eq!(client.events().len(), 2 * MOST as usize);
+}
+
+/// grpc-go estimates the bandwidth with a ping after each DATA frame, also on a watch that never ends.
+#[test]
+fn a_ping_after_each_data_frame_is_no_attack() {
+    // The first is sent at once, and the second is queued.
+    for bytes in [10, 20_000] {
+        let mut client = client();
+        let stream = client.ask(1);
+        client.open_windows(1, 1 << 30);
+        client.connection.head(stream, &Block::response(200), false);
+        for _ in 0..2 * MOST {
+            client.connection.data(stream, vec![0; bytes].into());
+            client.read();
+            client.send(PING, 0, 0, &[0; 8]);
+            client.events();
+        }
+    }
 }
 
 /// CVE-2025-8671: the same, by mistakes for which the server resets the streams.

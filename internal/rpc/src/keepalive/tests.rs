@@ -28,3 +28,20 @@ fn a_silent_client_is_pinged_and_then_given_up() {
         assert_eq!(next(16 * second).await, (Due::End, 29));
     });
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_unlimited_interval_or_timeout_never_expires() {
+    let (second, week) = (Duration::from_secs(1), Duration::from_hours(24 * 7));
+    for (interval, expected) in [(second, Some(Due::Ping)), (Duration::MAX, None)] {
+        let heard = Instant::now();
+        let mut alive = KeepaliveTimer::new(Keepalive {
+            interval,
+            timeout: Duration::MAX,
+            while_idle: true,
+        });
+        for expected in [expected, None] {
+            let due = tokio::time::timeout(week, poll_fn(|cx| alive.poll(cx, heard, false)));
+            assert_eq!(due.await.ok(), expected);
+        }
+    }
+}
