@@ -186,7 +186,8 @@ where
             connection_window_bytes: CONNECTION_WINDOW_BYTES,
             max_streams: options.max_concurrent_streams,
             max_head_bytes: METADATA_BYTES,
-            min_ping_interval: options.min_ping_interval,
+            // etcd serves gRPC over TLS through Go's HTTP server, which has no ping policy. Clients rely on that.
+            min_ping_interval: options.min_ping_interval.filter(|_| !site.peer.secure),
             ..Options::default()
         };
         let stop = stop_or_shed(stop, site.shed.clone());
@@ -438,6 +439,10 @@ where
         if let Some(inflow) = &place.inflow {
             inflow.push(data, ends);
             let released = inflow.released();
+            if released == 0 && self.wire.is_congested() {
+                // A reader that waits for memory is not woken by data.
+                place.wakes.waker.wake_by_ref();
+            }
             return self.wire.release(stream, released);
         }
         if let Work::Begun(ctx, held) = &mut place.work {
@@ -541,8 +546,11 @@ where
         if let Some(inflow) = &place.inflow {
             self.wire.release(stream, inflow.released());
         }
-        if place.go_on(stream, &mut self.wire).is_ready() {
+        if place.go_on(stream, &mut self.wire).is_ready()
+            || place.reject_if_blocking(stream, &mut self.wire, &self.site.account)
+        {
             if let Work::Call(call) = place.take()
+                && call.is_none()
                 && self.spare.len() < MAX_SPARE
             {
                 self.spare.push(call);

@@ -283,6 +283,11 @@ impl Account {
         self.held.load(Ordering::Relaxed) <= FREE_BYTES || self.budget.has_room()
     }
 
+    /// Whether any call waits for memory, on any connection.
+    pub(super) fn is_contended(&self) -> bool {
+        self.budget.waiting.load(Ordering::Relaxed) > 0
+    }
+
     /// How long an answer may get without a [`turn`](Self::turn): `bytes` at most, and next to nothing while there is no
     /// room.
     pub fn allowance(&self, bytes: usize) -> usize {

@@ -12,7 +12,7 @@ pub struct ConnOptions {
     pub max_receive_bytes: usize,
     /// HTTP/2 streams a connection may have open; `None` is no limit.
     pub max_concurrent_streams: Option<u32>,
-    /// Least time between two pings of a client; `None` lets it ping as it likes.
+    /// Minimum interval between a client's pings on a connection without TLS; `None` is no limit.
     pub min_ping_interval: Option<Duration>,
     /// Idle time after which an HTTP/2 connection is pinged; `None` for never.
     pub keepalive_interval: Option<Duration>,

@@ -69,6 +69,11 @@ impl BodySender {
         state.wake();
     }
 
+    /// Whether unread data keeps the client's windows closed.
+    pub(super) fn is_backlogged(&self) -> bool {
+        self.0.state.lock().waiting_bytes > BUFFER_BYTES
+    }
+
     /// Takes the bytes for which the client may send others.
     pub(super) fn released(&self) -> usize {
         let mut state = self.0.state.lock();

@@ -119,7 +119,7 @@ settings! {
         max_in_flight_bytes: usize, size(parse_bytes), varve_only();
         /// Maximum number of concurrent streams per client connection; 0 or 4294967295 = 131072
         max_concurrent_streams: u32 = "4294967295", uint("N"), was_experimental(), alias_key(None);
-        /// Minimum interval between client keepalive pings. Clients that ping more often are disconnected
+        /// Minimum interval between client keepalive pings. Clients without TLS that ping more often are disconnected
         grpc_keepalive_min_time: Duration = "5s", DURATION;
         /// Idle time before a keepalive ping is sent to a client; 0 = disabled
         grpc_keepalive_interval: Duration = "2h", DURATION;

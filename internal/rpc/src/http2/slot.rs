@@ -10,11 +10,11 @@ use varve_wire::hpack::Block;
 use varve_wire::{Connection, Reason, StreamId};
 
 use super::{plain, wakes};
-use crate::Status;
 use crate::body::{HttpBody, Part, ResponseStream};
 use crate::context::RequestCtx;
 use crate::request_body::BodySender;
 use crate::service::{self, ResponseData, UnaryResult};
+use crate::{Account, RpcError, Status};
 
 /// A future that answers a request which is not gRPC.
 pub(super) type Page = Pin<Box<dyn Future<Output = Response<HttpBody>> + Send>>;
@@ -62,6 +62,28 @@ impl<F> StreamSlot<F> {
         self.stream = None;
         self.inflow = None;
         self.work = Work::Nothing;
+    }
+
+    /// Rejects a request that waits for memory while its unread data congests the connection. Returns whether it did.
+    ///
+    /// The requests that hold the memory may need the same receive window to finish, so waiting could deadlock.
+    /// Call this just after the work was polled: a reader that is not blocked has no backlog then.
+    pub(super) fn reject_if_blocking(
+        &self,
+        stream: StreamId,
+        wire: &mut Connection,
+        account: &Account,
+    ) -> bool {
+        let is_blocking = wire.is_congested()
+            && account.is_contended()
+            && self.inflow.as_ref().is_some_and(BodySender::is_backlogged);
+        let head = match self.work {
+            Work::Call(_) if is_blocking => service::refused(&RpcError::TooManyRequests.into()),
+            Work::Page { .. } if is_blocking => Block::response(429),
+            _ => return false,
+        };
+        wire.head(stream, &head, true);
+        true
     }
 
     /// Takes the work out.

@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use http::{HeaderMap, Request, StatusCode, Version};
 use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http2::{SendRequest, handshake};
@@ -14,7 +16,7 @@ use varve_proto::etcdserverpb::{PutRequest, PutResponse};
 use varve_proto::prost::Message;
 
 use super::toy::{self, HANG, Served, run};
-use crate::{ConnOptions, EncodedMessage, Io, Peer, Stream};
+use crate::{Budget, ConnOptions, EncodedMessage, Io, Peer, Stream};
 
 /// Connects over a pipe in memory: any byte stream will do.
 async fn connect(served: &Served) -> SendRequest<Full<Bytes>> {
@@ -224,13 +226,16 @@ fn the_end_of_an_answer_comes_though_the_stream_has_kept_it() {
 }
 
 /// Speaks HTTP/2 by hand: settings, `pings` pings and nothing else. Returns what the server says until it is done.
-async fn ping(pings: usize, options: ConnOptions) -> Vec<u8> {
+async fn ping(pings: usize, options: ConnOptions, secure: bool) -> Vec<u8> {
     let served = toy::serve(options).await;
     let (mut client, server) = tokio::io::duplex(1 << 16);
     let endpoint = Arc::clone(&served.endpoint);
     tokio::spawn(endpoint.serve_connection(
         Stream::other(server),
-        Peer::default(),
+        Peer {
+            secure,
+            ..Peer::default()
+        },
         served.stop.subscribe(),
     ));
     let mut bytes = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0".to_vec();
@@ -249,12 +254,64 @@ fn whoever_pings_too_often_is_told_so_and_cut_off() {
     let words = b"too_many_pings";
     let is_told = |said: Vec<u8>| said.windows(words.len()).any(|part| part == words);
     run(async {
-        assert!(is_told(ping(4, ConnOptions::default()).await));
-        assert!(!is_told(ping(3, ConnOptions::default()).await));
+        assert!(is_told(ping(4, ConnOptions::default(), false).await));
+        assert!(!is_told(ping(3, ConnOptions::default(), false).await));
+        // etcd has no ping policy on a TLS port.
+        assert!(!is_told(ping(100, ConnOptions::default(), true).await));
         let patient = ConnOptions {
             min_ping_interval: None,
             ..ConnOptions::default()
         };
-        assert!(!is_told(ping(100, patient).await));
+        assert!(!is_told(ping(100, patient, false).await));
+    });
+}
+
+#[test]
+fn requests_that_wait_for_memory_leave_window_for_other_calls() {
+    run(async {
+        let budget = Arc::new(Budget::new(1 << 20));
+        let occupied = budget.account().charge(1 << 20);
+        let served = toy::serve(ConnOptions {
+            budget,
+            ..ConnOptions::default()
+        })
+        .await;
+        let mut send = connect(&served).await;
+        let mut call =
+            |body| send.send_request(request("/etcdserverpb.KV/Put").body(body).unwrap());
+        let large = framed(&PutRequest {
+            key: "k".into(),
+            value: vec![0; 1 << 20].into(),
+            ..PutRequest::default()
+        });
+        // More than the connection's window.
+        let mut calls: FuturesUnordered<_> = (0..24).map(|_| call(large.clone())).collect();
+        let calls = async {
+            // At most eight fit in half of the window.
+            for _ in 8..24 {
+                let rejected = calls.next().await.unwrap().unwrap();
+                assert_eq!(
+                    rejected.headers()["grpc-message"],
+                    "etcdserver: too many requests"
+                );
+            }
+            let small = call(put())
+                .await
+                .unwrap()
+                .into_body()
+                .collect()
+                .await
+                .unwrap();
+            assert_eq!(small.trailers().unwrap()["grpc-status"], "0");
+            drop(occupied);
+            let mut served = 0;
+            while let Some(response) = calls.next().await {
+                served += usize::from(!response.unwrap().headers().contains_key("grpc-status"));
+            }
+            assert!(served > 0);
+        };
+        tokio::time::timeout(Duration::from_mins(2), calls)
+            .await
+            .unwrap();
     });
 }

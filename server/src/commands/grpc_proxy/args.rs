@@ -99,7 +99,7 @@ pub(super) struct Start {
     /// Maximum size of a response received from the cluster
     #[arg(long, value_name = "BYTES", value_parser = parse_int, default_value_t = MAX_RECV_BYTES)]
     max_recv_bytes: i64,
-    /// Minimum interval between client keepalive pings. Clients that ping more often are disconnected
+    /// Minimum interval between client keepalive pings. Clients without TLS that ping more often are disconnected
     #[arg(long, value_name = "DURATION", default_value = "5s")]
     grpc_keepalive_min_time: String,
     /// Idle time before a keepalive ping is sent to a client; 0 = disabled
