@@ -11,6 +11,7 @@ use varve_mvcc::WriteTxn;
 use varve_proto::etcdserverpb::InternalRaftRequest;
 use varve_proto::raftpb::Entry;
 use varve_proto::rpc::RpcError;
+use varve_proto::wire::to_text;
 
 use super::change::{AuthOutcome, Change};
 use super::names::Names;
@@ -56,9 +57,16 @@ impl AuthStore {
         })
     }
 
-    /// Reads the state again, after the database was replaced.
+    /// Reads the state again, after the database was replaced, and revokes tokens as the skipped entries would have.
     pub(crate) fn reload(&self, view: &View) -> Result<(), StartError> {
-        self.publish(records::load(view)?);
+        let rules = records::load(view)?;
+        for (name, before) in &self.rules().users {
+            let password = rules.user(name).map(|user| &user.record.password);
+            if password != Some(&before.record.password) {
+                self.shared.tokens.forget_user(&to_text(name));
+            }
+        }
+        self.publish(rules);
         Ok(())
     }
 

@@ -305,3 +305,31 @@ fn what_was_stored_is_what_is_loaded() {
     );
     assert!(again.is_enabled());
 }
+
+#[test]
+fn a_snapshot_revokes_the_tokens_of_changed_and_deleted_users() {
+    let mut leader = World::enabled();
+    leader.run("root", user("bob")).unwrap();
+    let follower = load(&leader.store.backend().view());
+    let names = ["root", "alice", "bob"];
+    for name in names {
+        follower.tokens().assign(name, name);
+    }
+    let change = AuthUserChangePasswordRequest {
+        name: "alice".to_owned(),
+        hashed_password: STANDARD.encode("another hash"),
+        ..AuthUserChangePasswordRequest::default()
+    };
+    let delete = AuthUserDeleteRequest {
+        name: "bob".to_owned(),
+    };
+    for request in [
+        request(|r| r.auth_user_change_password = Some(change)),
+        request(|r| r.auth_user_delete = Some(delete)),
+    ] {
+        leader.run("root", request).unwrap();
+    }
+    follower.reload(&leader.store.backend().view()).unwrap();
+    let is_valid = names.map(|name| follower.tokens().holder(name).is_some());
+    assert_eq!(is_valid, [true, false, false]);
+}
