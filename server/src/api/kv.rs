@@ -72,7 +72,7 @@ async fn read(
         // A list that is cancelled is still charged to its prefix.
         work.key = request.key.clone();
         // Boxed, so that the future of every other call stays small.
-        Box::pin(listing::read(core, work, ctx, &who, request.clone())).await
+        Box::pin(listing::read(core, work, ctx, request.clone())).await
     };
     was_read(core, &who, began, outcome)
 }

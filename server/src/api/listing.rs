@@ -11,7 +11,6 @@ use varve_mvcc::{RangeOptions, ReadView};
 use varve_proto::etcdserverpb::RangeRequest;
 use varve_rpc::{EncodedMessage, MAX_SEND_BYTES, Reply, RequestCtx, Status, too_long};
 use varve_state::apply::{Op, range_options};
-use varve_state::auth::Identity;
 
 use super::blocking::blocking;
 use super::encode::RangeAnswer;
@@ -39,7 +38,6 @@ pub(super) async fn read(
     core: &Arc<Core>,
     work: &mut Work,
     ctx: &RequestCtx,
-    who: &Identity,
     request: RangeRequest,
 ) -> Result<Reply, Status> {
     let account = &ctx.account;
@@ -71,14 +69,7 @@ pub(super) async fn read(
         return Ok(answer.into());
     }
     if ctx.takes_parts {
-        let parts = Box::pin(long_range::answer(
-            core,
-            work,
-            account,
-            who.clone(),
-            options,
-        ))
-        .await?;
+        let parts = Box::pin(long_range::answer(core, work, account, options)).await?;
         return Ok(Reply::Parts(parts));
     }
     let turn = admit::large_response(work, account, demand.cost()).await?;

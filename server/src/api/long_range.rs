@@ -13,7 +13,6 @@ use varve_proto::wire;
 use varve_rpc::{
     Account, MAX_SEND_BYTES, MessageBuilder, PREFIX_BYTES, Parts, ResponseSink, Status, too_long,
 };
-use varve_state::auth::Identity;
 
 use super::blocking::blocking;
 use super::header::put_header;
@@ -33,12 +32,11 @@ struct Measured {
     len_bytes: u32,
 }
 
-/// The answer to a range, for `who` as long as he may read.
+/// The response to a range. Its view is fixed on return, so the caller's final permission check covers all of it.
 pub(super) async fn answer(
     core: &Arc<Core>,
     work: &mut Work,
     account: &Arc<Account>,
-    who: Identity,
     options: RangeOptions,
 ) -> Result<Parts, Status> {
     let measured = match known(core, &options)? {
@@ -58,7 +56,7 @@ pub(super) async fn answer(
     work.response_count = measured.extent.count;
     let (rest, turns) = (work.continuation(), Arc::clone(account));
     Ok(Parts::new(len_bytes, account, |sink| {
-        send(rest, turns, who, measured, sink)
+        send(rest, turns, measured, sink)
     }))
 }
 
@@ -119,7 +117,6 @@ impl Measured {
 async fn send(
     mut work: Work,
     account: Arc<Account>,
-    who: Identity,
     measured: Measured,
     sink: ResponseSink,
 ) -> Result<(), Status> {
@@ -144,8 +141,6 @@ async fn send(
         })
         .await?;
         drop(turn);
-        // What the caller may read may have changed meanwhile.
-        work.core.still_permitted(&who)?;
         if is_last {
             break;
         }

@@ -107,7 +107,7 @@ pub(crate) struct Core {
     /// Whether the store was failed because a quorum has other contents.
     pub(crate) is_outvoted: AtomicBool,
     /// Passwords that may be hashed at once. Hashing is slow by design; requests keep the other cores.
-    hashing: Semaphore,
+    hashing: Arc<Semaphore>,
 }
 
 impl std::fmt::Debug for Core {
@@ -139,7 +139,7 @@ impl Core {
             handover: Handover::default(),
             checkpoints: Checkpoints::default(),
             is_outvoted: AtomicBool::new(false),
-            hashing: Semaphore::new(hashing_threads()),
+            hashing: Arc::new(Semaphore::new(hashing_threads())),
             parts,
         }
     }
@@ -378,7 +378,7 @@ impl Core {
     }
 
     /// Passwords that may be hashed at once.
-    pub(crate) fn hashing(&self) -> &Semaphore {
+    pub(crate) fn hashing(&self) -> &Arc<Semaphore> {
         &self.hashing
     }
 

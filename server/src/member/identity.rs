@@ -7,6 +7,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use prometheus::IntCounter;
+use tokio::sync::Semaphore;
 use varve_proto::etcdserverpb::InternalAuthenticateRequest;
 use varve_rpc::{GATEWAY, Kind, RequestCtx, RpcError, Status};
 use varve_state::apply::Applied;
@@ -211,19 +212,18 @@ impl Core {
     pub(crate) async fn log_in(&self, name: String, typed: Bytes) -> Result<String, Status> {
         self.linearizable_read().await?;
         loop {
-            let rules = self.auth().rules();
-            let stored = rules.password_hash(&name)?;
-            let password = typed.clone();
+            let stored = self.auth().rules().password_hash(&name)?;
+            let (password, hash) = (typed.clone(), stored.clone());
             let matches = self
-                .hash(move || password::matches(&password, &stored))
+                .hash(move || password::matches(&password, &hash))
                 .await?;
             if !matches {
                 tracing::warn!(user = name, "invalid authentication was requested");
                 return Err(RpcError::AuthFailed.into());
             }
             let token = self.remember(&name).await?;
-            // The password may have changed while it was checked.
-            if self.auth().revision() == rules.revision() {
+            // The password may have changed meanwhile. A retry after any other auth change could starve a login.
+            if self.auth().rules().password_hash(&name)? == stored {
                 return Ok(token);
             }
         }
@@ -266,10 +266,43 @@ impl Core {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Status> {
-        let turn = self.hashing().acquire().await;
-        let turn = turn.map_err(|_| RpcError::Stopped)?;
-        let done = tokio::task::spawn_blocking(work).await;
-        drop(turn);
-        done.map_err(|e| Status::internal(format!("a worker thread failed: {e}")))
+        run_limited(Arc::clone(self.hashing()), work).await
+    }
+}
+
+/// Runs blocking work under a permit. The work owns the permit, because it continues if the caller leaves.
+async fn run_limited<T: Send + 'static>(
+    permits: Arc<Semaphore>,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Status> {
+    let permit = permits.acquire_owned().await;
+    let permit = permit.map_err(|_| RpcError::Stopped)?;
+    let done = tokio::task::spawn_blocking(move || {
+        let _permit = permit;
+        work()
+    });
+    done.await
+        .map_err(|e| Status::internal(format!("a worker thread failed: {e}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn abandoned_hashing_keeps_its_permit() {
+        let permits = Arc::new(Semaphore::new(1));
+        let (started, has_started) = tokio::sync::oneshot::channel();
+        let (finish, may_finish) = std::sync::mpsc::channel();
+        let call = tokio::spawn(run_limited(Arc::clone(&permits), move || {
+            started.send(()).unwrap();
+            may_finish.recv().unwrap();
+        }));
+        has_started.await.unwrap();
+        call.abort();
+        assert!(call.await.unwrap_err().is_cancelled());
+        assert_eq!(permits.available_permits(), 0);
+        finish.send(()).unwrap();
+        drop(permits.acquire().await.unwrap());
     }
 }
