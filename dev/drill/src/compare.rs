@@ -35,6 +35,8 @@ const ETCD: usize = 1;
 const MIXED: usize = 2;
 const MIXED_PEER: usize = 3;
 const MAX_OPEN_WATCHES: usize = 8;
+/// No response shows the keys of [`MIXED_PEER`], and later requests can erase a difference.
+const AUDIT_PERIOD: usize = 25;
 
 /// The error that ends a comparison with a finding.
 #[derive(Debug)]
@@ -135,6 +137,9 @@ impl Comparison {
             };
             self.step += 1;
             self.send(request)?;
+            if self.step.is_multiple_of(AUDIT_PERIOD) {
+                self.audit_keys()?;
+            }
         }
         println!(
             "etcd did not get {} of {} requests",

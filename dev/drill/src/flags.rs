@@ -31,7 +31,8 @@ use Rule::{Draw, Exclude};
 const RULES: &[(&str, Rule)] = &[
     ("snapshot-count", Draw(OFTEN, &["10", "100", "500"])),
     ("snapshot-catchup-entries", Draw(OFTEN, &["5", "50"])),
-    ("max-learners", Draw(OFTEN, &["0", "2", "7"])),
+    // This one matters only in the few plans that add learners.
+    ("max-learners", Draw(100, &["0", "2", "7"])),
     ("feature-gates", Draw(OFTEN, &[
         "LeaseCheckpoint=true",
         "LeaseCheckpoint=true,LeaseCheckpointPersist=true",
@@ -134,6 +135,8 @@ fn rng(seed: u64, label: &str) -> Rng {
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Flags {
     seed: u64,
+    /// All members go through the same values, as in a rollout. They differ while some have been restarted more often.
+    rollout: bool,
     /// The possible values of each flag. `None` omits it.
     pub(crate) values: BTreeMap<String, Vec<Option<String>>>,
 }
@@ -155,6 +158,7 @@ impl Flags {
         };
         Self {
             seed,
+            rollout: rng(seed, "rollout").u8(..3) == 0,
             values: declarations().filter_map(draw).collect(),
         }
     }
@@ -167,7 +171,7 @@ impl Flags {
 
     /// The names and values for a member that has been started `starts` times.
     pub(crate) fn at(&self, member: Name, starts: usize, is_etcd: bool) -> Vec<(&str, &str)> {
-        let mut flags = Vec::new();
+        let (mut flags, member) = (Vec::new(), if self.rollout { '*' } else { member });
         for (name, values) in &self.values {
             // etcd's members diverge unless this limit is always equal.
             let value = if is_etcd && name == "max-learners" {
@@ -187,6 +191,11 @@ impl Flags {
 
 impl Display for Flags {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        f.write_str(if self.rollout {
+            "At each start, draw (one sequence for all members):"
+        } else {
+            "At each start of each member, draw:"
+        })?;
         for (name, values) in &self.values {
             let values = values
                 .iter()

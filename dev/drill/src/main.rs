@@ -67,6 +67,9 @@ struct Options {
     /// cluster, and compare the results
     #[arg(long, value_name = "COUNT", conflicts_with_all = ["replay", "soak", "no_etcd"])]
     requests: Option<NonZero<usize>>,
+    /// Of the seeds, run only those that have planned maintenance instead of faults
+    #[arg(long, conflicts_with_all = ["replay", "soak", "requests"])]
+    maintenance: bool,
     /// Number of plans to run concurrently
     #[arg(long, value_name = "N", default_value = "4")]
     jobs: NonZero<usize>,
@@ -136,7 +139,8 @@ fn run(options: &Options) -> Result<ExitCode> {
         .seed
         .or(options.soak.map(|_| 0))
         .into_iter()
-        .flat_map(|first| (first..=u64::MAX).take(count));
+        .flat_map(|first| (first..=u64::MAX).take(count))
+        .filter(|seed| !options.maintenance || !plan::has_faults(*seed));
     let requests = options.requests.map(Generator::new).transpose()?;
     let generated = seeds.map(|seed| match (options.soak, &requests) {
         (Some(seconds), _) => (format!("soak-{seed}"), plan::soak::plan(seed, seconds)),

@@ -12,7 +12,7 @@ use anyhow::{Context, Result, bail, ensure};
 use fastrand::Rng;
 use serde::{Deserialize, Serialize};
 
-pub(crate) use generate::generate;
+pub(crate) use generate::{generate, has_faults};
 
 use crate::flags::Flags;
 use crate::requests::{Generator, Request};

@@ -11,9 +11,9 @@ use crate::requests::{LEASES, PASSWORDS, Request, USERS, User};
 
 impl Comparison {
     pub(super) fn audit(&mut self) -> Result<()> {
-        // This read is linearizable, so it goes first.
+        // That read is linearizable, so it goes first.
+        self.audit_keys()?;
         let mut reads = vec![
-            ("Range", json!({"key": "AA==", "range_end": "AA=="})),
             ("LeaseLeases", json!({})),
             ("Alarm", json!({})),
             ("UserList", json!({})),
@@ -24,6 +24,11 @@ impl Comparison {
             self.expect_equal(&Request::new(method, &message)?)?;
         }
         self.audit_logins()
+    }
+
+    pub(super) fn audit_keys(&mut self) -> Result<()> {
+        let all = json!({"key": "AA==", "range_end": "AA=="});
+        self.expect_equal(&Request::new("Range", &all)?)
     }
 
     /// Password hashes have different salts, so only a login can compare them.

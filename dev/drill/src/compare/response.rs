@@ -4,7 +4,7 @@ use std::fmt::{self, Display, Formatter};
 use std::io;
 
 use anyhow::Result;
-use serde_json::Value;
+use serde_json::{Value, json};
 use varve_testkit::HttpResponse;
 
 use crate::grpc::Received;
@@ -46,12 +46,11 @@ pub(super) struct Response {
 impl Response {
     pub(super) fn from_grpc(method: &str, received: &Received) -> Result<Self> {
         let method = schema::method(method)?;
-        let decode = |message: &bytes::Bytes| schema::decode(&method.output(), message);
-        let mut messages = received
-            .messages
-            .iter()
-            .map(decode)
-            .collect::<Result<Vec<_>>>()?;
+        let decode = |message: &bytes::Bytes| {
+            schema::decode(&method.output(), message)
+                .unwrap_or_else(|_| json!({"undecodable": message.escape_ascii().to_string()}))
+        };
+        let mut messages: Vec<_> = received.messages.iter().map(decode).collect();
         let (code, error) = received
             .status
             .clone()

@@ -12,7 +12,7 @@ impl Display for Plan {
         writeln!(f, "  0. {}", self.settings)?;
         let flags = &self.settings.flags;
         if !flags.values.is_empty() {
-            writeln!(f, "     At each start of a member, draw:{flags}")?;
+            writeln!(f, "     {flags}")?;
         }
         for (number, step) in (1..).zip(&self.steps) {
             writeln!(f, "{number:3}. {step}.")?;

@@ -52,6 +52,14 @@ const MAINTENANCE: [(u8, Draw); 9] = [
 /// No more clusters or members are added beyond this number of members.
 const MAX_MEMBERS: usize = 7;
 
+/// The percentage of seeds that draw from [`KINDS`].
+const WITH_FAULTS: u8 = 60;
+
+/// This is a plan's first draw.
+pub(crate) fn has_faults(seed: u64) -> bool {
+    Rng::with_seed(seed).u8(..100) < WITH_FAULTS
+}
+
 pub(crate) fn generate(seed: u64) -> Plan {
     let mut generator = Generator {
         rng: Rng::with_seed(seed),
@@ -62,7 +70,7 @@ pub(crate) fn generate(seed: u64) -> Plan {
         steps: Vec::new(),
         pending: Vec::new(),
     };
-    let has_faults = generator.chance(60);
+    let has_faults = generator.chance(WITH_FAULTS);
     let mut settings = generator.settings(has_faults);
     (settings.flags, generator.version) = (Flags::draw(seed), settings.version);
     generator.clusters.push(settings.members());
@@ -84,7 +92,7 @@ pub(crate) fn generate(seed: u64) -> Plan {
         generator.actions(&MAINTENANCE, 4);
     }
     generator.upgrade_versions(&settings, first);
-    generator.sites(&mut settings);
+    generator.sites(&mut settings, has_faults);
     if settings.size > 1 && settings.has_plaintext_proxy() {
         let member = generator.pick(&settings.members());
         generator.steps.push(Step::LoseResponses { member });
@@ -205,18 +213,18 @@ impl Generator {
         self.steps.push(Step::Age { member, aging });
     }
 
-    fn sites(&mut self, settings: &mut Settings) {
+    fn sites(&mut self, settings: &mut Settings, has_faults: bool) {
         if settings.size > 1 && self.chance(25) {
             settings.priorities = (0..settings.size).map(|_| self.rng.u8(..=2)).collect();
             settings.priorities[settings.leader] = 2;
         }
         if self.chance(25) {
             settings.serving_learners = true;
-            self.standby();
+            self.standby(has_faults);
         }
     }
 
-    fn standby(&mut self) {
+    fn standby(&mut self, has_faults: bool) {
         let via = self.member();
         let Some(names) = self.new_names(1) else {
             return;
@@ -247,7 +255,8 @@ impl Generator {
             self.steps.push(Step::PromoteStandby { member, how });
             self.clusters.push(names);
             self.focus = self.pick(&[via, via, member]);
-            self.pick::<Draw>(&[Self::restart, Self::wipe, Self::damage, Self::add])(self);
+            let kinds: [Draw; 4] = [Self::restart, Self::add, Self::wipe, Self::damage];
+            self.pick(&kinds[..if has_faults { 4 } else { 2 }])(self);
         }
     }
 
@@ -594,6 +603,15 @@ mod tests {
             assert_eq!(generate(seed), Plan::parse(saved.as_bytes()).unwrap());
             assert_ne!(generate(seed), generate(seed + 1));
         }
+    }
+
+    #[test]
+    fn a_maintenance_plan_loses_no_data() {
+        let is_harmful = |seed: &u64| {
+            let mut steps = generate(*seed).steps.into_iter();
+            steps.any(|step| matches!(step, Step::Wipe { .. } | Step::Damage { .. }))
+        };
+        assert!((0..200).filter(is_harmful).all(has_faults));
     }
 
     #[test]
