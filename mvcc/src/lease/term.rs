@@ -112,10 +112,6 @@ impl Held {
 
 impl Term {
     pub(super) fn new(number: u64, now: u64, extend_ms: u64, checkpoint_ms: u64) -> Self {
-        // Leases with less than an interval left are not checkpointed.
-        let short = checkpoint_ms
-            .checked_sub(extend_ms)
-            .map(|ms| i64::try_from(ms / 1000).unwrap_or(i64::MAX));
         Self {
             number,
             start_ms: now.saturating_add(extend_ms),
@@ -124,7 +120,7 @@ impl Term {
             expiries: Deadlines::default(),
             checkpoints: Deadlines::default(),
             passed: None,
-            checkpointed: short.map(|seconds| (seconds, i64::MAX)),
+            checkpointed: None,
             window: Window::default(),
         }
     }
@@ -147,7 +143,7 @@ impl Term {
     pub(super) fn add(&mut self, id: i64, lease: &mut Held, now: u64) {
         let left = ms(lease.seconds());
         self.own(id, lease, now.saturating_add(left), false);
-        self.schedule_checkpoint(id, lease, now, left);
+        self.schedule_checkpoint(id, lease, now);
     }
 
     /// Removes the deadlines of a revoked lease.
@@ -166,9 +162,13 @@ impl Term {
             .schedule(id, &mut lease.expiry_entry_ms, expiry_ms);
     }
 
-    /// Schedules the next checkpoint, unless the lease expires first.
-    fn schedule_checkpoint(&mut self, id: i64, lease: &mut Held, now: u64, left_ms: u64) {
-        if left_ms > self.checkpoint_ms {
+    /// Whether a lease is checkpointed. Its remaining time does not count, because a renewal can extend it.
+    fn is_long(&self, lease: &Held) -> bool {
+        ms(lease.ttl) > self.checkpoint_ms
+    }
+
+    fn schedule_checkpoint(&mut self, id: i64, lease: &mut Held, now: u64) {
+        if self.is_long(lease) {
             let at_ms = now.saturating_add(self.checkpoint_ms);
             self.checkpoints
                 .schedule(id, &mut lease.checkpoint_entry_ms, at_ms);
@@ -204,7 +204,7 @@ impl Term {
         let expiry_ms = self.expiry_ms(lease);
         let listed = (lease.seconds(), id);
         self.own(id, lease, expiry_ms, true);
-        if self.checkpointed.is_none_or(|passed| passed < listed) {
+        if self.is_long(lease) && self.checkpointed.is_none_or(|passed| passed < listed) {
             // The walk will not meet it as an inherited one any more.
             self.checkpoints
                 .schedule(id, &mut lease.checkpoint_entry_ms, self.first_checkpoint_ms);
@@ -301,10 +301,10 @@ impl Term {
     /// The checkpoint of a lease that is due for one, unless it has expired or was renewed too recently to need it.
     fn checkpoint(&mut self, id: i64, lease: &mut Held, now: u64) -> Option<LeaseCheckpoint> {
         let left = self.expiry_ms(lease).saturating_sub(now);
-        if left == 0 {
+        if left == 0 || !self.is_long(lease) {
             return None;
         }
-        self.schedule_checkpoint(id, lease, now, left);
+        self.schedule_checkpoint(id, lease, now);
         let remaining_ttl = super::seconds(left.saturating_add(999));
         let is_old = left.saturating_add(self.checkpoint_ms / 2) < ms(lease.ttl);
         (remaining_ttl < lease.ttl && is_old).then_some(LeaseCheckpoint { id, remaining_ttl })

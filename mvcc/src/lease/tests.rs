@@ -176,6 +176,28 @@ fn a_checkpointed_lease_resumes_with_what_was_left() {
 }
 
 #[test]
+fn a_lease_that_is_renewed_in_its_last_interval_is_checkpointed_again() {
+    for changes_leader in [false, true] {
+        let Bench { clock, lessor } = primary();
+        let checkpoint = [LeaseCheckpoint {
+            id: 1,
+            remaining_ttl: 200,
+        }];
+        lessor.grant(1, 500);
+        clock.advance_ms(300_000);
+        assert_eq!(lessor.due_checkpoints(10), checkpoint);
+        lessor.checkpoint(1, 200);
+        if changes_leader {
+            lessor.promote(Duration::ZERO);
+        }
+        lessor.renew(1).unwrap();
+        lessor.checkpoint(1, 0);
+        clock.advance_ms(300_000);
+        assert_eq!(lessor.due_checkpoints(10), checkpoint);
+    }
+}
+
+#[test]
 fn a_renewal_makes_a_checkpoint_void() {
     let Bench { lessor, .. } = primary();
     lessor.grant(1, 1000);
@@ -391,7 +413,7 @@ impl Plain {
         };
         self.expiry = now + extend + ms(seconds);
         self.offer = self.expiry;
-        self.checkpoint = (self.expiry - now > INTERVAL).then_some(now + INTERVAL);
+        self.checkpoint = (ms(self.ttl) > INTERVAL).then_some(now + INTERVAL);
     }
 
     fn due_checkpoint(&mut self, now: u64) -> Option<i64> {
@@ -400,9 +422,7 @@ impl Plain {
         }
         self.checkpoint = None;
         let left = self.expiry.checked_sub(now).filter(|left| *left > 0)?;
-        if left > INTERVAL {
-            self.checkpoint = Some(now + INTERVAL);
-        }
+        self.checkpoint = Some(now + INTERVAL);
         let remaining = seconds(left + 999);
         (remaining < self.ttl && left + INTERVAL / 2 < ms(self.ttl)).then_some(remaining)
     }
