@@ -3,6 +3,7 @@
 //! Used by the pipeline, the prober and the stream readers of this module, each with a connection of its
 //! own, and by the server for the small endpoints of the peer URL. Runs on tokio tasks.
 use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -22,8 +23,11 @@ use super::dial::{Io, dial};
 use super::error::PeerError;
 use super::url::PeerUrl;
 
-/// Most bytes of an answer; the longest are lists of members.
-const MAX_ANSWER_BYTES: usize = 16 << 20;
+/// The maximum response size, as in etcd. The largest responses list the keys of a lease.
+const MAX_ANSWER_BYTES: usize = 100 << 20;
+
+/// The maximum number of idle connections that are kept for reuse.
+const MAX_IDLE: usize = 256;
 
 /// How long each piece of a refusal's text is waited for.
 const REFUSAL_PATIENCE: Duration = Duration::from_millis(500);
@@ -37,6 +41,8 @@ pub struct PeerClient {
     tls: Option<ClientTls>,
     timings: PeerTimings,
     local_address: Option<IpAddr>,
+    /// Idle connections, most recently used last. Clones share them.
+    idle: Arc<Mutex<Vec<Link>>>,
 }
 
 impl PeerClient {
@@ -46,6 +52,7 @@ impl PeerClient {
             tls,
             timings,
             local_address: None,
+            idle: Arc::default(),
         }
     }
 
@@ -53,6 +60,7 @@ impl PeerClient {
     #[must_use]
     pub fn from_address(mut self, local_address: Option<IpAddr>) -> Self {
         self.local_address = local_address;
+        self.idle = Arc::default();
         self
     }
 
@@ -72,6 +80,9 @@ impl PeerClient {
 
     /// Tries `urls` in order and returns the first response, whatever its status. The request's URI must be only a
     /// path; `Host` is added. `timeout` applies to each URL.
+    ///
+    /// Requests with the header `Connection: keep-alive` reuse connections. The caller should retry them, because the
+    /// peer can close an idle connection at any time.
     ///
     /// # Errors
     /// The last URL's error, if none responds.
@@ -138,8 +149,41 @@ impl PeerClient {
         url: &PeerUrl,
         request: Request<PeerBody>,
     ) -> Result<Response<Bytes>, PeerError> {
-        let mut link = self.open(url).await?;
-        link.exchange(request).await
+        let connection = request.headers().get(header::CONNECTION);
+        if connection.is_none_or(|value| value != "keep-alive") {
+            return self.open(url).await?.exchange(request).await;
+        }
+        let mut link = match self.take_idle(url) {
+            Some(link) => link,
+            None => self.open(url).await?,
+        };
+        let response = link.exchange(request).await;
+        match &response {
+            // The body of an error response may not have been read to its end.
+            Ok(response) if !response.status().is_success() => {}
+            Ok(_) => {
+                if link.sender.ready().await.is_ok() {
+                    let mut idle = self.idle();
+                    if idle.len() < MAX_IDLE {
+                        idle.push(link);
+                    }
+                }
+            }
+            // The peer may have restarted, so the retry must not use another old connection.
+            Err(_) => self.idle().retain(|link| link.url != *url),
+        }
+        response
+    }
+
+    fn idle(&self) -> MutexGuard<'_, Vec<Link>> {
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn take_idle(&self, url: &PeerUrl) -> Option<Link> {
+        let mut idle = self.idle();
+        idle.retain(|link| link.is_fresh(&link.url, &self.timings));
+        let newest = idle.iter().rposition(|link| link.url == *url)?;
+        Some(idle.remove(newest))
     }
 
     /// Connects, for a stream. The caller enforces the read timeout.
@@ -311,4 +355,39 @@ pub(crate) async fn read_answer(
         }
     }
     Ok(Response::from_parts(parts, body.freeze()))
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn keep_alive_requests_reuse_a_connection() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let urls = [format!("http://{}", listener.local_addr().unwrap())];
+        tokio::spawn(async move {
+            let mut only = BufReader::new(listener.accept().await.unwrap().0).lines();
+            drop(listener);
+            while let Ok(Some(line)) = only.next_line().await {
+                if line.is_empty() {
+                    let response = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
+                    only.get_mut().write_all(response).await.unwrap();
+                }
+            }
+        });
+        let patience = Duration::from_mins(2);
+        let timings = PeerTimings {
+            read: patience,
+            ..PeerTimings::new(patience)
+        };
+        let client = PeerClient::new(None, timings);
+        for _ in 0..3 {
+            let request = Request::get("/leases").header(header::CONNECTION, "keep-alive");
+            let request = request.body(Bytes::new()).unwrap();
+            let response = client.request(&urls, request, patience).await.unwrap();
+            assert_eq!(response.body(), "ok");
+        }
+    }
 }

@@ -146,6 +146,14 @@ pub(super) async fn time_to_live(
         },
         outcome => outcome?,
     };
+    // The leader can list keys that this member has not applied yet.
+    if !response.keys.is_empty() && core.auth().is_enabled() {
+        let who = core.identify(ctx).await?;
+        let access = core.access(&who);
+        for key in &response.keys {
+            access.range(key, b"")?;
+        }
+    }
     response.header = Some(header::message(&core.header(), core.store().revision()));
     Ok(EncodedMessage::encode(&response))
 }

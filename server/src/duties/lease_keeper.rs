@@ -137,41 +137,71 @@ impl Core {
         body: Bytes,
         timeout: Duration,
     ) -> Result<T, Status> {
-        let mut headers = HeaderMap::new();
-        let protobuf = HeaderValue::from_static("application/protobuf");
-        headers.insert(header::CONTENT_TYPE, protobuf);
+        let mut leaders = self.leader_watch();
         loop {
             let leader = self.wait_leader().await?;
-            for url in &leader.peer_urls {
-                let (headers, body) = (headers.clone(), body.clone());
-                let asking =
-                    self.peer_client()
-                        .ask(Method::POST, url, path, (headers, body), timeout);
-                match asking.await {
-                    Ok(answer) if answer.status == StatusCode::OK => {
-                        return T::decode(answer.body)
-                            .map_err(|e| Status::unknown(format!("{url}{path}: {e}")));
-                    }
-                    Ok(answer)
-                        if answer.status == StatusCode::NOT_FOUND
-                            && answer.text().contains(NOT_FOUND) =>
-                    {
-                        return Err(RpcError::LeaseNotFound.into());
-                    }
-                    Ok(answer) => tracing::debug!(
-                        url,
-                        path,
-                        status = answer.status.as_u16(),
-                        answer = answer.text(),
-                        "lease request forwarded to the leader failed"
-                    ),
-                    Err(error) => {
-                        tracing::debug!(%error, path, "failed to forward a lease request to the leader");
+            // A frozen or partitioned leader never responds, and leases expire under its successor meanwhile.
+            let replaced = async {
+                let successor = leaders.wait_for(|(id, _)| *id != 0 && *id != leader.id);
+                successor.await.is_ok()
+            };
+            tokio::select! {
+                biased;
+                response = self.forward(&leader.peer_urls, path, &body, timeout) => {
+                    if let Some(response) = response {
+                        return response;
                     }
                 }
+                true = replaced => {}
             }
             tokio::time::sleep(RETRY).await;
         }
+    }
+
+    /// Tries each of the leader's URLs once. Returns `None` if the request should be retried.
+    async fn forward<T: Message + Default>(
+        &self,
+        urls: &[String],
+        path: &str,
+        body: &Bytes,
+        timeout: Duration,
+    ) -> Option<Result<T, Status>> {
+        let mut headers = HeaderMap::new();
+        let protobuf = HeaderValue::from_static("application/protobuf");
+        headers.insert(header::CONTENT_TYPE, protobuf);
+        // The renewals of a stream are sequential, so a handshake for each would limit how many leases it can keep.
+        headers.insert(header::CONNECTION, HeaderValue::from_static("keep-alive"));
+        for url in urls {
+            let (headers, body) = (headers.clone(), body.clone());
+            let asking = self
+                .peer_client()
+                .ask(Method::POST, url, path, (headers, body), timeout);
+            match asking.await {
+                Ok(answer) if answer.status == StatusCode::OK => {
+                    let response = T::decode(answer.body);
+                    return Some(
+                        response.map_err(|e| Status::unknown(format!("{url}{path}: {e}"))),
+                    );
+                }
+                Ok(answer)
+                    if answer.status == StatusCode::NOT_FOUND
+                        && answer.text().contains(NOT_FOUND) =>
+                {
+                    return Some(Err(RpcError::LeaseNotFound.into()));
+                }
+                Ok(answer) => tracing::debug!(
+                    url,
+                    path,
+                    status = answer.status.as_u16(),
+                    answer = answer.text(),
+                    "lease request forwarded to the leader failed"
+                ),
+                Err(error) => {
+                    tracing::debug!(%error, path, "failed to forward a lease request to the leader");
+                }
+            }
+        }
+        None
     }
 }
 
