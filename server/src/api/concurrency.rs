@@ -6,7 +6,8 @@
 //! can share a name. Source: etcd `client/v3/concurrency`, `server/etcdserver/api/v3lock` and `v3election`.
 //!
 //! # Invariants
-//! 1. A caller that goes away before it owns the name leaves no key behind.
+//! 1. A caller that goes away while it waits leaves no key behind. A key that already owns the name stays wherever it
+//!    does in etcd, because a retry with the same lease may have been granted.
 //! 2. Thousands may wait for a name: a key that goes wakes the next caller and nobody else.
 
 mod commit;

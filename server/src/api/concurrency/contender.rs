@@ -6,8 +6,11 @@ use bytes::Bytes;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use varve_mvcc::{RangeOptions, SortOrder, SortTarget, prefix_end};
+use varve_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use varve_proto::etcdserverpb::request_op::Request;
-use varve_proto::etcdserverpb::{DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest};
+use varve_proto::etcdserverpb::{
+    Compare, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
+};
 use varve_rpc::{RpcError, Status};
 use varve_state::apply::{OpApplied, quota};
 use varve_state::auth::{Access, Identity};
@@ -49,8 +52,18 @@ pub(super) struct Contender {
     revision: i64,
     /// The key's value, if the lease had a key under the name before.
     found: Option<Bytes>,
-    /// Whether the key goes with this.
-    withdraws: bool,
+    on_cancel: OnCancel,
+}
+
+/// What happens to the key if the call is canceled.
+///
+/// The client can retry with the same lease on any member, and be granted the key before this member's deletion
+/// commits. The key is therefore deleted unconditionally only where etcd does the same.
+#[derive(Clone, Copy, Debug)]
+enum OnCancel {
+    Keep,
+    DeleteUnlessOwner,
+    Delete,
 }
 
 impl Contender {
@@ -117,7 +130,10 @@ impl Contender {
             prefix,
             place,
             revision: applied.revision,
-            withdraws: found.is_none(),
+            on_cancel: match found {
+                Some(_) => OnCancel::Keep,
+                None => OnCancel::DeleteUnlessOwner,
+            },
             found,
         })
     }
@@ -149,7 +165,11 @@ impl Contender {
     ) -> Result<Option<i64>, Status> {
         let mut won = Ok(Some(self.revision));
         if !self.is_oldest()? {
-            self.withdraws = true;
+            self.on_cancel = if self.core.auth().is_enabled() {
+                OnCancel::DeleteUnlessOwner
+            } else {
+                OnCancel::Delete
+            };
             won = tokio::select! {
                 won = self.wait(queues, who) => won,
                 () = self.core.shutdown_signal() => Err(RpcError::Stopped.into()),
@@ -158,16 +178,16 @@ impl Contender {
                 self.withdraw().await;
             }
         }
-        self.withdraws = false;
+        self.on_cancel = OnCancel::Keep;
         won
     }
 
     /// Deletes the key.
     pub(super) async fn withdraw(&mut self) {
-        // Also if this is cut short.
-        self.withdraws = true;
-        delete(&self.core, &self.place).await;
-        self.withdraws = false;
+        // In case this is cut short.
+        self.on_cancel = OnCancel::DeleteUnlessOwner;
+        delete(&self.core, &self.place, None).await;
+        self.on_cancel = OnCancel::Keep;
     }
 
     /// Whether the key is the oldest, by a look at the index. False is no final answer for a new key: it
@@ -219,13 +239,15 @@ impl Contender {
 
 impl Drop for Contender {
     fn drop(&mut self) {
-        if !self.withdraws {
-            return;
-        }
+        let unless_owner_of = match self.on_cancel {
+            OnCancel::Keep => return,
+            OnCancel::DeleteUnlessOwner => Some(self.prefix.clone()),
+            OnCancel::Delete => None,
+        };
         // Where no runtime is left, the key stays until its lease ends.
         if let Ok(runtime) = Handle::try_current() {
             let (core, place) = (Arc::clone(&self.core), self.place.clone());
-            runtime.spawn(async move { delete(&core, &place).await });
+            runtime.spawn(async move { delete(&core, &place, unless_owner_of).await });
         }
     }
 }
@@ -237,12 +259,29 @@ fn key_of(prefix: &[u8], lease: i64) -> Bytes {
     [prefix, id.as_bytes()].concat().into()
 }
 
-/// Deletes a key that the member wrote for a caller, if it is still the same.
-async fn delete(core: &Core, place: &Place) {
-    let delete = Request::RequestDeleteRange(DeleteRangeRequest {
+/// Deletes a key that the member wrote for a caller, if it is still the same. With a prefix, the key stays if it is the
+/// oldest under that prefix.
+async fn delete(core: &Core, place: &Place, unless_owner_of: Option<Bytes>) {
+    let mut delete = Request::RequestDeleteRange(DeleteRangeRequest {
         key: place.key.clone(),
         ..DeleteRangeRequest::default()
     });
+    if let Some(prefix) = unless_owner_of {
+        let none_is_older = Compare {
+            result: CompareResult::Greater.into(),
+            target: CompareTarget::Create.into(),
+            range_end: prefix_end(&prefix),
+            key: prefix,
+            target_union: Some(TargetUnion::CreateRevision(place.created - 1)),
+        };
+        delete = Request::RequestTxn(TxnRequest {
+            compare: vec![none_is_older],
+            success: Vec::new(),
+            failure: vec![RequestOp {
+                request: Some(delete),
+            }],
+        });
+    }
     if let Err(error) = if_unchanged(core, &core.itself(), place, delete, None).await {
         tracing::warn!(
             %error,

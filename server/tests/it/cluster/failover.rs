@@ -7,12 +7,18 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
-use varve_proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
+use varve_proto::etcdserverpb::auth_client::AuthClient;
+use varve_proto::etcdserverpb::{
+    AuthenticateRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseTimeToLiveRequest,
+    PutRequest,
+};
+use varve_proto::v3lockpb::LockRequest;
+use varve_proto::v3lockpb::lock_client::LockClient;
 
 use super::bootstrap::three;
 use super::long;
 use super::traffic::{Plan, Traffic};
-use crate::client::{Client, block_on, get};
+use crate::client::{Client, block_on, get, put};
 
 #[test]
 fn no_acknowledged_write_is_lost_when_leaders_are_killed() {
@@ -221,5 +227,113 @@ fn a_deposed_leader_does_not_renew_a_lease_that_its_successor_revoked() {
             !matches!(&response, Ok(Some(renewed)) if renewed.ttl > 0),
             "{response:?}"
         );
+    });
+}
+
+#[test]
+fn a_renewal_forwarded_to_a_frozen_leader_goes_to_its_successor() {
+    let group = super::repair::cluster(3, &["--election-timeout=2000"]);
+    let leader = group.leader();
+    block_on(async {
+        let mut client = Client::connect_to(group.seats[(leader + 1) % 3].client_url()).await;
+        let mut lease = KeepAlive::start(&mut client).await;
+        group.seats[leader].signal(Signal::STOP);
+        let request = LeaseKeepAliveRequest { id: lease.id };
+        lease.requests.send(request).await.unwrap();
+        let response = lease.responses.message().await;
+        group.seats[leader].signal(Signal::CONT);
+        assert_eq!(response.unwrap().unwrap().ttl, KeepAlive::TTL);
+    });
+}
+
+#[test]
+fn a_follower_lists_over_16_mib_of_lease_keys() {
+    const KEYS: usize = 17;
+    let group = super::repair::cluster(2, &["--election-timeout=10000"]);
+    let follower = (group.leader() + 1) % 2;
+    block_on(async {
+        let mut client = Client::connect_to(group.seats[follower].client_url()).await;
+        let id = client.grant(KeepAlive::TTL, 0).await;
+        for extra in 0..KEYS {
+            let request = PutRequest {
+                lease: id,
+                ..put(&"k".repeat((1 << 20) + extra), "")
+            };
+            client.kv.put(request).await.unwrap();
+        }
+        let mut leases = client.lease.max_decoding_message_size(usize::MAX);
+        let response = leases.lease_time_to_live(LeaseTimeToLiveRequest { id, keys: true });
+        assert_eq!(response.await.unwrap().into_inner().keys.len(), KEYS);
+    });
+}
+
+#[test]
+fn a_lagging_follower_does_not_list_lease_keys_without_permission() {
+    let group = super::repair::cluster(3, &["--election-timeout=50000", "--bcrypt-cost=4"]);
+    let leader = group.leader();
+    let follower = (leader + 1) % 3;
+    let root = ["--user=root:x", "put", "secret", "x", "--lease=7"];
+    block_on(async {
+        let url = group.seats[follower].client_url();
+        let mut client = Client::connect_to(url.clone()).await;
+        let id = client.grant(KeepAlive::TTL, 7).await;
+        for command in [
+            "user add root:x",
+            "user add guest:x",
+            "user grant-role root root",
+            "auth enable",
+        ] {
+            group.ctl(&[follower], &command.split(' ').collect::<Vec<_>>());
+        }
+        let login = AuthenticateRequest {
+            name: "guest".to_owned(),
+            password: "x".to_owned(),
+        };
+        let mut auth = AuthClient::connect(url).await.unwrap();
+        let token = auth.authenticate(login).await.unwrap().into_inner().token;
+        group.seats[follower].signal(Signal::STOP);
+        group.ctl(&[leader], &root);
+        let mut request = tonic::Request::new(LeaseTimeToLiveRequest { id, keys: true });
+        request
+            .metadata_mut()
+            .insert("token", token.parse().unwrap());
+        let mut listing = Box::pin(client.lease.lease_time_to_live(request));
+        timeout(Duration::from_millis(200), &mut listing)
+            .await
+            .unwrap_err();
+        group.seats[follower].signal(Signal::CONT);
+        let denied = listing.await.unwrap_err();
+        assert_eq!(denied.code(), tonic::Code::PermissionDenied, "{denied}");
+    });
+}
+
+#[test]
+fn a_canceled_lock_call_does_not_release_the_lock_that_its_retry_acquired() {
+    let group = super::repair::cluster(2, &["--election-timeout=50000"]);
+    let leader = group.leader();
+    let follower = &group.seats[(leader + 1) % 2];
+    block_on(async {
+        let url = group.seats[leader].client_url();
+        let mut client = Client::connect_to(url.clone()).await;
+        let mut locks = LockClient::connect(url).await.unwrap();
+        let request = LockRequest {
+            name: "name".into(),
+            lease: client.grant(KeepAlive::TTL, 0).await,
+        };
+        let stall = Duration::from_millis(500);
+        follower.signal(Signal::STOP);
+        timeout(stall, locks.lock(request.clone()))
+            .await
+            .unwrap_err();
+        let mut retry = Box::pin(locks.lock(request));
+        timeout(stall, &mut retry).await.unwrap_err();
+        follower.signal(Signal::CONT);
+        let key = retry.await.unwrap().into_inner().key;
+        // The canceled call cleans up in the background.
+        for _ in 0..5 {
+            client.put("later", "").await;
+        }
+        let owner = client.kv.range(get(str::from_utf8(&key).unwrap())).await;
+        assert_eq!(owner.unwrap().into_inner().count, 1);
     });
 }
