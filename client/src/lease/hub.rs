@@ -1,7 +1,7 @@
 //! Keeps leases alive: one stream and one task for all leases of a client.
 //!
 //! Source of the times: etcd `client/v3/lease.go`.
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -40,8 +40,8 @@ struct Kept {
     owners: Vec<watch::Sender<Beat>>,
     /// The last answer and when it came.
     last: Option<(Instant, LeaseKeepAliveResponse)>,
-    /// When the request was sent whose answer is on its way.
-    asked: Option<Instant>,
+    /// When each pending request was sent. The server responds in order.
+    asked: VecDeque<Instant>,
     /// When the next request is due.
     due: Instant,
     /// When the lease has expired for all that is known here.
@@ -54,6 +54,11 @@ pub(crate) async fn run(
     metadata: Metadata,
     mut commands: mpsc::UnboundedReceiver<Keep>,
 ) {
+    // A member without a leader then ends the stream, in time to renew through another member.
+    let metadata = Metadata {
+        requires_leader: true,
+        ..metadata
+    };
     let mut leases = HashMap::new();
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -84,7 +89,7 @@ pub(crate) async fn run(
         bury(&mut leases);
         // What was asked on the old stream has no answer.
         for kept in leases.values_mut() {
-            kept.asked = None;
+            kept.asked.clear();
             kept.due = Instant::now();
         }
     }
@@ -133,7 +138,7 @@ fn add(leases: &mut HashMap<i64, Kept>, keep: Keep) {
     let kept = leases.entry(keep.lease).or_insert_with(|| Kept {
         owners: Vec::new(),
         last: None,
-        asked: None,
+        asked: VecDeque::new(),
         due: now,
         dead: now + FIRST_ANSWER,
     });
@@ -142,7 +147,7 @@ fn add(leases: &mut HashMap<i64, Kept>, keep: Keep) {
         Some((at, answer)) if *at + TICK > now => {
             keep.beats.send_replace(Beat::Alive(*answer, kept.dead));
         }
-        _ if kept.asked.is_some() => {}
+        _ if !kept.asked.is_empty() => {}
         _ => kept.due = now,
     }
     kept.owners.push(keep.beats);
@@ -153,7 +158,7 @@ fn ask(stream: &mut Stream, leases: &mut HashMap<i64, Kept>) {
     let now = Instant::now();
     for (&id, kept) in leases.iter_mut().filter(|(_, kept)| kept.due <= now) {
         stream.send(&LeaseKeepAliveRequest { id });
-        kept.asked.get_or_insert(now);
+        kept.asked.push_back(now);
         // The answer says when the next one is; without one it is asked for again.
         kept.due = now + TICK;
     }
@@ -174,10 +179,11 @@ fn hear(leases: &mut HashMap<i64, Kept>, answer: LeaseKeepAliveResponse) {
         return;
     }
     kept.last = Some((now, answer));
-    kept.due = now + ttl / 3;
     // The server counts from when it got the request, which is not before it was sent.
-    if let Some(sent) = kept.asked.take() {
+    if let Some(sent) = kept.asked.pop_front() {
         kept.dead = sent + ttl;
+        // Requests are sent on ticks, so this selects the nearest one.
+        kept.due = sent + (ttl / 3).saturating_sub(TICK / 2);
     }
     for owner in &kept.owners {
         owner.send_replace(Beat::Alive(answer, kept.dead));
@@ -211,6 +217,32 @@ impl Beat {
             Self::Waiting => None,
             Self::Alive(answer, _) => Some(Ok(answer)),
             Self::Gone => Some(Err(Error::LeaseGone)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_responses_leave_time_for_the_next_renewal() {
+        let (beats, _owner) = watch::channel(Beat::Waiting);
+        let mut leases = HashMap::new();
+        add(&mut leases, Keep { lease: 1, beats });
+        let ttl = Duration::from_secs(3);
+        let sent = [Instant::now(), Instant::now() + TICK];
+        leases.get_mut(&1).unwrap().asked.extend(sent);
+        tokio::time::advance(Duration::from_millis(1900)).await;
+        for sent in sent {
+            let response = LeaseKeepAliveResponse {
+                header: None,
+                id: 1,
+                ttl: 3,
+            };
+            hear(&mut leases, response);
+            assert_eq!(leases[&1].dead, sent + ttl);
+            assert!(leases[&1].due <= sent + ttl / 3);
         }
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use varve_client::proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest};
 use varve_client::{Error, put};
 
-use crate::cluster::{Cluster, test_each_server, with_processes};
+use crate::cluster::{Cluster, test_each_server, varve, with_processes};
 
 fn a_lease_lives_while_it_is_kept_and_through_the_end_of_its_server(server: &Path) {
     with_processes(server, 3, &[], async |mut cluster: Cluster| {
@@ -49,3 +49,30 @@ fn a_lease_lives_while_it_is_kept_and_through_the_end_of_its_server(server: &Pat
     });
 }
 test_each_server!(a_lease_lives_while_it_is_kept_and_through_the_end_of_its_server);
+
+/// Without `hasleader`, a partitioned member holds a renewal for its whole request timeout.
+#[test]
+fn a_member_without_a_leader_ends_the_keep_alive_stream() {
+    use std::io::{Read as _, Write as _};
+
+    with_processes(&varve(), 2, &[], async |mut cluster: Cluster| {
+        let client = cluster.client().at(&cluster.urls()[0]).unwrap();
+        cluster.kill(1);
+        let rejected_streams = || {
+            let url = cluster.urls().remove(0);
+            let mut http = std::net::TcpStream::connect(url.trim_start_matches("http://")).unwrap();
+            http.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
+            let mut metrics = String::new();
+            http.read_to_string(&mut metrics).unwrap();
+            let labels = ["grpc_server_handled_total", "LeaseKeepAlive", "Unavailable"];
+            let mut lines = metrics.lines();
+            let line = lines.find(|line| labels.iter().all(|label| line.contains(label)));
+            line.map(|line| line.rsplit(' ').next().unwrap().to_owned())
+        };
+        // The client gives up on each handle before the member's request timeout can end a stream.
+        while rejected_streams().is_none_or(|count| count == "0") {
+            let _kept = client.keep_alive(1);
+            tokio::time::sleep(Duration::from_millis(500)).await;
+        }
+    });
+}
