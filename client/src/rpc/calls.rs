@@ -185,9 +185,7 @@ impl Calls {
 
     /// Makes the connection whose turn it is, if there is none, and logs in.
     pub(crate) async fn connect(&self, metadata: &Metadata) -> Result<(), Failure> {
-        let link = self.links.next();
-        let link = link.ok_or_else(|| Status::unavailable("no endpoints available"))?;
-        link.connection(&self.dialer).await?;
+        self.links.connection(&self.dialer).await?;
         self.token(metadata).await?;
         Ok(())
     }
@@ -278,9 +276,7 @@ impl Calls {
         token: Option<&HeaderValue>,
         metadata: &Metadata,
     ) -> Result<Incoming, Failure> {
-        let link = self.links.next();
-        let link = link.ok_or_else(|| Status::unavailable("no endpoints available"))?;
-        let connection = link.connection(&self.dialer).await?;
+        let (link, connection) = self.links.connection(&self.dialer).await?;
         let mut head = Block::post(path).and(&link.fields);
         if let Some(token) = token {
             head = head.with("token", token);

@@ -29,10 +29,11 @@ pub(crate) struct Link {
 }
 
 /// The endpoint could not be reached.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 struct Rest {
-    until: Instant,
-    last: Duration,
+    since: Instant,
+    length: Duration,
+    failure: Failure,
 }
 
 impl Link {
@@ -63,11 +64,17 @@ impl Link {
 
     /// Whether it is worth a try now.
     pub(crate) fn is_usable(&self) -> bool {
-        let rest = *self.rest.lock().unwrap_or_else(PoisonError::into_inner);
-        rest.is_none_or(|rest| rest.until <= Instant::now())
+        let rest = self.rest.lock().unwrap_or_else(PoisonError::into_inner);
+        rest.as_ref()
+            .is_none_or(|rest| rest.since.elapsed() >= rest.length)
     }
 
-    fn open(&self) -> Option<Connection> {
+    pub(crate) fn is_dialing(&self) -> bool {
+        self.dialing.try_lock().is_err()
+    }
+
+    /// The connection, if there is one.
+    pub(crate) fn open(&self) -> Option<Connection> {
         let connection = self.connection.lock();
         let connection = connection.unwrap_or_else(PoisonError::into_inner);
         connection.clone().filter(|open| !open.is_closed())
@@ -78,9 +85,16 @@ impl Link {
         if let Some(open) = self.open() {
             return Ok(open);
         }
+        let called = Instant::now();
         let _dialing = self.dialing.lock().await;
         if let Some(open) = self.open() {
             return Ok(open);
+        }
+        // Callers that waited for a dial share its failure, instead of timing out one after another.
+        if let Some(rest) = &*self.rest.lock().unwrap_or_else(PoisonError::into_inner)
+            && rest.since > called
+        {
+            return Err(rest.failure.clone());
         }
         let dialled = dialer.dial(&self.endpoint).await;
         let mut rest = self.rest.lock().unwrap_or_else(PoisonError::into_inner);
@@ -95,20 +109,22 @@ impl Link {
                 Ok(connection)
             }
             Err(error) => {
-                let last = rest.map_or(FIRST_REST, |rest| LONGEST_REST.min(rest.last * 2));
-                *rest = Some(Rest {
-                    until: Instant::now() + last,
-                    last,
-                });
                 let text = format!(
                     "connection error: desc = \"transport: Error while dialing: {}: {}\"",
                     self.endpoint,
                     in_gos_words(&error.to_string())
                 );
-                Err(Failure {
+                let failure = Failure {
                     status: Status::unavailable(text),
                     unsent: true,
-                })
+                };
+                let doubled = |rest: &Rest| LONGEST_REST.min(rest.length * 2);
+                *rest = Some(Rest {
+                    since: Instant::now(),
+                    length: rest.as_ref().map_or(FIRST_REST, doubled),
+                    failure: failure.clone(),
+                });
+                Err(failure)
             }
         }
     }

@@ -1,11 +1,21 @@
 //! All endpoints, and whose turn it is.
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 
 use crate::error::Error;
 use crate::rpc::dial::Dialer;
 use crate::rpc::endpoint::{Endpoint, Security};
+use crate::rpc::http2::Connection;
 use crate::rpc::link::Link;
+use crate::rpc::status::Status;
+use crate::rpc::wire::Failure;
+
+/// How long a call waits for a dial before it also tries the next endpoint.
+const HEAD_START: Duration = Duration::from_millis(100);
 
 /// The endpoints of a client. They can be replaced while calls are under way.
 #[derive(Debug)]
@@ -61,6 +71,50 @@ impl Links {
         let usable = in_turn.find(|link| link.is_usable());
         usable.or_else(|| links.get(from)).map(Arc::clone)
     }
+
+    /// Connects to the [next](Self::next) endpoint, or to another one if that is slow to accept.
+    pub(crate) async fn connection(
+        &self,
+        dialer: &Arc<Dialer>,
+    ) -> Result<(Arc<Link>, Connection), Failure> {
+        let first = self.next();
+        let first = first.ok_or_else(|| Status::unavailable("no endpoints available"))?;
+        if let Some(open) = first.open() {
+            return Ok((first, open));
+        }
+        let links = self.all();
+        if first.is_dialing()
+            && let Some(open) = links
+                .iter()
+                .find_map(|link| Some((Arc::clone(link), link.open()?)))
+        {
+            return Ok(open);
+        }
+        let mut others = links.iter().filter(|link| !Arc::ptr_eq(link, &first));
+        let mut dials = FuturesUnordered::new();
+        dials.push(dial(Arc::clone(&first), dialer));
+        loop {
+            match tokio::time::timeout(HEAD_START, dials.next()).await {
+                Ok(Some(outcome)) if outcome.is_ok() || dials.is_empty() => return outcome,
+                _ => {
+                    if let Some(other) = others.find(|link| link.is_usable()) {
+                        dials.push(dial(Arc::clone(other), dialer));
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Dials in a separate task, so that later calls know the outcome even if this one stops waiting.
+async fn dial(link: Arc<Link>, dialer: &Arc<Dialer>) -> Result<(Arc<Link>, Connection), Failure> {
+    let dialer = Arc::clone(dialer);
+    let task = tokio::spawn(async move {
+        let connection = link.connection(&dialer).await?;
+        Ok((link, connection))
+    });
+    let stopped = |_| Status::unavailable("the runtime is shutting down");
+    task.await.map_err(stopped)?
 }
 
 #[cfg(test)]

@@ -146,3 +146,19 @@ fn a_call_that_waits_for_a_server_says_why_there_was_none() {
         assert!(reason.message.contains("127.0.0.1:1"), "{reason}");
     });
 }
+
+fn an_unresponsive_endpoint_does_not_block_calls(server: &Path) {
+    with_cluster(server, 1, &[], async |cluster: Cluster| {
+        let unresponsive = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut config = cluster.config();
+        config
+            .endpoints
+            .push(unresponsive.local_addr().unwrap().to_string());
+        config.dial_timeout = Duration::from_hours(1);
+        let client = Client::new(&config).unwrap();
+        for _ in 0..4 {
+            client.put("k", "v").await.unwrap();
+        }
+    });
+}
+test_each_server!(an_unresponsive_endpoint_does_not_block_calls);

@@ -47,3 +47,20 @@ fn endpoints_take_turns_and_one_that_cannot_be_reached_is_passed_over() {
 fn no_endpoint_is_an_error() {
     parse(&[]).unwrap_err();
 }
+
+#[tokio::test]
+async fn concurrent_calls_share_a_failed_dial() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let dialer = Dialer::new(&Config::new([&address]), false).unwrap();
+    let link = Links::new(endpoints(&[&address]), &dialer).next().unwrap();
+    let calls = futures_util::future::join_all((0..3).map(|_| link.connection(&dialer)));
+    // A second dial would find the port closed, and fail with another message.
+    let server = async move { drop(listener.accept().await.unwrap()) };
+    let (outcomes, ()) = tokio::join!(calls, server);
+    let failures: Vec<_> = outcomes
+        .into_iter()
+        .map(|o| o.unwrap_err().status)
+        .collect();
+    assert!(failures.iter().all(|f| *f == failures[0]), "{failures:?}");
+}
