@@ -230,7 +230,12 @@ impl Drop for Ticket {
         };
         drop(runtime.spawn(async move {
             while let Err(error) = rest.delete().await {
-                if rest.session.is_ended() {
+                // Retrying a rejected request forever would keep the session alive and block its next attempt.
+                let is_rejected = matches!(
+                    error.code(),
+                    Some(Code::PermissionDenied | Code::Unauthenticated | Code::InvalidArgument)
+                );
+                if is_rejected || rest.session.is_ended() {
                     break;
                 }
                 tracing::warn!(%error, "failed to delete lock or election key; retrying");

@@ -252,7 +252,12 @@ impl Hub {
         token: Option<&HeaderValue>,
     ) -> Result<(), Status> {
         if answer.canceled {
-            let refusal = Status::new(Code::Unauthenticated, answer.cancel_reason.clone());
+            // Servers format a status as `rpc error: code = CODE desc = MESSAGE`.
+            let reason = answer.cancel_reason.as_str();
+            let message = reason
+                .split_once(" desc = ")
+                .map_or(reason, |(_, text)| text);
+            let refusal = Status::new(Code::Unauthenticated, message.to_owned());
             if self.calls.renews(&refusal, token, &self.metadata) {
                 return Err(refusal);
             }

@@ -3,11 +3,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use varve_client::proto::etcdserverpb::{
-    AuthEnableRequest, AuthRoleAddRequest, AuthUserAddRequest, AuthUserGrantRoleRequest,
+    AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthUserAddRequest,
+    AuthUserGrantRoleRequest,
 };
-use varve_client::{Client, Code, watch_prefix};
+use varve_client::{Client, Code, Mutex, Session, watch_prefix};
 
-use crate::cluster::{Cluster, test_each_server, with_processes};
+use crate::cluster::{Cluster, test_each_server, varve, with_cluster, with_processes};
 
 fn a_token_that_the_server_forgot_is_renewed(server: &Path) {
     with_processes(server, 1, &[], async |mut cluster: Cluster| {
@@ -53,3 +54,66 @@ fn a_token_that_the_server_forgot_is_renewed(server: &Path) {
     });
 }
 test_each_server!(a_token_that_the_server_forgot_is_renewed);
+
+/// Enables authentication, and returns clients for root and for a user without permissions.
+async fn root_and_guest(cluster: &Cluster) -> [Client; 2] {
+    let client = cluster.client();
+    for name in ["root", "guest"] {
+        let user = AuthUserAddRequest {
+            name: name.to_owned(),
+            password: "secret".to_owned(),
+            ..Default::default()
+        };
+        client.user_add(user).await.unwrap();
+    }
+    let grant = AuthUserGrantRoleRequest {
+        user: "root".to_owned(),
+        role: "root".to_owned(),
+    };
+    client.user_grant_role(grant).await.unwrap();
+    client.auth_enable(AuthEnableRequest {}).await.unwrap();
+    ["root", "guest"].map(|name| {
+        let mut config = cluster.config();
+        config.user = Some((name.to_owned(), "secret".to_owned()));
+        Client::new(&config).unwrap()
+    })
+}
+
+#[test]
+fn a_watch_renews_a_token_that_no_other_call_has_renewed() {
+    with_cluster(
+        &varve(),
+        1,
+        &["--bcrypt-cost=4"],
+        async |cluster: Cluster| {
+            let [root, _] = root_and_guest(&cluster).await;
+            // This invalidates the token.
+            root.auth_disable(AuthDisableRequest {}).await.unwrap();
+            cluster
+                .client()
+                .auth_enable(AuthEnableRequest {})
+                .await
+                .unwrap();
+            let mut watcher = root.watch(watch_prefix("a")).await.unwrap();
+            root.put("a", "1").await.unwrap();
+            assert_eq!(watcher.next().await.unwrap().unwrap().events.len(), 1);
+        },
+    );
+}
+
+#[test]
+fn a_denied_lock_does_not_block_the_next_attempt() {
+    with_cluster(
+        &varve(),
+        1,
+        &["--bcrypt-cost=4"],
+        async |cluster: Cluster| {
+            let [_, guest] = root_and_guest(&cluster).await;
+            let session = Session::new(&guest, 600).await.unwrap();
+            for _ in 0..2 {
+                let error = Mutex::new(&session, "l").lock().await.unwrap_err();
+                assert_eq!(error.code(), Some(Code::PermissionDenied), "{error}");
+            }
+        },
+    );
+}
