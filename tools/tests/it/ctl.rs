@@ -133,3 +133,33 @@ fn without_times(history: &str) -> String {
         });
     lines.collect()
 }
+
+#[test]
+fn lease_holders_exit_when_the_server_is_gone() {
+    use varve_testkit::{Process, TIMEOUT};
+
+    let server = Etcd::varve();
+    let ctl = Ctl {
+        endpoint: server.endpoint(),
+    };
+    let dir = tempfile::tempdir().unwrap();
+    let start = |args: &[&str], first_output| {
+        let log = dir.path().join(args[0]);
+        let mut process = Process::spawn(&mut ctl.command(args), log).unwrap();
+        process.wait_for_output(TIMEOUT, first_output).unwrap();
+        process
+    };
+    let lock = start(&["lock", "--ttl=15", "name"], "name/");
+    let granted = ctl.good(&["lease", "grant", "15"]);
+    let id = granted.split(' ').nth(1).unwrap();
+    let keep_alive = start(&["lease", "keep-alive", id], "keepalived");
+    drop(server);
+    for (mut process, code, message) in [
+        (lock, 1, "session expired"),
+        (keep_alive, 0, "expired or revoked"),
+    ] {
+        assert_eq!(process.wait(TIMEOUT).unwrap().code(), Some(code));
+        let output = process.output();
+        assert!(output.contains(message), "{output}");
+    }
+}

@@ -1,13 +1,11 @@
 //! `lease`: grants, shows, keeps and revokes leases.
-use std::time::Duration;
-
 use clap::{Args, Subcommand};
 use varve_client::proto::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesRequest,
     LeaseRevokeRequest, LeaseTimeToLiveRequest,
 };
 use varve_client::proto::prost::Message as _;
-use varve_client::{Client, Error, Method};
+use varve_client::{Client, Code, Error, Method};
 
 use crate::ctl::context::{Context, checked};
 use crate::ctl::failure::{Exit, Failure, words};
@@ -125,23 +123,37 @@ async fn time_to_live(context: &Context, args: &[String], keys: bool) -> Result<
 async fn keep_alive(context: &Context, args: &[String], once: bool) -> Result<(), Failure> {
     let id = lease_id(args, "lease keep-alive command needs lease ID as argument")?;
     let client = context.client()?;
-    loop {
-        let answer = checked(&client, renew(&client, id).await).map_err(|failure| Failure {
+    let renew_once = async {
+        let answer = renew(&client, id).await;
+        let code = answer.as_ref().err().and_then(Error::code);
+        let is_denied = matches!(
+            code,
+            Some(Code::PermissionDenied | Code::Unauthenticated | Code::InvalidArgument)
+        );
+        let answer = checked(&client, answer).map_err(|failure| Failure {
             code: Exit::Connection as u8,
             ..failure
-        })?;
-        let ttl = u64::try_from(answer.ttl).unwrap_or(0);
-        if ttl == 0 {
-            break;
-        }
-        context.print(&Answer::LeaseKeepAlive(answer))?;
-        if once {
-            return Ok(());
-        }
-        tokio::time::sleep(Duration::from_secs(ttl) / 3).await;
-    }
+        });
+        (answer, is_denied)
+    };
     if once {
-        return Err(Failure::new(Exit::Connection, NOT_FOUND));
+        let answer = renew_once.await.0?;
+        if answer.ttl <= 0 {
+            return Err(Failure::new(Exit::Connection, NOT_FOUND));
+        }
+        return context.print(&Answer::LeaseKeepAlive(answer));
+    }
+    let renew_until_gone = async {
+        let mut kept = client.keep_alive(id);
+        while let Ok(answer) = kept.next().await {
+            context.print(&Answer::LeaseKeepAlive(answer))?;
+        }
+        Ok::<(), Failure>(())
+    };
+    tokio::select! {
+        outcome = renew_until_gone => outcome?,
+        // The stream retries every error, and would report a denied renewal as an expiry.
+        (Err(failure), true) = renew_once => return Err(failure),
     }
     if context.form.format == Format::Simple {
         say(format_args!(

@@ -1,11 +1,12 @@
 //! `elect`: stands for election, or shows who leads.
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt as _;
+use std::pin::pin;
 
 use clap::Args;
 use varve_client::{Election, Session};
 
-use super::{SESSION_TTL, interrupted};
+use super::{SESSION_TTL, close, interrupted, release};
 use crate::ctl::context::{Context, checked};
 use crate::ctl::failure::{Exit, Failure};
 use crate::ctl::output::Answer;
@@ -43,17 +44,19 @@ impl Elect {
             Some(proposal) => campaign(context, &session, &election, proposal).await,
             None => observe(context, &election).await,
         };
-        drop(session.close().await);
+        close(&session).await;
         outcome
     }
 }
 
 async fn observe(context: &Context, election: &Election) -> Result<(), Failure> {
     let mut leaders = election.observe();
+    let mut signal = pin!(interrupted());
     loop {
         tokio::select! {
+            biased;
+            signal = &mut signal => return Ok(signal?),
             leader = leaders.next() => context.print(&Answer::Get(leader?))?,
-            signal = interrupted() => return Ok(signal?),
         }
     }
 }
@@ -64,20 +67,26 @@ async fn campaign(
     election: &Election,
     proposal: Vec<u8>,
 ) -> Result<(), Failure> {
+    // One listener for the whole command, so that no signal is missed between its steps.
+    let mut signal = pin!(interrupted());
     let leadership = tokio::select! {
-        leadership = election.campaign(proposal) => leadership?,
-        signal = interrupted() => {
+        biased;
+        signal = &mut signal => {
             signal?;
             return Err(Failure::new(Exit::Error, "context canceled"));
         }
+        leadership = election.campaign(proposal) => leadership?,
     };
-    let key = session.client().get(leadership.key().clone()).await?;
-    context.print(&Answer::Get(key))?;
+    let show = async {
+        let key = session.client().get(leadership.key().clone()).await?;
+        context.print(&Answer::Get(key))
+    };
     tokio::select! {
-        signal = interrupted() => signal?,
+        signal = signal => signal?,
         () = session.ended() => {
             return Err(Failure::new(Exit::Error, "elect: session expired"));
         }
+        Err(failure) = show => return Err(failure),
     }
-    Ok(leadership.resign().await?)
+    Ok(release(session, leadership.resign()).await?)
 }

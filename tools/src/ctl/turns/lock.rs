@@ -1,11 +1,12 @@
 //! `lock`: holds a lock until a signal, or while a command runs.
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
+use std::pin::pin;
 
 use clap::Args;
 use varve_client::{LockGuard, Mutex, Session};
 
-use super::{SESSION_TTL, interrupted};
+use super::{SESSION_TTL, close, interrupted, release};
 use crate::ctl::child;
 use crate::ctl::context::{Context, checked};
 use crate::ctl::failure::{Exit, Failure, io_words};
@@ -34,36 +35,41 @@ impl Lock {
         let ttl = if self.ttl > 0 { self.ttl } else { SESSION_TTL };
         let session = checked(&client, Session::new(&client, ttl).await)?;
         let mutex = Mutex::new(&session, name.clone().into_vec());
+        // One listener for the whole command, so that no signal is missed between its steps.
+        let mut signal = pin!(interrupted());
         let lock = tokio::select! {
-            lock = mutex.lock() => lock?,
-            signal = interrupted() => {
+            biased;
+            signal = &mut signal => {
                 signal?;
-                // Whoever waits behind this process need not wait for the lease.
-                drop(session.close().await);
+                // The next waiter need not wait for the lease.
+                close(&session).await;
                 return Err(Failure::new(Exit::Error, "context canceled"));
             }
+            lock = mutex.lock() => lock?,
         };
         let outcome = match command.split_first() {
+            // Signals are ignored: the terminal also sends them to the command, which needs the lock until it exits.
             Some((program, args)) => work(program, args, &lock).await,
-            None => hold(context, &session, &lock).await,
+            None => tokio::select! {
+                signal = signal => signal.map_err(Failure::from),
+                () = session.ended() => Err(Failure::new(Exit::Error, "session expired")),
+                Err(failure) = show(context, &lock) => Err(failure),
+            },
         };
-        lock.unlock().await?;
-        drop(session.close().await);
-        outcome
+        let unlocked = release(&session, lock.unlock()).await;
+        close(&session).await;
+        outcome?;
+        Ok(unlocked?)
     }
 }
 
-/// Shows the lock's key, and returns at a signal.
-async fn hold(context: &Context, session: &Session, lock: &LockGuard) -> Result<(), Failure> {
-    let key = session.client().get(lock.key().clone()).await?;
+/// Prints the lock's key.
+async fn show(context: &Context, lock: &LockGuard) -> Result<(), Failure> {
+    let key = lock.session().client().get(lock.key().clone()).await?;
     if key.kvs.is_empty() {
         return Err(Failure::new(Exit::Error, "lock lost on init"));
     }
-    context.print(&Answer::Get(key))?;
-    tokio::select! {
-        signal = interrupted() => Ok(signal?),
-        () = session.ended() => Err(Failure::new(Exit::Error, "session expired")),
-    }
+    context.print(&Answer::Get(key))
 }
 
 async fn work(program: &OsStr, args: &[OsString], lock: &LockGuard) -> Result<(), Failure> {
@@ -75,13 +81,7 @@ async fn work(program: &OsStr, args: &[OsString], lock: &LockGuard) -> Result<()
         let (program, why) = (program.display(), io_words(&error));
         Failure::new(Exit::Error, format_args!("fork/exec {program}: {why}"))
     })?;
-    let status = loop {
-        tokio::select! {
-            status = child.wait() => break status?,
-            // The terminal tells the command, too; the lock is held for as long as that works.
-            signal = interrupted() => signal?,
-        }
-    };
+    let status = child.wait().await?;
     if status.success() {
         return Ok(());
     }
