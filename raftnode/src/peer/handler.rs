@@ -141,6 +141,7 @@ impl Peers {
         let body = ReceivedBody::new(body, self.timings().read);
         let received = snapshot::receive(
             body,
+            self.identity().release.max_snapshot_message_bytes(),
             self.snapshotter(),
             self.database_check(),
             |message, index| {

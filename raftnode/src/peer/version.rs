@@ -49,6 +49,15 @@ impl Release {
         self >= lowest && min_cluster <= local
     }
 
+    /// The size limit of a snapshot's message, as in etcd. Before 3.6, it holds the whole v2 store with its event history.
+    pub(crate) fn max_snapshot_message_bytes(self) -> u64 {
+        if self < (Self { major: 3, minor: 6 }) {
+            1 << 40
+        } else {
+            64 << 20
+        }
+    }
+
     /// Whether a member of this release has the streams.
     pub(crate) fn has_streams(self) -> bool {
         self >= FIRST_WITH_STREAMS

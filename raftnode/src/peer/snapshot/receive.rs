@@ -14,9 +14,6 @@ use varve_snap::Snapshotter;
 use crate::peer::codec::MessageDecoder;
 use crate::peer::received::ReceivedBody;
 
-/// The size limit of the message before the database, as in etcd 3.4 and 3.5. The message holds the whole v2 store with
-/// its event history. Memory is allocated only for bytes that have arrived.
-const MAX_ENVELOPE_BYTES: u64 = 1 << 40;
 /// Pieces that may wait for the disk.
 const PIECES_BEHIND: usize = 8;
 
@@ -57,6 +54,7 @@ pub(crate) type Check = Box<dyn FnOnce(&Path) -> Result<(), String> + Send>;
 /// thread that may block.
 pub(crate) async fn receive<B>(
     mut body: ReceivedBody<B>,
+    max_message_bytes: u64,
     snapshotter: Snapshotter,
     check: Check,
     began: impl FnOnce(&Message, u64),
@@ -65,7 +63,7 @@ where
     B: Body<Data = Bytes> + Unpin,
     B::Error: Display,
 {
-    let (message, rest) = envelope(&mut body).await?;
+    let (message, rest) = envelope(&mut body, max_message_bytes).await?;
     let from = message.from;
     let index = match &message.snapshot {
         Some(snapshot) if message.r#type == i32::from(MessageType::MsgSnap) => {
@@ -96,13 +94,16 @@ enum Piece {
 }
 
 /// The message, and what was read beyond it.
-async fn envelope<B>(body: &mut ReceivedBody<B>) -> Result<(Message, Vec<Bytes>), ReceiveFailure>
+async fn envelope<B>(
+    body: &mut ReceivedBody<B>,
+    max_bytes: u64,
+) -> Result<(Message, Vec<Bytes>), ReceiveFailure>
 where
     B: Body<Data = Bytes> + Unpin,
     B::Error: Display,
 {
     let failed = |reason: String| ReceiveFailure::Envelope { reason };
-    let mut decoder = MessageDecoder::with_limit(MAX_ENVELOPE_BYTES);
+    let mut decoder = MessageDecoder::with_limit(max_bytes);
     loop {
         let piece = body.piece().await.map_err(failed)?;
         decoder.push(piece.ok_or_else(|| failed("unexpected EOF".to_owned()))?);
