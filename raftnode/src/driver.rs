@@ -117,6 +117,9 @@ pub(crate) struct DriverParts {
 }
 
 pub(crate) struct Driver {
+    /// A seeded bug: a transfer is published only after it was sent.
+    #[cfg(feature = "seeded-bugs")]
+    pub(crate) publishes_late: bool,
     id: u64,
     raw: RawNode<LogStore>,
     log: LogStore,
@@ -222,6 +225,8 @@ impl Driver {
             is_member: false,
             ends_at: None,
             fatal: None,
+            #[cfg(feature = "seeded-bugs")]
+            publishes_late: false,
         }
     }
 
@@ -435,6 +440,11 @@ impl Driver {
             self.raw.recycle(ready);
             merge_appends(&mut peers);
             // A successor can win its election and ask about the transfer before `send` returns.
+            #[cfg(feature = "seeded-bugs")]
+            if !self.publishes_late {
+                self.publish_transfer();
+            }
+            #[cfg(not(feature = "seeded-bugs"))]
             self.publish_transfer();
             #[cfg(feature = "failpoints")]
             fail::fail_point!("raftBeforeLeaderSend", self.leads(), |_| ());

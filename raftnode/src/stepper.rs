@@ -91,6 +91,15 @@ impl Stepper {
         self.roles.is_some()
     }
 
+    /// Enables a seeded bug: a leadership transfer is published only after it was sent.
+    #[cfg(feature = "seeded-bugs")]
+    #[doc(hidden)]
+    pub fn publish_transfers_late(&mut self) {
+        if let Some(roles) = &mut self.roles {
+            roles.raft.driver.publishes_late = true;
+        }
+    }
+
     /// Time since the start.
     pub fn now(&self) -> Duration {
         self.clock.now()

@@ -13,14 +13,13 @@ pub(crate) mod rate;
 pub(crate) mod window;
 
 use std::sync::Arc;
-use std::thread::available_parallelism;
-use std::time::Instant;
 
 use crate::config::Config;
 use cost::{EXPRESS_WRITES, READ_SLOT};
 use gate::Gate;
 use prefix_quota::PrefixQuotas;
 use rate::RateLimits;
+use tokio::time::Instant;
 use window::Window;
 
 /// As many as the memory budget builds at once on the largest host, so that its first-come queue stays short.
@@ -43,7 +42,7 @@ pub(crate) struct Admission {
 
 impl Admission {
     pub(crate) fn new(config: &Config, now: Instant) -> Self {
-        let cores = available_parallelism().map_or(1, |cores| cores.get() as u64);
+        let cores = crate::runtime::cores() as u64;
         let gate = |capacity, light| {
             let capacity = if config.limits.fair_admission {
                 capacity

@@ -95,7 +95,7 @@ impl Api {
 
     fn begin(&self, ctx: &RequestCtx) -> Call {
         let span = self.tracer.as_ref().and_then(|tracer| tracer.begin(ctx));
-        Call::begin(&self.core, ctx.method, ctx.arrived).traced(span)
+        Call::begin(&self.core, ctx.method, ctx.arrived.into()).traced(span)
     }
 
     /// What every call is checked for before its request is looked at
@@ -357,6 +357,7 @@ impl Api {
             }
         };
         tokio::select! {
+            biased;
             outcome = serving => outcome,
             () = leader::lost(&self.core), if ctx.requires_leader() => Err(RpcError::NoLeader.into()),
             // Whatever it waits for, a client that does not read included.

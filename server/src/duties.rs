@@ -44,7 +44,45 @@ pub(crate) mod unlisted_voters;
 pub(crate) mod v2_expiry;
 pub(crate) mod versions;
 
+use std::sync::Arc;
+
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use tokio::task::JoinSet;
+
+use crate::member::core::Core;
+
+/// The tasks that a member runs from its start.
+pub(crate) fn at_start(core: &Arc<Core>) -> Vec<BoxFuture<'static, ()>> {
+    let core = || Arc::clone(core);
+    vec![
+        lease_expiry::run(core()).boxed(),
+        quota_alarm::run(core()).boxed(),
+        v2_expiry::run(core()).boxed(),
+        limits_file::run(core()).boxed(),
+    ]
+}
+
+/// The tasks that a member starts once it has joined its cluster, before it serves clients.
+pub(crate) fn after_joining(core: &Arc<Core>) -> Vec<BoxFuture<'static, ()>> {
+    let (checks, core) = (core.config().corruption, || Arc::clone(core));
+    let mut tasks = vec![
+        versions::run(core()).boxed(),
+        compactor::run(core()).boxed(),
+        times::run(core()).boxed(),
+        nospace::run(core()).boxed(),
+        promotion::run(core()).boxed(),
+        shedding::run(core()).boxed(),
+        scrub::run(core()).boxed(),
+    ];
+    if let Some(every) = checks.periodic {
+        tasks.push(corruption::run_periodic(core(), every).boxed());
+    }
+    if let Some(every) = checks.compact_hash {
+        tasks.push(corruption::run_compact_hash(core(), every).boxed());
+    }
+    tasks
+}
 
 /// The duties under way.
 ///
@@ -54,9 +92,10 @@ use tokio::task::JoinSet;
 pub(crate) struct Duties(JoinSet<()>);
 
 impl Duties {
-    /// Starts one.
-    pub(crate) fn start(&mut self, duty: impl Future<Output = ()> + Send + 'static) {
-        self.0.spawn(duty);
+    pub(crate) fn start(&mut self, tasks: Vec<BoxFuture<'static, ()>>) {
+        for task in tasks {
+            self.0.spawn(task);
+        }
     }
 
     /// Ends all, and returns when they are gone.

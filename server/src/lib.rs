@@ -43,6 +43,7 @@ mod peers;
 mod config;
 mod notify;
 pub mod rpc;
+mod runtime;
 mod seeded;
 /// Entry points for the fuzz targets in `dev/fuzz/`.
 #[cfg(feature = "fuzzing")]

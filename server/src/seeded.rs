@@ -30,6 +30,10 @@ pub enum RecoveryBug {
     PromotedPeerIsOwn,
     /// An entry that adds a learner carries no limit, so each member checks its own.
     LocalLearnerLimit,
+    /// A successor that has not yet applied a lease's grant does not fetch the remaining times.
+    LeasesCountedEarly,
+    /// A leader sends a leadership transfer before its peer handlers can know of it.
+    TransferPublishedLate,
 }
 
 #[cfg(feature = "seeded-bugs")]

@@ -12,16 +12,13 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use varve_raftnode::work_before_sleep;
-use varve_rpc::{Budget, ConnOptions, Endpoint, HttpHandler, Peer, Port, RpcError, Stream};
+use varve_rpc::{Budget, ConnOptions, Endpoint, HttpHandler, Peer, Port, Stream};
 use varve_state::StartError;
 use varve_telemetry::spans::Tracer;
 
 use crate::api::{Api, CoreProbe};
 use crate::config::{CompatVersion, Config};
-use crate::duties::{
-    Duties, compactor, corruption, lease_expiry, limits_file, nospace, promotion, publish,
-    quota_alarm, scrub, shedding, times, v2_expiry, versions,
-};
+use crate::duties::{self, corruption, publish, versions};
 use crate::listen::console::{ConsoleHttp, Dial};
 use crate::listen::gateway::Gateway;
 use crate::listen::http::{HttpListener, Listener, Operations};
@@ -40,12 +37,8 @@ use stop::{DRAIN, Tasks};
 /// How long threads of a runtime may take to end. One that reads a hung disk or asks a dead name server changes
 /// nothing any more.
 const RUNTIME_END: Duration = Duration::from_millis(100);
-/// How long the first attempt to tell the cluster of this member may take, before there is another.
-const PUBLISH_PATIENCE: Duration = Duration::from_millis(500);
 /// How long a member that stops while it joins waits to learn why.
 const CAUSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Between two attempts that were refused.
-const PUBLISH_PAUSE: Duration = Duration::from_millis(100);
 /// Streams that a connection may have open where `--max-concurrent-streams` sets no limit: each costs a kilobyte or two,
 /// whether or not its client reads.
 const MAX_STREAMS: u32 = 1 << 17;
@@ -196,21 +189,19 @@ async fn serve(
         // Peers first: without them there may be no leader to join, and members that start together compare
         // their contents with each other.
         accept_peers(&core, (peer, peer_runtime), running, &mut tasks);
-        tasks.duties.start(lease_expiry::run(Arc::clone(&core)));
-        tasks.duties.start(quota_alarm::run(Arc::clone(&core)));
-        tasks.duties.start(v2_expiry::run(Arc::clone(&core)));
-        tasks.duties.start(limits_file::run(Arc::clone(&core)));
+        tasks.duties.start(duties::at_start(&core));
         // A new member has nothing to compare.
         if core.config().corruption.initial && !running.is_new {
             corruption::initial(&core)
                 .await
                 .map_err(StartError::Other)?;
         }
-        let joined = join(&core).await;
+        let joined = publish::join(&core).await;
         if joined.is_err() {
             // The member is stopping. The cause decides whether it is repaired, so let the branch below report it.
             tokio::time::sleep(CAUSE_TIMEOUT).await;
         } else {
+            versions::settle(&core).await;
             running.wait_for_archive().await;
         }
         joined
@@ -223,14 +214,7 @@ async fn serve(
     };
     let why = match joined {
         Ok(None) => {
-            tasks.duties.start(versions::run(Arc::clone(&core)));
-            tasks.duties.start(compactor::run(Arc::clone(&core)));
-            tasks.duties.start(times::run(Arc::clone(&core)));
-            tasks.duties.start(nospace::run(Arc::clone(&core)));
-            tasks.duties.start(promotion::run(Arc::clone(&core)));
-            tasks.duties.start(shedding::run(Arc::clone(&core)));
-            tasks.duties.start(scrub::run(Arc::clone(&core)));
-            start_checks(&core, &mut tasks.duties);
+            tasks.duties.start(duties::after_joining(&core));
             repair.finish();
             let connector = accept(
                 &core,
@@ -261,43 +245,6 @@ async fn serve(
     why.map(drop)
 }
 
-/// The checks that were asked for.
-fn start_checks(core: &Arc<Core>, duties: &mut Duties) {
-    let checks = core.config().corruption;
-    if let Some(every) = checks.periodic {
-        duties.start(corruption::run_periodic(Arc::clone(core), every));
-    }
-    if let Some(every) = checks.compact_hash {
-        duties.start(corruption::run_compact_hash(Arc::clone(core), every));
-    }
-}
-
-/// Waits for a leader, then tells the cluster of this member, until it has heard.
-async fn join(core: &Core) -> Result<(), StartError> {
-    let stopped = || StartError::Other("the member stopped before a leader was elected".to_owned());
-    let mut patience = PUBLISH_PATIENCE;
-    loop {
-        core.wait_leader().await.map_err(|_| stopped())?;
-        match tokio::time::timeout(patience, publish::attributes(core)).await {
-            Ok(Ok(())) => break,
-            // Lost on its way to a leader that was just elected, or everything is slow.
-            Err(_) => patience *= 2,
-            Ok(Err(error)) if error.message() == RpcError::Stopped.text() => return Err(stopped()),
-            Ok(Err(error)) => {
-                tracing::warn!(%error, "failed to publish local member to cluster through raft");
-                // A refusal comes at once; a time-out has waited long enough.
-                tokio::time::sleep(PUBLISH_PAUSE).await;
-            }
-        }
-    }
-    tracing::info!(
-        local_member_id = %format_args!("{:x}", core.member_id()),
-        "published local member to cluster through raft"
-    );
-    versions::settle(core).await;
-    Ok(())
-}
-
 fn options(core: &Core) -> ConnOptions {
     let config = core.config();
     ConnOptions {
@@ -320,7 +267,7 @@ fn accept_peers(
     running: &Running,
     tasks: &mut Tasks,
 ) {
-    let handler = PeerHttp::new(Arc::clone(core), running.peers.clone());
+    let handler = PeerHttp::new(Arc::clone(core), Some(running.peers.clone()));
     for listener in listeners {
         let stop = tasks.stop_peers.subscribe();
         let serving = listener.serve(handler.clone(), options(core), stop);

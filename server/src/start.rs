@@ -3,11 +3,12 @@
 //! Runs on the main thread, before and after everything else. The order of opening is etcd's:
 //! listeners, data directory, database (locked), log, then replay, then service.
 mod advice;
-mod archiving;
+pub(crate) mod archiving;
+pub(crate) mod assemble;
 pub(crate) mod bootstrap;
 pub(crate) mod discovery;
 pub(crate) mod dry_run;
-mod host;
+pub(crate) mod host;
 pub(crate) mod join;
 mod log;
 mod lost;
@@ -23,43 +24,36 @@ use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
-use parking_lot::Mutex;
 use tokio::sync::watch;
 use varve_archive::{ArchiveThreads, SystemClock, unix_ms};
 use varve_mvcc::Store;
-use varve_raftnode::{Node, PeerTimings, Peers, RequestIds, StateMachine};
+use varve_raftnode::{Node, PeerTimings, Peers};
 use varve_rpc::RpcError;
-use varve_state::Seeded;
-use varve_state::StartError;
-use varve_state::auth::TokenProvider;
-use varve_state::database::{CustomEngine, Database};
+use varve_state::database::CustomEngine;
+use varve_state::{Seeded, StartError};
 use varve_tls::ClientTls;
 use varve_vfs::{DynFs, RealFs};
 
 use self::archiving::Archiving;
-use self::bootstrap::{Opened, Opening, wal_options};
-use self::host::MemberHost;
+use self::assemble::{Parts, Surroundings};
 use self::join::FirstStart;
-use self::options::{backend_options, node_config, peer_config, store_options};
-use self::reclaim::give_back_unused;
+use self::options::peer_config;
 use self::repair::{Ended, HttpNetwork, Repair, Startup};
-use self::replica::{Replica, Stored, refuse_removed};
-use self::store_failure::StoreFailure;
+use self::replica::refuse_removed;
 use crate::config::Config;
 use crate::duties::archive::ArchiveTap;
 use crate::duties::fork_check::ForkCheck;
 use crate::duties::unlisted_voters::UnlistedVoters;
-use crate::member::core::{Core, CoreParts};
-use crate::member::events::{EndingWatch, LeaderElected, MemberObserver};
-use crate::member::remote;
+use crate::member::core::Core;
+use crate::member::events::EndingWatch;
 use crate::member::verdicts::PeerVerdicts;
-use crate::observe::metrics::Metrics;
 use crate::peers::client::PeerClient;
-use crate::peers::links::MemberLinks;
 use crate::peers::routes::Early;
 
+/// How long a removed member continues, so that the others learn that its removal is committed. etcd waits as long.
+const REMOVED_GRACE: Duration = Duration::from_secs(1);
 /// How long a stop waits for the WAL to catch up with the applied entries.
 const FINAL_SYNC: Duration = Duration::from_secs(2);
 
@@ -178,7 +172,12 @@ pub(crate) fn start<'a>(
         if asks_first && recovered.first.is_none() {
             restore()?;
         }
-        match start_once(&repair, &network, recovered.first, (tls.clone(), timings)) {
+        match start_once(
+            &repair,
+            (&network, runtime),
+            recovered.first,
+            (tls.clone(), timings),
+        ) {
             Err(error) => startup.failed(&repair, error)?,
             started => return started,
         }
@@ -203,252 +202,90 @@ pub(crate) fn peer_access(
 
 fn start_once(
     repair: &Repair<'_>,
-    network: &HttpNetwork<'_, '_>,
+    (network, runtime): (&HttpNetwork<'_>, &tokio::runtime::Handle),
     first: Option<FirstStart>,
     (tls, timings): (Option<ClientTls>, PeerTimings),
 ) -> Result<Running, StartError> {
-    let (fs, dir) = (repair.fs.clone(), repair.dir.clone());
-    let (client, runtime) = (network.client.clone(), network.runtime);
-    let mut config = repair.config.clone();
-    config.force_new_cluster = repair.forces_new_cluster()?;
-    let archiving = Archiving::prepare(&config)?;
-    let database = repair.database()?;
-    config.engine = Some(database.kind);
-    let opened = bootstrap::open(&Opening {
-        fs: &fs,
-        dir: &dir,
-        config: &config,
-        database: &database,
-        wal: wal_options(&config),
-        first: &|| match &first {
-            Some(first) => Ok(first.clone()),
-            None => network.block_on(discovery::first_start(repair.config, &client)),
-        },
-    })?;
-    let joined = joined_version(&config, &opened, &client, runtime);
-    release::settle(&mut config, &opened, joined.as_deref())?;
-    log::configuration(&config, !opened.boot.is_new);
-    let metrics = Arc::new(Metrics::new(&config));
-    let store_failure = StoreFailure::default();
-    let backend = backend_options(&config, &metrics, &store_failure);
-    let stored = Stored::open(
-        opened,
-        (&config, &dir, &database),
-        backend,
-        store_options(&config, &metrics),
-    )?;
-    if let Some(threshold) = config.bootstrap_defrag_bytes {
-        give_back_unused(&stored.store, threshold)?;
-    }
-    runtime.block_on(stored.unlisted_voters.check(
-        &client,
-        &stored.membership.cluster,
-        stored.boot.commit_index(),
-    ))?;
-    let fork_check = ForkCheck::new(
-        (&fs, &dir),
-        &stored.boot,
-        stored.membership.may_have_forked,
-        config.force_new_cluster,
-    )?;
+    let archiving = Archiving::prepare(repair.config)?;
+    let parts = Parts::open(repair, network, first.as_ref(), |_, _| ())?;
+    let (config, stored) = (&parts.config, &parts.stored);
     let peers = Peers::new(
-        peer_config(&config, &stored.boot, (&fs, &dir), tls, timings),
+        peer_config(
+            config,
+            &stored.boot,
+            (&repair.fs, &repair.dir),
+            tls,
+            timings,
+        ),
         runtime.clone(),
     )?;
     for remote in &stored.remotes {
         peers.add_remote(remote.id, &remote.peer_urls);
     }
+    let known_members = stored.known_members.clone();
     let verdicts = PeerVerdicts::new(
-        &config,
-        client.clone(),
-        runtime.clone(),
-        stored.known_members.clone(),
-    );
-    let parts = Parts {
-        verdicts,
-        fork_check,
         config,
-        metrics,
-        peers,
-        client,
-        database,
-        store_failure,
-        archiving,
+        network.client.clone(),
+        runtime.clone(),
+        known_members,
+    );
+    let surroundings = Surroundings {
+        links: Arc::new(peers.clone()),
+        client: network.client.clone(),
+        verdicts: Box::new(verdicts),
+        // The archive tells histories apart by their requests, so request IDs must not depend on the clock.
+        request_id_seed: match archiving {
+            Some(_) => archiving::nonce()?,
+            None => unix_ms(),
+        },
+        removed_grace: REMOVED_GRACE,
+        seeded: Seeded::default(),
     };
-    let running = parts.assemble(stored)?;
-    if let Err(error) = repair.started(running.core.metrics()) {
+    let (commit_index, is_new) = (stored.boot.commit_index(), stored.boot.is_new);
+    let mut tapped = None;
+    let member = parts.assemble(surroundings, |mut node| {
+        if let Some(archiving) = archiving {
+            let (clock, tap) = (Arc::new(SystemClock::default()), &mut tapped);
+            let installed = ArchiveTap::install(node.state, node.store, node.v2, clock);
+            (node.state, *tap) = (installed.0, Some((archiving, installed.1)));
+        }
+        let transport = Arc::new(peers.clone());
+        Ok(Node::start(
+            node.boot,
+            &node.config,
+            node.state,
+            transport,
+            node.observer,
+        )?)
+    })?;
+    let (core, ending) = (member.core, member.observer.ending.subscribe());
+    peers.bind(member.host);
+    let archiver = wait_replayed(core.node(), commit_index, &ending)
+        .and_then(|()| refuse_removed(&core.cluster().read()))
+        .and_then(|()| {
+            tapped
+                .map(|(archiving, tap)| archiving.start(&core, tap))
+                .transpose()
+        })
+        .inspect_err(|_| {
+            peers.stop();
+            core.node().stop();
+        })?;
+    if let Err(error) = repair.started(core.metrics()) {
         tracing::warn!(%error, "failed to update the repair journal");
     }
-    Ok(running)
-}
-
-/// What the cluster that a new member joins has agreed on, as the first who answers says.
-fn joined_version(
-    config: &Config,
-    opened: &Opened,
-    client: &PeerClient,
-    runtime: &tokio::runtime::Handle,
-) -> Option<String> {
-    if !config.depends_on_compat.compat {
-        return None;
-    }
-    let asked = opened
-        .remotes
-        .iter()
-        .map(|member| remote::fetch_versions(client, member, config.request_timeout()));
-    let versions = runtime.block_on(remote::first(asked))?;
-    Some(versions.cluster)
-}
-
-/// What a member is put together from, beside its log.
-struct Parts {
-    verdicts: PeerVerdicts,
-    fork_check: Arc<ForkCheck>,
-    config: Config,
-    metrics: Arc<Metrics>,
-    peers: Peers,
-    client: PeerClient,
-    database: Database,
-    store_failure: StoreFailure,
-    archiving: Option<Archiving>,
-}
-
-impl Parts {
-    /// Replays the log and starts the threads.
-    fn assemble(self, stored: Stored) -> Result<Running, StartError> {
-        let Self {
-            verdicts,
-            fork_check,
-            config,
-            metrics,
-            peers,
-            client,
-            database,
-            store_failure,
-            archiving,
-        } = self;
-        let (commit_index, node_id) = (stored.boot.commit_index(), stored.boot.node_id);
-        let tokens = TokenProvider::load(&config.auth)?;
-        let (is_new, unlisted_voters) = (stored.boot.is_new, stored.unlisted_voters.clone());
-        let store = stored.store.clone();
-        let links = MemberLinks::new(Arc::new(peers.clone()), node_id);
-        let fs = database.fs.clone();
-        let Replica {
-            applier,
-            boot,
-            cluster,
-            alarms,
-            auth,
-            waiters,
-            v2,
-            pins,
-        } = replica::assemble(
-            stored,
-            &config,
-            &metrics,
-            (links.clone(), Box::new(verdicts)),
-            database,
-            Arc::new(|| SystemTime::now().into()),
-            Seeded::default(),
-        )?;
-        // The archive tells histories apart by their requests, so request IDs must not depend on the clock.
-        let request_id_seed = if archiving.is_some() {
-            archiving::nonce()?
-        } else {
-            unix_ms()
-        };
-        let mut state: Box<dyn StateMachine> = Box::new(applier);
-        let mut tapped = None;
-        if let Some(archiving) = archiving {
-            let tap;
-            (state, tap) =
-                ArchiveTap::install(state, &store, &v2, Arc::new(SystemClock::default()));
-            tapped = Some((archiving, tap));
-        }
-        let (leader, leader_watch) = watch::channel((0, 0));
-        let (ending, ending_watch) = watch::channel(None);
-        let elected = LeaderElected::default();
-        let (shedding, shedding_watch) = watch::channel(false);
-        let observer = Arc::new(MemberObserver {
-            metrics: Arc::clone(&metrics),
-            waiters: Arc::clone(&waiters),
-            leader,
-            elected: elected.clone(),
-            ending: ending.clone(),
-            last: Mutex::new(0),
-            shedding,
-            automation: config.automation,
-        });
-        let node = Node::start(
-            boot,
-            &node_config(&config, unix_ms()),
-            state,
-            Arc::new(peers.clone()),
-            observer,
-        )?;
-        node.set_leader_priority(config.leader_priority);
-        node.set_serve_as_learner(config.serve_as_learner);
-        store_failure.connect(&node, &store);
-        peers.bind(Arc::new(MemberHost::new(
-            node.clone(),
-            Arc::clone(&cluster),
-            ending,
-            Arc::clone(&metrics),
-            fs.clone(),
-            config.automation.early_election,
-            Arc::clone(&fork_check),
-        )));
-        if let Err(error) = wait_replayed(&node, commit_index, &ending_watch)
-            .and_then(|()| refuse_removed(&cluster.read()))
-        {
-            peers.stop();
-            node.stop();
-            return Err(error);
-        }
-        let archiver = tapped
-            .map(|(archiving, tap)| {
-                archiving.start(&config, fs.clone(), &cluster.read(), tap, &node, &metrics)
-            })
-            .transpose()
-            .inspect_err(|_| {
-                peers.stop();
-                node.stop();
-            })?;
-        let (shutdown, shutdown_watch) = watch::channel(false);
-        let core = Arc::new(Core::new(CoreParts {
-            config,
-            store: store.clone(),
-            node: node.clone(),
-            cluster,
-            alarms,
-            auth,
-            tokens,
-            waiters,
-            v2,
-            pins,
-            fs,
-            metrics,
-            request_ids: RequestIds::new(node_id, request_id_seed),
-            leader: leader_watch,
-            elected,
-            links,
-            client,
-            shutdown: shutdown_watch,
-            shedding: shedding_watch,
-        }));
-        Ok(Running {
-            core,
-            ending: ending_watch,
-            shutdown,
-            peers,
-            is_new,
-            fork_check,
-            unlisted_voters,
-            store,
-            node,
-            archiver,
-        })
-    }
+    Ok(Running {
+        ending,
+        shutdown: member.shutdown,
+        peers,
+        is_new,
+        fork_check: member.fork_check,
+        unlisted_voters: member.unlisted_voters,
+        store: core.store().clone(),
+        node: core.node().clone(),
+        archiver,
+        core,
+    })
 }
 
 /// Waits until everything that was committed before this start is applied.

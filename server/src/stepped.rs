@@ -1,69 +1,69 @@
-//! A whole member in one thread and virtual time: the server's store, state machine and leases over
-//! [`varve_raftnode::Stepper`], on any file system and any transport. For the simulator.
+//! A whole member on one thread, in virtual time, on any file system and any Raft transport. For simulators.
 //!
-//! What a server does in its threads and tasks happens here when the caller says so: a raft role's turn
-//! ([`Member::step`]), a backend commit ([`Member::commit`]), a part of a compaction or of catching up
-//! watchers ([`Member::background`]), a look at the leases ([`Member::keep_leases`]). Requests are the
-//! futures of `call`, polled after each of these. Equal choices give equal runs.
+//! It is the server's own member, with its gRPC and peer handlers, admission and background tasks. What a server does on
+//! threads happens here when the caller says so: an iteration of a Raft role ([`Member::step`]), a backend commit
+//! ([`Member::commit`]), and a part of a compaction or of catching up watchers ([`Member::background`]). Requests are
+//! futures, which the caller [`poll`]s after each of these. Equal choices give equal runs.
 //!
-//! # Not here
-//! gRPC, the peer transport's streams, metrics: a client is a function call, the network the caller's.
+//! A member has a paused tokio runtime for its timers, so it cannot be used from an async task. Its requests to peer URLs
+//! fail, except while a [`Process`] or a recovery is given [`Peers`].
+//!
+//! HTTP/2, TLS and the Raft transport's streams are not simulated.
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use bytes::Bytes;
+use futures_util::future::join_all;
 use parking_lot::{Mutex, RwLock};
 use varve_mvcc::{ManualClock, Store};
 use varve_proto::raftpb::ConfState;
 use varve_raftnode::membership::Cluster;
-use varve_raftnode::{
-    Node, Observer, RequestIds, Role, StateMachine, Stepper, Transport, WalWrite,
-};
-use varve_rpc::{Method, RpcError, undecodable};
+use varve_raftnode::{Node, Role, StateMachine, Stepper, Transport};
+use varve_rpc::{Budget, Status};
 use varve_state::StartError;
-use varve_state::apply::v2_store::WallClock;
-use varve_state::apply::waiters::Waiters;
-use varve_state::apply::{Alarms, ClusterView};
-use varve_state::auth::AuthStore;
-use varve_state::data_dir::DataDir;
-use varve_state::propose::{Proposal, decode};
+use varve_state::apply::compat::minor;
 use varve_vfs::DynFs;
 
+use crate::api::Api;
 use crate::config::CompatVersion;
-use crate::duties::lease_expiry::Duty;
-use crate::duties::v2_expiry;
-use crate::member::checkpoints::Checkpoints;
+use crate::duties::versions::decision::Servers;
+use crate::duties::{self, lease_expiry, publish, scrub, v2_expiry, versions};
+use crate::listen::peer_http::PeerHttp;
+use crate::member::core::Core;
 use crate::member::events::Ending;
-use crate::member::handover::Handover;
+use crate::start::assemble::Assembled;
 
 mod archive;
 mod auth;
 mod call;
 mod direct;
+mod executor;
+mod network;
 mod open;
+mod preempt;
 mod process;
-mod propose;
-mod publish;
 mod recovery;
-mod versions;
 
 #[cfg(feature = "seeded-bugs")]
 pub use crate::seeded::RecoveryBug;
 pub use auth::{AuthRequest, ROOT};
 pub use call::{Call, Reply, Request, Response};
 pub use direct::{Announcement, Peers};
+use executor::{Executor, Task};
+use network::{Connections, Outbox};
 pub use open::{Numbers, Settings};
+use preempt::{Preemptible, Suspended};
 pub use process::{Exit, Flags, Process};
-use publish::Publishing;
 pub use recovery::{Recovery, RepairProgress};
 #[cfg(feature = "seeded-bugs")]
 pub use varve_backend_lsm::SeededBug as EngineBug;
 pub use varve_state::Seeded;
 #[cfg(feature = "seeded-bugs")]
 pub use varve_state::SeededBug;
+#[doc(hidden)]
+pub use {call::Responses, network::PeerMessage, process::Simulation};
 
 /// The store of the v2 API, which the member changes as it applies entries.
 pub type V2Store = Arc<RwLock<varve_v2store::Store>>;
@@ -79,52 +79,35 @@ pub struct Told {
     pub snapshots_saved: usize,
 }
 
-/// What requests use of a member.
-pub(crate) struct Shared {
-    id: u64,
-    node: Node,
-    store: Store,
-    v2: V2Store,
-    wall_clock: WallClock,
-    cluster: ClusterView,
-    auth: AuthStore,
-    alarms: Alarms,
-    waiters: Arc<Waiters>,
-    request_ids: RequestIds,
-    checkpoints: Checkpoints,
-    seeded: Seeded,
-    compat: CompatVersion,
-    max_learners: Arc<AtomicUsize>,
-}
-
 /// A member. Dropping it is what `kill -9` is to a process.
 pub struct Member {
-    fs: DynFs,
-    dir: DataDir,
-    /// `--initial-cluster-token`.
-    token: String,
-    stepper: Stepper,
-    shared: Arc<Shared>,
+    tasks: Mutex<Vec<Task<()>>>,
+    api: Arc<Api>,
+    budget: Arc<Budget>,
+    peer_http: PeerHttp,
+    parts: Assembled,
+    /// Exactly one of these two is present.
+    stepper: Option<Stepper>,
+    suspended: Option<Suspended>,
+    transport: Arc<Preemptible>,
+    outbox: Outbox,
+    connections: Arc<Connections>,
     clock: Arc<ManualClock>,
-    told: Arc<Mutex<Told>>,
-    duty: Duty,
-    handover: Handover,
-    /// A look at the leases that waits for something.
-    looking: Option<call::Look>,
-    /// A look at the members' versions that does.
-    comparing: Option<call::Look>,
-    publishing: Publishing,
-    extend: Duration,
-    ending: Arc<Mutex<Option<Ending>>>,
+    /// Whether the caller carries the messages in `outbox`.
+    is_simulated: bool,
+    keeps_leases: bool,
+    /// Present once the member has begun to publish itself.
+    is_published: Option<Arc<AtomicBool>>,
     /// Configuration at the snapshot that the log started from.
     first_conf_state: ConfState,
+    executor: Arc<Executor>,
 }
 
 impl std::fmt::Debug for Member {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Member")
             .field("stepper", &self.stepper)
-            .field("told", &*self.told.lock())
+            .field("told", &self.told())
             .finish_non_exhaustive()
     }
 }
@@ -141,27 +124,66 @@ impl Member {
         transport: Arc<dyn Transport>,
         wrap: impl FnOnce(Box<dyn StateMachine>, &Store, &V2Store) -> Box<dyn StateMachine>,
     ) -> Result<Self, StartError> {
-        open::open(fs, settings, transport, wrap)
+        open::open(fs, (settings, &open::config(settings)?), transport, wrap)
     }
 
     /// Whether it is a serving learner that ends require-leader watches because of its lag.
     pub fn is_stale(&self) -> bool {
-        crate::member::learner::is_stale(self.node(), self.extend)
+        crate::member::learner::is_stale(self.node(), self.core().config().election_timeout)
     }
 
-    /// Has one of raft's roles do what waits for it.
+    /// Has one of raft's roles do what waits for it, and then runs the tasks that this has woken.
     pub fn step(&mut self, role: Role) {
-        self.stepper.step(role);
+        if let Some(stepper) = &mut self.stepper {
+            let _entered = self.executor.enter();
+            stepper.step(role);
+        }
+        self.go_on_looking();
+    }
+
+    /// Steps [`Role::Raft`]. If that sends messages, all roles stay suspended there until [`resume`](Self::resume), while
+    /// handlers and background tasks continue. Returns whether they are suspended.
+    #[doc(hidden)]
+    pub fn step_until_sent(&mut self) -> bool {
+        if let Some(stepper) = self.stepper.take() {
+            let (suspended, has_sent) = self.transport.step(stepper, &self.executor);
+            self.suspended = Some(suspended);
+            if !has_sent {
+                self.resume();
+            }
+        }
+        self.suspended.is_some()
+    }
+
+    /// See [`step_until_sent`](Self::step_until_sent).
+    #[doc(hidden)]
+    pub fn resume(&mut self) {
+        if let Some(mut suspended) = self.suspended.take() {
+            self.stepper = suspended.resume();
+            self.advance(0);
+        }
     }
 
     /// Whether a role has something to do now.
     pub fn has_work(&self, role: Role) -> bool {
-        self.stepper.has_work(role)
+        self.stepper
+            .as_ref()
+            .is_some_and(|stepper| stepper.has_work(role))
     }
 
     /// Whether the member has not ended.
     pub fn is_alive(&self) -> bool {
-        self.stepper.is_alive()
+        self.stepper.as_ref().is_none_or(Stepper::is_alive)
+    }
+
+    /// What a server does first when it is told to stop: it transfers its leadership and hands over its leases.
+    #[doc(hidden)]
+    pub fn leave_leadership(&self) -> Call {
+        let core = Arc::clone(self.core());
+        self.begin(async move {
+            core.leave_leadership().await;
+            Ok(Response::Done)
+        })
     }
 
     /// Ends the member as a server ends that is told to: the log synced, the database committed.
@@ -169,22 +191,36 @@ impl Member {
     /// # Errors
     /// The last commit.
     pub fn close(mut self) -> varve_mvcc::Result<()> {
+        self.tasks.lock().clear();
+        self.resume();
         self.node().stop();
-        self.stepper.step(Role::Raft);
-        self.shared.store.close()
+        self.step(Role::Raft);
+        self.store().close()?;
+        if self.ending().is_none() {
+            self.parts
+                .fork_check
+                .stopped_at(self.node().status().commit);
+        }
+        Ok(())
     }
 
-    /// Lets time pass, for raft and for the leases.
+    /// Lets time pass, for Raft, the leases and all timers.
     pub fn advance(&mut self, by_ms: u64) {
-        self.stepper.advance(Duration::from_millis(by_ms));
         self.clock.advance_ms(by_ms);
+        if let Some(stepper) = &mut self.stepper {
+            let now = Duration::from_millis(varve_mvcc::Clock::now_ms(&*self.clock));
+            stepper.advance(now.saturating_sub(stepper.now()));
+        }
+        if by_ms > 0 {
+            self.executor.advance(Duration::from_millis(by_ms));
+        }
     }
 
     /// Commits what waits in the write-behind batch, as the committer does by its interval. A failure
     /// shows with the next entries, as in a server.
     pub fn commit(&self) {
         // An error is kept by the backend.
-        drop(self.shared.store.backend().commit_due());
+        drop(self.store().backend().commit_due());
     }
 
     /// One part of a compaction, one of catching up watchers.
@@ -192,51 +228,100 @@ impl Member {
     /// # Errors
     /// What the store met.
     pub fn background(&self) -> varve_mvcc::Result<()> {
-        self.shared.store.step_watchers();
+        self.store().step_watchers();
         // A compaction ends with a commit, which would block here.
-        if self.stepper.is_ahead_of_wal() {
+        if self.stepper.as_ref().is_none_or(Stepper::is_ahead_of_wal) {
             return Ok(());
         }
-        self.shared.store.step_compaction().map(drop)
+        self.store().step_compaction().map(drop)
     }
 
-    /// Looks for leases and keys of the v2 API that ran out, as a server does twice a second and, for leases, when
-    /// the leader changes.
+    /// Starts the tasks that expire leases and keys of the v2 API, unless they run.
     pub fn keep_leases(&mut self) {
-        self.shared.delete_expired_v2_keys();
-        if self.looking.is_none() {
-            let status = self.node().status();
-            let kept = self.duty.observe(
-                (status.leader, status.term),
-                self.shared.id,
-                (
-                    self.shared.store.lessor(),
-                    &self.handover,
-                    &self.shared.node,
-                ),
-                self.extend,
-            );
-            self.looking = kept.map(|term| call::look(&self.shared, term));
+        if !std::mem::replace(&mut self.keeps_leases, true) {
+            self.spawn(lease_expiry::run(Arc::clone(self.core())));
+            self.spawn(v2_expiry::run(Arc::clone(self.core())));
         }
         self.go_on_looking();
     }
 
-    /// Tells the cluster this member's name, as a server does when it has started. Called again now and then
-    /// until it [is known](Self::is_published): a proposal may be lost.
+    /// Starts the task that tells the cluster this member's name, unless it runs. See [`is_published`](Self::is_published).
     pub fn publish(&mut self) {
-        self.publishing.go_on(&self.shared);
+        if self.is_published.is_none() {
+            let (core, is_published) = (
+                Arc::clone(self.core()),
+                Arc::clone(self.is_published.insert(Arc::default())),
+            );
+            self.spawn(async move {
+                is_published.store(publish::join(&core).await.is_ok(), Ordering::Relaxed)
+            });
+            self.go_on_looking();
+        }
+    }
+
+    /// Starts all tasks of a server, in its order.
+    fn start_tasks(&mut self) {
+        (self.is_simulated, self.keeps_leases) = (true, true);
+        let (core, is_published) = (
+            Arc::clone(self.core()),
+            Arc::clone(self.is_published.insert(Arc::default())),
+        );
+        let (fork_check, voters) = (
+            Arc::clone(&self.parts.fork_check),
+            self.parts.unlisted_voters.clone(),
+        );
+        let (checked, ending) = (Arc::clone(&core), self.parts.observer.ending.clone());
+        self.spawn(async move {
+            let error = tokio::select! {
+                biased;
+                error = fork_check.run(&checked) => error,
+                error = voters.watch(&checked) => error,
+            };
+            Ending::Failed(error.to_string()).report(&ending);
+        });
+        for task in duties::at_start(&core) {
+            self.spawn(task);
+        }
+        self.spawn(async move {
+            if publish::join(&core).await.is_ok() {
+                versions::settle(&core).await;
+                is_published.store(true, Ordering::Relaxed);
+                join_all(duties::after_joining(&core)).await;
+            }
+        });
+    }
+
+    /// Starts a pass of the scrub and the comparison with the peers, ahead of its time.
+    #[doc(hidden)]
+    pub fn start_scrub(&self) {
+        self.spawn(scrub::pass_now(Arc::clone(self.core())));
+    }
+
+    /// Whether it has stopped because a quorum has other contents.
+    #[doc(hidden)]
+    pub fn is_outvoted(&self) -> bool {
+        self.core().is_outvoted.load(Ordering::SeqCst)
     }
 
     /// Whether the cluster knows this member's name.
     pub fn is_published(&self) -> bool {
-        self.publishing.is_done()
+        self.is_published
+            .as_ref()
+            .is_some_and(|is_published| is_published.load(Ordering::Relaxed))
     }
 
     /// Looks whether the cluster version should change or a downgrade is over, as a leader does every few
     /// seconds. `servers`: what the members stand in for; `None` when not all of them answer.
     pub fn keep_versions(&mut self, servers: Option<Vec<CompatVersion>>) {
-        if self.comparing.is_none() {
-            self.comparing = Some(versions::look(&self.shared, servers));
+        let releases = servers.into_iter().flatten();
+        let servers = Servers::of(releases.filter_map(|release| minor(release.server_version())));
+        let (core, status) = (Arc::clone(self.core()), self.node().status());
+        if status.is_leader {
+            self.spawn(async move {
+                // The next call repeats what fails.
+                drop(versions::change_version(&core, status.term, servers).await);
+                drop(versions::end_downgrade(&core, status.term, async { servers }).await);
+            });
         }
         self.go_on_looking();
     }
@@ -246,8 +331,8 @@ impl Member {
     /// # Errors
     /// The database could not be read.
     pub fn is_ready_to_downgrade(&self) -> Result<bool, StartError> {
-        let view = self.shared.store.backend().view();
-        Ok(versions::is_ready_to_downgrade(&view)?)
+        let view = self.store().backend().view();
+        Ok(varve_state::apply::stored_versions::storage_version(&view)?.is_none())
     }
 
     /// What the cluster is being downgraded to, such as `(3, 5)`, as far as this member knows.
@@ -255,22 +340,37 @@ impl Member {
     /// # Errors
     /// The database could not be read.
     pub fn downgrade_target(&self) -> Result<Option<(u32, u32)>, StartError> {
-        versions::downgrade_target(&self.shared.store.backend().view())
-            .map_err(|e| StartError::Other(e.to_string()))
+        let downgrade = self.core().downgrade();
+        let downgrade = downgrade.map_err(|error: Status| StartError::Other(error.to_string()))?;
+        Ok(downgrade.target().and_then(minor))
     }
 
-    /// Goes on with looks that had to wait.
+    /// Runs the background tasks and peer handlers until they all wait.
     pub fn go_on_looking(&mut self) {
-        if let Some(look) = &mut self.comparing
-            && poll(look).is_some()
-        {
-            self.comparing = None;
+        self.run_with_sender(drop);
+    }
+
+    /// Runs the tasks in the order of their creation. `send` gets their peer messages, unless a simulation takes them.
+    fn run_with_sender(&self, mut send: impl FnMut(PeerMessage)) {
+        let mut tasks = self.tasks.lock();
+        loop {
+            self.executor.run_spawned();
+            if !self.is_simulated {
+                self.outbox.take().into_iter().for_each(&mut send);
+            }
+            if !tasks.iter().any(Task::is_woken) {
+                return;
+            }
+            tasks.retain_mut(|task| task.run().is_pending());
         }
-        if let Some(look) = &mut self.looking
-            && poll(look).is_some()
-        {
-            self.looking = None;
-        }
+    }
+
+    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.lock().push(self.executor.task(Box::pin(task)));
+    }
+
+    fn begin(&self, call: impl Future<Output = Reply> + Send + 'static) -> Call {
+        Box::pin(self.executor.task(Box::pin(call)))
     }
 
     /// Begins a request of [`ROOT`]; [`poll`] goes on with it. Dropping it is what a client does that gives up.
@@ -278,71 +378,58 @@ impl Member {
         self.call_as(ROOT, request)
     }
 
-    /// Begins a request of a user. While authentication is off, it does not matter whose it is.
-    pub fn call_as(&self, user: &str, request: Request) -> Call {
-        call::begin(&self.shared, user, request)
-    }
-
-    /// Begins a request from its wire encoding, which may be malformed. A success is [`Response::Done`].
-    ///
-    /// Supports Put, DeleteRange, LeaseRevoke and the Auth methods that carry no password.
-    #[doc(hidden)]
-    pub fn call_encoded(&self, user: &str, method: Method, message: Bytes) -> Call {
-        let (shared, user) = (Arc::clone(&self.shared), user.to_owned());
-        Box::pin(async move {
-            let request = decode(method, message).ok_or(RpcError::NotCapable)?;
-            let request = request.map_err(|error| undecodable(&error))?;
-            shared.process_for(&user, &*request).await?;
-            Ok(Response::Done)
-        })
+    fn core(&self) -> &Arc<Core> {
+        &self.parts.core
     }
 
     /// The handle on the raft node.
     pub fn node(&self) -> &Node {
-        &self.shared.node
+        self.core().node()
     }
 
     /// The store.
     pub fn store(&self) -> &Store {
-        &self.shared.store
+        self.core().store()
     }
 
     /// The store of the v2 API.
     pub fn v2(&self) -> &V2Store {
-        &self.shared.v2
+        self.core().v2()
     }
 
     /// The membership as this member has it.
     pub fn cluster(&self) -> Cluster {
-        let mut cluster = self.shared.cluster.read().clone();
-        cluster.max_learners = self.shared.max_learners.load(Ordering::Relaxed);
+        let mut cluster = self.core().cluster().read().clone();
+        cluster.max_learners = self.core().config().max_learners;
         cluster
-    }
-
-    /// Sets `--max-learners`. Call it before the first step.
-    #[doc(hidden)]
-    pub fn set_max_learners(&self, limit: usize) {
-        self.shared.max_learners.store(limit, Ordering::Relaxed);
     }
 
     /// Its cluster ID and its member ID.
     pub fn ids(&self) -> (u64, u64) {
-        (self.shared.cluster.read().cluster_id, self.shared.id)
+        (
+            self.core().cluster().read().cluster_id,
+            self.core().member_id(),
+        )
     }
 
     /// The IDs in its membership.
     pub fn member_ids(&self) -> Vec<u64> {
-        self.shared.cluster.read().members().map(|m| m.id).collect()
+        self.core()
+            .cluster()
+            .read()
+            .members()
+            .map(|m| m.id)
+            .collect()
     }
 
     /// The peer URLs of a member that it lists.
     pub fn peer_urls(&self, id: u64) -> Option<Vec<String>> {
-        Some(self.shared.cluster.read().member(id)?.peer_urls.clone())
+        Some(self.core().cluster().read().member(id)?.peer_urls.clone())
     }
 
     /// Whether this member knows that another was removed: it talks to that one no more.
     pub fn has_removed(&self, id: u64) -> bool {
-        self.shared.cluster.read().is_removed(id)
+        self.core().cluster().read().is_removed(id)
     }
 
     /// The configuration that the log started from.
@@ -350,21 +437,22 @@ impl Member {
         &self.first_conf_state
     }
 
+    fn ending(&self) -> Option<Ending> {
+        self.parts.observer.ending.borrow().clone()
+    }
+
     /// What it told so far.
     pub fn told(&self) -> Told {
-        self.told.lock().clone()
-    }
-}
-
-impl Shared {
-    /// Proposes the end of what ran out, where this member leads. Refused, it comes up again with the next look.
-    fn delete_expired_v2_keys(&self) {
-        let status = self.node.status();
-        let due = v2_expiry::due(&self.v2.read(), (self.wall_clock)());
-        if let Some(mut request) = due.filter(|_| status.is_leader) {
-            request.id = self.request_ids.next_id();
-            let proposal = Proposal::v2(&request, self.cluster.read().version());
-            let _refused = proposal.map(|proposal| proposal.submit(&self.node, Some(status.term)));
+        let ending = self.ending();
+        Told {
+            removed: ending == Some(Ending::Removed),
+            failure: match ending {
+                Some(Ending::Failed(why) | Ending::Damaged(why) | Ending::LogLost(why, _)) => {
+                    Some(why)
+                }
+                _ => None,
+            },
+            snapshots_saved: self.parts.observer.snapshots_saved.load(Ordering::Relaxed),
         }
     }
 }
@@ -374,47 +462,6 @@ pub fn poll<T>(call: &mut Pin<Box<dyn Future<Output = T> + Send>>) -> Option<T> 
     match call.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(outcome) => Some(outcome),
         Poll::Pending => None,
-    }
-}
-
-/// Passes on what a server's observer passes on, and remembers the rest.
-struct Ear {
-    ending: Arc<Mutex<Option<Ending>>>,
-    told: Arc<Mutex<Told>>,
-    waiters: Arc<Waiters>,
-}
-
-impl Observer for Ear {
-    fn proposal_dropped(&self, id: u64) {
-        self.waiters
-            .complete(id, Err(RpcError::TooManyRequests.into()));
-    }
-
-    fn is_awaited(&self, id: u64) -> bool {
-        self.waiters.is_awaited(id)
-    }
-
-    fn retries_proposals(&self) -> bool {
-        true
-    }
-
-    fn wal_written(&self, _: WalWrite) {}
-
-    fn leader_changed(&self, _: u64, _: u64) {}
-
-    fn snapshot_saved(&self, _: u64) {
-        self.told.lock().snapshots_saved += 1;
-    }
-
-    fn removed(&self) {
-        self.told.lock().removed = true;
-        self.ending.lock().get_or_insert(Ending::Removed);
-    }
-
-    fn failed(&self, error: &(dyn std::error::Error + Send + Sync + 'static)) {
-        *self.ending.lock() = Some(Ending::of(error));
-        self.waiters.fail_all(RpcError::Stopped);
-        self.told.lock().failure = Some(error.to_string());
     }
 }
 

@@ -17,7 +17,6 @@
 //! shrunk plan and the end of its trace; `--seeds N` alone runs and explains one.
 #![forbid(unsafe_code)]
 
-pub mod archive;
 mod bugs;
 mod check;
 pub mod cluster;
@@ -25,7 +24,6 @@ pub mod history;
 mod net;
 mod queue;
 pub mod raft;
-pub mod recovery;
 mod rng;
 mod schedule;
 mod shrink;

@@ -12,9 +12,9 @@ use std::thread::ScopedJoinHandle;
 use std::time::Instant;
 
 use clap::{Parser, Subcommand, ValueEnum};
-use varve_sim::cluster::{self, Seeded};
+use varve_sim::cluster::{self, ActionSet, Plan, Seeded};
 use varve_sim::raft::{self, StoreKind};
-use varve_sim::{Bugs, Violation, archive, recovery};
+use varve_sim::{Bugs, Violation};
 
 /// Deterministic simulation.
 #[derive(Debug, Parser)]
@@ -30,9 +30,9 @@ enum Level {
     /// Simulate complete servers and their clients.
     Cluster(ClusterArgs),
     /// Simulate automatic recovery with restores, clones and forced clusters.
-    Recovery(RecoveryArgs),
+    Recovery(ClusterArgs),
     /// Simulate archiving and point-in-time recovery.
-    Archive(ArchiveArgs),
+    Archive(ClusterArgs),
 }
 
 /// Raft log storage.
@@ -82,72 +82,13 @@ struct RaftArgs {
 }
 
 #[derive(Debug, clap::Args)]
-struct ArchiveArgs {
-    #[command(flatten)]
-    sweep: Sweep,
-    /// Seeded bug to enable, numbered from 1.
-    #[cfg(feature = "seeded-bugs")]
-    #[arg(long, value_parser = clap::value_parser!(u8).range(1..=3))]
-    bug: Option<u8>,
-}
-
-impl ArchiveArgs {
-    #[cfg_attr(
-        not(feature = "seeded-bugs"),
-        expect(clippy::unused_self, reason = "there is no bug to enable")
-    )]
-    fn with_bug<T>(&self, work: impl FnOnce() -> T) -> T {
-        #[cfg(feature = "seeded-bugs")]
-        if let Some(number) = self.bug {
-            use archive::SeededBug::{
-                ClusterIdIgnoresPoint, IndexIdentifiesEntry, UnconfirmedHeartbeat,
-            };
-            let all = [
-                ClusterIdIgnoresPoint,
-                UnconfirmedHeartbeat,
-                IndexIdentifiesEntry,
-            ];
-            return all[usize::from(number) - 1].enabled_during(work);
-        }
-        work()
-    }
-}
-
-#[derive(Debug, clap::Args)]
-struct RecoveryArgs {
-    #[command(flatten)]
-    sweep: Sweep,
-    /// Seeded bug to enable.
-    #[cfg(feature = "seeded-bugs")]
-    #[arg(long, value_enum)]
-    bug: Option<recovery::RecoveryBug>,
-}
-
-impl RecoveryArgs {
-    #[cfg_attr(
-        not(feature = "seeded-bugs"),
-        expect(clippy::unused_self, reason = "there is no bug to enable")
-    )]
-    fn with_bug<T>(&self, work: impl FnOnce() -> T) -> T {
-        #[cfg(feature = "seeded-bugs")]
-        if let Some(bug) = self.bug {
-            return bug.enabled_during(work);
-        }
-        work()
-    }
-}
-
-#[derive(Debug, clap::Args)]
 struct ClusterArgs {
     #[command(flatten)]
     sweep: Sweep,
-    /// Seeded bug to enable, numbered from 1.
+    /// Seeded bug to enable, such as `IndexApart`.
     #[cfg(feature = "seeded-bugs")]
-    #[arg(long)]
-    bug: Option<usize>,
-    /// Seeded bug in the handling of faults.
-    #[arg(long, value_enum)]
-    fault_bug: Option<cluster::FaultBug>,
+    #[arg(long, value_parser = cluster::Bug::parse)]
+    bug: Option<cluster::Bug>,
 }
 
 #[cfg(feature = "seeded-bugs")]
@@ -157,29 +98,34 @@ impl RaftArgs {
     }
 }
 
-#[cfg(feature = "seeded-bugs")]
 impl ClusterArgs {
-    fn seeded(&self) -> Seeded {
-        use varve_sim::cluster::EngineBug;
-        use varve_sim::cluster::SeededBug::{
-            AnsweredBeforeCommit, Engine, ForgottenDowngrade, IndexApart, LogReleasedEarly,
-            PermittedWhenProposed, RevokedByOldLeader, SnapshotBeforeCommit, SnapshotWithoutV2Keys,
-        };
-        let all = [
-            IndexApart,
-            SnapshotBeforeCommit,
-            LogReleasedEarly,
-            RevokedByOldLeader,
-            AnsweredBeforeCommit,
-            ForgottenDowngrade,
-            PermittedWhenProposed,
-            Engine(EngineBug::RemovedEarly),
-            Engine(EngineBug::DeadEarly),
-            Engine(EngineBug::RevivedByRewrite),
-            SnapshotWithoutV2Keys,
-        ];
-        let bug = self.bug.and_then(|number| all.get(number.checked_sub(1)?));
-        bug.copied().map(Seeded::one).unwrap_or_default()
+    fn run(&self, set: ActionSet) -> ExitCode {
+        let (sweep, tries, lines) = (&self.sweep, self.sweep.tries, self.sweep.lines);
+        sweep.run(
+            |seed| {
+                self.with_plan(set, seed, |plan, seeded| {
+                    Ok(varve_sim::judge(&plan, seeded)?.stats)
+                })
+            },
+            cluster::Stats::add,
+            |seed| {
+                self.with_plan(set, seed, |plan, seeded| {
+                    Some(varve_sim::explain(plan, seeded, tries, lines)?.to_string())
+                })
+            },
+        )
+    }
+
+    #[cfg_attr(
+        not(feature = "seeded-bugs"),
+        expect(clippy::unused_self, reason = "there is no bug to enable")
+    )]
+    fn with_plan<T>(&self, set: ActionSet, seed: u64, run: impl FnOnce(Plan, Seeded) -> T) -> T {
+        #[cfg(feature = "seeded-bugs")]
+        if let Some(bug) = self.bug {
+            return bug.enabled_in(Plan::draw(set, seed), run);
+        }
+        run(Plan::draw(set, seed), Seeded::default())
     }
 }
 
@@ -188,14 +134,6 @@ impl ClusterArgs {
 impl RaftArgs {
     fn bugs(&self) -> Bugs {
         Bugs::default()
-    }
-}
-
-#[cfg(not(feature = "seeded-bugs"))]
-#[expect(clippy::unused_self, reason = "the same question as with the feature")]
-impl ClusterArgs {
-    fn seeded(&self) -> Seeded {
-        Seeded::default()
     }
 }
 
@@ -235,27 +173,9 @@ fn main() -> ExitCode {
                 },
             )
         }
-        Level::Archive(args) => args.sweep.run(
-            |seed| args.with_bug(|| archive::run_seed(seed)),
-            archive::Stats::add,
-            |seed| args.with_bug(|| archive::explain(seed)),
-        ),
-        Level::Recovery(args) => args.sweep.run(
-            |seed| args.with_bug(|| recovery::run_seed(seed)),
-            recovery::Stats::add,
-            |seed| args.with_bug(|| recovery::explain(seed)),
-        ),
-        Level::Cluster(args) => {
-            let (seeded, sweep) = (args.seeded(), &args.sweep);
-            sweep.run(
-                |seed| Ok(cluster::run_seed_with(seed, seeded, args.fault_bug)?.stats),
-                cluster::Stats::add,
-                |seed| {
-                    let failure = cluster::explain(seed, seeded, sweep.tries, sweep.lines)?;
-                    Some(failure.to_string())
-                },
-            )
-        }
+        Level::Cluster(args) => args.run(ActionSet::Faults),
+        Level::Recovery(args) => args.run(ActionSet::Recovery),
+        Level::Archive(args) => args.run(ActionSet::Archive),
     }
 }
 

@@ -97,6 +97,11 @@ impl Net {
         }
     }
 
+    /// Whether either direction of a link is cut.
+    pub fn is_cut(&self, one: u64, other: u64) -> bool {
+        self.cut[self.link(one, other)] || self.cut[self.link(other, one)]
+    }
+
     /// Makes the network whole.
     pub fn mend(&mut self) {
         self.cut.fill(false);

@@ -25,7 +25,8 @@ macro_rules! stats {
         impl std::fmt::Display for Stats {
             fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
                 let fields = [$(($name, self.$field),)*];
-                for (at, (name, value)) in fields.into_iter().enumerate() {
+                let counted = fields.into_iter().filter(|(_, value)| *value > 0);
+                for (at, (name, value)) in counted.enumerate() {
                     let comma = if at == 0 { "" } else { ", " };
                     write!(f, "{comma}{value} {name}")?;
                 }

@@ -101,7 +101,9 @@ pub enum TrySendError {
 }
 
 impl ResponseSink {
-    pub(super) fn new(account: Arc<Account>) -> (Self, mpsc::Receiver<EncodedMessage>) {
+    /// A sink for a handler that the caller runs itself, and its responses.
+    #[doc(hidden)]
+    pub fn new(account: Arc<Account>) -> (Self, mpsc::Receiver<EncodedMessage>) {
         Self::with_room_for(SINK_MESSAGES, account)
     }
 

@@ -1,9 +1,10 @@
 //! One call in the gRPC metrics and for the trace collector, from its beginning to whatever ends it.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
+use tokio::time::Instant;
 use varve_rpc::{Code, Method, Reply, Status};
 use varve_telemetry::spans::OpenSpan;
 

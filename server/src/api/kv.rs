@@ -1,9 +1,9 @@
 //! KV: Range, Put, DeleteRange, Txn, Compact.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use bytes::Bytes;
+use tokio::time::Instant;
 use varve_mvcc::RangeResult;
 use varve_proto::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, PutRequest, RangeRequest,
@@ -35,8 +35,11 @@ pub(super) async fn range(
     validate::range(&request)?;
     let outcome = read(core, work, ctx, &request).await;
     work.key = request.key;
-    core.metrics()
-        .observe_request("Range", outcome.is_ok(), ctx.arrived.elapsed());
+    core.metrics().observe_request(
+        "Range",
+        outcome.is_ok(),
+        Instant::from(ctx.arrived).elapsed(),
+    );
     outcome
 }
 

@@ -18,6 +18,7 @@ pub(super) fn is_missing(core: &Core) -> bool {
 pub(super) async fn lost(core: &Core) {
     let timeout = core.config().election_timeout;
     tokio::select! {
+        biased;
         () = without_leader(core.leader_watch(), PATIENCE * timeout) => {}
         () = learner::stale(core.node(), timeout) => {}
     }

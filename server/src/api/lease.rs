@@ -102,6 +102,7 @@ pub(super) async fn keep_alive(
 ) -> Result<(), Status> {
     loop {
         let message = tokio::select! {
+            biased;
             message = requests.next() => message,
             () = out.closed() => return Ok(()),
         };

@@ -1,8 +1,8 @@
 //! Maintenance: alarms, status, hashes, giving space back, snapshots, moving the leader.
 
 use std::sync::Arc;
-use std::time::Instant;
 
+use tokio::time::Instant;
 use varve_proto::etcdserverpb::alarm_request::AlarmAction;
 use varve_proto::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DefragmentResponse, DowngradeInfo,

@@ -86,7 +86,7 @@ impl Probe for CoreProbe {
             },
             peers: core.links().figures(),
             clients: self.budget.stats(),
-            rates: core.admission().rates.usage(std::time::Instant::now()),
+            rates: core.admission().rates.usage(tokio::time::Instant::now()),
             quotas: core.admission().prefixes.usage(core.store()),
             store: store_sample(core),
         }

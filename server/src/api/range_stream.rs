@@ -4,8 +4,8 @@
 //! as the client takes them. Source: etcd `server/etcdserver/v3_server.go`.
 
 use std::sync::Arc;
-use std::time::Instant;
 
+use tokio::time::Instant;
 use varve_proto::etcdserverpb::RangeRequest;
 use varve_rpc::{RequestCtx, Status};
 use varve_state::apply::range_options;

@@ -19,12 +19,12 @@ mod progress;
 use std::collections::HashMap;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Instant;
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::{Fuse, FusedFuture as _};
 use tokio::sync::Notify;
+use tokio::time::Instant;
 use varve_diagnosis::reports::Usage;
 use varve_mvcc::{Event, WatchError, WatchItem, WatchMonitor, WatchOptions, WatchStream};
 use varve_proto::etcdserverpb::{

@@ -3,8 +3,9 @@
 //! Source: etcd `server/etcdserver/api/v3compactor/{periodic,revision}.go`. Only the leader proposes.
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use tokio::time::Instant;
 use varve_proto::etcdserverpb::CompactionRequest;
 use varve_rpc::Code;
 use varve_syntax::format_duration;

@@ -10,6 +10,7 @@ use crate::member::core::Core;
 use crate::member::digest::{Missed, Pinned, REACH_TIMEOUT};
 use crate::peers::client::PeerError;
 use crate::peers::routes::{self, Digest, Standing, StateRequest, StateResponse};
+use crate::runtime::spawn_blocking;
 use crate::seeded::RecoveryBug;
 
 /// Attempts to find an index that no member has passed and all of them reach.
@@ -144,7 +145,7 @@ async fn state_of(core: &Arc<Core>, pinned: Arc<Pinned>) -> Result<State, String
             is_copy: core.database_is_copy(),
         })
     };
-    let state = tokio::task::spawn_blocking(read).await;
+    let state = spawn_blocking(read).await;
     state.map_err(|error| error.to_string())?
 }
 

@@ -18,6 +18,7 @@ use varve_rpc::Status;
 
 use crate::member::core::Core;
 use crate::peers::client::PeerError;
+use crate::runtime::spawn_blocking;
 
 /// What a member is asked for, in Go's JSON.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -305,7 +306,7 @@ async fn raise(core: &Core, member_id: u64) {
 /// This member's hash of everything up to a revision; 0 for all.
 pub(crate) async fn hash(core: &Arc<Core>, revision: i64) -> Result<HashKv, Status> {
     let core = Arc::clone(core);
-    tokio::task::spawn_blocking(move || Ok(core.store().hash_kv(revision)?))
+    spawn_blocking(move || Ok(core.store().hash_kv(revision)?))
         .await
         .unwrap_or_else(|e| Err(Status::internal(format!("a worker thread failed: {e}"))))
 }

@@ -23,6 +23,7 @@ use crate::member::core::Core;
 use crate::member::history::{Depth, FIRST_TERM, LogScan, Overlap};
 use crate::member::remote;
 use crate::peers::routes::{self, History, HistoryRequest};
+use crate::runtime::spawn_blocking;
 
 /// Covers a read of the peer's WAL.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -119,8 +120,7 @@ impl ForkCheck {
             return Ok(());
         }
         let (fs, wal) = (self.fs.clone(), self.dir.wal.clone());
-        let scan =
-            tokio::task::spawn_blocking(move || LogScan::read(&fs, &wal, Depth::Fingerprints));
+        let scan = spawn_blocking(move || LogScan::read(&fs, &wal, Depth::Fingerprints));
         let scan = scan
             .await
             .map_err(|error| StartError::Other(error.to_string()))?;
@@ -134,6 +134,7 @@ impl ForkCheck {
                 }
             }
             tokio::select! {
+                biased;
                 Some(()) = watches.next() => {}
                 () = tokio::time::sleep(POLL) => {}
             }

@@ -7,11 +7,12 @@
 //!
 //! Source of the figures: etcd `server/lease/lessor.go` and `server/etcdserver/server.go`.
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::Fuse;
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 use varve_mvcc::Lessor;
 use varve_proto::etcdserverpb::LeaseRevokeRequest;
 use varve_raftnode::Node;
@@ -23,17 +24,18 @@ use crate::member::work::Work;
 use crate::observe::audit::Subject;
 use crate::observe::metrics::Action;
 use crate::peers::routes::{self, LeasesRequest};
+use crate::seeded::RecoveryBug;
 
 /// How often expired leases are looked for.
-pub(crate) const INTERVAL: Duration = Duration::from_millis(500);
+const INTERVAL: Duration = Duration::from_millis(500);
 /// Leases revoked per look.
-pub(crate) const BATCH: usize = 500;
+const BATCH: usize = 500;
 /// Revokes under way at once.
 const CONCURRENT: usize = 16;
 
 /// Whose duty the leases are.
 #[derive(Debug, Default)]
-pub(crate) struct Duty {
+struct Duty {
     /// The term in which this member leads.
     led: Option<u64>,
     /// The last leader other than this member, and its term.
@@ -43,7 +45,7 @@ pub(crate) struct Duty {
 impl Duty {
     /// Takes the leases over, or gives them up, as the leader as last heard of (its id and term) says.
     /// The term in which this member keeps them now.
-    pub(crate) fn observe(
+    fn observe(
         &mut self,
         leader: (u64, u64),
         own: u64,
@@ -71,7 +73,7 @@ impl Duty {
     }
 
     /// The leader of the term immediately before the one that this member leads in, and that term.
-    pub(crate) fn predecessor(&self) -> Option<(u64, u64)> {
+    fn predecessor(&self) -> Option<(u64, u64)> {
         Some(self.other).filter(|(_, term)| Some(term + 1) == self.led)
     }
 }
@@ -155,6 +157,7 @@ pub(crate) async fn run(core: Arc<Core>) {
     let mut fetching = std::pin::pin!(Fuse::terminated());
     loop {
         tokio::select! {
+            biased;
             remaining = &mut fetching => adopt(&core, &Option::<Vec<_>>::unwrap_or_default(remaining)),
             changed = leader.changed() => if changed.is_err() { return },
             _ = ticks.tick() => {}
@@ -172,14 +175,21 @@ pub(crate) async fn run(core: Arc<Core>) {
             // Times that were requested for an earlier promotion must not be adopted.
             let predecessor = duty
                 .predecessor()
-                .filter(|_| core.config().automation.lease_handover);
+                .filter(|_| core.config().automation.lease_handover)
+                .filter(|_| {
+                    !RecoveryBug::LeasesCountedEarly.is_enabled()
+                        || core.store().lessor().counts().leases > 0
+                });
+            #[cfg(feature = "stepped")]
+            core.handover().predecessor.lock().clone_from(&predecessor);
             fetching.set(predecessor.map_or_else(Fuse::terminated, |predecessor| {
                 fetch_remaining(&core, predecessor).fuse()
             }));
         }
         let Some(term) = kept else { continue };
         // Revocations are bound to the term, so they need no recent quorum.
-        if !core.node().is_leader_fresh() && !core.ensure_leadership().await {
+        let is_fresh = core.node().is_leader_fresh() || core.seeded().revokes_in_any_term();
+        if !is_fresh && !core.ensure_leadership().await {
             continue;
         }
         if core.config().lease_checkpoints.enabled {

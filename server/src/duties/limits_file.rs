@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crate::config::LimitLists;
 use crate::member::core::Core;
+use crate::runtime::spawn_blocking;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 
@@ -22,7 +23,7 @@ pub(crate) async fn run(core: Arc<Core>) {
     loop {
         tokio::time::sleep(INTERVAL).await;
         let path = path.clone();
-        let Ok(read) = tokio::task::spawn_blocking(move || LimitLists::load(&path)).await else {
+        let Ok(read) = spawn_blocking(move || LimitLists::load(&path)).await else {
             return;
         };
         // Two reads must agree, because a half-written file can be valid.

@@ -6,9 +6,9 @@
 mod history;
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use varve_archive::unix_ms;
+use tokio::time::Instant;
 use varve_proto::etcdserverpb::alarm_request::AlarmAction;
 use varve_proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType, CompactionRequest};
 use varve_rpc::{Code, RpcError, Status};
@@ -17,6 +17,7 @@ use varve_syntax::format_duration;
 use crate::config::EngineKind;
 use crate::member::core::Core;
 use crate::member::quota::reserve_bytes;
+use crate::runtime::{spawn_blocking, unix_ms};
 use history::History;
 
 const TICK: Duration = Duration::from_millis(500);
@@ -193,7 +194,7 @@ impl Task<'_> {
             return Ok(true);
         }
         let bytes_before = self.core.quota_used_bytes();
-        let reclaimed = tokio::task::spawn_blocking(move || store.backend().reclaim()).await;
+        let reclaimed = spawn_blocking(move || store.backend().reclaim()).await;
         reclaimed.map_err(|_| RpcError::Stopped)??;
         let bytes_after = self.core.quota_used_bytes();
         if bytes_before.saturating_sub(bytes_after) > self.quota / 100 {

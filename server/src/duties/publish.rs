@@ -2,11 +2,14 @@
 //!
 //! etcd 3.5 writes both as v2 requests, which 3.4 members understand; 3.6 as requests 1301 and 1300.
 //! Source: etcd `server/etcdserver/server.go` (publishV3, updateClusterVersion).
+use std::time::Duration;
+
 use varve_proto::membershippb::{
     Attributes as ProtoAttributes, ClusterMemberAttrSetRequest, ClusterVersionSetRequest,
 };
 use varve_raftnode::membership::Attributes;
-use varve_rpc::Status;
+use varve_rpc::{RpcError, Status};
+use varve_state::StartError;
 use varve_state::apply::compat::publishes_through_v2;
 use varve_state::auth::Identity;
 use varve_state::propose::{Context, Proposal};
@@ -14,8 +17,38 @@ use varve_state::propose::{Context, Proposal};
 use crate::config::{CompatVersion, Config};
 use crate::member::core::Core;
 
+/// How long the first attempt to tell the cluster of this member may take, before there is another.
+const PUBLISH_PATIENCE: Duration = Duration::from_millis(500);
+/// Between two attempts that were refused.
+const PUBLISH_PAUSE: Duration = Duration::from_millis(100);
+
+/// Waits for a leader, then tells the cluster of this member, until it has heard.
+pub(crate) async fn join(core: &Core) -> Result<(), StartError> {
+    let stopped = || StartError::Other("the member stopped before a leader was elected".to_owned());
+    let mut patience = PUBLISH_PATIENCE;
+    loop {
+        core.wait_leader().await.map_err(|_| stopped())?;
+        match tokio::time::timeout(patience, attributes(core)).await {
+            Ok(Ok(())) => break,
+            // Lost on its way to a leader that was just elected, or everything is slow.
+            Err(_) => patience *= 2,
+            Ok(Err(error)) if error.message() == RpcError::Stopped.text() => return Err(stopped()),
+            Ok(Err(error)) => {
+                tracing::warn!(%error, "failed to publish local member to cluster through raft");
+                // A refusal comes at once; a time-out has waited long enough.
+                tokio::time::sleep(PUBLISH_PAUSE).await;
+            }
+        }
+    }
+    tracing::info!(
+        local_member_id = %format_args!("{:x}", core.member_id()),
+        "published local member to cluster through raft"
+    );
+    Ok(())
+}
+
 /// Publishes this member's name and client URLs.
-pub(crate) async fn attributes(core: &Core) -> Result<(), Status> {
+async fn attributes(core: &Core) -> Result<(), Status> {
     let context = core.proposal_context(oldest(core).await?);
     let proposal = attributes_entry(
         core.next_request_id(),
@@ -35,7 +68,7 @@ async fn oldest(core: &Core) -> Result<CompatVersion, Status> {
 }
 
 /// The entry that publishes a member's name and client URLs.
-pub(crate) fn attributes_entry(
+fn attributes_entry(
     id: u64,
     member: u64,
     config: &Config,
@@ -69,11 +102,7 @@ pub(crate) async fn cluster_version(core: &Core, version: &str, term: u64) -> Re
 }
 
 /// The entry that sets the cluster version.
-pub(crate) fn version_entry(
-    id: u64,
-    version: &str,
-    context: &Context<'_>,
-) -> Result<Proposal, Status> {
+fn version_entry(id: u64, version: &str, context: &Context<'_>) -> Result<Proposal, Status> {
     if context.oldest == CompatVersion::V34 {
         return Ok(Proposal::v2_cluster_version(id, version));
     }

@@ -15,6 +15,7 @@ use varve_backend::ScrubPosition;
 
 use super::comparison::{compare, differences, other_voters};
 use crate::member::core::Core;
+use crate::runtime::{spawn_blocking, unix_ms};
 use results::{Method, Outcome, Results};
 
 const STEP_BYTES: u64 = 1 << 20;
@@ -43,17 +44,7 @@ async fn run_passes(core: &Arc<Core>, results: &Results<'_>) {
     loop {
         sleep(pause).await;
         let began = Instant::now();
-        let result = scrub(core).await;
-        if outvoted(core, results).await.is_some() {
-            sleep(RETRY_AFTER).await;
-            if let Some(difference) = outvoted(core, results)
-                .await
-                .filter(|_| core.config().auto_repair)
-            {
-                core.is_outvoted.store(true, Ordering::SeqCst);
-                core.store().backend().report_damage(difference);
-            }
-        }
+        let result = pass(core, results).await;
         pause = (began.elapsed() * PAUSE_FACTOR).max(MIN_PAUSE);
         match result {
             Ok(()) => {
@@ -65,10 +56,40 @@ async fn run_passes(core: &Arc<Core>, results: &Results<'_>) {
     }
 }
 
+async fn pass(core: &Arc<Core>, results: &Results<'_>) -> Result<(), String> {
+    let result = scrub(core).await;
+    if outvoted(core, results).await.is_some() {
+        sleep(RETRY_AFTER).await;
+        stop_if_outvoted(core, results).await;
+    }
+    result
+}
+
+async fn stop_if_outvoted(core: &Arc<Core>, results: &Results<'_>) {
+    let difference = outvoted(core, results).await;
+    if let Some(difference) = difference.filter(|_| core.config().auto_repair) {
+        core.is_outvoted.store(true, Ordering::SeqCst);
+        core.store().backend().report_damage(difference);
+    }
+}
+
+/// Runs a pass ahead of its time.
+#[cfg(feature = "stepped")]
+pub(crate) async fn pass_now(core: Arc<Core>) {
+    // The store reports corruption itself.
+    drop(pass(&core, &Results::new(&core)).await);
+}
+
+/// Compares this member with its peers once, without a timer.
+#[cfg(feature = "stepped")]
+pub(crate) async fn compare_now(core: Arc<Core>) {
+    stop_if_outvoted(&core, &Results::new(&core)).await;
+}
+
 fn set_deadline(core: &Core, pause: Duration) {
     let bytes = core.store().backend().sizes().total_bytes;
     let seconds = (pause + GRACE).as_secs() + 2 * bytes / core.config().scrub_rate;
-    let deadline = i64::try_from(varve_archive::unix_ms() / 1000 + seconds).unwrap_or(i64::MAX);
+    let deadline = i64::try_from(unix_ms() / 1000 + seconds).unwrap_or(i64::MAX);
     core.metrics().faults().scrub_deadline.set(deadline);
 }
 
@@ -78,7 +99,7 @@ async fn scrub(core: &Core) -> Result<(), String> {
     let (mut position, mut failures) = (Some(ScrubPosition::default()), 0);
     while let Some(from) = position {
         let backend = core.store().backend().clone();
-        let step = tokio::task::spawn_blocking(move || backend.scrub(from, bytes)).await;
+        let step = spawn_blocking(move || backend.scrub(from, bytes)).await;
         match step.map_err(|error| error.to_string())? {
             Ok(next) => (position, failures) = (next, 0),
             Err(error) if error.is_io() && failures + 1 < READ_ATTEMPTS => {

@@ -8,15 +8,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::task::spawn_blocking;
 use tokio::time::{MissedTickBehavior, interval};
-use varve_archive::unix_ms;
 use varve_rpc::Status;
-use varve_vfs::{File, Fs as _, OpenOptions, RealFs, durable};
+use varve_vfs::{File, Fs, OpenOptions, durable};
 
 use crate::member::core::Core;
 use crate::member::reads::read_index;
 use crate::member::times::{Sample, Times};
+use crate::runtime::{spawn_blocking, unix_ms};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Relative to the data directory.
@@ -26,7 +25,11 @@ const NAME: &str = "member/times";
 /// audit record.
 pub(crate) fn run(core: Arc<Core>) -> impl Future<Output = ()> {
     let revision = core.store().revision();
-    let stored = read(&core.config().data_dir.join(NAME), revision);
+    let stored = read(
+        &**core.files().0,
+        &core.config().data_dir.join(NAME),
+        revision,
+    );
     let is_usable = stored.as_ref().inspect_err(|error| warn(error)).is_ok();
     core.times().load(stored.unwrap_or_default());
     let now_ms = unix_ms();
@@ -57,7 +60,11 @@ async fn sample(core: Arc<Core>, mut has_file: bool) {
         let (core, open) = (Arc::clone(&core), file.take());
         let stored = spawn_blocking(move || match open {
             Some(open) => append(open, sample.as_slice()),
-            None => rewrite(&core.config().data_dir.join(NAME), core.times()),
+            None => rewrite(
+                &**core.files().0,
+                &core.config().data_dir.join(NAME),
+                core.times(),
+            ),
         });
         // The task fails only when the runtime shuts down.
         let Ok(stored) = stored.await else { return };
@@ -87,10 +94,10 @@ fn append((file, len): Open, samples: &[Sample]) -> io::Result<Open> {
     Ok((file, len + text.len() as u64))
 }
 
-fn rewrite(path: &Path, times: &Times) -> io::Result<Open> {
+fn rewrite(fs: &dyn Fs, path: &Path, times: &Times) -> io::Result<Open> {
     let text = lines(&times.samples());
-    durable::write_file(&RealFs, path, text.as_bytes(), 0o600)?;
-    let file = RealFs.open(path, OpenOptions::read_write())?;
+    durable::write_file(fs, path, text.as_bytes(), 0o600)?;
+    let file = fs.open(path, OpenOptions::read_write())?;
     Ok((file, text.len() as u64))
 }
 
@@ -110,8 +117,8 @@ fn lines(samples: &[Sample]) -> String {
 }
 
 /// The stored samples up to the revision `newest` or the first invalid line.
-fn read(path: &Path, newest: i64) -> io::Result<Vec<Sample>> {
-    let text = match RealFs.read(path) {
+fn read(fs: &dyn Fs, path: &Path, newest: i64) -> io::Result<Vec<Sample>> {
+    let text = match fs.read(path) {
         Ok(text) => text,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         Err(error) => return Err(error),

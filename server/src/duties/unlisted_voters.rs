@@ -16,6 +16,7 @@ use crate::member::history::{Depth, FIRST_TERM, LogScan, Overlap};
 use crate::member::remote;
 use crate::peers::client::PeerClient;
 use crate::peers::routes::{self, History, HistoryRequest};
+use crate::runtime::spawn_blocking;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Covers a read of the peer's WAL.
@@ -95,8 +96,7 @@ impl UnlistedVoters {
         // The entries of the first term follow from the flags.
         let anchor = history.anchor.filter(|anchor| anchor.term > FIRST_TERM)?;
         let (fs, wal) = (self.fs.clone(), self.wal.clone());
-        let scan =
-            tokio::task::spawn_blocking(move || LogScan::read(&fs, &wal, Depth::Fingerprints));
+        let scan = spawn_blocking(move || LogScan::read(&fs, &wal, Depth::Fingerprints));
         Some(matches!(
             scan.await.ok()?.ok()?.compare(anchor),
             Overlap::EqualTo(_)

@@ -5,12 +5,13 @@
 //!
 //! Source: etcd 3.4 `etcdserver/server.go` (sync).
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use varve_state::propose::Proposal;
 use varve_v2store::{Request, Store, Time};
 
 use crate::member::core::Core;
+use crate::runtime::system_time;
 
 /// How often expired keys are looked for.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -23,7 +24,7 @@ pub(crate) async fn run(core: Arc<Core>) {
     loop {
         ticks.tick().await;
         let (id, term) = *leader.borrow();
-        let due = due(&core.v2().read(), SystemTime::now().into());
+        let due = due(&core.v2().read(), system_time().into());
         let Some(mut request) = due.filter(|_| id == core.member_id()) else {
             continue;
         };
@@ -41,7 +42,7 @@ pub(crate) async fn run(core: Arc<Core>) {
 /// The request that deletes what has expired by now, without an id; `None` while there is nothing.
 ///
 /// etcd's leader proposes it as soon as any key has a TTL, which fills the log and deletes nothing sooner.
-pub(crate) fn due(store: &Store, now: Time) -> Option<Request> {
+fn due(store: &Store, now: Time) -> Option<Request> {
     let next = store.next_expiry()?;
     (next <= now).then(|| Request {
         method: "SYNC".into(),

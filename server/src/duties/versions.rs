@@ -50,6 +50,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         loop {
             watch_version(&core).await;
             tokio::select! {
+                biased;
                 changed = leader.changed() => if changed.is_err() { return },
                 () = tokio::time::sleep(INTERVAL) => {}
             }
@@ -72,14 +73,17 @@ pub(crate) async fn run(core: Arc<Core>) {
 async fn watch_version(core: &Core) {
     let status = core.raft_status();
     if status.is_leader
-        && let Err(error) = change_version(core, status.term).await
+        && let Err(error) = change_version(core, status.term, servers(core).await).await
     {
         tracing::warn!(%error, "failed to update cluster version");
     }
 }
 
-async fn change_version(core: &Core, term: u64) -> Result<(), Status> {
-    let servers = servers(core).await;
+pub(crate) async fn change_version(
+    core: &Core,
+    term: u64,
+    servers: Option<Servers>,
+) -> Result<(), Status> {
     let Some(Change { from, to }) = version_change(core, servers).await? else {
         return Ok(());
     };
@@ -99,18 +103,21 @@ async fn change_version(core: &Core, term: u64) -> Result<(), Status> {
 async fn watch_downgrade(core: &Core) {
     let status = core.raft_status();
     if status.is_leader
-        && let Err(error) = end_downgrade(core, status.term).await
+        && let Err(error) = end_downgrade(core, status.term, servers(core)).await
     {
         tracing::warn!(%error, "failed to cancel downgrade");
     }
 }
 
-async fn end_downgrade(core: &Core, term: u64) -> Result<(), Status> {
+pub(crate) async fn end_downgrade(
+    core: &Core,
+    term: u64,
+    servers: impl Future<Output = Option<Servers>>,
+) -> Result<(), Status> {
     if core.downgrade_target()?.is_none() {
         return Ok(());
     }
-    let servers = servers(core).await;
-    if !downgrade_is_over(core, servers).await? {
+    if !downgrade_is_over(core, servers.await).await? {
         return Ok(());
     }
     let oldest = core.oldest_release_for_downgrade().await?;
@@ -147,7 +154,8 @@ impl Leader for Core {
     }
 
     fn downgrade_target(&self) -> Result<Option<Minor>, Status> {
-        Ok(self.downgrade()?.target().and_then(minor))
+        let target = self.downgrade()?.target().and_then(minor);
+        Ok(target.filter(|_| !self.seeded().forgets_downgrades() || target != self.agreed()))
     }
 
     fn read_round(&self) -> impl Future<Output = Result<(), Status>> + Send {

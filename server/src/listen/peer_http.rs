@@ -13,9 +13,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::{HeaderValue, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Full};
+use tokio::sync::Semaphore;
 use varve_raftnode::{DirectSocket, Peers};
 
 pub(crate) use listener::{PeerListener, answer_early};
+#[cfg(feature = "stepped")]
+pub(crate) use varve::export_response;
 
 use crate::member::core::Core;
 use crate::peers::routes::{self, Early};
@@ -53,8 +56,8 @@ fn not_here(ctx: &RequestCtx) -> Status {
 
 /// What the peer URL answers before there is a member.
 #[derive(Clone, Copy, Debug)]
-struct NothingYet {
-    early: Early,
+pub(crate) struct NothingYet {
+    pub(crate) early: Early,
 }
 
 impl HttpHandler for NothingYet {
@@ -83,9 +86,12 @@ impl HttpHandler for NothingYet {
 #[derive(Clone)]
 pub(crate) struct PeerHttp {
     core: Arc<Core>,
-    peers: Peers,
+    /// Absent in a simulation, which carries Raft messages itself.
+    peers: Option<Peers>,
     /// The way past HTTP to the connection.
     socket: Option<DirectSocket>,
+    /// Limits the requests that read the whole WAL.
+    wal_readers: Arc<Semaphore>,
 }
 
 impl std::fmt::Debug for PeerHttp {
@@ -97,11 +103,12 @@ impl std::fmt::Debug for PeerHttp {
 }
 
 impl PeerHttp {
-    pub(crate) fn new(core: Arc<Core>, peers: Peers) -> Self {
+    pub(crate) fn new(core: Arc<Core>, peers: Option<Peers>) -> Self {
         Self {
             core,
             peers,
             socket: None,
+            wal_readers: Arc::new(Semaphore::new(2)),
         }
     }
 
@@ -198,12 +205,14 @@ impl HttpHandler for PeerHttp {
         peer: Peer,
     ) -> Pin<Box<dyn Future<Output = Response<HttpBody>> + Send + '_>> {
         let path = request.uri().path();
-        if path == "/raft" || path.starts_with("/raft/") {
+        if let Some(peers) = &self.peers
+            && (path == "/raft" || path.starts_with("/raft/"))
+        {
             if let Some(socket) = &self.socket {
                 request.extensions_mut().insert(socket.clone());
             }
             let remote = peer.address.map(|address| address.ip());
-            return Box::pin(self.peers.handle(request, remote));
+            return Box::pin(peers.handle(request, remote));
         }
         Box::pin(self.respond(request))
     }

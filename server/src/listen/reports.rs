@@ -2,7 +2,6 @@
 use std::collections::BTreeSet;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Instant;
 
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
@@ -10,6 +9,7 @@ use http_body_util::{BodyExt as _, Full};
 use percent_encoding::percent_decode_str;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
+use tokio::time::Instant;
 use varve_diagnosis::reports::SlowLog;
 use varve_rpc::{HttpBody, HttpHandler, Peer};
 

@@ -2,9 +2,10 @@
 //!
 //! etcd rejects them as soon as 5,000 committed entries wait to be applied, which one short stall causes at a high
 //! write rate. A longer backlog is accepted here while it is recent and fits in memory.
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 #[cfg(test)]
 mod tests;

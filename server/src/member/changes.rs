@@ -3,12 +3,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use varve_archive::{format_time, unix_ms};
+use varve_archive::format_time;
 use varve_diagnosis::reports::{Change, Changes};
 
 use super::core::Core;
 use super::times::{Sample, Unknown};
 use crate::observe::audit;
+use crate::runtime::unix_ms;
 
 /// How long the lookup of a recent time waits for the next sample.
 const SAMPLE_TIMEOUT: Duration = Duration::from_millis(1500);

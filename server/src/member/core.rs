@@ -4,16 +4,16 @@
 use std::pin::pin;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio::sync::{Semaphore, watch};
+use tokio::time::Instant;
 use varve_backend::Export;
 use varve_mvcc::Store;
 use varve_proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType, alarm_request};
 use varve_raftnode::membership::Member;
 use varve_raftnode::{Node, RequestIds};
 use varve_rpc::{RpcError, Status};
-use varve_state::StartError;
 use varve_state::apply::downgrade::Downgrade;
 use varve_state::apply::stored_versions;
 use varve_state::apply::v2_store::V2View;
@@ -22,6 +22,7 @@ use varve_state::apply::{Alarms, ClusterView};
 use varve_state::auth::{AuthStore, Identity, TokenProvider};
 use varve_state::data_dir::DataDir;
 use varve_state::propose::Context;
+use varve_state::{Seeded, StartError};
 use varve_vfs::DynFs;
 
 use crate::admission::Admission;
@@ -85,6 +86,7 @@ pub(crate) struct CoreParts {
     pub(crate) client: PeerClient,
     pub(crate) shutdown: watch::Receiver<bool>,
     pub(crate) shedding: watch::Receiver<bool>,
+    pub(crate) seeded: Seeded,
 }
 
 /// The member.
@@ -150,6 +152,10 @@ impl Core {
 
     pub(crate) fn config(&self) -> &Config {
         &self.parts.config
+    }
+
+    pub(crate) fn seeded(&self) -> Seeded {
+        self.parts.seeded
     }
 
     pub(crate) fn metrics(&self) -> &Arc<Metrics> {
@@ -470,5 +476,5 @@ impl Core {
 
 /// At most half of the cores.
 fn hashing_threads() -> usize {
-    std::thread::available_parallelism().map_or(1, |cores| (cores.get() / 2).max(1))
+    (crate::runtime::cores() / 2).max(1)
 }

@@ -1,9 +1,11 @@
 //! What the member's threads report: to metrics, to waiters, to the log, to the start-up code.
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use varve_proto::rpc::RpcError;
 use varve_raftnode::membership::Cluster;
 use varve_raftnode::{DiskState, Mitigation, Observer, SnapshotWrite, WalWrite};
@@ -15,9 +17,6 @@ use crate::config::Automation;
 use crate::member::digest::Pins;
 use crate::observe::metrics::{Action, Metrics};
 use crate::peers::links::MemberLinks;
-
-/// How long a member that was removed goes on.
-const REMOVED_GRACE: Duration = Duration::from_secs(1);
 
 /// Connects the state machine to the metrics and the peer transport.
 #[derive(Debug)]
@@ -83,6 +82,15 @@ impl Ending {
         }
     }
 
+    /// Ends the member, unless it has ended already.
+    pub(crate) fn report(self, ending: &watch::Sender<Option<Self>>) {
+        ending.send_if_modified(|ending| {
+            let is_first = ending.is_none();
+            ending.get_or_insert(self);
+            is_first
+        });
+    }
+
     /// A removal is a clean end.
     pub(crate) fn into_result(self) -> Result<(), StartError> {
         match self {
@@ -118,6 +126,9 @@ pub(crate) struct MemberObserver {
     pub(crate) last: Mutex<u64>,
     pub(crate) shedding: watch::Sender<bool>,
     pub(crate) automation: Automation,
+    /// How long the member continues after its removal.
+    pub(crate) removed_grace: Duration,
+    pub(crate) snapshots_saved: AtomicUsize,
 }
 
 impl Observer for MemberObserver {
@@ -184,6 +195,7 @@ impl Observer for MemberObserver {
     }
 
     fn snapshot_saved(&self, index: u64) {
+        self.snapshots_saved.fetch_add(1, Ordering::Relaxed);
         tracing::info!(snapshot_index = index, "saved snapshot");
     }
 
@@ -198,17 +210,13 @@ impl Observer for MemberObserver {
 
     fn removed(&self) {
         tracing::warn!("the member has been permanently removed from the cluster");
-        let ending = self.ending.clone();
-        // The others must still learn that the change is committed (etcd waits as long).
+        let (ending, grace) = (self.ending.clone(), self.removed_grace);
+        if grace.is_zero() {
+            return Ending::Removed.report(&ending);
+        }
         std::thread::spawn(move || {
-            std::thread::sleep(REMOVED_GRACE);
-            ending.send_if_modified(|ending| {
-                let first = ending.is_none();
-                if first {
-                    *ending = Some(Ending::Removed);
-                }
-                first
-            });
+            std::thread::sleep(grace);
+            Ending::Removed.report(&ending);
         });
     }
 

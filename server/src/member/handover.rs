@@ -10,6 +10,9 @@ pub(crate) struct Handover {
     recorded: Mutex<Option<(u64, LeaseHandover)>>,
     /// The last term whose times were taken.
     taken: watch::Sender<u64>,
+    /// The member whose times this leader may adopt, and its term.
+    #[cfg(feature = "stepped")]
+    pub(crate) predecessor: Mutex<Option<(u64, u64)>>,
 }
 
 impl Handover {

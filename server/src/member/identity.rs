@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 use std::sync::OnceLock;
-use std::time::Instant;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use prometheus::IntCounter;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 use varve_proto::etcdserverpb::InternalAuthenticateRequest;
 use varve_rpc::{GATEWAY, Kind, RequestCtx, RpcError, Status};
 use varve_state::apply::Applied;
@@ -18,6 +18,7 @@ use varve_state::auth::{AuthOutcome, Identity, TokenProvider, password};
 
 use crate::member::core::Core;
 use crate::observe::load::Client;
+use crate::runtime::spawn_blocking;
 
 /// Values that are computed once for all calls with the same metadata.
 #[derive(Debug, Default)]
@@ -66,7 +67,7 @@ impl Core {
     /// Like [`client`](Self::client), with the user that [`identify`](Self::identify) has found, if it has run.
     pub(crate) fn known_client(&self, ctx: &RequestCtx) -> Arc<Client> {
         let owner = ctx.headers.cache::<MetadataCache>().token_owner.get();
-        let identity = owner.and_then(|owner| self.identity_of(owner, ctx.arrived));
+        let identity = owner.and_then(|owner| self.identity_of(owner, ctx.arrived.into()));
         self.client(ctx, &identity.unwrap_or_default().user)
     }
 
@@ -97,7 +98,7 @@ impl Core {
         }
         // To ask the clock costs as much as all else here. Calls that stay open are asked for their token again.
         let now = match ctx.method.kind() {
-            Kind::Unary => ctx.arrived,
+            Kind::Unary => ctx.arrived.into(),
             _ => Instant::now(),
         };
         // Most calls have a head, and with it a token, that an earlier one had.
@@ -130,7 +131,7 @@ impl Core {
     /// Who holds a token, if it is good at that moment.
     fn identity_of(&self, holder: &TokenOwner, now: Instant) -> Option<Identity> {
         Some(Identity {
-            user: holder.user(now)?.clone(),
+            user: holder.user(now.into())?.clone(),
             revision: holder.revision().unwrap_or_else(|| self.auth().revision()),
         })
     }
@@ -162,6 +163,7 @@ impl Core {
     /// Waits until the entry at `index` is applied, this member is known to be up to date, or the request times out.
     async fn wait_for_token_index(&self, index: u64) {
         tokio::select! {
+            biased;
             _ = self.wait_applied(index) => {}
             _ = self.linearizable_read() => {}
         }
@@ -277,7 +279,7 @@ async fn run_limited<T: Send + 'static>(
 ) -> Result<T, Status> {
     let permit = permits.acquire_owned().await;
     let permit = permit.map_err(|_| RpcError::Stopped)?;
-    let done = tokio::task::spawn_blocking(move || {
+    let done = spawn_blocking(move || {
         let _permit = permit;
         work()
     });

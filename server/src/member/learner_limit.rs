@@ -8,6 +8,7 @@ use varve_state::apply::conf_change::{adds_learner, check, with_limit};
 
 use crate::member::core::Core;
 use crate::peers::routes::{self, LimitRequest};
+use crate::seeded::RecoveryBug;
 
 const LIMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -28,7 +29,8 @@ impl Core {
             check(&self.cluster().read(), &limited)?;
         }
         // etcd's limit is unknown. Without one in the entry, all members follow etcd's verdict.
-        Ok(if has_etcd { change } else { limited })
+        let is_local = has_etcd || RecoveryBug::LocalLearnerLimit.is_enabled();
+        Ok(if is_local { change } else { limited })
     }
 
     /// The limit that each responding peer checks when it applies an entry, or `None` if it does not report one.

@@ -1,7 +1,7 @@
 //! Proposes entries and waits until they are applied.
-use std::time::Instant;
 
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 use varve_rpc::{Code, RpcError, Status};
 use varve_state::apply::Applied;
 use varve_state::apply::request::RequestKind;
@@ -228,7 +228,8 @@ impl Core {
         term: u64,
     ) -> Result<Pending, Status> {
         let proposal = self.validate(CompatVersion::V34, &self.itself(), request)?;
-        self.submit(proposal, Some(term))
+        let is_bound = !self.seeded().revokes_in_any_term();
+        self.submit(proposal, is_bound.then_some(term))
     }
 
     /// What kept a proposal from being applied in time, as far as this member can tell

@@ -15,6 +15,7 @@ use varve_state::apply::quota::{counted_bytes, txn_cost};
 use varve_state::apply::{FlatTxn, Op};
 
 use super::core::Core;
+use crate::runtime::spawn_blocking;
 
 /// The key through which Kubernetes' API servers coordinate compaction.
 pub(crate) const COMPACTOR_KEY: &[u8] = b"compact_rev_key";
@@ -143,7 +144,7 @@ impl Core {
     /// Commits everything that is applied, so that the database size includes it.
     pub(crate) async fn commit_backend(&self) -> Result<(), Status> {
         let store = self.store().clone();
-        let committed = tokio::task::spawn_blocking(move || store.backend().force_commit()).await;
+        let committed = spawn_blocking(move || store.backend().force_commit()).await;
         Ok(committed.map_err(|_| RpcError::Stopped)??)
     }
 

@@ -5,10 +5,11 @@
 //! that are the same on every member. Source of the checks, their order and texts: etcd
 //! `server/etcdserver/server.go` and `api/membership/cluster.go`.
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 use http::{HeaderMap, Method, StatusCode};
 use tokio::sync::{oneshot, watch};
+use tokio::time::Instant;
 use varve_proto::raftpb::{ConfChange, ConfChangeType};
 use varve_raftnode::membership::{Cluster, Member, member_id, to_json};
 use varve_raftnode::{ClusterProgress, RequestError};
@@ -17,6 +18,7 @@ use varve_state::apply::request::request_error;
 
 use super::remote;
 use crate::member::core::Core;
+use crate::runtime::system_time;
 
 /// How long a member must have been connected to count as healthy.
 const HEALTH_INTERVAL: Duration = Duration::from_secs(5);
@@ -310,7 +312,7 @@ impl Core {
     }
 
     /// Proposes a conf change that `may` be made, and waits until it is applied.
-    pub(super) async fn configure(
+    pub(crate) async fn configure(
         &self,
         kind: ConfChangeType,
         node_id: u64,
@@ -530,7 +532,7 @@ fn quorum(voters: usize) -> usize {
 }
 
 fn unix_nanoseconds() -> u128 {
-    SystemTime::now()
+    system_time()
         .duration_since(UNIX_EPOCH)
         .map_or(0, |since| since.as_nanos())
 }

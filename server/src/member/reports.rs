@@ -1,14 +1,14 @@
 //! The reports that need the store or the revision times.
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use tokio::task::spawn_blocking;
-use varve_archive::unix_ms;
+use tokio::time::Instant;
 use varve_diagnosis::reports::{LimitUse, Space, Watchers};
 
 use super::core::Core;
 use crate::observe::metrics::LimitUsage;
 use crate::observe::space::Scan;
+use crate::runtime::{spawn_blocking, unix_ms};
 
 const GROWTH_WINDOW_MS: u64 = 5 * 60 * 1000;
 

@@ -1,6 +1,5 @@
 //! Requests of the v2 API: answered here, or proposed and waited for.
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use varve_rpc::Status;
 use varve_state::apply::Applied;
@@ -10,6 +9,7 @@ use varve_v2store::{Code, Error, Event, Request};
 use super::core::Core;
 use super::work::Work;
 use crate::admission::cost::{Demand, READ_SLOT};
+use crate::runtime::system_time;
 
 impl Core {
     /// Carries out a request of the v2 API: reads on this member's store, all others through the log.
@@ -36,7 +36,7 @@ impl Core {
                 .admit_read(demand)
                 .await
                 .map_err(|status| refused(&status))?;
-            let now = SystemTime::now().into();
+            let now = system_time().into();
             let event = self.v2().read().get(&request.path, request.recursive, now);
             return event.map(Arc::new);
         }

@@ -7,10 +7,10 @@ mod audit;
 mod timing;
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
-use varve_archive::unix_ms;
+use tokio::time::Instant;
 use varve_diagnosis::reports::{SlowEntry, Usage};
 use varve_rpc::Status;
 use varve_state::apply::Applied;
@@ -24,6 +24,7 @@ use crate::admission::prefix_quota::Reservation;
 use crate::admission::window::WriteTimes;
 use crate::observe::load::Client;
 use crate::observe::metrics::micros;
+use crate::runtime::unix_ms;
 use audit::{Audit, End};
 use timing::Timing;
 

@@ -6,10 +6,11 @@ use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use varve_diagnosis::prefixes::{group_of, merge_small};
 use varve_diagnosis::reports::{ClientLoad, Load, PrefixLoad, Usage, key_text};
 

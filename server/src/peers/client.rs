@@ -2,10 +2,14 @@
 //! version runs, what a lease has left, what the content's hash is.
 //!
 //! Runs on the tokio runtime, over the peer transport's client (connections, TLS, limits are its).
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{HeaderMap, Method, Request, StatusCode};
+use futures_util::future::BoxFuture;
+use futures_util::stream::{BoxStream, StreamExt as _, try_unfold};
+use http::{HeaderMap, Method, Request, Response, StatusCode};
+use varve_raftnode::PeerError as TransportError;
 
 /// Why a member gave no usable answer.
 #[derive(Debug, thiserror::Error)]
@@ -13,7 +17,7 @@ use http::{HeaderMap, Method, Request, StatusCode};
 pub(crate) enum PeerError {
     /// It gave none.
     #[error(transparent)]
-    NoAnswer(#[from] varve_raftnode::PeerError),
+    NoAnswer(#[from] TransportError),
     /// The answer is not what was asked for.
     #[error("{url}: unexpected response: {what}")]
     Unexpected { url: String, what: String },
@@ -39,19 +43,69 @@ impl Answer {
     }
 }
 
+/// The headers of a response, and its body in chunks.
+pub(crate) type Download = (HeaderMap, BoxStream<'static, Result<Bytes, TransportError>>);
+
+/// Carries requests to peer URLs: over HTTP, or through the simulator.
+pub(crate) trait PeerTransport: std::fmt::Debug + Send + Sync {
+    fn request<'a>(
+        &'a self,
+        url: &'a str,
+        request: Request<Bytes>,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Response<Bytes>, TransportError>>;
+
+    /// For a large response. `timeout` limits each stall, and a status other than success is an error.
+    fn download<'a>(
+        &'a self,
+        url: &'a str,
+        request: Request<Bytes>,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Download, TransportError>>;
+}
+
+impl PeerTransport for varve_raftnode::PeerClient {
+    fn request<'a>(
+        &'a self,
+        url: &'a str,
+        request: Request<Bytes>,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Response<Bytes>, TransportError>> {
+        Box::pin(async move { self.request(&[url.to_owned()], request, timeout).await })
+    }
+
+    fn download<'a>(
+        &'a self,
+        url: &'a str,
+        request: Request<Bytes>,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Download, TransportError>> {
+        Box::pin(async move {
+            let download = self.download(url, request, timeout).await?;
+            let headers = download.headers().clone();
+            let chunks = try_unfold(download, |mut download| async move {
+                Ok(download.chunk().await?.map(|chunk| (chunk, download)))
+            });
+            Ok((headers, chunks.boxed()))
+        })
+    }
+}
+
 /// Asks members.
 #[derive(Clone, Debug)]
 pub(crate) struct PeerClient {
-    inner: varve_raftnode::PeerClient,
+    inner: Arc<dyn PeerTransport>,
 }
 
 impl PeerClient {
-    pub(crate) fn new(inner: varve_raftnode::PeerClient) -> Self {
-        Self { inner }
+    pub(crate) fn new(inner: impl PeerTransport + 'static) -> Self {
+        Self {
+            inner: Arc::new(inner),
+        }
     }
 
-    pub(crate) fn transport(&self) -> &varve_raftnode::PeerClient {
-        &self.inner
+    pub(crate) fn transport(&self) -> &dyn PeerTransport {
+        &*self.inner
     }
 
     /// GET of `path` at `url`.
@@ -83,10 +137,7 @@ impl PeerClient {
                     url: url.to_owned(),
                     what: format!("{path}: {e}"),
                 })?;
-        let response = self
-            .inner
-            .request(&[url.to_owned()], request, timeout)
-            .await?;
+        let response = self.inner.request(url, request, timeout).await?;
         let (parts, body) = response.into_parts();
         Ok(Answer {
             status: parts.status,

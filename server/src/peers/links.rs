@@ -2,9 +2,10 @@
 //! since when a connection stands.
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use varve_raftnode::membership::Cluster;
 use varve_raftnode::{PeerFigures, Peers};
 
@@ -40,7 +41,7 @@ impl Links for Peers {
     }
 
     fn active_since(&self, id: u64) -> Option<Instant> {
-        Self::active_since(self, id)
+        Self::active_since(self, id).map(Instant::from)
     }
 
     fn figures(&self) -> PeerFigures {

@@ -3,15 +3,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use varve_archive::{ArchiveError, ArchiveThreads, Archiver, Local, Policy, Repository, Writer};
-use varve_raftnode::Node;
-use varve_raftnode::membership::Cluster;
 use varve_state::StartError;
-use varve_state::data_dir::DataDir;
-use varve_vfs::DynFs;
 
 use crate::config::Config;
 use crate::duties::archive::ArchiveTap;
-use crate::observe::metrics::Metrics;
+use crate::member::core::Core;
 
 const FIRST_BASE_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -36,28 +32,42 @@ impl Archiving {
         }))
     }
 
-    pub(super) fn start(
-        self,
-        config: &Config,
-        fs: DynFs,
-        cluster: &Cluster,
-        tap: ArchiveTap,
-        node: &Node,
-        metrics: &Metrics,
-    ) -> Result<ArchiveThreads, StartError> {
-        let dir = DataDir::new(&config.data_dir, config.wal_dir.as_deref());
-        let writer = Writer::new(
-            cluster.cluster_id,
-            cluster.local_id,
-            &config.name,
-            &config.initial_cluster_token,
+    pub(super) fn start(self, core: &Core, tap: ArchiveTap) -> Result<ArchiveThreads, StartError> {
+        let archiver = archiver(
+            core,
+            (self.repository, self.policy),
+            tap,
+            [nonce()?, nonce()?],
         );
-        let local = Local::new(writer, fs, dir.root.join("member"), dir.wal, nonce()?);
-        let source = tap.source(node, config.max_learners, nonce()?);
-        let archiver = Archiver::new(self.repository, self.policy, local, tap.recorder, source);
-        metrics.observe_archive(Arc::clone(archiver.health()));
         ArchiveThreads::start(archiver).map_err(failed)
     }
+}
+
+pub(crate) fn archiver(
+    core: &Core,
+    (repository, policy): (Repository, Policy),
+    tap: ArchiveTap,
+    nonces: [u64; 2],
+) -> Archiver {
+    let (config, (fs, dir)) = (core.config(), core.files());
+    let writer = Writer::new(
+        core.header().cluster_id,
+        core.member_id(),
+        &config.name,
+        &config.initial_cluster_token,
+    );
+    let local = Local::new(
+        writer,
+        fs.clone(),
+        dir.root.join("member"),
+        dir.wal,
+        nonces[0],
+    );
+    let source = tap.source(core.node(), config.max_learners, nonces[1]);
+    let archiver = Archiver::new(repository, policy, local, tap.recorder, source);
+    core.metrics()
+        .observe_archive(Arc::clone(archiver.health()));
+    archiver
 }
 
 /// A random number that differs even between machines that boot from one image with the same clock.

@@ -108,12 +108,6 @@ impl PeerHost for MemberHost {
     }
 
     fn removed_from_cluster(&self) {
-        self.ending.send_if_modified(|ending| {
-            let first = ending.is_none();
-            if first {
-                *ending = Some(Ending::Removed);
-            }
-            first
-        });
+        Ending::Removed.report(&self.ending);
     }
 }

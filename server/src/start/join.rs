@@ -41,32 +41,13 @@ pub(crate) struct FirstStart {
     pub(crate) remotes: Vec<Member>,
 }
 
-/// What a first start asks the other members: over HTTP, or through the simulator.
-pub(crate) trait Remote {
-    /// See [`remote::fetch_cluster`].
-    async fn cluster(&self, url: &str, timeout: Duration, warn: bool) -> Option<Cluster>;
-
-    /// Whether the member `own` may join `running` with this release.
-    async fn accepts_release(&self, config: &Config, running: &Cluster, own: u64) -> bool;
-}
-
-impl Remote for PeerClient {
-    async fn cluster(&self, url: &str, timeout: Duration, warn: bool) -> Option<Cluster> {
-        remote::fetch_cluster(self, url, timeout, warn).await
-    }
-
-    async fn accepts_release(&self, config: &Config, running: &Cluster, own: u64) -> bool {
-        is_compatible(config, self, running, own, config.request_timeout()).await
-    }
-}
-
 /// What the flags describe, checked against whoever answers.
 ///
 /// # Errors
 /// A sentence for the operator.
 pub(crate) async fn first_start(
     config: &Config,
-    client: &impl Remote,
+    client: &PeerClient,
 ) -> Result<FirstStart, StartError> {
     if config.initial_cluster_is_new {
         new_cluster(config, client).await
@@ -93,7 +74,7 @@ fn others(members: &[Member], own_name: &str) -> Vec<String> {
     urls
 }
 
-async fn new_cluster(config: &Config, client: &impl Remote) -> Result<FirstStart, StartError> {
+async fn new_cluster(config: &Config, client: &PeerClient) -> Result<FirstStart, StartError> {
     config
         .initial_cluster
         .verify_join(&config.name)
@@ -120,7 +101,7 @@ async fn new_cluster(config: &Config, client: &impl Remote) -> Result<FirstStart
     // Nobody knows when the whole cluster starts.
     let asked = others
         .iter()
-        .map(|url| client.cluster(url, BOOTSTRAPPED_TIMEOUT, false));
+        .map(|url| remote::fetch_cluster(client, url, BOOTSTRAPPED_TIMEOUT, false));
     if let Some(running) = remote::first(asked).await
         && running
             .member(own)
@@ -143,7 +124,7 @@ async fn new_cluster(config: &Config, client: &impl Remote) -> Result<FirstStart
     })
 }
 
-async fn join(config: &Config, client: &impl Remote) -> Result<FirstStart, StartError> {
+async fn join(config: &Config, client: &PeerClient) -> Result<FirstStart, StartError> {
     config
         .initial_cluster
         .verify_join(&config.name)
@@ -151,7 +132,7 @@ async fn join(config: &Config, client: &impl Remote) -> Result<FirstStart, Start
     let local = described(config).map_err(StartError::Other)?;
     let (running, local) = running(local, config, client).await?;
     let own = own(&local, &config.name).map_err(StartError::Other)?;
-    if !client.accepts_release(config, &running, own).await {
+    if !is_compatible(config, client, &running, own, config.request_timeout()).await {
         return Err(StartError::Other(
             "incompatible with current running cluster".to_owned(),
         ));
@@ -175,7 +156,7 @@ async fn join(config: &Config, client: &impl Remote) -> Result<FirstStart, Start
 async fn running(
     local: Vec<Member>,
     config: &Config,
-    client: &impl Remote,
+    client: &PeerClient,
 ) -> Result<(Cluster, Vec<Member>), StartError> {
     let others = others(&local, &config.name);
     let refusal = Mutex::new(StartError::unrecovered(
@@ -186,7 +167,7 @@ async fn running(
         advice::NO_PEER,
     ));
     let fitting = remote::first(others.iter().map(async |url| {
-        let running = client.cluster(url, MEMBERS_TIMEOUT, true).await?;
+        let running = remote::fetch_cluster(client, url, MEMBERS_TIMEOUT, true).await?;
         let mut members = local.clone();
         wait_for_dns(&peer_urls(&local), &peer_urls(running.members())).await;
         match assign_ids(&mut members, &running).await {
@@ -299,7 +280,10 @@ pub(crate) async fn same_urls(a: &[String], b: &[String]) -> bool {
 /// Scheme and address of every URL; `None` when one cannot be resolved.
 async fn resolved(urls: &[String]) -> Option<BTreeSet<(&'static str, SocketAddr)>> {
     let resolving = urls.iter().map(async |text| {
-        let url = Url::parse(text).ok()?;
+        // A socket's name is not a host name.
+        let url = Url::parse(text)
+            .ok()
+            .filter(|url| !url.scheme().as_str().starts_with("unix"))?;
         let mut addresses = tokio::net::lookup_host((url.host(), url.port()))
             .await
             .ok()?;

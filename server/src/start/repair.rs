@@ -37,6 +37,8 @@ use varve_wal::WalOptions;
 
 pub(crate) use self::execute::Ended;
 pub(crate) use self::network::HttpNetwork;
+#[cfg(feature = "stepped")]
+pub(crate) use self::network::Wait;
 pub(crate) use self::startup::Startup;
 use super::Storage;
 use super::bootstrap::{engine_options, wal_options};

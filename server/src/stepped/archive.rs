@@ -1,17 +1,15 @@
 //! A stepped member that archives.
-use std::path::Path;
 use std::sync::Arc;
 
-use varve_archive::{Archiver, Clock, Local, Policy, Repository, Writer};
+use varve_archive::{Archiver, Clock, Policy, Repository};
 use varve_mvcc::Store;
 use varve_raftnode::{StateMachine, Transport};
 use varve_state::StartError;
-use varve_state::data_dir::DataDir;
 use varve_vfs::DynFs;
 
-use super::open::DATA_DIR;
 use super::{Member, Settings, V2Store};
 use crate::duties::archive::ArchiveTap;
+use crate::start::archiving::archiver;
 
 impl Member {
     /// Like [`Member::open`], with an archiver whose tasks the caller runs. `nonce` must differ for each start.
@@ -19,7 +17,7 @@ impl Member {
         fs: &DynFs,
         settings: &Settings,
         transport: Arc<dyn Transport>,
-        (repository, policy): (Repository, Policy),
+        archive: (Repository, Policy),
         clock: Arc<dyn Clock>,
         nonce: u64,
         wrap: impl FnOnce(Box<dyn StateMachine>, &Store, &V2Store) -> Box<dyn StateMachine>,
@@ -31,18 +29,7 @@ impl Member {
             state
         })?;
         let tap = installed.expect("a successful open wraps the state machine");
-        let writer = Writer::new(
-            member.cluster().cluster_id,
-            settings.id,
-            &format!("m{}", settings.id),
-            "",
-        );
-        let dir = DataDir::new(Path::new(DATA_DIR), None);
-        let local = Local::new(writer, fs.clone(), dir.root.join("member"), dir.wal, nonce);
-        let source = tap.source(member.node(), member.cluster().max_learners, nonce);
-        Ok((
-            member,
-            Archiver::new(repository, policy, local, tap.recorder, source),
-        ))
+        let archiver = archiver(member.core(), archive, tap, [nonce; 2]);
+        Ok((member, archiver))
     }
 }

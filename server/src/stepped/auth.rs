@@ -3,17 +3,12 @@
 //! Each request names its user, as the certificate of its connection would. So there are no passwords, and no
 //! tokens.
 use varve_proto::etcdserverpb::{
-    AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthRoleDeleteRequest,
-    AuthRoleGrantPermissionRequest, AuthRoleRevokePermissionRequest, AuthUserAddRequest,
-    AuthUserChangePasswordRequest, AuthUserDeleteRequest, AuthUserGrantRoleRequest,
-    AuthUserRevokeRoleRequest,
+    AuthRoleAddRequest, AuthRoleDeleteRequest, AuthRoleGrantPermissionRequest,
+    AuthRoleRevokePermissionRequest, AuthUserAddRequest, AuthUserChangePasswordRequest,
+    AuthUserDeleteRequest, AuthUserGrantRoleRequest, AuthUserRevokeRoleRequest,
 };
-use varve_rpc::RpcError;
-use varve_state::apply::access::Access;
-use varve_state::auth::Identity;
-use varve_state::propose::Proposable;
-
-use super::Shared;
+use varve_proto::prost::Message as _;
+use varve_rpc::Method;
 
 /// The user, and the role, that may do everything.
 pub const ROOT: &str = "root";
@@ -36,38 +31,25 @@ pub enum AuthRequest {
 }
 
 impl AuthRequest {
-    pub(super) fn as_request(&self) -> &dyn Proposable {
+    pub(super) fn encode(&self) -> (Method, Vec<u8>) {
         match self {
-            Self::Enable => &AuthEnableRequest {},
-            Self::Disable => &AuthDisableRequest {},
-            Self::UserAdd(request) => request,
-            Self::UserDelete(request) => request,
-            Self::UserChangePassword(request) => request,
-            Self::UserGrantRole(request) => request,
-            Self::UserRevokeRole(request) => request,
-            Self::RoleAdd(request) => request,
-            Self::RoleDelete(request) => request,
-            Self::RoleGrantPermission(request) => request,
-            Self::RoleRevokePermission(request) => request,
+            Self::Enable => (Method::AuthEnable, Vec::new()),
+            Self::Disable => (Method::AuthDisable, Vec::new()),
+            Self::UserAdd(request) => (Method::UserAdd, request.encode_to_vec()),
+            Self::UserDelete(request) => (Method::UserDelete, request.encode_to_vec()),
+            Self::UserChangePassword(request) => {
+                (Method::UserChangePassword, request.encode_to_vec())
+            }
+            Self::UserGrantRole(request) => (Method::UserGrantRole, request.encode_to_vec()),
+            Self::UserRevokeRole(request) => (Method::UserRevokeRole, request.encode_to_vec()),
+            Self::RoleAdd(request) => (Method::RoleAdd, request.encode_to_vec()),
+            Self::RoleDelete(request) => (Method::RoleDelete, request.encode_to_vec()),
+            Self::RoleGrantPermission(request) => {
+                (Method::RoleGrantPermission, request.encode_to_vec())
+            }
+            Self::RoleRevokePermission(request) => {
+                (Method::RoleRevokePermission, request.encode_to_vec())
+            }
         }
-    }
-}
-
-impl Shared {
-    /// What `who` may do, by the rules as they are now.
-    pub(super) fn access<'a>(&'a self, who: &'a Identity) -> Access<'a> {
-        Access::new(&self.auth, self.store.lessor(), who)
-    }
-
-    /// The first half of a seeded bug: permission is asked for where a request is proposed.
-    pub(super) fn check_early(
-        &self,
-        user: &str,
-        check: impl FnOnce(&Access<'_>) -> Result<(), RpcError>,
-    ) -> Result<(), RpcError> {
-        if !self.seeded.permits_when_proposed() {
-            return Ok(());
-        }
-        check(&self.access(&self.auth.certified(user)))
     }
 }

@@ -1,34 +1,37 @@
-//! Requests to a stepped member, as futures without timers.
-use std::future::Future;
+//! Passes requests to a stepped member's gRPC handlers, and decodes the responses.
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::Poll;
-use std::vec;
 
 use bytes::Bytes;
-use tokio::sync::oneshot;
-use varve_mvcc::Error as StoreError;
+use futures_util::future::BoxFuture;
+use futures_util::{FutureExt as _, StreamExt as _, stream};
+use http::HeaderMap;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
+use varve_proto::etcdserverpb::downgrade_request::DowngradeAction;
 use varve_proto::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse,
-    LeaseCheckpointRequest, LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveResponse,
-    LeaseRevokeRequest, LeaseRevokeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,
-    ResponseHeader, ResponseOp, TxnRequest, TxnResponse, response_op,
+    DowngradeRequest, LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest,
+    LeaseKeepAliveResponse, LeaseRevokeRequest, LeaseRevokeResponse, MemberAddRequest,
+    MemberPromoteRequest, MemberRemoveRequest, MoveLeaderRequest, PutRequest, PutResponse,
+    RangeRequest, RangeResponse, ResponseHeader, ResponseOp, TxnRequest, TxnResponse, response_op,
 };
-use varve_proto::mvccpb::KeyValue;
-use varve_proto::prost::Message as _;
-use varve_proto::raftpb::{ConfChange, ConfChangeType};
+use varve_proto::prost::Message;
+use varve_proto::raftpb::ConfChangeType;
+use varve_proto::wire::Fields;
 use varve_raftnode::membership::{Member as Peer, to_json};
-use varve_rpc::{RpcError, Status};
-use varve_state::apply::request::request_error;
-use varve_state::apply::{Applied, OpApplied, TxnApplied, range_options};
-use varve_state::propose::{Proposal, ValidTxn};
+use varve_rpc::{
+    Budget, EncodedMessage, Method, RequestCtx, RequestStream, ResponseSink, RpcError,
+    Services as _, Status, call_unary, decode, undecodable,
+};
+use varve_state::apply::compat::{minor, one_below};
 
-use super::Shared;
-use super::auth::{AuthRequest, ROOT};
-use crate::duties::lease_expiry::BATCH;
-use crate::duties::lease_keeper::NOT_PRIMARY;
-use crate::member::reads;
-use crate::member::reconfigure::promotion;
+use super::Member;
+use super::auth::AuthRequest;
+use crate::api::Api;
+use crate::duties::versions;
+use crate::member::core::Core;
+use crate::member::work::Work;
 
 /// What a client may ask.
 #[derive(Clone, Debug, PartialEq)]
@@ -41,11 +44,11 @@ pub enum Request {
     Compact(CompactionRequest),
     LeaseGrant(LeaseGrantRequest),
     LeaseRevoke(LeaseRevokeRequest),
-    /// Renews the lease of this id, where the member leads.
+    /// Renews the lease of this id.
     LeaseKeepAlive(i64),
-    /// Adds a member that only learns.
+    /// Adds a learner. The member chooses its ID if that is 0.
     AddLearner(Peer),
-    /// Makes a learner a voter, if this member leads and the learner is ready.
+    /// Makes a learner a voter, if it is ready.
     Promote(u64),
     Remove(u64),
     /// Hands leadership over.
@@ -84,383 +87,314 @@ pub enum Response {
 pub type Reply = Result<Response, Status>;
 /// A request under way.
 pub type Call = Pin<Box<dyn Future<Output = Reply> + Send>>;
-/// A look at the leases under way.
-pub(super) type Look = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-pub(super) fn begin(shared: &Arc<Shared>, user: &str, request: Request) -> Call {
-    let (shared, user) = (Arc::clone(shared), user.to_owned());
-    Box::pin(async move { shared.serve(&user, request).await })
+/// The responses of a streaming call. Dropping it cancels the call.
+#[derive(Debug)]
+pub struct Responses {
+    messages: mpsc::Receiver<EncodedMessage>,
+    outcome: oneshot::Receiver<Result<(), Status>>,
 }
 
-/// Revokes what ran out, and tells what is left of the rest.
-pub(super) fn look(shared: &Arc<Shared>, term: u64) -> Look {
-    let shared = Arc::clone(shared);
-    Box::pin(async move {
-        let careless = shared.seeded.revokes_in_any_term();
-        if !careless && !shared.node.is_leader_fresh() && !shared.ensure_leadership().await {
-            return;
+impl Responses {
+    /// The next message, or the error that ended the call. Returns `None` if neither has arrived.
+    pub fn try_next(&mut self) -> Option<Result<Bytes, Status>> {
+        match self.messages.try_recv() {
+            Ok(message) => Some(Ok(message.into_bytes())),
+            Err(mpsc::error::TryRecvError::Empty) => None,
+            Err(_) => Some(Err(self
+                .outcome
+                .try_recv()
+                .ok()
+                .and_then(Result::err)
+                .unwrap_or_else(|| RpcError::Stopped.into()))),
         }
-        let lessor = shared.store.lessor();
-        let commit = |request| shared.checkpoint(request, term);
-        // What fails is due again after the next interval.
-        let _failed = shared.checkpoints.commit_due(lessor, commit).await;
-        for id in lessor.expired(BATCH) {
-            let request = LeaseRevokeRequest { id };
-            if careless {
-                // Proposed when this is first polled; nobody waits for the outcome.
-                let revoke = Request::LeaseRevoke(LeaseRevokeRequest { id });
-                let mut revoke = begin(&shared, ROOT, revoke);
-                drop(super::poll(&mut revoke));
-            } else {
-                shared.propose_as_leader(&request, term);
-            }
-        }
-    })
+    }
 }
 
-impl Shared {
-    async fn serve(&self, user: &str, request: Request) -> Reply {
-        match request {
-            Request::Put(request) => self.put(user, request).await,
-            Request::DeleteRange(request) => {
-                self.check_early(user, |access| access.delete_range(&request))?;
-                match self.process_for(user, &request).await? {
-                    Applied::DeleteRange {
-                        revision,
-                        deleted,
-                        prev_kvs,
-                    } => Ok(Response::DeleteRange(DeleteRangeResponse {
-                        header: Some(header(revision)),
-                        deleted,
-                        prev_kvs: pairs(&prev_kvs)?,
-                    })),
-                    other => Err(unexpected(&other)),
-                }
-            }
-            Request::Txn(request) => {
-                let request = ValidTxn::new((&request).into(), usize::MAX)?;
-                match self.process_for(user, &request).await? {
-                    Applied::Txn(applied) => Ok(Response::Txn(txn(request.outcome(applied))?)),
-                    other => Err(unexpected(&other)),
-                }
-            }
-            Request::Range(request) => self.range(user, &request).await,
-            Request::Compact(request) => {
-                self.auth.rules().check_admin(&self.auth.certified(user))?;
-                match self.process(&request).await? {
-                    Applied::Compaction { revision, .. } => {
-                        Ok(Response::Compact(CompactionResponse {
-                            header: Some(header(revision)),
-                        }))
-                    }
-                    other => Err(unexpected(&other)),
-                }
-            }
-            Request::LeaseGrant(request) => match self.process(&request).await? {
-                Applied::LeaseGrant { revision, id, ttl } => {
-                    Ok(Response::LeaseGrant(LeaseGrantResponse {
-                        header: Some(header(revision)),
-                        id,
-                        ttl,
-                        error: String::new(),
-                    }))
-                }
-                other => Err(unexpected(&other)),
+/// A user's connection to the member's services.
+struct Connection {
+    core: Arc<Core>,
+    api: Arc<Api>,
+    budget: Arc<Budget>,
+    user: Arc<str>,
+}
+
+impl Member {
+    fn connect(&self, user: &str) -> Connection {
+        Connection {
+            core: Arc::clone(self.core()),
+            api: Arc::clone(&self.api),
+            budget: Arc::clone(&self.budget),
+            user: user.into(),
+        }
+    }
+
+    /// Begins a request of a user. While authentication is off, it does not matter whose it is.
+    pub fn call_as(&self, user: &str, request: Request) -> Call {
+        let connection = self.connect(user);
+        self.begin(async move { connection.serve(request).await })
+    }
+
+    /// Begins a unary call from its wire encoding, which may be malformed. A success is [`Response::Done`].
+    #[doc(hidden)]
+    pub fn call_encoded(&self, user: &str, method: Method, message: Bytes) -> Call {
+        let connection = self.connect(user);
+        self.begin(async move {
+            connection
+                .unary(method, message)
+                .await
+                .map(|_| Response::Done)
+        })
+    }
+
+    /// Begins a streaming call with one request.
+    #[doc(hidden)]
+    pub fn call_stream(
+        &self,
+        user: &str,
+        method: Method,
+        request: &impl Message,
+        requires_leader: bool,
+    ) -> Responses {
+        let (_entered, (ended, outcome)) = (self.executor.enter(), oneshot::channel());
+        let mut headers = HeaderMap::new();
+        if requires_leader {
+            headers.insert("hasleader", http::HeaderValue::from_static("true"));
+        }
+        let (handler, messages) = self.connect(user).stream(method, headers, request);
+        self.spawn(handler.map(|result| drop(ended.send(result))));
+        Responses { messages, outcome }
+    }
+}
+
+impl Connection {
+    fn context(&self, method: Method, headers: HeaderMap) -> RequestCtx {
+        RequestCtx {
+            method,
+            headers: Arc::new(headers.into()),
+            arrived: Instant::now().into_std(),
+            deadline: None,
+            peer: varve_rpc::Peer {
+                common_name: Some(Arc::clone(&self.user)),
+                ..varve_rpc::Peer::default()
             },
-            Request::LeaseRevoke(request) => match self.process_for(user, &request).await? {
-                Applied::LeaseRevoke { revision } => {
-                    Ok(Response::LeaseRevoke(LeaseRevokeResponse {
-                        header: Some(header(revision)),
-                    }))
+            account: self.budget.account(),
+            takes_parts: false,
+        }
+    }
+
+    async fn unary(&self, method: Method, message: Bytes) -> Result<Bytes, Status> {
+        let response = call_unary(&*self.api, self.context(method, HeaderMap::new()), message);
+        Ok(response.await?.into_bytes())
+    }
+
+    async fn call<R: Message + Default>(
+        &self,
+        method: Method,
+        request: impl Message,
+    ) -> Result<R, Status> {
+        decode(self.unary(method, request.encode_to_vec().into()).await?)
+    }
+
+    fn stream(
+        &self,
+        method: Method,
+        headers: HeaderMap,
+        request: &impl Message,
+    ) -> (
+        BoxFuture<'static, Result<(), Status>>,
+        mpsc::Receiver<EncodedMessage>,
+    ) {
+        let context = self.context(method, headers);
+        let (sink, responses) = ResponseSink::new(Arc::clone(&context.account));
+        let requests = stream::iter([Ok(request.encode_to_vec().into())]).chain(stream::pending());
+        let handler =
+            Arc::clone(&self.api).streaming(context, RequestStream::other(requests), sink);
+        (handler.boxed(), responses)
+    }
+
+    async fn serve(&self, request: Request) -> Reply {
+        let core = &self.core;
+        if let Some(reply) = self.seeded_bug(&request) {
+            return reply;
+        }
+        let (method, message) = match request {
+            Request::Put(put) => return self.call(Method::Put, put).await.map(Response::Put),
+            Request::DeleteRange(delete) => {
+                return self
+                    .call(Method::DeleteRange, delete)
+                    .await
+                    .map(Response::DeleteRange);
+            }
+            Request::Txn(txn) => {
+                return decode_txn(&self.unary(Method::Txn, txn.encode_to_vec().into()).await?)
+                    .map(Response::Txn);
+            }
+            Request::Range(range) => {
+                return self.call(Method::Range, range).await.map(Response::Range);
+            }
+            Request::Compact(compact) => {
+                return self
+                    .call(Method::Compact, compact)
+                    .await
+                    .map(Response::Compact);
+            }
+            Request::LeaseGrant(grant) => {
+                return self
+                    .call(Method::LeaseGrant, grant)
+                    .await
+                    .map(Response::LeaseGrant);
+            }
+            Request::LeaseRevoke(revoke) => {
+                return self
+                    .call(Method::LeaseRevoke, revoke)
+                    .await
+                    .map(Response::LeaseRevoke);
+            }
+            Request::LeaseKeepAlive(id) => return self.renew(id).await,
+            Request::V2(request) => return self.v2(request).await,
+            // No client can choose a member's ID.
+            Request::AddLearner(peer) if peer.id != 0 => {
+                let added = core.configure(
+                    ConfChangeType::ConfChangeAddLearnerNode,
+                    peer.id,
+                    to_json(&peer),
+                    || Ok(()),
+                );
+                return added.await.map(|_| Response::Done);
+            }
+            // The handler would replace the hash by one with a random salt.
+            Request::Auth(AuthRequest::UserAdd(add)) if !add.hashed_password.is_empty() => {
+                let (who, oldest) = (
+                    core.auth().certified(&self.user),
+                    core.oldest_release().await?,
+                );
+                return core
+                    .process_at(oldest, &who, &add)
+                    .await
+                    .map(|_| Response::Done);
+            }
+            Request::Auth(request) => request.encode(),
+            Request::AddLearner(Peer { peer_urls, .. }) => (
+                Method::MemberAdd,
+                MemberAddRequest {
+                    peer_urls,
+                    is_learner: true,
                 }
-                other => Err(unexpected(&other)),
-            },
-            Request::LeaseKeepAlive(id) => self.renew(id).await,
-            Request::AddLearner(peer) => {
-                let kind = ConfChangeType::ConfChangeAddLearnerNode;
-                self.configure(kind, peer.id, to_json(&peer)).await
-            }
-            Request::Promote(id) => self.promote(id).await,
-            Request::Remove(id) => {
-                let kind = ConfChangeType::ConfChangeRemoveNode;
-                self.configure(kind, id, String::new()).await
-            }
-            Request::MoveLeader(to) => self.move_leader(to).await,
+                .encode_to_vec(),
+            ),
+            Request::Promote(id) => (
+                Method::MemberPromote,
+                MemberPromoteRequest { id }.encode_to_vec(),
+            ),
+            Request::Remove(id) => (
+                Method::MemberRemove,
+                MemberRemoveRequest { id }.encode_to_vec(),
+            ),
+            Request::MoveLeader(target_id) => (
+                Method::MoveLeader,
+                MoveLeaderRequest { target_id }.encode_to_vec(),
+            ),
             Request::Downgrade => {
-                self.downgrade().await?;
-                Ok(Response::Done)
+                let target = core
+                    .cluster_version()
+                    .as_deref()
+                    .and_then(minor)
+                    .and_then(one_below);
+                let version = versions::text(target.ok_or(RpcError::ClusterVersionUnavailable)?);
+                let action = DowngradeAction::Enable.into();
+                (
+                    Method::Downgrade,
+                    DowngradeRequest { action, version }.encode_to_vec(),
+                )
             }
-            Request::V2(mut request) => {
-                request.id = self.request_ids.next_id();
-                let proposal = Proposal::v2(&request, self.cluster.read().version())?;
-                match self.replicate(proposal).await? {
-                    Applied::V2(Ok(Some(event))) => Ok(Response::V2 {
-                        key: event.node.key.clone(),
-                        value: event.node.value.clone(),
-                        index: event.etcd_index,
-                    }),
-                    Applied::V2(Err(error)) => Err(Status::unknown(error.to_string())),
-                    other => Err(unexpected(&other)),
-                }
-            }
-            Request::Auth(change) => match self.process_for(user, change.as_request()).await? {
-                Applied::Auth { .. } => Ok(Response::Done),
-                other => Err(unexpected(&other)),
-            },
-        }
+        };
+        self.unary(method, message.into())
+            .await
+            .map(|_| Response::Done)
     }
 
-    /// Commits lease checkpoints. In place of a timeout, it fails when this member stops leading in `term`.
-    async fn checkpoint(
-        &self,
-        request: LeaseCheckpointRequest,
-        term: u64,
-    ) -> Result<Applied, Status> {
-        let proposal = self.validate(&self.auth.own_identity(), &request)?;
-        let outcome = self.waiters.register(proposal.id());
-        proposal.submit(&self.node, Some(term))?;
-        let deposed = std::future::poll_fn(|_| match self.node.status() {
-            status if status.is_leader && status.term == term => Poll::Pending,
-            _ => Poll::Ready(()),
-        });
-        tokio::select! {
-            biased;
-            outcome = outcome => outcome.map_err(|_| RpcError::Stopped)?,
-            () = deposed => Err(RpcError::Timeout.into()),
-        }
-    }
-
-    async fn put(&self, user: &str, request: PutRequest) -> Reply {
-        self.check_early(user, |access| access.put(&request))?;
-        if self.seeded.answers_early() && self.node.status().is_leader {
-            self.validate(&self.auth.certified(user), &request)?
-                .submit(&self.node, None)?;
-            return Ok(Response::Put(PutResponse {
-                header: Some(header(self.store.revision() + 1)),
-                prev_kv: None,
-            }));
-        }
-        match self.process_for(user, &request).await? {
-            Applied::Put { revision, prev_kv } => Ok(Response::Put(PutResponse {
-                header: Some(header(revision)),
-                prev_kv: prev_kv.map(|kv| pair(&kv)).transpose()?,
-            })),
-            other => Err(unexpected(&other)),
-        }
-    }
-
-    async fn range(&self, user: &str, request: &RangeRequest) -> Reply {
-        if !request.serializable {
-            if crate::member::learner::is_restricted(&self.node) {
-                return Err(RpcError::NotSupportedForLearner.into());
-            }
-            self.linearizable_read().await?;
-        }
-        // Asked only now: a permission that was taken away before the read began must be missing.
-        let who = self.auth.certified(user);
-        self.access(&who).range(&request.key, &request.range_end)?;
-        let result = self.store.read().range(&range_options(request))?;
-        Ok(Response::Range(RangeResponse {
-            header: Some(header(result.revision)),
-            kvs: pairs(&result.kvs)?,
-            more: result.more,
-            count: result.count,
-        }))
-    }
-
-    pub(super) async fn linearizable_read(&self) -> Result<(), Status> {
-        if self.node.published().reads_are_linearizable() {
-            return Ok(());
-        }
-        let index = reads::read_index(&self.node).await?;
-        reads::wait_applied(&self.node, index).await
-    }
-
-    async fn ensure_leadership(&self) -> bool {
-        if self.node.published().has_recent_quorum() {
-            return true;
-        }
-        self.linearizable_read().await.is_ok() && self.node.status().is_leader
-    }
-
-    /// See `Core::renew_lease`; others than the leader say that they are not primary.
     async fn renew(&self, id: i64) -> Reply {
-        let not_primary = || Status::unknown(NOT_PRIMARY);
-        if !self.node.status().is_leader || !self.ensure_leadership().await {
-            return Err(not_primary());
-        }
-        let revision = self.store.revision();
-        reads::wait_applied(&self.node, self.node.status().commit).await?;
-        if !self.ensure_leadership().await {
-            return Err(not_primary());
-        }
-        let commit = |request| self.checkpoint(request, self.node.status().term);
-        let renewed = self.checkpoints.renew(self.store.lessor(), id, commit);
-        match renewed.await? {
-            Ok(ttl) => Ok(Response::LeaseKeepAlive(LeaseKeepAliveResponse {
-                header: Some(header(revision)),
-                id,
-                ttl,
-            })),
-            Err(StoreError::NotPrimary) => Err(not_primary()),
-            Err(StoreError::LeaseNotFound) => Err(RpcError::LeaseNotFound.into()),
-            Err(error) => Err(error.into()),
-        }
-    }
-
-    async fn promote(&self, id: u64) -> Reply {
-        let (done, answer) = oneshot::channel();
-        self.node
-            .progress(Box::new(move |progress| {
-                // The client may have given up.
-                let _gone = done.send(progress);
-            }))
-            .map_err(request_error)?;
-        let progress = answer
-            .await
-            .map_err(|_| RpcError::Stopped)?
-            .map_err(request_error)?;
-        if progress.leader != self.id || progress.members.is_empty() {
-            return Err(RpcError::NotLeader.into());
-        }
-        if !progress.is_ready_to_vote(id, self.id) {
-            return Err(RpcError::LearnerNotReady.into());
-        }
-        self.configure(ConfChangeType::ConfChangeAddNode, id, promotion(id))
-            .await
-    }
-
-    async fn move_leader(&self, to: u64) -> Reply {
-        let (done, moved) = oneshot::channel();
-        self.node
-            .transfer_leader(
-                Some(to),
-                Box::new(move |outcome| {
-                    // The client may have given up.
-                    let _gone = done.send(outcome);
-                }),
-            )
-            .map_err(request_error)?;
-        moved
-            .await
-            .map_err(|_| RpcError::Stopped)?
-            .map_err(request_error)?;
-        Ok(Response::Done)
-    }
-
-    /// Proposes a conf change and waits until it is applied.
-    pub(super) async fn configure(
-        &self,
-        kind: ConfChangeType,
-        node_id: u64,
-        context: String,
-    ) -> Reply {
-        let id = self.request_ids.next_id();
-        let mut change = ConfChange {
-            id,
-            r#type: kind.into(),
-            node_id,
-            context: (!context.is_empty()).then(|| context.into_bytes().into()),
+        let (handler, mut responses) = self.stream(
+            Method::LeaseKeepAlive,
+            HeaderMap::new(),
+            &LeaseKeepAliveRequest { id },
+        );
+        let response: LeaseKeepAliveResponse = tokio::select! {
+            biased;
+            ended = handler => return Err(ended.err().unwrap_or_else(|| RpcError::Stopped.into())),
+            Some(response) = responses.recv() => decode(response.into_bytes())?,
         };
-        if !crate::seeded::RecoveryBug::LocalLearnerLimit.is_enabled() {
-            let limit = self.max_learners.load(std::sync::atomic::Ordering::Relaxed);
-            change = varve_state::apply::conf_change::with_limit(change, limit);
+        if response.ttl == 0 {
+            return Err(RpcError::LeaseNotFound.into());
         }
-        let mut outcome = self.waiters.register(id);
-        let mut voids = self.waiters.voids();
-        loop {
-            let waiters = Arc::clone(&self.waiters);
-            let done = Box::new(move |accepted| {
-                // What is accepted is answered when it is applied.
-                if let Err(refused) = accepted {
-                    waiters.complete(id, Err(request_error(refused).into()));
-                }
-            });
-            self.node
-                .propose_conf_change(change.clone(), done)
-                .map_err(request_error)?;
-            // See `Core::propose_again`.
-            tokio::select! {
-                biased;
-                outcome = &mut outcome => {
-                    outcome.map_err(|_| RpcError::Stopped)??;
-                    return Ok(Response::Done);
-                }
-                void = voids.changed() => void.map_err(|_| RpcError::Stopped)?,
+        Ok(Response::LeaseKeepAlive(response))
+    }
+
+    async fn v2(&self, request: varve_v2store::Request) -> Reply {
+        let mut work = Work::new(&self.core, Instant::now());
+        let event = self.core.v2_request(&mut work, request).await;
+        let event = event.map_err(|error| Status::unknown(error.to_string()))?;
+        Ok(Response::V2 {
+            key: event.node.key.clone(),
+            value: event.node.value.clone(),
+            index: event.etcd_index,
+        })
+    }
+
+    /// The reply that a seeded bug gives before the request reaches its handler.
+    fn seeded_bug(&self, request: &Request) -> Option<Reply> {
+        let (core, seeded) = (&self.core, self.core.seeded());
+        match request {
+            Request::Put(put) if seeded.answers_early() && core.raft_status().is_leader => {
+                let who = core.auth().certified(&self.user);
+                core.process_for(&who, put).now_or_never();
+                let revision = core.store().revision() + 1;
+                let header = Some(ResponseHeader {
+                    revision,
+                    ..ResponseHeader::default()
+                });
+                Some(Ok(Response::Put(PutResponse {
+                    header,
+                    prev_kv: None,
+                })))
             }
+            Request::Put(put) if seeded.permits_when_proposed() => Some(Err(core
+                .access(&core.auth().certified(&self.user))
+                .put(put)
+                .err()?
+                .into())),
+            Request::DeleteRange(delete) if seeded.permits_when_proposed() => Some(Err(core
+                .access(&core.auth().certified(&self.user))
+                .delete_range(delete)
+                .err()?
+                .into())),
+            _ => None,
         }
     }
 }
 
-fn header(revision: i64) -> ResponseHeader {
-    ResponseHeader {
-        revision,
-        ..ResponseHeader::default()
-    }
-}
-
-fn pair(stored: &Bytes) -> Result<KeyValue, Status> {
-    KeyValue::decode(stored.clone()).map_err(|e| Status::internal(e.to_string()))
-}
-
-fn pairs(stored: &[Bytes]) -> Result<Vec<KeyValue>, Status> {
-    stored.iter().map(pair).collect()
-}
-
-fn txn(applied: TxnApplied) -> Result<TxnResponse, Status> {
-    let mut all = applied.responses.into_iter();
-    Ok(TxnResponse {
-        header: Some(header(applied.revision)),
-        succeeded: applied.succeeded,
-        responses: responses(&mut all, usize::MAX)?,
-    })
-}
-
-/// The responses of one transaction, at most `count`, and of those nested in it. Recursive, since its
-/// result is; clients of the simulator nest as deep as etcd's default allows.
-fn responses(all: &mut vec::IntoIter<OpApplied>, count: usize) -> Result<Vec<ResponseOp>, Status> {
-    let mut own = Vec::new();
-    while own.len() < count
-        && let Some(op) = all.next()
-    {
-        let response = match op {
-            OpApplied::Range(result) => response_op::Response::ResponseRange(RangeResponse {
-                header: None,
-                kvs: pairs(&result.kvs)?,
-                more: result.more,
-                count: result.count,
-            }),
-            OpApplied::Put { revision, prev_kv } => {
-                response_op::Response::ResponsePut(PutResponse {
-                    header: Some(header(revision)),
-                    prev_kv: prev_kv.map(|kv| pair(&kv)).transpose()?,
-                })
+/// Decodes one level at a time, because transactions can be nested deeper than prost allows.
+fn decode_txn(message: &Bytes) -> Result<TxnResponse, Status> {
+    let mut txn = TxnResponse::default();
+    let malformed = |error| undecodable(&error);
+    for field in Fields::new(message) {
+        let field = field.map_err(malformed)?;
+        if field.number == 2 {
+            txn.succeeded = field.uint64().map_err(malformed)? != 0;
+            continue;
+        }
+        let content = message.slice(field.range().map_err(malformed)?);
+        match (field.number, Fields::new(&content).flatten().next()) {
+            (1, _) => txn.header = Some(decode(content)?),
+            (_, Some(nested)) if nested.number == 4 => {
+                let nested = decode_txn(&content.slice(nested.range().map_err(malformed)?))?;
+                txn.responses.push(ResponseOp {
+                    response: Some(response_op::Response::ResponseTxn(nested)),
+                });
             }
-            OpApplied::DeleteRange {
-                revision,
-                deleted,
-                prev_kvs,
-            } => response_op::Response::ResponseDeleteRange(DeleteRangeResponse {
-                header: Some(header(revision)),
-                deleted,
-                prev_kvs: pairs(&prev_kvs)?,
-            }),
-            OpApplied::Txn {
-                succeeded,
-                responses: count,
-            } => response_op::Response::ResponseTxn(TxnResponse {
-                header: None,
-                succeeded,
-                responses: responses(all, count)?,
-            }),
-        };
-        own.push(ResponseOp {
-            response: Some(response),
-        });
+            _ => txn.responses.push(decode(content)?),
+        }
     }
-    Ok(own)
-}
-
-fn unexpected(applied: &Applied) -> Status {
-    Status::internal(format!("unexpected outcome of a proposal: {applied:?}"))
+    Ok(txn)
 }

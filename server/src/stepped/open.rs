@@ -1,46 +1,38 @@
-//! Opening a stepped member: a server's start, without its threads.
+//! Opens a stepped member with the server's own startup code.
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::OnceLock;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use parking_lot::Mutex;
-use varve_backend::BackendOptions;
 use varve_backend_btree::BtreeOptions;
 use varve_backend_lsm::LsmOptions;
-use varve_mvcc::{Clock as _, ManualClock, Store, StoreOptions};
+use varve_mvcc::{ManualClock, Store};
 use varve_raftnode::membership::Cluster;
-use varve_raftnode::{NodeConfig, RequestIds, StateMachine, Stepper, Transport};
-use varve_state::Seeded;
-use varve_state::StartError;
+use varve_raftnode::{StateMachine, Stepper, Transport};
+use varve_rpc::Budget;
 use varve_state::apply::conf_change::learner_count;
-use varve_state::apply::v2_store::WallClock;
 use varve_state::data_dir::DataDir;
 use varve_state::database::EngineOptions;
-use varve_v2store::Time;
+use varve_state::{Seeded, StartError};
 use varve_vfs::DynFs;
 use varve_wal::WalOptions;
 
-use super::publish::Publishing;
-use super::{Ear, Member, Shared, Told, V2Store};
-use crate::config::{CompatVersion, Config, EngineKind};
-use crate::config::{Environment, Parsed};
-use crate::duties::lease_expiry::Duty;
-use crate::member::checkpoints::Checkpoints;
-use crate::member::handover::Handover;
-use crate::observe::metrics::Metrics;
-use crate::peers::links::MemberLinks;
-use crate::start::bootstrap::engine_options;
-use crate::start::bootstrap::{self, Opening, wal_options};
+use super::direct::{Alone, network};
+use super::executor::Executor;
+use super::network::{Connections, Outbox};
+use super::preempt::Preemptible;
+use super::{Member, V2Store};
+use crate::api::Api;
+use crate::config::{CompatVersion, Config, EngineKind, Environment, Parsed};
+use crate::listen::peer_http::PeerHttp;
+use crate::peers::client::PeerClient;
+use crate::start::assemble::{Parts, Surroundings};
+use crate::start::bootstrap::{engine_options, wal_options};
 use crate::start::join::FirstStart;
-use crate::start::options::{backend_options, node_config, store_options};
-use crate::start::repair::Repair;
-use crate::start::replica::{self, Replica, Stored, refuse_removed};
-use crate::start::store_failure::StoreFailure;
+use crate::start::repair::{HttpNetwork, Repair};
+use crate::start::replica::refuse_removed;
 
 /// Where a stepped member keeps everything.
-pub(super) const DATA_DIR: &str = "/data";
+const DATA_DIR: &str = "/data";
 
 /// Sizes and times that a simulation varies. The flags of the same meaning are named.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,7 +102,7 @@ pub(super) fn config(settings: &Settings) -> Result<Config, StartError> {
     } = settings.numbers;
     let tick = Duration::from_millis(tick_ms);
     let election = Duration::from_millis(tick_ms * election_ticks);
-    Ok(Config {
+    let mut config = Config {
         compat,
         engine: Some(settings.numbers.engine),
         name: format!("m{}", settings.id),
@@ -124,142 +116,115 @@ pub(super) fn config(settings: &Settings) -> Result<Config, StartError> {
         max_wals: files_kept,
         max_snapshots: files_kept,
         initial_cluster_is_new: !settings.initial.is_empty(),
-        ..defaults()?.0.clone()
-    })
+        // It needs the connections, which only a simulation reports.
+        strict_reconfig_check: false,
+        ..defaults()?.clone()
+    };
+    config.depends_on_compat.compat = false;
+    config.lease_checkpoints.enabled = true;
+    Ok(config)
 }
 
 pub(super) fn open(
     fs: &DynFs,
-    settings: &Settings,
+    (settings, config): (&Settings, &Config),
     transport: Arc<dyn Transport>,
     wrap: impl FnOnce(Box<dyn StateMachine>, &Store, &V2Store) -> Box<dyn StateMachine>,
 ) -> Result<Member, StartError> {
-    let first = || {
-        Ok(FirstStart {
-            id: settings.id,
-            cluster_id: settings.cluster_id,
-            initial: settings.initial.clone(),
-            remotes: Vec::new(),
-        })
+    let first = FirstStart {
+        id: settings.id,
+        cluster_id: settings.cluster_id,
+        initial: settings.initial.clone(),
+        remotes: Vec::new(),
     };
-    open_with(fs, (settings, config(settings)?), &first, transport, wrap)
+    let (repair, mut peers) = (repair(fs, settings, config), Alone);
+    repair.dir.prepare(fs)?;
+    open_with(
+        (&repair, settings),
+        &network(&repair, &mut peers)?,
+        Some(&first),
+        transport,
+        wrap,
+    )
 }
 
-/// `first` determines the identity of a member that has no WAL.
 pub(super) fn open_with(
-    fs: &DynFs,
-    (settings, config): (&Settings, Config),
-    first: &dyn Fn() -> Result<FirstStart, StartError>,
+    (repair, settings): (&Repair<'_>, &Settings),
+    network: &HttpNetwork<'_>,
+    first: Option<&FirstStart>,
     transport: Arc<dyn Transport>,
     wrap: impl FnOnce(Box<dyn StateMachine>, &Store, &V2Store) -> Box<dyn StateMachine>,
 ) -> Result<Member, StartError> {
-    let (numbers, metrics) = (settings.numbers, metrics()?);
-    let repair = repair(fs, settings, &config);
-    let (dir, database) = (repair.dir.clone(), repair.database()?);
-    dir.prepare(fs)?;
-    let opened = bootstrap::open(&Opening {
-        fs,
-        dir: &dir,
-        config: &config,
-        database: &database,
-        wal: repair.wal,
-        first,
+    let (numbers, clock) = (settings.numbers, Arc::new(ManualClock::new()));
+    let executor = Executor::new(settings.started_unix_ms)?;
+    let _entered = executor.enter();
+    fastrand::seed(settings.started_unix_ms);
+    let parts = Parts::open(repair, network, first, |backend, store| {
+        (backend.manual, backend.on_commit) = (true, None);
+        (store.manual, store.on_compaction) = (true, None);
+        store.clock = Arc::clone(&clock) as _;
+        store.lease_checkpoint_interval = Duration::from_millis(numbers.checkpoint_interval_ms);
+        // Small stores keep hints, too: crashes meet them.
+        store.hint_from_keys = 8;
+        store.watch.queue_bytes = numbers.watch_queue_bytes;
     })?;
-    let id = opened.boot.node_id;
-    let clock = Arc::new(ManualClock::new());
-    let store_failure = StoreFailure::default();
-    let backend = BackendOptions {
-        manual: true,
-        on_commit: None,
-        ..backend_options(&config, metrics, &store_failure)
-    };
-    let stored = Stored::open(
-        opened,
-        (&config, &dir, &database),
-        backend,
-        store_options_of(&config, metrics, numbers, &clock),
-    )?;
-    let store = stored.store.clone();
-    let first_conf_state = stored
-        .boot
-        .snapshot
-        .as_ref()
-        .map(|s| s.metadata.conf_state.clone())
-        .unwrap_or_default();
-    let max_learners = Arc::new(AtomicUsize::new(config.max_learners));
-    let (known, limit) = (stored.known_members.clone(), Arc::clone(&max_learners));
-    // Like a server that reaches no peer, and so checks its own limit.
-    let verdicts = move |_, id, cluster: &Cluster| {
-        known.contains(&id) || learner_count(cluster) < limit.load(Ordering::Relaxed)
-    };
-    let wall_clock = wall_clock(&clock, settings.started_unix_ms);
-    let Replica {
-        applier,
-        boot,
-        cluster,
-        alarms,
-        auth,
-        waiters,
-        v2,
-        pins: _,
-    } = replica::assemble(
-        stored,
-        &config,
-        metrics,
-        (MemberLinks::none(id), Box::new(verdicts)),
-        database,
-        Arc::clone(&wall_clock),
-        settings.seeded,
-    )?;
-    refuse_removed(&cluster.read())?;
-    let told = Arc::new(Mutex::new(Told::default()));
-    let ending = Arc::default();
-    let stepper = Stepper::new(
-        boot,
-        &NodeConfig {
-            log_bytes: numbers.log_bytes,
-            ..node_config(&config, settings.started_unix_ms)
-        },
-        wrap(Box::new(applier), &store, &v2),
-        transport,
-        Arc::new(Ear {
-            ending: Arc::clone(&ending),
-            told: Arc::clone(&told),
-            waiters: Arc::clone(&waiters),
+    let snapshot = parts.stored.boot.snapshot.as_ref();
+    let first_conf_state = snapshot.map(|snapshot| snapshot.metadata.conf_state.clone());
+    let (known, limit) = (
+        parts.stored.known_members.clone(),
+        parts.config.max_learners,
+    );
+    let (outbox, connections) = (Outbox::default(), Arc::new(Connections::default()));
+    let surroundings = Surroundings {
+        links: Arc::clone(&connections) as _,
+        client: PeerClient::new(outbox.clone()),
+        // Applying cannot wait for peers here, so this is what a server does that reaches none.
+        verdicts: Box::new(move |_, id, cluster: &Cluster| {
+            known.contains(&id) || learner_count(cluster) < limit
         }),
-    )?;
-    store_failure.connect(stepper.node(), &store);
+        request_id_seed: settings.started_unix_ms,
+        removed_grace: Duration::ZERO,
+        seeded: settings.seeded,
+    };
+    let (transport, mut stepper) = (Preemptible::new(transport), None);
+    let parts = parts.assemble(surroundings, |mut node| {
+        node.config.log_bytes = numbers.log_bytes;
+        let (state, transport) = (
+            wrap(node.state, node.store, node.v2),
+            Arc::clone(&transport),
+        );
+        let stepper = stepper.insert(Stepper::new(
+            node.boot,
+            &node.config,
+            state,
+            transport,
+            node.observer,
+        )?);
+        #[cfg(feature = "seeded-bugs")]
+        if crate::seeded::RecoveryBug::TransferPublishedLate.is_enabled() {
+            stepper.publish_transfers_late();
+        }
+        Ok(stepper.node().clone())
+    })?;
+    let core = &parts.core;
+    refuse_removed(&core.cluster().read())?;
     Ok(Member {
-        fs: fs.clone(),
-        dir,
-        token: config.initial_cluster_token.clone(),
-        shared: Arc::new(Shared {
-            id,
-            node: stepper.node().clone(),
-            store,
-            v2,
-            wall_clock,
-            cluster,
-            auth,
-            alarms,
-            waiters,
-            request_ids: RequestIds::new(id, settings.started_unix_ms),
-            checkpoints: Checkpoints::default(),
-            seeded: settings.seeded,
-            compat: config.compat,
-            max_learners,
-        }),
+        tasks: parking_lot::Mutex::default(),
+        api: Arc::new(Api::new(Arc::clone(core))),
+        budget: Arc::new(Budget::new(core.config().max_in_flight_bytes)),
+        peer_http: PeerHttp::new(Arc::clone(core), None),
+        parts,
         stepper,
+        suspended: None,
+        transport,
+        outbox,
+        connections,
         clock,
-        told,
-        duty: Duty::default(),
-        handover: Handover::default(),
-        looking: None,
-        comparing: None,
-        extend: config.election_timeout,
-        ending,
-        publishing: Publishing::new(config),
-        first_conf_state,
+        is_simulated: false,
+        keeps_leases: false,
+        is_published: None,
+        first_conf_state: first_conf_state.unwrap_or_default(),
+        executor: Arc::clone(&executor),
     })
 }
 
@@ -299,50 +264,12 @@ fn small_wal_options(settings: &Settings, config: &Config) -> WalOptions {
     }
 }
 
-/// The time of a member that started at `started_unix_ms`, when its clock stood at 0.
-fn wall_clock(clock: &Arc<ManualClock>, started_unix_ms: u64) -> WallClock {
-    let clock = Arc::clone(clock);
-    Arc::new(move || {
-        let ms = started_unix_ms.saturating_add(clock.now_ms());
-        let nanos = i64::try_from(ms)
-            .ok()
-            .and_then(|ms| ms.checked_mul(1_000_000));
-        Time::from_unix_nanos(nanos.unwrap_or(i64::MAX))
-    })
-}
-
-fn store_options_of(
-    config: &Config,
-    metrics: &Arc<Metrics>,
-    numbers: Numbers,
-    clock: &Arc<ManualClock>,
-) -> StoreOptions {
-    let mut options = StoreOptions {
-        manual: true,
-        clock: Arc::clone(clock) as _,
-        lease_checkpoint_interval: Duration::from_millis(numbers.checkpoint_interval_ms),
-        on_compaction: None,
-        // Small stores keep hints, too: crashes meet them.
-        hint_from_keys: 8,
-        ..store_options(config, metrics)
-    };
-    options.watch.queue_bytes = numbers.watch_queue_bytes;
-    options
-}
-
-pub(super) fn metrics() -> Result<&'static Arc<Metrics>, StartError> {
-    Ok(&defaults()?.1)
-}
-
-/// The configuration and metrics of a server without flags.
-fn defaults() -> Result<&'static (Config, Arc<Metrics>), StartError> {
-    static DEFAULTS: OnceLock<Result<(Config, Arc<Metrics>), String>> = OnceLock::new();
+/// The configuration of a server without flags.
+fn defaults() -> Result<&'static Config, StartError> {
+    static DEFAULTS: OnceLock<Result<Config, String>> = OnceLock::new();
     let defaults = DEFAULTS.get_or_init(|| {
         match Config::parse(&[], &Environment::default()).map_err(|e| e.to_string())? {
-            Parsed::Run(run) => {
-                let metrics = Arc::new(Metrics::new(&run.config));
-                Ok((run.config, metrics))
-            }
+            Parsed::Run(run) => Ok(run.config),
             Parsed::Print(text) => Err(text),
         }
     });

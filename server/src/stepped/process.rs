@@ -1,24 +1,28 @@
 //! A server process in virtual time, from its start to its exit. Its flags and its files determine its identity.
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use varve_archive::{Archiver, Clock, Policy, Repository};
 use varve_backend::ScrubPosition;
-use varve_raftnode::{Role, Transport};
+use varve_mvcc::Store;
+use varve_raftnode::{Role, StateMachine, Transport};
 use varve_state::StartError;
 use varve_vfs::DynFs;
 
-use super::direct::{Announcement, Direct, Peers};
+use super::direct::{Announcement, Peers, network};
 use super::open::{self, repair};
-use super::{Member, Numbers, Seeded, Settings};
+use super::{Member, Numbers, Seeded, Settings, V2Store};
 use crate::config::{Config, InitialCluster, Url};
+use crate::duties::archive::ArchiveTap;
 use crate::duties::promotion::promotes_itself;
-use crate::member::copy;
+use crate::duties::{scrub, versions};
+use crate::member::core::Core;
 use crate::member::events::Ending;
 use crate::peers::routes::Early;
-use crate::start::join::{self, FirstStart};
-use crate::start::repair::{Ended, Repair, Startup};
+use crate::start::archiving::archiver;
+use crate::start::join::FirstStart;
+use crate::start::repair::{Ended, HttpNetwork, Repair, Startup};
 use crate::start::replica::refuse_removed;
 
 /// The server's flags of the same names.
@@ -34,6 +38,21 @@ pub struct Flags {
     pub wal_dir: Option<PathBuf>,
     pub auto_rejoin: bool,
     pub force_new_cluster: bool,
+}
+
+/// Puts an observer around a member's state machine.
+type Wrap = Box<dyn Fn(Box<dyn StateMachine>, &Store, &V2Store) -> Box<dyn StateMachine> + Send>;
+
+/// The simulator's additions to a [`Process`].
+#[expect(missing_docs, missing_debug_implementations, reason = "see the flags")]
+pub struct Simulation {
+    pub max_learners: usize,
+    pub leader_priority: u16,
+    pub serve_as_learner: bool,
+    pub strict_reconfig_check: bool,
+    pub seeded: Seeded,
+    pub wrap: Wrap,
+    pub archive: Option<(Repository, Policy, Arc<dyn Clock>)>,
 }
 
 /// How a process ended.
@@ -56,9 +75,10 @@ pub struct Process {
     /// `None` before the first round.
     startup: Option<Startup>,
     early: Early,
+    simulation: Option<Simulation>,
     member: Option<Member>,
+    archiver: Option<Archiver>,
     is_ready: bool,
-    is_outvoted: bool,
 }
 
 impl std::fmt::Debug for Process {
@@ -108,10 +128,31 @@ impl Process {
             transport,
             startup: None,
             early: Early::Unknown,
+            simulation: None,
             member: None,
+            archiver: None,
             is_ready: false,
-            is_outvoted: false,
         })
+    }
+
+    /// Makes its member run all of the server's background tasks. The caller carries their requests to the peers
+    /// ([`Member::take_peer_messages`]) and reports the connections ([`Member::set_connected`]).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn simulate(mut self, simulation: Simulation) -> Self {
+        self.config.max_learners = simulation.max_learners;
+        self.config.leader_priority = simulation.leader_priority;
+        self.config.serve_as_learner = simulation.serve_as_learner;
+        self.config.strict_reconfig_check = simulation.strict_reconfig_check;
+        self.settings.seeded = simulation.seeded;
+        self.simulation = Some(simulation);
+        self
+    }
+
+    /// The archiver of a simulated process. The caller runs its tasks.
+    #[doc(hidden)]
+    pub fn archiver(&self) -> Option<&Archiver> {
+        self.archiver.as_ref()
     }
 
     /// One round of the start, `waited` after the first one. Repeat it until there is a [`member`](Self::member).
@@ -129,11 +170,11 @@ impl Process {
             Some(startup) => startup,
             None => repair.resume().map(|_| Startup::default())?,
         };
-        let network = Direct::new(&repair, peers);
+        let network = network(&repair, peers)?;
         while let Some(recovered) = startup.recover(&repair, &network, waited)? {
-            match self.open(&repair, &network, recovered.first) {
-                Ok(member) => {
-                    self.member = Some(member);
+            match self.open(&repair, &network, recovered.first.as_ref()) {
+                Ok((member, archiver)) => {
+                    (self.member, self.archiver) = (Some(member), archiver);
                     return Ok(());
                 }
                 Err(error) => startup.failed(&repair, error)?,
@@ -146,28 +187,46 @@ impl Process {
     fn open(
         &self,
         repair: &Repair<'_>,
-        network: &Direct<'_>,
-        first: Option<FirstStart>,
-    ) -> Result<Member, StartError> {
-        let config = Config {
-            force_new_cluster: repair.forces_new_cluster()?,
-            ..self.config.clone()
+        network: &HttpNetwork<'_>,
+        first: Option<&FirstStart>,
+    ) -> Result<(Member, Option<Archiver>), StartError> {
+        let mut tapped = None;
+        let wrap = |state, store: &Store, v2: &V2Store| {
+            let Some(simulation) = &self.simulation else {
+                return state;
+            };
+            let state = (simulation.wrap)(state, store, v2);
+            let Some((repository, policy, clock)) = simulation.archive.clone() else {
+                return state;
+            };
+            let (state, tap) = ArchiveTap::install(state, store, v2, clock);
+            tapped = Some(((repository, policy), tap));
+            state
         };
-        let first = || match &first {
-            Some(first) => Ok(first.clone()),
-            None => spin(join::first_start(&self.config, network)),
-        };
-        let (transport, settings) = (Arc::clone(&self.transport), (&self.settings, config));
-        let mut member = open::open_with(&repair.fs, settings, &first, transport, |m, _, _| m)?;
+        let transport = Arc::clone(&self.transport);
+        let mut member =
+            open::open_with((repair, &self.settings), network, first, transport, wrap)?;
         // A server replays its WAL before it counts as started.
         while let Some(role) = Role::ALL.into_iter().find(|role| member.has_work(*role)) {
             member.step(role);
         }
-        let ending = member.ending.lock().clone();
-        ending.map_or(Ok(()), Ending::into_result)?;
+        member.ending().map_or(Ok(()), Ending::into_result)?;
         refuse_removed(&member.cluster())?;
-        repair.started(open::metrics()?)?;
-        Ok(member)
+        let archiver = tapped.map(|(archive, tap)| {
+            archiver(
+                member.core(),
+                archive,
+                tap,
+                [fastrand::u64(..), fastrand::u64(..)],
+            )
+        });
+        repair.started(member.core().metrics())?;
+        if self.simulation.is_some() {
+            member.start_tasks();
+        } else {
+            member.spawn(decide_version(Arc::clone(member.core())));
+        }
+        Ok((member, archiver))
     }
 
     /// What it tells its peers until it runs.
@@ -191,7 +250,7 @@ impl Process {
             member.publish();
             if member.is_published() {
                 self.is_ready = true;
-                repair(&member.fs, &self.settings, &self.config).finish();
+                repair(member.core().files().0, &self.settings, &self.config).finish();
             }
         }
     }
@@ -206,7 +265,7 @@ impl Process {
         self.member.as_ref().is_some_and(|member| {
             self.is_ready
                 && member.node().status().is_learner
-                && promotes_itself(&self.config, member.shared.id)
+                && promotes_itself(&self.config, member.ids().1)
         })
     }
 
@@ -221,43 +280,37 @@ impl Process {
         while let Some(from) = position {
             position = backend.scrub(from, u64::MAX).ok().flatten();
         }
-        let Some(compared) = member.compare(peers, None) else {
-            return false;
-        };
-        if compared.uncompared() < compared.peers.len() && compared.confirms_copy() {
-            copy::confirm(&member.fs, &member.dir.snap);
-        }
-        if let Some(difference) = compared.verdict(member.cluster().voters().count()) {
-            self.is_outvoted = true;
-            backend.report_damage(difference);
-        }
-        self.is_outvoted
+        member.spawn(scrub::compare_now(Arc::clone(member.core())));
+        member.run_with(peers);
+        member.is_outvoted()
     }
 
     /// A peer has responded that this member was removed.
     pub fn notice_removal(&self) {
         if let Some(member) = &self.member {
-            member.ending.lock().get_or_insert(Ending::Removed);
+            member.host().removed_from_cluster();
         }
     }
 
     /// Whether the member has stopped by itself, so that [`exit`](Self::exit) is due.
     pub fn has_ended(&self) -> bool {
-        let has_ended = |member: &Member| member.ending.lock().is_some();
+        let has_ended = |member: &Member| member.parts.observer.ending.borrow().is_some();
         self.member.as_ref().is_some_and(has_ended)
     }
 
     /// Stops the member cleanly, and records why it had ended. Returns `None` if it had not.
     pub fn exit(self, peers: &mut dyn Peers) -> Option<Exit> {
         let member = self.member?;
-        let (fs, ending) = (member.fs.clone(), member.ending.lock().clone());
+        let (fs, ending) = (member.core().files().0.clone(), member.ending());
         let repair = repair(&fs, &self.settings, &self.config);
-        let mut ended = Ended::new(member.node(), ending.as_ref(), self.is_outvoted);
+        let mut ended = Ended::new(member.node(), ending.as_ref(), member.is_outvoted());
         let outcome = ending.map(|ending| {
             ending.into_result()?;
-            repair.after_removal(&member.cluster(), &Direct::new(&repair, peers), &mut ended)
+            repair.after_removal(&member.cluster(), &network(&repair, peers)?, &mut ended)
         });
+        drop(self.archiver);
         let closed = member.close();
+        repair.note_database();
         Some(match (outcome, closed) {
             (Some(Err(error)), _) if repair.record(&error, ended) => Exit::Restart(error),
             (Some(Err(error)), _) => Exit::Failed(error),
@@ -268,15 +321,10 @@ impl Process {
     }
 }
 
-/// Completes a future that waits for nothing.
-fn spin<T>(future: impl Future<Output = T>) -> T {
-    let mut future = std::pin::pin!(future);
-    loop {
-        if let Poll::Ready(output) = future
-            .as_mut()
-            .poll(&mut Context::from_waker(Waker::noop()))
-        {
-            return output;
-        }
+/// Stands for the version monitor in a process without background tasks. No member can join a cluster without a version.
+async fn decide_version(core: Arc<Core>) {
+    while core.wait_leader().await.is_ok() && core.cluster_version().is_none() {
+        versions::settle(&core).await;
+        tokio::time::sleep(core.config().heartbeat_interval).await;
     }
 }

@@ -7,7 +7,7 @@ use varve_proto::raftpb::Snapshot;
 use varve_state::{PromoteOptions, Standby, StartError};
 use varve_vfs::DynFs;
 
-use super::direct::{Direct, Peers};
+use super::direct::{Peers, network};
 use super::open::{config, repair};
 use super::{Call, Member, Response, Settings};
 use crate::member::replace::next_step;
@@ -66,30 +66,30 @@ impl Member {
 
     /// The member whose remaining lease times this leader may adopt, and the term in which it led.
     pub fn predecessor(&self) -> Option<(u64, u64)> {
-        self.duty.predecessor()
+        *self.core().handover().predecessor.lock()
     }
 
     /// The remaining lease times at the end of `term`, if this member ended it with a leadership transfer.
     pub fn take_lease_handover(&self, term: u64) -> Option<Vec<(i64, Duration)>> {
-        self.handover.take(term, self.shared.store.lessor())
+        self.core().handover().take(term, self.store().lessor())
     }
 
     /// Replaces the member at `peer_urls`, which has lost its data, with the learner `new_id`.
     pub fn replace_member(&self, peer_urls: Vec<String>, lost_id: u64, new_id: u64) -> Call {
-        let shared = Arc::clone(&self.shared);
+        let core = Arc::clone(self.core());
         let request = RejoinRequest {
             peer_urls,
             lost_id: Some(lost_id),
             ..RejoinRequest::default()
         };
-        Box::pin(async move {
-            shared.linearizable_read().await?;
+        self.begin(async move {
+            core.linearizable_read().await?;
             loop {
-                let step = next_step(&shared.cluster.read(), &request);
+                let step = next_step(&core.cluster().read(), &request);
                 let Some((kind, id, context)) = step.change(&request, |_| new_id) else {
                     return Ok(Response::Done);
                 };
-                shared.configure(kind, id, context).await?;
+                core.configure(kind, id, context, || Ok(())).await?;
             }
         })
     }
@@ -122,7 +122,7 @@ impl Member {
         let config = config(settings)?;
         let repair = repair(fs, settings, &config);
         let has_resumed = repair.resume()?;
-        let network = Direct::new(&repair, peers);
+        let network = network(&repair, peers)?;
         Ok(
             match Startup::default().recover(&repair, &network, waited)? {
                 None => Recovery::Waiting,

@@ -112,9 +112,8 @@ fn decoded(kind: RequestKind, message: &Bytes) -> Option<Box<dyn Proposable>> {
 
 /// Proposes a request if it is valid, and applies it.
 fn propose(member: &mut Member, request: &dyn Proposable) {
-    member
-        .shared
-        .propose_as_leader(request, member.node().status().term);
+    let term = member.node().status().term;
+    drop(member.core().propose_own_in_term(request, term));
     settle(member);
 }
 

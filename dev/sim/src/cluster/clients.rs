@@ -11,6 +11,7 @@ use varve_proto::etcdserverpb::{
 use varve_server::stepped::{Call as Future, Request};
 use varve_v2store::Text;
 
+use super::ledger::VALUE;
 use super::plan::{Op, V2Write};
 use super::v2;
 use crate::history::lease::{Look, Renewal};
@@ -38,7 +39,7 @@ pub(super) enum Asked {
     Revoke,
     /// A member in this slot.
     Join(u64),
-    /// A learner that nobody starts and, once it is there, its removal at the second member.
+    /// A learner at the address of this number that is never started and, once it is there, its removal at the second member.
     Visit(u64, u64),
     /// The removal of such a learner.
     Farewell(u64),
@@ -46,8 +47,8 @@ pub(super) enum Asked {
     Account(u64),
     /// A write through the v2 API.
     V2(V2Write),
-    /// The replacement of a member that lost its data.
-    Rejoin,
+    /// An invalid request.
+    Malformed,
     /// Something else an operator wants.
     Other,
 }
@@ -56,6 +57,7 @@ pub(super) enum Asked {
 pub(super) struct Pending {
     /// At whom.
     pub(super) slot: u64,
+    pub(super) history: usize,
     pub(super) asked: Asked,
     pub(super) invoked: u64,
     /// Who led then, behind the term.
@@ -72,6 +74,8 @@ pub(super) struct Pending {
 pub(super) struct Lease {
     pub(super) run: LeaseRun,
     pub(super) key: Bytes,
+    /// The history that granted it. Its life in others is not checked.
+    history: usize,
     /// When the key was known to hang on it.
     attached: Option<u64>,
 }
@@ -81,7 +85,6 @@ pub(super) struct Lease {
 pub(super) struct Clients {
     pub(super) pending: BTreeMap<u64, Pending>,
     next: u64,
-    pub(super) operations: Vec<Operation>,
     pub(super) leases: Vec<Lease>,
     /// The revision at which keys were last seen to be changed.
     seen: BTreeMap<Bytes, i64>,
@@ -102,7 +105,7 @@ impl Clients {
         self.values += 1;
         // Of many lengths, so that pages of the database split in many ways.
         let fill = usize::try_from(self.values * 37 % 90).unwrap_or(0);
-        Bytes::from(format!("v{}{}", self.values, ".".repeat(fill)))
+        Bytes::from(format!("{VALUE}={}{}", self.values, ".".repeat(fill)))
     }
 
     /// What an operation of a plan asks for now; `None` where it cannot be done.
@@ -228,6 +231,7 @@ impl Clients {
                 looks: Vec::new(),
             },
             key: Bytes::from(format!("l{id}")),
+            history: 0,
             attached: None,
         });
         (
@@ -263,20 +267,30 @@ impl Clients {
     }
 
     /// A lease was granted for so many seconds, or renewed.
-    pub(super) fn renewed(&mut self, number: usize, ttl: i64, invoked: u64, now: u64) {
-        let run = &mut self.leases[number].run;
+    pub(super) fn renewed(&mut self, number: usize, ttl: i64, pending: &Pending, now: u64) {
+        let Lease { run, history, .. } = &mut self.leases[number];
         if run.ttl == 0 {
-            run.ttl = ttl.cast_unsigned() * 1000;
+            (run.ttl, *history) = (ttl.cast_unsigned() * 1000, pending.history);
+        }
+        if *history != pending.history {
+            return;
         }
         run.renewals.push(Renewal {
-            invoked,
+            invoked: pending.invoked,
             completed: now,
             acknowledged: true,
         });
     }
 
-    /// Records what came of an operation.
-    pub(super) fn done(&mut self, call: Call, invoked: u64, now: u64, outcome: Outcome) {
+    /// Notes what came of an operation, and returns its record.
+    pub(super) fn done(
+        &mut self,
+        call: Call,
+        pending: &Pending,
+        now: u64,
+        outcome: Outcome,
+    ) -> Operation {
+        let invoked = pending.invoked;
         if let Outcome::Ok(answer) = &outcome {
             self.revision = self.revision.max(answer.revision);
             match &answer.seen {
@@ -294,15 +308,15 @@ impl Clients {
                     }
                 }
             }
-            self.look_for_leases(&call, invoked, now, &answer.seen);
+            self.look_for_leases(&call, pending, now, &answer.seen);
         }
-        self.operations.push(Operation {
-            client: self.operations.len() as u64,
+        Operation {
+            client: self.number(),
             call,
             invoked,
             completed: now,
             outcome,
-        });
+        }
     }
 
     fn note(&mut self, key: &Bytes, revision: i64) {
@@ -311,10 +325,15 @@ impl Clients {
     }
 
     /// What a put or a linearizable read says of leases.
-    fn look_for_leases(&mut self, call: &Call, invoked: u64, now: u64, seen: &Seen) {
+    fn look_for_leases(&mut self, call: &Call, pending: &Pending, now: u64, seen: &Seen) {
+        let invoked = pending.invoked;
+        let leases = self
+            .leases
+            .iter_mut()
+            .filter(|lease| lease.history == pending.history);
         match call {
             Call::Write(Write::Put { key, lease, .. }) if *lease != 0 => {
-                for lease in self.leases.iter_mut().filter(|l| l.key == key) {
+                for lease in leases.filter(|l| l.key == key) {
                     lease.attached.get_or_insert(now);
                 }
             }
@@ -324,7 +343,7 @@ impl Clients {
                 at: 0,
             } => {
                 let Seen::Pairs(pairs) = seen else { return };
-                for lease in self.leases.iter_mut().filter(|l| span.contains(&l.key)) {
+                for lease in leases.filter(|l| span.contains(&l.key)) {
                     let alive = pairs.iter().any(|pair| pair.key == lease.key);
                     if alive || lease.attached.is_some_and(|at| at < invoked) {
                         lease.run.looks.push(Look {

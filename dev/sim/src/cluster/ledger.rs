@@ -1,4 +1,4 @@
-//! What was applied, by index: the same for every member, and the history of the store that follows.
+//! What was applied, by index: the same for every member of a history, and the history of the store that follows.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use varve_mvcc::{RangeOptions, RowKey, Store, schema};
 use varve_proto::mvccpb::KeyValue;
 use varve_proto::prost::Message as _;
 use varve_proto::raftpb::{Entry, EntryType};
+use varve_server::stepped::V2Store;
 
 use super::malformed::check_canonical;
 use super::permissions::Permissions;
@@ -21,23 +22,38 @@ use crate::history::{self, Event, Span, Stored};
 /// Content is compared at every index that this divides.
 const COMPARED: u64 = 4;
 
-/// What an index stands for.
-#[derive(Clone, Copy, Debug)]
-struct AppliedAt {
-    term: u64,
-    entry: u64,
-    revision: i64,
-    content: u64,
+/// Every client's value starts with this, so that damage can be aimed at values.
+pub(super) const VALUE: &str = "balance";
+
+/// A member's state at some time.
+pub(super) struct Observed<'a> {
+    pub(super) id: u64,
+    pub(super) store: &'a Store,
+    pub(super) v2: &'a V2Store,
+    pub(super) time: u64,
 }
 
-/// All that was applied anywhere, and the first objection to it.
-#[derive(Debug, Default)]
+/// What an index stands for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Record {
+    /// The term and a checksum. Unknown for the index at which a history begins.
+    entry: Option<(u64, u64)>,
+    pub(super) revision: i64,
+    /// See [`digest`]. It is kept only for an archiving cluster.
+    pub(super) digest: Option<u32>,
+    /// When it was first applied.
+    pub(super) time: u64,
+}
+
+/// All that the members of one history have applied.
+#[derive(Clone, Debug, Default)]
 pub(super) struct Ledger {
-    applied: BTreeMap<u64, AppliedAt>,
+    pub(super) records: BTreeMap<u64, Record>,
     /// What the revisions changed.
     pub(super) history: history::Ledger,
-    /// What is stored after the last index.
-    now: BTreeMap<Bytes, Stored>,
+    /// Whether the history continues another one, and so begins with the first database that has data.
+    is_fork: bool,
+    has_digests: bool,
     /// The index of each applied request. Requests contain a unique ID.
     requests: BTreeMap<Bytes, u64>,
     /// Raft's configuration after each conf change, as the database records it.
@@ -47,43 +63,142 @@ pub(super) struct Ledger {
     pub(super) permissions: Permissions,
     /// The keys of the v2 API.
     pub(super) v2: Trees,
-    violation: Option<Violation>,
+    /// The revisions that a fork must have from its parent.
+    inherited: Vec<Event>,
 }
 
 /// Shared by the witnesses of all members.
 pub(super) type SharedLedger = Arc<Mutex<Ledger>>;
 
+fn unreadable(error: impl std::fmt::Display) -> Violation {
+    Violation::new(Property::NoFailure, error.to_string())
+}
+
 impl Ledger {
+    pub(super) fn new(has_digests: bool) -> Self {
+        Self {
+            has_digests,
+            ..Self::default()
+        }
+    }
+
+    /// The ledger of a history that has this one's revisions up to `revision`.
+    pub(super) fn fork(&self, revision: i64) -> Self {
+        let inherited = self
+            .history
+            .revisions()
+            .take_while(|(at, _)| *at <= revision);
+        Self {
+            is_fork: true,
+            inherited: inherited.flat_map(|(_, events)| events).cloned().collect(),
+            ..Self::new(self.has_digests)
+        }
+    }
+
     /// The last index, 0 for none.
     pub(super) fn last(&self) -> u64 {
-        self.applied.last_key_value().map_or(0, |(index, _)| *index)
+        self.records.last_key_value().map_or(0, |(index, _)| *index)
     }
 
-    /// What is stored after the last index.
-    pub(super) fn now(&self) -> &BTreeMap<Bytes, Stored> {
-        &self.now
+    /// Whether a fork knows nothing about `index`, because it begins there or later.
+    fn precedes_fork(&self, index: u64) -> bool {
+        self.is_fork
+            && self
+                .records
+                .keys()
+                .next()
+                .is_none_or(|first| index <= *first)
     }
 
-    /// The objection, if there was one.
-    pub(super) fn take_violation(&mut self) -> Option<Violation> {
-        self.violation.take()
-    }
-
-    /// Takes note of an objection.
-    pub(super) fn object(&mut self, checked: Checked) {
-        if let Err(violation) = checked {
-            self.violation.get_or_insert(violation);
+    /// Begins a fork with the member's state at `index`, unless it has begun or the member has no data.
+    fn begin_fork(&mut self, member: &Observed<'_>, index: u64) -> Checked {
+        let revision = member.store.revision();
+        // Only a restore of a snapshot file can leave some members empty.
+        if !self.records.is_empty() || revision == 1 && !self.has_digests {
+            return Ok(());
         }
+        self.catch_up(member.store)?;
+        self.compare_content(member, index)?;
+        self.record(member, index, None)
+    }
+
+    /// Adds the revisions that the store has beyond the history.
+    fn catch_up(&mut self, store: &Store) -> Checked {
+        while self.history.last() < store.revision() {
+            let next = self.history.last() + 1;
+            let mut events: Vec<_> = self
+                .inherited
+                .iter()
+                .filter(|event| event.revision() == next)
+                .cloned()
+                .collect();
+            if events.is_empty() {
+                events = changes(store, next)?;
+            }
+            match self.inherited.iter().find(|event| event.revision() > next) {
+                _ if !events.is_empty() => events
+                    .into_iter()
+                    .try_for_each(|event| self.history.push(event))?,
+                _ if !self.records.is_empty() || !self.is_fork => {
+                    return Err(Violation::new(
+                        Property::Revisions,
+                        format!("revision {next} changed nothing"),
+                    ));
+                }
+                later => self
+                    .history
+                    .bump_to(later.map_or(store.revision(), |event| event.revision() - 1)),
+            }
+        }
+        Ok(())
+    }
+
+    fn record(&mut self, member: &Observed<'_>, index: u64, entry: Option<(u64, u64)>) -> Checked {
+        let record = Record {
+            entry,
+            revision: member.store.revision(),
+            digest: self
+                .has_digests
+                .then(|| digest(member.store, member.v2))
+                .transpose()?,
+            time: member.time,
+        };
+        self.records.insert(index, record);
+        Ok(())
     }
 
     /// A member has applied an entry. `is_new`: its database did not contain it before.
-    pub(super) fn applied(&mut self, id: u64, entry: &Entry, is_new: bool, store: &Store) {
-        let compared = self.compare(id, entry, is_new, store);
-        self.object(compared);
-        if is_new && entry.r#type() == EntryType::EntryConfChange {
-            let compared = self.compare_configuration(id, entry.index, store);
-            self.object(compared);
+    pub(super) fn applied(
+        &mut self,
+        member: &Observed<'_>,
+        entry: &Entry,
+        is_new: bool,
+    ) -> Checked {
+        let (id, index, store) = (member.id, entry.index, member.store);
+        if self.precedes_fork(index) {
+            return if is_new {
+                self.begin_fork(member, index)
+            } else {
+                Ok(())
+            };
         }
+        let checksum = Some((entry.term, checksum_of(entry)));
+        match self.records.get(&index) {
+            None => self.extend(member, entry, checksum, is_new)?,
+            Some(known) if known.entry != checksum => {
+                let what = format!("member {id} has a different entry at index {index}");
+                return Err(Violation::new(Property::StateMachineSafety, what));
+            }
+            Some(_) => {}
+        }
+        if !is_new {
+            return Ok(());
+        }
+        self.compare(member, index, Property::StateMachineSafety)?;
+        if entry.r#type() == EntryType::EntryConfChange {
+            self.compare_configuration(id, index, store)?;
+        }
+        Ok(())
     }
 
     fn compare_configuration(&mut self, id: u64, index: u64, store: &Store) -> Checked {
@@ -91,8 +206,9 @@ impl Ledger {
             .backend()
             .view()
             .get(schema::META, schema::META_CONF_STATE.as_bytes());
-        let own = own.map_err(|error| Violation::new(Property::NoFailure, error.to_string()))?;
-        let own = own.map(|json| Bytes::copy_from_slice(&json));
+        let own = own
+            .map_err(unreadable)?
+            .map(|json| Bytes::copy_from_slice(&json));
         if *self
             .configurations
             .entry(index)
@@ -105,42 +221,15 @@ impl Ledger {
         Err(Violation::new(Property::StateMachineSafety, what))
     }
 
-    fn compare(&mut self, id: u64, entry: &Entry, is_new: bool, store: &Store) -> Checked {
-        let index = entry.index;
-        let digest = digest_of(entry);
-        let Some(known) = self.applied.get(&index).copied() else {
-            return self.extend(id, entry, digest, is_new, store);
-        };
-        let differs = |what: &str| {
-            let what = format!("member {id} has {what} at index {index}");
-            Err(Violation::new(Property::StateMachineSafety, what))
-        };
-        if (known.term, known.entry) != (entry.term, digest) {
-            return differs("a different entry");
-        }
-        if !is_new {
-            return Ok(());
-        }
-        let revision = store.revision();
-        if known.revision != revision {
-            return differs(&format!("revision {revision}, not {},", known.revision));
-        }
-        if index.is_multiple_of(COMPARED) && content_digest(&content(store)?) != known.content {
-            return differs("different content");
-        }
-        self.permissions.compare(id, index, store)
-    }
-
     /// The first member to apply this index.
     fn extend(
         &mut self,
-        id: u64,
+        member: &Observed<'_>,
         entry: &Entry,
-        digest: u64,
+        checksum: Option<(u64, u64)>,
         is_new: bool,
-        store: &Store,
     ) -> Checked {
-        let (index, last) = (entry.index, self.last());
+        let (id, index, last) = (member.id, entry.index, self.last());
         if !is_new || index != last + 1 {
             let what = format!(
                 "member {id} applied index {index}, but the highest applied index is {last}"
@@ -160,92 +249,120 @@ impl Ledger {
         }
         check_canonical(entry)?;
         self.versions.applied(entry)?;
-        let revision = store.revision();
-        let content = content(store)?;
-        let changed = revision != self.history.last();
-        self.permissions.extend(id, entry, changed, store)?;
-        if changed {
-            for event in changes(store, revision)? {
-                self.history.push(event)?;
-            }
-            if revision != self.history.last() {
-                let what = format!("revision {revision} at index {index} changed nothing");
-                return Err(Violation::new(Property::Revisions, what));
-            }
-        }
-        let rows = self.history.range(&Span::Prefix(Bytes::new()), revision);
-        if index.is_multiple_of(COMPARED) && !rows.into_iter().eq(content.values()) {
+        let before = self.records.get(&last).map_or(1, |record| record.revision);
+        self.catch_up(member.store)?;
+        self.record(member, index, checksum)?;
+        self.permissions
+            .extend(id, entry, member.store.revision() != before, member.store)
+    }
+
+    /// The member must have the state that `index` stands for.
+    fn compare(&self, member: &Observed<'_>, index: u64, property: Property) -> Checked {
+        let (id, revision) = (member.id, member.store.revision());
+        let known = self.records.get(&index).map_or(1, |known| known.revision);
+        if known != revision {
             let what =
-                format!("replaying the rows up to revision {revision} gives different content");
-            return Err(Violation::new(Property::Revisions, what));
+                format!("member {id} has revision {revision}, not {known}, at index {index}");
+            return Err(Violation::new(property, what));
         }
-        let applied = AppliedAt {
-            term: entry.term,
-            entry: digest,
-            revision,
-            content: if index.is_multiple_of(COMPARED) {
-                content_digest(&content)
-            } else {
-                0
-            },
-        };
-        self.now = content;
-        self.applied.insert(index, applied);
-        Ok(())
+        if index.is_multiple_of(COMPARED) {
+            self.compare_content(member, index)?;
+        }
+        self.permissions.compare(id, index, member.store)
+    }
+
+    pub(super) fn compare_content(&self, member: &Observed<'_>, index: u64) -> Checked {
+        let expected = self
+            .history
+            .range(&Span::Prefix(Bytes::new()), member.store.revision());
+        let content: Vec<_> = content(member.store)?.into_iter().map(stored).collect();
+        if expected.into_iter().eq(&content) {
+            return Ok(());
+        }
+        let what = format!(
+            "member {} has different content at index {index}",
+            member.id
+        );
+        Err(Violation::new(Property::StateMachineSafety, what))
+    }
+
+    pub(super) fn compare_v2(&mut self, member: &Observed<'_>, index: u64) -> Checked {
+        if self.precedes_fork(index) {
+            return Ok(());
+        }
+        self.v2.compare(member.id, index, &member.v2.read())
     }
 
     /// A database that says it contains `index` must contain what that index stands for.
-    pub(super) fn contains(&self, id: u64, index: u64, store: &Store, whence: &str) -> Checked {
-        let Some(known) = self.applied.get(&index) else {
-            // A new member's, or one that is ahead of what anybody applied.
-            return if index == 0 && store.revision() == 1 {
-                Ok(())
-            } else {
-                let what = format!(
-                    "member {id}: the database {whence} is at index {index}, which no member applied"
-                );
-                Err(Violation::new(Property::StateMachineSafety, what))
-            };
-        };
-        let revision = store.revision();
-        let same = known.revision == revision
-            && (!index.is_multiple_of(COMPARED)
-                || content_digest(&content(store)?) == known.content);
-        if same {
-            return self.permissions.compare(id, index, store);
+    pub(super) fn contains(&mut self, member: &Observed<'_>, index: u64, source: &str) -> Checked {
+        if self.precedes_fork(index) {
+            return self.begin_fork(member, index);
         }
-        let what = format!(
-            "member {id}: the database {whence} is at index {index} and revision {revision}; expected revision {}",
-            known.revision
-        );
-        Err(Violation::new(Property::Atomicity, what))
+        if index > self.last() {
+            let what = format!(
+                "member {}: the database {source} is at index {index}, which no member applied",
+                member.id
+            );
+            return Err(Violation::new(Property::StateMachineSafety, what));
+        }
+        self.compare(member, index, Property::Atomicity)
     }
 }
 
 /// Everything that is stored now.
-pub(super) fn content(store: &Store) -> Result<BTreeMap<Bytes, Stored>, Violation> {
-    let unreadable = |what: String| Violation::new(Property::NoFailure, what);
-    let all = RangeOptions {
-        key: Bytes::from_static(b"\0"),
-        end: Bytes::from_static(b"\0"),
-        ..RangeOptions::default()
-    };
+fn content(store: &Store) -> Result<Vec<KeyValue>, Violation> {
     let found = store
         .read()
-        .range(&all)
-        .map_err(|e| unreadable(e.to_string()))?;
+        .range(&RangeOptions::prefix(""))
+        .map_err(unreadable)?;
     found
         .kvs
         .into_iter()
-        .map(|kv| {
-            let stored = stored(KeyValue::decode(kv).map_err(|e| unreadable(e.to_string()))?);
-            Ok((stored.key.clone(), stored))
-        })
+        .map(|kv| KeyValue::decode(kv).map_err(unreadable))
         .collect()
 }
 
-/// A pair as histories have it.
-pub(super) fn stored(kv: KeyValue) -> Stored {
+/// Whether a value was changed under a valid checksum, in the last letter of [`VALUE`].
+pub(super) fn is_forged(value: &[u8]) -> bool {
+    value.get(VALUE.len() - 1).is_some_and(u8::is_ascii_digit)
+}
+
+/// Whether the store has a forged value. Returns `None` if it is unreadable.
+pub(super) fn has_forgery(store: &Store) -> Option<bool> {
+    Some(content(store).ok()?.iter().any(|kv| is_forged(&kv.value)))
+}
+
+/// A checksum of all keys with their metadata, the leases and the v2 keys.
+pub(super) fn digest(store: &Store, v2: &V2Store) -> Result<u32, Violation> {
+    let mut bytes = store
+        .read()
+        .range(&RangeOptions::prefix(""))
+        .map_err(unreadable)?
+        .kvs
+        .concat();
+    let mut leases = store.lessor().leases();
+    leases.sort_unstable();
+    bytes.extend(leases.iter().flat_map(|id| id.to_le_bytes()));
+    let v2 = v2.read();
+    let nodes = v2
+        .entry(varve_v2store::KEYS)
+        .into_iter()
+        .flat_map(varve_v2store::Entry::children);
+    for (name, value) in nodes
+        .map(|(name, node)| (name, node.value()))
+        .collect::<BTreeMap<_, _>>()
+    {
+        bytes.extend(name.as_bytes());
+        bytes.extend(value.into_iter().flat_map(varve_v2store::Text::as_bytes));
+    }
+    Ok(crc32c::crc32c(&bytes))
+}
+
+/// A pair as histories have it. A forgery is undone, because separate checks decide where one is acceptable.
+pub(super) fn stored(mut kv: KeyValue) -> Stored {
+    if is_forged(&kv.value) {
+        kv.value = [VALUE.as_bytes(), &kv.value[VALUE.len()..]].concat().into();
+    }
     Stored {
         key: kv.key,
         value: kv.value,
@@ -258,17 +375,16 @@ pub(super) fn stored(kv: KeyValue) -> Stored {
 
 /// What a revision changed, in order: its rows.
 fn changes(store: &Store, revision: i64) -> Result<Vec<Event>, Violation> {
-    let unreadable = |what: String| Violation::new(Property::NoFailure, what);
     let bound = |revision: i64| Bytes::copy_from_slice(&revision.to_be_bytes());
     let rows = KeyRange::range(bound(revision), bound(revision + 1));
     let view = store.backend().view();
     let mut scan = view
         .scan(schema::KEY, &rows, Direction::Forward)
-        .map_err(|e| unreadable(e.to_string()))?;
+        .map_err(unreadable)?;
     let mut events = Vec::new();
-    while let Some((key, value)) = scan.next().map_err(|e| unreadable(e.to_string()))? {
-        let row = RowKey::decode(&key).map_err(|e| unreadable(e.to_string()))?;
-        let stored = stored(KeyValue::decode(value).map_err(|e| unreadable(e.to_string()))?);
+    while let Some((key, value)) = scan.next().map_err(unreadable)? {
+        let row = RowKey::decode(&key).map_err(unreadable)?;
+        let stored = stored(KeyValue::decode(value).map_err(unreadable)?);
         events.push(if row.tombstone {
             Event::Delete {
                 key: stored.key,
@@ -281,27 +397,8 @@ fn changes(store: &Store, revision: i64) -> Result<Vec<Event>, Violation> {
     Ok(events)
 }
 
-fn digest_of(entry: &Entry) -> u64 {
+fn checksum_of(entry: &Entry) -> u64 {
     let data = entry.data.as_deref().unwrap_or_default();
     u64::from(crc32c::crc32c(data)) << 32
         | u64::from(entry.r#type.cast_unsigned()) << 24 ^ data.len() as u64
-}
-
-fn content_digest(content: &BTreeMap<Bytes, Stored>) -> u64 {
-    let mut digest = content.len() as u64;
-    for stored in content.values() {
-        for bytes in [&stored.key, &stored.value] {
-            digest = digest.rotate_left(7) ^ u64::from(crc32c::crc32c(bytes));
-        }
-        for number in [
-            stored.create_revision,
-            stored.mod_revision,
-            stored.version,
-            stored.lease,
-        ] {
-            digest = (digest.rotate_left(5) ^ number.cast_unsigned())
-                .wrapping_mul(0x517c_c1b7_2722_0a95);
-        }
-    }
-    digest
 }

@@ -5,7 +5,7 @@ use varve_proto::prost::Message as _;
 use varve_proto::raftpb::{Entry, EntryType};
 use varve_proto::wire::{self, Fields};
 use varve_server::rpc::Method;
-use varve_server::stepped::{Member, ROOT, poll};
+use varve_server::stepped::{Call, Member, ROOT};
 
 use super::fault_bugs::FaultBug;
 use crate::check::{Checked, Property, Violation};
@@ -26,8 +26,8 @@ const REQUESTS: [(Method, u32, &[u8]); 6] = [
     ),
 ];
 
-/// Sends the invalid request that accompanies the client request with this `number`.
-pub(super) fn send(member: &Member, number: u64, bug: Option<FaultBug>) -> Checked {
+/// Begins the invalid request that accompanies the client request with this `number`.
+pub(super) fn send(member: &Member, number: u64, bug: Option<FaultBug>) -> Option<Call> {
     let (method, field, message) = REQUESTS[usize::try_from(number).unwrap_or(0) % REQUESTS.len()];
     if bug == Some(FaultBug::UnvalidatedProposal) {
         let header = RequestHeader {
@@ -38,14 +38,9 @@ pub(super) fn send(member: &Member, number: u64, bug: Option<FaultBug>) -> Check
         wire::put_len_delimited(&mut entry, field, message);
         wire::put_len_delimited(&mut entry, HEADER_FIELD, &header.encode_to_vec());
         let _rejected = member.node().propose(number, entry.freeze());
-        return Ok(());
+        return None;
     }
-    if let Some(Err(_)) = poll(&mut member.call_encoded(ROOT, method, Bytes::from_static(message)))
-    {
-        return Ok(());
-    }
-    let what = format!("an invalid {method:?} request was not rejected");
-    Err(Violation::new(Property::StateMachineSafety, what))
+    Some(member.call_encoded(ROOT, method, Bytes::from_static(message)))
 }
 
 /// Every v3 entry must be canonical, because etcd's releases disagree about other encodings.

@@ -17,7 +17,7 @@ use crate::check::{Checked, Property, Violation};
 use accounts::{Accounts, accesses};
 
 /// The users and roles of a cluster at every index.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Permissions {
     /// Before the first entry that changed something.
     nobody: Accounts,

@@ -1,7 +1,9 @@
 //! What happens to a cluster, and when: drawn from a seed, printed, and made shorter when it fails.
 
+mod archive;
 mod draw;
 mod faults;
+mod recovery;
 mod sites;
 mod users;
 mod v2;
@@ -12,9 +14,23 @@ use varve_vfs::{CrashRule, Fault};
 
 use super::fault_bugs::FaultBug;
 use super::settings::Settings;
+pub use archive::ArchiveEvent;
+pub use recovery::Episode;
 pub(super) use users::PASSWORDS;
 pub use users::{Change, Keys};
 pub use v2::V2Write;
+
+/// What a plan is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ActionSet {
+    /// Disk, network and process faults, and changes to membership, versions and users.
+    Faults,
+    /// Damaged files and an operator's procedures. Faults that no implementation can detect are not drawn;
+    /// `dev/drill/README.md` lists them.
+    Recovery,
+    /// Archiving to a faulty object store, and restores from it.
+    Archive,
+}
 
 /// Whom an action concerns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -137,14 +153,18 @@ pub enum Action {
     SlowDisk { at: Who, times: u64 },
     /// A member's disk takes nothing for some time, while the member goes on.
     StallDisk { at: Who, time: u64 },
-    /// The leader looks at the members' versions.
-    Version { at: Who },
+    /// A member's Raft thread is descheduled right after it next sends messages.
+    Deschedule { at: Who, time: u64 },
     /// The cluster is to go back by one release.
     Downgrade { at: Who },
     /// A member ends, and begins again as the other release if an operator may do that now.
     Exchange { at: Who, down: u64 },
     /// The user `by` asks for a change of users, roles or permissions.
     Account { at: Who, by: u64, change: Change },
+    /// An episode that draws its steps from `seed`. Episodes run one after another.
+    Recovery { episode: Episode, seed: u64 },
+    /// The same for an event that concerns the archive.
+    Archive { event: ArchiveEvent, seed: u64 },
 }
 
 impl fmt::Display for Action {
@@ -202,7 +222,11 @@ impl fmt::Display for Action {
             Action::Pause { at, time } => write!(f, "{at} pauses for {time}"),
             Action::SlowDisk { at, times } => write!(f, "{at} writes {times} times as slowly"),
             Action::StallDisk { at, time } => write!(f, "{at} has a disk stall for {time}"),
-            Action::Version { at } => write!(f, "{at} checks the members' versions"),
+            Action::Deschedule { at, time } => {
+                write!(f, "{at} is descheduled for {time} after a send")
+            }
+            Action::Recovery { episode, seed } => write!(f, "{episode:?}, seed {seed}"),
+            Action::Archive { event, seed } => write!(f, "{event:?}, seed {seed}"),
             Action::Downgrade { at } => write!(f, "{at} receives a downgrade request"),
             Action::Exchange { at, down } => {
                 write!(
@@ -225,21 +249,47 @@ pub struct Timed {
 }
 
 impl Plan {
+    /// The plan of a seed.
+    pub fn draw(set: ActionSet, seed: u64) -> Self {
+        let (settings, mut actions, end) = match set {
+            ActionSet::Faults => draw::draw(seed),
+            ActionSet::Recovery => recovery::draw(seed),
+            ActionSet::Archive => archive::draw(seed),
+        };
+        actions.sort_by_key(|timed| timed.time);
+        Self {
+            set,
+            seed,
+            settings,
+            actions,
+            end,
+            bug: None,
+        }
+    }
+
+    pub(super) fn has(&self, is_match: impl Fn(&Action) -> bool) -> bool {
+        self.actions.iter().any(|timed| is_match(&timed.action))
+    }
+
     /// Whether clients write through the v2 API. All servers stand in for etcd 3.5 then: later ones have none.
     pub(super) fn has_v2_clients(&self) -> bool {
-        let writes = |timed: &Timed| {
-            let Action::Client { op, .. } = &timed.action else {
-                return false;
-            };
-            matches!(op, Op::V2 { .. })
-        };
-        self.actions.iter().any(writes)
+        self.has(|action| {
+            matches!(
+                action,
+                Action::Client {
+                    op: Op::V2 { .. },
+                    ..
+                }
+            )
+        })
     }
 }
 
 /// A whole schedule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
+    /// What it is about.
+    pub set: ActionSet,
     /// What it was drawn from; also where the delays of messages and disks come from.
     pub seed: u64,
     /// The cluster.
@@ -255,7 +305,7 @@ pub struct Plan {
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "seed {}", self.seed)?;
-        writeln!(f, "{}", self.settings)?;
+        writeln!(f, "{:?}", self.settings)?;
         for Timed { time, action } in &self.actions {
             writeln!(f, "{time:>7} {action}")?;
         }

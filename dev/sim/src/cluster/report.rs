@@ -65,13 +65,11 @@ stats! {
     disk_failures: "during disk operations",
     /// Pages of databases that went bad.
     bad_pages: "pages corrupted",
-    /// Members that met one and ended.
-    met_bad_pages: "members stopped by corruption",
-    /// Databases that were rebuilt from a peer or the WAL.
-    repairs: "database repairs",
+    /// Restarts of a process by itself.
+    restarts: "restarts for a repair",
     /// Members that lost their data and became voters again.
     rejoins: "rejoins",
-    /// Leaders that adopted their predecessor's lease times.
+    /// Leadership transfers after which a lease kept its remaining time.
     lease_handovers: "lease handovers",
     /// Crashes of members that had applied unsynced entries.
     crashes_ahead_of_wal: "crashes ahead of the WAL",
@@ -85,6 +83,42 @@ stats! {
     snapshots_sent: "snapshots sent",
     /// Snapshots that arrived whole.
     snapshots_received: "snapshots received",
+    /// Requests to peer URLs and their responses.
+    peer_requests: "peer messages",
+    /// Raft threads that were descheduled after a send.
+    descheduled: "descheduled",
+    /// Episodes with damage that ended without an operator.
+    healed: "healed",
+    /// Members that a quorum outvoted.
+    outvoted: "outvoted",
+    /// Exits with an error.
+    exits: "exits",
+    /// Volumes that were mounted late.
+    late_mounts: "late mounts",
+    /// Restores of a cluster from a snapshot.
+    restores: "restores",
+    /// Clusters that were forced.
+    forced: "forced clusters",
+    /// Members that were cloned.
+    clones: "clones",
+    /// Members that the operator replaced.
+    replaced: "manual replacements",
+    /// Standbys that became a new cluster.
+    promotions: "promotions",
+    /// Restores from the archive that matched the ledger.
+    exact: "exact restores",
+    /// Those among them with a time as the target.
+    by_time: "by time",
+    /// Restores refused because several histories fit.
+    ambiguous: "ambiguous",
+    /// Restores refused because the time was uncertain.
+    uncertain: "uncertain times",
+    /// Restores refused because of missing, corrupt or unreachable objects.
+    unavailable: "unavailable",
+    /// Hashes that trial restores matched.
+    hashes: "hashes matched",
+    /// Archiving clusters started from a restore or a copy.
+    forks: "forks",
 }
 
 /// How a run went.

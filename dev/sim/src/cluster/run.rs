@@ -2,9 +2,8 @@
 
 use varve_server::stepped::Seeded;
 
-use super::fault_bugs::FaultBug;
-use super::plan::{Action, Plan, Timed};
-use super::report::{Failure, Outcome, Stats};
+use super::plan::{Action, ActionSet, Plan, Timed};
+use super::report::{Outcome, Stats};
 use super::world::World;
 use crate::check::Violation;
 use crate::net::Weather;
@@ -50,31 +49,7 @@ impl Schedule for Plan {
 /// Draws and carries out the plan of a seed.
 ///
 /// # Errors
-/// The violation that it led to; [`explain`] tells more.
-pub fn run_seed(seed: u64, seeded: Seeded) -> Result<Outcome, Violation> {
-    schedule::judge(&Plan::draw(seed), seeded)
-}
-
-/// Like [`run_seed`], with a bug in the handling of faults.
-///
-/// # Errors
-/// The violation that it led to.
-pub fn run_seed_with(
-    seed: u64,
-    seeded: Seeded,
-    bug: Option<FaultBug>,
-) -> Result<Outcome, Violation> {
-    schedule::judge(
-        &Plan {
-            bug,
-            ..Plan::draw(seed)
-        },
-        seeded,
-    )
-}
-
-/// Shrinks the plan of a failing seed, trying so many shorter ones, and keeps so many lines of its trace.
-/// `None` if the seed does not fail.
-pub fn explain(seed: u64, seeded: Seeded, tries: usize, lines: usize) -> Option<Failure> {
-    schedule::explain(Plan::draw(seed), seeded, tries, lines)
+/// The violation that it led to; [`crate::explain`] tells more.
+pub fn run_seed(set: ActionSet, seed: u64) -> Result<Outcome, Violation> {
+    schedule::judge(&Plan::draw(set, seed), Seeded::default())
 }

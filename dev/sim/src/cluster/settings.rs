@@ -1,7 +1,5 @@
 //! How a cluster is set up, drawn from a seed.
 
-use std::fmt;
-
 use varve_server::stepped::Numbers;
 use varve_server::{CompatVersion, EngineKind};
 
@@ -11,6 +9,7 @@ use crate::rng::Rng;
 
 /// What all members of a cluster share, and what surrounds them. Times are in milliseconds.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct Settings {
     /// Members of the first configuration: slots 1 up to this.
     pub members: u64,
@@ -41,6 +40,14 @@ pub struct Settings {
     pub priorities: Option<[u16; 8]>,
     /// Whether members have `--serve-as-learner`.
     pub learners_serve: bool,
+    /// `--auto-rejoin`.
+    pub auto_rejoin: bool,
+    /// `--strict-reconfig-check`, which rejects most changes in a plan's first seconds.
+    pub is_strict: bool,
+    /// `--initial-cluster-token`.
+    pub token: &'static str,
+    /// `--wal-dir`.
+    pub wal_dir: Option<&'static str>,
 }
 
 impl Settings {
@@ -89,6 +96,30 @@ impl Settings {
             lsm: rng.draw(),
             priorities: None,
             learners_serve: false,
+            auto_rejoin: false,
+            is_strict: rng.chance(200),
+            token: "etcd-cluster",
+            wal_dir: None,
+        }
+    }
+
+    /// Draws settings with short delays and a network that loses nothing.
+    pub(super) fn draw_calm(rng: &mut Rng) -> Self {
+        let mut settings = Self::draw(rng);
+        settings.numbers.election_ticks = 5;
+        Self {
+            weather: Weather {
+                delay: (1, 4),
+                ..Weather::calm(1)
+            },
+            disk_delay: (1, 3),
+            apply_delay: (0, 2),
+            snapshot_delay: (1, 20),
+            commit_interval: TICK,
+            background_interval: TICK,
+            patience: 10 * TICK,
+            old: 0,
+            ..settings
         }
     }
 
@@ -117,39 +148,5 @@ impl Settings {
         } else {
             EngineKind::Btree
         }
-    }
-}
-
-impl fmt::Display for Settings {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            members,
-            numbers,
-            weather,
-            disk_delay,
-            apply_delay,
-            snapshot_delay,
-            commit_interval,
-            background_interval,
-            patience,
-            compacts: _,
-            old,
-            lsm,
-            priorities,
-            learners_serve,
-        } = self;
-        writeln!(f, "{members} members, {numbers:?}")?;
-        writeln!(f, "{weather:?}")?;
-        writeln!(
-            f,
-            "priorities {priorities:?}, learners serve: {learners_serve}"
-        )?;
-        write!(
-            f,
-            "log writes {disk_delay:?}, applies {apply_delay:?}, snapshots {snapshot_delay:?}, commits \
-             every {commit_interval}, background every {background_interval}, clients wait {patience}, of etcd 3.5 {:08b}, with lsm {:08b}",
-            old & 255,
-            lsm & 255
-        )
     }
 }

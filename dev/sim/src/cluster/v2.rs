@@ -59,7 +59,7 @@ type Tree = BTreeMap<Text, Option<Text>>;
 ///
 /// They are in memory and in snapshots only: whoever starts anew applies the log to them again, and has to come by the
 /// same states.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Trees {
     /// The whole state after an entry, as a digest.
     after: BTreeMap<u64, u32>,

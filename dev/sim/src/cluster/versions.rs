@@ -7,7 +7,7 @@ use varve_proto::raftpb::{Entry, EntryType};
 use crate::check::{Checked, Property, Violation};
 
 /// The agreed version and where it is to go, as of the last entry.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Versions {
     agreed: String,
     target: Option<String>,

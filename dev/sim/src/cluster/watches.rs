@@ -1,11 +1,11 @@
 //! Clients that watch: each goes on behind what it has seen, at whichever member serves it.
 
-use std::sync::Arc;
-
-use varve_mvcc::{WatchItem, WatchOptions, WatchStream};
+use varve_proto::etcdserverpb::watch_request::RequestUnion;
+use varve_proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use varve_proto::mvccpb::{Event as StoredEvent, event::EventType};
 use varve_proto::prost::Message as _;
-use varve_server::stepped::Member;
+use varve_server::rpc::Method;
+use varve_server::stepped::{Member, ROOT, Responses};
 
 use super::clients::range_of;
 use super::ledger::stored;
@@ -24,7 +24,7 @@ pub(super) struct Session {
     from: i64,
     /// The member it asks.
     pub(super) slot: u64,
-    stream: Option<WatchStream>,
+    stream: Option<Responses>,
     current: Option<Watch>,
     /// What it was told so far.
     pub(super) done: Vec<Watch>,
@@ -53,69 +53,64 @@ impl Session {
         }
     }
 
-    /// Takes what has come, from this member; the number of events.
-    pub(super) fn take(&mut self, member: &Member) -> Result<usize, Violation> {
-        if self.stream.is_none() {
-            self.open(member)?;
-        }
-        let Some(stream) = &self.stream else {
-            return Ok(0);
-        };
-        let items = stream.drain(TAKEN_BYTES);
-        let mut events = 0;
-        for item in items {
-            match item {
-                WatchItem::Events {
-                    revision,
-                    events: encoded,
-                    ..
-                } => {
-                    let notices = encoded
-                        .into_iter()
-                        .map(notice)
-                        .collect::<Result<Vec<_>, _>>()?;
-                    events += notices.len();
-                    self.told(Batch { revision, notices });
+    /// Whether the member has confirmed the watch and not ended it.
+    pub(super) fn is_open(&self) -> bool {
+        self.current.is_some()
+    }
+
+    /// Takes what has come from this member. Returns the number of responses, or `None` if the watch has ended.
+    pub(super) fn take(
+        &mut self,
+        member: &Member,
+        requires_leader: bool,
+    ) -> Result<Option<usize>, Violation> {
+        let (mut bytes, mut count) = (0, 0);
+        while bytes < TAKEN_BYTES {
+            let message = match self.stream.as_mut().map(Responses::try_next) {
+                None => {
+                    self.open(member, requires_leader);
+                    break;
                 }
-                WatchItem::Progress { revision, .. } => self.told(Batch {
-                    revision,
-                    notices: Vec::new(),
-                }),
-                WatchItem::Compacted {
-                    compact_revision, ..
-                } => {
-                    self.leave();
-                    self.from = self.from.max(compact_revision + 1);
-                    return Ok(events);
+                Some(None) => break,
+                Some(Some(Ok(message))) => message,
+                Some(Some(Err(_))) => return Ok(None),
+            };
+            (bytes, count) = (bytes + message.len(), count + 1);
+            let response = WatchResponse::decode(message)
+                .map_err(|e| Violation::new(Property::Watch, e.to_string()))?;
+            let revision = response.header.map_or(0, |header| header.revision);
+            if response.canceled {
+                self.leave();
+                if response.compact_revision > 0 {
+                    self.from = self.from.max(response.compact_revision + 1);
                 }
-                // The member ends; its client goes on elsewhere.
-                WatchItem::Failed { .. } => {
-                    self.leave();
-                    return Ok(events);
-                }
+                return Ok(None);
+            } else if response.created {
+                self.created(revision);
+            } else if let Some(watch) = &mut self.current {
+                let notices = response.events.into_iter().map(notice).collect();
+                watch.batches.push(Batch { revision, notices });
             }
         }
-        Ok(events)
+        Ok(Some(count))
     }
 
-    fn told(&mut self, batch: Batch) {
-        if let Some(watch) = &mut self.current {
-            watch.batches.push(batch);
-        }
+    fn open(&mut self, member: &Member, requires_leader: bool) {
+        let (key, range_end) = range_of(&self.span);
+        let create = WatchCreateRequest {
+            key,
+            range_end,
+            start_revision: self.from,
+            prev_kv: self.previous,
+            ..WatchCreateRequest::default()
+        };
+        let request = WatchRequest {
+            request_union: Some(RequestUnion::CreateRequest(create)),
+        };
+        self.stream = Some(member.call_stream(ROOT, Method::Watch, &request, requires_leader));
     }
 
-    fn open(&mut self, member: &Member) -> Result<(), Violation> {
-        let stream = member.store().watch_stream(Arc::new(|| {}));
-        let (key, end) = range_of(&self.span);
-        let (_, revision) = stream
-            .watch(WatchOptions {
-                key,
-                end,
-                start_revision: self.from,
-                prev_kv: self.previous,
-                ..WatchOptions::default()
-            })
-            .map_err(|e| Violation::new(Property::Watch, e.to_string()))?;
+    fn created(&mut self, revision: i64) {
         if self.from == 0 {
             self.from = revision + 1;
         }
@@ -127,35 +122,21 @@ impl Session {
             batches: Vec::new(),
             reached: 0,
         });
-        self.stream = Some(stream);
-        Ok(())
     }
 
-    /// Takes all that there is, from a member that has everything; it must reach `revision`.
-    pub(super) fn finish(&mut self, member: &Member, revision: i64) -> Result<usize, Violation> {
-        let mut events = 0;
-        loop {
-            let taken = self.take(member)?;
-            events += taken;
-            let stepped = member.store().step_watchers();
-            if taken == 0 && !stepped && self.stream.is_some() {
-                break;
-            }
-        }
+    /// Ends a watch that must have reached `revision`.
+    pub(super) fn finish(&mut self, revision: i64) {
         if let Some(watch) = &mut self.current {
             watch.reached = revision;
         }
         self.leave();
-        Ok(events)
     }
 }
 
-fn notice(encoded: bytes::Bytes) -> Result<Notice, Violation> {
-    let event =
-        StoredEvent::decode(encoded).map_err(|e| Violation::new(Property::Watch, e.to_string()))?;
+fn notice(event: StoredEvent) -> Notice {
     let kind = event.r#type();
     let kv = event.kv.unwrap_or_default();
-    Ok(Notice {
+    Notice {
         event: match kind {
             EventType::Put => Event::Put(stored(kv)),
             EventType::Delete => Event::Delete {
@@ -164,5 +145,5 @@ fn notice(encoded: bytes::Bytes) -> Result<Notice, Violation> {
             },
         },
         previous: event.prev_kv.map(stored),
-    })
+    }
 }

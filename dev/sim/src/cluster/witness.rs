@@ -1,14 +1,21 @@
 //! Stands around a member's state machine and tells what it applies.
 
 use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
+use parking_lot::Mutex;
 use varve_mvcc::Store;
 use varve_proto::raftpb::{Entry, Snapshot};
 use varve_raftnode::{CommitLimit, Fatal, PendingSnapshot, Reconfigure, StateExport, StateMachine};
 use varve_server::stepped::V2Store;
 
 use super::fault_bugs::{FaultBug, NoLimit};
-use super::ledger::SharedLedger;
+use super::ledger::{Observed, SharedLedger};
+use crate::check::{Checked, Violation};
+
+/// The first violation that a witness has seen.
+pub(super) type Objection = Arc<Mutex<Option<Violation>>>;
 
 /// A state machine that is watched.
 pub(super) struct Witness {
@@ -19,6 +26,8 @@ pub(super) struct Witness {
     /// Whether the keys of the v2 API were compared since they were read from a snapshot.
     pub(super) v2_is_known: bool,
     pub(super) ledger: SharedLedger,
+    pub(super) objection: Objection,
+    pub(super) now: Arc<AtomicU64>,
     pub(super) bug: Option<FaultBug>,
 }
 
@@ -33,10 +42,9 @@ impl StateMachine for Witness {
                 self.compare_v2(entry.index - 1);
             }
             self.inner.apply(std::slice::from_ref(entry), raft)?;
+            let applied = self.ledger.lock().applied(&self.observed(), entry, is_new);
+            self.object(applied);
             self.compare_v2(entry.index);
-            self.ledger
-                .lock()
-                .applied(self.id, entry, is_new, &self.store);
         }
         Ok(())
     }
@@ -79,20 +87,35 @@ impl StateMachine for Witness {
     fn restore(&mut self, snapshot: &Snapshot, database: &Path) -> Result<(), Fatal> {
         self.inner.restore(snapshot, database)?;
         let index = snapshot.metadata.index;
-        let mut ledger = self.ledger.lock();
-        let same = ledger.contains(self.id, index, &self.store, "from the leader");
-        ledger.object(same);
-        drop(ledger);
+        self.check_database(index, "from the leader");
         self.compare_v2(index);
         Ok(())
     }
 }
 
 impl Witness {
-    /// The keys of the v2 API are as they are after this index everywhere.
+    pub(super) fn check_database(&self, index: u64, source: &str) {
+        let same = self.ledger.lock().contains(&self.observed(), index, source);
+        self.object(same);
+    }
+
     fn compare_v2(&self, index: u64) {
-        let mut ledger = self.ledger.lock();
-        let same = ledger.v2.compare(self.id, index, &self.v2.read());
-        ledger.object(same);
+        let same = self.ledger.lock().compare_v2(&self.observed(), index);
+        self.object(same);
+    }
+
+    fn observed(&self) -> Observed<'_> {
+        Observed {
+            id: self.id,
+            store: &self.store,
+            v2: &self.v2,
+            time: self.now.load(Ordering::Relaxed),
+        }
+    }
+
+    fn object(&self, checked: Checked) {
+        if let Err(violation) = checked {
+            self.objection.lock().get_or_insert(violation);
+        }
     }
 }

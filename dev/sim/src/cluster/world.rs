@@ -4,15 +4,18 @@
 //! 1. Nothing depends on anything but the plan: no clock, no order of a hash table, no address.
 //! 2. Members reach each other by the network only, and their past by their disks only. Whatever a process
 //!    held is gone when it ends, what was on its way from it included.
+//!
+//! Members are named by their slots here. Their member IDs follow from their flags, or come from the cluster.
 
 mod act;
+mod archive;
 mod corruption;
-mod failover;
 mod heal;
+mod histories;
 mod network;
-mod rejoin;
+mod peers;
+mod recovery;
 mod releases;
-mod repair;
 mod requests;
 mod sites;
 mod start;
@@ -20,45 +23,40 @@ mod users;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-use parking_lot::Mutex;
-use varve_raftnode::{Role, StateExport};
+use varve_raftnode::{Role, StateExport, Status};
+use varve_server::stepped::{Member, PeerMessage, Seeded, poll};
 
+use self::histories::History;
 use super::carry::Packet;
 use super::clients::Clients;
-use super::ledger::{Ledger, SharedLedger};
-use super::plan::{Plan, Who};
+use super::plan::{Action, ActionSet, Plan, Who};
 use super::report::{Outcome, Stats};
-use super::slot::{Slot, Standing};
+use super::slot::{Running, Slot, Standing};
 use super::watches::Session;
 use super::{SLOTS, TICK};
 use crate::check::{Checked, Property, Violation};
 use crate::net::Net;
 use crate::queue::Queue;
-use crate::rng::draw;
+use crate::rng::{Rng, draw};
 use crate::schedule::Counted as _;
 use crate::trace::Trace;
 
 /// No schedule needs as many events: one that does goes round in circles.
-const MAX_EVENTS: u64 = 400_000;
+const MAX_EVENTS: u64 = 1_000_000;
 
 /// Time between two looks of a watching client.
 const WATCH_INTERVAL: u64 = 35;
 
-/// What can happen next. What concerns a process names the start it belongs to.
+/// What can happen next.
 #[derive(Debug)]
 enum Event {
-    Tick(u64, u64),
-    Work(u64, u64, Role),
-    Commit(u64, u64),
-    Background(u64, u64),
-    Leases(u64, u64),
+    /// To the process of a slot and a start.
+    Process(u64, u64, Turn),
     Deliver(Box<Packet>),
-    Start(u64),
-    /// The first member notices that the process of the second is gone.
-    Down(u64, u64),
-    /// The next step of the rejoin.
-    Rejoin,
+    /// A request to a peer URL or its response, from one slot to another.
+    Peer(u64, u64, Box<PeerMessage>),
     Act(usize),
     /// A client's patience is at its end.
     GiveUp(u64),
@@ -66,27 +64,47 @@ enum Event {
     Watch(usize),
     /// A member, or its disk, may go on.
     Resume(u64),
-    End,
-    /// After the end: a look at how far the members have come.
-    Look(u64),
+    /// Only moves the clock.
+    Alarm,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Turn {
+    /// Creates the process, or continues its start.
+    Start,
+    Exit,
+    Tick,
+    Work(Role),
+    /// Ends a descheduling.
+    Continue,
+    Commit,
+    Background,
+    /// It notices that the process of this member ID is gone.
+    Down(u64),
 }
 
 /// A cluster.
 pub(super) struct World<'a> {
     plan: &'a Plan,
-    seeded: varve_server::stepped::Seeded,
+    seeded: Seeded,
     queue: Queue<Event>,
+    /// The queue's time, for witnesses and archivers.
+    clock: Arc<AtomicU64>,
     net: Net,
     slots: Vec<Slot>,
     /// What members have to do that stand still, with the time until which each waits, in order.
     held: BTreeMap<u64, Vec<(u64, Event)>>,
-    ledger: SharedLedger,
+    histories: Vec<History>,
     clients: Clients,
     watches: Vec<Session>,
     /// Databases on their way, by receiver, sender and the sender's start.
     transfers: BTreeMap<(u64, u64, u64), StateExport>,
     trace: Trace,
     stats: Stats,
+    /// The draws of the current episode.
+    rng: Rng,
+    /// Whether a process that starts or exits is waiting for a peer. Other starts and exits are deferred meanwhile.
+    is_blocked: bool,
     /// Since when faults are over.
     healing: Option<u64>,
     /// A write that began after the end of faults was acknowledged.
@@ -95,47 +113,53 @@ pub(super) struct World<'a> {
     handing_over: u64,
     /// Learners that were added and removed again after the end of faults.
     visits: u64,
-    /// The lost member, until its replacement is a voter.
+    /// The member that was wiped, until it is a voter again.
     lost: Option<u64>,
-    /// Repairs in progress, by member.
-    repairs: BTreeMap<u64, repair::Repair>,
     sites: sites::Sites,
+    recovery: recovery::Recovery,
+    archive: archive::Archiving,
 }
 
 impl<'a> World<'a> {
-    pub(super) fn new(plan: &'a Plan, seeded: varve_server::stepped::Seeded, lines: usize) -> Self {
+    pub(super) fn new(plan: &'a Plan, seeded: Seeded, lines: usize) -> Self {
         Self {
             plan,
             seeded,
             queue: Queue::default(),
+            clock: Arc::default(),
             net: Net::new(plan.seed, SLOTS, plan.settings.weather),
-            slots: (1..=SLOTS).map(Slot::new).collect(),
+            slots: (1..=SLOTS)
+                .map(|id| Slot::new(id, &plan.settings))
+                .collect(),
             held: BTreeMap::new(),
-            ledger: Arc::new(Mutex::new(Ledger::default())),
+            histories: vec![History::new(plan.set)],
             clients: Clients::default(),
             watches: Vec::new(),
             transfers: BTreeMap::new(),
             trace: Trace::new(lines),
             stats: Stats::one(),
+            rng: Rng::new(!plan.seed << 7),
+            is_blocked: false,
             healing: None,
             late_acknowledged: false,
             handing_over: 0,
             visits: 0,
             lost: None,
-            repairs: BTreeMap::new(),
             sites: sites::Sites::default(),
+            recovery: recovery::Recovery::default(),
+            archive: archive::Archiving::new(plan.seed),
         }
     }
 
     /// Carries out the plan.
     pub(super) fn run(mut self) -> Outcome {
         let violation = self.run_to_the_end().err();
-        self.stats.time = self.queue.now();
-        self.stats.applied = self.ledger.lock().last();
-        self.stats.revisions = self.ledger.lock().history.last().cast_unsigned();
+        self.stats.time = self.now();
+        let applied = self.ledger(1).last();
+        let revision = self.ledger(1).history.last();
+        (self.stats.applied, self.stats.revisions) = (applied, revision.cast_unsigned());
         if let Some(violation) = &violation {
-            let now = self.queue.now();
-            self.trace.line(now, format_args!("-- {violation}"));
+            self.log(format_args!("-- {violation}"));
         }
         Outcome {
             violation,
@@ -146,93 +170,151 @@ impl<'a> World<'a> {
     }
 
     fn run_to_the_end(&mut self) -> Checked {
-        for id in 1..=self.plan.settings.members {
-            self.slots[at(id)].standing = Standing::Taken;
-            self.start(id)?;
+        for id in self.founders() {
+            self.slot_mut(id).standing = Standing::Taken;
+            self.start_after(id, 0);
         }
-        for (number, timed) in self.plan.actions.iter().enumerate() {
-            if timed.time < self.plan.end {
-                self.queue.at(timed.time, Event::Act(number));
+        // Episodes run the world themselves, so they cannot be events.
+        let (plan, mut episodes) = (self.plan, Vec::new());
+        for (number, timed) in plan.actions.iter().enumerate() {
+            match timed.action {
+                _ if timed.time >= plan.end => {}
+                Action::Recovery { .. } | Action::Archive { .. } => {
+                    episodes.push((timed.time, number))
+                }
+                _ => self.queue.at(timed.time, Event::Act(number)),
             }
         }
-        self.queue.at(self.plan.end, Event::End);
-        while let Some(event) = self.queue.next_event() {
-            self.stats.events += 1;
-            if self.stats.events > MAX_EVENTS {
-                return Err(Violation::new(Property::Recovery, "event limit exceeded"));
-            }
-            if self.happen(event)? {
-                return Ok(());
-            }
+        for (time, number) in episodes {
+            self.run_for(time.saturating_sub(self.now()))?;
+            self.act(number)?;
         }
-        Ok(())
+        self.run_for(plan.end.saturating_sub(self.now()))?;
+        match plan.set {
+            ActionSet::Faults => self.heal()?,
+            ActionSet::Recovery => self.finish_recovery()?,
+            ActionSet::Archive => self.heal_archive()?,
+        }
+        self.check_histories()
     }
 
-    /// True: the schedule is over, and all is well.
-    fn happen(&mut self, event: Event) -> Result<bool, Violation> {
+    fn run_for(&mut self, time: u64) -> Checked {
+        self.run_until(time, |_| None::<()>).map(drop)
+    }
+
+    /// Handles events until `result` has a value, or for `patience`.
+    fn run_until<T>(
+        &mut self,
+        patience: u64,
+        mut result: impl FnMut(&mut Self) -> Option<T>,
+    ) -> Result<Option<T>, Violation> {
+        let deadline = self.now() + patience;
+        self.queue.at(deadline, Event::Alarm);
+        loop {
+            let value = result(self);
+            if value.is_some() || self.now() >= deadline {
+                return Ok(value);
+            }
+            self.stats.events += 1;
+            match self
+                .queue
+                .next_event()
+                .filter(|_| self.stats.events <= MAX_EVENTS)
+            {
+                Some(event) => self.happen(event)?,
+                None => return Err(Violation::new(Property::Recovery, "event limit exceeded")),
+            }
+        }
+    }
+
+    fn happen(&mut self, event: Event) -> Checked {
+        self.clock.store(self.now(), Ordering::Relaxed);
         // Who stands still does what happened meanwhile later, in the same order; so does a disk.
         if let Some(id) = event.member() {
-            let slot = &self.slots[at(id)];
+            let slot = self.slot(id);
             let mut until = slot.paused_until;
             if event.writes() {
                 until = until.max(slot.disk_stalls_until);
             }
-            if until > self.queue.now() {
+            if until > self.now() {
                 self.hold(id, until, event);
-                return Ok(false);
+                return Ok(());
             }
         }
         match event {
-            Event::Tick(id, start) => {
-                if self.wake(id, start) {
-                    self.check_store(id)?;
-                    self.queue.after(TICK, Event::Tick(id, start));
-                    self.settle(id)?;
-                }
-            }
-            Event::Work(id, start, role) => {
-                if self.wake(id, start)
-                    && let Some(running) = &mut self.slots[at(id)].running
-                {
-                    running.called[position(role)] = false;
-                    running.member.step(role);
-                    self.settle(id)?;
-                }
-            }
-            Event::Commit(id, start) => {
-                if self.wake(id, start)
-                    && let Some(running) = &self.slots[at(id)].running
-                {
-                    running.member.commit();
-                    let interval = self.plan.settings.commit_interval + self.lateness(id);
-                    self.queue.after(interval, Event::Commit(id, start));
-                    self.settle(id)?;
-                }
-            }
-            Event::Background(id, start) => self.background(id, start)?,
-            Event::Leases(id, start) => {
-                if self.wake(id, start)
-                    && let Some(running) = &mut self.slots[at(id)].running
-                {
-                    running.member.keep_leases();
-                    running.member.publish();
-                    self.adopt_leases(id);
-                    self.queue.after(LEASE_INTERVAL, Event::Leases(id, start));
-                    self.settle(id)?;
-                }
+            Event::Process(id, start, turn) if self.slot(id).start == start => {
+                self.take_turn(id, turn)?
             }
             Event::Deliver(packet) => self.deliver(*packet)?,
-            Event::Start(id) => self.start(id)?,
-            Event::Down(id, peer) => self.report_down(id, peer)?,
-            Event::Rejoin => self.rejoin()?,
+            Event::Peer(from, to, message) => self.deliver_peer_message(from, to, *message)?,
             Event::Act(number) => self.act(number)?,
             Event::GiveUp(number) => self.give_up(number)?,
             Event::Watch(number) => self.look_at_watch(number)?,
             Event::Resume(id) => self.resume(id),
-            Event::End => self.heal()?,
-            Event::Look(round) => return self.look(round),
+            Event::Process(..) | Event::Alarm => {}
         }
-        Ok(false)
+        Ok(())
+    }
+
+    fn take_turn(&mut self, id: u64, turn: Turn) -> Checked {
+        match turn {
+            Turn::Start | Turn::Exit if self.is_blocked => {
+                self.schedule(id, TICK / 2, turn);
+                return Ok(());
+            }
+            Turn::Start => return self.start(id),
+            Turn::Exit => return self.exit(id),
+            _ => self.wake(id),
+        };
+        let (settings, slot) = (&self.plan.settings, &mut self.slots[at(id)]);
+        let Some(running) = slot.running.as_deref_mut() else {
+            return Ok(());
+        };
+        let Some(member) = running.process.member_mut() else {
+            return Ok(());
+        };
+        match turn {
+            Turn::Tick => {
+                self.check_store(id)?;
+                self.report_connections(id);
+                self.note_forgery(id);
+                self.step_archiver(id)?;
+                self.schedule(id, TICK, turn);
+            }
+            Turn::Work(role) => {
+                running.called[position(role)] = false;
+                match running.deschedule.filter(|_| role == Role::Raft) {
+                    Some(time) if member.step_until_sent() => {
+                        running.deschedule = None;
+                        self.stats.descheduled += 1;
+                        self.schedule(id, time, Turn::Continue);
+                    }
+                    Some(_) => {}
+                    None => member.step(role),
+                }
+            }
+            Turn::Continue => member.resume(),
+            Turn::Commit => {
+                member.commit();
+                self.schedule(id, settings.commit_interval + self.lateness(id), turn);
+            }
+            Turn::Background => {
+                if let Err(error) = member.background()
+                    && !slot.may_be_unreadable()
+                {
+                    return Err(failure(id, error));
+                }
+                self.schedule(id, settings.background_interval, turn);
+            }
+            Turn::Down(peer) => member.host().report_down(peer),
+            Turn::Start | Turn::Exit => {}
+        }
+        self.settle(id)
+    }
+
+    fn schedule(&mut self, id: u64, delay: u64, turn: Turn) {
+        self.queue
+            .after(delay, Event::Process(id, self.slot(id).start, turn));
     }
 
     fn hold(&mut self, id: u64, until: u64, event: Event) {
@@ -251,70 +333,77 @@ impl<'a> World<'a> {
         }
     }
 
-    fn background(&mut self, id: u64, start: u64) -> Checked {
-        if !self.wake(id, start) {
-            return Ok(());
-        }
-        let Some(running) = &self.slots[at(id)].running else {
-            return Ok(());
+    /// Moves a member's clock to now. Returns false if there is none, or if it is paused.
+    fn wake(&mut self, id: u64) -> bool {
+        let (now, slot) = (self.queue.now(), &mut self.slots[at(id)]);
+        let Some(running) = slot
+            .running
+            .as_deref_mut()
+            .filter(|_| slot.paused_until <= now)
+        else {
+            return false;
         };
-        let outcome = running.member.background();
-        let interval = self.plan.settings.background_interval;
-        self.queue.after(interval, Event::Background(id, start));
-        if let Err(error) = outcome
-            && !self.slots[at(id)].has_failed()
-            && !self.slots[at(id)].spoiled
-        {
-            return Err(failure(id, error));
-        }
-        self.settle(id)
+        let Some(member) = running.process.member_mut() else {
+            return false;
+        };
+        member.advance(now - std::mem::replace(&mut running.clock, now));
+        true
     }
 
-    /// Whether this process still runs; its clock is moved to now.
-    fn wake(&mut self, id: u64, start: u64) -> bool {
-        let now = self.queue.now();
-        let slot = &mut self.slots[at(id)];
-        let current = slot.start == start;
-        match &mut slot.running {
-            Some(running) if current => {
-                running.advance_to(now);
-                true
-            }
-            _ => false,
-        }
-    }
-
-    /// After anything a member did: takes what it sends, calls its roles to work, answers clients, and
+    /// After anything a member did: runs its tasks, answers clients, takes what it sends, calls its roles to work, and
     /// looks whether all is as it must be.
     fn settle(&mut self, id: u64) -> Checked {
-        let violation = self.ledger.lock().take_violation();
-        if let Some(violation) = violation
-            // Of a disk without power nothing can be read, and of a bad page neither.
-            && !self.slots[at(id)].fs.is_crashed()
-            && !self.slots[at(id)].excuses(&violation)
-        {
-            return Err(violation);
-        }
-        self.go_on(id);
+        self.check_witness(id)?;
         self.answer_clients(id)?;
-        self.go_on(id);
+        let Some(running) = self.running_mut(id) else {
+            return Ok(());
+        };
+        let has_stopped = running
+            .stopping
+            .take_if(|call| poll(call).is_some())
+            .is_some();
+        let Some(member) = running.process.member_mut() else {
+            return Ok(());
+        };
+        member.go_on_looking();
+        let requests = member.take_peer_messages();
+        let mut idle = Role::ALL.map(|role| member.has_work(role));
+        for (idle, called) in idle.iter_mut().zip(&mut running.called) {
+            *idle = *idle && !std::mem::replace(called, true);
+        }
+        running.process.join();
+        let messages = std::mem::take(&mut *running.outbox.lock());
+        for (message, state) in messages {
+            self.send(id, message, state);
+        }
+        for request in requests {
+            self.send_peer_message(id, request);
+        }
+        for (role, _) in Role::ALL.into_iter().zip(idle).filter(|(_, idle)| *idle) {
+            let delay = self.delay(id, role);
+            self.schedule(id, delay, Turn::Work(role));
+        }
+        if has_stopped {
+            self.schedule(id, 0, Turn::Exit);
+        }
         self.check_member(id)
     }
 
-    fn go_on(&mut self, id: u64) {
-        let Some(running) = &mut self.slots[at(id)].running else {
-            return;
-        };
-        running.member.go_on_looking();
-        let packets = std::mem::take(&mut *running.outbox.lock());
-        let roles = running.idle_roles();
-        for packet in packets {
-            self.send(packet);
-        }
-        let start = self.slots[at(id)].start;
-        for role in roles {
-            let delay = self.delay(id, role);
-            self.queue.after(delay, Event::Work(id, start, role));
+    fn check_witness(&self, id: u64) -> Checked {
+        let slot = self.slot(id);
+        match slot
+            .running
+            .as_ref()
+            .and_then(|running| running.objection.lock().take())
+        {
+            Some(violation)
+                if violation.property == Property::NoFailure && slot.may_be_unreadable() =>
+            {
+                Ok(())
+            }
+            // Of a disk without power nothing can be read.
+            Some(violation) if !slot.fs.is_crashed() => Err(violation),
+            _ => Ok(()),
         }
     }
 
@@ -340,77 +429,108 @@ impl<'a> World<'a> {
 
     /// By how much longer than otherwise a slow disk lets a file wait.
     fn lateness(&self, id: u64) -> u64 {
-        self.plan.settings.disk_delay.1 * (self.slots[at(id)].slowness - 1)
+        self.plan.settings.disk_delay.1 * (self.slot(id).slowness - 1)
     }
 
     /// A member does not outlive its store: whoever found out, the next tick finds it gone.
     fn check_store(&mut self, id: u64) -> Checked {
-        let now = self.queue.now();
-        let slot = &mut self.slots[at(id)];
-        let Some(running) = &slot.running else {
-            return Ok(());
-        };
-        if running.member.store().failure().is_none() {
-            return Ok(());
-        }
-        match slot.store_failed {
+        let now = self.now();
+        let has_failed = self.member(id).is_some_and(|member| {
+            member.store().failure().is_some() && member.has_work(Role::Raft)
+        });
+        let running = self.running_mut(id).filter(|_| has_failed);
+        match running.map(|running| *running.store_failed.get_or_insert(now)) {
             Some(since) if since < now => {
                 Err(failure(id, "keeps running although its store has failed"))
             }
-            _ => {
-                slot.store_failed = Some(now);
-                Ok(())
-            }
+            _ => Ok(()),
         }
     }
 
-    /// Terms and indexes do not go back, and nobody ends without a reason.
+    /// Terms and indexes do not go back, and a process that has ended exits.
     fn check_member(&mut self, id: u64) -> Checked {
-        let now = self.queue.now();
-        let slot = &mut self.slots[at(id)];
-        let Some(running) = &mut slot.running else {
+        let now = self.now();
+        let Some(running) = self.slots[at(id)].running.as_deref_mut() else {
             return Ok(());
         };
-        let (old, new) = (running.status, running.member.node().status());
-        running.status = new;
+        let Some(member) = running.process.member() else {
+            return Ok(());
+        };
+        let new = member.node().status();
+        let old = running.status.replace(new).unwrap_or(Status {
+            is_leader: false,
+            ..new
+        });
         if new.leader != 0 {
             running.led = Some(now);
         }
-        let revision = running.member.store().revision();
         self.trace.note(&[
             id << 8 | u64::from(new.is_leader),
             now,
             new.term,
             new.commit,
             new.applied,
-            revision.cast_unsigned(),
+            member.store().revision().cast_unsigned(),
         ]);
         if new.term < old.term || new.commit < old.commit || new.applied < old.applied {
             let what = format!("member {id} regressed from {old:?} to {new:?}");
             return Err(Violation::new(Property::Progress, what));
         }
+        let (is_alive, has_ended) = (member.is_alive(), running.process.has_ended());
         if new.is_leader && !old.is_leader {
             self.stats.elections += 1;
-            let term = new.term;
-            self.trace
-                .line(now, format_args!("{id} leads in term {term}"));
+            self.log(format_args!("{id} leads in term {}", new.term));
         }
-        if running.member.is_alive() && !slot.fs.is_crashed() {
-            return Ok(());
+        if self.slot(id).fs.is_crashed() {
+            self.fail_disk(id);
+        } else if has_ended {
+            self.schedule(id, 0, Turn::Exit);
+        } else if !is_alive {
+            return Err(failure(id, "stopped without reporting an error"));
         }
-        self.ended(id)
+        Ok(())
     }
 
-    /// Who leads in the latest term, among those that run.
+    fn now(&self) -> u64 {
+        self.queue.now()
+    }
+
+    fn log(&mut self, line: std::fmt::Arguments<'_>) {
+        self.trace.line(self.queue.now(), line);
+    }
+
+    /// The slots of the first configuration.
+    fn founders(&self) -> std::ops::RangeInclusive<u64> {
+        1..=self.plan.settings.members
+    }
+
+    fn slot(&self, id: u64) -> &Slot {
+        &self.slots[at(id)]
+    }
+
+    fn slot_mut(&mut self, id: u64) -> &mut Slot {
+        &mut self.slots[at(id)]
+    }
+
+    fn running_mut(&mut self, id: u64) -> Option<&mut Running> {
+        self.slot_mut(id).running.as_deref_mut()
+    }
+
+    fn member(&self, id: u64) -> Option<&Member> {
+        self.slot(id).member()
+    }
+
+    /// The leader of the first slot's history.
     fn leader(&self) -> Option<u64> {
-        self.reign().map(|(_, id)| id)
+        self.reign(1).map(|(_, id)| id)
     }
 
-    /// The leader behind its term.
-    fn reign(&self) -> Option<(u64, u64)> {
+    /// The latest term with a running leader in the history of slot `of`, and that leader.
+    fn reign(&self, of: u64) -> Option<(u64, u64)> {
         let leads = |slot: &Slot| {
-            let status = slot.running.as_ref()?.member.node().status();
-            status.is_leader.then_some((status.term, slot.id))
+            let status = slot.member()?.node().status();
+            (status.is_leader && slot.history == self.slot(of).history)
+                .then_some((status.term, slot.id))
         };
         self.slots.iter().filter_map(leads).max()
     }
@@ -423,9 +543,6 @@ impl<'a> World<'a> {
     }
 }
 
-/// A server looks for leases that ran out so often.
-const LEASE_INTERVAL: u64 = 500;
-
 /// What draws are for, apart from the numbers of links.
 const DELAYS: u64 = 1 << 32;
 const IMAGES: u64 = 2 << 32;
@@ -437,21 +554,9 @@ impl Event {
     /// The member that has to be awake for it.
     fn member(&self) -> Option<u64> {
         match self {
-            Event::Tick(id, _)
-            | Event::Work(id, _, _)
-            | Event::Commit(id, _)
-            | Event::Background(id, _)
-            | Event::Down(id, _)
-            | Event::Leases(id, _) => Some(*id),
-            Event::Deliver(packet) => Some(packet.message.to),
-            Event::Start(_)
-            | Event::Rejoin
-            | Event::Act(_)
-            | Event::GiveUp(_)
-            | Event::Watch(_)
-            | Event::Resume(_)
-            | Event::End
-            | Event::Look(_) => None,
+            Event::Process(id, ..) | Event::Peer(_, id, _) => Some(*id),
+            Event::Deliver(packet) => Some(packet.to),
+            _ => None,
         }
     }
 
@@ -459,7 +564,7 @@ impl Event {
     fn writes(&self) -> bool {
         matches!(
             self,
-            Event::Work(_, _, Role::Wal | Role::Snapshot) | Event::Commit(_, _)
+            Event::Process(_, _, Turn::Work(Role::Wal | Role::Snapshot) | Turn::Commit)
         )
     }
 }

@@ -67,6 +67,8 @@ pub struct Ledger {
     revisions: BTreeMap<i64, Vec<Event>>,
     /// Per key what is stored from a revision on.
     keys: BTreeMap<Bytes, BTreeMap<i64, Option<Stored>>>,
+    /// The last revision that a restore has skipped to.
+    bumped: i64,
 }
 
 impl Ledger {
@@ -121,6 +123,12 @@ impl Ledger {
         self.revisions
             .last_key_value()
             .map_or(EMPTY, |(&revision, _)| revision)
+            .max(self.bumped)
+    }
+
+    /// Skips revisions, as a restore can.
+    pub fn bump_to(&mut self, revision: i64) {
+        self.bumped = revision;
     }
 
     /// The revisions and what each changed.

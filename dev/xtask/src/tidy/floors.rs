@@ -5,7 +5,7 @@ use super::Breach;
 const ROOT: &str = "server/src/";
 
 /// The rooms of `server/src`, from the top floor down. Each may use those after it.
-const ROOMS: [&str; 19] = [
+const ROOMS: [&str; 20] = [
     "commands",
     "run",
     "v2_proxy",
@@ -24,6 +24,7 @@ const ROOMS: [&str; 19] = [
     "rpc",
     "config",
     "notify",
+    "runtime",
     "seeded",
 ];
 

@@ -1,5 +1,7 @@
 //! Estimates how long an entry waited for the state machine, from the timing of the batches before it.
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 /// A shorter pause between two batches means that the second one was already waiting.
 const BACK_TO_BACK: Duration = Duration::from_micros(200);

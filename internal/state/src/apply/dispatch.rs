@@ -1,7 +1,7 @@
 //! Normal entries: decode the request, run it, answer whoever waits.
-use std::time::Instant;
 
 use bytes::Bytes;
+use tokio::time::Instant;
 use varve_mvcc::WriteTxn;
 use varve_proto::etcdserverpb::{AlarmType, InternalRaftRequest};
 use varve_proto::raftpb::Entry;

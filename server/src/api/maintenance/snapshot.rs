@@ -1,10 +1,10 @@
 //! The Snapshot stream: the database image in blobs, then the digest of all of them.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
 use sha2::{Digest as _, Sha256};
+use tokio::time::Instant;
 use varve_proto::etcdserverpb::SnapshotResponse;
 use varve_rpc::{EncodedMessage, SinkClosed, Status};
 

@@ -3,9 +3,8 @@
 //! Each response remains a separate gRPC message. A batch costs one allocation, one handoff to the connection's task
 //! and one HTTP/2 frame. The outbox never waits for more responses: its owner flushes it when it has none left.
 
-use std::time::Instant;
-
 use bytes::Bytes;
+use tokio::time::Instant;
 use varve_rpc::SinkClosed;
 
 use super::encode::{self, Answer, Response};

@@ -4,7 +4,9 @@
 //! drains, for as long as several revisions arrive during each pause. A client that waits for each event before it
 //! writes again gains nothing from a pause, so each useless pause makes the next attempt rarer.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 /// The pause between two drains of a busy stream.
 pub(super) const PAUSE: Duration = Duration::from_millis(1);

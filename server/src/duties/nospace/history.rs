@@ -1,5 +1,7 @@
 //! Finds the newest revision whose history is known to be older than a minimum age.
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 use crate::member::times::Times;
 

@@ -5,6 +5,7 @@ use parking_lot::Mutex;
 
 use crate::duties::comparison::other_voters;
 use crate::member::core::Core;
+use crate::runtime::unix_ms;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Method {
@@ -62,7 +63,7 @@ impl<'a> Results<'a> {
         match outcome {
             Outcome::Match(revision) => {
                 peers.differing.remove(&id);
-                let now = varve_telemetry::saturating(varve_archive::unix_ms() / 1000);
+                let now = varve_telemetry::saturating(unix_ms() / 1000);
                 faults.matched_time.with_label_values(&[&label]).set(now);
                 faults
                     .matched_revision

@@ -4,12 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::stream::{StreamExt as _, TryStreamExt as _, once, try_unfold};
 use http::{Method, Request, Response, StatusCode};
 use http_body::Frame;
 use http_body_util::{BodyExt as _, StreamBody};
 use serde::de::DeserializeOwned;
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::oneshot;
 use varve_proto::prost::Message as _;
+use varve_proto::raftpb::Snapshot;
 use varve_raftnode::StateExport;
 use varve_raftnode::membership::to_json;
 use varve_rpc::HttpBody;
@@ -24,9 +26,9 @@ use crate::peers::routes::{
     self, History, HistoryRequest, LeasesRequest, LimitRequest, MemberRequest, RejoinRequest,
     VerdictRequest,
 };
+use crate::runtime::spawn_blocking;
 
 const CHUNK_BYTES: u64 = 256 << 10;
-const CHUNKS_AHEAD: usize = 4;
 /// How long a request waits for this member to catch up with the sender.
 const CATCH_UP: Duration = Duration::from_secs(1);
 const POLL: Duration = Duration::from_millis(10);
@@ -126,11 +128,12 @@ impl PeerHttp {
     }
 
     async fn history(&self, request: HistoryRequest) -> Result<History, Response<HttpBody>> {
-        /// Each request reads the whole WAL.
-        static READERS: Semaphore = Semaphore::const_new(2);
         let core = Arc::clone(&self.core);
         let is_current = core.has_leader() && core.has_quorum().await;
-        let permit = READERS.acquire().await.map_err(unavailable)?;
+        let permit = Arc::clone(&self.wal_readers)
+            .acquire_owned()
+            .await
+            .map_err(unavailable)?;
         let report = move || {
             let (_permit, (fs, dir)) = (permit, core.files());
             let cluster = || core.cluster().read().clone();
@@ -142,7 +145,7 @@ impl PeerHttp {
                 is_current,
             )
         };
-        let report = tokio::task::spawn_blocking(report).await;
+        let report = spawn_blocking(report).await;
         report.map_err(unavailable)?.map_err(unavailable)
     }
 
@@ -178,43 +181,34 @@ impl PeerHttp {
         self.core.node().export(done).map_err(unavailable)?;
         let (snapshot, state) = exported.await.map_err(unavailable)?.map_err(unavailable)?;
         tracing::info!(member_id = %format_args!("{id:x}"), index = snapshot.metadata.index, bytes = state.len, "sending the database to a member that is repairing its own");
-
-        let (snapshot, database_bytes) = (Bytes::from(snapshot.encode_to_vec()), state.len);
-        let snapshot_bytes = snapshot.len();
-        let (sender, mut chunks) = mpsc::channel(CHUNKS_AHEAD);
-        drop(tokio::task::spawn_blocking(move || {
-            send_chunks(snapshot, state, &sender);
-        }));
-        let frames = futures_util::stream::poll_fn(move |cx| chunks.poll_recv(cx));
-        let mut response =
-            Response::new(StreamBody::new(frames).map_err(Into::into).boxed_unsync());
-        response
-            .headers_mut()
-            .insert(routes::SNAPSHOT_BYTES, snapshot_bytes.into());
-        response
-            .headers_mut()
-            .insert(routes::DATABASE_BYTES, database_bytes.into());
-        Ok(response)
+        Ok(export_response(&snapshot, state))
     }
 }
 
-fn send_chunks(
-    first: Bytes,
-    mut state: StateExport,
-    sender: &mpsc::Sender<io::Result<Frame<Bytes>>>,
-) {
-    let mut next = Ok(first);
-    loop {
-        let is_last = next.as_ref().map_or(true, Bytes::is_empty);
-        if sender.blocking_send(next.map(Frame::data)).is_err() || is_last {
-            return;
-        }
-        let mut chunk = Vec::with_capacity(usize::try_from(CHUNK_BYTES).unwrap_or(0));
-        next = state
-            .reader
-            .by_ref()
-            .take(CHUNK_BYTES)
-            .read_to_end(&mut chunk)
-            .map(|_| chunk.into());
-    }
+/// The response to [`routes::SNAPSHOT`].
+pub(crate) fn export_response(snapshot: &Snapshot, state: StateExport) -> Response<HttpBody> {
+    let (snapshot, database_bytes) = (Bytes::from(snapshot.encode_to_vec()), state.len);
+    let snapshot_bytes = snapshot.len();
+    let database = try_unfold(state, |state| async {
+        spawn_blocking(|| read_chunk(state)).await?
+    });
+    let frames = once(async { Ok(snapshot) })
+        .chain(database)
+        .map_ok(Frame::data);
+    let body = http_body_util::BodyExt::map_err(StreamBody::new(frames), Into::into);
+    let mut response = Response::new(body.boxed_unsync());
+    let headers = response.headers_mut();
+    headers.insert(routes::SNAPSHOT_BYTES, snapshot_bytes.into());
+    headers.insert(routes::DATABASE_BYTES, database_bytes.into());
+    response
+}
+
+fn read_chunk(mut state: StateExport) -> io::Result<Option<(Bytes, StateExport)>> {
+    let mut chunk = Vec::with_capacity(usize::try_from(CHUNK_BYTES).unwrap_or(0));
+    state
+        .reader
+        .by_ref()
+        .take(CHUNK_BYTES)
+        .read_to_end(&mut chunk)?;
+    Ok((!chunk.is_empty()).then(|| (chunk.into(), state)))
 }

@@ -1,9 +1,10 @@
 //! `/v2/keys`: reads, writes and waits.
-use std::time::{Instant, SystemTime};
+use std::time::SystemTime;
 
 use bytes::Bytes;
 use http::{HeaderName, Method, StatusCode};
 use percent_encoding::percent_decode_str;
+use tokio::time::Instant;
 use varve_v2store::{KEYS, KeysRequest, WatchOptions};
 
 use super::answer::{Answer, ETCD_INDEX};

@@ -1,8 +1,8 @@
 //! `/v2/members` and `/v2/machines`: who belongs to the cluster, and changes of that.
-use std::time::Instant;
 
 use http::{Method, StatusCode};
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 use varve_proto::etcdserverpb::{MemberAddRequest, MemberRemoveRequest, MemberUpdateRequest};
 use varve_proto::prost::Message;
 use varve_raftnode::membership::Member;

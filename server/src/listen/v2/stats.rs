@@ -1,10 +1,11 @@
 //! `/v2/stats`: what the store, the member and its leader have done.
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use http::StatusCode;
 use parking_lot::Mutex;
 use serde::Serialize;
+use tokio::time::Instant;
 use varve_raftnode::PeerFigures;
 use varve_v2store::Time;
 

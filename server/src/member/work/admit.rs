@@ -1,7 +1,8 @@
 //! Takes a request through the rate limit, the gates and the prefix quotas.
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use tokio::time::Instant;
 use varve_proto::etcdserverpb::PutRequest;
 use varve_rpc::{RpcError, Status};
 

@@ -1,11 +1,11 @@
 //! Gives each audited request exactly one record, however it ends.
-use varve_archive::unix_ms;
 use varve_rpc::{Code, Status};
 use varve_state::apply::{Applied, OpApplied};
 
 use crate::member::core::Core;
 use crate::observe::audit::{Outcome, Record, Subject};
 use crate::observe::load::Client;
+use crate::runtime::unix_ms;
 
 #[derive(Debug, Default)]
 pub(crate) struct Audit {

@@ -1,6 +1,7 @@
 //! Where one request has spent its time.
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use tokio::time::Instant;
 use varve_diagnosis::reports::SlowEntry;
 
 use crate::observe::metrics::micros;

@@ -1,8 +1,8 @@
 //! Metrics of admission, the quota's reserve and the audit log.
-use std::time::Instant;
 
 use prometheus::proto::MetricFamily;
 use prometheus::{Counter, IntCounter, IntCounterVec, IntGauge};
+use tokio::time::Instant;
 use varve_telemetry::{Registrar, saturating};
 
 /// A rate limit in requests per second, or a prefix quota in bytes.

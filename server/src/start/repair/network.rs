@@ -2,10 +2,12 @@
 use std::cell::Cell;
 use std::error::Error;
 use std::path::PathBuf;
+use std::pin::{Pin, pin};
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
-use futures_util::future::join_all;
+use futures_util::TryStreamExt as _;
+use futures_util::future::{join_all, maybe_done};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
@@ -38,28 +40,41 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_mins(11);
 /// How long a download may stall. The peer verifies its whole database before it sends the last bytes.
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_mins(1);
 
-pub(crate) struct HttpNetwork<'a, 'm> {
+/// Blocks until the future completes. Meanwhile, peers that ask get the [`Early`] response.
+pub(crate) type Wait<'a> = Box<dyn Fn(Early, Pin<&mut dyn Future<Output = ()>>) + 'a>;
+
+pub(crate) struct HttpNetwork<'a> {
     pub(crate) client: PeerClient,
-    pub(crate) runtime: &'a Handle,
-    /// Responds to the peers while this member waits for them.
-    meanwhile: &'a dyn Fn(Early) -> Meanwhile<'m>,
-    early: Cell<Early>,
+    wait: Wait<'a>,
+    pub(crate) early: Cell<Early>,
     own_urls: Vec<String>,
     fs: DynFs,
     snap_dir: PathBuf,
 }
 
-impl<'a, 'm> HttpNetwork<'a, 'm> {
-    pub(crate) fn new(
+impl<'a> HttpNetwork<'a> {
+    /// `meanwhile` responds to the peers while this member waits for them.
+    pub(crate) fn new<'m>(
         repair: &Repair<'_>,
         client: PeerClient,
         runtime: &'a Handle,
         meanwhile: &'a dyn Fn(Early) -> Meanwhile<'m>,
     ) -> Self {
+        let wait: Wait<'a> = Box::new(move |early, future| {
+            runtime.block_on(async {
+                tokio::select! {
+                    () = future => {}
+                    never = meanwhile(early) => match never {},
+                }
+            });
+        });
+        Self::with_wait(repair, client, wait)
+    }
+
+    pub(crate) fn with_wait(repair: &Repair<'_>, client: PeerClient, wait: Wait<'a>) -> Self {
         Self {
             client,
-            runtime,
-            meanwhile,
+            wait,
             early: Cell::new(Early::Unknown),
             own_urls: repair.own_urls(),
             fs: repair.fs.clone(),
@@ -68,12 +83,9 @@ impl<'a, 'm> HttpNetwork<'a, 'm> {
     }
 
     pub(crate) fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
-        self.runtime.block_on(async {
-            tokio::select! {
-                output = future => output,
-                never = (self.meanwhile)(self.early.get()) => match never {},
-            }
-        })
+        let mut future = pin!(maybe_done(future));
+        (self.wait)(self.early.get(), future.as_mut());
+        future.take_output().expect("the wait completes the future")
     }
 
     /// Repeats [`Startup::recover`] until the member can start.
@@ -152,12 +164,11 @@ impl<'a, 'm> HttpNetwork<'a, 'm> {
         const TRUNCATED: &str = "the response is truncated";
         let request = routes::request(routes::SNAPSHOT, peer.cluster_id, &MemberRequest { id });
         let transport = self.client.transport();
-        let mut download = transport
+        let (headers, mut chunks) = transport
             .download(&peer.url, request, DOWNLOAD_TIMEOUT)
             .await?;
         let length = |name| {
-            download
-                .headers()
+            headers
                 .get(name)
                 .and_then(|value| value.to_str().ok()?.parse::<u64>().ok())
                 .ok_or_else(|| format!("the response has no {name} header"))
@@ -167,13 +178,13 @@ impl<'a, 'm> HttpNetwork<'a, 'm> {
 
         let mut head = BytesMut::new();
         while head.len() < snapshot_bytes {
-            head.extend_from_slice(&download.chunk().await?.ok_or(TRUNCATED)?);
+            head.extend_from_slice(&chunks.try_next().await?.ok_or(TRUNCATED)?);
         }
         let snapshot = Snapshot::decode(head.split_to(snapshot_bytes))?;
         let mut file = Snapshotter::new(self.fs.clone(), &self.snap_dir)
             .receive_db(snapshot.metadata.index)?;
         file.write(&head)?;
-        while let Some(chunk) = download.chunk().await? {
+        while let Some(chunk) = chunks.try_next().await? {
             file.write(&chunk)?;
         }
         if file.len_bytes() != database_bytes {
@@ -185,7 +196,7 @@ impl<'a, 'm> HttpNetwork<'a, 'm> {
     }
 }
 
-impl Network for HttpNetwork<'_, '_> {
+impl Network for HttpNetwork<'_> {
     fn announce(&self, early: Early) {
         self.early.set(early);
     }

@@ -22,7 +22,7 @@ use varve_vfs::SimFs;
 use super::{settings, settle};
 use crate::config::{CompatVersion, EngineKind};
 use crate::member::reconfigure::promotion;
-use crate::stepped::{Member, Settings};
+use crate::stepped::{Member, Settings, open};
 
 /// The test acts as this member.
 const LEADER: u64 = 2;
@@ -60,8 +60,15 @@ fn start(fs: &SimFs, engine: EngineKind, compats: &[CompatVersion], rng: &mut Rn
     numbers.compat = *rng.choice(compats).unwrap();
     numbers.snapshot_count = *rng.choice(&[1, 7, 10_000, 10_000]).unwrap();
     numbers.election_ticks = rng.u64(5..60);
-    let mut member = Member::open(&fs.shared(), &settings, Arc::new(Discard), |m, _, _| m).unwrap();
-    member.set_max_learners(rng.usize(0..4));
+    let mut config = open::config(&settings).unwrap();
+    config.max_learners = rng.usize(0..4);
+    let mut member = open::open(
+        &fs.shared(),
+        (&settings, &config),
+        Arc::new(Discard),
+        |m, _, _| m,
+    )
+    .unwrap();
     settle(&mut member);
     member
 }

@@ -2,7 +2,7 @@
 
 use varve_vfs::{CrashRule, Fault};
 
-use super::{Action, Op, Plan, Timed, Who, faults, sites, users, v2};
+use super::{Action, Op, Timed, Who, faults, sites, users, v2};
 use crate::cluster::settings::Settings;
 use crate::cluster::{SLOTS, TICK};
 use crate::rng::Rng;
@@ -12,7 +12,7 @@ const KEYS: u64 = 4;
 
 /// What a schedule is mostly about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Flavour {
+pub(super) enum Flavour {
     /// A bit of everything.
     Mixed,
     /// Power that fails.
@@ -37,60 +37,49 @@ fn weights(flavour: Flavour) -> [u64; 11] {
     }
 }
 
-impl Plan {
-    /// The plan of a seed.
-    pub fn draw(seed: u64) -> Self {
-        let mut rng = Rng::new(seed);
-        let mut settings = Settings::draw(&mut rng);
-        // Leases last a few seconds, so only the short intervals make checkpoints due.
-        settings.numbers.checkpoint_interval_ms = Rng::new(!seed << 3).pick(&[300, 700, 300_000]);
-        let flavour = rng.pick(&[
-            Flavour::Mixed,
-            Flavour::Mixed,
-            Flavour::Crashes,
-            Flavour::Cuts,
-            Flavour::Members,
-            Flavour::Leases,
-        ]);
-        let end = TICK * rng.between(40, 120);
-        let mut actions = vec![Timed {
-            time: TICK * rng.between(5, 30),
-            action: Action::Version { at: Who::Leader(1) },
-        }];
-        let pace = rng.pick(&[3 * TICK, 6 * TICK, 12 * TICK]);
-        let mut time = 10 * TICK;
-        while time < end {
-            time += rng.below(2 * pace);
-            draw_action(&mut rng, flavour, &settings, time, &mut actions);
-        }
-        draw_clients(&mut rng, flavour, &settings, end, &mut actions);
-        if flavour == Flavour::Members {
-            draw_visits(seed, &settings, end, &mut actions);
-        }
-        draw_bad_pages(seed, &settings, end, &mut actions);
-        draw_releases(seed, &settings, end, &mut actions);
-        users::draw(seed, &settings, KEYS, end, &mut actions);
-        v2::draw(seed, &settings, end, &mut actions);
-        faults::draw(seed, &settings, end, &mut actions);
-        sites::draw(seed, &mut settings, KEYS, end, &mut actions);
-        actions.sort_by_key(|timed| timed.time);
-        Self {
-            seed,
-            settings,
-            actions,
-            end,
-            bug: None,
-        }
+/// Returns the settings, the actions and the end of the faults.
+pub(super) fn draw(seed: u64) -> (Settings, Vec<Timed>, u64) {
+    let mut rng = Rng::new(seed);
+    let mut settings = Settings::draw(&mut rng);
+    // Leases last a few seconds, so only the short intervals make checkpoints due.
+    settings.numbers.checkpoint_interval_ms = Rng::new(!seed << 3).pick(&[300, 700, 300_000]);
+    let flavour = rng.pick(&[
+        Flavour::Mixed,
+        Flavour::Mixed,
+        Flavour::Crashes,
+        Flavour::Cuts,
+        Flavour::Members,
+        Flavour::Leases,
+    ]);
+    // The leader checks the versions only every few seconds.
+    let downgrades = rng.chance(200);
+    let end = TICK * (rng.between(40, 120) + u64::from(downgrades) * 60);
+    let mut actions = Vec::new();
+    let pace = rng.pick(&[3 * TICK, 6 * TICK, 12 * TICK]);
+    let mut time = 10 * TICK;
+    while time < end {
+        time += rng.below(2 * pace);
+        draw_action(&mut rng, flavour, &settings, time, &mut actions);
     }
+    draw_clients(&mut rng, flavour, &settings, end, &mut actions);
+    if flavour == Flavour::Members {
+        draw_visits(seed, &settings, end, &mut actions);
+    }
+    draw_bad_pages(seed, &settings, end, &mut actions);
+    if downgrades {
+        draw_releases(seed, &settings, end, &mut actions);
+    }
+    users::draw(seed, &settings, KEYS, end, &mut actions);
+    v2::draw(seed, &settings, end, &mut actions);
+    faults::draw(seed, &mut settings, end, &mut actions);
+    sites::draw(seed, &mut settings, KEYS, end, &mut actions);
+    (settings, actions, end)
 }
 
 /// In some clusters servers are exchanged for those of the other release, there and back, while the lead moves.
 /// Drawn apart: the other actions of a seed do not depend on it.
 fn draw_releases(seed: u64, settings: &Settings, end: u64, into: &mut Vec<Timed>) {
     let mut rng = Rng::new(!seed);
-    if !rng.chance(300) {
-        return;
-    }
     let mut time = 30 * TICK;
     let at = Who::Leader(1);
     into.push(Timed {
@@ -98,12 +87,11 @@ fn draw_releases(seed: u64, settings: &Settings, end: u64, into: &mut Vec<Timed>
         action: Action::Downgrade { at },
     });
     while time < end {
-        time += rng.below(2 * TICK);
+        time += rng.below(4 * TICK);
         let at = Who::Leader(slot(&mut rng, settings));
-        let action = match rng.below(16) {
+        let action = match rng.below(10) {
             0 => Action::Downgrade { at },
-            1..=7 => Action::Version { at },
-            8 => Action::MoveLeader {
+            1 | 2 => Action::MoveLeader {
                 at,
                 to: slot(&mut rng, settings),
             },
@@ -182,12 +170,7 @@ fn draw_clients(
     while time < end {
         time += rng.below(2 * pace);
         let op = draw_op(rng, flavour, settings);
-        // Renewals that reach a follower come to nothing.
-        let leader = match op {
-            Op::KeepAlive { .. } => 900,
-            _ => 350,
-        };
-        let at = who(rng, settings, leader);
+        let at = who(rng, settings, 350);
         into.push(Timed {
             time,
             action: Action::Client { at, op },
@@ -195,7 +178,7 @@ fn draw_clients(
     }
 }
 
-fn draw_op(rng: &mut Rng, flavour: Flavour, settings: &Settings) -> Op {
+pub(super) fn draw_op(rng: &mut Rng, flavour: Flavour, settings: &Settings) -> Op {
     let key = rng.below(KEYS);
     let leases = if flavour == Flavour::Leases { 30 } else { 8 };
     let roll = rng.below(100 + leases);
@@ -340,8 +323,12 @@ fn draw_action(
         }
         6 => {
             let long = if flavour == Flavour::Leases { 50 } else { 20 };
-            let time_out = TICK * rng.between(1, long);
-            push(time, Action::Pause { at, time: time_out });
+            let length = TICK * rng.between(1, long);
+            if rng.chance(200) {
+                push(time, Action::Deschedule { at, time: length });
+            } else {
+                push(time, Action::Pause { at, time: length });
+            }
         }
         7 => {
             let times = rng.pick(&[Some(10), Some(50), None]);

@@ -1,22 +1,15 @@
 //! Combinations of faults that independent draws would rarely produce.
 use varve_vfs::CrashRule;
 
-use super::{Action, Op, Plan, Timed, Who};
+use super::{Action, Op, Timed, Who};
 use crate::cluster::TICK;
 use crate::cluster::settings::Settings;
 use crate::rng::Rng;
 
-impl Plan {
-    pub(in crate::cluster) fn has_wipe(&self) -> bool {
-        self.actions
-            .iter()
-            .any(|timed| matches!(timed.action, Action::Wipe { .. }))
-    }
-}
-
-pub(super) fn draw(seed: u64, settings: &Settings, end: u64, actions: &mut Vec<Timed>) {
+pub(super) fn draw(seed: u64, settings: &mut Settings, end: u64, actions: &mut Vec<Timed>) {
     let rng = &mut Rng::new(!seed << 2);
     let wipes = rng.chance(150);
+    settings.auto_rejoin = wipes;
     if wipes {
         // Losing one voter while another is being removed can destroy the quorum for good.
         actions.retain(|timed| !matches!(timed.action, Action::Leave { .. }));

@@ -21,10 +21,7 @@ pub(super) fn draw(
     }
     settings.learners_serve = rng.chance(200);
     // A permanent learner would hold the slot that a wiped member needs.
-    let wipes = actions
-        .iter()
-        .any(|timed| matches!(timed.action, Action::Wipe { .. }));
-    if !settings.learners_serve || wipes {
+    if !settings.learners_serve || settings.auto_rejoin {
         return;
     }
     if rng.chance(700) {

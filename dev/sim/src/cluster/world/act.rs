@@ -1,20 +1,39 @@
 //! The plan's actions.
 
 use bytes::Bytes;
+use varve_raftnode::membership::Member as Peer;
 use varve_server::stepped::Request;
-use varve_vfs::{CrashRule, Fault};
+use varve_vfs::{CrashRule, Fault, SimFs};
 
-use super::{Event, WATCH_INTERVAL, World, at, start};
+use super::{Event, Turn, WATCH_INTERVAL, World, at};
 use crate::check::Checked;
 use crate::cluster::clients::Asked;
 use crate::cluster::plan::Action;
-use crate::cluster::slot::{Armed, Standing};
+use crate::cluster::slot::{Armed, Standing, url};
 use crate::cluster::watches::Session;
-use crate::cluster::{SLOTS, Who};
+use crate::cluster::{FaultBug, SLOTS, TICK, Who};
 use crate::history::Span;
 
 /// A cluster keeps at least so many voters: with two, each is needed by the other even to leave.
 const LEAST_VOTERS: usize = 3;
+
+/// An entry of a member list.
+#[derive(Debug)]
+pub(super) struct Listed {
+    pub(super) id: u64,
+    /// The machine at its address, if there is one.
+    pub(super) slot: Option<u64>,
+    pub(super) url: String,
+    pub(super) is_learner: bool,
+}
+
+pub(super) fn add_learner(address: u64) -> Request {
+    Request::AddLearner(Peer {
+        peer_urls: vec![url(address)],
+        is_learner: true,
+        ..Peer::default()
+    })
+}
 
 impl World<'_> {
     pub(super) fn act(&mut self, number: usize) -> Checked {
@@ -62,15 +81,14 @@ impl World<'_> {
                 let election = numbers.tick_ms * numbers.election_ticks;
                 self.handing_over = self.queue.now() + election;
                 self.sites.chosen.push(to);
-                self.call(self.resolve(at), Asked::Other, Request::MoveLeader(to))
+                self.administer_member(self.resolve(at), to, Request::MoveLeader)
             }
             Action::Join { at } => self.join(self.resolve(at)),
             Action::Promote { at } => {
                 let leader = self.resolve(at);
-                let mut members = self.members_of(leader);
-                let learner = members.find(|(id, learns)| *learns && *id <= SLOTS);
-                match learner {
-                    Some((id, _)) => self.call(leader, Asked::Other, Request::Promote(id)),
+                let mut members = self.members_of(leader).into_iter();
+                match members.find(|member| member.is_learner && member.slot.is_some()) {
+                    Some(learner) => self.call(leader, Asked::Other, Request::Promote(learner.id)),
                     None => Ok(()),
                 }
             }
@@ -80,7 +98,7 @@ impl World<'_> {
                 self.kill(self.resolve(at), down);
                 Ok(())
             }
-            Action::Stop { at, down } => self.shut_down(self.resolve(at), down),
+            Action::Stop { at, down } => self.shut_down(self.resolve(at), Some(down)),
             Action::FillDisk { at, spare } => {
                 self.fill_disk(self.resolve(at), spare);
                 Ok(())
@@ -95,7 +113,9 @@ impl World<'_> {
                 if ops == 0 {
                     self.crash(id, rule, down);
                 } else {
-                    self.arm(id, ops, Fault::Crash, rule, down);
+                    if self.slot(id).running.is_some() {
+                        self.arm(id, ops, Fault::Crash, rule, down);
+                    }
                 }
                 Ok(())
             }
@@ -105,7 +125,10 @@ impl World<'_> {
                 fault,
                 down,
             } => {
-                self.arm(self.resolve(at), ops, fault, CrashRule::Subset, down);
+                let id = self.resolve(at);
+                if self.slot(id).running.is_some() {
+                    self.arm(id, ops, fault, CrashRule::Subset, down);
+                }
                 Ok(())
             }
             Action::SpoilPage { at, page } => {
@@ -113,13 +136,15 @@ impl World<'_> {
                 Ok(())
             }
             Action::Wipe { at } => {
-                self.wipe(self.resolve(at));
+                self.lose_member(self.resolve(at));
                 Ok(())
             }
-            Action::FalseAlarm { at } => match self.leader() {
-                Some(leader) => self.report_down(self.resolve(at), leader),
-                None => Ok(()),
-            },
+            Action::FalseAlarm { at } => {
+                if let Some(leader) = self.leader().and_then(|leader| self.member(leader)) {
+                    self.schedule(self.resolve(at), 0, Turn::Down(leader.ids().1));
+                }
+                Ok(())
+            }
             Action::Partition { side } => {
                 self.net.partition(side);
                 Ok(())
@@ -146,7 +171,9 @@ impl World<'_> {
             }
             Action::Pause { at: who, time } => {
                 let id = self.resolve(who);
-                self.slots[at(id)].paused_until = now + time;
+                if self.member(id).is_some() {
+                    self.slots[at(id)].paused_until = now + time;
+                }
                 Ok(())
             }
             Action::SlowDisk { at: who, times } => {
@@ -159,7 +186,12 @@ impl World<'_> {
                 self.slots[at(id)].disk_stalls_until = now + time;
                 Ok(())
             }
-            Action::Version { at } => self.compare_versions(self.resolve(at)),
+            Action::Deschedule { at, time } => {
+                self.deschedule(self.resolve(at), time);
+                Ok(())
+            }
+            Action::Recovery { episode, seed } => self.run_episode(episode, seed),
+            Action::Archive { event, seed } => self.run_archive_event(event, seed),
             Action::Downgrade { at } => {
                 self.call(self.resolve(at), Asked::Other, Request::Downgrade)
             }
@@ -170,52 +202,99 @@ impl World<'_> {
         }
     }
 
-    /// Members and whether they learn, as one of them sees it.
-    pub(super) fn members_of(&self, id: u64) -> impl Iterator<Item = (u64, bool)> + use<> {
-        let members: Vec<_> = self.slots[at(id)]
-            .running
-            .as_ref()
-            .map(|running| {
-                let cluster = running.member.cluster();
-                cluster.members().map(|m| (m.id, m.is_learner)).collect()
-            })
-            .unwrap_or_default();
-        members.into_iter()
+    /// The members that the one in slot `id` lists.
+    pub(super) fn members_of(&self, id: u64) -> Vec<Listed> {
+        let Some(member) = self.member(id) else {
+            return Vec::new();
+        };
+        let listed = |peer: &Peer| Listed {
+            id: peer.id,
+            slot: self.find(id, &peer.peer_urls[0]),
+            url: peer.peer_urls[0].clone(),
+            is_learner: peer.is_learner,
+        };
+        member.cluster().members().map(listed).collect()
+    }
+
+    /// The ID that the leader of its history lists at the address of a slot.
+    pub(super) fn listed_id(&self, id: u64) -> Option<u64> {
+        let mut members = self.members_of(self.reign(id)?.1).into_iter();
+        members
+            .find(|member| member.slot == Some(id))
+            .map(|member| member.id)
+    }
+
+    /// Sends `host` a request about the member that it lists in slot `id`.
+    fn administer_member(&mut self, host: u64, id: u64, request: fn(u64) -> Request) -> Checked {
+        match self
+            .members_of(host)
+            .iter()
+            .find(|member| member.slot == Some(id))
+        {
+            Some(member) => self.call(host, Asked::Other, request(member.id)),
+            None => Ok(()),
+        }
     }
 
     /// The next empty slot's member is to learn.
     fn join(&mut self, leader: u64) -> Checked {
-        let empty = |slot: &&crate::cluster::slot::Slot| {
-            slot.standing == Standing::Empty && !self.is_reserved(slot.id)
-        };
-        let Some(id) = self.slots.iter().find(empty).map(|slot| slot.id) else {
-            return Ok(());
-        };
-        let mut peer = start::peer(id);
-        peer.is_learner = true;
-        self.call(leader, Asked::Join(id), Request::AddLearner(peer))
+        match self
+            .slots
+            .iter()
+            .find(|slot| slot.standing == Standing::Empty)
+        {
+            Some(slot) => self.call(leader, Asked::Join(slot.id), add_learner(slot.id)),
+            None => Ok(()),
+        }
     }
 
     /// A learner that nobody starts comes, and goes at once.
     pub(super) fn visit(&mut self, at: u64, next: u64) -> Checked {
-        let id = SLOTS + self.clients.number();
-        let mut peer = start::peer(id);
-        peer.is_learner = true;
-        self.call(at, Asked::Visit(id, next), Request::AddLearner(peer))
+        let address = SLOTS + 1 + self.clients.number() % 200;
+        self.call(at, Asked::Visit(address, next), add_learner(address))
     }
 
     fn leave(&mut self, leader: u64, who: Who) -> Checked {
-        let id = self.resolve(who);
-        let learns = self.members_of(leader).find(|(member, _)| *member == id);
-        let voters = self
-            .members_of(leader)
-            .filter(|(_, learns)| !learns)
-            .count();
-        match learns {
-            Some((_, learns)) if learns || voters > LEAST_VOTERS => {
-                self.call(leader, Asked::Other, Request::Remove(id))
-            }
-            _ => Ok(()),
+        let (id, members) = (self.resolve(who), self.members_of(leader));
+        let voters = members.iter().filter(|member| !member.is_learner);
+        if voters.clone().count() <= LEAST_VOTERS
+            && voters.into_iter().any(|voter| voter.slot == Some(id))
+        {
+            return Ok(());
+        }
+        self.administer_member(leader, id, Request::Remove)
+    }
+
+    pub(super) fn deschedule(&mut self, id: u64, time: u64) {
+        if let Some(running) = self.running_mut(id) {
+            running.deschedule = Some(time);
+        }
+    }
+
+    /// Ends the process, and empties the machine's disk.
+    pub(super) fn wipe(&mut self, id: u64) {
+        self.stop(id);
+        let slot = self.slot_mut(id);
+        (slot.fs, slot.armed, slot.full) = (SimFs::new(), None, false);
+        (slot.is_touched, slot.has_latent_damage) = (true, false);
+        self.log(format_args!("{id} is wiped"));
+    }
+
+    /// A member loses its data directory, and has to rejoin by itself.
+    fn lose_member(&mut self, id: u64) {
+        // Before it is published, its peers cannot know that it has run.
+        let is_known = |peer: u64| {
+            self.member(peer).is_some_and(|peer| {
+                peer.cluster()
+                    .members()
+                    .all(|member| member.is_learner || !member.client_urls.is_empty())
+            })
+        };
+        if self.slot(id).serving().is_some() && self.founders().all(is_known) {
+            self.wipe(id);
+            self.slot_mut(id).flags.auto_rejoin = self.plan.bug != Some(FaultBug::VoteAfterLogLoss);
+            self.lost = Some(id);
+            self.start_after(id, TICK);
         }
     }
 
@@ -232,7 +311,7 @@ impl World<'_> {
     /// The disk of a member will fail.
     pub(super) fn arm(&mut self, id: u64, ops: u64, fault: Fault, rule: CrashRule, down: u64) {
         let slot = &mut self.slots[at(id)];
-        if (slot.running.is_some() || self.repairs.contains_key(&id)) && slot.armed.is_none() {
+        if slot.armed.is_none() {
             let op = slot.fs.op_count() + ops - 1;
             slot.armed = Some(Armed { op, rule, down });
             slot.fs.fail_at(op, fault);

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use varve_vfs::{Fs as _, SimFs};
 
 use super::{World, at};
+use crate::cluster::slot::Misread;
 
 const BTREE: &str = "/data/member/snap/db";
 const LSM: &str = "/data/member/snap/lsm";
@@ -59,12 +60,16 @@ fn byte_of_lsm(fs: &SimFs, draw: u64) -> Option<(PathBuf, u64)> {
 impl World<'_> {
     pub(super) fn spoil_page(&mut self, id: u64, draw: u64) {
         let slot = &mut self.slots[at(id)];
-        if slot.running.is_some()
+        if slot.member().is_some()
             && let Some((path, offset)) =
                 byte_of_btree(&slot.fs, draw).or_else(|| byte_of_lsm(&slot.fs, draw))
             && slot.fs.spoil(&path, offset).is_ok()
         {
-            slot.spoiled = true;
+            slot.misread = Some(if draw.is_multiple_of(4) {
+                Misread::UntilRestart
+            } else {
+                Misread::UntilRepair
+            });
             self.stats.bad_pages += 1;
         }
     }

@@ -1,168 +1,246 @@
-//! After the faults: everybody is back, the network is whole, and the cluster has to agree.
+//! After the faults: all machines are back, the network is whole, and the cluster has to agree.
 
+use varve_proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest};
 use varve_raftnode::Role;
 use varve_raftnode::membership::to_json;
 use varve_server::stepped::Request;
 use varve_vfs::CrashRule;
 
-use super::{Event, World, at};
+use super::act::Listed;
+use super::{Turn, World, failure};
 use crate::check::{Checked, Property, Violation};
 use crate::cluster::clients::Asked;
-use crate::cluster::ledger::content;
-use crate::cluster::plan::Op;
+use crate::cluster::ledger::Observed;
+use crate::cluster::plan::{Action, Op};
 use crate::cluster::slot::Standing;
 use crate::cluster::{SLOTS, TICK};
-use crate::history::History;
 use crate::net::Weather;
 
 /// Looks, a tick apart, until the cluster must have agreed and its leases have run out.
-const MAX_LOOKS: u64 = 300;
+const MAX_LOOKS: u64 = 400;
 
 /// Learners that come and go one right after the other, after the faults.
 const VISITS: u64 = 4;
 
-/// While faults go on nobody may be there to revoke a lease; after them they have to go, see `look`.
-const NO_BOUND: u64 = u64::MAX / 4;
-
 impl World<'_> {
-    pub(super) fn heal(&mut self) -> Checked {
-        let now = self.queue.now();
-        self.trace.note(&[8, now]);
-        self.trace.line(now, format_args!("-- faults end"));
-        self.healing = Some(self.queue.now());
+    pub(super) fn end_faults(&mut self) {
+        self.trace.note(&[8, self.queue.now()]);
+        self.log(format_args!("-- faults end"));
         self.net.mend();
-        self.net.set_weather(Weather::calm(TICK / 20));
         for id in 1..=SLOTS {
-            if self.slots[at(id)].has_failed() {
+            if self.slot(id).has_failed() {
                 // It would find out with its next write.
-                self.crash(id, CrashRule::Subset, TICK);
+                self.lose_power(id, CrashRule::Subset);
+                self.start_after(id, TICK);
             }
-            if self.slots[at(id)].spoiled {
-                self.kill(id, TICK);
-            }
-            let slot = &mut self.slots[at(id)];
+            let slot = self.slot_mut(id);
             slot.fs.heal();
             slot.fs.limit_space(None);
-            slot.full = false;
-            slot.armed = None;
-            slot.paused_until = 0;
-            slot.slowness = 1;
-            slot.disk_stalls_until = 0;
+            (slot.full, slot.armed, slot.is_isolated) = (false, None, false);
+            (slot.paused_until, slot.slowness, slot.disk_stalls_until) = (0, 1, 0);
+            if let Some(running) = &mut slot.running {
+                running.deschedule = None;
+            }
             self.resume(id);
-            self.hurry(id);
-            self.start(id)?;
-        }
-        self.queue.after(TICK, Event::Look(0));
-        Ok(())
-    }
-
-    /// What a slow disk has begun takes no longer than on any other from now on.
-    fn hurry(&mut self, id: u64) {
-        let start = self.slots[at(id)].start;
-        for role in Role::ALL {
-            let delay = self.delay(id, role);
-            self.queue.after(delay, Event::Work(id, start, role));
+            // What a slow disk has begun takes no longer than on any other from now on.
+            self.schedule(id, 0, Turn::Continue);
+            for role in Role::ALL {
+                let delay = self.delay(id, role);
+                self.schedule(id, delay, Turn::Work(role));
+            }
         }
     }
 
-    /// True: the members agree, and all is as it must be.
-    pub(super) fn look(&mut self, round: u64) -> Result<bool, Violation> {
-        let is_settling = !self.is_leadership_settled();
-        if is_settling {
-            self.check_placement()?;
+    pub(super) fn heal(&mut self) -> Checked {
+        self.healing = Some(self.now());
+        self.net.set_weather(Weather::calm(TICK / 20));
+        self.end_faults();
+        for id in 1..=SLOTS {
+            if self.slot(id).misread.is_some() {
+                self.kill(id, TICK);
+            }
+            self.start_after(id, 0);
         }
-        if let Some(leader) = self.leader() {
-            let members: Vec<u64> = self.members_of(leader).map(|(id, _)| id).collect();
-            for id in 1..=SLOTS {
-                match self.slots[at(id)].standing {
-                    // It was added, and nobody was told.
-                    Standing::Empty if members.contains(&id) && !self.is_reserved(id) => {
-                        self.arrive(id, leader)?;
-                    }
-                    Standing::Taken if !members.contains(&id) && round > 50 => self.switch_off(id),
-                    _ => {}
+        let members = self.await_agreement()?;
+        self.check_handover(&members)?;
+        let members = self.await_agreement()?;
+        self.check_members(&members)?;
+        self.finish_watches(&members)
+    }
+
+    /// Returns the slots of the members.
+    fn await_agreement(&mut self) -> Result<Vec<u64>, Violation> {
+        for round in 0.. {
+            self.run_for(TICK)?;
+            let is_settling = !self.is_leadership_settled();
+            if is_settling {
+                self.check_placement()?;
+            } else if round >= MAX_LOOKS {
+                break;
+            }
+            let Some(leader) = self.leader() else {
+                continue;
+            };
+            let members = self.members_of(leader);
+            self.administer_leftovers(leader, &members, round)?;
+            let slots: Option<Vec<u64>> = members.iter().map(|member| member.slot).collect();
+            if let Some(slots) =
+                slots.filter(|slots| !is_settling && self.has_agreed(leader, slots))
+            {
+                return Ok(slots);
+            }
+        }
+        Err(self.no_agreement())
+    }
+
+    /// Does what the operator and the clients still have to do.
+    fn administer_leftovers(&mut self, leader: u64, members: &[Listed], round: u64) -> Checked {
+        let listed = |id| members.iter().find(|member| member.slot == Some(id));
+        for id in 1..=SLOTS {
+            match (self.slot(id).standing, listed(id)) {
+                // It was added, and the response was lost.
+                (Standing::Empty, Some(_)) => self.arrive(id),
+                (Standing::Joining | Standing::Taken, None)
+                    if round > 50 && self.lost != Some(id) =>
+                {
+                    self.stop(id);
+                    self.slot_mut(id).standing = Standing::Gone;
                 }
-            }
-            if self.late_acknowledged && self.clients.pending.is_empty() && self.lost.is_none() {
-                self.receive_visits(leader, &members)?;
-            }
-            if !is_settling && self.has_agreed(leader, &members) {
-                self.check_all(&members)?;
-                return Ok(true);
-            }
-            if round.is_multiple_of(4) && !self.late_acknowledged {
-                let now = self.queue.now();
-                if let Some((asked, request)) = self.clients.ask(&Op::Put { key: 0 }, now) {
-                    self.call(leader, asked, request)?;
-                }
+                _ => {}
             }
         }
-        if !is_settling && round >= MAX_LOOKS {
-            return Err(self.no_agreement());
-        }
-        self.queue.after(TICK, Event::Look(round + 1));
-        Ok(false)
-    }
-
-    /// Changes of membership, each right after the last was answered: none may be lost, whoever is asked.
-    fn receive_visits(&mut self, leader: u64, members: &[u64]) -> Checked {
-        if let Some(left) = members.iter().copied().find(|id| *id > SLOTS) {
-            let request = Request::Remove(left);
-            return self.call(leader, Asked::Other, request);
-        }
-        if self.visits >= VISITS {
+        let is_voter = |id: &mut u64| {
+            self.slots[super::at(*id)]
+                .serving()
+                .is_some_and(|member| !member.node().status().is_learner)
+        };
+        self.lost.take_if(is_voter);
+        if !self.clients.pending.is_empty() {
             return Ok(());
         }
-        let count = members.len() as u64;
-        let [at, next] = [self.visits, self.visits / 2].map(|n| {
-            let place = usize::try_from(n % count).unwrap_or(0);
-            members[place]
-        });
-        self.visit(at, next)
+        // As in etcd, no member can join during a downgrade.
+        let cannot_join = round > 50
+            && self
+                .plan
+                .has(|action| matches!(action, Action::Downgrade { .. }));
+        let is_rejoining = |member: &Listed| {
+            member.url.starts_with("unix") || self.lost.is_some() && member.slot == self.lost
+        };
+        let request = members
+            .iter()
+            .filter(|member| member.is_learner && !is_rejoining(member))
+            .find_map(|learner| match learner.slot {
+                None => Some(Request::Remove(learner.id)),
+                Some(id) if cannot_join && self.slot(id).standing == Standing::Joining => {
+                    Some(Request::Remove(learner.id))
+                }
+                // A rejoin needs the only learner slot.
+                Some(_) => self.lost.map(|_| Request::Promote(learner.id)),
+            });
+        if !self.late_acknowledged {
+            let put = self.clients.ask(&Op::Put { key: 0 }, self.queue.now());
+            put.map_or(Ok(()), |(asked, request)| self.call(leader, asked, request))
+        } else if let Some(request) = request {
+            self.call(leader, Asked::Other, request)
+        } else if self.lost.is_none() && self.visits < VISITS {
+            // Changes of membership, each right after the last was answered: none may be lost, whoever is asked.
+            let voters: Vec<u64> = members
+                .iter()
+                .filter(|member| !member.is_learner)
+                .filter_map(|member| member.slot)
+                .collect();
+            let (at, next) = (self.rng.pick(&voters), self.rng.pick(&voters));
+            self.visit(at, next)
+        } else {
+            Ok(())
+        }
     }
 
     fn has_agreed(&self, leader: u64, members: &[u64]) -> bool {
-        let status = |id: u64| {
-            let slot = self.slots.iter().find(|slot| slot.id == id)?;
-            let running = slot.running.as_ref()?;
-            // A name of the first start's flags does not come with a snapshot until it is published, as in etcd.
-            let member = running.member.is_published().then_some(&running.member)?;
-            let leases = member.store().lessor().leases().len();
-            // Keys of the v2 API with a TTL have to go, too.
-            let expiring = usize::from(member.v2().read().next_expiry().is_some());
-            Some((member.node().status(), leases + expiring))
-        };
-        let Some((leading, leases)) = status(leader) else {
+        let Some(leading) = self.slot(leader).serving() else {
             return false;
         };
+        let (status, id) = (leading.node().status(), leading.ids().1);
         self.late_acknowledged
             && self.visits >= VISITS
             && self.clients.pending.is_empty()
-            && leases == 0
+            && leading.store().lessor().leases().is_empty()
+            && leading.v2().read().next_expiry().is_none()
             // A new leader may not know yet what its predecessor has applied.
-            && leading.applied == self.ledger.lock().last()
-            && leading.commit == leading.applied
-            && members.iter().all(|id| {
-                status(*id).is_some_and(|(status, _)| {
-                    status.applied == leading.applied && status.leader == leader
-                })
+            && status.applied == self.ledger(leader).last()
+            && status.commit == status.applied
+            && members.iter().all(|slot| {
+                let own = self.slot(*slot).serving().map(|member| member.node().status());
+                own.is_some_and(|own| (own.applied, own.leader) == (status.applied, id))
             })
     }
 
-    /// The last word on everything.
-    fn check_all(&mut self, members: &[u64]) -> Checked {
+    /// A leadership transfer must not prolong a lease, however soon it follows the grant and however the threads are scheduled.
+    fn check_handover(&mut self, members: &[u64]) -> Checked {
+        const LEASE: LeaseGrantRequest = LeaseGrantRequest { id: 1, ttl: 30 };
+        let Some((term, leader)) = self
+            .reign(1)
+            .filter(|_| self.plan.settings.priorities.is_none() && self.rng.chance(300))
+        else {
+            return Ok(());
+        };
+        let successor = self.rng.pick(members);
+        let Some(id) = self.listed_id(successor) else {
+            return Ok(());
+        };
+        let is_granted = matches!(
+            self.complete(leader, Request::LeaseGrant(LEASE))?,
+            Some(Ok(_))
+        );
+        let (granted, age, stall) = (
+            self.now(),
+            self.rng.pick(&[0, 0, 2 * TICK]),
+            self.rng.between(1, 3 * TICK),
+        );
+        self.run_for(age)?;
+        if self.rng.chance(500) {
+            self.deschedule(leader, stall);
+        }
+        self.complete(leader, Request::MoveLeader(id))?;
+        // A lease that starts again gets an election timeout on top, which exceeds the 450 ms allowed for the handover.
+        self.run_for((granted + 2450).saturating_sub(self.now()))?;
+        if is_granted && self.reign(1) == Some((term + 1, successor)) && self.wake(successor) {
+            let lease = self
+                .member(successor)
+                .and_then(|member| member.store().lessor().lease_info(LEASE.id, false));
+            if lease
+                .as_ref()
+                .is_none_or(|lease| lease.remaining_ttl > LEASE.ttl - 3)
+            {
+                let what = format!("a transfer from {leader} to {successor} prolonged {lease:?}");
+                return Err(Violation::new(Property::Leases, what));
+            }
+            if self
+                .member(leader)
+                .is_some_and(|member| member.take_lease_handover(term).is_some())
+            {
+                let what = format!(
+                    "{successor} never fetched the lease times, so {leader} would have delayed its shutdown"
+                );
+                return Err(Violation::new(Property::Leases, what));
+            }
+            self.stats.lease_handovers += 1;
+        }
+        self.administer(&Request::LeaseRevoke(LeaseRevokeRequest { id: LEASE.id }))
+    }
+
+    /// Compares members that have applied everything with each other and with the ledger.
+    pub(super) fn check_members(&self, members: &[u64]) -> Checked {
         let mut views = Vec::new();
-        for id in members {
-            let Some(running) = &self.slots[at(*id)].running else {
-                continue;
-            };
-            let store = running.member.store();
-            let unreadable = |e: varve_mvcc::Error| super::failure(*id, e);
-            let hash = store.hash_kv(0).map_err(unreadable)?;
-            let cluster = running.member.cluster();
-            let known: Vec<String> = cluster.members().map(to_json).collect();
+        for (&id, member) in members
+            .iter()
+            .filter_map(|id| Some((id, self.member(*id)?)))
+        {
+            let (store, v2, mut ledger) = (member.store(), member.v2(), self.ledger(id));
+            let hash = store.hash_kv(0).map_err(|error| failure(id, error))?;
+            let known: Vec<String> = member.cluster().members().map(to_json).collect();
             views.push((
-                *id,
+                id,
                 (
                     hash,
                     store.revision(),
@@ -171,97 +249,69 @@ impl World<'_> {
                     known,
                 ),
             ));
-            let mut ledger = self.ledger.lock();
-            let last = ledger.last();
-            ledger.v2.compare(*id, last, &running.member.v2().read())?;
-            if content(store)? != *ledger.now() {
-                let what = format!("the final state of member {id} diverges");
-                return Err(Violation::new(Property::StateMachineSafety, what));
-            }
-            ledger.permissions.compare(*id, last, store)?;
+            let (observed, last) = (
+                Observed {
+                    id,
+                    store,
+                    v2,
+                    time: self.now(),
+                },
+                ledger.last(),
+            );
+            ledger.compare_v2(&observed, last)?;
+            ledger.compare_content(&observed, last)?;
+            ledger.permissions.compare(id, last, store)?;
         }
         let mut pairs = views.iter().zip(views.iter().skip(1));
         if let Some((one, other)) = pairs.find(|(one, other)| one.1 != other.1) {
             let what = format!("final member states differ: {one:?}, {other:?}");
             return Err(Violation::new(Property::StateMachineSafety, what));
         }
-        self.finish_watches(members)?;
-        self.check_history()
+        Ok(())
     }
 
+    /// Waits until the watches are quiet. They must then have delivered everything.
     fn finish_watches(&mut self, members: &[u64]) -> Checked {
-        let revision = self.ledger.lock().history.last();
-        for (number, session) in self.watches.iter_mut().enumerate() {
-            if !members.contains(&session.slot) {
-                session.leave();
-                session.slot = members[number % members.len()];
-            }
-            if let Some(running) = &self.slots[at(session.slot)].running {
-                self.stats.events_seen += session.finish(&running.member, revision)? as u64;
-            }
+        for session in self
+            .watches
+            .iter_mut()
+            .filter(|session| !members.contains(&session.slot))
+        {
+            session.leave();
+            session.slot = members[0];
         }
-        Ok(())
-    }
-
-    fn check_history(&mut self) -> Checked {
-        let history = History {
-            operations: std::mem::take(&mut self.clients.operations),
-            watches: self
-                .watches
-                .iter_mut()
-                .flat_map(|session| std::mem::take(&mut session.done))
-                .collect(),
-            leases: self
-                .clients
-                .leases
-                .iter()
-                .map(|lease| lease.run.clone())
-                .collect(),
-            lease_bound: NO_BOUND,
+        self.sites.last_watch_activity = self.now();
+        let is_quiet = |world: &mut Self| {
+            (world.now() > world.sites.last_watch_activity + 3 * TICK).then_some(())
         };
-        let now = self.queue.now();
-        let checked = history.check(&self.ledger.lock().history);
-        if checked.is_err() && self.trace.is_recording() {
-            self.tell_history();
+        if self.run_until(MAX_LOOKS * TICK, is_quiet)?.is_none() {
+            return Err(Violation::new(
+                Property::Watch,
+                "a watch keeps reconnecting",
+            ));
         }
-        let summary = checked?;
-        self.trace.line(now, format_args!("-- {summary}"));
-        self.stats.operations += history.operations.len() as u64;
-        self.stats.unknown += summary.unknown as u64;
+        let revision = self.ledger(1).history.last();
+        self.watches
+            .iter_mut()
+            .for_each(|session| session.finish(revision));
         Ok(())
     }
 
-    /// What the store went through, for who has to find out why its clients object.
-    fn tell_history(&mut self) {
-        let now = self.queue.now();
-        let ledger = self.ledger.lock();
-        for (revision, events) in ledger.history.revisions() {
-            let events: Vec<String> = events.iter().map(ToString::to_string).collect();
-            self.trace
-                .line(now, format_args!("{revision}: {}", events.join(", ")));
-        }
-    }
-
-    fn no_agreement(&self) -> Violation {
-        let states: Vec<String> = self
-            .slots
-            .iter()
-            .filter_map(|slot| {
-                let running = slot.running.as_ref()?;
-                let leases = running.member.store().lessor().leases();
-                let known: Vec<_> = self.members_of(slot.id).collect();
-                Some(format!(
-                    "{} ({:?}, members {known:?}, leases {leases:?})",
-                    slot.id,
-                    running.member.node().status()
-                ))
-            })
-            .collect();
+    pub(super) fn no_agreement(&self) -> Violation {
+        let state = |id: u64| {
+            let (status, leases) = self
+                .member(id)
+                .map(|member| (member.node().status(), member.store().lessor().leases()))?;
+            Some(format!(
+                "{id} ({status:?}, {:?}, leases {leases:?})",
+                self.members_of(id)
+            ))
+        };
         let what = format!(
-            "no agreement, {} requests open, late write {}: {}",
+            "not healthy, {} requests open, late write {}: {}",
             self.clients.pending.len(),
             self.late_acknowledged,
-            states.join(", ")
+            (1..=SLOTS).filter_map(state).collect::<Vec<_>>().join(", ")
         );
         Violation::new(Property::Recovery, what)
     }

@@ -1,43 +1,93 @@
-//! What members send each other.
+//! Carries Raft messages. Like the peer transport, it routes by URL and drops messages from another cluster.
 
-use varve_proto::raftpb::MessageType;
+use varve_proto::raftpb::{Message, MessageType};
+use varve_raftnode::{ReceiveError, StateExport};
+use varve_server::stepped::Member;
 
-use super::{Event, World, at};
+use super::{Event, World};
 use crate::check::Checked;
 use crate::cluster::FaultBug;
-use crate::cluster::carry::{Packet, receive};
+use crate::cluster::carry::Packet;
 
 /// How much longer a database is under way than a message.
 const TRANSFER_TIME: u64 = 20;
 
 impl World<'_> {
-    pub(super) fn send(&mut self, mut packet: Packet) {
-        let (from, to) = (packet.message.from, packet.message.to);
-        if to == 0 || to > super::SLOTS {
-            return;
+    /// The slot with this peer URL on the network of `from`.
+    pub(super) fn find(&self, from: u64, url: &str) -> Option<u64> {
+        let network = self.slot(from).network;
+        let mut slots = self.slots.iter();
+        slots
+            .find(|slot| slot.flags.initial_advertise_peer_url == url && slot.network == network)
+            .map(|slot| slot.id)
+    }
+
+    pub(super) fn is_isolated(&self, from: u64, to: u64) -> bool {
+        self.slot(from).is_isolated || self.slot(to).is_isolated
+    }
+
+    /// The slot that `from` takes for the member `id`.
+    fn route(&self, from: u64, id: u64) -> Option<u64> {
+        let running = self.slot(from).running.as_ref()?;
+        match running.process.member()?.peer_urls(id) {
+            Some(urls) => self.find(from, urls.first()?),
+            None => running.remotes.get(&id).copied(),
         }
+    }
+
+    pub(super) fn report_connections(&self, from: u64) {
+        let Some(member) = self.member(from) else {
+            return;
+        };
+        let is_connected = |id, to| {
+            let ids = self.member(to).map(Member::ids);
+            ids == Some((member.ids().0, id))
+                && !self.net.is_cut(from, to)
+                && !self.is_isolated(from, to)
+        };
+        member.set_connected(|id| self.route(from, id).is_some_and(|to| is_connected(id, to)));
+    }
+
+    pub(super) fn send(&mut self, from: u64, mut message: Message, state: Option<StateExport>) {
         if let Some(bug) = self.plan.bug {
-            if bug == FaultBug::LearnerReadWithoutIndex
-                && self.answers_read_locally(&packet.message)
+            if bug == FaultBug::LearnerReadWithoutIndex && self.answers_read_locally(from, &message)
             {
                 return;
             }
-            bug.alter(&mut packet.message);
+            bug.alter(&mut message);
         }
+        let slot = self.slot(from);
+        let cluster = slot
+            .running
+            .as_ref()
+            .and_then(|running| running.process.member())
+            .map_or(0, |member| member.ids().0);
+        let to = self.route(from, message.to).filter(|to| *to != from);
+        let packet = Packet {
+            from,
+            to: to.unwrap_or(from),
+            cluster,
+            start: slot.start,
+            message,
+        };
+        let Some(to) = to else {
+            return self.lost(&packet);
+        };
         let fate = self.net.send(from, to);
-        if let Some(delay) = fate.second {
-            if packet.may_repeat() {
+        match fate.second {
+            // No transport repeats a forwarded proposal or a database.
+            Some(delay) if state.is_none() && packet.message.r#type() != MessageType::MsgProp => {
                 self.queue
-                    .after(delay, Event::Deliver(Box::new(packet.again())));
-            } else {
-                // The network had counted on it.
-                self.net.arrive(from, to);
+                    .after(delay, Event::Deliver(Box::new(packet.clone())));
             }
+            // The network had counted on it.
+            Some(_) => drop(self.net.arrive(from, to)),
+            None => {}
         }
         let Some(mut delay) = fate.first else {
             return self.lost(&packet);
         };
-        if let Some(state) = packet.state.take() {
+        if let Some(state) = state {
             delay += TRANSFER_TIME;
             self.stats.snapshots_sent += 1;
             self.transfers.insert((to, from, packet.start), state);
@@ -46,93 +96,79 @@ impl World<'_> {
     }
 
     pub(super) fn deliver(&mut self, packet: Packet) -> Checked {
-        let (from, to) = (packet.message.from, packet.message.to);
-        let now = self.queue.now();
-        let is_snapshot = packet.message.r#type() == MessageType::MsgSnap;
-        let state = self.transfers.remove(&(to, from, packet.start));
-        let state = if is_snapshot {
-            self.slots[at(to)].received = now;
-            state
-        } else {
-            if let Some(state) = state {
-                self.transfers.insert((to, from, packet.start), state);
-            }
-            None
-        };
-        let start = self.slots[at(to)].start;
-        let whole = self.net.arrive(from, to);
-        let listens = self.wake(to, start)
-            && self.slots[at(to)]
-                .running
-                .as_ref()
-                .is_some_and(|r| r.member.is_alive() && !r.member.has_removed(from));
+        let (from, to, message) = (packet.from, packet.to, &packet.message);
+        let is_whole = self.net.arrive(from, to) && !self.is_isolated(from, to);
+        self.wake(to);
+        let kind = u64::from(message.r#type.cast_unsigned());
         self.trace.note(&[
             from << 8 | to,
-            now,
-            u64::from(packet.message.r#type.cast_unsigned()),
-            packet.message.term,
-            packet.message.index,
-            u64::from(whole && listens),
+            self.queue.now(),
+            kind,
+            message.term,
+            message.index,
+            u64::from(is_whole),
         ]);
-        if !whole || !listens {
+        let state = message.snapshot.as_ref().map(|snapshot| {
+            (
+                snapshot.metadata.index,
+                self.transfers.remove(&(to, from, packet.start)),
+            )
+        });
+        let Some(member) = self
+            .member(to)
+            .filter(|member| is_whole && member.ids() == (packet.cluster, message.to))
+        else {
             self.lost(&packet);
             return Ok(());
-        }
+        };
+        let is_snapshot = state.is_some();
+        let has_database = state.is_none_or(|(index, state)| {
+            state.is_some_and(|state| member.receive_database(index, state))
+        });
+        let (sender, receiver) = (message.from, message.to);
+        // A full mailbox loses messages, as networks do.
+        let received = has_database.then(|| member.host().receive(packet.message));
         self.stats.delivered += 1;
-        if !is_snapshot {
-            self.hand_over(packet);
-            return self.settle(to);
+        if let Some(running) = self.running_mut(to) {
+            running.remotes.insert(sender, from);
         }
-        let index = packet
-            .message
-            .snapshot
-            .as_ref()
-            .map_or(0, |snapshot| snapshot.metadata.index);
-        let fs = self.slots[at(to)].fs.shared();
-        let ok = state.is_some_and(|state| receive(&fs, index, state));
-        self.trace.line(
-            now,
-            format_args!("snapshot at {index} from {from} to {to}, complete: {ok}"),
-        );
-        let sender = packet.start;
-        if ok {
-            self.stats.snapshots_received += 1;
-            self.hand_over(packet);
+        if is_snapshot {
+            self.slot_mut(to).received = self.now();
+            self.stats.snapshots_received += u64::from(has_database);
+            self.log(format_args!(
+                "snapshot from {from} to {to}, complete: {has_database}"
+            ));
         }
-        self.settle(to)?;
-        self.report_snapshot(from, sender, to, ok);
-        self.settle(from)
-    }
-
-    fn hand_over(&mut self, packet: Packet) {
-        if let Some(running) = &self.slots[at(packet.message.to)].running {
-            // Full mailboxes lose messages, as networks do.
-            let _full = running.member.node().receive(packet.message);
+        if let Some(member) = self
+            .member(from)
+            .filter(|_| self.slot(from).start == packet.start)
+        {
+            if is_snapshot {
+                member.host().report_snapshot(receiver, has_database);
+            }
+            if matches!(received, Some(Err(ReceiveError::Removed))) {
+                member.host().removed_from_cluster();
+            }
         }
+        self.settle(to)
     }
 
     /// A packet is gone, and its sender is told, as far as it would notice: streams break, pipes do not.
     fn lost(&mut self, packet: &Packet) {
-        let (from, to) = (packet.message.from, packet.message.to);
-        if packet.message.r#type() == MessageType::MsgSnap {
-            self.transfers.remove(&(to, from, packet.start));
-            return self.report_snapshot(from, packet.start, to, false);
+        let is_snapshot = packet.message.r#type() == MessageType::MsgSnap;
+        if is_snapshot {
+            self.transfers
+                .remove(&(packet.to, packet.from, packet.start));
         }
-        let slot = &self.slots[at(from)];
-        if let Some(running) = &slot.running
-            && slot.start == packet.start
-            && packet.message.index & 1 == 1
+        match self
+            .member(packet.from)
+            .filter(|_| self.slot(packet.from).start == packet.start)
         {
-            running.member.node().report_unreachable(to);
-        }
-    }
-
-    fn report_snapshot(&mut self, from: u64, start: u64, to: u64, ok: bool) {
-        let slot = &self.slots[at(from)];
-        if let Some(running) = &slot.running
-            && slot.start == start
-        {
-            running.member.node().report_snapshot(to, ok);
+            Some(member) if is_snapshot => member.host().report_snapshot(packet.message.to, false),
+            Some(member) if packet.message.index & 1 == 1 => {
+                member.host().report_unreachable(packet.message.to)
+            }
+            _ => {}
         }
     }
 }

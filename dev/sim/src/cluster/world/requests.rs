@@ -1,87 +1,121 @@
 //! What clients ask members, and what they get.
 
 use varve_proto::etcdserverpb::{TxnResponse, response_op};
-use varve_server::rpc::{RpcError, Status};
-use varve_server::stepped::{self, Member, Reply, Request, Response, poll};
+use varve_server::rpc::RpcError;
+use varve_server::stepped::{Reply, Request, Response, poll};
 
-use super::rejoin::REPLACEMENT;
-use super::{Event, WATCH_INTERVAL, World, at};
+use super::{Event, WATCH_INTERVAL, World};
 use crate::check::{Checked, Property, Violation};
 use crate::cluster::clients::{Asked, Pending, pairs};
 use crate::cluster::plan::V2Write;
-use crate::cluster::slot::Standing;
-use crate::cluster::{SLOTS, TICK, malformed};
+use crate::cluster::slot::{Standing, url};
+use crate::cluster::{FaultBug, SLOTS, TICK, malformed};
 use crate::history::{Answer, Call, Outcome, Seen};
 
+/// After these errors, a write may still take effect.
+const UNDECIDED: [RpcError; 4] = [
+    RpcError::Stopped,
+    RpcError::Timeout,
+    RpcError::TimeoutDueToLeaderFail,
+    RpcError::TimeoutDueToConnectionLost,
+];
+
 impl World<'_> {
-    /// A client asks a member.
+    /// A client asks a member. One that is paused or does not serve accepts no connection.
     pub(super) fn call(&mut self, id: u64, asked: Asked, request: Request) -> Checked {
-        let now = self.queue.now();
         self.stats.requests += 1;
-        // A process that stands still, or is not there, does not answer: the client gives up.
-        let start = self.slots[at(id)].start;
-        let awake = self.slots[at(id)].paused_until <= now && self.wake(id, start);
-        if !awake {
-            return self.outcome(asked, now, Err(RpcError::NoLeader.into()), id);
+        if self.wake(id)
+            && let Some(member) = self.slot(id).serving()
+        {
+            if self.stats.requests.is_multiple_of(5)
+                && let Some(call) = malformed::send(member, self.stats.requests, self.plan.bug)
+            {
+                let number = self.clients.number();
+                self.track(number, id, Asked::Malformed, call, TICK);
+            }
+            self.ask(id, asked, request);
+            self.settle(id)?;
         }
-        if let Some(running) = &self.slots[at(id)].running {
-            malformed::send(&running.member, self.stats.requests, self.plan.bug)?;
-        }
-        self.ask(id, asked, request);
-        self.settle(id)
+        Ok(())
     }
 
-    /// A member that runs gets a request.
-    fn ask(&mut self, id: u64, asked: Asked, request: Request) {
-        self.begin_call(id, asked, |member, user| member.call_as(user, request));
-    }
-
-    pub(super) fn begin_call(
+    /// Sends a request as root, and runs the world until it has a response or times out.
+    pub(super) fn complete(
         &mut self,
         id: u64,
-        asked: Asked,
-        begin: impl FnOnce(&Member, &str) -> stepped::Call,
-    ) {
-        let number = self.clients.number();
-        let (user, since) = (self.user_of(&asked, number), self.known_to(id, &asked));
-        let Some(running) = &self.slots[at(id)].running else {
-            return;
+        request: Request,
+    ) -> Result<Option<Reply>, Violation> {
+        self.wake(id);
+        let (start, Some(member)) = (self.slot(id).start, self.slot(id).serving()) else {
+            return Ok(None);
         };
+        // The call holds the member's files, so it has to end with the process.
+        let call = member.call(request);
+        let number = self.clients.number();
+        let (sender, reply) = std::sync::mpsc::channel();
+        let call = Box::pin(async move {
+            let _gave_up = sender.send(call.await);
+            Ok(Response::Done)
+        });
+        self.track(number, id, Asked::Other, call, 20 * TICK);
+        self.settle(id)?;
+        self.run_until(20 * TICK, |world| {
+            reply
+                .try_recv()
+                .ok()
+                .or_else(|| (world.slot(id).start != start).then(|| Err(RpcError::Stopped.into())))
+        })
+    }
+
+    fn ask(&mut self, id: u64, asked: Asked, request: Request) {
+        let number = self.clients.number();
+        if let Some(member) = self.slot(id).serving() {
+            let call = member.call_as(self.user_of(&asked, number), request);
+            self.track(number, id, asked, call, self.plan.settings.patience);
+        }
+    }
+
+    fn track(
+        &mut self,
+        number: u64,
+        id: u64,
+        asked: Asked,
+        call: varve_server::stepped::Call,
+        patience: u64,
+    ) {
         let pending = Pending {
             slot: id,
+            history: self.slot(id).history,
+            invoked: self.now(),
+            reign: self.reign(id),
+            user: self.user_of(&asked, number),
+            since: self.known_to(id, &asked),
             asked,
-            invoked: self.queue.now(),
-            reign: self.reign(),
-            user,
-            since,
-            call: begin(&running.member, user),
+            call,
         };
         self.clients.pending.insert(number, pending);
-        let patience = self.plan.settings.patience;
         self.queue.after(patience, Event::GiveUp(number));
     }
 
-    /// Goes on with the requests at a member.
+    /// Goes on with the requests at a member, including those that follow from their responses.
     pub(super) fn answer_clients(&mut self, id: u64) -> Checked {
-        let numbers: Vec<u64> = self
-            .clients
-            .pending
-            .iter()
-            .filter(|(_, pending)| pending.slot == id)
-            .map(|(number, _)| *number)
-            .collect();
-        for number in numbers {
-            let Some(pending) = self.clients.pending.get_mut(&number) else {
-                continue;
+        loop {
+            let mut at_member = self
+                .clients
+                .pending
+                .iter_mut()
+                .filter(|(_, pending)| pending.slot == id);
+            let answered =
+                at_member.find_map(|(number, pending)| Some((*number, poll(&mut pending.call)?)));
+            let Some((number, reply)) = answered else {
+                return Ok(());
             };
-            if let Some(reply) = poll(&mut pending.call)
-                && let Some(pending) = self.clients.pending.remove(&number)
-            {
+            if let Some(pending) = self.clients.pending.remove(&number) {
                 self.check_permission(&pending, &reply)?;
-                self.outcome(pending.asked, pending.invoked, reply, id)?;
+                self.check_forgery(id, &reply)?;
+                self.outcome(&pending, reply)?;
             }
         }
-        Ok(())
     }
 
     pub(super) fn give_up(&mut self, number: u64) -> Checked {
@@ -90,179 +124,170 @@ impl World<'_> {
             // What was asked while there were faults may have met one.
             let asked_since = self.healing.is_some_and(|since| pending.invoked >= since);
             // An election takes longer than clients wait. One can still come of a message that strayed before.
-            let leader = pending.reign.filter(|_| self.reign() == pending.reign);
+            let is_stable = pending.reign.is_some() && self.reign(pending.slot) == pending.reign;
             // Nobody talks to a member that was removed, so it may not know.
-            let is_due = leader.is_some_and(|(_, leader)| {
-                let mut members = self.members_of(leader);
-                members.any(|(id, _)| id == pending.slot)
-            });
+            let is_due = is_stable && self.listed_id(pending.slot).is_some();
             // A leader that hands over takes nothing in meanwhile, and what comes with a database is answered by nobody.
-            let received = self.slots[at(pending.slot)].received;
+            let received = self.slot(pending.slot).received;
             let is_due = is_due && pending.invoked >= self.handing_over.max(received);
             if asked_since && is_due && matches!(pending.asked, Asked::Farewell(_)) {
                 let what = format!("{:?} at {} got no response", pending.asked, pending.slot);
                 return Err(Violation::new(Property::Progress, what));
             }
-            self.give_up_on(pending);
+            self.abandon(&pending);
         }
         Ok(())
     }
 
-    /// A member is gone, and with it what was asked of it.
-    pub(super) fn lose_clients(&mut self, id: u64) {
-        let lost: Vec<u64> = self
+    pub(super) fn abandon_requests(&mut self, is_lost: impl Fn(&Pending) -> bool) {
+        let lost: Vec<_> = self
             .clients
             .pending
-            .iter()
-            .filter(|(_, pending)| pending.slot == id)
-            .map(|(number, _)| *number)
+            .extract_if(.., |_, pending| is_lost(pending))
             .collect();
-        for number in lost {
-            if let Some(pending) = self.clients.pending.remove(&number) {
-                self.give_up_on(pending);
-            }
+        for (_, pending) in lost {
+            self.abandon(&pending);
         }
     }
 
     /// Nobody waits for a request any more. It may take effect, unless the member had no leader to send it to
     /// from its beginning on: then it must have vanished.
-    fn give_up_on(&mut self, pending: Pending) {
-        let Asked::Operation(call) = pending.asked else {
-            return;
-        };
-        let running = self.slots[at(pending.slot)].running.as_ref();
+    fn abandon(&mut self, pending: &Pending) {
+        let running = self.slot(pending.slot).running.as_ref();
         let only_waited = running.is_some_and(|r| r.led.is_none_or(|led| led < pending.invoked));
-        let outcome = if only_waited {
-            self.stats.vanished += 1;
-            Outcome::Failed
-        } else {
-            Outcome::Unknown
-        };
-        let now = self.queue.now();
-        self.clients.done(call, pending.invoked, now, outcome);
+        if let Asked::Operation(call) = &pending.asked {
+            self.stats.vanished += u64::from(only_waited);
+            self.record(
+                call,
+                pending,
+                if only_waited {
+                    Outcome::Failed
+                } else {
+                    Outcome::Unknown
+                },
+            );
+        }
+    }
+
+    fn record(&mut self, call: &Call, pending: &Pending, outcome: Outcome) {
+        let operation = self
+            .clients
+            .done(call.clone(), pending, self.queue.now(), outcome);
+        self.histories[pending.history].operations.push(operation);
     }
 
     /// Records an answer, and does what follows from it.
-    fn outcome(&mut self, asked: Asked, invoked: u64, reply: Reply, id: u64) -> Checked {
-        let now = self.queue.now();
-        if self.trace.is_recording() {
-            self.trace
-                .line(now, format_args!("{id} responds to {asked:?}: {reply:?}"));
-        }
+    fn outcome(&mut self, pending: &Pending, reply: Reply) -> Checked {
+        let (now, id, asked) = (self.now(), pending.slot, &pending.asked);
+        self.log(format_args!("{id} responds to {asked:?}: {reply:?}"));
         self.trace.note(&[7, now, id, u64::from(reply.is_ok())]);
         self.stats.answered += u64::from(reply.is_ok());
         match (asked, reply) {
             (Asked::Operation(call), reply) => {
-                let outcome = outcome_of(&call, reply)?;
-                let running = self.slots[at(id)].running.as_ref();
-                let at_learner =
-                    running.is_some_and(|r| r.member.node().published().is_serving_learner());
-                self.stats.learner_operations +=
-                    u64::from(at_learner && matches!(outcome, Outcome::Ok(_)));
-                let late = self.healing.is_some() && matches!(outcome, Outcome::Ok(_));
-                self.late_acknowledged |= late && !call.writes().is_empty();
-                self.clients.done(call, invoked, now, outcome);
-                Ok(())
+                let outcome = outcome_of(call, reply)?;
+                let is_ok = matches!(outcome, Outcome::Ok(_));
+                let at_learner = self
+                    .member(id)
+                    .is_some_and(|member| member.node().published().is_serving_learner());
+                self.stats.learner_operations += u64::from(at_learner && is_ok);
+                self.late_acknowledged |=
+                    self.healing.is_some() && is_ok && !call.writes().is_empty();
+                self.record(call, pending, outcome);
             }
-            (Asked::Compact, Ok(_)) => {
-                self.stats.compactions += 1;
-                Ok(())
+            (Asked::Malformed, Ok(_)) => {
+                return Err(super::failure(id, "accepted an invalid request"));
             }
-            (Asked::Grant(number), Ok(Response::LeaseGrant(granted))) => {
+            (Asked::Compact, Ok(_)) => self.stats.compactions += 1,
+            (&Asked::Grant(number), Ok(Response::LeaseGrant(granted))) => {
                 self.stats.grants += 1;
-                self.clients.renewed(number, granted.ttl, invoked, now);
+                self.clients.renewed(number, granted.ttl, pending, now);
                 let (asked, request) = self.clients.attach(number);
-                // Asked later: this is the middle of a member's turn.
                 self.ask(id, asked, request);
-                Ok(())
             }
-            (Asked::KeepAlive(number), Ok(Response::LeaseKeepAlive(renewed))) => {
+            (&Asked::KeepAlive(number), Ok(Response::LeaseKeepAlive(renewed))) => {
                 self.stats.renewals += 1;
-                self.clients.renewed(number, renewed.ttl, invoked, now);
-                Ok(())
+                self.clients.renewed(number, renewed.ttl, pending, now);
             }
-            (Asked::Visit(id, next), Ok(_)) => {
-                let request = Request::Remove(id);
-                self.ask(next, Asked::Farewell(id), request);
-                Ok(())
+            (&Asked::Visit(address, next), Ok(_)) => {
+                if let Some(visitor) = self
+                    .members_of(id)
+                    .iter()
+                    .find(|member| member.url == url(address))
+                    && self.wake(next)
+                {
+                    self.ask(next, Asked::Farewell(address), Request::Remove(visitor.id));
+                }
             }
             // Another learner has the place.
             (Asked::Visit(..), Err(error)) if error == RpcError::TooManyLearners.into() => {
                 self.visits += u64::from(self.healing.is_some());
-                Ok(())
             }
             (Asked::Farewell(_), Ok(_)) => {
                 self.stats.visits += 1;
                 self.visits += u64::from(self.healing.is_some());
-                Ok(())
             }
-            (Asked::Account(_), Ok(_)) => {
-                self.stats.account_changes += 1;
-                Ok(())
-            }
+            (Asked::Account(_), Ok(_)) => self.stats.account_changes += 1,
             (Asked::V2(write), Ok(Response::V2 { key, value, index })) => {
                 self.stats.v2_writes += 1;
                 let is_gone = matches!(write, V2Write::Delete | V2Write::DeleteDir);
-                let left = (!is_gone).then_some(&value);
-                self.ledger.lock().v2.was_written(index, &key, left)?;
-                self.clients.seen_v2.insert(key, index);
-                Ok(())
-            }
-            (Asked::Rejoin, Ok(_)) => self.arrive(REPLACEMENT, id),
-            (Asked::Join(slot), reply) => {
-                let known = |error: &Status| {
-                    [RpcError::MemberExist, RpcError::PeerUrlExist]
-                        .iter()
-                        .any(|known| known.text() == error.message())
-                };
-                if reply.as_ref().map_or_else(known, |_| true) {
-                    self.arrive(slot, id)?;
+                if pending.history == 0 {
+                    self.ledger(id)
+                        .v2
+                        .was_written(index, &key, (!is_gone).then_some(&value))?;
                 }
-                Ok(())
+                self.clients.seen_v2.insert(key, index);
             }
-            _ => Ok(()),
-        }
-    }
-
-    /// A member that was added, as another one knows, starts.
-    pub(super) fn arrive(&mut self, id: u64, host: u64) -> Checked {
-        let release = self.release_joining(host)?;
-        let slot = &mut self.slots[at(id)];
-        if slot.standing == Standing::Empty {
-            slot.standing = Standing::Taken;
-            slot.release = Some(release);
-            self.stats.joins += 1;
-            self.queue.after(TICK, Event::Start(id));
+            (&Asked::Join(slot), Ok(_)) => self.arrive(slot),
+            (&Asked::Join(slot), Err(error)) if error == RpcError::PeerUrlExist.into() => {
+                self.arrive(slot)
+            }
+            _ => {}
         }
         Ok(())
     }
 
+    /// A member that was added starts.
+    pub(super) fn arrive(&mut self, id: u64) {
+        if self.slot(id).standing == Standing::Empty {
+            self.slot_mut(id).standing = Standing::Joining;
+            self.stats.joins += 1;
+            self.start_after(id, TICK);
+        }
+    }
+
     /// A watching client takes what has come, or turns to another member.
     pub(super) fn look_at_watch(&mut self, number: usize) -> Checked {
-        if self.healing.is_some() {
+        self.queue.after(WATCH_INTERVAL, Event::Watch(number));
+        let id = self.watches[number].slot;
+        if self.slot(id).paused_until > self.now() {
             return Ok(());
         }
-        self.queue.after(WATCH_INTERVAL, Event::Watch(number));
-        let now = self.queue.now();
-        let is_open = self.keeps_watch(self.watches[number].slot)?;
-        let session = &mut self.watches[number];
-        let slot = &self.slots[at(session.slot)];
-        match &slot.running {
-            // Nobody answers; the client waits.
-            Some(_) if slot.paused_until > now => {}
-            Some(running) if is_open => {
-                self.stats.events_seen += session.take(&running.member)? as u64;
-            }
-            _ => {
+        if self.wake(id) {
+            self.settle(id)?;
+        }
+        let requires_leader = self.plan.bug != Some(FaultBug::WatchOutlivesPartition);
+        let (session, slot) = (&mut self.watches[number], &self.slots[super::at(id)]);
+        match slot
+            .serving()
+            .map(|member| session.take(member, requires_leader))
+            .transpose()?
+            .flatten()
+        {
+            Some(0) if session.is_open() => return self.check_watch_lag(id),
+            Some(_) => {}
+            None => {
+                self.stats.stale_watches += u64::from(
+                    slot.member()
+                        .is_some_and(varve_server::stepped::Member::is_stale),
+                );
                 session.leave();
-                let next = (0..SLOTS)
-                    .map(|step| (session.slot + step) % SLOTS + 1)
-                    .find(|id| self.slots[at(*id)].running.is_some());
-                if let Some(next) = next {
-                    session.slot = next;
-                }
+                let mut others = (0..SLOTS).map(|step| (id + step) % SLOTS + 1);
+                session.slot = others
+                    .find(|id| self.slots[super::at(*id)].serving().is_some())
+                    .unwrap_or(id);
             }
         }
+        self.sites.last_watch_activity = self.now();
         Ok(())
     }
 }
@@ -271,7 +296,13 @@ impl World<'_> {
 fn outcome_of(call: &Call, reply: Reply) -> Result<Outcome, Violation> {
     let response = match reply {
         Ok(response) => response,
-        Err(status) if status.message() == RpcError::Stopped.text() => return Ok(Outcome::Unknown),
+        Err(status)
+            if UNDECIDED
+                .iter()
+                .any(|error| error.text() == status.message()) =>
+        {
+            return Ok(Outcome::Unknown);
+        }
         Err(_) => return Ok(Outcome::Failed),
     };
     let revision_of = |header: &Option<varve_proto::etcdserverpb::ResponseHeader>| {

@@ -3,9 +3,9 @@ use std::collections::VecDeque;
 
 use varve_proto::raftpb::{Message, MessageType};
 
-use super::{World, at};
+use super::World;
 use crate::check::{Checked, Property, Violation};
-use crate::cluster::{FaultBug, TICK};
+use crate::cluster::TICK;
 
 /// Election timeouts by which the member behind a require-leader watch may lag, if it is a learner.
 const MAX_LAG: u64 = 5;
@@ -23,6 +23,8 @@ pub(super) struct Sites {
     /// The term and leader at the last look, and since when.
     reign: (Option<(u64, u64)>, u64),
     is_settled: bool,
+    /// When a watching client last received something or reconnected.
+    pub(super) last_watch_activity: u64,
 }
 
 impl World<'_> {
@@ -30,42 +32,39 @@ impl World<'_> {
         self.plan.settings.numbers.election_ticks * TICK
     }
 
-    /// Whether member `id` keeps a require-leader watch open. A serving learner that does must not lag.
-    pub(super) fn keeps_watch(&mut self, id: u64) -> Result<bool, Violation> {
-        let (now, max_lag) = (self.queue.now(), MAX_LAG * self.election_timeout());
+    /// A serving learner that keeps a require-leader watch open must not lag.
+    pub(super) fn check_watch_lag(&mut self, id: u64) -> Checked {
+        let (now, max_lag, last) = (
+            self.now(),
+            MAX_LAG * self.election_timeout(),
+            self.ledger(id).last(),
+        );
         let applied = &mut self.sites.applied;
-        applied.push_back((now, self.ledger.lock().last()));
+        applied.push_back((now, last));
         let mut required = 0;
         while let Some((_, index)) = applied.pop_front_if(|(time, _)| *time + max_lag <= now) {
             required = index;
         }
-        let slot = &mut self.slots[at(id)];
-        let Some(running) = slot.running.as_mut().filter(|running| {
-            slot.paused_until <= now && running.member.node().published().is_serving_learner()
-        }) else {
-            return Ok(true);
-        };
-        running.advance_to(now);
-        if running.member.is_stale() && self.plan.bug != Some(FaultBug::WatchOutlivesPartition) {
-            self.stats.stale_watches += 1;
-            return Ok(false);
+        let learner = self
+            .member(id)
+            .filter(|member| member.node().published().is_serving_learner());
+        match learner.map(|learner| learner.node().status().applied) {
+            Some(index) if index < required => {
+                let what = format!(
+                    "learner {id} keeps a stale watch open: it is at index {index}, and {required} was applied {max_lag} ms ago"
+                );
+                Err(Violation::new(Property::Watch, what))
+            }
+            _ => Ok(()),
         }
-        let index = running.member.node().status().applied;
-        if index < required {
-            let what = format!(
-                "learner {id} keeps a stale watch open: it is at index {index}, and {required} was applied {max_lag} ms ago"
-            );
-            return Err(Violation::new(Property::Watch, what));
-        }
-        Ok(true)
     }
 
-    /// Implements [`FaultBug::LearnerReadWithoutIndex`], and returns whether `message` was consumed.
-    pub(super) fn answers_read_locally(&self, message: &Message) -> bool {
-        let Some(running) = &self.slots[at(message.from)].running else {
+    /// Implements `FaultBug::LearnerReadWithoutIndex`, and returns whether `message` was consumed.
+    pub(super) fn answers_read_locally(&self, from: u64, message: &Message) -> bool {
+        let Some(member) = self.member(from) else {
             return false;
         };
-        let status = running.member.node().status();
+        let status = member.node().status();
         if !status.is_learner || message.r#type() != MessageType::MsgReadIndex {
             return false;
         }
@@ -77,7 +76,7 @@ impl World<'_> {
             index: status.applied,
             ..message.clone()
         };
-        running.member.node().receive(response).is_ok()
+        member.node().receive(response).is_ok()
     }
 
     pub(super) fn is_leadership_settled(&self) -> bool {
@@ -86,15 +85,17 @@ impl World<'_> {
 
     /// Called at each look after the faults, until leadership has settled.
     pub(super) fn check_placement(&mut self) -> Checked {
-        let (now, reign, timeout) = (self.queue.now(), self.reign(), self.election_timeout());
+        let (now, reign, timeout) = (self.queue.now(), self.reign(1), self.election_timeout());
         if reign != self.sites.reign.0 {
             self.sites.reign = (reign, now);
         }
         let priority = |id| self.plan.settings.priority_of(id);
         let is_best = reign.is_some_and(|(_, leader)| {
-            let mut members = self.members_of(leader);
+            let mut members = self.members_of(leader).into_iter();
             self.sites.chosen.contains(&leader)
-                || members.all(|(id, is_learner)| is_learner || priority(id) <= priority(leader))
+                || members.all(|member| {
+                    member.is_learner || member.slot.map(priority) <= Some(priority(leader))
+                })
         });
         let age = now - self.sites.reign.1;
         self.sites.is_settled = is_best && age >= SETTLED * timeout;

@@ -1,207 +1,227 @@
-//! Members begin, end, and begin again.
+//! Processes start, exit and are started again, as by a supervisor.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
-use varve_mvcc::schema;
-use varve_raftnode::membership::{Member as Peer, cluster_id};
-use varve_server::CompatVersion;
-use varve_server::stepped::{Member, Numbers, Settings};
-use varve_vfs::CrashRule;
+use varve_server::stepped::{Exit, Numbers, Process, Simulation};
+use varve_server::{CompatVersion, StartError};
+use varve_vfs::{CrashRule, Fault};
 
-use super::{Event, IMAGES, LEASE_INTERVAL, PHASES, World, at, failure};
-use crate::check::{Checked, Violation};
-use crate::cluster::carry::{Outbox, Port};
-use crate::cluster::slot::{Running, Standing};
-use crate::cluster::witness::Witness;
-use crate::cluster::{EPOCH_MS, TICK};
-use crate::rng::draw;
+use super::{FAILOVERS, IMAGES, PHASES, REPAIRS, Turn, World, failure};
+use crate::check::{Checked, Property, Violation};
+use crate::cluster::carry::Port;
+use crate::cluster::slot::{Misread, Running, Standing};
+use crate::cluster::witness::{Objection, Witness};
+use crate::cluster::{EPOCH_MS, SLOTS, TICK};
+use crate::rng::{Rng, draw};
 
 /// What a member says that knows of its own removal.
 const REMOVED: &str = "permanently removed";
 /// What a member says whose cluster is of a newer release.
 const TOO_OLD: &str = "runs as etcd";
-
-/// A member as the cluster knows it.
-pub(super) fn peer(id: u64) -> Peer {
-    Peer {
-        id,
-        peer_urls: vec![format!("http://10.0.0.{id}:2380")],
-        name: format!("m{id}"),
-        ..Peer::default()
-    }
-}
+/// The pause between two rounds of a start that waits for its peers.
+const ROUND: u64 = 3 * TICK;
+/// Such a start counts its time this much faster, which keeps a run short.
+const HASTE: u32 = 10;
+/// The supervisor's pause after an exit.
+const RESTART: u64 = 15 * TICK;
 
 impl World<'_> {
-    /// A member begins with what its disk has, if it does not run.
+    pub(super) fn start_after(&mut self, id: u64, delay: u64) {
+        self.schedule(id, delay, Turn::Start);
+    }
+
+    /// Creates a process with the machine's flags unless there is one, and runs one round of its start.
     pub(super) fn start(&mut self, id: u64) -> Checked {
-        let slot = &self.slots[at(id)];
-        if slot.standing != Standing::Taken || slot.running.is_some() {
+        let slot = self.slot(id);
+        if matches!(slot.standing, Standing::Empty | Standing::Gone)
+            || slot
+                .running
+                .as_ref()
+                .is_some_and(|running| running.process.member().is_some())
+        {
             return Ok(());
         }
-        if !self.recover(id)? {
-            return Ok(());
+        let mut running = match self.slot_mut(id).running.take() {
+            Some(running) => running,
+            None => self.create(id)?,
+        };
+        // Rounds that were scheduled earlier are void.
+        self.slot_mut(id).start += 1;
+        let mut rng = Rng::new(draw(self.plan.seed, REPAIRS + id, self.now()));
+        if self.slot(id).misread.is_some() && self.healing.is_none() && rng.chance(400) {
+            self.arm(
+                id,
+                rng.between(1, 120),
+                Fault::Crash,
+                rng.pick(&CrashRule::ALL),
+                TICK,
+            );
         }
-        let slot = &mut self.slots[at(id)];
-        slot.start += 1;
-        let fs = slot.fs.clone();
-        let (settings, opened) = (self.settings_of(id), self.open(id));
-        if opened.is_ok() {
-            // A journal that stays is verified at the next start.
-            let _stays = Member::finish_recovery(&fs.shared(), &settings);
-        }
-        let slot = &mut self.slots[at(id)];
-        slot.started_ms.push(settings.started_unix_ms);
-        match opened {
-            // The disk failed while the member started.
-            _ if fs.is_crashed() => self.crash_again(id),
-            Ok(running) => {
-                slot.running = Some(Box::new(running));
+        let (fs, waited) = (
+            self.slot(id).fs.shared(),
+            Duration::from_millis(self.now() - running.began),
+        );
+        let result = self.with_peers(id, |peers| {
+            running.process.start(&fs, peers, waited * HASTE)
+        })?;
+        let (listed_id, own_id) = (
+            running.listed_id,
+            running.process.member().map(|member| member.ids().1),
+        );
+        running.clock = self.now();
+        self.slot_mut(id).running = Some(running);
+        self.check_witness(id)?;
+        match (result, own_id) {
+            _ if self.slot(id).fs.is_crashed() => self.fail_disk(id),
+            (Ok(()), None) => self.start_after(id, ROUND),
+            (Ok(()), Some(own_id)) => {
+                self.stats.rejoins += u64::from(listed_id.is_some_and(|old| old != own_id));
+                self.log(format_args!("{id} runs as {own_id:x}"));
                 self.begin(id)?;
             }
-            Err(_) if slot.has_failed() => self.crash_again(id),
-            Err(error) if error.contains(REMOVED) => {
-                slot.standing = Standing::Gone;
-                let now = self.queue.now();
-                self.trace
-                    .line(now, format_args!("{id} detected its removal"));
+            (Err(_), _) if self.slot(id).has_failed() => self.fail_disk(id),
+            (Err(error), _) => {
+                let is_evicted = listed_id.is_some()
+                    && self.listed_id(id).is_some_and(|now| Some(now) != listed_id);
+                if is_evicted && matches!(error, StartError::DataDir { .. }) {
+                    let what = format!("{id} had itself replaced, and then failed: {error}");
+                    return Err(Violation::new(Property::Recovery, what));
+                }
+                self.exit_with(id, &error.to_string())?;
             }
-            // As in the first start, but a repair has installed the newer cluster version.
-            Err(error)
-                if error.contains(TOO_OLD)
-                    && id > self.plan.settings.members
-                    && slot.start == 2 =>
-            {
-                slot.release = Some(CompatVersion::V36);
-                self.queue.after(TICK, Event::Start(id));
-            }
-            Err(error) => return Err(failure(id, format_args!("failed to start: {error}"))),
         }
         Ok(())
     }
 
-    pub(super) fn settings_of(&self, id: u64) -> Settings {
-        let members = self.plan.settings.members;
-        let initial: Vec<Peer> = (1..=members).map(peer).collect();
-        let now = self.queue.now();
-        let slot = &self.slots[at(id)];
-        // Starts are told apart by it, and so are elections' timeouts.
-        let mut started_unix_ms =
-            EPOCH_MS + now + draw(self.plan.seed, PHASES + id, slot.start) % 1000;
-        while slot.started_ms.contains(&started_unix_ms) {
-            started_unix_ms += 1;
+    fn create(&mut self, id: u64) -> Result<Box<Running>, Violation> {
+        if self.slot(id).standing == Standing::Joining {
+            self.prepare_joiner(id)?;
         }
-        Settings {
-            id,
-            cluster_id: cluster_id(1..=members),
-            initial: if id <= members { initial } else { Vec::new() },
-            numbers: Numbers {
-                compat: self.release_of(id),
-                engine: self.plan.settings.engine_of(id),
-                ..self.plan.settings.numbers
-            },
-            started_unix_ms,
-            seeded: self.seeded,
-        }
-    }
-
-    fn open(&self, id: u64) -> Result<Running, String> {
-        let (now, slot, settings) = (self.queue.now(), &self.slots[at(id)], self.settings_of(id));
-        let outbox = Outbox::default();
-        let port = Port {
-            start: slot.start,
-            outbox: Arc::clone(&outbox),
+        self.stats.starts += 1;
+        self.log(format_args!("{id} starts"));
+        let (settings, slot) = (&self.plan.settings, self.slot(id));
+        let (port, objection, skew) = (Port::default(), Objection::default(), Arc::default());
+        let outbox = Arc::clone(&port.0);
+        // Request IDs and election timeouts follow from it, so it must differ for each process.
+        let started_ms = EPOCH_MS
+            + self.now()
+            + self.stats.starts * 50
+            + draw(self.plan.seed, PHASES + id, slot.start) % 50;
+        let numbers = Numbers {
+            compat: slot.release,
+            engine: slot.engine,
+            ..settings.numbers
         };
-        let ledger = Arc::clone(&self.ledger);
-        let member = Member::open(
-            &slot.fs.shared(),
-            &settings,
-            Arc::new(port),
-            |inner, store, v2| {
-                Box::new(Witness {
+        let process = Process::new(&slot.flags, numbers, started_ms, Arc::new(port));
+        let (ledger, bug) = (
+            Arc::clone(&self.histories[slot.history].ledger),
+            self.plan.bug,
+        );
+        let (objected, now) = (Arc::clone(&objection), Arc::clone(&self.clock));
+        let simulation = Simulation {
+            // The limit differs between members and between starts.
+            max_learners: 1 + usize::from(started_ms.is_multiple_of(3)),
+            leader_priority: settings.priority_of(id),
+            serve_as_learner: settings.learners_serve,
+            strict_reconfig_check: settings.is_strict,
+            seeded: self.seeded,
+            wrap: Box::new(move |inner, store, v2| {
+                let witness = Witness {
                     id,
                     inner,
                     store: store.clone(),
                     v2: Arc::clone(v2),
                     v2_is_known: false,
-                    ledger,
-                    bug: self.plan.bug,
-                })
-            },
-        )
-        .map_err(|error| error.to_string())?;
-        // The limit differs between members and between starts.
-        member.set_max_learners(1 + usize::from(settings.started_unix_ms.is_multiple_of(3)));
-        member
-            .node()
-            .set_leader_priority(self.plan.settings.priority_of(id));
-        member
-            .node()
-            .set_serve_as_learner(self.plan.settings.learners_serve);
-        Ok(Running {
-            status: member.node().status(),
-            member,
+                    ledger: Arc::clone(&ledger),
+                    objection: Arc::clone(&objected),
+                    now: Arc::clone(&now),
+                    bug,
+                };
+                witness.check_database(witness.inner.durable_index(), "on its disk");
+                Box::new(witness)
+            }),
+            archive: self.archive_settings(&skew),
+        };
+        Ok(Box::new(Running {
+            process: process
+                .map_err(|error| failure(id, error))?
+                .simulate(simulation),
             outbox,
-            clock: now,
+            objection,
+            began: self.now(),
+            listed_id: self.listed_id(id),
+            clock: 0,
+            skew,
             called: [false; 4],
+            status: None,
             led: None,
-        })
+            remotes: BTreeMap::new(),
+            deschedule: None,
+            stopping: None,
+            down: None,
+            store_failed: None,
+        }))
     }
 
-    /// A member that was just opened.
+    /// Sets a member going that has just completed its start.
     fn begin(&mut self, id: u64) -> Checked {
-        let now = self.queue.now();
-        let slot = &self.slots[at(id)];
-        let (start, seed) = (slot.start, self.plan.seed);
-        let Some(running) = &slot.running else {
-            return Ok(());
-        };
-        let store = running.member.store();
-        let index = consistent_index(&running.member).map_err(|e| failure(id, e))?;
-        self.trace.line(
-            now,
-            format_args!(
-                "{id} starts: database at index {index}, revision {}; {:?}",
-                store.revision(),
-                running.status
-            ),
-        );
-        self.ledger
-            .lock()
-            .contains(id, index, store, "on its disk")?;
-        self.stats.starts += 1;
-        let settings = &self.plan.settings;
-        let phase = |purpose: u64, interval: u64| {
-            1 + draw(seed, PHASES + (purpose << 8) + id, start) % interval
-        };
-        for (event, interval) in [
-            (Event::Tick(id, start), TICK),
-            (Event::Commit(id, start), settings.commit_interval),
-            (Event::Background(id, start), settings.background_interval),
-            (Event::Leases(id, start), LEASE_INTERVAL),
+        let slot = self.slot_mut(id);
+        slot.standing = Standing::Taken;
+        if slot.misread.take().is_some() {
+            slot.fs.repair();
+        }
+        self.note_timeline(id);
+        self.note_forgery(id);
+        let (settings, start) = (&self.plan.settings, self.slot(id).start);
+        for (turn, interval) in [
+            (Turn::Tick, TICK),
+            (Turn::Commit, settings.commit_interval),
+            (Turn::Background, settings.background_interval),
         ] {
-            self.queue.after(phase(interval, interval), event);
+            let phase = draw(self.plan.seed, PHASES + (interval << 8) + id, start) % interval;
+            self.schedule(id, 1 + phase, turn);
         }
         self.settle(id)
     }
 
-    /// The process is no more: by its own end, by force, or with its machine.
-    pub(super) fn stop(&mut self, id: u64) {
-        let slot = &mut self.slots[at(id)];
-        let start = slot.start;
-        slot.paused_until = 0;
-        for session in self.watches.iter_mut().filter(|w| w.slot == id) {
+    /// Takes the process off its machine, and cancels any restart.
+    fn detach(&mut self, id: u64) -> Option<Box<Running>> {
+        for session in self.watches.iter_mut().filter(|watch| watch.slot == id) {
             session.leave();
         }
-        self.lose_clients(id);
-        self.transfers
-            .retain(|(_, from, of), _| (*from, *of) != (id, start));
-        self.drop_exports_of(id);
-        self.announce_down(id);
-        // Last: it holds the locks of the files.
-        let slot = &mut self.slots[at(id)];
-        slot.running = None;
-        slot.store_failed = None;
-        if std::mem::take(&mut slot.spoiled) {
+        self.abandon_requests(|pending| pending.slot == id);
+        self.transfers.retain(|(_, from, _), _| *from != id);
+        // Most peers notice soon that it is gone.
+        if let Some((_, own)) = self
+            .slot(id)
+            .running
+            .as_ref()
+            .and_then(|running| Some(running.process.member()?.ids()))
+        {
+            for peer in (1..=SLOTS).filter(|peer| *peer != id) {
+                let roll = draw(
+                    self.plan.seed,
+                    FAILOVERS + id * SLOTS + peer,
+                    self.slot(id).start,
+                ) % 100;
+                if roll < 70 && self.member(peer).is_some() {
+                    self.schedule(peer, 1 + roll, Turn::Down(own));
+                }
+            }
+        }
+        let slot = self.slot_mut(id);
+        (slot.start, slot.paused_until) = (slot.start + 1, 0);
+        slot.running.take()
+    }
+
+    /// Ends the process at once and for good. This also removes `--force-new-cluster`, as an operator must.
+    pub(super) fn stop(&mut self, id: u64) {
+        drop(self.detach(id));
+        let slot = self.slot_mut(id);
+        slot.flags.force_new_cluster = false;
+        if slot.misread.take().is_some() {
             // It was the cable. What the member wrote since must not come from what it misread.
             slot.fs.repair();
         }
@@ -209,137 +229,144 @@ impl World<'_> {
 
     /// A process ends without warning; the machine goes on.
     pub(super) fn kill(&mut self, id: u64, down: u64) {
-        if self.slots[at(id)].running.is_some() {
+        if self.slot(id).running.is_some() {
             self.stats.kills += 1;
             self.stop(id);
-            self.queue.after(down, Event::Start(id));
+            self.start_after(id, down);
         }
     }
 
-    /// A process is told to end.
-    pub(super) fn shut_down(&mut self, id: u64, down: u64) -> Checked {
-        let slot = &mut self.slots[at(id)];
-        let start = slot.start;
-        if !self.wake(id, start) {
-            return Ok(());
-        }
-        self.lose_clients(id);
-        for session in self.watches.iter_mut().filter(|w| w.slot == id) {
-            session.leave();
-        }
-        let slot = &mut self.slots[at(id)];
-        let Some(running) = slot.running.take() else {
+    /// A process is told to end, and is started again after `down`.
+    pub(super) fn shut_down(&mut self, id: u64, down: Option<u64>) -> Checked {
+        self.slot_mut(id).paused_until = 0;
+        self.resume(id);
+        self.wake(id);
+        let leaving = self
+            .member(id)
+            .map(varve_server::stepped::Member::leave_leadership);
+        let Some(running) = self.running_mut(id) else {
             return Ok(());
         };
-        let closed = running.member.close();
-        let (failed, crashed) = (slot.has_failed(), slot.fs.is_crashed());
-        let spoiled = slot.spoiled;
-        self.stop(id);
-        self.stats.stops += 1;
-        match closed {
-            // What a failed sync has lost is still read until the machine starts anew.
-            _ if crashed || failed => self.crash_again(id),
-            Err(error) if !spoiled => {
-                return Err(failure(id, format_args!("closing: {error}")));
-            }
-            _ => self.queue.after(down, Event::Start(id)),
+        (running.down, running.stopping) = (Some(down.unwrap_or(u64::MAX)), leaving);
+        if running.stopping.is_none() {
+            self.schedule(id, 0, Turn::Exit);
         }
-        Ok(())
+        self.stats.stops += 1;
+        self.settle(id)
     }
 
     /// The machine loses power.
     pub(super) fn crash(&mut self, id: u64, rule: CrashRule, down: u64) {
-        if let Some(running) = &self.slots[at(id)].running {
-            let published = running.member.node().published();
+        if let Some(member) = self.member(id) {
+            let published = member.node().published();
             self.stats.crashes_ahead_of_wal +=
                 u64::from(published.status().applied > published.durable().get());
-            self.stop(id);
-            self.lose_power(id, rule, down);
+        }
+        if self.slot(id).running.is_some() {
+            self.lose_power(id, rule);
+            self.start_after(id, down);
         }
     }
 
-    fn lose_power(&mut self, id: u64, rule: CrashRule, down: u64) {
-        let slot = &mut self.slots[at(id)];
-        let seed = draw(self.plan.seed, IMAGES + id, slot.start);
-        slot.fs = slot.fs.crash_image(rule, seed);
-        slot.armed = None;
-        slot.full = false;
+    pub(super) fn lose_power(&mut self, id: u64, rule: CrashRule) {
+        self.stop(id);
+        let seed = draw(self.plan.seed, IMAGES + id, self.slot(id).start);
+        let slot = self.slot_mut(id);
+        (slot.fs, slot.armed, slot.full) = (slot.fs.crash_image(rule, seed), None, false);
         self.stats.crashes += 1;
-        let now = self.queue.now();
-        self.trace
-            .line(now, format_args!("{id} loses power ({rule:?})"));
-        self.queue.after(down, Event::Start(id));
+        self.log(format_args!("{id} loses power ({rule:?})"));
     }
 
-    /// The disk failed while nobody ran yet.
-    pub(super) fn crash_again(&mut self, id: u64) {
-        let armed = self.slots[at(id)].armed;
-        let (rule, down) = armed.map_or((CrashRule::LoseUnsynced, TICK), |a| (a.rule, a.down));
+    /// What a failed sync has lost is still read until the machine starts anew.
+    pub(super) fn fail_disk(&mut self, id: u64) {
+        let (rule, down) = self
+            .slot(id)
+            .armed
+            .map_or((CrashRule::LoseUnsynced, TICK), |armed| {
+                (armed.rule, armed.down)
+            });
         self.stats.disk_failures += 1;
-        self.lose_power(id, rule, down);
+        self.lose_power(id, rule);
+        self.start_after(id, down);
     }
 
-    /// A process that runs no more, or whose disk does not.
-    pub(super) fn ended(&mut self, id: u64) -> Checked {
-        let slot = &self.slots[at(id)];
-        let told = slot
-            .running
-            .as_ref()
-            .map(|running| running.member.told())
-            .unwrap_or_default();
-        let now = self.queue.now();
-        let (failed, spoiled) = (slot.has_failed(), slot.spoiled);
-        let armed = slot.armed;
-        self.trace.line(
-            now,
-            format_args!("{id} stops: {told:?}, disk failed: {failed}"),
-        );
-        if failed {
-            let (rule, down) = armed.map_or((CrashRule::LoseUnsynced, TICK), |a| (a.rule, a.down));
-            self.stop(id);
-            self.stats.disk_failures += 1;
-            self.lose_power(id, rule, down);
+    /// A process that has ended by itself, or was told to, closes its files.
+    pub(super) fn exit(&mut self, id: u64) -> Checked {
+        self.check_outvoted(id)?;
+        self.flush_archiver(id);
+        let Some(running) = self.detach(id) else {
+            return Ok(());
+        };
+        let (has_ended, down) = (running.process.has_ended(), running.down);
+        let exit = self.with_peers(id, |peers| running.process.exit(peers))?;
+        self.log(format_args!("{id} exits: {exit:?}"));
+        match exit {
+            _ if self.slot(id).has_failed() => self.fail_disk(id),
+            Some(Exit::Restart(_))
+                if down.is_none()
+                    && self.slot(id).may_be_unreadable() | self.slot(id).flags.auto_rejoin =>
+            {
+                self.stats.restarts += 1;
+                let slot = self.slot_mut(id);
+                if slot
+                    .misread
+                    .take_if(|misread| *misread == Misread::UntilRestart)
+                    .is_some()
+                {
+                    slot.fs.repair();
+                }
+                self.start_after(id, 1);
+            }
+            Some(Exit::Restart(error) | Exit::Failed(error))
+                if has_ended && down.is_none() || !self.slot(id).may_be_unreadable() =>
+            {
+                self.exit_with(id, &error.to_string())?
+            }
+            Some(Exit::Removed) => self.exit_with(id, REMOVED)?,
+            _ => {
+                self.stop(id);
+                if let Some(down) = down.filter(|down| *down < u64::MAX) {
+                    self.start_after(id, down);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that the process had a reason to exit with this error, and does what the operator would.
+    fn exit_with(&mut self, id: u64, error: &str) -> Checked {
+        self.stats.exits += 1;
+        self.log(format_args!("{id} fails: {error}"));
+        let slot = self.slot(id);
+        let is_excused = slot.is_touched
+            || slot.standing == Standing::Joining
+            || slot.misread == Some(Misread::UntilRepair);
+        // The cluster was upgraded while the member joined, or the operator acted on a downgrade that had already ended.
+        let may_be_too_old = id > self.plan.settings.members || slot.was_exchanged_early;
+        self.stop(id);
+        if error.contains(REMOVED)
+            && self
+                .plan
+                .has(|action| matches!(action, crate::cluster::Action::Leave { .. }))
+        {
+            self.slot_mut(id).standing = Standing::Gone;
+            self.stats.removals += 1;
             return Ok(());
         }
-        match told.failure {
-            None if told.removed => {
-                self.stop(id);
-                self.slots[at(id)].standing = Standing::Gone;
-                self.stats.removals += 1;
-                Ok(())
-            }
-            Some(cause) if spoiled => self.stop_for_repair(id, &cause),
-            // The cluster was raised while the server was on its way into it, or the operator acted on a downgrade that
-            // had already ended. The operator then starts a newer server.
-            Some(why)
-                if why.contains(TOO_OLD)
-                    && (id > self.plan.settings.members && self.slots[at(id)].start == 1
-                        || self.slots[at(id)].exchanged_while_behind
-                            == Some(CompatVersion::V36)) =>
-            {
-                self.stop(id);
-                self.slots[at(id)].release = Some(CompatVersion::V36);
-                self.queue.after(TICK, Event::Start(id));
-                Ok(())
-            }
-            why => Err(failure(
+        if error.contains(TOO_OLD) && may_be_too_old {
+            self.slot_mut(id).release = CompatVersion::V36;
+        } else if !is_excused {
+            return Err(failure(
                 id,
-                why.unwrap_or_else(|| "stopped without reporting an error".to_owned()),
-            )),
+                format_args!("exited with intact files: {error}"),
+            ));
         }
+        let pause = if self.slot(id).is_touched {
+            RESTART
+        } else {
+            ROUND
+        };
+        self.start_after(id, pause);
+        Ok(())
     }
-
-    /// Takes a member out of the game.
-    pub(super) fn switch_off(&mut self, id: u64) {
-        self.stop(id);
-        self.slots[at(id)].standing = Standing::Gone;
-    }
-}
-
-/// What the database of a member says that it contains.
-fn consistent_index(member: &Member) -> Result<u64, Violation> {
-    let view = member.store().backend().view();
-    let index = schema::consistent_index(&view)
-        .map_err(|e| Violation::new(crate::check::Property::NoFailure, e.to_string()))?;
-    Ok(index.unwrap_or_default())
 }

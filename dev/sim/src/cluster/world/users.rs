@@ -57,10 +57,9 @@ impl World<'_> {
                 ..
             })
         );
-        let running = self.slots[super::at(id)].running.as_ref();
-        match running.filter(|_| serializable) {
-            Some(running) => running.member.node().status().applied,
-            None => self.ledger.lock().last(),
+        match self.member(id).filter(|_| serializable) {
+            Some(member) => member.node().status().applied,
+            None => self.ledger(id).last(),
         }
     }
 
@@ -79,7 +78,7 @@ impl World<'_> {
             return Ok(());
         }
         let (user, range) = (pending.user, range_of(span));
-        let ledger = self.ledger.lock();
+        let ledger = self.ledger(pending.slot);
         if ledger
             .permissions
             .was(!refused, user, &range, pending.since)

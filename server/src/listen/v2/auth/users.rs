@@ -4,12 +4,12 @@
 //! API, so members of etcd know the same users. Source: etcd 3.4 `etcdserver/api/v2auth`.
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Instant;
 
 use bytes::Bytes;
 use http::StatusCode;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::time::Instant;
 use varve_raftnode::membership::to_json;
 use varve_state::auth::password;
 use varve_v2store::{Code, Entry, Error, Event, Request};

@@ -1,112 +1,103 @@
 //! Runs restores and compares them with the ledgers.
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use varve_archive::{Archive, ArchiveError, Repository, TIME_RESOLUTION_MS, Target};
-use varve_server::stepped::{Member, Numbers};
-use varve_server::{MemberPlace, ReplayError, RestoreOptions, restore_archive, trial_restore};
-use varve_vfs::SimFs;
+use varve_server::stepped::{Member, Numbers, Seeded, Settings};
+use varve_server::{
+    Identity, InitialCluster, MemberPlace, ReplayError, restore_archive, trial_restore,
+};
+use varve_vfs::{CrashRule, SimFs};
 
-use super::bucket::Bucket;
-use super::ledger::{Ledger, SharedLedger, digest};
-use super::site::{failure, identity, settings};
 use crate::check::{Checked, Property, Violation};
-use crate::cluster::carry::{Outbox, Port};
-use crate::stats::stats;
-
-stats! {
-    /// Seeds run.
-    schedules: "schedules",
-    /// Restores that succeeded and matched the ledger.
-    exact: "exact restores",
-    /// Those among them with a time as the target.
-    by_time: "by time",
-    /// Restores refused because several histories fit.
-    ambiguous: "ambiguous",
-    /// Restores refused because the time was uncertain.
-    uncertain: "uncertain times",
-    /// Restores refused because of missing, corrupt or unreachable objects.
-    unavailable: "unavailable",
-    /// Hashes that trial restores matched.
-    hashes: "hashes matched",
-    /// Clusters started from a restore or a copy.
-    forks: "forks",
-}
+use crate::cluster::EPOCH_MS;
+use crate::cluster::carry::Port;
+use crate::cluster::ledger::{Ledger, digest};
+use crate::cluster::slot::initial_cluster;
+use crate::cluster::world::{World, failure};
 
 /// A restore that matched the ledger.
 pub(super) struct Restored {
     pub(super) disk: SimFs,
-    pub(super) history: String,
+    pub(super) timeline: String,
     pub(super) index: u64,
-}
-
-pub(super) struct Checker {
-    pub(super) bucket: Arc<Bucket>,
-    pub(super) numbers: Numbers,
-    /// The ledger of each timeline's cluster.
-    pub(super) ledgers: BTreeMap<String, SharedLedger>,
-    /// Whether a base was taken under a wrong clock. If the earlier objects then expire, no evidence of the step remains.
-    pub(super) has_skewed_base: bool,
-    pub(super) stats: Stats,
+    pub(super) revision: i64,
+    /// The ID of the new cluster.
+    pub(super) cluster: u64,
 }
 
 fn inexact(what: String) -> Violation {
     Violation::new(Property::ExactRestore, what)
 }
 
-impl Checker {
-    pub(super) fn archive(&self) -> Result<Archive, ArchiveError> {
-        Archive::read(Repository::new(self.bucket.clone()))
+impl World<'_> {
+    fn read_archive(&self) -> Result<Archive, ArchiveError> {
+        Archive::read(Repository::new(self.archive.bucket.clone()))
     }
 
-    /// Restores member `at` of a cluster of `size`. The inner error is a refusal that the archive may give.
-    pub(super) fn restore(
+    /// Restores member `id` of a cluster of `size`. The inner error is a refusal that the archive may give.
+    pub(super) fn restore_archive(
         &mut self,
         target: Target,
         timeline: Option<&str>,
-        (size, at): (usize, usize),
-        options: RestoreOptions,
+        (size, id): (u64, u64),
     ) -> Result<Result<Restored, ReplayError>, Violation> {
-        let disk = SimFs::new();
+        let (disk, settings, options) = (SimFs::new(), &self.plan.settings, self.archive.options);
+        let identity = InitialCluster::parse(&initial_cluster(1..=size))
+            .and_then(|cluster| Identity::new(&format!("m{id}"), &cluster, settings.token));
+        let (identity, place) = (
+            identity.map_err(|error| failure(id, error))?,
+            MemberPlace::new("/data".into(), None),
+        );
         let chain = self
-            .archive()
+            .read_archive()
             .and_then(|archive| archive.plan(target, timeline));
         let result = chain.map_err(ReplayError::from).and_then(|mut chain| {
-            let place = MemberPlace::new("/data".into(), None);
             let recovered = restore_archive(
                 &disk.shared(),
                 &mut chain,
                 &place,
-                &identity(size, at),
+                &identity,
                 options,
                 &mut |_| (),
             )?;
             Ok((chain.history().name, recovered.position))
         });
-        let (history, position) = match result {
+        self.log(format_args!(
+            "restore {target:?} from {timeline:?}: {result:?}"
+        ));
+        let (timeline, position) = match result {
             Ok(restored) => restored,
             Err(error) => return self.count_refusal(&error).map(|()| Err(error)),
         };
 
-        let port = Arc::new(Port {
-            start: 0,
-            outbox: Outbox::default(),
-        });
-        let copy = disk
-            .crash_image(varve_vfs::CrashRule::LoseUnsynced, 0)
-            .shared();
+        // Its identity comes from its WAL.
+        let numbers = Numbers {
+            compat: settings.release_of(1),
+            ..settings.numbers
+        };
+        let settings = Settings {
+            id,
+            cluster_id: 0,
+            initial: Vec::new(),
+            numbers,
+            started_unix_ms: EPOCH_MS,
+            seeded: Seeded::default(),
+        };
+        let copy = disk.crash_image(CrashRule::LoseUnsynced, 0).shared();
         let member = Member::open(
             &copy,
-            &settings(size, at, self.numbers, 0),
-            port,
+            &settings,
+            Arc::new(Port::default()),
             |inner, _, _| inner,
         )
-        .map_err(failure)?;
+        .map_err(|error| failure(id, error))?;
         let found = (
             member.store().revision() - options.revision_bump.unwrap_or(0),
-            digest(member.store(), member.v2()).map_err(failure)?,
+            Some(digest(member.store(), member.v2())?),
         );
-        let ledger = self.ledgers[&history].lock();
+        let ledger = self.histories[self.archive.timelines[&timeline]]
+            .ledger
+            .lock();
         let expected = ledger
             .records
             .get(&position.index)
@@ -115,26 +106,28 @@ impl Checker {
             Target::Revision(revision) => position.revision == revision,
             Target::Index(index) => position.index == index,
             Target::Time(time_ms) => {
-                self.has_skewed_base || is_state_at(&ledger, position.index, time_ms)
+                self.archive.has_skewed_base || is_state_at(&ledger, position.index, time_ms)
             }
             _ => true,
         };
         if expected != Some(found) || found.0 != position.revision || !is_on_target {
             return Err(inexact(format!(
-                "{target:?} in {history} gave {position:?} with state {found:?}; the ledger has {expected:?}"
+                "{target:?} in {timeline} gave {position:?} with state {found:?}; the ledger has {expected:?}"
             )));
         }
         self.stats.exact += 1;
         self.stats.by_time += u64::from(matches!(target, Target::Time(_)));
         Ok(Ok(Restored {
             disk,
-            history,
+            timeline,
             index: position.index,
+            revision: position.revision,
+            cluster: member.ids().0,
         }))
     }
 
     fn count_refusal(&mut self, error: &ReplayError) -> Checked {
-        let bucket = self.bucket.0.lock();
+        let bucket = self.archive.bucket.0.lock();
         match error {
             ReplayError::AlreadyRestored { .. }
             | ReplayError::Archive(ArchiveError::Ambiguous { .. }) => self.stats.ambiguous += 1,
@@ -162,11 +155,11 @@ impl Checker {
     }
 
     /// Runs a trial restore from the oldest base, which compares hashes.
-    pub(super) fn verify(&mut self, timeline: &str) -> Checked {
-        let mut chain = self
-            .archive()
-            .and_then(|archive| archive.plan(Target::Latest, Some(timeline)))
-            .map_err(failure)?;
+    pub(super) fn verify_archive(&mut self, timeline: &str) -> Checked {
+        let chain = self
+            .read_archive()
+            .and_then(|archive| archive.plan(Target::Latest, Some(timeline)));
+        let mut chain = chain.map_err(|error| failure(1, error))?;
         chain.use_oldest_base();
         match trial_restore(
             &SimFs::new().shared(),
@@ -180,19 +173,15 @@ impl Checker {
         Ok(())
     }
 
-    /// Whether `later` first wrote to the bucket after `earlier` last did. The archive treats that as a takeover.
-    pub(super) fn began_after(&self, later: &str, earlier: &SharedLedger) -> bool {
-        let writes = &self.bucket.0.lock().writes;
-        let is_by = |path: &str, ledger| {
-            Arc::ptr_eq(
-                &self.ledgers[path.split('/').next().unwrap_or_default()],
-                ledger,
-            )
+    /// Whether the history `later` first wrote to the bucket after `earlier` last did. The archive treats that as a takeover.
+    pub(super) fn began_after(&self, later: usize, earlier: usize) -> bool {
+        let writes = &self.archive.bucket.0.lock().writes;
+        let is_by = |path: &str, history| {
+            self.archive.timelines[path.split('/').next().unwrap_or_default()] == history
         };
         let last = writes.iter().rposition(|path| {
             is_by(path, earlier) && path.contains("/head-") && !is_manifest_only(path)
         });
-        let later = &self.ledgers[later];
         writes[last.unwrap_or(0)..]
             .iter()
             .any(|path| is_by(path, later) && is_manifest_only(path))
@@ -207,9 +196,9 @@ fn is_manifest_only(path: &str) -> bool {
 fn is_state_at(ledger: &Ledger, index: u64, time_ms: u64) -> bool {
     ledger.records.iter().all(|(at, record)| {
         if *at <= index {
-            record.time_ms <= time_ms
+            EPOCH_MS + record.time <= time_ms
         } else {
-            record.time_ms + TIME_RESOLUTION_MS > time_ms
+            EPOCH_MS + record.time + TIME_RESOLUTION_MS > time_ms
         }
     })
 }

@@ -3,8 +3,8 @@ use std::path::{Path, PathBuf};
 
 use varve_vfs::{Fs as _, OpenOptions, SimFs, parent_dir};
 
-use super::ledger::{FORGED, VALUE};
-use super::machine::SNAP_DIR;
+use crate::cluster::ledger::VALUE;
+use crate::cluster::slot::SNAP_DIR;
 use crate::rng::Rng;
 
 fn files(disk: &SimFs, path: &Path) -> Vec<PathBuf> {
@@ -47,9 +47,14 @@ fn overwrite_all(disk: &SimFs, dir: &Path, text: &str, byte: u8) -> bool {
     changed.count() > 0
 }
 
-/// Corrupts every copy of one value. `write` must be one that the member has.
-pub(super) fn flip_value(disk: &SimFs, write: u64) -> bool {
-    overwrite_all(disk, SNAP_DIR.as_ref(), &format!("{VALUE}={write}"), b'!')
+/// Corrupts every copy of one value.
+pub(super) fn flip_value(disk: &SimFs, value: &[u8]) -> bool {
+    overwrite_all(
+        disk,
+        SNAP_DIR.as_ref(),
+        &String::from_utf8_lossy(value),
+        b'!',
+    )
 }
 
 /// Makes the database's applied index unreadable.
@@ -68,7 +73,6 @@ pub(super) fn misread_values(disk: &SimFs) -> bool {
 
 /// Changes the values of a B+tree database, and deletes the checksums that would show it.
 pub(super) fn forge(disk: &SimFs, machine: u8) -> bool {
-    const { assert!(FORGED.len() + 1 == VALUE.len()) };
     let database = Path::new(SNAP_DIR).join("db");
     overwrite_all(disk, &database, VALUE, b'0' + machine)
         && remove(disk, &database.with_extension("sums"))

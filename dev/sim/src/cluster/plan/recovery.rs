@@ -1,0 +1,55 @@
+//! Draws episodes of damage and of an operator's procedures.
+use super::{Action, Timed};
+use crate::cluster::settings::Settings;
+use crate::rng::Rng;
+
+/// Each begins and ends with a healthy cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Episode {
+    /// Damage to several files and members, and repeated wipes.
+    Damage,
+    /// Members start before their volumes are mounted.
+    LateMount,
+    /// A process of another cluster starts at a member's address.
+    Stranger,
+    /// The cluster is restored from its first backup.
+    Restore,
+    /// A copy of a member's disk becomes a second cluster.
+    Clone,
+    /// `--force-new-cluster`.
+    Force,
+    /// A member loses entries that only a bare quorum has.
+    LoseEntries,
+    /// A standby becomes a second cluster.
+    Promotion,
+}
+
+pub(super) fn draw(seed: u64) -> (Settings, Vec<Timed>, u64) {
+    let rng = &mut Rng::new(seed);
+    let mut settings = Settings::draw_calm(rng);
+    settings.members = rng.pick(&[1, 2, 3, 3, 3, 3, 5]);
+    settings.numbers.files_kept = rng.pick(&[2, 1000, 1000]);
+    settings.lsm &= rng.draw();
+    settings.token = rng.pick(&["etcd-cluster", "first"]);
+    settings.auto_rejoin = rng.chance(750);
+    settings.wal_dir = rng.chance(300).then_some("/wal");
+    let episode = |_| match rng.below(16) {
+        0..=8 => Episode::Damage,
+        9 => Episode::LateMount,
+        10 => Episode::Stranger,
+        11 | 12 => Episode::Restore,
+        13 => Episode::Clone,
+        _ => Episode::Force,
+    };
+    let mut episodes: Vec<_> = (0..2 + seed % 2).map(episode).collect();
+    episodes.extend(rng.chance(300).then_some(Episode::LoseEntries));
+    episodes.extend(rng.chance(250).then_some(Episode::Promotion));
+    let timed = |episode| Timed {
+        time: 0,
+        action: Action::Recovery {
+            episode,
+            seed: rng.draw(),
+        },
+    };
+    (settings, episodes.into_iter().map(timed).collect(), 1)
+}
