@@ -206,10 +206,9 @@ impl Api {
                         .take_if(|_| request.action() == AlarmAction::Get);
                 }
                 let (core, ctx) = (Arc::clone(core), ctx.clone());
-                admit::holding(
-                    permit,
-                    async move { administer(&core, &ctx, message).await },
-                )
+                admit::holding(&self.core, permit, async move {
+                    administer(&core, &ctx, message).await
+                })
                 .await
             }
         };

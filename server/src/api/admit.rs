@@ -1,6 +1,7 @@
 //! Admission for gRPC calls: who is charged, and which calls wait at which gate.
 use std::sync::atomic::Ordering;
 
+use tokio::task::AbortHandle;
 use varve_proto::etcdserverpb::RangeRequest;
 use varve_rpc::{Method, RequestCtx, ResponsePermit, RpcError, Status};
 use varve_state::apply::{FlatTxn, Op};
@@ -150,11 +151,21 @@ pub(super) async fn other_call(
     }
 }
 
-/// Runs a call that was admitted by [`other_call`]. With a permit, it continues and keeps the permit if its caller leaves.
+/// Runs a call that was admitted by [`other_call`]. With a permit, it continues and keeps the permit if its caller leaves,
+/// unless there is no leader. It would then take effect long after the caller has given up.
 pub(super) async fn holding<T: Send + 'static>(
+    core: &Core,
     permit: Option<Permit>,
     call: impl Future<Output = Result<T, Status>> + Send + 'static,
 ) -> Result<T, Status> {
+    struct Withdraw<'a>(&'a Core, AbortHandle);
+    impl Drop for Withdraw<'_> {
+        fn drop(&mut self) {
+            if !self.0.has_leader() {
+                self.1.abort();
+            }
+        }
+    }
     let Some(permit) = permit else {
         return call.await;
     };
@@ -162,6 +173,7 @@ pub(super) async fn holding<T: Send + 'static>(
         let _permit = permit;
         call.await
     });
+    let _withdraw = Withdraw(core, task.abort_handle());
     task.await.unwrap_or_else(|_| Err(RpcError::Stopped.into()))
 }
 

@@ -184,6 +184,11 @@ impl Core {
         outcome
     }
 
+    /// Keeps a proposal whose client has left from being sent to a later leader.
+    pub(crate) fn abandon(&self, proposal: &Pending) {
+        self.waiters().abandon(proposal.id);
+    }
+
     /// Stops tracking a proposal, whether or not it has an outcome.
     pub(crate) fn forget(&self, proposal: &Pending) {
         self.waiters().forget(proposal.id);

@@ -163,12 +163,14 @@ impl Work {
         entry
     }
 
-    /// Moves a proposal whose caller has left to a task of its own.
+    /// Moves a proposal whose caller has left to a task of its own. Without a leader, it is withdrawn instead.
     fn detach(&mut self, proposal: Pending) {
         let runtime = tokio::runtime::Handle::try_current().ok();
-        let Some(runtime) = runtime.filter(|_| !self.is_continuation) else {
+        let Some(runtime) = runtime.filter(|_| !self.is_continuation && self.core.has_leader())
+        else {
             return self.core.forget(&proposal);
         };
+        self.core.abandon(&proposal);
         let mut rest = self.continuation();
         (rest.audit, rest.ticket) = (std::mem::take(&mut self.audit), self.ticket.take());
         rest.reservations = std::mem::take(&mut self.reservations);

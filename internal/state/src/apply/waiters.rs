@@ -38,13 +38,15 @@ pub struct ApplyTrace {
 enum Waiter {
     Plain(oneshot::Sender<Outcome>),
     Traced(oneshot::Sender<(Outcome, Option<ApplyTrace>)>),
+    /// Its client has left.
+    Abandoned(oneshot::Sender<(Outcome, Option<ApplyTrace>)>),
 }
 
 impl Waiter {
     fn send(self, outcome: Outcome, trace: Option<ApplyTrace>) {
         match self {
             Self::Plain(sender) => drop(sender.send(outcome)),
-            Self::Traced(sender) => drop(sender.send((outcome, trace))),
+            Self::Traced(sender) | Self::Abandoned(sender) => drop(sender.send((outcome, trace))),
         }
     }
 
@@ -52,6 +54,7 @@ impl Waiter {
         match self {
             Self::Plain(sender) => sender.is_closed(),
             Self::Traced(sender) => sender.is_closed(),
+            Self::Abandoned(_) => true,
         }
     }
 }
@@ -157,6 +160,16 @@ impl Waiters {
     pub async fn exceeded(&self) -> Vec<Held> {
         self.is_exceeded.notified().await;
         std::mem::take(&mut *self.held.lock())
+    }
+
+    /// Notes that the client of a traced request has left. Raft then no longer holds it back or retries it, but its
+    /// outcome is still delivered if it is applied.
+    pub fn abandon(&self, id: u64) {
+        let mut shard = self.shard(id).lock();
+        match shard.remove(&id) {
+            Some(Waiter::Traced(sender)) => shard.insert(id, Waiter::Abandoned(sender)),
+            other => other.and_then(|waiter| shard.insert(id, waiter)),
+        };
     }
 
     /// Whether somebody still waits for `id`.

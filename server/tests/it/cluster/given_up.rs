@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint};
+use varve_proto::etcdserverpb::auth_client::AuthClient;
 use varve_proto::etcdserverpb::kv_client::KvClient;
 use varve_proto::etcdserverpb::lease_client::LeaseClient;
 use varve_proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use varve_proto::etcdserverpb::{LeaseGrantRequest, StatusRequest};
+use varve_proto::etcdserverpb::{AuthRoleAddRequest, LeaseGrantRequest, StatusRequest};
 
 use super::group::Group;
 use super::refusals::with_three;
@@ -16,6 +18,20 @@ use crate::harness::{Program, test_varve_and_etcd};
 async fn connect(group: &Group, seat: usize) -> Channel {
     let endpoint = Endpoint::from_shared(group.seats[seat].client_url()).unwrap();
     endpoint.connect().await.unwrap()
+}
+
+async fn await_no_leader(channel: Channel) {
+    let mut client = MaintenanceClient::new(channel);
+    while client
+        .status(StatusRequest {})
+        .await
+        .unwrap()
+        .into_inner()
+        .leader
+        != 0
+    {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
 }
 
 /// Asks for writes in every way in which a client may stop to wait for one.
@@ -32,7 +48,7 @@ async fn write_in_vain(group: &Group, seat: usize) {
     let cancelled = async {
         let call = cancelled.put(put("cancelled", "v"));
         let soon = Duration::from_millis(200);
-        assert!(tokio::time::timeout(soon, call).await.is_err());
+        assert!(timeout(soon, call).await.is_err());
     };
     let late = async {
         let mut request = tonic::Request::new(put("late", "v"));
@@ -57,17 +73,7 @@ fn a_write_that_was_refused_without_a_leader_does_not_happen_when_there_is_one(p
                 group.seats[other].kill();
             }
             block_on(async {
-                let mut client = MaintenanceClient::new(connect(&group, left).await);
-                while client
-                    .status(StatusRequest {})
-                    .await
-                    .unwrap()
-                    .into_inner()
-                    .leader
-                    != 0
-                {
-                    tokio::time::sleep(Duration::from_millis(50)).await;
-                }
+                await_no_leader(connect(&group, left).await).await;
                 write_in_vain(&group, left).await;
             });
             for &other in &others {
@@ -87,3 +93,37 @@ fn a_write_that_was_refused_without_a_leader_does_not_happen_when_there_is_one(p
     });
 }
 test_varve_and_etcd!(a_write_that_was_refused_without_a_leader_does_not_happen_when_there_is_one);
+
+/// The leader returns while the member's own timeout for these requests is still running.
+fn a_write_that_was_canceled_without_a_leader_does_not_happen_when_there_is_one(program: Program) {
+    with_three(program, |mut group, _| {
+        for other in 1..3 {
+            group.seats[other].kill();
+        }
+        block_on(async {
+            let channel = connect(&group, 0).await;
+            await_no_leader(channel.clone()).await;
+            let (mut kv, mut auth) = (KvClient::new(channel.clone()), AuthClient::new(channel));
+            let (role, soon) = (
+                AuthRoleAddRequest {
+                    name: "canceled".into(),
+                },
+                Duration::from_millis(200),
+            );
+            let (put, role) = tokio::join!(
+                timeout(soon, kv.put(put("canceled", "v"))),
+                timeout(soon, auth.role_add(role))
+            );
+            assert!(put.is_err() && role.is_err());
+        });
+        group.start(1, &[1], "existing");
+        group.wait_healthy(0);
+        group.ctl(&[0], &["put", "after", "v"]);
+        assert_eq!(
+            group.ctl(&[0], &["get", "", "--prefix", "--keys-only"]),
+            "after\n\n"
+        );
+        assert_eq!(group.ctl(&[0], &["role", "list"]), "");
+    });
+}
+test_varve_and_etcd!(a_write_that_was_canceled_without_a_leader_does_not_happen_when_there_is_one);
