@@ -533,7 +533,7 @@ impl Driver {
         let status = self.raw.basic_status();
         self.election_log.observe(&status);
         let published = &self.published;
-        published.term.store(status.term, Ordering::SeqCst);
+        let is_new_term = published.term.swap(status.term, Ordering::SeqCst) != status.term;
         let leads = status.role == StateRole::Leader;
         if leads && !published.is_leader.load(Ordering::Relaxed) {
             // A quorum has just elected it.
@@ -541,7 +541,8 @@ impl Driver {
         }
         published.is_leader.store(leads, Ordering::SeqCst);
         published.leader.store(status.lead, Ordering::Relaxed);
-        if status.lead != self.leader {
+        // A follower can miss the election in which its leader wins another term.
+        if status.lead != self.leader || is_new_term && status.lead != NONE {
             self.leader = status.lead;
             self.first_election.is_over();
             self.observer.leader_changed(status.lead, status.term);

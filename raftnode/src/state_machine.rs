@@ -200,7 +200,7 @@ pub trait Observer: Send + Sync + 'static {
     fn mitigated(&self, _action: Mitigation) {}
     /// A batch was written to the WAL.
     fn wal_written(&self, _write: WalWrite) {}
-    /// The known leader changed. 0 means no leader.
+    /// The known leader or its term changed. 0 means no leader.
     fn leader_changed(&self, _leader: u64, _term: u64) {}
     /// The file of a Raft snapshot was written and synced.
     fn snapshot_written(&self, _write: SnapshotWrite) {}
