@@ -2,8 +2,5 @@
 //!
 //! Apart from the other tests, so that these are of the very code that serves, without the switches.
 
-mod archive;
 mod cluster;
-mod faults;
 mod raft;
-mod recovery;

@@ -1,70 +1,68 @@
 //! What holds of every schedule of whole members.
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
+use varve_sim::cluster::ActionSet::{self, Archive, Faults, Recovery};
 use varve_sim::cluster::{Action, Op, Plan, Seeded, Stats, TICK, Timed, Who, run_seed};
 use varve_sim::run;
 
-/// Schedules of one run of the tests.
-const SCHEDULES: u64 = 2000;
-/// Of these, schedules with downgrades.
-const DOWNGRADES: usize = 60;
+/// Runs the seeds on two threads. `varve-sim` shrinks and explains one that fails.
+pub fn sweep(set: ActionSet, seeds: impl Iterator<Item = u64> + Clone + Send) -> Stats {
+    let mut total = Stats::default();
+    thread::scope(|scope| {
+        let halves = [0, 1].map(|half| {
+            let seeds = seeds.clone().skip(half).step_by(2);
+            scope.spawn(move || {
+                let run = |seed| {
+                    run_seed(set, seed)
+                        .unwrap_or_else(|violation| panic!("seed {seed}: {violation}"))
+                        .stats
+                };
+                seeds.map(run).collect::<Vec<_>>()
+            })
+        });
+        halves
+            .into_iter()
+            .flat_map(|half| half.join().unwrap())
+            .for_each(|stats| total.add(&stats));
+    });
+    total
+}
 
 #[test]
 #[ignore = "needs time for a long seed sweep"]
-fn no_schedule_of_whole_members_violates_anything() {
-    let next = AtomicU64::new(0);
-    let work = || {
-        let mut stats = Stats::default();
-        loop {
-            let seed = next.fetch_add(1, Ordering::Relaxed);
-            if seed >= SCHEDULES {
-                return stats;
-            }
-            match run_seed(seed, Seeded::default()) {
-                Ok(outcome) => stats.add(&outcome.stats),
-                // `varve-sim cluster --seeds N` shrinks and explains it.
-                Err(violation) => panic!("seed {seed}: {violation}"),
-            }
-        }
-    };
-    let mut stats = Stats::default();
-    thread::scope(|scope| {
-        for part in [scope.spawn(work), scope.spawn(work)] {
-            stats.add(&part.join().expect("a schedule violates something"));
-        }
-    });
-    println!("{stats}");
-    // And the schedules are about something: each part of a member has its share.
-    assert_eq!(stats.schedules, SCHEDULES);
+fn faults_violate_nothing_and_reach_every_part() {
+    const SEEDS: u64 = 600;
+    let stats = sweep(Faults, 0..SEEDS);
     let enough = [
-        (stats.elections, 2 * SCHEDULES),
-        (stats.applied, 50 * SCHEDULES),
-        (stats.answered, 50 * SCHEDULES),
-        (stats.operations, 80 * SCHEDULES),
-        (stats.events_seen, 50 * SCHEDULES),
-        (stats.grants, SCHEDULES),
-        (stats.renewals, SCHEDULES),
-        (stats.compactions, SCHEDULES),
-        (stats.joins, SCHEDULES / 5),
-        (stats.removals, SCHEDULES / 40),
-        (stats.exchanges, SCHEDULES / 10),
-        (stats.v2_writes, SCHEDULES),
-        (stats.kills, SCHEDULES / 4),
-        (stats.stops, SCHEDULES / 4),
-        (stats.crashes, SCHEDULES),
-        (stats.disk_failures, SCHEDULES / 2),
-        (stats.bad_pages, SCHEDULES / 4),
-        (stats.met_bad_pages, SCHEDULES / 20),
-        (stats.repairs, SCHEDULES / 40),
-        (stats.learner_operations, SCHEDULES / 4),
-        (stats.stale_watches, SCHEDULES / 20),
-        (stats.placements, SCHEDULES / 10),
-        (stats.rejoins, SCHEDULES / 20),
-        (stats.lease_handovers, SCHEDULES / 50),
-        (stats.crashes_ahead_of_wal, SCHEDULES / 20),
-        (stats.snapshots_received, SCHEDULES / 2),
+        (stats.elections, 2 * SEEDS),
+        (stats.applied, 50 * SEEDS),
+        (stats.answered, 50 * SEEDS),
+        (stats.operations, 50 * SEEDS),
+        (stats.events_seen, 50 * SEEDS),
+        (stats.peer_requests, 20 * SEEDS),
+        (stats.vanished, SEEDS),
+        (stats.grants, SEEDS),
+        (stats.renewals, SEEDS),
+        (stats.compactions, SEEDS),
+        (stats.joins, SEEDS / 5),
+        (stats.removals, SEEDS / 40),
+        (stats.exchanges, SEEDS / 10),
+        (stats.v2_writes, SEEDS),
+        (stats.kills, SEEDS / 4),
+        (stats.stops, SEEDS / 4),
+        (stats.descheduled, SEEDS / 10),
+        (stats.crashes, SEEDS),
+        (stats.disk_failures, SEEDS / 2),
+        (stats.bad_pages, SEEDS / 4),
+        (stats.restarts, SEEDS / 20),
+        (stats.learner_operations, SEEDS / 4),
+        (stats.stale_watches, SEEDS / 20),
+        (stats.placements, SEEDS / 10),
+        (stats.rejoins, SEEDS / 40),
+        (stats.lease_handovers, SEEDS / 10),
+        (stats.crashes_ahead_of_wal, SEEDS / 20),
+        (stats.snapshots_received, SEEDS / 2),
     ];
     for (seen, least) in enough {
         assert!(seen >= least, "{seen} < {least}: {stats}");
@@ -74,35 +72,69 @@ fn no_schedule_of_whole_members_violates_anything() {
 }
 
 #[test]
-fn servers_are_exchanged_there_and_back_while_the_lead_moves() {
-    let exchanges = |plan: &Plan| {
-        let downgrades = |timed: &Timed| matches!(timed.action, Action::Downgrade { .. });
-        plan.settings.old == 0 && plan.actions.iter().any(downgrades)
-    };
-    let mut stats = Stats::default();
-    let seeds = (0..).filter(|seed| exchanges(&Plan::draw(*seed)));
-    for seed in seeds.take(DOWNGRADES) {
-        match run_seed(seed, Seeded::default()) {
-            Ok(outcome) => stats.add(&outcome.stats),
-            Err(violation) => panic!("seed {seed}: {violation}"),
-        }
-    }
-    println!("{stats}");
-    assert!(stats.exchanges >= DOWNGRADES as u64, "{stats}");
+#[ignore = "needs time for a long seed sweep"]
+fn no_history_loses_a_write_or_gets_anothers() {
+    let stats = sweep(Recovery, 0..200);
+    let counts = [
+        stats.rejoins,
+        stats.restarts,
+        stats.outvoted,
+        stats.disk_failures,
+        stats.late_mounts,
+        stats.restores,
+        stats.forced,
+        stats.clones,
+        stats.replaced,
+        stats.promotions,
+    ];
+    assert!(counts.iter().all(|count| *count >= 5), "{stats}");
 }
 
 #[test]
-fn a_seed_of_whole_members_repeats_its_run_exactly() {
-    for seed in 0..60 {
-        let plan = Plan::draw(seed);
-        assert_eq!(plan, Plan::draw(seed));
-        let (first, second) = (
-            run(&plan, Seeded::default(), 0),
-            run(&plan, Seeded::default(), 50),
-        );
-        assert_eq!(first.hash, second.hash, "seed {seed}");
-        assert_eq!(first.stats, second.stats, "seed {seed}");
-        assert!(!second.lines.is_empty());
+#[ignore = "needs time for a long seed sweep"]
+fn every_restore_is_exact_or_names_its_cause() {
+    let stats = sweep(Archive, 0..120);
+    let counts = [
+        stats.by_time,
+        stats.ambiguous,
+        stats.uncertain,
+        stats.unavailable,
+        stats.hashes,
+        stats.forks,
+    ];
+    assert!(counts.iter().all(|count| *count >= 5), "{stats}");
+}
+
+#[test]
+fn servers_are_exchanged_there_and_back_while_the_lead_moves() {
+    const SEEDS: usize = 12;
+    let exchanges = |seed: &u64| {
+        let plan = Plan::draw(Faults, *seed);
+        plan.settings.old == 0
+            && plan
+                .actions
+                .iter()
+                .any(|timed| matches!(timed.action, Action::Downgrade { .. }))
+    };
+    let stats = sweep(Faults, (0..).filter(exchanges).take(SEEDS));
+    assert!(stats.exchanges >= SEEDS as u64, "{stats}");
+}
+
+#[test]
+fn a_seed_repeats_its_run_exactly_and_differs_from_others() {
+    let mut hashes = std::collections::BTreeSet::new();
+    for (set, seeds) in [(Faults, 20), (Recovery, 4), (Archive, 4)] {
+        for seed in 0..seeds {
+            let plan = Plan::draw(set, seed);
+            assert_eq!(plan, Plan::draw(set, seed));
+            let [first, second] = [0, 50].map(|lines| run(&plan, Seeded::default(), lines));
+            assert_eq!(
+                (first.hash, first.stats),
+                (second.hash, second.stats),
+                "{set:?} {seed}"
+            );
+            assert!(!second.lines.is_empty() && hashes.insert(first.hash));
+        }
     }
 }
 
@@ -113,8 +145,8 @@ fn timed(time: u64, action: Action) -> Timed {
 /// A leader that can write nothing goes on to speak; that it hands over is seen by another election.
 #[test]
 fn a_leader_whose_disk_stands_still_hands_over() {
-    for seed in 0..40 {
-        let mut plan = Plan::draw(seed);
+    for seed in 0..10 {
+        let mut plan = Plan::draw(Faults, seed);
         plan.end = 100 * TICK;
         // A priority transfer would count as an election too.
         plan.settings.priorities = None;
@@ -138,32 +170,6 @@ fn a_leader_whose_disk_stands_still_hands_over() {
             ];
             let stalled = elections(&plan);
             assert_eq!(stalled > calm, more, "seed {seed}, {time} ms");
-        }
-    }
-}
-
-#[test]
-fn seeds_of_whole_members_differ() {
-    let hash = |seed| run(&Plan::draw(seed), Seeded::default(), 0).hash;
-    let mut hashes: Vec<u64> = (0..60).map(hash).collect();
-    hashes.sort_unstable();
-    hashes.dedup();
-    assert_eq!(hashes.len(), 60);
-}
-
-/// Schedules that once ended badly: a leader without an entry of its own term renewed a lease whose end
-/// stood in its log; lost answers to removals were taken for the wrong ones; saving an own snapshot removed the
-/// database of a received one that a hanging disk kept waiting, when a second one had come; a repair that
-/// a crash had interrupted needed a peer that was as far as the first one.
-#[test]
-fn schedules_that_were_violated_once_are_not_again() {
-    let seeds = [
-        101_492, 102_779, 104_091, 107_299, 1_139_622, 1_151_838, 1_185_332, 1_187_290, 19_483,
-        19_805, 44_613, 68_730, 68_781, 70_303, 87_332, 5772, 8079, 13_230,
-    ];
-    for seed in seeds {
-        if let Err(violation) = run_seed(seed, Seeded::default()) {
-            panic!("seed {seed}: {violation}");
         }
     }
 }

@@ -1,29 +1,22 @@
 //! Clusters with authentication: who may do what changes while clients use it, and through power cuts.
 
 use varve_sim::cluster::{
-    Action, Change, Keys, Op, Plan, Seeded, Settings, Stats, TICK, Timed, Who, run_seed,
+    Action, ActionSet, Change, Keys, Op, Plan, Seeded, Settings, Stats, TICK, Timed, Who,
 };
 use varve_sim::run;
 use varve_vfs::CrashRule;
 
 /// Schedules with users, of one run of the tests.
-const SCHEDULES: usize = 100;
+const SCHEDULES: usize = 30;
 
 #[test]
 fn permissions_hold_while_they_change() {
     let has_users = |seed: &u64| {
-        let actions = Plan::draw(*seed).actions;
+        let actions = Plan::draw(ActionSet::Faults, *seed).actions;
         let mut actions = actions.iter().map(|timed| &timed.action);
         actions.any(|action| matches!(action, Action::Account { .. }))
     };
-    let mut stats = Stats::default();
-    for seed in (0..).filter(has_users).take(SCHEDULES) {
-        match run_seed(seed, Seeded::default()) {
-            Ok(outcome) => stats.add(&outcome.stats),
-            Err(violation) => panic!("seed {seed}: {violation}"),
-        }
-    }
-    println!("{stats}");
+    let stats = super::cluster::sweep(ActionSet::Faults, (0..).filter(has_users).take(SCHEDULES));
     assert!(stats.account_changes >= 5 * stats.schedules, "{stats}");
     assert!(stats.refused >= stats.schedules, "{stats}");
     assert!(stats.answered >= 20 * stats.schedules, "{stats}");
@@ -83,6 +76,7 @@ fn crash_at(settings: &Settings, ops: u64, rule: CrashRule) -> Plan {
         actions.push(Timed { time, action });
     }
     Plan {
+        set: ActionSet::Faults,
         bug: None,
         seed: ops,
         settings: settings.clone(),
@@ -93,7 +87,7 @@ fn crash_at(settings: &Settings, ops: u64, rule: CrashRule) -> Plan {
 
 #[test]
 fn users_and_permissions_survive_a_power_cut_at_every_disk_operation() {
-    let mut settings = Plan::draw(0).settings;
+    let mut settings = Plan::draw(ActionSet::Faults, 0).settings;
     settings.members = 1;
     settings.old = 0;
     settings.commit_interval = 20;

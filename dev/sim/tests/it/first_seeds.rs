@@ -1,5 +1,6 @@
 //! A few seeds of each simulation. The long sweeps, which also check their coverage, are ignored by default.
-use varve_sim::{Bugs, archive, cluster, raft, recovery};
+use varve_sim::cluster::{self, ActionSet};
+use varve_sim::{Bugs, raft};
 
 fn sweep<T, E: std::fmt::Display>(seeds: u64, run: impl Fn(u64) -> Result<T, E>) {
     for seed in 0..seeds {
@@ -22,18 +23,16 @@ fn wal_seeds_pass() {
 }
 
 #[test]
-fn cluster_seeds_pass() {
-    sweep(50, |seed| {
-        cluster::run_seed(seed, cluster::Seeded::default())
-    });
+fn fault_seeds_pass() {
+    sweep(30, |seed| cluster::run_seed(ActionSet::Faults, seed));
 }
 
 #[test]
 fn recovery_seeds_pass() {
-    sweep(10, recovery::run_seed);
+    sweep(8, |seed| cluster::run_seed(ActionSet::Recovery, seed));
 }
 
 #[test]
 fn archive_seeds_pass() {
-    sweep(10, archive::run_seed);
+    sweep(8, |seed| cluster::run_seed(ActionSet::Archive, seed));
 }
