@@ -53,7 +53,7 @@ const RULES: &[(&str, Rule)] = &[
     ("bcrypt-cost", Draw(USUAL, &["5"])),
     ("tls-min-version tls-max-version", Draw(USUAL, &["TLS1.3"])),
     ("metrics", Draw(USUAL, &["extensive"])),
-    ("cors", Draw(USUAL, &["http://localhost"])),
+    ("cors", Draw(USUAL, &["http://localhost:8080"])),
     ("console", Draw(USUAL, &["false", "write"])),
     ("v2-deprecation", Draw(USUAL, &["write-only"])),
     ("audit-log", Draw(USUAL, &["SCRATCH.audit"])),
@@ -169,12 +169,12 @@ impl Flags {
             .insert(name.to_owned(), vec![Some(value.to_owned())]);
     }
 
-    /// The names and values for a member that has been started `starts` times.
-    pub(crate) fn at(&self, member: Name, starts: usize, is_etcd: bool) -> Vec<(&str, &str)> {
+    /// The names and values for a member that has been started `starts` times. With `max_limit`, `--max-learners` has
+    /// its last value, which is the highest.
+    pub(crate) fn at(&self, member: Name, starts: usize, max_limit: bool) -> Vec<(&str, &str)> {
         let (mut flags, member) = (Vec::new(), if self.rollout { '*' } else { member });
         for (name, values) in &self.values {
-            // etcd's members diverge unless this limit is always equal.
-            let value = if is_etcd && name == "max-learners" {
+            let value = if max_limit && name == "max-learners" {
                 values.last()
             } else {
                 rng(self.seed, &format!("{name} {member} {starts}")).choice(values)
@@ -241,10 +241,10 @@ mod tests {
         let mut flags = Flags::default();
         let values = ["0", "2", "7"].map(|value| Some(value.to_owned()));
         flags.values.insert("max-learners".into(), values.into());
-        let limits = |flags: &Flags, member, is_etcd| -> Vec<_> {
+        let limits = |flags: &Flags, member, max_limit| -> Vec<_> {
             let limit = |starts| {
                 flags
-                    .at(member, starts, is_etcd)
+                    .at(member, starts, max_limit)
                     .pop()
                     .unwrap()
                     .1

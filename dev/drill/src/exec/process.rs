@@ -17,7 +17,7 @@ use crate::clients::Endpoint;
 use crate::finding::{Case, Symptom};
 use crate::flags::{SCRATCH, remove_unusable};
 use crate::member::{Harms, Member, Program, Running};
-use crate::model::Source;
+use crate::model::{Role, Source};
 use crate::plan::{Bug, File, Name, Shutdown};
 use crate::programs::{Server, run};
 use crate::record::Writes;
@@ -203,7 +203,14 @@ impl World {
             .filter_map(|(is_set, flag, value)| is_set.then_some((flag, value)))
             .collect();
         let starts = self.starts.get(&name).copied().unwrap_or_default();
-        for (flag, value) in settings.flags.at(name, starts, server.is_etcd) {
+        // etcd's members diverge unless their limits are always equal. A member that joins exits if its limit is too low.
+        let roles = self.history(member.history()).members.clone();
+        let joins_learners =
+            disk.files(File::Wal).is_empty() && roles.values().any(|role| *role == Role::Learner);
+        for (flag, value) in settings
+            .flags
+            .at(name, starts, server.is_etcd || joins_learners)
+        {
             flags.insert(flag, value.replace(SCRATCH, &file(&name.to_string())));
         }
         flags.retain(|flag, _| server.flags.contains(*flag));
