@@ -3,14 +3,15 @@
 use bytes::Bytes;
 use tonic::{Code, Status};
 use varve_proto::authpb::permission::Type::{Read, Readwrite, Write};
-use varve_proto::etcdserverpb::AuthStatusRequest;
+use varve_proto::etcdserverpb::kv_client::KvClient;
+use varve_proto::etcdserverpb::{AuthStatusRequest, RangeRequest};
 use varve_proto::v3electionpb::election_client::ElectionClient;
 use varve_proto::v3electionpb::{CampaignRequest, LeaderRequest};
 use varve_proto::v3lockpb::lock_client::LockClient;
 use varve_proto::v3lockpb::{LockRequest, UnlockRequest};
 
 use super::{Api, jwt, jwt_flag, populate, service};
-use crate::client::block_on;
+use crate::client::{block_on, get};
 use crate::harness::{Member, require_varve, scratch};
 
 const NAME: Bytes = Bytes::from_static(b"jobs");
@@ -114,6 +115,44 @@ fn only_a_user_who_may_write_learns_of_a_prefix_quota() {
             let error = elections.campaign(request).await.unwrap_err();
             assert!(error.message().ends_with(expected), "{user}: {error}");
         }
+    });
+    server.stop();
+}
+
+#[test]
+fn a_canceled_waiter_leaves_the_queue() {
+    require_varve();
+    let dir = scratch();
+    let mut member = Member::new(dir.path());
+    member.flags.push(jwt_flag(dir.path()));
+    let server = member.start();
+    block_on(async {
+        populate(&mut Api::connect(&server, None).await, &[]).await;
+        let mut root = Api::connect(&server, Some(&jwt("root", 1 << 40, NEVER))).await;
+        let status = root.auth.auth_status(AuthStatusRequest {}).await.unwrap();
+        let token = jwt("root", status.into_inner().auth_revision, NEVER);
+        let service = service(&server, Some(token.as_str())).await;
+        let mut kv = KvClient::new(service.clone());
+        let mut wait_for_keys = async |count| {
+            let queue = RangeRequest {
+                range_end: "jobs0".into(),
+                ..get("jobs/")
+            };
+            while kv.range(queue.clone()).await.unwrap().get_ref().count != count {
+                tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+            }
+        };
+        let mut locks = LockClient::new(service);
+        let request = LockRequest {
+            name: NAME,
+            lease: 0,
+        };
+        locks.lock(request.clone()).await.unwrap();
+        tokio::select! {
+            granted = locks.lock(request) => panic!("{granted:?}"),
+            () = wait_for_keys(2) => {}
+        }
+        wait_for_keys(1).await;
     });
     server.stop();
 }

@@ -322,6 +322,8 @@ fn a_canceled_lock_call_does_not_release_the_lock_that_its_retry_acquired() {
         };
         let stall = Duration::from_millis(500);
         follower.signal(Signal::STOP);
+        // The signal takes effect asynchronously.
+        while timeout(stall, client.kv.range(get("k"))).await.is_ok() {}
         timeout(stall, locks.lock(request.clone()))
             .await
             .unwrap_err();
