@@ -55,6 +55,8 @@ pub(crate) struct Stream {
     pub(crate) receive: ReceiveWindow,
     /// Bytes that arrived and are not released yet.
     pub(crate) held: u32,
+    /// The part of `held` that no longer counts against the connection's window.
+    pub(crate) detached: u32,
     /// What may be sent to the other side.
     pub(crate) send: SendWindow,
     /// Whether the head of the answer was sent, or has come.
@@ -133,12 +135,12 @@ impl Streams {
             })
     }
 
-    /// Closes a stream. Returns the bytes that were not released.
+    /// Closes a stream. Returns the bytes that still count against the connection's window.
     pub(crate) fn close(&mut self, id: StreamId) -> u32 {
         let Some(stream) = self.get(id) else {
             return 0;
         };
-        let (held, is_received) = (stream.held, stream.is_received);
+        let (held, is_received) = (stream.held - stream.detached, stream.is_received);
         stream.clear();
         self.free.push(id.place);
         if let Some(at) = self.at(id.number) {

@@ -52,7 +52,7 @@ use wakes::Wakes;
 
 /// Receive window of a stream: more than a request of default size needs, so that none waits for a window update.
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
-/// Receive window of a connection, shared by its streams; also the most that unread requests of one connection hold.
+/// Receive window of a connection, shared by its streams; also bounds unread requests outside the budget.
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 /// Metadata a request may have, names and overhead included: what grpc-go's servers take.
 const METADATA_BYTES: u32 = 16 << 20;
@@ -440,7 +440,7 @@ where
             inflow.push(data, ends);
             let released = inflow.released();
             if released == 0 && self.wire.is_congested() {
-                // A reader that waits for memory is not woken by data.
+                // A reader that waits for memory or for the client is not woken by data.
                 place.wakes.waker.wake_by_ref();
             }
             return self.wire.release(stream, released);
@@ -547,7 +547,7 @@ where
             self.wire.release(stream, inflow.released());
         }
         if place.go_on(stream, &mut self.wire).is_ready()
-            || place.reject_if_blocking(stream, &mut self.wire, &self.site.account)
+            || place.relieve_congestion(stream, &mut self.wire, &self.site.account)
         {
             if let Work::Call(call) = place.take()
                 && call.is_none()

@@ -47,6 +47,8 @@ pub struct Budget {
     period: Duration,
     /// What the accounts have reported.
     held: AtomicUsize,
+    /// The bytes of all [`BacklogCharge`]s.
+    backlog: AtomicUsize,
     waiting: AtomicUsize,
     freed: Notify,
     turns: Arc<Semaphore>,
@@ -97,6 +99,7 @@ impl Budget {
             limit_bytes,
             period: PERIOD,
             held: AtomicUsize::new(0),
+            backlog: AtomicUsize::new(0),
             waiting: AtomicUsize::new(0),
             freed: Notify::new(),
             turns: Arc::new(Semaphore::new(turns.clamp(1, MAX_TURNS))),
@@ -249,6 +252,17 @@ pub struct Charge {
     bytes: usize,
 }
 
+/// A charge for request data that has arrived and is not read yet.
+#[derive(Debug)]
+pub(super) struct BacklogCharge(Charge);
+
+impl Drop for BacklogCharge {
+    fn drop(&mut self) {
+        let Charge { account, bytes } = &self.0;
+        account.budget.backlog.fetch_sub(*bytes, Ordering::Relaxed);
+    }
+}
+
 /// Bytes on their way to the client, and the charge for them.
 struct Held {
     bytes: Bytes,
@@ -286,6 +300,20 @@ impl Account {
     /// Whether any call waits for memory, on any connection.
     pub(super) fn is_contended(&self) -> bool {
         self.budget.waiting.load(Ordering::Relaxed) > 0
+    }
+
+    /// Charges unread request data, if there is room.
+    ///
+    /// Backlogs get at most a quarter of the budget, so they alone never block the reservations that let them be read.
+    pub(super) fn charge_backlog(self: &Arc<Self>, bytes: usize) -> Option<BacklogCharge> {
+        let budget = &self.budget;
+        let add = |before: usize| {
+            let after = before + bytes;
+            (after <= budget.limit_bytes / 4 && budget.has_room()).then_some(after)
+        };
+        let order = Ordering::Relaxed;
+        budget.backlog.fetch_update(order, order, add).ok()?;
+        Some(BacklogCharge(self.charge(bytes)))
     }
 
     /// How long an answer may get without a [`turn`](Self::turn): `bytes` at most, and next to nothing while there is no

@@ -1,7 +1,7 @@
 //! The data of a request on its way from the connection to whoever reads it.
 //!
 //! Up to [`BUFFER_BYTES`] the client is not held back by a slow reader. Beyond that its windows stay closed until the
-//! reader has caught up.
+//! reader has caught up. A backlog that is [charged](BodySender::charge_backlog) closes only its stream's window.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -12,8 +12,12 @@ use bytes::Bytes;
 use http_body::{Body, Frame};
 use parking_lot::Mutex;
 
+use super::memory::{Account, BacklogCharge};
+
 /// Bytes that may wait for a reader without being held against the client.
 const BUFFER_BYTES: usize = 64 << 10;
+/// The memory that a queued chunk needs in addition to its data.
+const CHUNK_OVERHEAD_BYTES: usize = 128;
 
 /// The side of the connection. Dropping it before the end breaks the data off.
 #[derive(Debug)]
@@ -38,6 +42,8 @@ struct Shared {
 #[derive(Debug, Default)]
 struct State {
     data: VecDeque<Bytes>,
+    /// The charges for the first chunks of `data`.
+    charges: VecDeque<BacklogCharge>,
     waiting_bytes: usize,
     /// Bytes for which the client's windows are still closed.
     held_bytes: usize,
@@ -72,6 +78,23 @@ impl BodySender {
     /// Whether unread data keeps the client's windows closed.
     pub(super) fn is_backlogged(&self) -> bool {
         self.0.state.lock().waiting_bytes > BUFFER_BYTES
+    }
+
+    /// Charges a backlog to `account` until it is read, and returns whether all of it fit.
+    pub(super) fn charge_backlog(&self, account: &Arc<Account>) -> bool {
+        let state = &mut *self.0.state.lock();
+        if state.waiting_bytes <= BUFFER_BYTES {
+            return false;
+        }
+        for chunk in state.data.range_mut(state.charges.len()..) {
+            let Some(charge) = account.charge_backlog(chunk.len() + CHUNK_OVERHEAD_BYTES) else {
+                return false;
+            };
+            // A slice would keep the connection's whole read buffer alive.
+            *chunk = Bytes::copy_from_slice(chunk);
+            state.charges.push_back(charge);
+        }
+        true
     }
 
     /// Takes the bytes for which the client may send others.
@@ -110,6 +133,7 @@ impl Body for RequestBody {
     ) -> Poll<Option<Result<Frame<Bytes>, BodyAborted>>> {
         let mut state = self.0.state.lock();
         if let Some(data) = state.data.pop_front() {
+            state.charges.pop_front();
             let before = state.waiting_bytes;
             state.waiting_bytes -= data.len();
             if before > BUFFER_BYTES && state.waiting_bytes <= BUFFER_BYTES {

@@ -101,6 +101,16 @@ impl Connection {
         self.release_number(stream, u32::try_from(bytes).unwrap_or(u32::MAX));
     }
 
+    /// Releases all data of a stream from the connection's window only. The stream's own window stays closed until
+    /// [`release`](Self::release), so a slow reader stalls no other stream. The caller must bound the memory.
+    pub fn release_from_connection(&mut self, stream: StreamId) {
+        if let Some(open) = self.streams.get(stream) {
+            let bytes = open.held - open.detached;
+            open.detached = open.held;
+            self.give_back(bytes);
+        }
+    }
+
     pub(super) fn release_number(&mut self, stream: StreamId, bytes: u32) {
         // The end of a stream has released its data already.
         let Some(open) = self.streams.get(stream) else {
@@ -108,13 +118,15 @@ impl Connection {
         };
         let bytes = bytes.min(open.held);
         open.held -= bytes;
+        let detached = bytes.min(open.detached);
+        open.detached -= detached;
         if !open.is_received
             && let Some(increment) = open.receive.release(bytes)
         {
             let out = self.out.buffer();
             frame::put_number(out, frame::WINDOW_UPDATE, stream.number(), increment);
         }
-        self.give_back(bytes);
+        self.give_back(bytes - detached);
     }
 
     /// Releases bytes of the connection's window.

@@ -273,3 +273,35 @@ fn a_smaller_header_table_is_confirmed_once() {
         assert_eq!(client.read().last().unwrap().payload, expected);
     }
 }
+
+#[test]
+fn data_released_from_the_connection_is_not_returned_twice() {
+    let mut client = Client::new(Options {
+        stream_window_bytes: 65_535,
+        connection_window_bytes: 100_000,
+        ..Options::default()
+    });
+    client.send(HEADERS, END_HEADERS, 1, POST);
+    let stream = client.opened();
+    let updates = |client: &mut Client| {
+        let frames = client.read();
+        let updates = frames.iter().map(|frame| (frame.stream, frame.number()));
+        updates.collect::<Vec<_>>()
+    };
+    let receive = |client: &mut Client| {
+        for _ in 0..4 {
+            client.send(DATA, 0, 1, &[0; 16_000]);
+        }
+        assert_eq!(client.events().len(), 4);
+        client.connection.release_from_connection(stream);
+        client.connection.release_from_connection(stream);
+        assert_eq!(updates(client), [(0, 64_000)]);
+    };
+    receive(&mut client);
+    client.connection.release(stream, 64_000);
+    assert_eq!(updates(&mut client), [(1, 64_000)]);
+    receive(&mut client);
+    client.send(RST_STREAM, 0, 1, &[0, 0, 0, 8]);
+    assert_eq!(client.events().len(), 1);
+    assert!(client.read().is_empty());
+}

@@ -1,6 +1,7 @@
 //! What a connection does for one stream.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
@@ -64,19 +65,25 @@ impl<F> StreamSlot<F> {
         self.work = Work::Nothing;
     }
 
-    /// Rejects a request that waits for memory while its unread data congests the connection. Returns whether it did.
+    /// Keeps unread data from congesting the connection: moves it to the memory budget, or else rejects a request
+    /// that waits for memory. Returns whether it rejected the request.
     ///
     /// The requests that hold the memory may need the same receive window to finish, so waiting could deadlock.
     /// Call this just after the work was polled: a reader that is not blocked has no backlog then.
-    pub(super) fn reject_if_blocking(
+    pub(super) fn relieve_congestion(
         &self,
         stream: StreamId,
         wire: &mut Connection,
-        account: &Account,
+        account: &Arc<Account>,
     ) -> bool {
-        let is_blocking = wire.is_congested()
-            && account.is_contended()
-            && self.inflow.as_ref().is_some_and(BodySender::is_backlogged);
+        let Some(inflow) = self.inflow.as_ref().filter(|_| wire.is_congested()) else {
+            return false;
+        };
+        if inflow.charge_backlog(account) {
+            wire.release_from_connection(stream);
+            return false;
+        }
+        let is_blocking = account.is_contended() && inflow.is_backlogged();
         let head = match self.work {
             Work::Call(_) if is_blocking => service::refused(&RpcError::TooManyRequests.into()),
             Work::Page { .. } if is_blocking => Block::response(429),

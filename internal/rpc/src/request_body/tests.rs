@@ -68,3 +68,28 @@ fn a_slow_reader_holds_the_client_back() {
     }
     assert_eq!((inflow.released(), inflow.released()), (2 * piece.len(), 0));
 }
+
+#[test]
+fn a_backlog_is_charged_once_until_it_is_read_within_a_quarter_of_the_budget() {
+    let budget = Arc::new(crate::Budget::new(3 << 20));
+    let account = budget.account();
+    let (inflow, mut body) = channel(Waker::noop().clone());
+    let chunk = Bytes::from(vec![0; 200 << 10]);
+    let charged_chunks = || budget.stats().held_bytes / chunk.len() as u64;
+    for chunks in 1..=3 {
+        inflow.push(chunk.clone(), false);
+        assert!(inflow.charge_backlog(&account));
+        assert_eq!(charged_chunks(), chunks);
+    }
+    inflow.push(chunk.clone(), false);
+    assert!(!inflow.charge_backlog(&account));
+    for chunks in [2, 1, 0, 0] {
+        assert!(read(&mut body, Waker::noop()).is_ready());
+        assert_eq!(charged_chunks(), chunks);
+    }
+    inflow.push(chunk.clone(), false);
+    let occupied = budget.account().charge(3 << 20);
+    assert!(!inflow.charge_backlog(&account));
+    drop(occupied);
+    assert!(inflow.charge_backlog(&account));
+}

@@ -315,3 +315,65 @@ fn requests_that_wait_for_memory_leave_window_for_other_calls() {
             .unwrap();
     });
 }
+
+#[test]
+fn streams_that_stop_reading_leave_window_for_other_calls() {
+    with_server(async |served| {
+        let mut send = connect(&served).await;
+        let mut call = |path, body| send.send_request(request(path).body(body).unwrap());
+        let calls = async {
+            // More than the connection's window.
+            let mut stalled = Vec::new();
+            for _ in 0..8 {
+                let unread = Full::from(vec![0; 3 << 20]);
+                let response = call("/v3electionpb.Election/Observe", unread).await;
+                stalled.push(response.unwrap());
+            }
+            let large = framed(&PutRequest {
+                key: "k".into(),
+                value: vec![0; 1 << 20].into(),
+                ..PutRequest::default()
+            });
+            for _ in 0..20 {
+                let response = call("/etcdserverpb.KV/Put", large.clone()).await.unwrap();
+                let body = response.into_body().collect().await.unwrap();
+                assert_eq!(body.trailers().unwrap()["grpc-status"], "0");
+            }
+        };
+        tokio::time::timeout(Duration::from_mins(2), calls)
+            .await
+            .unwrap();
+    });
+}
+
+#[test]
+fn requests_that_wait_for_a_reservation_are_buffered_while_there_is_room() {
+    run(async {
+        let budget = Arc::new(Budget::new(256 << 20));
+        let occupied = budget.account().charge(128 << 20);
+        let served = toy::serve(ConnOptions {
+            budget: Arc::clone(&budget),
+            ..ConnOptions::default()
+        })
+        .await;
+        let mut send = connect(&served).await;
+        // More than the connection's window.
+        let calls: Vec<_> = (0..32)
+            .map(|_| Request::post(format!("http://toy{}", toy::RESERVE)))
+            .map(|request| request.body(Full::from(vec![0; 1 << 20])).unwrap())
+            .map(|request| send.send_request(request))
+            .collect();
+        let calls = async {
+            while budget.stats().held_bytes < (128 + 16) << 20 {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+            drop(occupied);
+            for call in calls {
+                assert_eq!(call.await.unwrap().status(), StatusCode::OK);
+            }
+        };
+        tokio::time::timeout(Duration::from_mins(2), calls)
+            .await
+            .unwrap();
+    });
+}

@@ -35,6 +35,9 @@ pub(super) const HANG: &str = "hang";
 /// Reading this key takes until [`Toy::release`] is notified.
 pub(super) const WAIT: &str = "wait";
 
+/// An HTTP request for this path reserves memory before its body is read, as in the JSON gateway.
+pub(super) const RESERVE: &str = "/reserve";
+
 pub(super) struct Toy {
     pairs: Mutex<BTreeMap<Bytes, Bytes>>,
     events: broadcast::Sender<Event>,
@@ -208,6 +211,8 @@ impl Services for Toy {
                 requests.single().await?;
                 self.snapshot(responses).await
             }
+            // Never reads its requests.
+            Method::Observe => std::future::pending().await,
             Method::LeaseKeepAlive => {
                 while let Some(request) = requests.next().await {
                     let LeaseKeepAliveRequest { id } = decode(request?)?;
@@ -245,6 +250,10 @@ impl HttpHandler for Echo {
     ) -> Pin<Box<dyn Future<Output = Response<HttpBody>> + Send + '_>> {
         Box::pin(async {
             let (head, body) = request.into_parts();
+            if head.uri.path() == RESERVE {
+                let account = Arc::clone(head.extensions.get::<Arc<crate::Account>>().unwrap());
+                crate::ReadBudget::new(account, 4 << 20).reserve().await;
+            }
             // The client may have broken it off.
             drop(body.collect().await);
             let text = format!("{:?} {}", head.version, head.uri.path());
