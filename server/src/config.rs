@@ -335,6 +335,18 @@ impl Config {
         Flags::command()
     }
 
+    /// The newest release that the flags let this member run as.
+    pub(crate) fn newest_compat(&self) -> CompatVersion {
+        let [.., newest] = CompatVersion::ALL;
+        if !self.depends_on_compat.compat {
+            self.compat
+        } else if self.enable_v2 && !self.depends_on_compat.enable_v2 {
+            CompatVersion::V35
+        } else {
+            newest
+        }
+    }
+
     /// Declares to be this release, with its defaults, unless a flag says which.
     pub(crate) fn stand_in_for(&mut self, release: CompatVersion) {
         if self.depends_on_compat.compat {

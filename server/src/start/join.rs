@@ -14,7 +14,7 @@ use varve_state::StartError;
 use varve_state::apply::compat::minor;
 
 use super::advice;
-use crate::config::{Config, Scheme, Url};
+use crate::config::{CompatVersion, Config, Scheme, Url};
 use crate::member::remote;
 use crate::peers::client::PeerClient;
 
@@ -301,17 +301,21 @@ async fn is_compatible(
     own: u64,
     timeout: Duration,
 ) -> bool {
-    let newest = minor(config.compat.cluster_version()).unwrap_or(MIN_CLUSTER);
+    let version_of = |compat: CompatVersion| minor(compat.cluster_version()).unwrap_or(MIN_CLUSTER);
     let others = || running.members().filter(|m| m.id != own);
     let (is_downgrading, answers) = tokio::join!(
         remote::downgrade_enabled(client, others(), timeout),
         join_all(others().map(|member| remote::fetch_versions(client, member, timeout))),
     );
-    let (low, high) = if is_downgrading {
-        let above = (newest.0, newest.1 + 1);
+    // A downgrade to 3.4 stays pending while a member runs etcd 3.4, which joins regardless of it.
+    let mut reported = answers.iter().flatten();
+    let is_at_34 = reported.any(|v| minor(&v.cluster) == Some(version_of(CompatVersion::V34)));
+    let (low, high) = if is_downgrading && !is_at_34 {
+        let target = version_of(config.compat);
+        let above = (target.0, target.1 + 1);
         (above, above)
     } else {
-        (MIN_CLUSTER, newest)
+        (MIN_CLUSTER, version_of(config.newest_compat()))
     };
     let mut found = false;
     for (member, answer) in others().zip(answers) {
