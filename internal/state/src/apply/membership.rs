@@ -187,8 +187,11 @@ impl Applier {
         } else {
             stored_version(&self.parts.v2.read())
         };
-        // The older release does not start from a log that holds the newer version.
-        self.snapshot_wanted |= compat::minor(version) < before.as_deref().and_then(compat::minor);
+        // The older release can neither start nor catch up from a log that holds the newer version.
+        if compat::minor(version) < before.as_deref().and_then(compat::minor) {
+            self.snapshot_wanted = true;
+            self.newer_version_until = entry.index.saturating_sub(1);
+        }
         record_version(&mut self.parts.v2.write(), version)?;
         if self.updates_list(entry) {
             self.parts.cluster.write().set_version(version);

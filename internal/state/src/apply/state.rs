@@ -76,6 +76,8 @@ pub struct Applier {
     pub applied: u64,
     /// Whether etcd or an older release could reject or misread the log since the last Raft snapshot.
     pub(super) snapshot_wanted: bool,
+    /// The last entry before the cluster version was lowered. The older release cannot apply the log up to there.
+    pub(super) newer_version_until: u64,
     /// Every snapshot waits until this entry has been applied.
     snapshot_from: u64,
     /// Index and term that a seeded bug has still to write.
@@ -104,6 +106,7 @@ impl Applier {
             rows_are_authoritative: false,
             learner_corrections: Vec::new(),
             snapshot_wanted: false,
+            newer_version_until: 0,
             snapshot_from: 0,
             index_apart: Cell::default(),
             batches: Batches::default(),
@@ -255,7 +258,8 @@ impl StateMachine for Applier {
     }
 
     fn withheld_index(&self) -> u64 {
-        self.reinterpreted.withheld_index
+        self.newer_version_until
+            .max(self.reinterpreted.withheld_index)
     }
 
     fn snapshot(&mut self) -> Result<PendingSnapshot, Fatal> {

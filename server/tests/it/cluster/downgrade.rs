@@ -8,9 +8,9 @@ use varve_proto::etcdserverpb::downgrade_request::DowngradeAction;
 use varve_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use varve_proto::etcdserverpb::{DowngradeRequest, StatusRequest, StatusResponse};
 
-use super::group::{Group, etcd, etcd_36, etcd_37, varve, wait_for};
+use super::group::{Group, etcd, etcd_34, etcd_36, etcd_37, varve, wait_for};
 use super::membership::peer_json;
-use super::operator::copy_dir;
+use super::operator::{copy_dir, wipe};
 use crate::client::block_on;
 use crate::harness::{Program, binary, get};
 
@@ -260,6 +260,56 @@ fn a_member_becomes_what_the_cluster_that_it_joins_is_of() {
     super::changes::add(&mut group, &[0], false, joining);
     group.wait_healthy(joining);
     assert!(status(&group, joining).unwrap().version.starts_with("3.5."));
+}
+
+#[test]
+fn a_member_with_the_v2_api_joins_a_3_5_cluster() {
+    let mut group = Group::new(vec![varve("3.5")]).unwrap();
+    group.start_all();
+    wait_version(&group, "3.5.0");
+    let joining = group.add_seat(varve_without_flags());
+    group.seats[joining].flags = vec!["--enable-v2".into()];
+    super::changes::add(&mut group, &[0], false, joining);
+    group.wait_healthy(joining);
+    assert_eq!(runs_as(&group, joining), "3.5");
+}
+
+#[test]
+fn a_member_rejoins_during_a_downgrade() {
+    let mut group = Group::new(vec![varve("3.7"); 3]).unwrap();
+    group.start_all();
+    wait_version(&group, "3.7.0");
+    downgrade(&group, 0, DowngradeAction::Enable.into(), "3.6").unwrap();
+    wait_version(&group, "3.6.0");
+    wipe(&mut group, 2);
+    group.seats[2].program = varve_without_flags();
+    group.seats[2].flags = vec!["--auto-rejoin".into()];
+    group.start(2, &[0, 1, 2], "existing");
+    wait_for("the promotion", || {
+        (group.seats[2].actions("rejoin") == 1).then_some(())
+    });
+    assert_eq!(runs_as(&group, 2), "3.6");
+}
+
+#[test]
+#[ignore = "needs etcd 3.4 (VARVE_ETCD34)"]
+fn members_join_while_a_downgrade_to_3_4_is_pending() {
+    let mut group = Group::new(vec![varve("3.5"); 2]).unwrap();
+    group.start_all();
+    wait_version(&group, "3.5.0");
+    downgrade(&group, 0, DowngradeAction::Enable.into(), "3.4").unwrap();
+    // A linearizable read, so that the member has applied the downgrade when it stops.
+    group.ctl_at_last(&[1], &["get", "k"]);
+    restart_as(&mut group, 1, varve("3.4"));
+    wait_version(&group, "3.4.0");
+    // This member has not restarted, so it still has the entries of 3.5.
+    lead(&group, 0);
+    for program in [etcd_34().unwrap(), varve_without_flags()] {
+        let joining = group.add_seat(program);
+        super::changes::add(&mut group, &[0], false, joining);
+        group.wait_healthy(joining);
+        assert_eq!(runs_as(&group, joining), "3.4");
+    }
 }
 
 /// The release that a member runs as, without its patch number.
