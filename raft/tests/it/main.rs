@@ -17,4 +17,3 @@ mod paper;
 mod quorum_corpus;
 mod readme;
 mod reads;
-mod simulation;
