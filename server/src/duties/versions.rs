@@ -114,7 +114,7 @@ pub(crate) async fn end_downgrade(
     term: u64,
     servers: impl Future<Output = Option<Servers>>,
 ) -> Result<(), Status> {
-    if core.downgrade_target()?.is_none() {
+    if downgrade_target(core)?.is_none() {
         return Ok(());
     }
     if !downgrade_is_over(core, servers.await).await? {
@@ -132,42 +132,20 @@ pub(crate) async fn end_downgrade(
     core.replicate(proposal, Some(term)).await.map(drop)
 }
 
-/// The member that decides, as far as decisions rest on it.
-pub(crate) trait Leader: Sync {
-    /// The release it stands in for.
-    fn compat(&self) -> CompatVersion;
-    /// The cluster version.
-    fn agreed(&self) -> Option<Minor>;
-    /// Where the cluster is being downgraded to.
-    fn downgrade_target(&self) -> Result<Option<Minor>, Status>;
-    /// Returns once everything is applied that was committed before the call.
-    fn read_round(&self) -> impl Future<Output = Result<(), Status>> + Send;
+fn agreed(core: &Core) -> Option<Minor> {
+    core.cluster().read().version().and_then(minor)
 }
 
-impl Leader for Core {
-    fn compat(&self) -> CompatVersion {
-        self.config().compat
-    }
-
-    fn agreed(&self) -> Option<Minor> {
-        self.cluster().read().version().and_then(minor)
-    }
-
-    fn downgrade_target(&self) -> Result<Option<Minor>, Status> {
-        let target = self.downgrade()?.target().and_then(minor);
-        Ok(target.filter(|_| !self.seeded().forgets_downgrades() || target != self.agreed()))
-    }
-
-    fn read_round(&self) -> impl Future<Output = Result<(), Status>> + Send {
-        self.linearizable_read()
-    }
+fn downgrade_target(core: &Core) -> Result<Option<Minor>, Status> {
+    let target = core.downgrade()?.target().and_then(minor);
+    Ok(target.filter(|_| !core.seeded().forgets_downgrades() || target != agreed(core)))
 }
 
 /// A cluster version that is to be set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Change {
-    pub(crate) from: Option<Minor>,
-    pub(crate) to: Minor,
+struct Change {
+    from: Option<Minor>,
+    to: Minor,
 }
 
 /// A cluster version as the log has it.
@@ -176,26 +154,23 @@ pub(crate) fn text((major, minor): Minor) -> String {
 }
 
 /// The cluster version to set, if it should change.
-pub(crate) async fn version_change(
-    leader: &impl Leader,
-    servers: Option<Servers>,
-) -> Result<Option<Change>, Status> {
+async fn version_change(core: &Core, servers: Option<Servers>) -> Result<Option<Change>, Status> {
     let decided = || {
-        let (from, target) = (leader.agreed(), leader.downgrade_target()?);
-        Ok::<_, Status>((from, decide(leader.compat(), from, target, servers)))
+        let (from, target) = (agreed(core), downgrade_target(core)?);
+        Ok::<_, Status>((from, decide(core.config().compat, from, target, servers)))
     };
     if decided()?.1 == Decision::Keep {
         return Ok(None);
     }
     // Once more, by everything that is committed.
-    leader.read_round().await?;
+    core.linearizable_read().await?;
     match decided()? {
         (_, Decision::Keep) => Ok(None),
         (from, Decision::Set(to)) => Ok(Some(Change { from, to })),
         (from, Decision::CannotDowngrade) => {
             tracing::error!(
                 cluster_version = from.map(text),
-                target = leader.downgrade_target()?.map(text),
+                target = downgrade_target(core)?.map(text),
                 "the downgrade target is incompatible with the members' versions; run `etcdctl downgrade cancel`"
             );
             Ok(None)
@@ -204,12 +179,9 @@ pub(crate) async fn version_change(
 }
 
 /// Whether a downgrade is under way and every server runs its target.
-pub(crate) async fn downgrade_is_over(
-    leader: &impl Leader,
-    servers: Option<Servers>,
-) -> Result<bool, Status> {
+async fn downgrade_is_over(core: &Core, servers: Option<Servers>) -> Result<bool, Status> {
     let over = || {
-        let target = leader.downgrade_target()?;
+        let target = downgrade_target(core)?;
         Ok::<_, Status>(
             target
                 .zip(servers)
@@ -219,7 +191,7 @@ pub(crate) async fn downgrade_is_over(
     if !over()? {
         return Ok(false);
     }
-    leader.read_round().await?;
+    core.linearizable_read().await?;
     over()
 }
 
