@@ -28,7 +28,7 @@ const LARGE_RESPONSES: u64 = 4;
 /// One member's queues and limits.
 #[derive(Debug)]
 pub(crate) struct Admission {
-    /// Held from the proposal until the entry is applied.
+    /// Held from the proposal until the entry is applied or the leader changes.
     pub(crate) writes: Arc<Gate>,
     /// Sizes `writes`, unless fair admission is off.
     pub(crate) window: Option<Window>,

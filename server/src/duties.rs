@@ -43,6 +43,7 @@ pub(crate) mod times;
 pub(crate) mod unlisted_voters;
 pub(crate) mod v2_expiry;
 pub(crate) mod versions;
+mod write_gate;
 
 use std::sync::Arc;
 
@@ -60,6 +61,7 @@ pub(crate) fn at_start(core: &Arc<Core>) -> Vec<BoxFuture<'static, ()>> {
         quota_alarm::run(core()).boxed(),
         v2_expiry::run(core()).boxed(),
         limits_file::run(core()).boxed(),
+        write_gate::run(core()).boxed(),
     ]
 }
 

@@ -4,6 +4,7 @@
 //! 1. A request is admitted while the weight in flight is below the capacity, so any weight gets through eventually.
 //! 2. Without a backlog, admission takes no lock.
 //! 3. A caller that stops waiting leaves the queue at once and is not charged.
+//! 4. A ticket counts against the capacity until it is released or the gate is [reset](Gate::reset).
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
@@ -19,6 +20,10 @@ use crate::observe::load::{ConnectionId, Principal};
 const CALL_BYTES: usize = 2048;
 /// When the queue is full, only a connection that holds less than this fraction of it may still add to it.
 const SMALL_SHARE: usize = 64;
+/// The bits of a [`Lane`] that hold its weight.
+const WEIGHT_MASK: u64 = (1 << 52) - 1;
+/// Above every finite capacity, and low enough that the sum fits in [`WEIGHT_MASK`].
+const MAX_WEIGHT: u64 = 1 << 36;
 
 /// What a request needs from a gate.
 #[derive(Clone, Copy, Debug)]
@@ -38,11 +43,11 @@ pub(crate) struct Gate {
     /// The largest weight that may use the express lane.
     light: u64,
     max_queued_bytes: usize,
-    in_flight: AtomicU64,
+    in_flight: Lane,
     /// The highest `in_flight` since [`take_peak`](Self::take_peak).
     peak: AtomicU64,
     /// The weight of light requests that bypassed the queue because their connection had nothing in it.
-    express: AtomicU64,
+    express: Lane,
     waiting: AtomicUsize,
     backlog: Mutex<Backlog>,
 }
@@ -79,7 +84,7 @@ impl Queue for Fifo {
 #[derive(Debug)]
 #[must_use]
 pub(crate) struct Ticket {
-    weight: u64,
+    share: Share,
     is_express: bool,
 }
 
@@ -112,9 +117,9 @@ impl Gate {
             express_capacity: capacity / 2,
             light,
             max_queued_bytes,
-            in_flight: AtomicU64::new(0),
+            in_flight: Lane::default(),
             peak: AtomicU64::new(0),
-            express: AtomicU64::new(0),
+            express: Lane::default(),
             waiting: AtomicUsize::new(0),
             backlog: Mutex::default(),
         }
@@ -127,7 +132,7 @@ impl Gate {
 
     /// Returns the highest weight that was in flight since the last call, without the express lane.
     pub(super) fn take_peak(&self) -> u64 {
-        self.peak.swap(self.in_flight.load(SeqCst), Relaxed)
+        self.peak.swap(self.in_flight.weight(), Relaxed)
     }
 
     /// Admits a request if nothing is queued and there is capacity.
@@ -135,12 +140,12 @@ impl Gate {
         if self.waiting.load(SeqCst) > 0 {
             return None;
         }
-        let Some(in_flight) = take(&self.in_flight, weight, self.capacity.load(SeqCst)) else {
+        let Some(share) = self.in_flight.try_add(weight, self.capacity.load(SeqCst)) else {
             return self.try_express(weight);
         };
-        self.raise_peak(in_flight);
+        self.raise_peak(share.total());
         Some(Ticket {
-            weight,
+            share,
             is_express: false,
         })
     }
@@ -153,13 +158,20 @@ impl Gate {
     /// Ends a request, and admits the next ones.
     pub(crate) fn release(self: &Arc<Self>, ticket: Ticket) {
         if ticket.is_express {
-            self.express.fetch_sub(ticket.weight, SeqCst);
+            self.express.remove(ticket.share);
             return;
         }
-        self.in_flight.fetch_sub(ticket.weight, SeqCst);
+        self.in_flight.remove(ticket.share);
         if self.waiting.load(SeqCst) > 0 {
             self.dispatch();
         }
+    }
+
+    /// Stops counting the tickets that have been issued, and admits the next requests.
+    pub(crate) fn reset(self: &Arc<Self>) {
+        self.express.reset();
+        self.in_flight.reset();
+        self.dispatch();
     }
 
     /// Waits for admission. Returns `None` if the queue is full.
@@ -216,7 +228,7 @@ impl Gate {
 
     fn dispatch(self: &Arc<Self>) {
         while self.has_capacity() {
-            let (claim, sender) = {
+            let (share, sender) = {
                 let backlog = &mut *self.backlog.lock();
                 // Another thread may have used the capacity while this one waited for the lock.
                 if !self.has_capacity() {
@@ -227,13 +239,14 @@ impl Gate {
                     .serve(|flows| flows.serve(|fifo| fifo.remove(fifo.head()?.1)));
                 let Some((claim, sender)) = next else { return };
                 backlog.bytes -= claim.bytes;
-                self.raise_peak(self.in_flight.fetch_add(claim.weight, SeqCst) + claim.weight);
+                let share = self.in_flight.add(claim.weight);
+                self.raise_peak(share.total());
                 self.waiting.fetch_sub(1, SeqCst);
-                (claim, sender)
+                (share, sender)
             };
             // Outside the lock, because a permit that cannot be delivered releases itself.
             drop(sender.send(self.permit(Ticket {
-                weight: claim.weight,
+                share,
                 is_express: false,
             })));
         }
@@ -250,10 +263,12 @@ impl Gate {
         if weight > self.light {
             return None;
         }
-        take(&self.express, weight, self.express_capacity).map(|_| Ticket {
-            weight,
-            is_express: true,
-        })
+        self.express
+            .try_add(weight, self.express_capacity)
+            .map(|share| Ticket {
+                share,
+                is_express: true,
+            })
     }
 
     pub(super) fn has_backlog(&self) -> bool {
@@ -261,7 +276,7 @@ impl Gate {
     }
 
     fn has_capacity(&self) -> bool {
-        self.in_flight.load(SeqCst) < self.capacity.load(SeqCst)
+        self.in_flight.weight() < self.capacity.load(SeqCst)
     }
 
     fn raise_peak(&self, in_flight: u64) {
@@ -271,12 +286,54 @@ impl Gate {
     }
 }
 
-/// Adds `weight` if `used` is below `capacity`, and returns the sum.
-fn take(used: &AtomicU64, weight: u64, capacity: u64) -> Option<u64> {
-    let before = used.fetch_update(SeqCst, SeqCst, |used| {
-        (used < capacity).then(|| used + weight)
-    });
-    before.ok().map(|before| before + weight)
+/// The total weight of some tickets in the low bits, and the number of resets in the high bits.
+#[derive(Debug, Default)]
+struct Lane(AtomicU64);
+
+/// One ticket's part of a [`Lane`].
+#[derive(Clone, Copy, Debug)]
+struct Share {
+    weight: u64,
+    /// The lane's value before this share was added.
+    before: u64,
+}
+
+impl Share {
+    fn total(self) -> u64 {
+        (self.before & WEIGHT_MASK) + self.weight
+    }
+}
+
+impl Lane {
+    fn weight(&self) -> u64 {
+        self.0.load(SeqCst) & WEIGHT_MASK
+    }
+
+    fn add(&self, weight: u64) -> Share {
+        let weight = weight.min(MAX_WEIGHT);
+        let before = self.0.fetch_add(weight, SeqCst);
+        Share { weight, before }
+    }
+
+    /// Adds `weight` if the total is below `capacity`.
+    fn try_add(&self, weight: u64, capacity: u64) -> Option<Share> {
+        let weight = weight.min(MAX_WEIGHT);
+        let add = |lane: u64| ((lane & WEIGHT_MASK) < capacity).then(|| lane.wrapping_add(weight));
+        let before = self.0.fetch_update(SeqCst, SeqCst, add).ok()?;
+        Some(Share { weight, before })
+    }
+
+    /// Removes a share, unless the lane was reset after it was added.
+    fn remove(&self, share: Share) {
+        _ = self.0.fetch_update(SeqCst, SeqCst, |lane| {
+            ((lane ^ share.before) <= WEIGHT_MASK).then(|| lane.wrapping_sub(share.weight))
+        });
+    }
+
+    fn reset(&self) {
+        let next = |lane: u64| Some((lane | WEIGHT_MASK).wrapping_add(1));
+        _ = self.0.fetch_update(SeqCst, SeqCst, next);
+    }
 }
 
 /// Removes a request from the queue if its caller stops waiting.

@@ -112,7 +112,7 @@ fn a_caller_that_leaves_frees_its_place_and_its_permit() {
     drop(last.now_or_never().unwrap().unwrap());
     assert_eq!(
         (
-            gate.in_flight.load(SeqCst),
+            gate.in_flight.weight(),
             gate.waiting.load(SeqCst),
             gate.backlog.lock().bytes
         ),
@@ -156,10 +156,23 @@ async fn no_wakeup_is_lost_between_threads() {
     tasks.join_all().await;
     assert_eq!(
         (
-            gate.in_flight.load(SeqCst),
-            gate.express.load(SeqCst),
+            gate.in_flight.weight(),
+            gate.express.weight(),
             gate.waiting.load(SeqCst)
         ),
         (0, 0, 0)
     );
+}
+
+#[test]
+fn a_reset_admits_the_queue_and_voids_older_tickets() {
+    let (gate, old) = full(5, usize::MAX);
+    let old_express = gate.try_acquire(5).unwrap();
+    let queued = queue(&gate, "user", 1, 10);
+    gate.reset();
+    let new = queued.now_or_never().unwrap();
+    drop((old, old_express));
+    assert_eq!((gate.in_flight.weight(), gate.express.weight()), (10, 0));
+    drop(new);
+    assert_eq!(gate.in_flight.weight(), 0);
 }
