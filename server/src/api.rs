@@ -206,9 +206,10 @@ impl Api {
                         .take_if(|_| request.action() == AlarmAction::Get);
                 }
                 let (core, ctx) = (Arc::clone(core), ctx.clone());
-                admit::holding(&self.core, permit, async move {
-                    administer(&core, &ctx, message).await
-                })
+                admit::holding(
+                    permit,
+                    async move { administer(&core, &ctx, message).await },
+                )
                 .await
             }
         };

@@ -16,7 +16,7 @@ mod learner_limit;
 pub(crate) mod lease_ttl;
 mod oldest;
 mod peer_urls;
-mod proposal;
+pub(crate) mod proposal;
 pub(crate) mod quota;
 mod quota_state;
 pub(crate) mod reads;

@@ -1,15 +1,15 @@
 //! Admission for gRPC calls: who is charged, and which calls wait at which gate.
 use std::sync::atomic::Ordering;
 
-use tokio::task::AbortHandle;
 use varve_proto::etcdserverpb::RangeRequest;
-use varve_rpc::{Method, RequestCtx, ResponsePermit, RpcError, Status};
+use varve_rpc::{Method, RequestCtx, ResponsePermit, Status};
 use varve_state::apply::{FlatTxn, Op};
 use varve_state::auth::Identity;
 
 use crate::admission::cost::{Demand, READ_SLOT};
 use crate::admission::gate::Permit;
 use crate::member::core::Core;
+use crate::member::proposal::spawn_for_caller;
 use crate::member::quota::COMPACTOR_KEY;
 use crate::member::work::Work;
 
@@ -151,30 +151,20 @@ pub(super) async fn other_call(
     }
 }
 
-/// Runs a call that was admitted by [`other_call`]. With a permit, it continues and keeps the permit if its caller leaves,
-/// unless there is no leader. It would then take effect long after the caller has given up.
+/// Runs a call that was admitted by [`other_call`]. With a permit, it keeps the permit until it ends, even if its caller
+/// leaves.
 pub(super) async fn holding<T: Send + 'static>(
-    core: &Core,
     permit: Option<Permit>,
     call: impl Future<Output = Result<T, Status>> + Send + 'static,
 ) -> Result<T, Status> {
-    struct Withdraw<'a>(&'a Core, AbortHandle);
-    impl Drop for Withdraw<'_> {
-        fn drop(&mut self) {
-            if !self.0.has_leader() {
-                self.1.abort();
-            }
-        }
-    }
     let Some(permit) = permit else {
         return call.await;
     };
-    let task = tokio::spawn(async move {
+    spawn_for_caller(async move {
         let _permit = permit;
         call.await
-    });
-    let _withdraw = Withdraw(core, task.abort_handle());
-    task.await.unwrap_or_else(|_| Err(RpcError::Stopped.into()))
+    })
+    .await
 }
 
 /// Admits a read whose size is not known in advance, by the size of the client's previous one.

@@ -43,9 +43,9 @@ pub(super) async fn call(
         Method::Unlock => lock::unlock(core, work, ctx, decode(message)?).await,
         Method::Campaign => election::campaign(core, queues, ctx, decode(message)?, permit).await,
         Method::Proclaim => {
-            let (owned, ctx, request) = (Arc::clone(core), ctx.clone(), decode(message)?);
-            admit::holding(core, permit, async move {
-                election::proclaim(&owned, &ctx, request).await
+            let (core, ctx, request) = (Arc::clone(core), ctx.clone(), decode(message)?);
+            admit::holding(permit, async move {
+                election::proclaim(&core, &ctx, request).await
             })
             .await
         }

@@ -1,6 +1,6 @@
 //! Proposes entries and waits until they are applied.
 
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 use varve_rpc::{Code, RpcError, Status};
 use varve_state::apply::Applied;
@@ -21,6 +21,21 @@ pub(crate) struct Pending {
     kind: Option<RequestKind>,
     pub(crate) began: Instant,
     outcome: oneshot::Receiver<(Result<Applied, Status>, Option<ApplyTrace>)>,
+}
+
+tokio::task_local! {
+    /// Set in a task of [`spawn_for_caller`]. It closes when the caller leaves.
+    static CALLER: watch::Receiver<()>;
+}
+
+/// Runs a call in a task that outlives its caller. Once the caller has left, the task proposes nothing more, and its
+/// pending proposal is [abandoned](Core::abandon). It still gets the outcome if that proposal is applied.
+pub(crate) async fn spawn_for_caller<T: Send + 'static>(
+    call: impl Future<Output = Result<T, Status>> + Send + 'static,
+) -> Result<T, Status> {
+    let (_present, caller) = watch::channel(());
+    let task = tokio::spawn(CALLER.scope(caller, call));
+    task.await.unwrap_or_else(|_| Err(RpcError::Stopped.into()))
 }
 
 impl Core {
@@ -139,6 +154,10 @@ impl Core {
         id: u64,
         propose: impl FnOnce(&Self) -> Result<(), Status>,
     ) -> Result<Pending, Status> {
+        let has_left = CALLER.try_with(|caller| caller.has_changed().is_err());
+        if has_left.unwrap_or(false) {
+            return Err(Status::new(Code::Canceled, "context canceled"));
+        }
         let proposal = Pending {
             id,
             kind: None,
@@ -158,6 +177,13 @@ impl Core {
             }
         }
         let mut guard = Guard(self, proposal);
+        if let Ok(mut caller) = CALLER.try_with(watch::Receiver::clone) {
+            tokio::select! {
+                biased;
+                (outcome, _) = self.outcome(&mut guard.1) => return outcome,
+                _ = caller.changed() => self.abandon(&guard.1),
+            }
+        }
         self.outcome(&mut guard.1).await.0
     }
 

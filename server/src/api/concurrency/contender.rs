@@ -4,14 +4,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::runtime::Handle;
-use tokio::sync::oneshot;
 use varve_mvcc::{RangeOptions, SortOrder, SortTarget, prefix_end};
 use varve_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use varve_proto::etcdserverpb::request_op::Request;
 use varve_proto::etcdserverpb::{
     Compare, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
-use varve_rpc::{RpcError, Status};
+use varve_rpc::{Code, RpcError, Status};
 use varve_state::apply::{OpApplied, quota};
 use varve_state::auth::{Access, Identity};
 
@@ -20,6 +19,7 @@ use super::queue::{Queues, Turn};
 use crate::admission::gate::Permit;
 use crate::api::lease;
 use crate::member::core::Core;
+use crate::member::proposal::spawn_for_caller;
 
 /// Time to live, in seconds, of the lease of a caller who brings none. Nobody renews it.
 const LEASE_TTL_SECONDS: i64 = 60;
@@ -48,6 +48,8 @@ pub(super) struct Contender {
     core: Arc<Core>,
     prefix: Bytes,
     place: Place,
+    lease: i64,
+    value: Bytes,
     /// The store's revision after the key was written or found.
     revision: i64,
     /// The key's value, if the lease had a key under the name before.
@@ -81,17 +83,24 @@ impl Contender {
     ) -> Result<Self, Status> {
         let prefix = prefix(name);
         core.access(who).range(&prefix, &prefix_end(&prefix))?;
-        let (done, entered) = oneshot::channel();
+        Self::write(core, who, prefix, lease, value, permit).await
+    }
+
+    /// Writes in a separate task, so that the key is cleaned up if the caller leaves meanwhile.
+    async fn write(
+        core: &Arc<Core>,
+        who: &Identity,
+        prefix: Bytes,
+        lease: i64,
+        value: Bytes,
+        permit: Option<Permit>,
+    ) -> Result<Self, Status> {
         let (core, who) = (Arc::clone(core), who.clone());
-        // On a task of its own: a caller that goes away meanwhile must not leave a key that nobody knows of.
-        tokio::spawn(async move {
-            let contender = Self::write_key(core, &who, prefix, lease, value).await;
-            drop(permit);
-            let _gone = done.send(contender);
-        });
-        entered
-            .await
-            .unwrap_or_else(|_| Err(RpcError::Stopped.into()))
+        spawn_for_caller(async move {
+            let _permit = permit;
+            Self::write_key(core, &who, prefix, lease, value).await
+        })
+        .await
     }
 
     async fn write_key(
@@ -107,7 +116,7 @@ impl Contender {
         };
         let put = Request::RequestPut(PutRequest {
             key: place.key.clone(),
-            value,
+            value: value.clone(),
             lease,
             ..PutRequest::default()
         });
@@ -129,6 +138,8 @@ impl Contender {
             core,
             prefix,
             place,
+            lease,
+            value,
             revision: applied.revision,
             on_cancel: match found {
                 Some(_) => OnCancel::Keep,
@@ -163,6 +174,21 @@ impl Contender {
         queues: &Queues,
         who: &Identity,
     ) -> Result<Option<i64>, Status> {
+        let won = self.take_turn(queues, who).await?;
+        if won.is_some() || self.found.is_none() {
+            return Ok(won);
+        }
+        // This call is a retry, and the canceled call's cleanup may have deleted the key that they shared.
+        let (prefix, value) = (self.prefix.clone(), self.value.clone());
+        *self = match Self::write(&self.core, who, prefix, self.lease, value, None).await {
+            // The lease has ended.
+            Err(error) if error.code() == Code::NotFound => return Ok(None),
+            written => written?,
+        };
+        self.take_turn(queues, who).await
+    }
+
+    async fn take_turn(&mut self, queues: &Queues, who: &Identity) -> Result<Option<i64>, Status> {
         let mut won = Ok(Some(self.revision));
         if !self.is_oldest()? {
             self.on_cancel = if self.core.auth().is_enabled() {

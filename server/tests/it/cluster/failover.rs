@@ -12,8 +12,8 @@ use varve_proto::etcdserverpb::{
     AuthenticateRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseTimeToLiveRequest,
     PutRequest,
 };
-use varve_proto::v3lockpb::LockRequest;
 use varve_proto::v3lockpb::lock_client::LockClient;
+use varve_proto::v3lockpb::{LockRequest, UnlockRequest};
 
 use super::bootstrap::three;
 use super::long;
@@ -337,5 +337,41 @@ fn a_canceled_lock_call_does_not_release_the_lock_that_its_retry_acquired() {
         }
         let owner = client.kv.range(get(str::from_utf8(&key).unwrap())).await;
         assert_eq!(owner.unwrap().into_inner().count, 1);
+    });
+}
+
+#[test]
+fn the_retry_of_a_canceled_lock_call_waits_for_a_contended_lock() {
+    let group = super::repair::cluster(2, &["--election-timeout=50000"]);
+    let leader = group.leader();
+    let follower = &group.seats[(leader + 1) % 2];
+    block_on(async {
+        let url = group.seats[leader].client_url();
+        let mut client = Client::connect_to(url.clone()).await;
+        let mut locks = LockClient::connect(url).await.unwrap();
+        let request = |lease| LockRequest {
+            name: "name".into(),
+            lease,
+        };
+        let owner = client.grant(KeepAlive::TTL, 0).await;
+        let waiter = client.grant(KeepAlive::TTL, 0).await;
+        let owned = locks.lock(request(owner)).await.unwrap().into_inner().key;
+        let stall = Duration::from_millis(500);
+        follower.signal(Signal::STOP);
+        timeout(stall, locks.lock(request(waiter)))
+            .await
+            .unwrap_err();
+        let mut other = locks.clone();
+        let mut retry = Box::pin(other.lock(request(waiter)));
+        timeout(stall, &mut retry).await.unwrap_err();
+        follower.signal(Signal::CONT);
+        // The canceled call cleans up in the background.
+        for _ in 0..5 {
+            client.put("later", "").await;
+        }
+        locks.unlock(UnlockRequest { key: owned }).await.unwrap();
+        let key = retry.await.unwrap().into_inner().key;
+        let held = client.kv.range(get(str::from_utf8(&key).unwrap())).await;
+        assert_eq!(held.unwrap().into_inner().count, 1);
     });
 }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
+use rustix::process::Signal;
 use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint};
 use varve_proto::etcdserverpb::auth_client::AuthClient;
@@ -9,10 +11,14 @@ use varve_proto::etcdserverpb::kv_client::KvClient;
 use varve_proto::etcdserverpb::lease_client::LeaseClient;
 use varve_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use varve_proto::etcdserverpb::{AuthRoleAddRequest, LeaseGrantRequest, StatusRequest};
+use varve_proto::v3electionpb::CampaignRequest;
+use varve_proto::v3electionpb::election_client::ElectionClient;
+use varve_proto::v3lockpb::LockRequest;
+use varve_proto::v3lockpb::lock_client::LockClient;
 
 use super::group::Group;
 use super::refusals::with_three;
-use crate::client::{block_on, put};
+use crate::client::{Client, block_on, put};
 use crate::harness::{Program, test_varve_and_etcd};
 
 async fn connect(group: &Group, seat: usize) -> Channel {
@@ -94,36 +100,97 @@ fn a_write_that_was_refused_without_a_leader_does_not_happen_when_there_is_one(p
 }
 test_varve_and_etcd!(a_write_that_was_refused_without_a_leader_does_not_happen_when_there_is_one);
 
+/// Starts writes that take different paths through the server, and cancels them. The lease must exist.
+async fn cancel_writes(channel: Channel, lease: i64) {
+    let mut kv = KvClient::new(channel.clone());
+    let mut auth = AuthClient::new(channel.clone());
+    let mut locks = LockClient::new(channel.clone());
+    let mut elections = ElectionClient::new(channel.clone());
+    let role = AuthRoleAddRequest {
+        name: "canceled".into(),
+    };
+    let lock = LockRequest {
+        name: "lock".into(),
+        lease,
+    };
+    let campaign = CampaignRequest {
+        name: "election".into(),
+        lease,
+        value: "v".into(),
+    };
+    let soon = Duration::from_millis(200);
+    let (put, role, lock, campaign) = tokio::join!(
+        timeout(soon, kv.put(put("canceled", "v"))),
+        timeout(soon, auth.role_add(role)),
+        timeout(soon, locks.lock(lock)),
+        timeout(soon, elections.campaign(campaign))
+    );
+    assert!(put.is_err() && role.is_err() && lock.is_err() && campaign.is_err());
+    // The member has read the cancellations when it responds to a later call.
+    MaintenanceClient::new(channel)
+        .status(StatusRequest {})
+        .await
+        .unwrap();
+}
+
+fn grant(group: &Group, seat: usize) -> i64 {
+    block_on(async {
+        let mut client = Client::connect_to(group.seats[seat].client_url()).await;
+        client.grant(600, 0).await
+    })
+}
+
+fn assert_no_canceled_write(group: &Group, seat: usize) {
+    group.ctl(&[seat], &["put", "after", "v"]);
+    let keys = group.ctl(&[seat], &["get", "", "--prefix", "--keys-only"]);
+    assert_eq!(keys, "after\n\n");
+    assert_eq!(group.ctl(&[seat], &["role", "list"]), "");
+}
+
 /// The leader returns while the member's own timeout for these requests is still running.
 fn a_write_that_was_canceled_without_a_leader_does_not_happen_when_there_is_one(program: Program) {
     with_three(program, |mut group, _| {
+        let lease = grant(&group, 0);
         for other in 1..3 {
             group.seats[other].kill();
         }
         block_on(async {
             let channel = connect(&group, 0).await;
             await_no_leader(channel.clone()).await;
-            let (mut kv, mut auth) = (KvClient::new(channel.clone()), AuthClient::new(channel));
-            let (role, soon) = (
-                AuthRoleAddRequest {
-                    name: "canceled".into(),
-                },
-                Duration::from_millis(200),
-            );
-            let (put, role) = tokio::join!(
-                timeout(soon, kv.put(put("canceled", "v"))),
-                timeout(soon, auth.role_add(role))
-            );
-            assert!(put.is_err() && role.is_err());
+            cancel_writes(channel, lease).await;
         });
         group.start(1, &[1], "existing");
         group.wait_healthy(0);
-        group.ctl(&[0], &["put", "after", "v"]);
-        assert_eq!(
-            group.ctl(&[0], &["get", "", "--prefix", "--keys-only"]),
-            "after\n\n"
-        );
-        assert_eq!(group.ctl(&[0], &["role", "list"]), "");
+        assert_no_canceled_write(&group, 0);
     });
 }
 test_varve_and_etcd!(a_write_that_was_canceled_without_a_leader_does_not_happen_when_there_is_one);
+
+#[test]
+fn canceled_writes_that_were_lost_with_the_leader_are_not_retried_and_block_nothing() {
+    let mut group = super::repair::cluster(3, &["--election-timeout=50000"]);
+    let leader = group.leader();
+    let follower = (leader + 1) % 3;
+    group.ctl(&[follower], &["del", "", "--prefix"]);
+    let lease = grant(&group, follower);
+    group.seats[leader].signal(Signal::STOP);
+    block_on(async {
+        let channel = connect(&group, follower).await;
+        cancel_writes(channel.clone(), lease).await;
+        let value = "v".repeat(500_000);
+        let large_put = || async {
+            KvClient::new(channel.clone())
+                .put(put("after", &value))
+                .await
+        };
+        // Enough to fill the write gate.
+        let burst = join_all((0..40).map(|_| large_put()));
+        timeout(Duration::from_secs(1), burst).await.unwrap_err();
+        group.seats[leader].kill();
+        large_put().await.unwrap();
+    });
+    // The put did not wait for the lost writes to time out.
+    let metrics = group.seats[follower].metrics().unwrap();
+    assert!(metrics.contains("\netcd_server_proposals_failed_total 0\n"));
+    assert_no_canceled_write(&group, follower);
+}
