@@ -38,8 +38,8 @@ pub(crate) struct Keep {
 
 struct Kept {
     owners: Vec<watch::Sender<Beat>>,
-    /// The last answer and when it came.
-    last: Option<(Instant, LeaseKeepAliveResponse)>,
+    /// When the last response arrived.
+    last: Option<Instant>,
     /// When each pending request was sent. The server responds in order.
     asked: VecDeque<Instant>,
     /// When the next request is due.
@@ -142,13 +142,10 @@ fn add(leases: &mut HashMap<i64, Kept>, keep: Keep) {
         due: now,
         dead: now + FIRST_ANSWER,
     });
-    // A new owner hears at once; however many there are, the server is asked twice a second at most.
-    match &kept.last {
-        Some((at, answer)) if *at + TICK > now => {
-            keep.beats.send_replace(Beat::Alive(*answer, kept.dead));
-        }
-        _ if !kept.asked.is_empty() => {}
-        _ => kept.due = now,
+    // A new owner needs a new response, because the lease may have been revoked since the last one. However many
+    // owners there are, the server is asked twice a second at most.
+    if kept.asked.is_empty() {
+        kept.due = kept.due.min(kept.last.map_or(now, |last| last + TICK));
     }
     kept.owners.push(keep.beats);
 }
@@ -178,7 +175,7 @@ fn hear(leases: &mut HashMap<i64, Kept>, answer: LeaseKeepAliveResponse) {
         end(leases.remove(&answer.id));
         return;
     }
-    kept.last = Some((now, answer));
+    kept.last = Some(now);
     // The server counts from when it got the request, which is not before it was sent.
     if let Some(sent) = kept.asked.pop_front() {
         kept.dead = sent + ttl;
@@ -224,6 +221,25 @@ impl Beat {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_new_owner_waits_for_a_new_response() {
+        let mut leases = HashMap::new();
+        for _ in 0..2 {
+            let (beats, owner) = watch::channel(Beat::Waiting);
+            add(&mut leases, Keep { lease: 1, beats });
+            assert!(matches!(*owner.borrow(), Beat::Waiting));
+            assert!(leases[&1].due <= Instant::now() + TICK);
+            leases.get_mut(&1).unwrap().asked.push_back(Instant::now());
+            let response = LeaseKeepAliveResponse {
+                header: None,
+                id: 1,
+                ttl: 60,
+            };
+            hear(&mut leases, response);
+            assert!(matches!(*owner.borrow(), Beat::Alive(..)));
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn slow_responses_leave_time_for_the_next_renewal() {
