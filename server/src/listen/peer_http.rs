@@ -70,6 +70,7 @@ impl HttpHandler for NothingYet {
         let header = match self.early {
             Early::Unknown => None,
             Early::NoData => Some((routes::NO_DATA, HeaderValue::from_static("true"))),
+            Early::HasRun(token) => Some((routes::HAS_RUN, HeaderValue::from(token))),
             Early::HasLog(starting) => {
                 let json = varve_raftnode::membership::to_json(&starting);
                 json.parse().ok().map(|json| (routes::STARTING, json))

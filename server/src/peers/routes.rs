@@ -29,6 +29,8 @@ pub(crate) const CLUSTER_ID: &str = "x-etcd-cluster-id";
 pub(crate) const NO_DATA: &str = "x-varve-no-data";
 /// Set on the 503 of a starting member that is examining its WAL: a [`Starting`] as JSON.
 pub(crate) const STARTING: &str = "x-varve-starting";
+/// Set on the 503 of a starting member that has run before and lacks a usable WAL: the hash of its token.
+pub(crate) const HAS_RUN: &str = "x-varve-has-run";
 /// The response to [`SNAPSHOT`] is a Raft snapshot message followed by the database, with these lengths.
 pub(crate) const SNAPSHOT_BYTES: &str = "x-varve-snapshot-bytes";
 pub(crate) const DATABASE_BYTES: &str = "x-varve-database-bytes";
@@ -100,6 +102,19 @@ pub(crate) enum Early {
     Unknown,
     NoData,
     HasLog(Starting),
+    /// It has run before and lacks a usable WAL. The value is a hash of its `--initial-cluster-token`.
+    HasRun(u64),
+}
+
+impl Early {
+    /// Whether the member has data of a cluster that ran with this token.
+    pub(crate) fn has_run_with(self, token: u64) -> bool {
+        match self {
+            Self::Unknown | Self::NoData => false,
+            Self::HasLog(starting) => starting.token == Some(token),
+            Self::HasRun(own) => own == token,
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -107,6 +122,9 @@ pub(crate) struct Starting {
     pub(crate) cluster_id: u64,
     pub(crate) last_index: u64,
     pub(crate) origin: Origin,
+    /// A hash of its `--initial-cluster-token`, if it has run before.
+    #[serde(default)]
+    pub(crate) token: Option<u64>,
 }
 
 /// The database to which a log's first entry was applied.

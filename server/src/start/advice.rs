@@ -30,7 +30,8 @@ macro_rules! restore_database {
 macro_rules! if_none_is_intact {
     () => {
         concat!(
-            "If no member is intact, restore the most recent intact database on all of them. ",
+            "If no member is intact, or one that lost WAL entries has a later revision (etcd-dump-db info), restore the most \
+             recent intact database on all of them. ",
             restore_database!(),
             ". If no database is intact, restore a backup instead (varveutl snapshot restore)"
         )
@@ -111,6 +112,14 @@ pub(super) const AWAIT_QUORUM: &str = concat!(
     if_unmounted!(),
     "The other members have no quorum: keep the data directory, start them, and then start this member again. ",
     if_quorum_is_lost!()
+);
+pub(super) const QUORUM_IS_BEHIND: &str = concat!(
+    "the other members have a quorum, but lack entries that this member has applied. Either they lost data, or the cluster \
+     was restored or forced without this member. Keep all data directories, and compare the databases (etcd-dump-db diff). If \
+     the other members have the right data, ",
+    replace!(),
+    ". Otherwise, restore the most recent intact database on all members. ",
+    restore_database!()
 );
 pub(super) const ONE_OF_TWO: &str = concat!(
     if_unmounted!(),

@@ -10,7 +10,7 @@ use varve_state::dry_run_fs::DryRunFs;
 use varve_wal::WalOptions;
 
 use super::Repair;
-use super::evidence::{Db, Finding, Flags, Local, Log, Restore, Source};
+use super::evidence::{Db, Finding, Flags, Local, Log, Restore, Seen, Source};
 use super::identity::Volumes;
 use super::journal::Journal;
 use super::stored::StoredState;
@@ -49,6 +49,7 @@ pub(crate) struct Case {
     pub(super) peer_failures: Vec<String>,
     /// Whether a source's database was rejected because it differs from this member's.
     pub(super) contradicts_donor: bool,
+    pub(super) seen: Seen,
     /// Whether the start of the repair was logged.
     pub(super) has_begun: bool,
     /// When to log again that the member is waiting.
@@ -70,16 +71,27 @@ impl Case {
         (self.local.log, self.local.database) == (Log::Missing, Db::Empty)
     }
 
-    /// What to tell peers that ask in the meantime.
-    pub(super) fn early(&self) -> Early {
+    /// Whether the files show that this member has had a leader since its first start or its restore.
+    fn has_run(&self) -> bool {
+        // Only a bootstrap writes entries in term 1.
+        let in_database = self.local.log != Log::Intact
+            && self.local.database != Db::Empty
+            && self.applied_term != 1;
+        self.local.restore != Restore::Fresh && (self.scan.has_run || in_database)
+    }
+
+    /// What to tell peers that ask in the meantime. `token` is the hash of this member's token.
+    pub(super) fn early(&self, token: u64) -> Early {
+        let token = self.has_run().then_some(token);
         match self.cluster_id() {
             _ if self.has_no_data() => Early::NoData,
             Some(cluster_id) if self.local.log == Log::Intact => Early::HasLog(Starting {
                 cluster_id,
                 last_index: self.scan.last_index(),
                 origin: self.scan.origin(),
+                token,
             }),
-            _ => Early::Unknown,
+            _ => token.map_or(Early::Unknown, Early::HasRun),
         }
     }
 }
@@ -238,6 +250,7 @@ impl Repair<'_> {
             source_failures: Vec::new(),
             peer_failures: Vec::new(),
             contradicts_donor: false,
+            seen: Seen::Nothing,
             has_begun: false,
             next_log: Duration::ZERO,
         }))

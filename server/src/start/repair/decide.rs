@@ -1,7 +1,9 @@
 //! The decision: a pure function from evidence to a plan. ADR 19 has the rules that it follows.
 use std::time::Duration;
 
-use super::evidence::{Db, Evidence, Finding, Listing, Log, Match, Peer, Restore, Running, Source};
+use super::evidence::{
+    Db, Evidence, Finding, Listing, Log, Match, Peer, Restore, Running, Seen, Source,
+};
 use crate::peers::routes::Standing;
 use crate::seeded::RecoveryBug;
 
@@ -87,6 +89,10 @@ impl Evidence {
         self.find(test).is_some()
     }
 
+    fn has_running_peer(&self) -> bool {
+        self.any(|_| true)
+    }
+
     /// Whether a peer may yet start running.
     fn awaits_peer(&self) -> bool {
         let is_awaited = |peer: &Peer| matches!(peer, Peer::Silent | Peer::Starting { .. });
@@ -155,6 +161,10 @@ impl Evidence {
             if self.peers.iter().any(is_restored) && self.waited < PEER_WAIT {
                 return Plan::Wait;
             }
+            // etcd would be running on that peer's data, and would reject this start.
+            if self.seen != Seen::Nothing && !flags.auto_rejoin && !self.has_running_peer() {
+                return self.wait_or(PEER_WAIT, Plan::Stop(Reason::NoData));
+            }
         }
         // An added member may be needed for the quorum, so its wait is short. etcd does not report whether it has one.
         let is_added = |peer: Running| {
@@ -172,6 +182,10 @@ impl Evidence {
         // A peer that does not respond could hold the data.
         if self.awaits_peer() || flags.founds_cluster && self.any(is_absent) {
             return self.wait_or(REJOIN_WAIT, Plan::Stop(Reason::NoData));
+        }
+        // The last peer with data has lost it during the wait. etcd would have exited while that peer ran.
+        if flags.founds_cluster && self.seen == Seen::OwnRun {
+            return Plan::Stop(Reason::NoData);
         }
         Plan::Start
     }
@@ -201,10 +215,26 @@ impl Evidence {
             }
         }
         if !self.flags.auto_rejoin {
-            return Plan::Stop(Reason::Log);
+            let stop = Plan::Stop(Reason::Log);
+            return if self.guards_cluster() {
+                self.wait_or(REJOIN_WAIT, stop)
+            } else {
+                stop
+            };
         }
         let has_everything = |peer: Running| matches!(peer.log, Match::Same | Match::Purged);
         self.rejoin(|peer| has_everything(peer) && !is_gone(peer), Reason::Log)
+    }
+
+    /// Whether an exit could let empty peers bootstrap the cluster again. etcd would run on these files, and its
+    /// member list would stop them. Any running peer does the same, and a single peer is not a quorum.
+    fn guards_cluster(&self) -> bool {
+        let etcd_starts_alone = match self.local.log {
+            Log::Missing => self.flags.founds_cluster,
+            log => log != Log::Corrupt,
+        };
+        let own = |peer: &&Peer| !matches!(peer, Peer::Foreign | Peer::OtherToken);
+        etcd_starts_alone && !self.has_running_peer() && self.peers.iter().filter(own).count() > 1
     }
 
     /// Whether the partner has everything that this member's database has, and is not from before its restore.
@@ -231,7 +261,7 @@ impl Evidence {
 
     /// A restored member has the IDs of the cluster that it replaces, whose leader would overwrite it.
     fn after_restore(&self) -> Plan {
-        if self.any(|peer| matches!(peer.listing, Listing::Started | Listing::Replacement))
+        if self.any(|peer| peer.listing.has_run())
             && !RecoveryBug::RestoreBesideCluster.is_enabled()
         {
             return Plan::Stop(Reason::RestoreBesideCluster);

@@ -9,8 +9,19 @@ pub(crate) struct Evidence {
     pub(crate) local: Local,
     /// The other members that this member's files list, or else its flags.
     pub(crate) peers: Vec<Peer>,
+    pub(crate) seen: Seen,
     /// How long this start has been waiting for them.
     pub(crate) waited: Duration,
+}
+
+/// The strongest sign, in any round of this start, that the cluster has run before. It outlasts the peer that gave it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Seen {
+    Nothing,
+    /// A peer that was not running had run with this member's token.
+    PeerData,
+    /// A running peer listed this member as one that has run.
+    OwnRun,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -93,7 +104,7 @@ pub(crate) enum Source {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Peer {
-    /// It is unreachable, or its response is unusable.
+    /// It is unreachable, its response is unusable, or it is starting without a usable WAL.
     Silent,
     /// It is starting and has no data.
     Empty,
@@ -156,4 +167,10 @@ pub(crate) enum Listing {
     Replacement,
     /// A member that an operator added, under an ID other than this member's.
     Other,
+}
+
+impl Listing {
+    pub(super) fn has_run(self) -> bool {
+        matches!(self, Self::Started | Self::Replacement)
+    }
 }

@@ -70,6 +70,7 @@ impl Repair<'_> {
     ) -> Result<Option<Recovered>, StartError> {
         let mut survey = self.survey(case, network, waited);
         case.peer_failures.clear();
+        case.seen = survey.evidence.seen;
         loop {
             let plan = decide(&survey.evidence);
             let failure = match plan {

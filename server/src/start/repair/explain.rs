@@ -9,7 +9,7 @@ use super::case::Case;
 use super::decide::{Plan, Reason, decide};
 use super::evidence::{Db, Evidence, Listing, Log, Match, Peer, Restore, Source};
 use super::survey::{Network, Response, Survey};
-use crate::peers::routes::Standing;
+use crate::peers::routes::{Early, Standing};
 use crate::start::advice;
 
 const FIRST_LOG_AFTER: Duration = Duration::from_secs(1);
@@ -50,6 +50,11 @@ impl Case {
             }
             Some(Some(_)) => advice::ONE_OF_TWO,
             Some(None) => advice::ONE_OF_TWO_BESIDE_ETCD,
+            None if matches!(reason, Reason::Log | Reason::Database)
+                && survey.quorum_lacks(self.acknowledged) =>
+            {
+                advice::QUORUM_IS_BEHIND
+            }
             None if survey.peers_have_quorum() => advice,
             None => advice::AWAIT_QUORUM,
         };
@@ -96,7 +101,11 @@ impl Case {
                 },
             ),
             Reason::NoData => (
-                "the data directory is empty, and the member failed to rejoin its cluster",
+                if self.flags.auto_rejoin {
+                    "the data directory is empty, and the member failed to rejoin its cluster"
+                } else {
+                    "the data directory is empty, but the cluster has already been bootstrapped"
+                },
                 by_quorum(advice::NO_DATA),
             ),
             Reason::Removed => (
@@ -205,6 +214,7 @@ impl Case {
 fn describe(peer: Peer, response: &Response) -> Option<&str> {
     let running = match (peer, response) {
         (_, Response::Failed(error)) => return Some(error),
+        (_, Response::Early(Early::HasRun(_))) => return Some("it has data, but no usable WAL"),
         (Peer::Running(running), _) => running,
         (Peer::Empty, _) => return Some("it has no data"),
         (Peer::OtherToken, _) => return Some("its cluster has another token"),

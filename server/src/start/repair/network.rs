@@ -115,6 +115,10 @@ impl<'a> HttpNetwork<'a> {
         if let Some(starting) = starting.and_then(|json| serde_json::from_str(json).ok()) {
             return Ok(Response::Early(Early::HasLog(starting)));
         }
+        let token = response.header(routes::HAS_RUN);
+        if let Some(token) = token.and_then(|text| text.parse().ok()) {
+            return Ok(Response::Early(Early::HasRun(token)));
+        }
         let cluster = remote::parse_cluster(url, &response)?;
         let request = routes::request(
             routes::HISTORY,

@@ -6,7 +6,7 @@ use varve_raftnode::membership::{Member, cluster_id};
 
 use super::Repair;
 use super::case::Case;
-use super::evidence::{Db, Evidence, Finding, Listing, Log, Match, Peer, Running};
+use super::evidence::{Db, Evidence, Finding, Listing, Log, Match, Peer, Running, Seen};
 use crate::member::history::Overlap;
 use crate::member::replace::{is_replacement, placeholder};
 use crate::peers::routes::{Early, History, Origin, RejoinRequest, RejoinResponse, Standing};
@@ -105,11 +105,23 @@ impl Survey {
             peer.is_current || peer.log == Match::Unreported && running.len() > voters / 2
         })
     }
+
+    /// Whether the peers have a quorum that has not committed `index`.
+    pub(super) fn quorum_lacks(&self, index: u64) -> bool {
+        let pairs = self.evidence.peers.iter().zip(&self.responses);
+        let committed = pairs.filter_map(|pair| match pair {
+            (Peer::Running(peer), Response::Running(reached)) if peer.is_current => {
+                Some(reached.history.as_ref()?.committed)
+            }
+            _ => None,
+        });
+        committed.max().is_some_and(|committed| committed < index)
+    }
 }
 
 impl Repair<'_> {
     pub(super) fn survey(&self, case: &Case, network: &dyn Network, waited: Duration) -> Survey {
-        network.announce(case.early());
+        network.announce(case.early(self.token_hash()));
         let local = case.local;
         let is_irrelevant = case.flags.force_new_cluster
             || matches!(local.log, Log::BeforeRestore | Log::Misplaced)
@@ -140,10 +152,17 @@ impl Repair<'_> {
                 }
             }
         }
+        let seen = peers.iter().zip(&responses).map(|pair| match pair {
+            (Peer::Running(peer), _) if peer.listing.has_run() => Seen::OwnRun,
+            (_, Response::Early(early)) if early.has_run_with(self.token_hash()) => Seen::PeerData,
+            _ => Seen::Nothing,
+        });
+        let seen = seen.fold(case.seen, Seen::max);
         let evidence = Evidence {
             flags: case.flags,
             local,
             peers,
+            seen,
             waited,
         };
         Survey {
@@ -157,7 +176,9 @@ impl Repair<'_> {
     fn classify(&self, case: &Case, response: &Response) -> Peer {
         let lost_index = case.journal.lost_index.max(case.scan.last_index() + 1);
         let reached = match response {
-            Response::Failed(_) | Response::Early(Early::Unknown) => return Peer::Silent,
+            Response::Failed(_) | Response::Early(Early::Unknown | Early::HasRun(_)) => {
+                return Peer::Silent;
+            }
             Response::Early(Early::NoData) => return Peer::Empty,
             Response::Early(Early::HasLog(starting)) => {
                 return match case.cluster_id() {
@@ -171,11 +192,7 @@ impl Repair<'_> {
             Response::Running(reached) => reached,
         };
         if !self.is_own_cluster(case, reached) {
-            let has_run = matches!(
-                self.listing(case, reached),
-                Listing::Started | Listing::Replacement
-            );
-            return if has_run && case.cluster_id().is_none() {
+            return if self.listing(case, reached).has_run() && case.cluster_id().is_none() {
                 Peer::OtherToken
             } else {
                 Peer::Foreign

@@ -9,6 +9,7 @@ use super::operator::{alter, copy_dir, restore, save, value, wait_logged, wipe};
 use super::repair::cluster;
 
 const BOTH: [usize; 2] = [0, 1];
+const ALL: [usize; 3] = [0, 1, 2];
 
 /// Copies a member's directory while it is stopped.
 fn back_up(group: &mut Group, seat: usize) -> PathBuf {
@@ -319,4 +320,89 @@ fn a_failed_first_start_has_advice() {
         assert!(!group.seats[2].wait_end().success());
         wait_logged(&group, 2, advice);
     }
+}
+
+/// Member 0 keeps only its database, and the others lose everything.
+fn lose_all_but_one_database() -> Group {
+    let mut group = cluster(3, &[]);
+    for _ in 0..10 {
+        write(&group);
+    }
+    group.seats[0].stop();
+    std::fs::remove_dir_all(group.seats[0].data_dir.join("member/wal")).unwrap();
+    for seat in [1, 2] {
+        wipe(&mut group, seat);
+    }
+    group
+}
+
+#[test]
+fn empty_members_do_not_bootstrap_again_while_a_peer_has_a_database() {
+    let mut group = lose_all_but_one_database();
+    for seat in ALL {
+        group.start(seat, &ALL, "new");
+        wait_logged(&group, seat, "is waiting for its peers");
+    }
+    // What they have learned outlasts the peer.
+    group.seats[0].kill();
+    for seat in [1, 2] {
+        assert!(!group.seats[seat].wait_end().success());
+        wait_logged(&group, seat, "the cluster has already been bootstrapped");
+        assert!(!group.seats[seat].data_dir.join("member/wal").exists());
+    }
+}
+
+#[test]
+fn members_that_wait_to_rejoin_do_not_bootstrap_when_the_last_peer_is_wiped() {
+    let mut group = cluster(3, &["--auto-rejoin"]);
+    for seat in [1, 2] {
+        wipe(&mut group, seat);
+    }
+    for seat in [1, 2] {
+        group.start(seat, &ALL, "new");
+        wait_logged(&group, seat, "the cluster has no quorum");
+    }
+    wipe(&mut group, 0);
+    group.start(0, &ALL, "new");
+    // The first to exit is then a silent peer, for which the other waits.
+    wait_for("an exit", || {
+        [1, 2]
+            .into_iter()
+            .find(|seat| group.seats[*seat].has_ended())
+    });
+    for seat in [1, 2] {
+        assert!(!group.seats[seat].data_dir.join("member/wal").exists());
+        group.seats[seat].kill();
+    }
+    // A restart starts the new cluster, as it does in etcd.
+    for seat in [1, 2] {
+        group.start(seat, &ALL, "new");
+    }
+    group.wait_healthy(1);
+}
+
+#[test]
+fn a_new_token_bootstraps_while_an_old_member_waits() {
+    let mut group = lose_all_but_one_database();
+    group.start(0, &ALL, "new");
+    wait_logged(&group, 0, "is waiting for its peers");
+    for seat in [1, 2] {
+        group.seats[seat].flags = vec!["--initial-cluster-token=another".into()];
+        group.start(seat, &ALL, "new");
+    }
+    group.wait_healthy(1);
+}
+
+#[test]
+fn a_quorum_that_is_behind_the_database_is_not_said_to_have_all_the_data() {
+    let mut group = lose_all_but_one_database();
+    for seat in [1, 2] {
+        group.start(seat, &ALL, "new");
+    }
+    for seat in [1, 2] {
+        group.wait_healthy(seat);
+    }
+    group.start(0, &ALL, "new");
+    assert!(!group.seats[0].wait_end().success());
+    wait_logged(&group, 0, "lack entries that this member has applied");
 }

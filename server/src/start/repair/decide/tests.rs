@@ -156,6 +156,19 @@ fn follows_the_rules(e: &Evidence, plan: Plan) -> bool {
     {
         return false;
     }
+    // A cluster that is known to have run is not bootstrapped again.
+    if plan == Plan::Start
+        && has_no_data
+        && flags.founds_cluster
+        && !flags.force_new_cluster
+        && if flags.auto_rejoin {
+            e.seen == Seen::OwnRun && !e.any(|peer| peer.is_current)
+        } else {
+            e.seen != Seen::Nothing && !e.has_running_peer()
+        }
+    {
+        return false;
+    }
     match plan {
         Plan::Copy(at) => {
             let peer = running(at);
@@ -226,7 +239,9 @@ fn follows_the_rules(e: &Evidence, plan: Plan) -> bool {
         Plan::Start | Plan::Reindex => has_no_data || has_log && !is_unusable,
         Plan::Wait => e.waited < REJOIN_WAIT && !flags.force_new_cluster,
         // Where etcd starts and nothing is known to be wrong, so does Varve.
-        Plan::Stop(_) if has_no_data => flags.auto_rejoin,
+        Plan::Stop(_) if has_no_data => {
+            flags.auto_rejoin || e.seen != Seen::Nothing && !e.has_running_peer()
+        }
         Plan::Stop(_) => {
             let is_suspect = matches!(
                 local.finding,
@@ -261,6 +276,7 @@ fn every_plan_follows_the_rules() {
             flags,
             local,
             peers: Vec::new(),
+            seen: Seen::Nothing,
             waited: Duration::ZERO,
         };
         check(&mut evidence);
@@ -272,6 +288,7 @@ fn every_plan_follows_the_rules() {
         for _ in 0..100 {
             // The last few are the peers that are not running.
             let from = rng.choice([0, peers.len() - 8]).unwrap();
+            evidence.seen = [Seen::Nothing, Seen::PeerData, Seen::OwnRun][rng.usize(..3)];
             evidence.peers.truncate(rng.usize(1..4));
             evidence
                 .peers
@@ -336,6 +353,7 @@ fn damage_is_repaired_when_a_healthy_peer_proves_the_history() {
                 source: Some(Source::Wal),
             },
             peers: vec![Peer::Silent, peer],
+            seen: Seen::Nothing,
             waited: Duration::ZERO,
         };
         assert_eq!(decide(&evidence), expected, "{evidence:#?}");
