@@ -73,6 +73,8 @@ pub(crate) struct Advice {
     /// The message recommends stopping the cluster that a new one replaces.
     pub(crate) stop_old: bool,
     pub(crate) force: bool,
+    /// The member refuses to vote, and needs a quorum of its peers to be replaced.
+    pub(crate) awaits_quorum: bool,
     /// The message recommends `snapshot restore` without naming a file.
     pub(crate) backup: bool,
     pub(crate) salvage: bool,
@@ -90,6 +92,8 @@ impl Advice {
             start_empty: message.contains("start it empty"),
             stop_old: message.contains("stop the old members"),
             force: message.contains("--force-new-cluster"),
+            awaits_quorum: message.contains("The other members have no quorum")
+                || message.contains("has already been bootstrapped"),
             salvage: message.contains("varveutl salvage"),
             timeline: message
                 .split_once("this member's data (")

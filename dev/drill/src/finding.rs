@@ -69,6 +69,8 @@ pub(crate) enum Case {
     /// Applies only if the server is etcd.
     EtcdTrustsDatabase,
     SoleRollback,
+    /// Precedes the cases that lead to it, because a finding gets the first case that explains it.
+    LostQuorum,
     TornLog,
     TornDatabase,
     SharedIdentity,
@@ -104,7 +106,7 @@ impl Case {
             Self::SoleRollback => {
                 matches!(symptom, Contradiction | WrongRevision | LeaseEndedEarly)
             }
-            Self::TornDatabase | Self::LostDatabase | Self::NoIntactQuorum => {
+            Self::LostQuorum | Self::TornDatabase | Self::LostDatabase | Self::NoIntactQuorum => {
                 symptom == Unavailable
             }
             Self::Forgery => symptom == ForgedValue,
@@ -115,7 +117,7 @@ impl Case {
     pub(crate) fn applies_to_etcd(self) -> bool {
         !matches!(
             self,
-            Self::TornLog | Self::TornDatabase | Self::SoleRollback
+            Self::TornLog | Self::TornDatabase | Self::SoleRollback | Self::LostQuorum
         )
     }
 }

@@ -162,6 +162,15 @@ mod tests {
     }
 
     #[test]
+    fn a_lost_quorum_excuses_only_the_refusal_to_start() {
+        let down = &outcome(Symptom::Unavailable, Some(Case::LostQuorum));
+        assert!(!fails(&[down], &[]));
+        for symptom in [Symptom::AdviceFailed, Symptom::Contradiction] {
+            assert!(!Case::LostQuorum.explains(symptom));
+        }
+    }
+
+    #[test]
     fn a_damaged_log_does_not_excuse_advice_that_fails() {
         for case in [Case::TornLog, Case::LostLog] {
             assert!(case.explains(Symptom::Unavailable) && !case.explains(Symptom::AdviceFailed));

@@ -11,11 +11,36 @@ use crate::advice::{Advice, fatal_message, waiting_message};
 use crate::finding::{Case, Symptom};
 use crate::member::{Contents, Member};
 use crate::model::{HistoryId, Source};
-use crate::plan::{Name, Shutdown};
+use crate::plan::{File, Name, Shutdown};
 
 /// The server delays a second replacement for 120 election timeouts.
 const REPLACEMENT_HOLD: Duration = Duration::from_secs(72);
 const POLL: Duration = Duration::from_millis(200);
+
+/// A voter's WAL, in a cluster that does not serve.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum VoterLog {
+    Complete,
+    /// The drill deleted it, and the member refuses to vote.
+    Missing,
+    /// The drill removed entries from it, and the member refuses to vote.
+    Shortened,
+    /// The drill changed it, and the member has started or fails for another reason.
+    Other,
+}
+
+/// Whether every quorum would need a voter that has rightly refused to vote. A write that only such voters
+/// acknowledged is missing from the other logs, and nothing shows whether there is one.
+fn is_quorum_lost(logs: &[VoterLog]) -> bool {
+    let count = |log| logs.iter().filter(|other| **other == log).count();
+    let mut refusing = count(VoterLog::Missing);
+    // If all voters were rolled back, no log has the entries, and they must start.
+    if count(VoterLog::Complete) > 0 {
+        refusing += count(VoterLog::Shortened);
+    }
+    // One of two voters has every committed entry, which is proof enough for the other.
+    logs.len() > 2 && logs.len() - refusing <= logs.len() / 2
+}
 
 impl World {
     /// Returns whether all members served without help.
@@ -212,8 +237,11 @@ impl World {
             return Ok(());
         }
         let is_torn = |name: &Name| self.members[name].contents.harm.database_torn;
+        let logs: Vec<_> = voters.iter().map(|name| self.voter_log(*name)).collect();
         let case = if voters.iter().any(is_torn) {
             Case::TornDatabase
+        } else if is_quorum_lost(&logs) {
+            Case::LostQuorum
         } else {
             Case::NoIntactQuorum
         };
@@ -223,6 +251,19 @@ impl World {
         let text = format!("all faults have ended, but {}", conditions.join("; "));
         self.report(5, Symptom::Unavailable, id, text);
         Ok(())
+    }
+
+    fn voter_log(&self, name: Name) -> VoterLog {
+        let Member { contents, disk, .. } = &self.members[&name];
+        let advice = Advice::parse(&self.message(name).unwrap_or_default());
+        // A member that has served since the loss has caught up.
+        let refuses = advice.awaits_quorum && contents.last_read.is_none();
+        match (contents.harm.log, refuses) {
+            (false, _) => VoterLog::Complete,
+            (true, false) => VoterLog::Other,
+            (true, true) if disk.files(File::Wal).is_empty() => VoterLog::Missing,
+            (true, true) => VoterLog::Shortened,
+        }
     }
 
     /// Waits until each member serves, has exited again after a restart, or lacks a running quorum. Returns those that
@@ -330,6 +371,32 @@ impl World {
             (Some((status, _)), None) => {
                 format!("{name} exits at every start without a fatal message ({status})")
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::VoterLog::{Complete, Missing, Other, Shortened};
+    use super::*;
+
+    #[test]
+    fn a_quorum_is_lost_only_if_it_needs_a_voter_that_rightly_refuses() {
+        for (logs, is_lost) in [
+            (
+                &[Missing, Shortened, Shortened, Complete, Missing][..],
+                true,
+            ),
+            (&[Missing, Missing, Missing], true),
+            (&[Complete, Missing, Shortened], true),
+            (&[Complete, Complete, Missing, Missing], true),
+            (&[Complete, Other, Other, Missing, Missing], false),
+            (&[Complete, Other, Shortened], false),
+            (&[Shortened, Shortened, Shortened], false),
+            (&[Complete, Missing], false),
+            (&[Missing], false),
+        ] {
+            assert_eq!(is_quorum_lost(logs), is_lost, "{logs:?}");
         }
     }
 }
