@@ -187,20 +187,31 @@ pub(crate) async fn run(core: Arc<Core>) {
             }));
         }
         let Some(term) = kept else { continue };
-        // Revocations are bound to the term, so they need no recent quorum.
-        let is_fresh = core.node().is_leader_fresh() || core.seeded().revokes_in_any_term();
-        if !is_fresh && !core.ensure_leadership().await {
-            continue;
+        // The work can wait for a quorum until its timeout. The lessor must be demoted at once all the same.
+        let mut next = leader.clone();
+        tokio::select! {
+            biased;
+            _ = next.changed() => {}
+            () = expire(&core, term, &mut revoking) => {}
         }
-        if core.config().lease_checkpoints.enabled {
-            checkpoint(&core, term).await;
+    }
+}
+
+/// Checkpoints the leases that are due, and begins to revoke those that have expired.
+async fn expire(core: &Arc<Core>, term: u64, revoking: &mut JoinSet<()>) {
+    // Revocations are bound to the term, so they need no recent quorum.
+    let is_fresh = core.node().is_leader_fresh() || core.seeded().revokes_in_any_term();
+    if !is_fresh && !core.ensure_leadership().await {
+        return;
+    }
+    if core.config().lease_checkpoints.enabled {
+        checkpoint(core, term).await;
+    }
+    for id in core.store().lessor().expired(BATCH) {
+        if revoking.len() >= CONCURRENT {
+            // `revoke` logs its own failures.
+            drop(revoking.join_next().await);
         }
-        for id in core.store().lessor().expired(BATCH) {
-            if revoking.len() >= CONCURRENT {
-                // What it came to is in the log.
-                drop(revoking.join_next().await);
-            }
-            revoking.spawn(revoke(Arc::clone(&core), id, term));
-        }
+        revoking.spawn(revoke(Arc::clone(core), id, term));
     }
 }

@@ -141,7 +141,8 @@ impl PeerHttp {
         if self.core.wait_applied_to_commit().await.is_err() {
             return text(StatusCode::REQUEST_TIMEOUT, APPLY_LAGS);
         }
-        if self.core.raft_status().is_leader && !self.core.ensure_leadership().await {
+        // The lessor is demoted only after Raft has stepped down, and a renewal in between would be lost.
+        if !self.core.raft_status().is_leader || !self.core.ensure_leadership().await {
             return text(StatusCode::BAD_REQUEST, NOT_PRIMARY);
         }
         let renewed = match self.core.renew_here(id).await {
