@@ -32,6 +32,8 @@ pub enum RecoveryBug {
     LocalLearnerLimit,
     /// A successor that has not yet applied a lease's grant does not fetch the remaining times.
     LeasesCountedEarly,
+    /// An empty member that joined a restored cluster bootstraps if it restarts before its first entry.
+    JoinForgotten,
     /// A leader sends a leadership transfer before its peer handlers can know of it.
     TransferPublishedLate,
 }

@@ -131,7 +131,11 @@ impl Repair<'_> {
                 self.quarantine(&self.plan_quarantine(&sidecars)?, &mut case.journal)?;
                 self.note_database();
             }
-            Plan::Join(peer) => recovered.first = self.join_restored(survey.reached(peer)),
+            Plan::Join(peer) => {
+                case.journal.has_joined = !RecoveryBug::JoinForgotten.is_enabled();
+                self.save(&case.journal)?;
+                recovered.first = self.join_restored(survey.reached(peer));
+            }
             Plan::Fetch(peer) => {
                 // A new WAL changes what the next start does, so these checks precede it.
                 self.begin_repair(case)?;
@@ -430,6 +434,11 @@ impl Repair<'_> {
             self.reject_force_during_catch_up(&journal)?;
         }
         Ok(!journal.was_forced || !journal.is_for_member(&self.scan(Depth::Beginning)?))
+    }
+
+    /// Whether an empty WAL is that of a join, and not of an interrupted bootstrap.
+    pub(crate) fn has_joined(&self) -> Result<bool, StartError> {
+        Ok(self.journal()?.has_joined)
     }
 
     /// Called once the member's threads run.

@@ -61,6 +61,9 @@ pub(super) struct Journal {
     /// Whether the run had already used `--force-new-cluster`.
     pub(super) was_forced: bool,
 
+    /// Whether an empty member has joined a restored cluster. It has the IDs that a bootstrap would give it.
+    pub(super) has_joined: bool,
+
     /// The replacement of the database, from the time that it is durable until it is installed.
     pub(super) installing: Option<Image>,
     /// Whether the cluster has replaced the member `lost_id`, and its files are being moved aside.
