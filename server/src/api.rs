@@ -357,11 +357,12 @@ impl Api {
             }
         };
         tokio::select! {
+            // A busy stream could use up the task's cooperative budget in every poll, so it comes last.
             biased;
-            outcome = serving => outcome,
             () = leader::lost(&self.core), if ctx.requires_leader() => Err(RpcError::NoLeader.into()),
             // Whatever it waits for, a client that does not read included.
             () = self.core.shutdown_signal(), if is_endless(method) => Err(RpcError::Stopped.into()),
+            outcome = serving => outcome,
         }
     }
 }

@@ -189,8 +189,11 @@ impl PeerHttp {
 pub(crate) fn export_response(snapshot: &Snapshot, state: StateExport) -> Response<HttpBody> {
     let (snapshot, database_bytes) = (Bytes::from(snapshot.encode_to_vec()), state.len);
     let snapshot_bytes = snapshot.len();
-    let database = try_unfold(state, |state| async {
-        spawn_blocking(|| read_chunk(state)).await?
+    // Each chunk is read while the one before it is sent.
+    let read = |state| spawn_blocking(|| read_chunk(state));
+    let database = try_unfold(read(state), move |reading| async move {
+        let next = reading.await??;
+        io::Result::Ok(next.map(|(chunk, state)| (chunk, read(state))))
     });
     let frames = once(async { Ok(snapshot) })
         .chain(database)
