@@ -11,7 +11,7 @@
 //! HTTP/2, TLS and the Raft transport's streams are not simulated.
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -95,7 +95,11 @@ pub struct Member {
     clock: Arc<ManualClock>,
     /// Whether the caller carries the messages in `outbox`.
     is_simulated: bool,
+    /// The limit for learners whose entries carry none.
+    max_learners: Arc<AtomicUsize>,
     keeps_leases: bool,
+    /// Locked while the task of [`keep_versions`](Self::keep_versions) runs.
+    version_check: Arc<tokio::sync::Mutex<()>>,
     /// Present once the member has begun to publish itself.
     is_published: Option<Arc<AtomicBool>>,
     /// Configuration at the snapshot that the log started from.
@@ -253,7 +257,7 @@ impl Member {
                 Arc::clone(self.is_published.insert(Arc::default())),
             );
             self.spawn(async move {
-                is_published.store(publish::join(&core).await.is_ok(), Ordering::Relaxed)
+                is_published.store(publish::join(&core).await.is_ok(), Ordering::Relaxed);
             });
             self.go_on_looking();
         }
@@ -316,8 +320,11 @@ impl Member {
         let releases = servers.into_iter().flatten();
         let servers = Servers::of(releases.filter_map(|release| minor(release.server_version())));
         let (core, status) = (Arc::clone(self.core()), self.node().status());
-        if status.is_leader {
+        if status.is_leader
+            && let Ok(running) = Arc::clone(&self.version_check).try_lock_owned()
+        {
             self.spawn(async move {
+                let _running = running;
                 // The next call repeats what fails.
                 drop(versions::change_version(&core, status.term, servers).await);
                 drop(versions::end_downgrade(&core, status.term, async { servers }).await);
@@ -400,8 +407,14 @@ impl Member {
     /// The membership as this member has it.
     pub fn cluster(&self) -> Cluster {
         let mut cluster = self.core().cluster().read().clone();
-        cluster.max_learners = self.core().config().max_learners;
+        cluster.max_learners = self.max_learners.load(Ordering::Relaxed);
         cluster
+    }
+
+    /// Changes the limit with which it applies learners whose entries carry none.
+    #[doc(hidden)]
+    pub fn set_max_learners(&self, limit: usize) {
+        self.max_learners.store(limit, Ordering::Relaxed);
     }
 
     /// Its cluster ID and its member ID.

@@ -192,7 +192,7 @@ impl Core {
         &self,
         proposal: &mut Pending,
     ) -> (Result<Applied, Status>, Option<ApplyTrace>) {
-        let deadline = (proposal.began + self.request_timeout()).into();
+        let deadline = proposal.began + self.request_timeout();
         let outcome = match tokio::time::timeout_at(deadline, &mut proposal.outcome).await {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(_)) => (Err(RpcError::Stopped.into()), None),

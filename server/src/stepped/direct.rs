@@ -127,7 +127,7 @@ fn exchange(
     }
     let ((sender, mut response), (done, is_done)) = (oneshot::channel(), oneshot::channel());
     member.serve_peer(request, move |whole| {
-        drop((sender.send(whole), done.send(super::Response::Done)))
+        drop((sender.send(whole), done.send(super::Response::Done)));
     });
     member.run_with(peers);
     let mut call: Call = Box::pin(async { Ok(is_done.await.map_err(|_| RpcError::Stopped)?) });
@@ -168,7 +168,7 @@ impl Member {
                 (peers.member(&message.url), message.content)
             {
                 peer.serve_peer(request, |response| {
-                    drop(message.requester.send(Some(response)))
+                    drop(message.requester.send(Some(response)));
                 });
                 peer.run_with_sender(drop);
             }

@@ -1,5 +1,6 @@
 //! Opens a stepped member with the server's own startup code.
 use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -172,15 +173,16 @@ pub(super) fn open_with(
     let first_conf_state = snapshot.map(|snapshot| snapshot.metadata.conf_state.clone());
     let (known, limit) = (
         parts.stored.known_members.clone(),
-        parts.config.max_learners,
+        Arc::new(AtomicUsize::new(parts.config.max_learners)),
     );
+    let max_learners = Arc::clone(&limit);
     let (outbox, connections) = (Outbox::default(), Arc::new(Connections::default()));
     let surroundings = Surroundings {
         links: Arc::clone(&connections) as _,
         client: PeerClient::new(outbox.clone()),
         // Applying cannot wait for peers here, so this is what a server does that reaches none.
         verdicts: Box::new(move |_, id, cluster: &Cluster| {
-            known.contains(&id) || learner_count(cluster) < limit
+            known.contains(&id) || learner_count(cluster) < limit.load(Ordering::Relaxed)
         }),
         request_id_seed: settings.started_unix_ms,
         removed_grace: Duration::ZERO,
@@ -221,7 +223,9 @@ pub(super) fn open_with(
         connections,
         clock,
         is_simulated: false,
+        max_learners,
         keeps_leases: false,
+        version_check: Arc::default(),
         is_published: None,
         first_conf_state: first_conf_state.unwrap_or_default(),
         executor: Arc::clone(&executor),

@@ -79,6 +79,7 @@ pub struct Process {
     member: Option<Member>,
     archiver: Option<Archiver>,
     is_ready: bool,
+    damage: Option<String>,
 }
 
 impl std::fmt::Debug for Process {
@@ -132,6 +133,7 @@ impl Process {
             member: None,
             archiver: None,
             is_ready: false,
+            damage: None,
         })
     }
 
@@ -155,6 +157,12 @@ impl Process {
         self.archiver.as_ref()
     }
 
+    /// Why its files could not be opened as they were. A repair can hide that.
+    #[doc(hidden)]
+    pub fn damage(&self) -> Option<&str> {
+        self.damage.as_deref()
+    }
+
     /// One round of the start, `waited` after the first one. Repeat it until there is a [`member`](Self::member).
     ///
     /// # Errors
@@ -172,12 +180,19 @@ impl Process {
         };
         let network = network(&repair, peers)?;
         while let Some(recovered) = startup.recover(&repair, &network, waited)? {
+            if recovered.is_repaired {
+                self.damage.get_or_insert("they were replaced".to_owned());
+            }
             match self.open(&repair, &network, recovered.first.as_ref()) {
                 Ok((member, archiver)) => {
                     (self.member, self.archiver) = (Some(member), archiver);
                     return Ok(());
                 }
-                Err(error) => startup.failed(&repair, error)?,
+                Err(error) => {
+                    let text = error.to_string();
+                    startup.failed(&repair, error)?;
+                    self.damage.get_or_insert(text);
+                }
             }
         }
         (self.startup, self.early) = (Some(startup), network.early.get());

@@ -31,7 +31,8 @@ pub(super) struct Packet {
     pub(super) message: Message,
     pub(super) from: u64,
     pub(super) to: u64,
-    /// The sender's cluster ID and start.
+    /// The sender's cluster ID, history and start.
     pub(super) cluster: u64,
+    pub(super) history: usize,
     pub(super) start: u64,
 }

@@ -53,6 +53,8 @@ pub(super) struct Ledger {
     pub(super) history: history::Ledger,
     /// Whether the history continues another one, and so begins with the first database that has data.
     is_fork: bool,
+    /// The highest revision of any member. The history lacks it if that member's database was unreadable.
+    pub(super) reached: i64,
     has_digests: bool,
     /// The index of each applied request. Requests contain a unique ID.
     requests: BTreeMap<Bytes, u64>,
@@ -110,9 +112,12 @@ impl Ledger {
                 .is_none_or(|first| index <= *first)
     }
 
-    /// Begins a fork with the member's state at `index`, unless it has begun or the member has no data.
+    /// Begins a fork with the member's state at `index`, unless the member has no data. Later members are compared with it.
     fn begin_fork(&mut self, member: &Observed<'_>, index: u64) -> Checked {
         let revision = member.store.revision();
+        if self.records.contains_key(&index) && revision > 1 {
+            return self.compare(member, index, Property::StateMachineSafety);
+        }
         // Only a restore of a snapshot file can leave some members empty.
         if !self.records.is_empty() || revision == 1 && !self.has_digests {
             return Ok(());
@@ -175,6 +180,7 @@ impl Ledger {
         is_new: bool,
     ) -> Checked {
         let (id, index, store) = (member.id, entry.index, member.store);
+        self.reached = self.reached.max(store.revision());
         if self.precedes_fork(index) {
             return if is_new {
                 self.begin_fork(member, index)
@@ -195,6 +201,12 @@ impl Ledger {
             return Ok(());
         }
         self.compare(member, index, Property::StateMachineSafety)?;
+        if let Some(known) = self.records.get(&index).and_then(|known| known.digest)
+            && known != digest(store, member.v2)?
+        {
+            let what = format!("member {id} has different keys or leases at index {index}");
+            return Err(Violation::new(Property::StateMachineSafety, what));
+        }
         if entry.r#type() == EntryType::EntryConfChange {
             self.compare_configuration(id, index, store)?;
         }
@@ -250,6 +262,10 @@ impl Ledger {
         check_canonical(entry)?;
         self.versions.applied(entry)?;
         let before = self.records.get(&last).map_or(1, |record| record.revision);
+        if member.store.revision() > before + 1 {
+            let what = format!("index {index} made several revisions after {before}");
+            return Err(Violation::new(Property::Revisions, what));
+        }
         self.catch_up(member.store)?;
         self.record(member, index, checksum)?;
         self.permissions

@@ -40,6 +40,8 @@ pub struct Settings {
     pub priorities: Option<[u16; 8]>,
     /// Whether members have `--serve-as-learner`.
     pub learners_serve: bool,
+    /// Whether power often fails while the `lsm` engine rewrites its files.
+    pub interrupts_rewrites: bool,
     /// `--auto-rejoin`.
     pub auto_rejoin: bool,
     /// `--strict-reconfig-check`, which rejects most changes in a plan's first seconds.
@@ -96,6 +98,7 @@ impl Settings {
             lsm: rng.draw(),
             priorities: None,
             learners_serve: false,
+            interrupts_rewrites: false,
             auto_rejoin: false,
             is_strict: rng.chance(200),
             token: "etcd-cluster",

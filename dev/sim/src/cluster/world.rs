@@ -180,7 +180,7 @@ impl<'a> World<'a> {
             match timed.action {
                 _ if timed.time >= plan.end => {}
                 Action::Recovery { .. } | Action::Archive { .. } => {
-                    episodes.push((timed.time, number))
+                    episodes.push((timed.time, number));
                 }
                 _ => self.queue.at(timed.time, Event::Act(number)),
             }
@@ -243,7 +243,7 @@ impl<'a> World<'a> {
         }
         match event {
             Event::Process(id, start, turn) if self.slot(id).start == start => {
-                self.take_turn(id, turn)?
+                self.take_turn(id, turn)?;
             }
             Event::Deliver(packet) => self.deliver(*packet)?,
             Event::Peer(from, to, message) => self.deliver_peer_message(from, to, *message)?,
@@ -295,7 +295,7 @@ impl<'a> World<'a> {
             }
             Turn::Continue => member.resume(),
             Turn::Commit => {
-                member.commit();
+                self.commit(id);
                 self.schedule(id, settings.commit_interval + self.lateness(id), turn);
             }
             Turn::Background => {

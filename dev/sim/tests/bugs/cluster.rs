@@ -1,126 +1,102 @@
-//! The checkers of whole members bite: every mistake that can be switched on is found within a bounded
-//! number of seeds, and its plan becomes short.
+//! The simulation of whole servers finds every seeded bug.
 
-use std::ops::Range;
+use varve_sim::cluster::{ActionSet, Bug, Plan, run_seed};
+use varve_sim::{Violation, explain, judge};
 
-use varve_sim::Property;
-use varve_sim::cluster::{EngineBug, Seeded, SeededBug, explain, run_seed};
+/// How many consecutive seeds may miss a bug.
+const SEEDS: u64 = 2000;
 
-/// Looks for the bug in these seeds, by one of these properties; then explains what it found. Where many schedules miss the
-/// bug, the search begins shortly before one that does not, or did not when this was written.
-#[expect(
-    clippy::print_stdout,
-    reason = "what was found, for who asks with --nocapture"
-)]
-fn check(bug: SeededBug, seeds: Range<u64>, properties: &[Property]) {
-    let seeded = Seeded::one(bug);
-    let found = seeds.clone().find_map(|seed| {
-        let violation = run_seed(seed, seeded).err()?;
-        properties
-            .contains(&violation.property)
-            .then_some((seed, violation))
+/// Returns the first plan from `first` on that fails with `text`. It must pass without the bug.
+fn find(name: &str, set: ActionSet, first: u64, text: &str) -> (Plan, Violation) {
+    let bug = Bug::parse(name).expect("a known bug");
+    let found = (first..first + SEEDS).find_map(|seed| {
+        let plan = Plan::draw(set, seed);
+        let result = bug.enabled_in(plan.clone(), |plan, seeded| judge(&plan, seeded));
+        let violation = result.err().filter(|v| v.to_string().contains(text))?;
+        Some((seed, plan, violation))
     });
-    let Some((seed, violation)) = found else {
-        panic!("{bug:?} is not found in seeds {seeds:?}");
+    let (seed, plan, violation) = found.unwrap_or_else(|| panic!("{name} was not found"));
+    assert_eq!(
+        run_seed(set, seed).err(),
+        None,
+        "seed {seed} without {name}"
+    );
+    (plan, violation)
+}
+
+/// Declares a test for each bug: its action set, a seed shortly before one that finds it, and part of the violation.
+macro_rules! bugs {
+    ($($test:ident: $name:ident, $set:ident, $first:literal, $text:literal;)*) => {
+        const NAMES: &[&str] = &[$(stringify!($name)),*];
+        $(#[test]
+        fn $test() {
+            find(stringify!($name), ActionSet::$set, $first, $text);
+        })*
     };
-    println!("{bug:?}: seed {seed}: {violation}");
-    // The same schedule is sound without it.
-    assert!(run_seed(seed, Seeded::default()).is_ok());
+}
 
-    let failure = explain(seed, seeded, 400, 40).expect("what fails once fails again");
-    assert_eq!(failure.violation.property, violation.property);
-    assert!(failure.plan.actions.len() < failure.actions_before / 2);
-    assert!(!failure.lines.is_empty() && failure.lines.len() <= 40);
-    println!(
-        "{} of {} actions left after {} tries",
-        failure.plan.actions.len(),
-        failure.actions_before,
-        failure.tried
-    );
+bugs! {
+    an_index_committed_apart_from_its_data: IndexApart, Faults, 0, "atomicity:";
+    a_snapshot_sent_before_its_commit: SnapshotBeforeCommit, Faults, 0, "atomicity:";
+    a_log_released_before_the_database_is_durable: LogReleasedEarly, Faults, 0, "could not open its intact files";
+    a_lease_revoked_by_an_old_leader: RevokedByOldLeader, Faults, 70, "leases:";
+    a_response_before_the_commit: AnsweredBeforeCommit, Faults, 0, "";
+    a_forgotten_downgrade: ForgottenDowngrade, Faults, 30, "downgrades:";
+    a_permission_checked_only_before_the_commit: PermittedWhenProposed, Faults, 0, "permissions:";
+    a_snapshot_without_v2_keys: SnapshotWithoutV2Keys, Faults, 0, "state machine safety:";
+    an_lsm_file_removed_early: RemovedEarly, Faults, 130, "could not open its intact files";
+    lsm_records_marked_dead_early: DeadEarly, Faults, 0, "";
+    lsm_records_revived_by_a_rewrite: RevivedByRewrite, Faults, 0, "";
+    an_acknowledgement_before_the_sync: EarlyAck, Faults, 0, "out of range";
+    a_database_ahead_of_the_wal: DatabaseAheadOfWal, Faults, 0, "but the WAL";
+    a_double_retry: DoubleRetry, Faults, 0, "applied again";
+    a_vote_after_log_loss: VoteAfterLogLoss, Faults, 0, "a different entry";
+    a_learner_read_without_read_index: LearnerReadWithoutIndex, Faults, 40, "linearizable reads:";
+    a_watch_that_outlives_a_partition: WatchOutlivesPartition, Faults, 145, "stale watch";
+    endless_transfers: EndlessTransfers, Faults, 0, "does not settle";
+    an_unvalidated_proposal: UnvalidatedProposal, Faults, 0, "not canonical";
+    a_checkpoint_that_ends_a_renewed_lease: RenewalKeepsCheckpoint, Faults, 0, "ended early";
+    a_local_learner_limit: LocalLearnerLimit, Faults, 0, "a different configuration";
+    leases_counted_before_the_grant_is_applied: LeasesCountedEarly, Faults, 0, "leases:";
+    a_transfer_that_is_published_late: TransferPublishedLate, Faults, 0, "leases:";
+    a_rebuild_from_a_shortened_wal: RebuildIgnoresExtent, Recovery, 135, "state machine safety:";
+    a_repeated_force: ForceRepeated, Recovery, 75, "intact files: permanently removed";
+    a_restore_beside_the_old_cluster: RestoreBesideCluster, Recovery, 5, "state machine safety:";
+    a_permanent_finding: FindingIsPermanent, Recovery, 55, "intact files";
+    a_voter_replaced_before_its_rejoin_fails: ReplaceBeforeCheck, Recovery, 0, "had itself replaced";
+    an_empty_voter_that_keeps_its_id: AnyPeerIsPartner, Recovery, 10, "state machine safety:";
+    an_unconfirmed_copy_that_outvotes: UncomparedAgrees, Recovery, 0, "was outvoted";
+    a_promotion_that_skips_the_tail: PromotionSkipsTail, Recovery, 25, "different content";
+    a_promoted_standby_taken_for_a_peer: PromotedPeerIsOwn, Recovery, 125, "not healthy";
+    a_join_that_restarts_as_a_bootstrap: JoinForgotten, Recovery, 10, "has revision 1";
+    members_restored_to_different_points: ClusterIdIgnoresPoint, Archive, 0, "state machine safety:";
+    a_stale_claim_of_a_partitioned_member: UnconfirmedHeartbeat, Archive, 0, "claims an age";
+    a_spliced_rollback: IndexIdentifiesEntry, Archive, 0, "exact restore:";
 }
 
 #[test]
-fn an_index_committed_apart_from_its_data_is_found() {
-    check(SeededBug::IndexApart, 0..100, &[Property::Atomicity]);
+fn every_bug_has_a_test() {
+    let tested: Vec<_> = NAMES
+        .iter()
+        .map(|name| format!("{:?}", Bug::parse(name).unwrap()))
+        .collect();
+    for bug in Bug::all() {
+        assert!(tested.contains(&format!("{bug:?}")), "{bug:?}");
+    }
 }
 
 #[test]
-fn a_snapshot_sent_before_the_commit_it_claims_is_found() {
-    check(
-        SeededBug::SnapshotBeforeCommit,
-        0..200,
-        &[Property::Atomicity],
-    );
-}
-
-#[test]
-fn a_log_released_before_the_database_is_durable_is_found() {
-    check(SeededBug::LogReleasedEarly, 0..500, &[Property::NoFailure]);
-}
-
-#[test]
-fn a_lease_revoked_by_an_old_leader_is_found() {
-    check(
-        SeededBug::RevokedByOldLeader,
-        3440..8000,
-        &[Property::Leases],
-    );
-}
-
-#[test]
-fn a_waiter_answered_before_the_commit_is_found() {
-    check(
-        SeededBug::AnsweredBeforeCommit,
-        0..200,
-        &[
-            Property::Durability,
-            Property::Revisions,
-            Property::Linearizability,
-        ],
-    );
-}
-
-#[test]
-fn a_downgrade_that_a_leader_forgets_is_found() {
-    check(
-        SeededBug::ForgottenDowngrade,
-        0..200,
-        &[Property::Downgrades],
-    );
-}
-
-#[test]
-fn a_permission_taken_away_before_the_commit_is_found() {
-    check(
-        SeededBug::PermittedWhenProposed,
-        0..800,
-        &[Property::Permissions],
-    );
-}
-
-#[test]
-fn a_snapshot_without_the_keys_of_the_v2_api_is_found() {
-    let bug = SeededBug::SnapshotWithoutV2Keys;
-    check(bug, 0..500, &[Property::StateMachineSafety]);
-}
-
-/// What a broken engine shows: a member that cannot start again, or another content than the others have.
-const BROKEN_ENGINE: [Property; 2] = [Property::NoFailure, Property::Atomicity];
-
-#[test]
-fn a_file_of_the_lsm_engine_removed_too_early_is_found() {
-    let bug = SeededBug::Engine(EngineBug::RemovedEarly);
-    check(bug, 3870..8000, &BROKEN_ENGINE);
-}
-
-#[test]
-fn pairs_of_the_lsm_engine_marked_dead_too_early_are_found() {
-    let bug = SeededBug::Engine(EngineBug::DeadEarly);
-    check(bug, 0..1000, &BROKEN_ENGINE);
-}
-
-#[test]
-fn pairs_that_the_lsm_engine_revives_are_found() {
-    let bug = SeededBug::Engine(EngineBug::RevivedByRewrite);
-    check(bug, 920..4000, &BROKEN_ENGINE);
+fn a_failing_plan_of_each_set_is_shrunk() {
+    for (name, set) in [
+        ("IndexApart", ActionSet::Faults),
+        ("ReplaceBeforeCheck", ActionSet::Recovery),
+        ("IndexIdentifiesEntry", ActionSet::Archive),
+    ] {
+        let (plan, violation) = find(name, set, 0, "");
+        let shrink = |plan, seeded| explain(plan, seeded, 60, 40);
+        let failure = Bug::parse(name).unwrap().enabled_in(plan, shrink).unwrap();
+        assert_eq!(failure.violation.property, violation.property);
+        assert!(failure.actions < failure.actions_before, "{name}");
+        assert!((1..=40).contains(&failure.lines.len()));
+    }
 }

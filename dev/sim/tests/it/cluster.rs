@@ -7,7 +7,7 @@ use varve_sim::cluster::{Action, Op, Plan, Seeded, Stats, TICK, Timed, Who, run_
 use varve_sim::run;
 
 /// Runs the seeds on two threads. `varve-sim` shrinks and explains one that fails.
-pub fn sweep(set: ActionSet, seeds: impl Iterator<Item = u64> + Clone + Send) -> Stats {
+pub(super) fn sweep(set: ActionSet, seeds: impl Iterator<Item = u64> + Clone + Send) -> Stats {
     let mut total = Stats::default();
     thread::scope(|scope| {
         let halves = [0, 1].map(|half| {
@@ -23,7 +23,7 @@ pub fn sweep(set: ActionSet, seeds: impl Iterator<Item = u64> + Clone + Send) ->
         });
         halves
             .into_iter()
-            .flat_map(|half| half.join().unwrap())
+            .flat_map(|half| half.join().expect("no seed fails"))
             .for_each(|stats| total.add(&stats));
     });
     total

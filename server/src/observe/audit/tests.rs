@@ -1,9 +1,9 @@
 use std::collections::BTreeSet;
 use std::sync::mpsc;
-use std::time::Instant;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
+use tokio::time::Instant;
 use varve_proto::etcdserverpb::request_op::Request;
 use varve_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
 use varve_proto::prost::Message;

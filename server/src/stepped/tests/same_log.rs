@@ -127,7 +127,7 @@ fn state(member: &Member) -> (Cluster, Vec<(Bytes, Bytes)>) {
             .unwrap();
         rows.extend(std::iter::from_fn(|| scan.next().unwrap()));
     }
-    (member.shared.cluster.read().clone(), rows)
+    (member.core().cluster().read().clone(), rows)
 }
 
 fn v2_put(id: u64, path: &str, value: &str) -> Vec<u8> {

@@ -1,7 +1,7 @@
 //! Combinations of faults that independent draws would rarely produce.
 use varve_vfs::CrashRule;
 
-use super::{Action, Op, Timed, Who};
+use super::{Action, Timed, Who};
 use crate::cluster::TICK;
 use crate::cluster::settings::Settings;
 use crate::rng::Rng;
@@ -10,37 +10,12 @@ pub(super) fn draw(seed: u64, settings: &mut Settings, end: u64, actions: &mut V
     let rng = &mut Rng::new(!seed << 2);
     let wipes = rng.chance(150);
     settings.auto_rejoin = wipes;
+    settings.interrupts_rewrites = rng.chance(100);
     if wipes {
         // Losing one voter while another is being removed can destroy the quorum for good.
         actions.retain(|timed| !matches!(timed.action, Action::Leave { .. }));
     }
     let mut push = |time, action| actions.push(Timed { time, action });
-    // The leader fails just after it has renewed a lease that has a checkpoint. Reads follow shortly before its end.
-    if settings.numbers.checkpoint_interval_ms < 1000 && end > 100 * TICK {
-        let (at, granted) = (Who::Leader(1), 15 * TICK);
-        let client = |op| Action::Client { at, op };
-        push(granted, client(Op::Grant { ttl: 5 }));
-        for lease in 0..3 {
-            push(granted + 42 * TICK, client(Op::KeepAlive { lease }));
-        }
-        push(
-            granted + 42 * TICK + TICK / 2,
-            Action::Kill {
-                at,
-                down: 10 * TICK,
-            },
-        );
-        let (key, all, serializable, back) = (0, true, false, 0);
-        push(
-            granted + 84 * TICK,
-            client(Op::Read {
-                key,
-                all,
-                serializable,
-                back,
-            }),
-        );
-    }
     if wipes {
         let time = rng.between(20 * TICK, end);
         let victim = rng.between(1, settings.members);

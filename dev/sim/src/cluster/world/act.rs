@@ -112,10 +112,8 @@ impl World<'_> {
                 let id = self.resolve(at);
                 if ops == 0 {
                     self.crash(id, rule, down);
-                } else {
-                    if self.slot(id).running.is_some() {
-                        self.arm(id, ops, Fault::Crash, rule, down);
-                    }
+                } else if self.slot(id).running.is_some() {
+                    self.arm(id, ops, Fault::Crash, rule, down);
                 }
                 Ok(())
             }
@@ -305,6 +303,27 @@ impl World<'_> {
             slot.full = true;
             let used = slot.fs.used_bytes();
             slot.fs.limit_space(Some(used + spare));
+        }
+    }
+
+    /// Commits a member's batch. A crash that is armed for this commit alone hits only a long one, which rewrites files.
+    pub(super) fn commit(&mut self, id: u64) {
+        let slot = self.slot(id);
+        let is_at_risk = self.plan.settings.interrupts_rewrites
+            && self.healing.is_none()
+            && slot.engine == varve_server::EngineKind::Lsm
+            && slot.armed.is_none();
+        if is_at_risk {
+            let (ops, rule) = (self.rng.between(4, 80), self.rng.pick(&CrashRule::ALL));
+            self.arm(id, ops, Fault::Crash, rule, TICK);
+        }
+        if let Some(member) = self.member(id) {
+            member.commit();
+        }
+        let slot = self.slot_mut(id);
+        if is_at_risk && !slot.fs.is_crashed() {
+            slot.armed = None;
+            slot.fs.heal();
         }
     }
 

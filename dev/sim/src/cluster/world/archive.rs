@@ -50,7 +50,6 @@ impl Clock for VirtualClock {
 /// A stopped cluster: its history and its disks. A member without a disk waits to be restored.
 type Site = (usize, Vec<Option<SimFs>>);
 
-#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Archiving {
     bucket: Arc<Bucket>,
     rng: Rng,
@@ -158,6 +157,17 @@ impl World<'_> {
                 return Err(failure(id, error));
             }
         }
+        if let Some(position) = archiver.health().restorable() {
+            let age = u64::try_from(archiver.health().age().as_millis()).unwrap_or(u64::MAX);
+            let ledger = self.histories[slot.history].ledger.lock();
+            let mut missing = ledger.records.range(position.index + 1..);
+            if let Some((index, record)) = missing.next()
+                && (record.time + 10 * TICK).saturating_add(age) < self.queue.now()
+            {
+                let what = format!("{id} claims an age of {age} ms without index {index}");
+                return Err(Violation::new(Property::ExactRestore, what));
+            }
+        }
         let restorable = archiver
             .health()
             .restorable()
@@ -212,7 +222,7 @@ impl World<'_> {
             },
             ArchiveEvent::Disaster => self.disaster()?,
             ArchiveEvent::Neighbor if self.slot(NEIGHBOR).standing == Standing::Taken => {
-                self.install(NEIGHBOR, (0, Vec::new()))
+                self.install(NEIGHBOR, (0, Vec::new()));
             }
             ArchiveEvent::Neighbor => {
                 self.archive.may_be_ambiguous = true;
@@ -435,13 +445,14 @@ impl World<'_> {
                 .founders()
                 .filter(|id| self.slot(*id).history == self.slot(1).history);
             let is_healthy = members
-                .filter_map(|id| self.archiver(id))
-                .map(Archiver::health)
+                .filter(|id| self.slot(*id).standing == Standing::Taken)
+                .map(|id| self.archiver(id).map(Archiver::health))
                 .all(|health| {
-                    health
-                        .restorable()
-                        .is_some_and(|position| position.index == last)
-                        && health.age() <= 3 * LAG
+                    health.is_some_and(|health| {
+                        let restorable = health.restorable();
+                        restorable.is_some_and(|position| position.index == last)
+                            && health.age() <= 3 * LAG
+                    })
                 });
             let has_expiries = self.member(1).is_none_or(|member| {
                 member.store().lessor().counts().leases > 0

@@ -62,7 +62,11 @@ impl World<'_> {
             self.start_after(id, 0);
         }
         let members = self.await_agreement()?;
-        self.check_handover(&members)?;
+        match self.rng.below(10) {
+            0..3 => self.check_handover(&members)?,
+            3 => self.check_renewal()?,
+            _ => {}
+        }
         let members = self.await_agreement()?;
         self.check_members(&members)?;
         self.finish_watches(&members)
@@ -114,7 +118,9 @@ impl World<'_> {
                 .serving()
                 .is_some_and(|member| !member.node().status().is_learner)
         };
-        self.lost.take_if(is_voter);
+        if let Some(id) = self.lost.take_if(is_voter) {
+            self.slot_mut(id).is_touched = false;
+        }
         if !self.clients.pending.is_empty() {
             return Ok(());
         }
@@ -180,7 +186,7 @@ impl World<'_> {
         const LEASE: LeaseGrantRequest = LeaseGrantRequest { id: 1, ttl: 30 };
         let Some((term, leader)) = self
             .reign(1)
-            .filter(|_| self.plan.settings.priorities.is_none() && self.rng.chance(300))
+            .filter(|_| self.plan.settings.priorities.is_none())
         else {
             return Ok(());
         };
@@ -195,7 +201,7 @@ impl World<'_> {
         let (granted, age, stall) = (
             self.now(),
             self.rng.pick(&[0, 0, 2 * TICK]),
-            self.rng.between(1, 3 * TICK),
+            self.rng.between(1, 3 * TICK / 2),
         );
         self.run_for(age)?;
         if self.rng.chance(500) {
@@ -227,6 +233,27 @@ impl World<'_> {
             self.stats.lease_handovers += 1;
         }
         self.administer(&Request::LeaseRevoke(LeaseRevokeRequest { id: LEASE.id }))
+    }
+
+    /// A renewed lease must last its full time, even if it had a checkpoint and its leader fails at once.
+    fn check_renewal(&mut self) -> Checked {
+        const LEASE: LeaseGrantRequest = LeaseGrantRequest { id: 1, ttl: 5 };
+        let Some(leader) = self.leader() else {
+            return Ok(());
+        };
+        self.complete(leader, Request::LeaseGrant(LEASE))?;
+        self.run_for(42 * TICK)?;
+        let end = self.now() + 50 * TICK;
+        let renewed = self.complete(leader, Request::LeaseKeepAlive(LEASE.id))?;
+        self.kill(leader, 20 * TICK);
+        self.run_for(end.saturating_sub(self.now() + 1))?;
+        let successor = self.leader().and_then(|id| self.member(id));
+        let is_gone = successor.is_some_and(|member| member.store().lessor().leases().is_empty());
+        if matches!(renewed, Some(Ok(_))) && is_gone {
+            let what = format!("a lease that {leader} had renewed ended early");
+            return Err(Violation::new(Property::Leases, what));
+        }
+        Ok(())
     }
 
     /// Compares members that have applied everything with each other and with the ledger.

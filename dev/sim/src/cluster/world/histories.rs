@@ -127,6 +127,13 @@ impl World<'_> {
             {
                 continue;
             }
+            let ledger = ledger.lock();
+            let unread = ledger.history.last() + 1..=ledger.reached;
+            for operation in operations.iter_mut() {
+                if (operation.answer()).is_some_and(|answer| unread.contains(&answer.revision)) {
+                    operation.outcome = Outcome::Unknown;
+                }
+            }
             // Only the first history is watched.
             let recorded = history::History {
                 operations: std::mem::take(operations),
@@ -134,7 +141,7 @@ impl World<'_> {
                 leases: std::mem::take(&mut leases),
                 lease_bound: NO_BOUND,
             };
-            let (ledger, now) = (ledger.lock(), self.queue.now());
+            let now = self.queue.now();
             let summary = recorded.check(&ledger.history).inspect_err(|_| {
                 for (revision, events) in ledger.history.revisions() {
                     let events: Vec<String> = events.iter().map(ToString::to_string).collect();

@@ -67,6 +67,7 @@ impl World<'_> {
             from,
             to: to.unwrap_or(from),
             cluster,
+            history: slot.history,
             start: slot.start,
             message,
         };
@@ -97,7 +98,10 @@ impl World<'_> {
 
     pub(super) fn deliver(&mut self, packet: Packet) -> Checked {
         let (from, to, message) = (packet.from, packet.to, &packet.message);
-        let is_whole = self.net.arrive(from, to) && !self.is_isolated(from, to);
+        // A restore takes no time here, but in reality no message outlives one.
+        let is_whole = self.net.arrive(from, to)
+            && !self.is_isolated(from, to)
+            && self.slot(from).history == packet.history;
         self.wake(to);
         let kind = u64::from(message.r#type.cast_unsigned());
         self.trace.note(&[
@@ -166,7 +170,7 @@ impl World<'_> {
         {
             Some(member) if is_snapshot => member.host().report_snapshot(packet.message.to, false),
             Some(member) if packet.message.index & 1 == 1 => {
-                member.host().report_unreachable(packet.message.to)
+                member.host().report_unreachable(packet.message.to);
             }
             _ => {}
         }

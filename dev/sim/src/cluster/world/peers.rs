@@ -79,7 +79,7 @@ impl Reach<'_, '_> {
             let is_down = world.net.is_cut(*from, *to)
                 || world.is_isolated(*from, *to)
                 || world.slot(*to).paused_until > world.now();
-            !is_down && world.plan.bug != Some(FaultBug::VoteAfterLogLoss)
+            !is_down && (world.plan.bug != Some(FaultBug::VoteAfterLogLoss) || world.lost.is_none())
         })
     }
 

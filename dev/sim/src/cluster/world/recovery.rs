@@ -108,9 +108,9 @@ impl World<'_> {
         for _ in 0..ticks {
             let id = self.rng.between(1, self.spare());
             if self.rng.chance(600) {
-                self.write(id)?
+                self.write(id)?;
             } else {
-                self.read(id)?
+                self.read(id)?;
             }
             self.run_for(TICK)?;
         }

@@ -31,7 +31,7 @@ impl World<'_> {
                 && let Some(call) = malformed::send(member, self.stats.requests, self.plan.bug)
             {
                 let number = self.clients.number();
-                self.track(number, id, Asked::Malformed, call, TICK);
+                self.track(number, id, Asked::Malformed, call, 20 * TICK);
             }
             self.ask(id, asked, request);
             self.settle(id)?;
@@ -130,7 +130,10 @@ impl World<'_> {
             // A leader that hands over takes nothing in meanwhile, and what comes with a database is answered by nobody.
             let received = self.slot(pending.slot).received;
             let is_due = is_due && pending.invoked >= self.handing_over.max(received);
-            if asked_since && is_due && matches!(pending.asked, Asked::Farewell(_)) {
+            if asked_since
+                && is_due
+                && matches!(pending.asked, Asked::Farewell(_) | Asked::Malformed)
+            {
                 let what = format!("{:?} at {} got no response", pending.asked, pending.slot);
                 return Err(Violation::new(Property::Progress, what));
             }
@@ -194,8 +197,11 @@ impl World<'_> {
                     self.healing.is_some() && is_ok && !call.writes().is_empty();
                 self.record(call, pending, outcome);
             }
-            (Asked::Malformed, Ok(_)) => {
-                return Err(super::failure(id, "accepted an invalid request"));
+            (Asked::Malformed, reply) => {
+                let mut timeouts = UNDECIDED.iter().filter(|e| **e != RpcError::Stopped);
+                if !reply.is_err_and(|error| timeouts.all(|e| e.text() != error.message())) {
+                    return Err(super::failure(id, "did not reject an invalid request"));
+                }
             }
             (Asked::Compact, Ok(_)) => self.stats.compactions += 1,
             (&Asked::Grant(number), Ok(Response::LeaseGrant(granted))) => {
@@ -239,7 +245,7 @@ impl World<'_> {
             }
             (&Asked::Join(slot), Ok(_)) => self.arrive(slot),
             (&Asked::Join(slot), Err(error)) if error == RpcError::PeerUrlExist.into() => {
-                self.arrive(slot)
+                self.arrive(slot);
             }
             _ => {}
         }

@@ -71,6 +71,13 @@ impl World<'_> {
             running.process.member().map(|member| member.ids().1),
         );
         running.clock = self.now();
+        if let Some(damage) = running.process.damage()
+            && !self.slot(id).may_be_unreadable()
+            && !self.slot(id).has_latent_damage
+        {
+            let what = format_args!("could not open its intact files: {damage}");
+            return Err(failure(id, what));
+        }
         self.slot_mut(id).running = Some(running);
         self.check_witness(id)?;
         match (result, own_id) {
@@ -302,10 +309,7 @@ impl World<'_> {
         self.log(format_args!("{id} exits: {exit:?}"));
         match exit {
             _ if self.slot(id).has_failed() => self.fail_disk(id),
-            Some(Exit::Restart(_))
-                if down.is_none()
-                    && self.slot(id).may_be_unreadable() | self.slot(id).flags.auto_rejoin =>
-            {
+            Some(Exit::Restart(_)) if down.is_none() && self.slot(id).may_be_unreadable() => {
                 self.stats.restarts += 1;
                 let slot = self.slot_mut(id);
                 if slot
@@ -320,7 +324,7 @@ impl World<'_> {
             Some(Exit::Restart(error) | Exit::Failed(error))
                 if has_ended && down.is_none() || !self.slot(id).may_be_unreadable() =>
             {
-                self.exit_with(id, &error.to_string())?
+                self.exit_with(id, &error.to_string())?;
             }
             Some(Exit::Removed) => self.exit_with(id, REMOVED)?,
             _ => {

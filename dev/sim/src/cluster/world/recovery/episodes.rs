@@ -96,6 +96,9 @@ impl World<'_> {
         {
             let mut kinds = self.rng.pick(&COMBINATIONS);
             // A member that needs a donor beside one that is wrong.
+            if drawn.is_empty() && (count, size) == (2, 3) && self.rng.chance(300) {
+                kinds = &[Forge];
+            }
             if drawn == [Forge] && self.rng.chance(700) {
                 kinds = &[FlipValue];
             }
@@ -112,6 +115,9 @@ impl World<'_> {
         if drawn.contains(&Forge) && self.rng.chance(600) {
             self.slot_mut(victims[victims.len() - 1] % size + 1)
                 .is_isolated = true;
+            for &id in &victims {
+                self.start(id)?;
+            }
         }
         let ticks = self.rng.between(5, 50);
         self.disturb(ticks)?;
@@ -334,6 +340,9 @@ impl World<'_> {
                     self.start(1)?;
                     self.run_until(100 * TICK, |world| world.member(1).map(drop))?;
                 }
+                if last < self.size() && self.rng.chance(500) {
+                    self.interrupt_join(last + 1)?;
+                }
             }
         }
         if self.rng.chance(500) {
@@ -342,6 +351,22 @@ impl World<'_> {
             }
         }
         self.restore_health(false)
+    }
+
+    /// An empty member joins a restored cluster, and restarts without its peers before it has received anything.
+    fn interrupt_join(&mut self, id: u64) -> Checked {
+        for restored in 1..id {
+            self.start(restored)?;
+        }
+        self.run_until(100 * TICK, |world| world.member(1).map(drop))?;
+        self.start(id)?;
+        if self.member(id).is_some() {
+            self.stop(id);
+            self.slot_mut(id).is_isolated = true;
+            self.start(id)?;
+            self.serve(30)?;
+        }
+        Ok(())
     }
 
     /// A copy of a member's disk, which may be damaged, becomes a cluster at another address. Both get writes.

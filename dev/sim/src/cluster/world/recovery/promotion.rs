@@ -21,6 +21,10 @@ impl World<'_> {
         self.disturb(ticks)?;
         self.slot_mut(standby).is_isolated = self.rng.chance(300);
         self.serve(5)?;
+        // The standby may serve this write before it has stored the commit index.
+        self.write(1)?;
+        let delay = self.rng.between(5, 40);
+        self.run_for(delay)?;
         let served = self
             .member(standby)
             .ok_or_else(|| failure(standby, "is down"))?
