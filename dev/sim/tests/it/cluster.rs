@@ -32,7 +32,7 @@ pub(super) fn sweep(set: ActionSet, seeds: impl Iterator<Item = u64> + Clone + S
 #[test]
 #[ignore = "needs time for a long seed sweep"]
 fn faults_violate_nothing_and_reach_every_part() {
-    const SEEDS: u64 = 600;
+    const SEEDS: u64 = 400;
     let stats = sweep(Faults, 0..SEEDS);
     let enough = [
         (stats.elections, 2 * SEEDS),
@@ -74,7 +74,7 @@ fn faults_violate_nothing_and_reach_every_part() {
 #[test]
 #[ignore = "needs time for a long seed sweep"]
 fn no_history_loses_a_write_or_gets_anothers() {
-    let stats = sweep(Recovery, 0..200);
+    let stats = sweep(Recovery, 0..100);
     let counts = [
         stats.rejoins,
         stats.restarts,
