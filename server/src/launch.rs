@@ -3,6 +3,7 @@
 //! What they have in common: how a command line is read, logging, and the end by a signal.
 mod certificate;
 mod cobra;
+pub(crate) mod descriptors;
 
 use std::ffi::OsString;
 use std::io::{self, Write as _};
@@ -57,7 +58,7 @@ pub(crate) fn fail(why: &str) -> ExitCode {
 
 /// Runs a command until it fails or a signal asks it to end.
 pub(crate) fn run(command: impl Future<Output = Result<(), String>>) -> ExitCode {
-    crate::run::descriptors::raise_limit();
+    descriptors::raise_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build();

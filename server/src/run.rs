@@ -1,5 +1,4 @@
 //! Runs a member or a v2 proxy as the main task of a process.
-pub(crate) mod descriptors;
 #[cfg(feature = "failpoints")]
 pub(crate) mod failpoints;
 mod signals;
@@ -20,7 +19,7 @@ use signals::Signals;
 pub fn run(config: Config) -> Result<(), StartError> {
     #[cfg(feature = "failpoints")]
     failpoints::start().map_err(StartError::Other)?;
-    descriptors::raise_limit();
+    crate::launch::descriptors::raise_limit();
     if v2_proxy::is_proxy(&config) {
         return v2_proxy::run(config);
     }

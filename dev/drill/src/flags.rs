@@ -6,8 +6,6 @@ use std::fmt::{self, Display, Formatter};
 use fastrand::Rng;
 use serde::{Deserialize, Serialize};
 
-use crate::plan::Name;
-
 /// `cargo xtask reference` writes this page from the declarations of the settings.
 const REFERENCE: &str = include_str!("../../../docs/guide/src/reference/varve.md");
 
@@ -171,7 +169,7 @@ impl Flags {
 
     /// The names and values for a member that has been started `starts` times. With `max_limit`, `--max-learners` has
     /// its last value, which is the highest.
-    pub(crate) fn at(&self, member: Name, starts: usize, max_limit: bool) -> Vec<(&str, &str)> {
+    pub(crate) fn at(&self, member: char, starts: usize, max_limit: bool) -> Vec<(&str, &str)> {
         let (mut flags, member) = (Vec::new(), if self.rollout { '*' } else { member });
         for (name, values) in &self.values {
             let value = if max_limit && name == "max-learners" {
@@ -218,8 +216,8 @@ mod tests {
         let drawn = (0..200).flat_map(|seed| Flags::draw(seed).values.into_keys());
         let drawn: BTreeSet<_> = drawn.collect();
         for (name, kind) in declarations() {
-            let is_excluded =
-                matches!(rule(name, kind), Some(Exclude(reason)) if !reason.is_empty());
+            let rule = rule(name, kind);
+            let is_excluded = matches!(rule, Some(Exclude(reason)) if !reason.is_empty());
             assert!(
                 drawn.contains(name) != is_excluded,
                 "add values for --{name} <{kind}> to RULES, or the reason why the drill cannot draw it"

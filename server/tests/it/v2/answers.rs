@@ -158,7 +158,7 @@ const REQUESTS: &[(&str, &str, &str, &str)] = &[
     (
         "PUT",
         "/v2/auth/users/j%C3%BC%20x%40y",
-        r#"{"user":"jü x@y","password":"pw","grant":null}"#,
+        "{\"user\":\"j\u{fc} x@y\",\"password\":\"pw\",\"grant\":null}",
         "",
     ),
     ("GET", "/v2/auth/users/j%C3%BC%20x%40y", "", ""),
