@@ -163,11 +163,10 @@ impl Work {
         entry
     }
 
-    /// Moves a proposal whose caller has left to a task of its own. Without a leader, it is withdrawn instead.
+    /// Moves a proposal whose caller has left to a task of its own, which keeps its ticket. It is not sent to a later leader.
     fn detach(&mut self, proposal: Pending) {
         let runtime = tokio::runtime::Handle::try_current().ok();
-        let Some(runtime) = runtime.filter(|_| !self.is_continuation && self.core.has_leader())
-        else {
+        let Some(runtime) = runtime.filter(|_| !self.is_continuation) else {
             return self.core.forget(&proposal);
         };
         self.core.abandon(&proposal);
