@@ -27,8 +27,13 @@ struct Fixture {
 
 impl Fixture {
     async fn start() -> Self {
+        Self::start_with(&[]).await
+    }
+
+    async fn start_with(flags: &[&str]) -> Self {
         let dir = scratch();
         let mut member = Member::new(dir.path());
+        member.flags.extend(flags.iter().map(ToString::to_string));
         member
             .flags
             .extend(["--bcrypt-cost=4", "--quota-backend-bytes=1000000"].map(str::to_owned));
@@ -247,7 +252,8 @@ async fn peer_lease_requests_are_bounded() {
 
 #[tokio::test]
 async fn the_snapshot_envelope_is_bounded() {
-    let mut fixture = Fixture::start().await;
+    // Earlier releases send their whole v2 store in it.
+    let mut fixture = Fixture::start_with(&["--compat-version=3.6"]).await;
     let header = fixture
         .user
         .kv
