@@ -126,10 +126,22 @@ impl Seat {
         self.process.as_ref().unwrap().id()
     }
 
-    /// Sends it a signal.
+    /// Sends it a signal. After `STOP`, waits until all threads have stopped, because on a busy machine some run on.
     pub(crate) fn signal(&self, signal: Signal) {
         assert!(self.is_running, "{} is not running", self.name);
-        self.process.as_ref().unwrap().signal(signal).unwrap();
+        let process = self.process.as_ref().unwrap();
+        process.signal(signal).unwrap();
+        if signal == Signal::STOP {
+            let is_stopped = |thread: std::fs::DirEntry| {
+                let stat = std::fs::read_to_string(thread.path().join("stat"));
+                stat.map_or(true, |stat| stat.contains(") T ") || stat.contains(") Z "))
+            };
+            wait_for("the process to stop", || {
+                let threads = std::fs::read_dir(format!("/proc/{}/task", process.id()));
+                let mut threads = threads.into_iter().flatten().flatten();
+                threads.all(is_stopped).then_some(())
+            });
+        }
     }
 
     pub(crate) fn is_running(&self) -> bool {
