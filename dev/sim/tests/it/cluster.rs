@@ -150,12 +150,16 @@ fn a_leader_whose_disk_stands_still_hands_over() {
         plan.end = 100 * TICK;
         // A priority transfer would count as an election too.
         plan.settings.priorities = None;
+        plan.settings.interrupts_rewrites = false;
         plan.settings.weather.loss = 0;
         plan.settings.weather.stray = 0;
         let elections = |plan: &Plan| {
-            let outcome = run(plan, Seeded::default(), 0);
+            let outcome = run(plan, Seeded::default(), 10_000);
             assert!(outcome.violation.is_none(), "{:?}", outcome.violation);
-            outcome.stats.elections
+            // The final lease checks cause elections too.
+            let lines = outcome.lines.iter();
+            let lines = lines.take_while(|line| !line.contains("faults end"));
+            lines.filter(|line| line.contains("leads in term")).count()
         };
         plan.actions.clear();
         let calm = elections(&plan);
