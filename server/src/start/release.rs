@@ -85,7 +85,11 @@ fn joined_version(opened: &Opened, reported: Option<&str>) -> Result<Option<Mino
         return Ok(None);
     }
     let json = fs.read(&path).map_err(unusable(&path))?;
-    let stored = serde_json::from_slice::<(u64, Minor)>(&json).ok();
+    let stored = serde_json::from_slice::<(u64, Minor)>(&json)
+        .inspect_err(|error| {
+            tracing::warn!(%error, path = %path.display(), "ignoring a corrupt version file");
+        })
+        .ok();
     Ok(stored.and_then(|(member_id, version)| (member_id == id).then_some(version)))
 }
 

@@ -60,7 +60,7 @@ pub trait Peers {
     }
 }
 
-/// Nobody is reachable.
+/// No peer is reachable.
 pub(super) struct Alone;
 
 impl Peers for Alone {

@@ -7,7 +7,7 @@
 //! 1. A watcher's `created` precedes everything else about it: both go through the stream's queue.
 //! 2. Create requests are answered in order, because clients match the responses by position. The next request is read
 //!    only after the previous `created` was sent.
-//! 3. Nobody waits for a client: what does not fit into its queue is not put there.
+//! 3. Sends to a client never block: a response is not queued if its queue is full.
 mod group;
 mod receiver;
 mod response;

@@ -149,7 +149,7 @@ impl World<'_> {
         } else if let Some(request) = request {
             self.call(leader, Asked::Other, request)
         } else if self.lost.is_none() && self.visits < VISITS {
-            // Changes of membership, each right after the last was answered: none may be lost, whoever is asked.
+            // Back-to-back membership changes must all take effect, whichever member receives them.
             let voters: Vec<u64> = members
                 .iter()
                 .filter(|member| !member.is_learner)

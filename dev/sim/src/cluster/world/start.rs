@@ -284,7 +284,7 @@ impl World<'_> {
         self.log(format_args!("{id} loses power ({rule:?})"));
     }
 
-    /// What a failed sync has lost is still read until the machine starts anew.
+    /// Reboots the machine, because the page cache still has the data that a failed sync lost.
     pub(super) fn fail_disk(&mut self, id: u64) {
         let (rule, down) = self
             .slot(id)
