@@ -512,6 +512,7 @@ fn make_source(
         }
         return Ok(Arc::new(MappedSource {
             map,
+            _file: Arc::clone(file),
             file_len: Arc::clone(file_len),
             path,
         }));

@@ -63,6 +63,8 @@ fn past_end(path: &Path, offset: u64, len: usize, have: u64) -> Error {
 #[derive(Debug)]
 pub(crate) struct MappedSource {
     pub(crate) map: Map,
+    /// Keeps the file locked while it is mapped.
+    pub(crate) _file: Arc<dyn File>,
     /// Length of the file as the engine knows it; it changes only through the engine.
     pub(crate) file_len: Arc<AtomicU64>,
     pub(crate) path: PathBuf,

@@ -13,6 +13,7 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use rustix::fs::FlockOperation;
 use rustix::io::Errno;
@@ -56,7 +57,22 @@ impl RealFs {
 }
 
 #[derive(Debug)]
-struct RealFile(fs::File);
+struct RealFile {
+    file: fs::File,
+    /// The process that locked the file through this handle, or 0.
+    locked_by: AtomicU32,
+}
+
+impl Drop for RealFile {
+    /// Closing alone would leave the lock with any child process that is between `fork` and `exec`, so reopening the
+    /// file could fail whenever another thread starts a program.
+    fn drop(&mut self) {
+        let locked_by = *self.locked_by.get_mut();
+        if locked_by != 0 && locked_by == std::process::id() {
+            os::unlock(&self.file);
+        }
+    }
+}
 
 /// Repeats a call that a signal interrupted.
 fn retry<T>(mut call: impl FnMut() -> Result<T, Errno>) -> io::Result<T> {
@@ -73,6 +89,11 @@ fn try_flock(file: &fs::File) -> io::Result<()> {
     retry(|| rustix::fs::flock(file, FlockOperation::NonBlockingLockExclusive))
 }
 
+/// Releases a BSD lock. After a failure, closing the file releases it.
+fn unlock_flock(file: &fs::File) {
+    drop(retry(|| rustix::fs::flock(file, FlockOperation::Unlock)));
+}
+
 /// Grows a file to at least `len_bytes`.
 fn extend(file: &fs::File, len_bytes: u64) -> io::Result<()> {
     if file.metadata()?.len() < len_bytes {
@@ -84,7 +105,7 @@ fn extend(file: &fs::File, len_bytes: u64) -> io::Result<()> {
 impl File for RealFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         loop {
-            match self.0.read_at(buf, offset) {
+            match self.file.read_at(buf, offset) {
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
                 other => return other,
             }
@@ -93,7 +114,7 @@ impl File for RealFile {
 
     fn write_at(&self, buf: &[u8], offset: u64) -> io::Result<usize> {
         loop {
-            match self.0.write_at(buf, offset) {
+            match self.file.write_at(buf, offset) {
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
                 other => return other,
             }
@@ -101,37 +122,39 @@ impl File for RealFile {
     }
 
     fn len(&self) -> io::Result<u64> {
-        Ok(self.0.metadata()?.len())
+        Ok(self.file.metadata()?.len())
     }
 
     fn set_len(&self, len_bytes: u64) -> io::Result<()> {
-        retry(|| rustix::fs::ftruncate(&self.0, len_bytes))
+        retry(|| rustix::fs::ftruncate(&self.file, len_bytes))
     }
 
     fn allocate(&self, len_bytes: u64) -> io::Result<()> {
         if len_bytes == 0 {
             return Ok(());
         }
-        os::allocate(&self.0, len_bytes)
+        os::allocate(&self.file, len_bytes)
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        os::sync_data(&self.0)
+        os::sync_data(&self.file)
     }
 
     fn sync_all(&self) -> io::Result<()> {
-        os::sync_all(&self.0)
+        os::sync_all(&self.file)
     }
 
     fn try_lock(&self, kind: LockKind) -> io::Result<()> {
         match kind {
-            LockKind::OpenFileDescription => os::try_ofd(&self.0),
-            LockKind::Flock => try_flock(&self.0),
-        }
+            LockKind::OpenFileDescription => os::try_ofd(&self.file),
+            LockKind::Flock => try_flock(&self.file),
+        }?;
+        self.locked_by.store(std::process::id(), Ordering::Relaxed);
+        Ok(())
     }
 
     fn as_real(&self) -> Option<&fs::File> {
-        Some(&self.0)
+        Some(&self.file)
     }
 }
 
@@ -150,7 +173,10 @@ impl Fs for RealFs {
             .truncate(options.truncate)
             .mode(options.mode)
             .open(path)?;
-        Ok(Box::new(RealFile(file)))
+        Ok(Box::new(RealFile {
+            file,
+            locked_by: AtomicU32::new(0),
+        }))
     }
 
     fn create_dir_all(&self, path: &Path, mode: u32) -> io::Result<()> {

@@ -2,7 +2,8 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
-use varve_backend::{Batch, Direction, Engine, KeyRange};
+use varve_backend::{Batch, Direction, Engine, ErrorKind, KeyRange};
+use varve_backend_btree::BtreeEngine;
 
 use crate::common::{KEY, META, Numbers, open, real, revision, revisions, small_pages};
 
@@ -88,4 +89,10 @@ fn values_outlive_snapshot_and_engine() {
     (0..20).for_each(|n| db.commit(&revisions(n * 50, n * 50 + 50, 200)).unwrap());
     drop(db);
     assert!(small.iter().all(|b| *b == 1) && large.iter().all(|b| *b == 2));
+
+    let reopen = || BtreeEngine::open(real(), dir.path().join("db"), small_pages());
+    let refused = reopen().unwrap_err();
+    assert!(matches!(refused.kind(), ErrorKind::Locked { .. }));
+    drop(large);
+    reopen().unwrap();
 }

@@ -13,13 +13,18 @@ use nix::libc;
 use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
 
-use super::{extend, retry, try_flock};
+use super::{extend, retry, try_flock, unlock_flock};
 
 #[expect(
     clippy::cast_possible_truncation,
     reason = "constants of the kernel ABI, 0 to 2"
 )]
 const F_WRLCK: libc::c_short = libc::F_WRLCK as libc::c_short;
+#[expect(
+    clippy::cast_possible_truncation,
+    reason = "constants of the kernel ABI, 0 to 2"
+)]
+const F_UNLCK: libc::c_short = libc::F_UNLCK as libc::c_short;
 #[expect(
     clippy::cast_possible_truncation,
     reason = "constants of the kernel ABI, 0 to 2"
@@ -46,7 +51,7 @@ pub(super) fn allocate(file: &File, len_bytes: u64) -> io::Result<()> {
 
 /// Takes an exclusive open-file-description lock; `WouldBlock` when it is taken.
 pub(super) fn try_ofd(file: &File) -> io::Result<()> {
-    let request = whole_file_write_lock();
+    let request = whole_file(F_WRLCK);
     loop {
         return match fcntl(file, FcntlArg::F_OFD_SETLK(&request)) {
             Ok(_) => Ok(()),
@@ -58,10 +63,16 @@ pub(super) fn try_ofd(file: &File) -> io::Result<()> {
     }
 }
 
+/// Releases both kinds of lock. After a failure, closing the file releases them.
+pub(super) fn unlock(file: &File) {
+    let _ = fcntl(file, FcntlArg::F_OFD_SETLK(&whole_file(F_UNLCK)));
+    unlock_flock(file);
+}
+
 /// Start 0 and length 0 mean the whole file, however long it grows.
-fn whole_file_write_lock() -> libc::flock {
+fn whole_file(l_type: libc::c_short) -> libc::flock {
     libc::flock {
-        l_type: F_WRLCK,
+        l_type,
         l_whence: SEEK_SET,
         l_start: 0,
         l_len: 0,

@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt as _;
 use nix::fcntl::{FcntlArg, fcntl};
 use rustix::io::Errno;
 
-use super::{extend, retry, try_flock};
+use super::{extend, retry, try_flock, unlock_flock};
 
 /// The unit of `st_blocks`.
 const BLOCK_BYTES: u64 = 512;
@@ -47,4 +47,8 @@ pub(super) fn allocate(file: &File, len_bytes: u64) -> io::Result<()> {
 /// etcd locks WAL segments with `flock` on macOS. Like an open-file-description lock, it belongs to the open file.
 pub(super) fn try_ofd(file: &File) -> io::Result<()> {
     try_flock(file)
+}
+
+pub(super) fn unlock(file: &File) {
+    unlock_flock(file);
 }

@@ -58,6 +58,21 @@ fn a_second_handle_cannot_take_a_held_lock_until_the_first_is_gone() {
 }
 
 #[test]
+fn an_inherited_descriptor_does_not_keep_a_lock() {
+    let dir = scratch();
+    let path = dir.path().join("f");
+    for kind in [LockKind::OpenFileDescription, LockKind::Flock] {
+        let first = RealFs.open(&path, OpenOptions::create()).unwrap();
+        first.try_lock(kind).unwrap();
+        // A child process has such a duplicate between `fork` and `exec`.
+        let _inherited = first.as_real().unwrap().try_clone().unwrap();
+        drop(first);
+        let second = RealFs.open(&path, OpenOptions::read_write()).unwrap();
+        second.try_lock(kind).unwrap();
+    }
+}
+
+#[test]
 fn create_new_refuses_an_existing_name_and_truncate_empties_it() {
     let dir = scratch();
     let path = dir.path().join("f");
