@@ -1,7 +1,6 @@
 //! What several test modules share.
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use varve_backend_lsm::{LsmEngine, LsmOptions};
 use varve_vfs::DynFs;
@@ -23,12 +22,6 @@ pub(crate) fn tiny() -> LsmOptions {
     }
 }
 
-/// Opens, with patience for a lock: a tool another test starts inherits our descriptors until it has replaced itself,
-/// and the lock with them.
 pub(crate) fn open(fs: &DynFs, path: &Path, options: LsmOptions) -> LsmEngine {
-    let options = LsmOptions {
-        lock_wait: Duration::from_secs(30),
-        ..options
-    };
     LsmEngine::open(Arc::clone(fs), path, options).unwrap()
 }

@@ -27,7 +27,7 @@ const LSM_MANIFEST: &str = "manifest";
 /// Subdirectories of a server's data directory and of its `member/snap`.
 const SERVER_DIRS: [&str; 2] = ["member", "lsm"];
 
-/// A child process that is being spawned briefly inherits the lock of a database that was just closed.
+/// Lets a process that is exiting release its lock.
 const LOCK_WAIT: Duration = Duration::from_millis(200);
 
 const DEFAULT_ENGINE: EngineKind = if cfg!(feature = "btree") {
