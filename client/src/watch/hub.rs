@@ -120,6 +120,7 @@ pub(crate) async fn run(
             }
             Err(failure) => End::Broken(failure.status.clone()),
         };
+        hub.requeue();
         let End::Broken(status) = end else {
             continue;
         };
@@ -129,7 +130,6 @@ pub(crate) async fn run(
             && status.message != NO_LEADER;
         if renews || passes {
             tracing::debug!(error = %status, "watch stream failed; reconnecting");
-            hub.requeue();
         } else {
             hub.fail_all(&Error::Status(status));
         }
@@ -346,7 +346,7 @@ impl Hub {
         for id in ids {
             self.fail(id, why.clone());
         }
-        self.requeue();
+        self.queue.clear();
     }
 
     /// The stream is gone: everybody has to be on the next one.
