@@ -162,3 +162,21 @@ fn an_unresponsive_endpoint_does_not_block_calls(server: &Path) {
     });
 }
 test_each_server!(an_unresponsive_endpoint_does_not_block_calls);
+
+fn unread_streams_do_not_block_their_connection(server: &Path) {
+    with_cluster(server, 1, &[], async |cluster: Cluster| {
+        let client = cluster.client();
+        // A snapshot is larger than a stream's window, and five such windows exceed the connection's.
+        for n in 0..6 {
+            let value = vec![0; 1 << 20];
+            client.put(n.to_string(), value).await.unwrap();
+        }
+        let mut unread = Vec::new();
+        for _ in 0..5 {
+            unread.push(client.snapshot().await.unwrap());
+        }
+        let mut read = client.snapshot().await.unwrap();
+        while read.next().await.unwrap().is_some() {}
+    });
+}
+test_each_server!(unread_streams_do_not_block_their_connection);

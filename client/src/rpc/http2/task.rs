@@ -207,6 +207,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Task<S> {
                     if let Some(Some(open)) = self.open.get(stream.place()) {
                         self.callers.extend(open.call.lock().arrive(data));
                     }
+                    // A slow caller must not stall the others. Its stream's window bounds the memory.
+                    self.wire.release_from_connection(stream);
                     (stream, ends.then(|| Err(Status::without_trailers().into())))
                 }
                 Event::Reset { stream, reason } => (stream, Some(Err(Failure::reset(reason)))),
