@@ -99,8 +99,9 @@ impl Client {
         self
     }
 
-    /// Enables monotonic reads. A serializable read that is older than an earlier response is retried on another
-    /// member, and fails with [`Error::Stale`] if none is recent enough. Clones share the highest revision seen.
+    /// Enables monotonic reads. A serializable read that is older than a response received before it began is retried
+    /// on another member, and fails with [`Error::Stale`] if none is recent enough. Clones share the highest revision
+    /// seen.
     #[must_use]
     pub fn in_order(mut self) -> Self {
         self.scope.order = Some(Arc::default());
@@ -206,17 +207,17 @@ impl Client {
             message.enter(namespace);
         }
         let frame = wire::encode(&message);
+        let floor = self.scope.floor();
         let mut attempts = 0;
         loop {
             let answer = self.send(method, frame.clone()).await?;
             let mut answer = T::decode(answer)?;
-            if self.scope.is_in_order(answer.header()) {
+            if self.scope.is_in_order(answer.header(), floor) || !message.is_read() {
                 if !namespace.is_empty() {
                     answer.leave(namespace);
                 }
                 return Ok(answer);
             }
-            // Only reads of a member's own state can be old: what went through the log is newer than all before.
             attempts += 1;
             if attempts == STALE_ANSWERS {
                 return Err(Error::Stale);

@@ -27,14 +27,19 @@ impl Scope {
         self.namespace = [&self.namespace, inner].concat().into();
     }
 
-    /// Whether an answer is not older than those before it. Remembers its revision.
-    pub(crate) fn is_in_order(&self, header: Option<&ResponseHeader>) -> bool {
-        match (&self.order, header) {
-            (Some(newest), Some(header)) => {
-                newest.fetch_max(header.revision, Ordering::Relaxed) <= header.revision
-            }
-            _ => true,
-        }
+    /// The oldest revision that a read starting now may return. Concurrent requests may finish in any order.
+    pub(crate) fn floor(&self) -> i64 {
+        let newest = self.order.as_ref();
+        newest.map_or(0, |newest| newest.load(Ordering::Relaxed))
+    }
+
+    /// Records a response's revision, and returns whether it has reached `floor`.
+    pub(crate) fn is_in_order(&self, header: Option<&ResponseHeader>, floor: i64) -> bool {
+        let (Some(newest), Some(header)) = (&self.order, header) else {
+            return true;
+        };
+        newest.fetch_max(header.revision, Ordering::Relaxed);
+        header.revision >= floor
     }
 }
 
@@ -42,7 +47,11 @@ impl Scope {
 pub(crate) trait Keys {
     /// Puts the namespace before the keys of a request.
     fn enter(&mut self, _namespace: &[u8]) {}
-    /// Takes it from the keys of an answer.
+    /// Whether a request only reads keys, so that it can be repeated after a stale response.
+    fn is_read(&self) -> bool {
+        false
+    }
+    /// Takes the namespace from the keys of an answer.
     fn leave(&mut self, _namespace: &[u8]) {}
     /// The header of an answer.
     fn header(&self) -> Option<&ResponseHeader> {
@@ -80,7 +89,27 @@ macro_rules! requests_of_a_range {
     };
 }
 
-requests_of_a_range! { RangeRequest DeleteRangeRequest WatchCreateRequest Compare }
+requests_of_a_range! { DeleteRangeRequest Compare }
+
+impl Keys for RangeRequest {
+    fn enter(&mut self, namespace: &[u8]) {
+        enter(namespace, &mut self.key, &mut self.range_end);
+    }
+
+    fn is_read(&self) -> bool {
+        true
+    }
+}
+
+impl Keys for WatchCreateRequest {
+    fn enter(&mut self, namespace: &[u8]) {
+        enter(namespace, &mut self.key, &mut self.range_end);
+        // The server accepts an empty key here, and would watch from the smallest key of the store.
+        if self.key.is_empty() {
+            self.key = Bytes::copy_from_slice(namespace);
+        }
+    }
+}
 
 impl Keys for PutRequest {
     fn enter(&mut self, namespace: &[u8]) {
@@ -102,6 +131,15 @@ impl Keys for TxnRequest {
                 None => {}
             }
         }
+    }
+
+    fn is_read(&self) -> bool {
+        let mut operations = self.success.iter().chain(&self.failure);
+        operations.all(|operation| match &operation.request {
+            Some(Request::RequestRange(_)) | None => true,
+            Some(Request::RequestTxn(txn)) => txn.is_read(),
+            Some(Request::RequestPut(_) | Request::RequestDeleteRange(_)) => false,
+        })
     }
 }
 

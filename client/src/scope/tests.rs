@@ -37,7 +37,8 @@ fn an_answer_is_refused_after_a_newer_one() {
         revision,
         ..Default::default()
     };
-    let in_order = |scope: &Scope| [3, 3, 5, 4, 5].map(|r| scope.is_in_order(Some(&header(r))));
+    let in_order =
+        |scope: &Scope| [3, 3, 5, 4, 5].map(|r| scope.is_in_order(Some(&header(r)), scope.floor()));
     assert_eq!(in_order(&scope), [true; 5]);
     scope.order = Some(std::sync::Arc::default());
     assert_eq!(in_order(&scope), [true, true, true, false, true]);

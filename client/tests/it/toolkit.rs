@@ -2,6 +2,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use varve_client::proto::etcdserverpb::RangeRequest;
 use varve_client::{
     Cache, Client, Isolation, Mirror, Mutex, ServiceEndpoint, Services, Session, Stm, get, put,
@@ -134,6 +135,24 @@ fn in_order_a_members_own_state_is_never_older_than_an_answer_before(server: &Pa
     });
 }
 test_each_server!(in_order_a_members_own_state_is_never_older_than_an_answer_before);
+
+fn in_order_concurrent_writes_are_applied_once(server: &Path) {
+    with_cluster(server, 1, &[], async |cluster: Cluster| {
+        let direct = cluster.client();
+        let client = direct.clone().in_order();
+        client.put("other", "").await.unwrap();
+        // The first write is applied, but its response is read only after that of a later one.
+        let mut first = Box::pin(client.put("k", ""));
+        let early = (&mut first).now_or_never();
+        while direct.get("k").await.unwrap().count == 0 {}
+        client.put("other", "").await.unwrap();
+        if early.is_none() {
+            first.await.unwrap();
+        }
+        assert_eq!(direct.get("k").await.unwrap().kvs[0].version, 1);
+    });
+}
+test_each_server!(in_order_concurrent_writes_are_applied_once);
 
 fn a_mirror_has_every_key_and_every_update(server: &Path) {
     with_cluster(server, 1, &[], async |cluster: Cluster| {

@@ -2,6 +2,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use varve_client::proto::etcdserverpb::{CompactionRequest, WatchCreateRequest};
 use varve_client::proto::mvccpb::Event;
 use varve_client::{Error, Watcher, watch_prefix};
@@ -76,3 +77,43 @@ fn what_was_compacted_is_told(server: &Path) {
     });
 }
 test_each_server!(what_was_compacted_is_told);
+
+fn canceling_the_creation_of_the_only_watch_does_not_block_the_next(server: &Path) {
+    with_cluster(server, 1, &[], async |cluster: Cluster| {
+        let client = cluster.client();
+        let put = client.put("w/a", "1").await.unwrap();
+        let request = CompactionRequest {
+            revision: put.header.unwrap().revision,
+            physical: true,
+        };
+        client.compact(request).await.unwrap();
+        // A watcher that has ended keeps the client's watch task alive.
+        let request = WatchCreateRequest {
+            start_revision: 1,
+            ..watch_prefix("w/")
+        };
+        let mut ended = client.watch(request).await.unwrap();
+        ended.next().await.unwrap().unwrap_err();
+        drop(client.watch(watch_prefix("w/")).now_or_never());
+        let mut watcher = client.watch(watch_prefix("w/")).await.unwrap();
+        client.put("w/end", "").await.unwrap();
+        assert_eq!(until_end(&mut watcher).await, []);
+    });
+}
+test_each_server!(canceling_the_creation_of_the_only_watch_does_not_block_the_next);
+
+fn a_watch_from_the_empty_key_stays_in_its_namespace(server: &Path) {
+    with_cluster(server, 1, &[], async |cluster: Cluster| {
+        let all = cluster.client();
+        let team = all.clone().in_namespace("b/");
+        let request = WatchCreateRequest {
+            range_end: "\0".into(),
+            ..WatchCreateRequest::default()
+        };
+        let mut watcher = team.watch(request).await.unwrap();
+        all.put("a/outside", "").await.unwrap();
+        team.put("w/end", "").await.unwrap();
+        assert_eq!(until_end(&mut watcher).await, []);
+    });
+}
+test_each_server!(a_watch_from_the_empty_key_stays_in_its_namespace);
