@@ -24,6 +24,8 @@ use crate::rpc::wire::{self, Failure};
 const MAX_ATTEMPTS: usize = 100;
 /// Pause after a majority of the endpoints was tried.
 const PAUSE: Duration = Duration::from_millis(25);
+/// The same after [`MAX_ATTEMPTS`]. A proxy can have thousands of calls that wait for a server.
+const OUTAGE_PAUSE: Duration = Duration::from_millis(250);
 /// Part of the pause by which it varies, so that clients do not come back together.
 const JITTER: f64 = 0.1;
 /// What a cluster answers to a login while it asks nobody who he is.
@@ -178,7 +180,8 @@ impl Calls {
             }
             tracing::debug!(method = method.path, error = %failure.status, attempts, "retrying request");
             if attempts % (self.links.all().len() / 2 + 1) == 0 {
-                pause().await;
+                let is_outage = attempts >= MAX_ATTEMPTS;
+                pause_for(if is_outage { OUTAGE_PAUSE } else { PAUSE }).await;
             }
         }
     }
@@ -291,6 +294,10 @@ impl Calls {
 
 /// Waits a little before the next round over the endpoints.
 pub(crate) async fn pause() {
+    pause_for(PAUSE).await;
+}
+
+async fn pause_for(length: Duration) {
     let vary = 1.0 + JITTER * (2.0 * fastrand::f64() - 1.0);
-    tokio::time::sleep(PAUSE.mul_f64(vary)).await;
+    tokio::time::sleep(length.mul_f64(vary)).await;
 }

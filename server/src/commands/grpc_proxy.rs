@@ -56,7 +56,7 @@ async fn serve(start: Start, mut listening: Config) -> Result<(), String> {
         Arc::new(http)
     };
     let options = ConnOptions {
-        max_receive_bytes: start.max_recv_bytes(),
+        max_receive_bytes: start.max_request_bytes(),
         max_concurrent_streams: listening.stream_limit(),
         min_ping_interval: Some(listening.grpc_keepalive_min_time).filter(|time| !time.is_zero()),
         keepalive_interval: listening.grpc_keepalive_interval,

@@ -19,7 +19,7 @@ use super::watch::Ranges;
 use super::{lease, watch};
 use crate::grpc::metrics::ProxyMetrics;
 
-/// Pause between attempts to reach the cluster at start.
+/// Pause between attempts to reach the cluster at start, and between checks for an outage.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// etcd's gRPC services, backed by a client of the cluster.
@@ -78,6 +78,7 @@ impl Proxy {
 
     /// What has to be done before clients are served.
     pub async fn prepare(&self) {
+        drop(tokio::spawn(log_outages(self.client.clone())));
         if !self.sync_interval.is_zero() {
             drop(tokio::spawn(follow_members(
                 self.client.clone(),
@@ -274,5 +275,18 @@ async fn follow_members(client: Client, every: Duration) {
         if let Err(error) = client.sync().await {
             tracing::warn!(%error, "failed to list cluster members");
         }
+    }
+}
+
+/// Logs why the cluster is unreachable. Clients see only their own timeouts.
+async fn log_outages(client: Client) {
+    let mut was_reachable = true;
+    loop {
+        tokio::time::sleep(PAUSE).await;
+        let error = client.unreachable();
+        if let Some(error) = error.as_ref().filter(|_| was_reachable) {
+            tracing::warn!(%error, "failed to reach the cluster; requests wait for it");
+        }
+        was_reachable = error.is_none();
     }
 }

@@ -13,6 +13,8 @@ use crate::launch::{common_name, list_item};
 
 /// Longest answer of the cluster unless a flag says it: gRPC's own bound.
 const MAX_RECV_BYTES: i64 = i32::MAX as i64;
+/// The request size that gRPC servers accept by default.
+const MAX_REQUEST_BYTES: usize = 4 << 20;
 
 /// The command.
 #[derive(clap::Parser, Debug)]
@@ -282,6 +284,8 @@ impl Start {
         let config = ClientConfig::new(endpoints);
         let config = ClientConfig {
             tls: self.tls(),
+            // Clients do not retry a failed write or a canceled watch, so their calls must outlast an outage.
+            wait_for_ready: true,
             keepalive_time: Some(self.dial_keepalive_time).filter(|time| !time.is_zero()),
             keepalive_timeout: self.dial_keepalive_timeout,
             keepalive_without_stream: self.permit_without_stream,
@@ -307,7 +311,12 @@ impl Start {
         })
     }
 
-    pub(super) fn max_recv_bytes(&self) -> usize {
+    /// The largest request that the proxy reads from a client.
+    pub(super) fn max_request_bytes(&self) -> usize {
+        MAX_REQUEST_BYTES.max(usize::try_from(self.max_send_bytes).unwrap_or(0))
+    }
+
+    fn max_recv_bytes(&self) -> usize {
         let bytes = Some(self.max_recv_bytes).filter(|bytes| *bytes > 0);
         usize::try_from(bytes.unwrap_or(MAX_RECV_BYTES)).unwrap_or(usize::MAX)
     }

@@ -172,6 +172,37 @@ fn compaction_cancels_only_the_watchers_that_need_compacted_revisions() {
 }
 
 #[test]
+fn requests_wait_until_the_cluster_is_reachable_again() {
+    let mut proxied = proxied(&[]);
+    proxied.server.stop();
+    block_on(async {
+        let client = Client::new(&Config::new([&proxied.address])).unwrap();
+        let mut put = Box::pin(client.put("k", "v"));
+        let mut watch = Box::pin(client.watch(watch_prefix("w/")));
+        // Longer than a client's limited retries take.
+        tokio::select! {
+            put = &mut put => panic!("{put:?}"),
+            watch = &mut watch => panic!("{watch:?}"),
+            () = tokio::time::sleep(Duration::from_secs(4)) => {}
+        }
+        proxied.proxy.wait_for("failed to reach the cluster");
+        let _server = proxied.member.start();
+        put.await.unwrap();
+        watch.await.unwrap();
+    });
+}
+
+#[test]
+fn oversized_requests_are_rejected_before_they_are_read() {
+    let proxied = proxied(&[]);
+    let mut config = Config::new([&proxied.address]);
+    config.max_send_bytes = usize::MAX;
+    let client = Client::new(&config).unwrap();
+    let error = block_on(client.put("k", vec![0; 5 << 20])).unwrap_err();
+    assert!(error.to_string().contains("vs. 4194304"), "{error}");
+}
+
+#[test]
 fn pipelined_watch_requests_are_answered_in_order() {
     let proxied = proxied(&[]);
     block_on(async {
