@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::net::{TcpListener, TcpStream, lookup_host};
+use tokio::task::JoinSet;
 use varve_rpc::dns::Target;
 use varve_syntax::split_host_port;
 
@@ -38,9 +39,14 @@ pub async fn serve(
     if retry_delay.is_zero() {
         retry_delay = ZERO_RETRY_DELAY;
     }
-    refuse_itself(listen, &targets).await?;
-    let listener = TcpListener::bind(listen).await;
-    let listener = listener.map_err(|error| format!("listen tcp {listen}: {error}"))?;
+    let (host, port) = split_host_port(listen)
+        .and_then(|(host, port)| Some((host, port.parse().ok()?)))
+        .ok_or_else(|| format!("failed to validate listen address: {listen}"))?;
+    // An empty host means every address.
+    let host = if host.is_empty() { "0.0.0.0" } else { host };
+    refuse_itself(listen, (host, port), &targets).await?;
+    let (listeners, _) = varve_rpc::listen_tcp(host, port, false)
+        .map_err(|error| format!("listen tcp {listen}: {error}"))?;
     let addresses: Vec<String> = targets.iter().map(Target::address).collect();
     tracing::info!(
         endpoints = addresses.join(","),
@@ -48,7 +54,16 @@ pub async fn serve(
     );
     on_ready();
     let remotes = Arc::new(Remotes::new(targets));
-    drop(tokio::spawn(revive(Arc::clone(&remotes), retry_delay)));
+    let mut tasks = JoinSet::new();
+    for listener in listeners {
+        tasks.spawn(accept(listener, Arc::clone(&remotes), retry_delay));
+    }
+    tasks.spawn(revive(remotes, retry_delay));
+    tasks.join_next().await;
+    Err("a gateway task has stopped".to_owned())
+}
+
+async fn accept(listener: TcpListener, remotes: Arc<Remotes>, retry_delay: Duration) {
     loop {
         match listener.accept().await {
             Ok((client, _)) => {
@@ -113,9 +128,11 @@ async fn revive(remotes: Arc<Remotes>, every: Duration) {
 }
 
 /// A gateway that is its own member would pass connections on for ever.
-async fn refuse_itself(listen: &str, targets: &[Target]) -> Result<(), String> {
-    let (host, port) = split_host_port(listen)
-        .ok_or_else(|| format!("failed to validate listen address: {listen}"))?;
+async fn refuse_itself(
+    listen: &str,
+    (host, port): (&str, u16),
+    targets: &[Target],
+) -> Result<(), String> {
     let own = resolve(host).await;
     let own = own.ok_or_else(|| format!("failed to resolve listen host: {host}"))?;
     for target in targets {
@@ -123,7 +140,7 @@ async fn refuse_itself(listen: &str, targets: &[Target]) -> Result<(), String> {
         let addresses = resolve(host).await;
         let addresses =
             addresses.ok_or_else(|| format!("failed to resolve endpoint host: {host}"))?;
-        if port.parse() == Ok(target_port)
+        if port == target_port
             && let Some(same) = addresses.intersection(&own).next()
         {
             return Err(format!(
@@ -135,7 +152,7 @@ async fn refuse_itself(listen: &str, targets: &[Target]) -> Result<(), String> {
 }
 
 async fn resolve(host: &str) -> Option<BTreeSet<IpAddr>> {
-    // An empty host means every address, as Go has it.
+    // An endpoint without a host is local.
     let host = if host.is_empty() { "0.0.0.0" } else { host };
     let addresses = lookup_host((host, 0)).await.ok()?;
     Some(addresses.map(|address| address.ip()).collect())

@@ -51,6 +51,8 @@ mod http1;
 #[cfg(feature = "server")]
 mod http2;
 #[cfg(feature = "server")]
+mod listen;
+#[cfg(feature = "server")]
 mod local;
 #[cfg(feature = "server")]
 mod memory;
@@ -101,7 +103,7 @@ pub use self::{
 };
 #[cfg(feature = "server")]
 #[doc(hidden)]
-pub use port::set_options as set_tcp_options;
+pub use self::{listen::listen_tcp, port::set_options as set_tcp_options};
 
 #[cfg(test)]
 #[cfg(feature = "server")]

@@ -2,12 +2,11 @@
 //!
 //! Called once, before anything of the data directory is touched, so that a port in use leaves the directory alone.
 use std::io;
-use std::net::{Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::Path;
 
-use socket2::{Domain, Protocol, SockAddr, Socket, Type};
-use tokio::net::{TcpListener, UnixListener};
+use socket2::{Domain, SockAddr, Socket, Type};
+use tokio::net::UnixListener;
 use tokio::runtime::Handle;
 use varve_rpc::Port;
 use varve_state::StartError;
@@ -17,8 +16,6 @@ use varve_tls::{ServerTls, TlsError, TlsFiles};
 use super::peer_http::PeerListener;
 use crate::config::{Config, Url};
 
-/// Pending connections the kernel keeps for a listener.
-const BACKLOG: i32 = 1024;
 /// File descriptors kept for the log, the database and other members (etcd's number): clients may not take them.
 const RESERVED_FILES: u64 = 150;
 /// What clients may speak on a secure connection.
@@ -198,40 +195,9 @@ fn listen(url: &Url, reuse_port: bool) -> Result<(Vec<Port>, u16), StartError> {
             0,
         ));
     }
-    let addresses: Vec<SocketAddr> = (url.host(), url.port())
-        .to_socket_addrs()
-        .map_err(failed)?
-        .collect();
-    if addresses
-        .iter()
-        .any(|address| address.ip().is_unspecified())
-    {
-        // As Go's listeners: `0.0.0.0` and `[::]` both mean every address of both families.
-        match listen_on((Ipv6Addr::UNSPECIFIED, url.port()).into(), reuse_port) {
-            Ok((listener, port)) => return Ok((vec![listener.into()], port)),
-            Err(error) if error.kind() == io::ErrorKind::AddrInUse => return Err(failed(error)),
-            // A machine without IPv6.
-            Err(_) => {}
-        }
-    }
-    // `localhost` has two addresses; one of them may not exist on this machine.
-    let mut bound = Vec::new();
-    let mut last = None;
-    let mut port = url.port();
-    for address in addresses {
-        match listen_on((address.ip(), port).into(), reuse_port) {
-            Ok((listener, chosen)) => {
-                bound.push(listener.into());
-                port = chosen;
-            }
-            Err(error) if error.kind() == io::ErrorKind::AddrInUse => return Err(failed(error)),
-            Err(error) => last = Some(error),
-        }
-    }
-    match last {
-        Some(error) if bound.is_empty() => Err(failed(error)),
-        _ => Ok((bound, port)),
-    }
+    let (listeners, port) =
+        varve_rpc::listen_tcp(url.host(), url.port(), reuse_port).map_err(failed)?;
+    Ok((listeners.into_iter().map(Port::from).collect(), port))
 }
 
 /// Binds a Unix socket. Replaces a stale socket or an empty placeholder file, but never a live socket or data.
@@ -252,28 +218,6 @@ fn listen_at(path: &Path) -> io::Result<Port> {
         std::fs::remove_file(path)?;
     }
     Ok(Port::unix(UnixListener::bind(path)?, path.to_owned()))
-}
-
-fn listen_on(address: SocketAddr, reuse_port: bool) -> io::Result<(TcpListener, u16)> {
-    let socket = Socket::new(
-        Domain::for_address(address),
-        Type::STREAM,
-        Some(Protocol::TCP),
-    )?;
-    // As Go's listeners: a port is free again at once after a restart.
-    socket.set_reuse_address(true)?;
-    if reuse_port {
-        socket.set_reuse_port(true)?;
-    }
-    if address.is_ipv6() {
-        socket.set_only_v6(!address.ip().is_unspecified())?;
-    }
-    socket.set_nonblocking(true)?;
-    socket.bind(&address.into())?;
-    socket.listen(BACKLOG)?;
-    let listener = TcpListener::from_std(socket.into())?;
-    let port = listener.local_addr()?.port();
-    Ok((listener, port))
 }
 
 #[cfg(test)]

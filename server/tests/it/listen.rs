@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
 
-use super::harness::{CLIENT_PORT, Member, Program, binary, scratch};
+use super::harness::{CLIENT_PORT, Member, Program, binary, own_address, scratch};
 
 /// Whether somebody takes connections at each of these addresses of this machine.
 fn taken(port: u16) -> [bool; 3] {
@@ -51,6 +51,21 @@ fn check_wildcards(program: &Program) {
 #[ignore = "needs IPv6"]
 fn a_wildcard_stands_for_all_addresses_of_both_families() {
     check_wildcards(&binary());
+}
+
+#[test]
+#[ignore = "needs IPv6"]
+fn the_gateway_also_binds_wildcards_to_both_families() {
+    let dir = scratch();
+    let [port, _] = free_ports();
+    let mut command = std::process::Command::new(binary().path);
+    command
+        .args(["gateway", "start"])
+        .arg(format!("--listen-addr=0.0.0.0:{port}"))
+        .arg(format!("--endpoints={}:{CLIENT_PORT}", own_address()));
+    let mut gateway = crate::commands::Process::run(dir.path(), &mut command);
+    gateway.wait_for("ready to proxy");
+    assert_eq!(taken(port), [true; 3]);
 }
 
 #[test]

@@ -1,0 +1,69 @@
+//! Binds TCP listeners with the defaults of Go's `net.Listen`.
+use std::io;
+use std::net::{Ipv6Addr, SocketAddr, ToSocketAddrs as _};
+
+use socket2::{Domain, Protocol, Socket, Type};
+use tokio::net::TcpListener;
+
+/// Pending connections per listener. The kernel lowers this to its own limit (`somaxconn`).
+const BACKLOG: i32 = 65_535;
+
+/// Returns the listeners for all addresses of `host`, and their port number. Needs a tokio runtime.
+pub fn listen_tcp(
+    host: &str,
+    mut port: u16,
+    reuse_port: bool,
+) -> io::Result<(Vec<TcpListener>, u16)> {
+    let addresses: Vec<SocketAddr> = (host, port).to_socket_addrs()?.collect();
+    if addresses
+        .iter()
+        .any(|address| address.ip().is_unspecified())
+    {
+        // `0.0.0.0` and `[::]` both mean every address of both families.
+        match listen_on((Ipv6Addr::UNSPECIFIED, port).into(), reuse_port) {
+            Ok((listener, port)) => return Ok((vec![listener], port)),
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => return Err(error),
+            // A machine without IPv6.
+            Err(_) => {}
+        }
+    }
+    // `localhost` has two addresses; one of them may not exist on this machine.
+    let mut bound = Vec::new();
+    let mut last = None;
+    for address in addresses {
+        match listen_on((address.ip(), port).into(), reuse_port) {
+            Ok((listener, chosen)) => {
+                bound.push(listener);
+                port = chosen;
+            }
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => return Err(error),
+            Err(error) => last = Some(error),
+        }
+    }
+    match last {
+        Some(error) if bound.is_empty() => Err(error),
+        _ => Ok((bound, port)),
+    }
+}
+
+fn listen_on(address: SocketAddr, reuse_port: bool) -> io::Result<(TcpListener, u16)> {
+    let socket = Socket::new(
+        Domain::for_address(address),
+        Type::STREAM,
+        Some(Protocol::TCP),
+    )?;
+    // As Go's listeners: a port is free again at once after a restart.
+    socket.set_reuse_address(true)?;
+    if reuse_port {
+        socket.set_reuse_port(true)?;
+    }
+    if address.is_ipv6() {
+        socket.set_only_v6(!address.ip().is_unspecified())?;
+    }
+    socket.set_nonblocking(true)?;
+    socket.bind(&address.into())?;
+    socket.listen(BACKLOG)?;
+    let listener = TcpListener::from_std(socket.into())?;
+    let port = listener.local_addr()?.port();
+    Ok((listener, port))
+}
