@@ -63,7 +63,7 @@ pub(crate) fn run(mut config: Config) -> Result<(), StartError> {
             Arc::new(WithCors::new(handler, &config)),
             ConnOptions::default(),
         );
-        let (stop, stopped) = watch::channel(false);
+        let (_stop, stopped) = watch::channel(false);
         let mut serving = tokio::task::JoinSet::new();
         for port in ports.client {
             serving.spawn(Arc::clone(&endpoint).serve(port, stopped.clone()));
@@ -72,12 +72,11 @@ pub(crate) fn run(mut config: Config) -> Result<(), StartError> {
             tracing::info!(host = %url, "v2 proxy started listening on client requests");
         }
         launch::ready();
+        // Connections are not drained, because a watch never ends by itself.
         tokio::select! {
             asked = launch::stopped() => asked.map_err(|error| failed(&error))?,
             () = members.follow() => {}
         }
-        stop.send_replace(true);
-        while serving.join_next().await.is_some() {}
         Ok(())
     })
 }

@@ -1,8 +1,10 @@
 //! The reverse proxy for the v2 API, in front of servers that have it.
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
 
-use varve_testkit::HttpRequest;
+use varve_testkit::{HttpRequest, TIMEOUT};
 
 use super::{Process, ask, with_v2_member};
 use crate::harness::{
@@ -76,8 +78,15 @@ fn passes_requests_on(dir: &Path, member: &Member) {
     });
     // A proxy remembers its members.
     drop(proxy);
-    let (address, _proxy) = start("on", "nobody=http://127.0.0.1:1");
+    let (address, mut proxy) = start("on", "nobody=http://127.0.0.1:1");
     assert_eq!(ask(address, CLIENT_PORT, "GET", "/v2/keys/a", "").0, 200);
+    // An open watch does not delay its shutdown.
+    let mut watch = TcpStream::connect((address, CLIENT_PORT)).unwrap();
+    let request = b"GET /v2/keys/a?wait=true HTTP/1.1\r\nHost: proxy\r\n\r\n";
+    watch.write_all(request).unwrap();
+    watch.read_exact(&mut [0]).unwrap();
+    assert!(proxy.0.stop(TIMEOUT).unwrap().success());
+    assert!(!proxy.output().contains("drain timeout expired"));
 }
 
 #[test]
