@@ -13,6 +13,9 @@ use super::backlog::{Backlog, FREE_ENTRIES};
 use super::core::Core;
 use crate::config::{CompatVersion, Gate};
 
+/// How often an overdue proposal is checked for loss, per election timeout.
+const LOSS_CHECKS: u32 = 4;
+
 /// An entry that was proposed. Its owner must pass it to [`Core::forget`].
 #[derive(Debug)]
 pub(crate) struct Pending {
@@ -180,25 +183,39 @@ impl Core {
         if let Ok(mut caller) = CALLER.try_with(watch::Receiver::clone) {
             tokio::select! {
                 biased;
-                (outcome, _) = self.outcome(&mut guard.1) => return outcome,
+                (outcome, _) = self.outcome(&mut guard.1, || ()) => return outcome,
                 _ = caller.changed() => self.abandon(&guard.1),
             }
         }
-        self.outcome(&mut guard.1).await.0
+        self.outcome(&mut guard.1, || ()).await.0
     }
 
     /// Waits for a proposal. If the wait is cancelled, it can be resumed.
+    ///
+    /// Calls `presumed_lost` if the proposal is older than the election timeout, although this member has a leader and
+    /// has applied every committed entry. Nothing reports a proposal that Raft or a broken connection has dropped.
     pub(crate) async fn outcome(
         &self,
         proposal: &mut Pending,
+        mut presumed_lost: impl FnMut(),
     ) -> (Result<Applied, Status>, Option<ApplyTrace>) {
         let deadline = proposal.began + self.request_timeout();
-        let outcome = match tokio::time::timeout_at(deadline, &mut proposal.outcome).await {
-            Ok(Ok(outcome)) => outcome,
-            Ok(Err(_)) => (Err(RpcError::Stopped.into()), None),
-            Err(_) => {
-                self.metrics().proposal_failed();
-                (Err(self.why_no_answer(proposal.began).into()), None)
+        let mut check = proposal.began + self.config().election_timeout;
+        let outcome = loop {
+            match tokio::time::timeout_at(check.min(deadline), &mut proposal.outcome).await {
+                Ok(Ok(outcome)) => break outcome,
+                Ok(Err(_)) => break (Err(RpcError::Stopped.into()), None),
+                Err(_) if check < deadline => {
+                    let status = self.node().status();
+                    if status.leader != 0 && status.applied >= status.commit {
+                        presumed_lost();
+                    }
+                    check += self.config().election_timeout / LOSS_CHECKS;
+                }
+                Err(_) => {
+                    self.metrics().proposal_failed();
+                    break (Err(self.why_no_answer(proposal.began).into()), None);
+                }
             }
         };
         if let Some(kind) = proposal.kind {

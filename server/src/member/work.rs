@@ -91,12 +91,18 @@ impl Work {
         Ok(())
     }
 
-    /// Waits until this request's proposal is applied.
+    /// Waits until this request's proposal is applied. One that seems lost gives up its ticket, so that it blocks no writes.
     pub(crate) async fn apply(&mut self, proposal: Pending) -> Result<Applied, Status> {
         let (proposed, blocked_before) = (proposal.began, self.core.waiters().blocked());
         self.timing
             .begin_raft(proposed, self.core.metrics().wal_sync_micros());
-        let (outcome, trace) = self.core.outcome(self.proposal.insert(proposal)).await;
+        let release = || {
+            if let Some(ticket) = self.ticket.take() {
+                self.core.admission().writes.release(ticket);
+            }
+        };
+        let proposal = self.proposal.insert(proposal);
+        let (outcome, trace) = self.core.outcome(proposal, release).await;
         if let Some(proposal) = self.proposal.take() {
             self.core.forget(&proposal);
         }

@@ -40,6 +40,11 @@ fn assert_bounded<M: Message + Clone + 'static>(path: &'static str, request: &M)
     group.ctl(&[0], &["put", "k", "v"]);
     group.seats[1].kill();
     let seat = &group.seats[0];
+    // With a leader, an overdue proposal would give up its permit.
+    wait_for("the member to lose its leader", || {
+        let metrics = seat.metrics()?;
+        metrics.contains("server_has_leader 0\n").then_some(())
+    });
     // The calls run on its workers while this thread polls.
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(async {

@@ -10,7 +10,9 @@ use varve_proto::etcdserverpb::auth_client::AuthClient;
 use varve_proto::etcdserverpb::kv_client::KvClient;
 use varve_proto::etcdserverpb::lease_client::LeaseClient;
 use varve_proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use varve_proto::etcdserverpb::{AuthRoleAddRequest, LeaseGrantRequest, StatusRequest};
+use varve_proto::etcdserverpb::{
+    AuthRoleAddRequest, LeaseGrantRequest, MoveLeaderRequest, StatusRequest,
+};
 use varve_proto::v3electionpb::CampaignRequest;
 use varve_proto::v3electionpb::election_client::ElectionClient;
 use varve_proto::v3lockpb::LockRequest;
@@ -193,4 +195,28 @@ fn canceled_writes_that_were_lost_with_the_leader_are_not_retried_and_block_noth
     let metrics = group.seats[follower].metrics().unwrap();
     assert!(metrics.contains("\netcd_server_proposals_failed_total 0\n"));
     assert_no_canceled_write(&group, follower);
+}
+
+#[test]
+fn canceled_writes_that_were_dropped_without_an_election_block_nothing() {
+    let group = super::repair::cluster(3, &["--election-timeout=5000"]);
+    let leader = group.leader();
+    let follower = (leader + 1) % 3;
+    let target_id = u64::from_str_radix(&group.id(leader, follower), 16).unwrap();
+    group.seats[follower].signal(Signal::STOP);
+    block_on(async {
+        let channel = connect(&group, leader).await;
+        let value = "v".repeat(500_000);
+        let large_put = || async { KvClient::new(channel.clone()).put(put("k", &value)).await };
+        // The leader holds writes back until it gives the transfer up, and then drops the canceled ones.
+        let mut maintenance = MaintenanceClient::new(channel.clone());
+        let transfer = maintenance.move_leader(MoveLeaderRequest { target_id });
+        drop(timeout(Duration::from_millis(500), transfer).await);
+        let burst = join_all((0..40).map(|_| large_put()));
+        drop(timeout(Duration::from_secs(1), burst).await);
+        large_put().await.unwrap();
+    });
+    // The put did not wait for the dropped writes to time out.
+    let metrics = group.seats[leader].metrics().unwrap();
+    assert!(metrics.contains("\netcd_server_proposals_failed_total 0\n"));
 }
