@@ -61,6 +61,7 @@ struct Comparison {
     /// The first differing response to each method. The run continues while the state is equal.
     differences: BTreeMap<String, Finding>,
     omitted: usize,
+    has_alarm: bool,
     is_swapped: bool,
 }
 
@@ -96,6 +97,7 @@ pub(crate) fn run(plan: &Plan, mixed: Mixed, programs: &Programs, dir: &Path) ->
         step: 0,
         differences: BTreeMap::new(),
         omitted: 0,
+        has_alarm: false,
         is_swapped: false,
     };
     let result = comparison.run(plan, mixed);
@@ -238,7 +240,15 @@ impl Comparison {
     fn send(&mut self, request: &Request) -> Result<()> {
         let (method, messages) = (request.method(), request.messages()?);
         let message = messages.first().unwrap_or(&Value::Null);
-        if !self.can_compare(method, message)? {
+        // An outdated etcd accepts such a watcher, which makes others lose their past events.
+        let is_negative = |message: &Value| {
+            message["create_request"]["start_revision"]
+                .as_i64()
+                .unwrap_or_default()
+                < 0
+        };
+        let breaks_etcd = differences::is_outdated(self.etcd) && messages.iter().any(is_negative);
+        if breaks_etcd || !self.can_compare(method, message)? {
             self.omitted += 1;
             return Ok(());
         }
@@ -265,6 +275,7 @@ impl Comparison {
             message,
             varve: &varve,
             etcd: self.etcd,
+            has_alarm: self.has_alarm,
         };
         let mut responses = vec![(VARVE, varve.clone())];
         for index in [ETCD, MIXED] {
@@ -275,6 +286,10 @@ impl Comparison {
         self.check_running()?;
         self.omitted += usize::from(exchange.is_skipped());
         self.clean_up(method, message, &responses)?;
+        if method == "Alarm" {
+            let alarms = self.nodes[VARVE].call("Alarm", &json!({}))?;
+            self.has_alarm = !alarms.body["alarms"].is_null();
+        }
         if let Some(text) = self.difference(&exchange, &responses) {
             self.note_difference(method, text)?;
         } else if varve.is_ok() && changes_logins(method) {
@@ -392,6 +407,7 @@ impl Comparison {
                     message: &message,
                     varve: &responses[VARVE],
                     etcd: self.etcd,
+                    has_alarm: self.has_alarm,
                 };
                 let responses: Vec<_> = responses.iter().cloned().enumerate().collect();
                 self.difference(&exchange, &responses)

@@ -54,6 +54,7 @@ impl Comparison {
                 message: &message,
                 varve: &response,
                 etcd: self.etcd,
+                has_alarm: self.has_alarm,
             };
             let mut response = exchange.comparable(&response);
             if request.method() != "Range" {

@@ -13,6 +13,7 @@ pub(super) struct Exchange<'a> {
     pub(super) message: &'a Value,
     pub(super) varve: &'a Response,
     pub(super) etcd: Version,
+    pub(super) has_alarm: bool,
 }
 
 enum Effect {
@@ -25,6 +26,7 @@ enum Effect {
 }
 
 const NOT_CAPABLE: &str = "etcdserver: not capable";
+const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 const PERMISSION_DENIED: u64 = 7;
 
 /// The errors of checks that the outdated releases lack.
@@ -73,6 +75,21 @@ const DIFFERENCES: &[(&str, Effect)] = &[
         it.etcd < [3, 7, 0] && it.request.form == Form::ExplicitDefaults && is_read(it)
     })),
     ("`RangeStream` before 3.7", Effect::Skip(|it| it.etcd < [3, 7, 0] && it.method() == "RangeStream")),
+    ("`RangeStream` with a sort target but no order", Effect::Skip(|it| {
+        it.method() == "RangeStream" && it.varve.is_ok() && !it.message["sort_target"].is_null() && it.message["sort_order"].is_null()
+    })),
+    ("A put with `ignore_value` or `ignore_lease` after an unbounded delete that covers its key, in one transaction", Effect::Skip(|it| {
+        it.varve.error == "etcdserver: key not found" && has_unbounded_delete(it.message)
+    })),
+    ("A transaction whose only puts are nested, during a NOSPACE alarm", Effect::Skip(|it| {
+        let is_put = |operation: &Value| operation.get("request_put").is_some();
+        let mut operations = ["success", "failure"].into_iter().filter_map(|branch| it.message[branch].as_array()).flatten();
+        is_outdated(it.etcd) && it.method() == "Txn" && it.varve.error == NO_SPACE && !operations.any(is_put)
+    })),
+    ("Permission checks during an alarm", Effect::Skip(|it| it.etcd < [3, 6, 0] && it.has_alarm && it.is_denied())),
+    ("A lock or campaign without permission for its name, during an alarm", Effect::Skip(|it| {
+        matches!(it.method(), "Lock" | "Campaign") && it.has_alarm && it.is_denied()
+    })),
     ("Keys-only ranges at 3.7", Effect::Mask(|it, response| {
         let applies = it.etcd >= [3, 7, 0] && it.message.to_string().contains("keys_only");
         visit(&mut response.body, &mut |kv| {
@@ -89,7 +106,8 @@ const DIFFERENCES: &[(&str, Effect)] = &[
         !(0..3).contains(&it.message["perm"]["permType"].as_i64().unwrap_or_default()) && !it.varve.is_ok()
     })),
     (REVERSED, Effect::Skip(|it| {
-        it.request.user == User::Restricted && has_reversed_range(it.message) && (is_read(it) || !it.varve.is_ok())
+        it.request.user == User::Restricted && has_reversed_range(it.message)
+            && (is_read(it) || it.method() == "DeleteRange" || !it.varve.is_ok())
     })),
     (REVERSED, Effect::Mask(|it, response| {
         if it.method() == "Watch" && it.request.user == User::Restricted && has_reversed_range(&it.messages()) {
@@ -159,6 +177,14 @@ fn is_read(exchange: &Exchange<'_>) -> bool {
         && !text.contains("request_delete")
 }
 
+fn has_unbounded_delete(message: &Value) -> bool {
+    let mut found = false;
+    visit(&mut message.clone(), &mut |operation| {
+        found |= operation["request_delete_range"]["range_end"] == "\\x00";
+    });
+    found
+}
+
 fn has_reversed_range(message: &Value) -> bool {
     let mut found = false;
     visit(&mut message.clone(), &mut |range| {
@@ -180,7 +206,10 @@ impl Exchange<'_> {
     }
 
     fn is_denied(&self) -> bool {
-        self.varve.code == PERMISSION_DENIED || self.varve.error == "etcdserver: user name is empty"
+        // The lock and election services report every error with the code Unknown.
+        let error = self.varve.error.strip_prefix("etcdserver: ");
+        self.varve.code == PERMISSION_DENIED
+            || matches!(error, Some("user name is empty" | "permission denied"))
     }
 
     fn is_undecodable(&self) -> bool {
