@@ -29,6 +29,9 @@ const MAX_ANSWER_BYTES: usize = 100 << 20;
 /// The maximum number of idle connections that are kept for reuse.
 const MAX_IDLE: usize = 256;
 
+/// The same as etcd's.
+const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// How long each piece of a refusal's text is waited for.
 const REFUSAL_PATIENCE: Duration = Duration::from_millis(500);
 
@@ -64,14 +67,11 @@ impl PeerClient {
         self
     }
 
-    async fn dial(&self, url: &PeerUrl) -> Result<Box<dyn Io>, PeerError> {
-        dial(
-            url,
-            self.tls.as_ref(),
-            self.local_address,
-            self.timings.dial,
-        )
-        .await
+    /// A busy peer's kernel accepts the connection at once, but its TLS handshake is as slow as a response.
+    async fn dial(&self, url: &PeerUrl, response: Duration) -> Result<Box<dyn Io>, PeerError> {
+        let (tls, timeout) = (self.tls.as_ref(), self.timings.dial);
+        let handshake = response.min(TLS_HANDSHAKE_TIMEOUT).max(timeout);
+        dial(url, tls, self.local_address, timeout, handshake).await
     }
 
     pub(crate) fn timings(&self) -> &PeerTimings {
@@ -82,7 +82,7 @@ impl PeerClient {
     /// path; `Host` is added. `timeout` applies to each URL.
     ///
     /// Requests with the header `Connection: keep-alive` reuse connections. The caller should retry them, because the
-    /// peer can close an idle connection at any time.
+    /// peer can close an idle connection at any time. [`PeerTimings::read`] also limits their wait for the response.
     ///
     /// # Errors
     /// The last URL's error, if none responds.
@@ -101,7 +101,7 @@ impl PeerClient {
                     continue;
                 }
             };
-            let attempt = self.request_one(&url, request.clone().map(full));
+            let attempt = self.request_one(&url, request.clone().map(full), timeout);
             match tokio::time::timeout(timeout, attempt).await {
                 Ok(Ok(response)) => return Ok(response),
                 Ok(Err(error)) => last = error,
@@ -148,10 +148,11 @@ impl PeerClient {
         &self,
         url: &PeerUrl,
         request: Request<PeerBody>,
+        timeout: Duration,
     ) -> Result<Response<Bytes>, PeerError> {
         let connection = request.headers().get(header::CONNECTION);
         if connection.is_none_or(|value| value != "keep-alive") {
-            return self.open(url).await?.exchange(request).await;
+            return self.open_with(url, timeout).await?.exchange(request).await;
         }
         let mut link = match self.take_idle(url) {
             Some(link) => link,
@@ -191,7 +192,7 @@ impl PeerClient {
         &self,
         url: &PeerUrl,
     ) -> Result<(SendRequest<PeerBody>, Driver), PeerError> {
-        let io = self.dial(url).await?;
+        let io = self.dial(url, self.timings.read).await?;
         let io = DeadlineIo::new(io, None, Some(self.timings.write));
         handshake(url, io).await
     }
@@ -208,7 +209,7 @@ impl PeerClient {
         url: &PeerUrl,
         answer: Duration,
     ) -> Result<Link, PeerError> {
-        let io = self.dial(url).await?;
+        let io = self.dial(url, answer).await?;
         let io = DeadlineIo::new(io, Some(answer), Some(self.timings.write)).while_writing();
         let (sender, driver) = handshake(url, io).await?;
         let driver = tokio::spawn(async move {

@@ -39,7 +39,7 @@ impl PeerConfig {
 /// The timeouts of the peer transport.
 #[derive(Clone, Copy, Debug)]
 pub struct PeerTimings {
-    /// The connection timeout, including the TLS handshake.
+    /// The connection timeout. A TLS handshake then has at least as long again.
     pub dial: Duration,
     /// The idle read timeout (etcd's `--raft-read-timeout`).
     pub read: Duration,

@@ -19,37 +19,29 @@ pub(crate) trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
-/// Connects within `timeout`, TLS handshake included; `from` a certain address of this machine if there is one.
+/// Connects within `timeout`, from the local address `from` if there is one. A TLS handshake then has `handshake_timeout`.
 pub(crate) async fn dial(
     url: &PeerUrl,
     tls: Option<&ClientTls>,
     from: Option<IpAddr>,
     timeout: Duration,
-) -> Result<Box<dyn Io>, PeerError> {
-    let connected = tokio::time::timeout(timeout, connect(url, tls, from)).await;
-    connected.unwrap_or_else(|_| {
-        Err(PeerError::Dial {
-            url: url.to_string(),
-            source: io::ErrorKind::TimedOut.into(),
-        })
-    })
-}
-
-async fn connect(
-    url: &PeerUrl,
-    tls: Option<&ClientTls>,
-    from: Option<IpAddr>,
+    handshake_timeout: Duration,
 ) -> Result<Box<dyn Io>, PeerError> {
     let failed = |source| PeerError::Dial {
         url: url.to_string(),
         source,
     };
-    let Some(path) = url.socket() else {
-        let stream = tcp(url, from).await.map_err(failed)?;
-        return secure(url, tls, stream).await;
+    let timed_out = |_| failed(io::ErrorKind::TimedOut.into());
+    let secured = if let Some(path) = url.socket() {
+        let stream = tokio::time::timeout(timeout, UnixStream::connect(path)).await;
+        let stream = stream.map_err(timed_out)?.map_err(failed)?;
+        tokio::time::timeout(handshake_timeout, secure(url, tls, stream)).await
+    } else {
+        let stream = tokio::time::timeout(timeout, tcp(url, from)).await;
+        let stream = stream.map_err(timed_out)?.map_err(failed)?;
+        tokio::time::timeout(handshake_timeout, secure(url, tls, stream)).await
     };
-    let stream = UnixStream::connect(path).await.map_err(failed)?;
-    secure(url, tls, stream).await
+    secured.map_err(timed_out)?
 }
 
 async fn tcp(url: &PeerUrl, from: Option<IpAddr>) -> io::Result<TcpStream> {

@@ -56,3 +56,45 @@ async fn nobody_there_a_silent_peer_and_a_broken_answer_are_errors() {
     let bad = client.get("tcp://x:1", "/", Duration::from_mins(1)).await;
     assert!(bad.is_err());
 }
+
+/// A peer needs minutes to hash a large database.
+#[tokio::test]
+async fn the_read_timeout_does_not_shorten_a_request() {
+    let (listener, url) = listen().await;
+    let mut timings = varve_raftnode::PeerTimings::new(Duration::from_mins(1));
+    timings.read = Duration::from_millis(1);
+    let client = PeerClient::new(varve_raftnode::PeerClient::new(None, timings));
+    let respond_late = async {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        serve(listener, b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n").await
+    };
+    let (_, response) = tokio::join!(respond_late, client.get(&url, "/", Duration::from_mins(1)));
+    assert_eq!(response.unwrap().status, StatusCode::OK);
+}
+
+#[tokio::test]
+async fn the_connection_timeout_does_not_limit_the_tls_handshake() {
+    let (listener, url) = listen().await;
+    let timings = varve_raftnode::PeerTimings::new(Duration::from_secs(1));
+    let files = varve_tls::TlsFiles {
+        skip_server_verification: true,
+        ..varve_tls::TlsFiles::default()
+    };
+    let tls = files.client().unwrap();
+    let client = PeerClient::new(varve_raftnode::PeerClient::new(Some(tls), timings));
+    let url = url.replace("http:", "https:");
+    let mut request = std::pin::pin!(client.get(&url, "/", Duration::from_mins(1)));
+    let hello = async {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        stream.read_u8().await.unwrap();
+        stream
+    };
+    let _stream = tokio::select! {
+        stream = hello => stream,
+        result = &mut request => panic!("{result:?}"),
+    };
+    tokio::time::pause();
+    tokio::time::timeout(timings.dial * 2, request)
+        .await
+        .unwrap_err();
+}
