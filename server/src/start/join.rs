@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use varve_raftnode::membership::{Cluster, Member, cluster_id};
 use varve_state::StartError;
 use varve_state::apply::compat::minor;
@@ -22,6 +23,8 @@ use crate::peers::client::PeerClient;
 const BOOTSTRAPPED_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a member of a running cluster is asked for its members.
 const MEMBERS_TIMEOUT: Duration = Duration::from_secs(10);
+/// If a join fails sooner, none of its requests has timed out.
+const SHORTEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a first start waits for a host name to appear in DNS, as in etcd.
 const DNS_TIMEOUT: Duration = Duration::from_secs(30);
 const DNS_RETRY: Duration = Duration::from_secs(1);
@@ -52,7 +55,22 @@ pub(crate) async fn first_start(
     if config.initial_cluster_is_new {
         new_cluster(config, client).await
     } else {
-        join(config, client).await
+        join_with_retries(config, client).await
+    }
+}
+
+/// etcd asks the peers one after another, so it outlasts a stall of one timeout for each of them.
+async fn join_with_retries(config: &Config, client: &PeerClient) -> Result<FirstStart, StartError> {
+    let members = u32::try_from(config.initial_cluster.len()).unwrap_or(u32::MAX);
+    let (began, limit) = (Instant::now(), MEMBERS_TIMEOUT.saturating_mul(members));
+    loop {
+        let attempt = Instant::now();
+        match join(config, client).await {
+            Err(_) if attempt.elapsed() >= SHORTEST_TIMEOUT && began.elapsed() < limit => {
+                tracing::warn!("failed to join the cluster, and a peer was slow; retrying");
+            }
+            result => return result,
+        }
     }
 }
 

@@ -1,13 +1,18 @@
 //! Properties of the first start, against members that only answer `/members` and `/version`.
 use std::sync::Arc;
 
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use http::{Request, Response};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
+use varve_raftnode::PeerError;
 use varve_raftnode::membership::member_id;
 
 use super::*;
 use crate::config::{Environment, Parsed};
+use crate::peers::client::{Download, PeerTransport};
 
 async fn first_start(config: &Config, client: &PeerClient) -> Result<FirstStart, String> {
     let result = super::first_start(config, client).await;
@@ -215,4 +220,49 @@ async fn urls_are_the_same_by_text_or_by_address() {
     assert!(!same_urls(&a, &urls(&["http://127.0.0.1:1"])).await);
     assert!(!same_urls(&a[..1], &urls(&["https://127.0.0.1:1"])).await);
     assert!(!same_urls(&a[..1], &urls(&["http://127.0.0.1:3"])).await);
+}
+
+/// A peer whose connections time out until an instant.
+#[derive(Debug)]
+struct Stalled(Instant);
+
+impl PeerTransport for Stalled {
+    fn request<'a>(
+        &'a self,
+        url: &'a str,
+        request: Request<Bytes>,
+        _: Duration,
+    ) -> BoxFuture<'a, Result<Response<Bytes>, PeerError>> {
+        Box::pin(async move {
+            if Instant::now() < self.0 {
+                tokio::time::sleep(Duration::from_secs(2)).await;
+                let (url, source) = (url.to_owned(), std::io::ErrorKind::TimedOut.into());
+                return Err(PeerError::Dial { url, source });
+            }
+            let body = match request.uri().path() {
+                "/members" => BOTH.replace('%', url),
+                _ => r#"{"etcdcluster":"3.5.0"}"#.to_owned(),
+            };
+            let response = Response::builder().header("x-etcd-cluster-id", "ab");
+            Ok(response.body(body.into()).unwrap())
+        })
+    }
+
+    fn download<'a>(
+        &'a self,
+        _: &'a str,
+        _: Request<Bytes>,
+        _: Duration,
+    ) -> BoxFuture<'a, Result<Download, PeerError>> {
+        unreachable!("a join downloads nothing")
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_join_outlasts_a_stall_but_not_an_outage() {
+    let config = config(&format!("old=http://127.0.0.1:9,new={OWN}"), "existing");
+    for (seconds, joins) in [(15, true), (600, false)] {
+        let client = PeerClient::new(Stalled(Instant::now() + Duration::from_secs(seconds)));
+        assert_eq!(first_start(&config, &client).await.is_ok(), joins);
+    }
 }
