@@ -7,6 +7,7 @@ mod stop;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use tokio::io::DuplexStream;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::watch;
@@ -120,9 +121,13 @@ impl Bound {
             clients,
             peers,
         } = self;
-        let running = start(config, storage, peers.handle(), &|early| {
-            Box::pin(answer_early(&listeners.peer, early))
-        })?;
+        let running = start(
+            config,
+            storage,
+            peers.handle(),
+            &|early| Box::pin(answer_early(&listeners.peer, early)),
+            &|| supervisor.stop_requested().now_or_never().is_some(),
+        )?;
         let repair = Repair::new(config, storage);
         let opened = running.core.open_audit_log();
         let mut outcome = opened

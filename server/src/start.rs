@@ -147,12 +147,13 @@ impl Running {
 }
 
 /// Opens the data directory, repairing it if necessary, replays the log and starts the member's threads. `meanwhile` runs
-/// while the member waits for its peers; its argument is what to tell them.
+/// while the member waits for its peers; its argument is what to tell them. `is_stopped` ends that wait with an error.
 pub(crate) fn start<'a>(
     config: &Config,
     storage: &Storage,
     runtime: &tokio::runtime::Handle,
     meanwhile: &dyn Fn(Early) -> Meanwhile<'a>,
+    is_stopped: &dyn Fn() -> bool,
 ) -> Result<Running, StartError> {
     let repair = Repair::new(config, storage);
     let (tls, timings, client) = peer_access(config)?;
@@ -168,7 +169,7 @@ pub(crate) fn start<'a>(
             restore()?;
         }
         lost::reject_unfinished_restore(&repair.fs, &repair.dir)?;
-        let recovered = network.recover(&repair, &mut startup)?;
+        let recovered = network.recover(&repair, &mut startup, is_stopped)?;
         if asks_first && recovered.first.is_none() {
             restore()?;
         }

@@ -139,7 +139,7 @@ impl ServerBuilder {
 
     /// Binds the listeners, opens the data directory and replays the WAL. It does not wait for a leader, so the members
     /// of a cluster can start one after another; call [`Server::ready`] for that. With discovery, it blocks until all
-    /// members have registered.
+    /// members have registered. A member that has lost WAL entries blocks for up to ten minutes while no peer runs.
     pub fn start(self) -> Result<Server, StartError> {
         self.bind()?.start()
     }

@@ -160,6 +160,21 @@ async fn a_removed_member_stops_without_ending_the_process() {
     put(&cluster[0], "key", "value").await;
 }
 
+/// With `--auto-rejoin`, an empty member would wait ten minutes for the one that has failed.
+#[test]
+fn a_cluster_that_fails_to_start_stops_its_waiting_members() {
+    let dir = scratch();
+    let file = dir.path().join("file");
+    std::fs::write(&file, "").unwrap();
+    let members = [
+        builder().name("a").data_dir(file),
+        builder().name("b").flag("auto-rejoin", true),
+    ];
+    let (done, result) = std::sync::mpsc::channel();
+    std::thread::spawn(move || done.send(Server::start_cluster(members).is_err()));
+    assert!(result.recv_timeout(TIMEOUT).unwrap());
+}
+
 #[test]
 fn a_member_without_a_quorum_is_not_ready_and_shuts_down() {
     let absent = builder().name("b").bind().unwrap();

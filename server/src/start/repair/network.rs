@@ -93,11 +93,16 @@ impl<'a> HttpNetwork<'a> {
         &self,
         repair: &Repair<'_>,
         startup: &mut Startup,
+        is_stopped: &dyn Fn() -> bool,
     ) -> Result<Recovered, StartError> {
         let (began, mut pause) = (Instant::now(), PAUSES.0);
         loop {
             if let Some(recovered) = startup.recover(repair, self, began.elapsed())? {
                 return Ok(recovered);
+            }
+            if is_stopped() {
+                let why = "the member was stopped while it waited for its peers";
+                return Err(StartError::Other(why.to_owned()));
             }
             self.block_on(async { tokio::time::sleep(pause).await });
             pause = (pause * 2).min(PAUSES.1);
