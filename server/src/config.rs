@@ -65,6 +65,8 @@ pub struct Config {
     pub compat: CompatVersion,
     /// What no flag gave and [`Self::stand_in_for`] may change.
     pub(crate) depends_on_compat: DependsOnCompat,
+    /// Whether startup failed to detect that version, so that `compat` may be newer than the cluster.
+    pub(crate) is_compat_guessed: bool,
     /// Interval between the leader's checks for a completed downgrade.
     pub downgrade_check: Option<Duration>,
     /// Storage engine (`--backend`). `None` detects it from the data directory.

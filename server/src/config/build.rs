@@ -171,6 +171,7 @@ pub(crate) fn build(
     Ok(Config {
         compat,
         depends_on_compat,
+        is_compat_guessed: false,
         downgrade_check: Some(flags.downgrade_check_time()).filter(|every| !every.is_zero()),
         engine: flags
             .backend

@@ -197,7 +197,7 @@ async fn downgrade_is_over(core: &Core, servers: Option<Servers>) -> Result<bool
 
 /// What the members' servers run; `None` unless all of them answer.
 async fn servers(core: &Core) -> Option<Servers> {
-    let own = core.config().compat.server_version();
+    let own = core.reported_release()?.server_version();
     let others = core.other_members().into_iter();
     let answers = join_all(others.map(|member| async move {
         let versions = remote::fetch_versions(core.peer_client(), &member, TIMEOUT).await;

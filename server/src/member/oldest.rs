@@ -13,6 +13,20 @@ use crate::config::CompatVersion;
 pub(super) const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Core {
+    /// The release with which this member counts when a leader decides the cluster version.
+    ///
+    /// A guessed release must not change that version. Such a member counts with the cluster's own, and returns `None`
+    /// until it has applied its own addition, because it sees earlier versions until then.
+    pub(crate) fn reported_release(&self) -> Option<CompatVersion> {
+        let own = self.config().compat;
+        if !self.config().is_compat_guessed {
+            return Some(own);
+        }
+        let cluster = self.cluster().read();
+        cluster.member(cluster.local_id)?;
+        Some(cluster.version().and_then(release).unwrap_or(own).min(own))
+    }
+
     /// The release of the downgrade target or the cluster version. Until that is decided, queries the members.
     pub(crate) async fn oldest_release(&self) -> Result<CompatVersion, Status> {
         let own = self.config().compat;

@@ -15,7 +15,7 @@ use varve_state::auth::TokenProvider;
 use varve_state::database::Database;
 use varve_state::{Seeded, StartError};
 
-use super::bootstrap::{self, Opened, Opening};
+use super::bootstrap::{self, Opening};
 use super::host::MemberHost;
 use super::join::FirstStart;
 use super::options::{backend_options, node_config, store_options};
@@ -29,7 +29,6 @@ use crate::duties::fork_check::ForkCheck;
 use crate::duties::unlisted_voters::UnlistedVoters;
 use crate::member::core::{Core, CoreParts};
 use crate::member::events::{LeaderElected, MemberObserver};
-use crate::member::remote;
 use crate::observe::metrics::Metrics;
 use crate::peers::client::PeerClient;
 use crate::peers::links::{Links, MemberLinks};
@@ -99,11 +98,11 @@ impl Parts {
             wal: repair.wal,
             first: &|| match first {
                 Some(first) => Ok(first.clone()),
-                None => network.block_on(discovery::first_start(repair.config, client)),
+                None => network.block_on(discovery::first_start(&config, client)),
             },
         })?;
-        let joined = joined_version(&config, &opened, network);
-        release::settle(&mut config, &opened, joined.as_deref())?;
+        let ask = || network.block_on(release::ask_peers(repair.config, &opened, client));
+        release::settle(&mut config, &opened, &ask)?;
         log::configuration(&config, !opened.boot.is_new);
         let (metrics, store_failure) = (Arc::new(Metrics::new(&config)), StoreFailure::default());
         let mut backend = backend_options(&config, &metrics, &store_failure);
@@ -227,14 +226,4 @@ impl Parts {
             unlisted_voters,
         })
     }
-}
-
-/// The version of the cluster that a new member joins, from the first peer that responds.
-fn joined_version(config: &Config, opened: &Opened, network: &HttpNetwork<'_>) -> Option<String> {
-    if !config.depends_on_compat.compat {
-        return None;
-    }
-    let (peers, timeout) = (opened.remotes.iter(), config.request_timeout());
-    let requests = peers.map(|peer| remote::fetch_versions(&network.client, peer, timeout));
-    Some(network.block_on(remote::first(requests))?.cluster)
 }

@@ -81,7 +81,7 @@ pub(crate) fn run(config: &mut Config, dir: &DataDir) -> Result<DryRun, StartErr
     let mut opened = bootstrap::open_with(&opening, engine)?;
     // Recovery may have switched to a database received from the leader.
     opened.engine = without_keys(&*opened.engine)?;
-    release::settle(config, &opened, None)?;
+    release::settle(config, &opened, &|| None)?;
     let stored = Stored::open(
         opened,
         (config, dir, &database),

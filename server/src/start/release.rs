@@ -8,28 +8,42 @@ use varve_mvcc::schema;
 use varve_raftnode::membership::{stored_version, to_json};
 use varve_state::StartError;
 use varve_state::apply::compat::{Minor, minor};
-use varve_state::apply::highest_version_after;
-use varve_state::data_dir::unusable;
+use varve_state::apply::{has_v2_keys_after, highest_version_after};
 use varve_vfs::durable;
 
 use super::bootstrap::{Opened, consistent_index, v2_store};
 use crate::config::{CompatVersion, Config};
+use crate::member::remote;
+use crate::peers::client::PeerClient;
 
 /// What a cluster is at whose members have not all answered yet.
 const UNDECIDED: Minor = (3, 0);
 /// The last release that recorded no term beside the index.
 const WITHOUT_TERM: Minor = (3, 4);
-/// Holds a member's ID and the version of the cluster when it joined.
+/// Holds a member's ID and the version of the cluster when it joined, or null if no peer reported one.
 const JOINED_FILE: &str = "member/joined-version";
 
-/// Has the member stand in for the release that fits, and tells the operator what that means. `joined` is the
-/// version of the cluster that a new member joins.
+/// The version of the cluster that this member joined.
+enum Joined {
+    /// The member founded its cluster or has caught up, or a flag sets its release.
+    Irrelevant,
+    At(Minor),
+    Unknown,
+}
+
+/// Selects the release that the member runs as, and logs what that means. `ask` gets the cluster version from the peers.
 pub(super) fn settle(
     config: &mut Config,
     opened: &Opened,
-    joined: Option<&str>,
+    ask: &dyn Fn() -> Option<Minor>,
 ) -> Result<(), StartError> {
-    let Some(found) = of_directory(opened)?.max(joined_version(opened, joined)?) else {
+    let stored = of_directory(opened)?;
+    let found = match joined_version(config, opened, ask)? {
+        Joined::Irrelevant => stored,
+        Joined::At(version) => stored.max(Some(version)),
+        Joined::Unknown => return guess(config, opened, stored),
+    };
+    let Some(found) = found else {
         return Ok(());
     };
     config.stand_in_for(release_for(found));
@@ -69,28 +83,90 @@ fn release_for(found: Minor) -> CompatVersion {
         .unwrap_or(CompatVersion::V34)
 }
 
-/// The version of the cluster that this member joined, until its database has caught up with its own addition. Before
-/// that, the directory has no version, or an old one from the beginning of the log. `reported` is stored for restarts.
-fn joined_version(opened: &Opened, reported: Option<&str>) -> Result<Option<Minor>, StartError> {
-    let (fs, id) = (&opened.fs, opened.boot.node_id);
-    let path = opened.dir.root.join(JOINED_FILE);
-    if let Some(version) = reported.and_then(minor).filter(|v| *v > UNDECIDED) {
-        let json = to_json(&(id, version));
-        durable::write_file(&**fs, &path, json.as_bytes(), 0o600).map_err(unusable(&path))?;
-        return Ok(Some(version));
+/// Selects the newest release that can run on this directory, because an older one may be unable to apply the log.
+fn guess(config: &mut Config, opened: &Opened, stored: Option<Minor>) -> Result<(), StartError> {
+    let may_have_v2 = stored.is_none_or(|version| release_for(version).has_v2_api());
+    if may_have_v2 && has_v2_keys_after(v2_store(&opened.boot)?, &opened.boot) {
+        config.stand_in_for(CompatVersion::V35);
+    } else {
+        config.stand_in_for(config.newest_compat());
     }
+    config.is_compat_guessed = true;
+    tracing::warn!(
+        "no peer reported the cluster version; running as etcd {} until the next restart, without upgrading the cluster",
+        config.compat
+    );
+    Ok(())
+}
+
+/// The version of the cluster that this member joined, until its database has caught up with its own addition. Before
+/// that, the directory has no version, or an old one from the beginning of the log. The peers' response is stored for
+/// restarts.
+fn joined_version(
+    config: &Config,
+    opened: &Opened,
+    ask: &dyn Fn() -> Option<Minor>,
+) -> Result<Joined, StartError> {
+    let (fs, boot) = (&opened.fs, &opened.boot);
+    let (id, path) = (boot.node_id, opened.dir.root.join(JOINED_FILE));
     let snapshot = opened.engine.snapshot()?;
     let own_row = snapshot.get(schema::MEMBERS, format!("{id:x}").as_bytes())?;
-    if own_row.is_some() || !fs.exists(&path).map_err(unusable(&path))? {
-        return Ok(None);
+    if own_row.is_some() {
+        return Ok(Joined::Irrelevant);
     }
-    let json = fs.read(&path).map_err(unusable(&path))?;
-    let stored = serde_json::from_slice::<(u64, Minor)>(&json)
-        .inspect_err(|error| {
-            tracing::warn!(%error, path = %path.display(), "ignoring a corrupt version file");
-        })
-        .ok();
-    Ok(stored.and_then(|(member_id, version)| (member_id == id).then_some(version)))
+    let read = || -> std::io::Result<Option<(u64, Option<Minor>)>> {
+        if !fs.exists(&path)? {
+            return Ok(None);
+        }
+        Ok(Some(serde_json::from_slice(&fs.read(&path)?)?))
+    };
+    let has_joined = match read() {
+        Ok(Some((owner, Some(version)))) if owner == id && !boot.is_new => {
+            return Ok(Joined::At(version));
+        }
+        // Only a founding member writes the first entries itself.
+        Ok(stored) => boot.is_unfinished() || stored == Some((id, None)),
+        Err(error) => {
+            tracing::warn!(%error, path = %path.display(), "ignoring an unreadable version file");
+            true
+        }
+    };
+    if !has_joined || !config.depends_on_compat.compat {
+        return Ok(Joined::Irrelevant);
+    }
+    let version = ask();
+    let json = to_json(&(id, version));
+    if let Err(error) = durable::write_file(&**fs, &path, json.as_bytes(), 0o600) {
+        tracing::warn!(%error, path = %path.display(), "failed to store the cluster version");
+    }
+    Ok(version.map_or(Joined::Unknown, Joined::At))
+}
+
+/// The first decided cluster version that a peer reports.
+pub(super) async fn ask_peers(
+    config: &Config,
+    opened: &Opened,
+    client: &PeerClient,
+) -> Option<Minor> {
+    let timeout = config.request_timeout();
+    let mut peers = opened.remotes.clone();
+    if peers.is_empty() {
+        // After a restart, only the flags have their URLs, at which another cluster may run by now.
+        let described = config.initial_cluster.members("").ok()?;
+        let others = described.iter().filter(|member| member.name != config.name);
+        let urls = others.flat_map(|member| &member.peer_urls);
+        let cluster = remote::first(urls.map(async |url| {
+            let cluster = remote::fetch_cluster(client, url, timeout, false).await?;
+            (cluster.cluster_id == opened.boot.cluster_id).then_some(cluster)
+        }));
+        peers.extend(cluster.await?.members().cloned());
+        peers.retain(|member| member.id != opened.boot.node_id);
+    }
+    remote::first(peers.iter().map(async |peer| {
+        let versions = remote::fetch_versions(client, peer, timeout).await?;
+        minor(&versions.cluster).filter(|version| *version > UNDECIDED)
+    }))
+    .await
 }
 
 /// The highest version among the applied state and the WAL entries that the database lacks, which the member must be able

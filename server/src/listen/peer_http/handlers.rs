@@ -13,6 +13,7 @@ use varve_rpc::{HttpBody, RpcError, Status};
 use varve_syntax::parse_digits;
 
 use super::{PeerHttp, answer, json, read_body, text, wrong_method};
+use crate::config::CompatVersion;
 use crate::duties::corruption::{HashAnswer, HashRequest, hash};
 use crate::duties::lease_keeper::{APPLY_LAGS, NOT_FOUND, NOT_PRIMARY};
 
@@ -35,8 +36,10 @@ impl PeerHttp {
             .core
             .cluster_version()
             .unwrap_or_else(|| "not_decided".to_owned());
-        let mut version =
-            object!({ "etcdserver": compat.server_version(), "etcdcluster": cluster });
+        // A leader keeps the cluster version while it cannot parse a member's.
+        let release = self.core.reported_release();
+        let server = release.map_or("unknown", CompatVersion::server_version);
+        let mut version = object!({ "etcdserver": server, "etcdcluster": cluster });
         if compat.has_36_fields() {
             let storage = self
                 .core

@@ -387,6 +387,40 @@ fn a_member_keeps_the_version_that_it_joined_at_until_it_has_caught_up() {
 }
 
 #[test]
+fn a_corrupt_version_file_does_not_upgrade_the_cluster() {
+    let mut group = Group::new(vec![varve("3.5"); 2]).unwrap();
+    group.start_all();
+    wait_version(&group, "3.5.0");
+    let joining = group.add_seat(varve_without_flags());
+    let url = group.seats[joining].peer_url();
+    let add = ["member", "add", "new", "--learner", "--peer-urls", &url];
+    group.ctl_at_last(&[0], &add);
+    // Without a leader, the new member receives no entries.
+    for seat in [0, 1] {
+        group.seats[seat].stop();
+    }
+    group.start(0, &[0], "existing");
+    assert_eq!(runs_as(&group, 0), "3.5");
+    let file = group.seats[joining].data_dir.join("member/joined-version");
+    for _ in 0..2 {
+        group.start(joining, &[0, 1, joining], "existing");
+        assert_eq!(runs_as(&group, joining), "3.5");
+        group.seats[joining].kill();
+        std::fs::write(&file, "corrupt").unwrap();
+    }
+
+    // These flags name no peer to ask.
+    group.start(joining, &[joining], "existing");
+    let reported = peer_json(&group, joining, "/version");
+    assert_eq!(reported["etcdserver"], "unknown");
+    group.restart(1);
+    group.wait_healthy(0);
+    group.ctl_at_last(&[0], &["member", "promote", &group.id(0, joining)]);
+    group.wait_healthy(joining);
+    assert_eq!(runs_as(&group, joining), "3.5");
+}
+
+#[test]
 #[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn a_downgraded_cluster_takes_new_members_of_both_kinds() {
     let mut group = Group::new(vec![varve("3.6")]).unwrap();

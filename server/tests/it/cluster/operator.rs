@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::group::{Group, wait_for};
+use super::membership::peer_json;
 use super::repair::{
     VALUE, assert_serves_the_value, cluster, failed_start, flip, stop_and_corrupt, utl,
 };
@@ -261,6 +262,35 @@ fn empty_members_get_the_database_of_a_restored_one() {
     for seat in ALL {
         assert_eq!(value(&group, seat, "account"), VALUE);
     }
+}
+
+#[test]
+fn an_empty_member_that_joined_a_restored_cluster_does_not_bootstrap() {
+    let mut group = cluster(3, &["--backend=btree"]);
+    let backup = save(&group);
+    wipe(&mut group, 2);
+    for seat in [0, 1] {
+        restore(&mut group, seat, &backup);
+    }
+    group.start(0, &ALL, "new");
+    peer_json(&group, 0, "/version");
+    // The join is recorded, and then the WAL cannot be created.
+    let obstacle = group.seats[2].data_dir.join("member/wal/create.tmp");
+    std::fs::create_dir_all(&obstacle).unwrap();
+    group.start(2, &ALL, "new");
+    assert!(!group.seats[2].wait_end().success());
+    std::fs::remove_dir(obstacle).unwrap();
+    group.seats[0].stop();
+
+    group.start(2, &ALL, "new");
+    assert!(!group.seats[2].wait_end().success());
+    wait_logged(&group, 2, "cannot fetch cluster info from peer urls");
+    for seat in [0, 1] {
+        group.start(seat, &ALL, "new");
+    }
+    group.wait_healthy(0);
+    group.start(2, &ALL, "new");
+    assert_eq!(value(&group, 2, "account"), VALUE);
 }
 
 #[test]
