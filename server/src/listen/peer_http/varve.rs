@@ -215,3 +215,37 @@ fn read_chunk(mut state: StateExport) -> io::Result<Option<(Bytes, StateExport)>
         .read_to_end(&mut chunk)?;
     Ok((!chunk.is_empty()).then(|| (chunk.into(), state)))
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use super::*;
+
+    /// An endless database that reports the size of each read.
+    struct Reporting(mpsc::Sender<usize>);
+
+    impl io::Read for Reporting {
+        fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+            self.0.send(buf.len()).map_err(io::Error::other)?;
+            Ok(buf.len())
+        }
+    }
+
+    #[tokio::test]
+    async fn the_next_chunk_is_read_while_one_is_sent() {
+        let (sizes, reads) = mpsc::channel();
+        let state = StateExport {
+            data: Bytes::new(),
+            len: u64::MAX,
+            reader: Box::new(Reporting(sizes)),
+        };
+        let mut body = export_response(&Snapshot::default(), state).into_body();
+        let _snapshot = body.frame().await.unwrap().unwrap();
+        let chunk = body.frame().await.unwrap().unwrap().into_data().unwrap();
+        let mut read = 0;
+        while read <= chunk.len() {
+            read += reads.recv_timeout(Duration::from_mins(1)).unwrap();
+        }
+    }
+}
