@@ -24,6 +24,7 @@ use crate::config::{CompatVersion, EngineKind};
 
 mod repair;
 mod same_log;
+mod stopping;
 
 const TICK_MS: u64 = 100;
 
