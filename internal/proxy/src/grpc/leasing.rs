@@ -10,6 +10,7 @@
 //! 2. A write whose outcome is unknown ends the ownership: it may take effect later, and then only if nobody else
 //!    owns the key.
 //! 3. Whoever asks an owner to let go does so after the owner's watcher has begun (`session`).
+//! 4. The proxy stops serving a key from memory before it deletes the ownership key (`session`).
 //!
 //! Source of keys and values: etcd `client/v3/leasing`.
 use std::sync::Arc;
@@ -190,11 +191,14 @@ impl Leasing {
     ) -> Result<(ResponseHeader, Response), Status> {
         let mut ranges = Vec::new();
         self.written(&request, &mut ranges);
+        let _reservation = Reservation::new(self, &ranges);
+        // For each range, a revision at which no other proxy owned a key in it.
+        let mut unowned_at = vec![0; ranges.len()];
         loop {
             let mut released = self.released.subscribe();
             let mut writing = PendingWrite::begin(self, &ranges);
             let txn = TxnRequest {
-                compare: writing.guards(&ranges),
+                compare: writing.guards(&ranges, &unowned_at),
                 success: vec![op(request.clone())],
                 failure: Vec::new(),
             };
@@ -212,7 +216,7 @@ impl Leasing {
                 })?;
                 return Ok((answer.header.unwrap_or_default(), done));
             }
-            if self.ask_owners(client, &ranges).await? {
+            if self.ask_owners(client, &ranges, &mut unowned_at).await? {
                 // A lost message must not end in a wait for ever: the cluster is asked again.
                 drop(tokio::time::timeout(PATIENCE, released.changed()).await);
             }
@@ -238,16 +242,27 @@ impl Leasing {
         }
     }
 
-    /// Asks all owners of keys in these ranges to let go. Whether there are any.
-    async fn ask_owners(&self, client: &Client, ranges: &[(Bytes, Bytes)]) -> Result<bool, Status> {
+    /// Asks other proxies to release their keys in these ranges, and returns whether they own any. Advances
+    /// `unowned_at` for each range in which they own none.
+    async fn ask_owners(
+        &self,
+        client: &Client,
+        ranges: &[(Bytes, Bytes)],
+        unowned_at: &mut [i64],
+    ) -> Result<bool, Status> {
         let mut has_owner = false;
-        for (key, end) in ranges {
+        for ((key, end), unowned_at) in ranges.iter().zip(unowned_at) {
             let request = RangeRequest {
                 key: key.clone(),
                 range_end: end.clone(),
                 ..RangeRequest::default()
             };
-            let found: RangeResponse = call(client, Method::Range, &request).await?;
+            let mut found: RangeResponse = call(client, Method::Range, &request).await?;
+            let lease = self.owned.lock().lease();
+            found.kvs.retain(|kv| Some(kv.lease) != lease);
+            if found.kvs.is_empty() {
+                *unowned_at = found.header.map_or(0, |header| header.revision);
+            }
             has_owner |= !found.kvs.is_empty();
             for kv in found.kvs.into_iter().filter(|kv| kv.value != REVOKE) {
                 let ask = PutRequest {
@@ -318,6 +333,25 @@ impl Drop for PendingAcquire<'_> {
     }
 }
 
+/// Stops this proxy from acquiring keys in the ranges of a write. Otherwise its own reads could starve the write.
+struct Reservation<'l> {
+    leasing: &'l Leasing,
+    ranges: &'l [(Bytes, Bytes)],
+}
+
+impl<'l> Reservation<'l> {
+    fn new(leasing: &'l Leasing, ranges: &'l [(Bytes, Bytes)]) -> Self {
+        leasing.owned.lock().reserve(ranges);
+        Self { leasing, ranges }
+    }
+}
+
+impl Drop for Reservation<'_> {
+    fn drop(&mut self) {
+        self.leasing.owned.lock().unreserve(self.ranges);
+    }
+}
+
 /// A write under way. Dropped without an outcome, it may take effect at any time.
 struct PendingWrite<'l> {
     leasing: &'l Leasing,
@@ -329,23 +363,28 @@ struct PendingWrite<'l> {
 impl<'l> PendingWrite<'l> {
     fn begin(leasing: &'l Leasing, ranges: &[(Bytes, Bytes)]) -> Self {
         let mut owned = leasing.owned.lock();
-        let single = ranges.iter().filter(|(_, end)| end.is_empty());
-        let keys = single.filter_map(|(owner, _)| Some((owner.clone(), owned.begin_write(owner)?)));
+        let mut keys = Vec::new();
+        for range in ranges {
+            for owner in owned.keys_in(range) {
+                keys.extend(owned.begin_write(&owner).map(|write| (owner, write)));
+            }
+        }
         Self {
             leasing,
-            keys: keys.collect(),
+            keys,
             is_settled: false,
         }
     }
 
-    /// Nobody but this proxy owns what is written; of a range, nobody at all.
-    fn guards(&self, ranges: &[(Bytes, Bytes)]) -> Vec<Compare> {
-        let guards = ranges.iter().map(|(key, end)| {
+    /// Nobody but this proxy owns what is written.
+    fn guards(&self, ranges: &[(Bytes, Bytes)], unowned_at: &[i64]) -> Vec<Compare> {
+        let guards = ranges.iter().zip(unowned_at).map(|((key, end), since)| {
             let own = self
                 .keys
                 .iter()
                 .find(|(owner, _)| owner == key && end.is_empty());
-            created_before(key, end, own.map_or(0, |(_, write)| write.revision) + 1)
+            let owned_since = own.map_or(0, |(_, write)| write.revision);
+            created_before(key, end, owned_since.max(*since) + 1)
         });
         guards.collect()
     }

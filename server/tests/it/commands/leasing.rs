@@ -2,7 +2,7 @@
 use varve_client::proto::etcdserverpb::{
     DeleteRangeRequest, PutRequest, RequestOp, TxnRequest, request_op,
 };
-use varve_client::{Client, delete_prefix, put};
+use varve_client::{Client, delete_prefix, put, watch_prefix};
 
 use super::{Process, block_on, client};
 use crate::harness::{Member, Server, own_address, scratch};
@@ -117,6 +117,57 @@ async fn check(proxies: &Proxies) {
     };
     assert_eq!(other.delete_range(delete).await.unwrap().deleted, 1);
     assert_eq!(value(one, "k").await, None);
+}
+
+/// Releasing them one by one can take so long that readers acquire the first ones again, and the write never ends.
+#[test]
+fn a_range_deletion_keeps_the_keys_that_its_proxy_owns() {
+    let proxies = proxies(&[]);
+    block_on(async {
+        let [one, other] = &proxies.clients;
+        let direct = client(&proxies.server.url());
+        for (owner, key) in [(one, "k/own"), (other, "k/foreign")] {
+            owner.put(key, "v").await.unwrap();
+            read_from_memory(&proxies, owner, key).await;
+        }
+        let mut watcher = direct.watch(watch_prefix("owners/k/own")).await.unwrap();
+        let deleted = one.delete_range(delete_prefix("k/")).await.unwrap();
+        assert_eq!(deleted.deleted, 2);
+        direct.put("owners/k/own-end", "end").await.unwrap();
+        // On a slow machine the session may end, which deletes the key without a request to release it.
+        let mut values = Vec::new();
+        while !values.iter().any(|value| value == "end") {
+            let events = watcher.next().await.unwrap().unwrap().events;
+            values.extend(events.into_iter().map(|event| event.kv.unwrap().value));
+        }
+        assert!(!values.iter().any(|value| value == "REVOKE"), "{values:?}");
+        assert_eq!(value(one, "k/own").await, None);
+        assert_eq!(value(other, "k/foreign").await, None);
+    });
+}
+
+#[test]
+fn a_proxy_that_cannot_release_a_key_gives_up_its_lease() {
+    let proxies = proxies(&["--max-send-bytes=1000"]);
+    block_on(async {
+        let direct = client(&proxies.server.url());
+        read_from_memory(&proxies, &proxies.clients[0], "k").await;
+        let lease = direct.get("owners/k").await.unwrap().kvs[0].lease;
+        // Every request about this key is too large for the proxy to send.
+        let key = format!("owners/{}", "x".repeat(1000));
+        let request = PutRequest {
+            lease,
+            ..put(key.clone(), "REVOKE")
+        };
+        direct.put_with(request).await.unwrap();
+        let released = async {
+            while value(&direct, &key).await.is_some() {
+                tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+            }
+        };
+        let released = tokio::time::timeout(std::time::Duration::from_mins(2), released);
+        released.await.unwrap();
+    });
 }
 
 #[test]

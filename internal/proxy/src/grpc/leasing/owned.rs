@@ -75,6 +75,8 @@ pub(super) struct Owned {
     taken: u64,
     /// Keys that others wanted, and when: those of a while ago go with the next answer to a keep-alive.
     wanted: HashMap<Bytes, Instant>,
+    /// Ranges of pending writes, in which no key is acquired. Single keys are not listed.
+    reserved: Vec<(Bytes, Bytes)>,
 }
 
 impl Owned {
@@ -82,6 +84,36 @@ impl Owned {
     pub(super) fn keep(&mut self, lease: i64, until: Instant, now: Instant) {
         self.session = Some(Session { lease, until });
         self.wanted.retain(|_, since| now < *since + PAUSE);
+    }
+
+    /// The lease of the current session.
+    pub(super) fn lease(&self) -> Option<i64> {
+        self.session.map(|session| session.lease)
+    }
+
+    /// Stops acquiring keys in these ranges until [`unreserve`](Self::unreserve).
+    pub(super) fn reserve(&mut self, ranges: &[(Bytes, Bytes)]) {
+        let ranges = ranges.iter().filter(|(_, end)| !end.is_empty());
+        self.reserved.extend(ranges.cloned());
+    }
+
+    /// Undoes one [`reserve`](Self::reserve).
+    pub(super) fn unreserve(&mut self, ranges: &[(Bytes, Bytes)]) {
+        for range in ranges {
+            if let Some(at) = self.reserved.iter().position(|other| other == range) {
+                self.reserved.swap_remove(at);
+            }
+        }
+    }
+
+    /// The keys in a range that are owned or being acquired. An empty end means a single key.
+    pub(super) fn keys_in(&self, (key, end): &(Bytes, Bytes)) -> Vec<Bytes> {
+        if end.is_empty() {
+            let owner = self.keys.contains_key(key).then(|| key.clone());
+            return owner.into_iter().collect();
+        }
+        let keys = self.keys.keys().filter(|owner| (key..end).contains(owner));
+        keys.cloned().collect()
     }
 
     /// Nothing is owned any more.
@@ -110,7 +142,9 @@ impl Owned {
             };
         }
         let wanted = self.wanted.get(owner);
-        if !may_take || wanted.is_some_and(|since| now < *since + PAUSE) {
+        let mut reserved = self.reserved.iter();
+        let is_reserved = reserved.any(|(key, end)| (key..end).contains(&owner));
+        if !may_take || is_reserved || wanted.is_some_and(|since| now < *since + PAUSE) {
             return Step::Ask(None);
         }
         self.taken += 1;

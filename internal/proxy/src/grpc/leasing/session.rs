@@ -4,7 +4,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use tokio::sync::mpsc;
-use varve_client::{Client, Error, watch_prefix};
+use tokio::task::JoinSet;
+use varve_client::{Error, watch_prefix};
 use varve_proto::etcdserverpb::request_op::Request;
 use varve_proto::etcdserverpb::{
     DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest, WatchCreateRequest,
@@ -22,7 +23,7 @@ const MARGIN: Duration = Duration::from_secs(2);
 /// Pause between two sessions.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Attempts to delete a key; later ones come with the next wish for it, or it ends with the lease.
+/// Attempts to delete an ownership key. After that the session ends, which releases all keys.
 const ATTEMPTS: usize = 5;
 
 /// Owns keys from now on. `unwanted`: keys of ownership to be deleted.
@@ -38,7 +39,7 @@ pub(super) async fn run(leasing: Arc<Leasing>, mut unwanted: mpsc::UnboundedRece
 
 /// One lease, from its grant to its end.
 async fn session(
-    leasing: &Leasing,
+    leasing: &Arc<Leasing>,
     unwanted: &mut mpsc::UnboundedReceiver<Bytes>,
 ) -> Result<(), Error> {
     let client = &leasing.client;
@@ -56,6 +57,7 @@ async fn session(
     let now = Instant::now();
     leasing.owned.lock().keep(lease, asked + lasts, now);
     asked = now;
+    let mut deletions = JoinSet::new();
     let ended = loop {
         tokio::select! {
             answer = kept.next() => match answer {
@@ -85,7 +87,13 @@ async fn session(
                 None => return Ok(()),
             },
             Some(owner) = unwanted.recv() => {
-                drop(tokio::spawn(delete(client.clone(), owner, lease)));
+                deletions.spawn(delete(Arc::clone(leasing), owner, lease));
+            }
+            Some(deleted) = deletions.join_next() => {
+                // Writers ask only once, so they would wait for as long as the lease lives.
+                if let Ok(Err(error)) = deleted {
+                    break error;
+                }
             }
         }
     };
@@ -97,13 +105,18 @@ async fn session(
 
 /// Deletes a key of ownership if it hangs on this lease. Each attempt is for the very key that was found, so that one
 /// that takes effect late does not hit the next.
-async fn delete(client: Client, owner: Bytes, lease: i64) {
-    for _ in 0..ATTEMPTS {
+async fn delete(leasing: Arc<Leasing>, owner: Bytes, lease: i64) -> Result<(), Error> {
+    let client = &leasing.client;
+    let mut attempts = 0;
+    loop {
+        attempts += 1;
         let deleted = async {
             let found = client.get(owner.clone()).await?;
             let Some(kv) = found.kvs.into_iter().find(|kv| kv.lease == lease) else {
                 return Ok(());
             };
+            // The key may have been acquired again since it was discarded.
+            leasing.owned.lock().let_go(&owner, Instant::now());
             let request = DeleteRangeRequest {
                 key: owner.clone(),
                 ..DeleteRangeRequest::default()
@@ -115,8 +128,10 @@ async fn delete(client: Client, owner: Bytes, lease: i64) {
             Ok::<_, Error>(())
         };
         match deleted.await {
-            Ok(()) => return,
-            Err(error) => tracing::warn!(%error, "failed to release ownership of a key"),
+            Err(error) if attempts < ATTEMPTS => {
+                tracing::warn!(%error, "failed to release ownership of a key");
+            }
+            outcome => return outcome,
         }
         tokio::time::sleep(PAUSE).await;
     }

@@ -118,6 +118,21 @@ fn a_key_that_others_want_is_left_to_them_for_a_while() {
 }
 
 #[test]
+fn no_key_is_acquired_in_the_range_of_a_pending_write() {
+    let mut fixture = Fixture::new();
+    let ranges = [("a".into(), "z".into())];
+    assert_eq!(fixture.owned.keys_in(&ranges[0]), ["k"]);
+    fixture.key = "new".into();
+    fixture.owned.reserve(&ranges);
+    fixture.owned.reserve(&ranges);
+    for _ in 0..2 {
+        assert_eq!(fixture.read(), Step::Ask(None));
+        fixture.owned.unreserve(&ranges);
+    }
+    fixture.take();
+}
+
+#[test]
 fn a_response_from_an_earlier_ownership_is_not_cached() {
     let mut fixture = Fixture::new();
     fixture.reader = "new".into();
