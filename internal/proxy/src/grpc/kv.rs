@@ -238,7 +238,7 @@ impl Kv {
         }
     }
 
-    /// Forgets what a transaction may write, and what it compares: its author seems to know better.
+    /// Invalidates what a transaction may write, compare or read, so later reads are no older than what it saw.
     fn forget(&self, request: &TxnRequest) {
         for compare in &request.compare {
             self.cache.invalidate(&compare.key, &compare.range_end);
@@ -250,7 +250,10 @@ impl Kv {
                     self.cache.invalidate(&delete.key, &delete.range_end);
                 }
                 Some(request_op::Request::RequestTxn(txn)) => self.forget(txn),
-                Some(request_op::Request::RequestRange(_)) | None => {}
+                Some(request_op::Request::RequestRange(range)) => {
+                    self.cache.invalidate(&range.key, &range.range_end);
+                }
+                None => {}
             }
         }
     }

@@ -297,6 +297,15 @@ fn serializable_reads_are_remembered_until_a_write_passes() {
         assert_eq!(read().await, 1);
         through.put("c/3", "x").await.unwrap();
         assert_eq!(read().await, 3);
+        // A read in a transaction also replaces the cached response.
+        direct.put("c/4", "x").await.unwrap();
+        let request = Some(request_op::Request::RequestRange(range_prefix("c/")));
+        let txn = TxnRequest {
+            success: vec![RequestOp { request }],
+            ..TxnRequest::default()
+        };
+        through.txn(txn).await.unwrap();
+        assert_eq!(read().await, 4);
     });
     let (status, text) = {
         let (host, port) = proxied.address.split_once(':').unwrap();
