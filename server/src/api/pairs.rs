@@ -60,7 +60,7 @@ impl Pairs {
             let extent = Extent {
                 revision: located.revision,
                 count: located.count,
-                more: options.limit > 0 && located.count > options.limit,
+                more: !options.count_only && options.limit > 0 && located.count > options.limit,
             };
             (Rest::Sought(options.clone()), extent)
         } else {

@@ -71,6 +71,11 @@ fn the_pieces_make_up_the_answer_of_a_range() {
                 ..all.clone()
             },
             RangeRequest {
+                count_only: true,
+                limit: 2,
+                ..all.clone()
+            },
+            RangeRequest {
                 revision: 7,
                 ..all.clone()
             },

@@ -28,6 +28,7 @@ enum Effect {
 const NOT_CAPABLE: &str = "etcdserver: not capable";
 const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 const PERMISSION_DENIED: u64 = 7;
+const INTERNAL: u64 = 13;
 
 /// The errors of checks that the outdated releases lack.
 const LATER_ERRORS: [&str; 4] = [
@@ -70,7 +71,11 @@ const DIFFERENCES: &[(&str, Effect)] = &[
     ("A user or role name that is not UTF-8", Effect::Skip(|it| {
         it.etcd < [3, 7, 0] && it.request.form == Form::InvalidText && it.is_undecodable()
     })),
-    ("A password that is not UTF-8", Effect::Skip(|it| it.method() == "Authenticate" && it.request.form == Form::InvalidText)),
+    ("A password that is not UTF-8", Effect::Skip(|it| {
+        // A truncation can split a character.
+        let is_split = it.request.form == Form::Truncated && it.message.is_null() && it.varve.code != INTERNAL;
+        it.method() == "Authenticate" && (it.request.form == Form::InvalidText || is_split)
+    })),
     ("A read with an explicit empty `range_end`", Effect::Skip(|it| {
         it.etcd < [3, 7, 0] && it.request.form == Form::ExplicitDefaults && is_read(it)
     })),
@@ -85,6 +90,13 @@ const DIFFERENCES: &[(&str, Effect)] = &[
         let is_put = |operation: &Value| operation.get("request_put").is_some();
         let mut operations = ["success", "failure"].into_iter().filter_map(|branch| it.message[branch].as_array()).flatten();
         is_outdated(it.etcd) && it.method() == "Txn" && it.varve.error == NO_SPACE && !operations.any(is_put)
+    })),
+    ("A transaction with an invalid range revision before an invalid put", Effect::Mask(|it, response| {
+        let is_put_error = ["key not found", "lease not found"].iter().any(|error| response.error.ends_with(error));
+        if it.etcd < [3, 6, 0] && it.method() == "Txn" && it.varve.error.contains("required revision") && is_put_error {
+            response.clone_from(it.varve);
+            response.normalize(it.method(), it.message);
+        }
     })),
     ("Permission checks during an alarm", Effect::Skip(|it| it.etcd < [3, 6, 0] && it.has_alarm && it.is_denied())),
     ("A lock or campaign without permission for its name, during an alarm", Effect::Skip(|it| {
