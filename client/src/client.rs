@@ -283,6 +283,8 @@ fn hub<C>(
     if let Some(hub) = hubs
         .get(metadata)
         .and_then(mpsc::WeakUnboundedSender::upgrade)
+        // The task ends with its runtime, even if it still has users.
+        .filter(|hub| !hub.is_closed())
     {
         return hub;
     }

@@ -22,6 +22,7 @@ enum State {
     /// There is no connection yet for the messages.
     Opening(Opening, Vec<Bytes>),
     Open(Incoming),
+    Failed(Failure),
 }
 
 impl fmt::Debug for Stream {
@@ -49,6 +50,7 @@ impl Stream {
         match &mut self.0 {
             State::Opening(_, messages) => messages.push(message),
             State::Open(incoming) => incoming.send(message),
+            State::Failed(_) => {}
         }
     }
 
@@ -56,13 +58,16 @@ impl Stream {
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
         loop {
             match &mut self.0 {
-                State::Opening(opening, messages) => {
-                    let incoming = opening.await?;
-                    for message in messages.drain(..) {
-                        incoming.send(message);
+                State::Opening(opening, messages) => match opening.await {
+                    Ok(incoming) => {
+                        for message in messages.drain(..) {
+                            incoming.send(message);
+                        }
+                        self.0 = State::Open(incoming);
                     }
-                    self.0 = State::Open(incoming);
-                }
+                    Err(failure) => self.0 = State::Failed(failure),
+                },
+                State::Failed(failure) => return Err(failure.clone()),
                 State::Open(incoming) => return incoming.next().await,
             }
         }

@@ -347,6 +347,8 @@ impl Hub {
             self.fail(id, why.clone());
         }
         self.queue.clear();
+        // These futures hold senders, which would keep the watchers' channels open.
+        self.behind.clear();
     }
 
     /// The stream is gone: everybody has to be on the next one.

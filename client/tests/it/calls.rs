@@ -3,11 +3,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use varve_client::proto::etcdserverpb::{
-    CompactionRequest, MemberListRequest, RangeRequest, StatusRequest,
+    CompactionRequest, MemberListRequest, RangeRequest, StatusRequest, WatchRequest, WatchResponse,
+    watch_request::RequestUnion,
 };
-use varve_client::{Client, Code, Config, delete_prefix, range_prefix};
+use varve_client::{Client, Code, Config, Method, delete_prefix, range_prefix, watch_prefix};
 
-use crate::cluster::{Cluster, test_each_server, with_cluster, with_processes};
+use crate::cluster::{Cluster, test_each_server, varve, with_cluster, with_processes};
 
 /// Stores, reads and deletes some keys.
 async fn use_keys(client: &Client) {
@@ -180,3 +181,56 @@ fn unread_streams_do_not_block_their_connection(server: &Path) {
     });
 }
 test_each_server!(unread_streams_do_not_block_their_connection);
+
+const WATCH: Method = Method::once("/etcdserverpb.Watch/Watch");
+
+#[tokio::test]
+async fn an_exchange_that_cannot_connect_repeats_its_error() {
+    let dir = tempfile::tempdir().unwrap();
+    let endpoint = format!("unix://{}/missing", dir.path().display());
+    let client = Client::new(&Config::new([endpoint])).unwrap();
+    let mut exchange = client.exchange::<WatchResponse>(WATCH).await.unwrap();
+    for _ in 0..2 {
+        let error = exchange.next().await.unwrap_err();
+        assert_eq!(error.code(), Some(Code::Unavailable), "{error}");
+    }
+}
+
+#[test]
+fn sending_on_an_ended_exchange_opens_no_stream() {
+    let flags = ["--max-concurrent-streams=1"];
+    with_cluster(&varve(), 1, &flags, async |cluster: Cluster| {
+        let client = cluster.client();
+        let create = |prefix: Vec<u8>| WatchRequest {
+            request_union: Some(RequestUnion::CreateRequest(watch_prefix(prefix))),
+        };
+        let mut exchange = client.exchange::<WatchResponse>(WATCH).await.unwrap();
+        exchange.send(&create(vec![b'k'; 2 << 20]));
+        let error = exchange.next().await.unwrap_err();
+        assert_eq!(error.code(), Some(Code::ResourceExhausted), "{error}");
+        exchange.send(&create(vec![b'k']));
+        drop(exchange);
+        // This needs the connection's only stream.
+        client.get("k").await.unwrap();
+    });
+}
+
+#[test]
+fn a_client_outlives_the_runtime_of_its_first_watch_and_lease() {
+    with_cluster(&varve(), 1, &[], async |cluster: Cluster| {
+        let client = cluster.client();
+        let subscribe = async |client: &Client| {
+            let watcher = client.watch(watch_prefix("k")).await.unwrap();
+            let session = varve_client::Session::new(client, 600).await.unwrap();
+            client.keep_alive(session.lease()).next().await.unwrap();
+            (watcher, session)
+        };
+        let first = client.clone();
+        let old = std::thread::spawn(move || {
+            let runtime = tokio::runtime::Runtime::new().unwrap();
+            runtime.block_on(subscribe(&first))
+        });
+        let _old = old.join().unwrap();
+        subscribe(&client).await;
+    });
+}

@@ -5,9 +5,9 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use varve_client::proto::etcdserverpb::{CompactionRequest, WatchCreateRequest};
 use varve_client::proto::mvccpb::Event;
-use varve_client::{Error, Watcher, watch_prefix};
+use varve_client::{Client, Code, Error, Watcher, watch_prefix};
 
-use crate::cluster::{Cluster, test_each_server, with_cluster};
+use crate::cluster::{Cluster, test_each_server, varve, with_cluster};
 
 /// Reads events until one of the key `end` comes; the revisions and keys of all before.
 pub(crate) async fn until_end(watcher: &mut Watcher) -> Vec<(i64, Vec<u8>)> {
@@ -117,3 +117,24 @@ fn a_watch_from_the_empty_key_stays_in_its_namespace(server: &Path) {
     });
 }
 test_each_server!(a_watch_from_the_empty_key_stays_in_its_namespace);
+
+#[test]
+fn a_slow_watcher_ends_after_its_error() {
+    with_cluster(&varve(), 1, &[], async |cluster: Cluster| {
+        let mut config = cluster.config();
+        config.max_receive_bytes = 10_000;
+        let client = Client::new(&config).unwrap();
+        let mut slow = client.watch(watch_prefix("w/")).await.unwrap();
+        let mut quick = client.watch(watch_prefix("w/")).await.unwrap();
+        // More responses than a watcher buffers.
+        for _ in 0..300 {
+            client.put("w/a", "").await.unwrap();
+            quick.next().await.unwrap().unwrap();
+        }
+        client.put("w/a", vec![0; 20_000]).await.unwrap();
+        let error = quick.next().await.unwrap().unwrap_err();
+        assert_eq!(error.code(), Some(Code::ResourceExhausted), "{error}");
+        while slow.next().await.unwrap().is_ok() {}
+        assert!(slow.next().await.is_none());
+    });
+}

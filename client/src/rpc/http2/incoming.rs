@@ -73,7 +73,8 @@ impl Incoming {
         }
         state.taken += bytes;
         let releases = state.taken >= RELEASE_BYTES && state.end.is_none();
-        self.end = state.end.take();
+        // The call keeps its end. Otherwise the task would take it for a new call, and open another stream.
+        self.end.clone_from(&state.end);
         drop(state);
         if releases {
             self.inbox.look(&self.call);
