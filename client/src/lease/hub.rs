@@ -69,7 +69,11 @@ pub(crate) async fn run(
                 None => return,
             }
         }
-        let token = calls.token(&metadata).await;
+        let token = tokio::select! {
+            biased;
+            token = calls.token(&metadata) => token,
+            () = expire(&mut leases, &mut commands, &mut ticks) => continue,
+        };
         let status = match &token {
             Ok(token) => {
                 let path = "/etcdserverpb.Lease/LeaseKeepAlive";
@@ -91,6 +95,23 @@ pub(crate) async fn run(
         for kept in leases.values_mut() {
             kept.asked.clear();
             kept.due = Instant::now();
+        }
+    }
+}
+
+/// Accepts and expires leases while there is no stream. Returns when none is left.
+async fn expire(
+    leases: &mut HashMap<i64, Kept>,
+    commands: &mut mpsc::UnboundedReceiver<Keep>,
+    ticks: &mut tokio::time::Interval,
+) {
+    while !leases.is_empty() {
+        tokio::select! {
+            keep = commands.recv() => match keep {
+                Some(keep) => add(leases, keep),
+                None => leases.clear(),
+            },
+            _ = ticks.tick() => bury(leases),
         }
     }
 }

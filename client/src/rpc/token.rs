@@ -1,8 +1,10 @@
 //! The token that servers give for a name and a password.
 use std::future::Future;
-use std::sync::{Mutex, PoisonError};
+use std::pin::pin;
+use std::time::Duration;
 
 use http::HeaderValue;
+use tokio::sync::watch;
 
 use crate::rpc::status::Status;
 use crate::rpc::wire::Failure;
@@ -14,13 +16,15 @@ const INVALID_TOKEN: &str = "etcdserver: invalid auth token";
 const OLD_REVISION: &str = "etcdserver: revision of auth store is old";
 /// The request had no token.
 const NO_USER: &str = "etcdserver: user name is empty";
+/// How long a login keeps other callers from starting their own. Its member may be frozen.
+const HEAD_START: Duration = Duration::from_secs(1);
 
 /// Keeps the newest token.
 #[derive(Debug)]
 pub(crate) struct Tokens {
     user: Secret<Option<(String, String)>>,
-    known: Mutex<Known>,
-    /// Held by who asks for a token.
+    known: watch::Sender<Known>,
+    /// Held during a login, for at most [`HEAD_START`].
     asking: tokio::sync::Mutex<()>,
 }
 
@@ -36,23 +40,13 @@ impl Tokens {
     pub(crate) fn new(user: Option<(String, String)>) -> Self {
         Self {
             user: user.into(),
-            known: Mutex::new(Known::Nothing),
+            known: watch::Sender::new(Known::Nothing),
             asking: tokio::sync::Mutex::new(()),
         }
     }
 
-    fn known(&self) -> Known {
-        self.known
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
-    }
-
-    fn learn(&self, known: Known) {
-        *self.known.lock().unwrap_or_else(PoisonError::into_inner) = known;
-    }
-
-    /// The token to send. Where none is known one caller gets it by `ask`, and the others wait.
+    /// Returns the token to send. If none is known, one caller logs in with `ask` while the others wait. If that is slow,
+    /// the next caller starts too, and all use the first result.
     pub(crate) async fn get<F>(
         &self,
         ask: impl FnOnce((String, String)) -> F,
@@ -63,22 +57,42 @@ impl Tokens {
         let Some(user) = &*self.user else {
             return Ok(None);
         };
-        let _asking = match self.known() {
-            Known::Token(token) => return Ok(Some(token)),
-            Known::NotNeeded => return Ok(None),
-            Known::Nothing => self.asking.lock().await,
+        let log_in = async {
+            let turn = self.asking.lock().await;
+            let mut login = pin!(ask(user.clone()));
+            let early = tokio::time::timeout(HEAD_START, &mut login).await;
+            let mut token = if let Ok(token) = early {
+                token?
+            } else {
+                drop(turn);
+                login.await?
+            };
+            if let Some(token) = &mut token {
+                token.set_sensitive(true);
+            }
+            let known = token.clone().map_or(Known::NotNeeded, Known::Token);
+            self.known.send_replace(known);
+            Ok(token)
         };
-        match self.known() {
-            Known::Token(token) => return Ok(Some(token)),
-            Known::NotNeeded => return Ok(None),
-            Known::Nothing => {}
+        tokio::select! {
+            biased;
+            token = self.learned() => Ok(token),
+            token = log_in => token,
         }
-        let mut token = ask(user.clone()).await?;
-        if let Some(token) = &mut token {
-            token.set_sensitive(true);
+    }
+
+    /// Waits until any login has succeeded.
+    async fn learned(&self) -> Option<HeaderValue> {
+        let mut known = self.known.subscribe();
+        loop {
+            match &*known.borrow_and_update() {
+                Known::Token(token) => return Some(token.clone()),
+                Known::NotNeeded => return None,
+                Known::Nothing => {}
+            }
+            // The sender lives as long as `self`.
+            drop(known.changed().await);
         }
-        self.learn(token.clone().map_or(Known::NotNeeded, Known::Token));
-        Ok(token)
     }
 
     /// Whether a call that was refused like this goes through with a new token. Forgets the one that was refused, unless
@@ -91,11 +105,12 @@ impl Tokens {
             _ => false,
         };
         if helps {
-            let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
             let sent = refused.map_or(Known::NotNeeded, |token| Known::Token(token.clone()));
-            if *known == sent {
-                *known = Known::Nothing;
-            }
+            self.known.send_modify(|known| {
+                if *known == sent {
+                    *known = Known::Nothing;
+                }
+            });
         }
         helps
     }

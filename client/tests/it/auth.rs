@@ -2,13 +2,15 @@
 use std::path::Path;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
+use varve_client::http::HeaderValue;
 use varve_client::proto::etcdserverpb::{
     AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthUserAddRequest,
     AuthUserGrantRoleRequest,
 };
 use varve_client::{Client, Code, Mutex, Session, watch_prefix};
 
-use crate::cluster::{Cluster, test_each_server, varve, with_cluster, with_processes};
+use crate::cluster::{Cluster, retry, test_each_server, varve, with_cluster, with_processes};
 
 fn a_token_that_the_server_forgot_is_renewed(server: &Path) {
     with_processes(server, 1, &[], async |mut cluster: Cluster| {
@@ -116,4 +118,37 @@ fn a_denied_lock_does_not_block_the_next_attempt() {
             }
         },
     );
+}
+
+/// Returns a client that is connected to the first member, which is frozen, and has yet to log in.
+async fn client_of_a_frozen_member(cluster: &Cluster) -> Client {
+    let mut config = cluster.config();
+    config.endpoints.truncate(1);
+    config.user = Some(("root".to_owned(), "secret".to_owned()));
+    let client = Client::new(&config).unwrap();
+    let with_token = client.clone().with_token(HeaderValue::from_static("x"));
+    retry(|| with_token.connect()).await;
+    cluster.freeze(0);
+    client
+}
+
+#[test]
+fn a_login_at_a_frozen_member_blocks_no_other_request() {
+    with_processes(&varve(), 3, &[], async |cluster: Cluster| {
+        let client = client_of_a_frozen_member(&cluster).await;
+        let mut first = Box::pin(client.get("a"));
+        assert!((&mut first).now_or_never().is_none());
+        client.set_endpoints(&cluster.urls()[1..]).unwrap();
+        let (first, _) = tokio::join!(first, retry(|| client.get("a")));
+        // It uses the result of the second login.
+        first.unwrap();
+    });
+}
+
+#[test]
+fn a_session_ends_while_its_login_hangs() {
+    with_processes(&varve(), 1, &[], async |cluster: Cluster| {
+        let client = client_of_a_frozen_member(&cluster).await;
+        Session::with_lease(&client, 1).ended().await;
+    });
 }

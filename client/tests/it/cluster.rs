@@ -182,6 +182,20 @@ impl Cluster {
         }
     }
 
+    /// Stops a member's process, which keeps its connections open, and waits until all its threads have stopped.
+    pub(crate) fn freeze(&self, member: usize) {
+        let process = self.members[member].as_ref().unwrap();
+        process.signal(rustix::process::Signal::STOP).unwrap();
+        let is_stopped = |thread: std::fs::DirEntry| {
+            let stat = std::fs::read_to_string(thread.path().join("stat"));
+            stat.map_or(true, |stat| stat.contains(") T "))
+        };
+        let threads = || std::fs::read_dir(format!("/proc/{}/task", process.id()));
+        while !threads().into_iter().flatten().flatten().all(is_stopped) {
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    }
+
     pub(crate) fn restart(&mut self, member: usize) {
         self.kill(member);
         let name = |member: usize| format!("m{member}");

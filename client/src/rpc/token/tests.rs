@@ -8,6 +8,7 @@ use crate::rpc::status::{Code, Status};
 /// Gets a token where the server gives `fresh`; tells whether the server was asked.
 fn get(tokens: &Tokens, fresh: Option<&'static str>) -> (Option<HeaderValue>, bool) {
     let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
         .build()
         .unwrap();
     let asked = Cell::new(false);
