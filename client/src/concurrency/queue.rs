@@ -53,6 +53,8 @@ pub(super) struct Ticket {
 #[derive(Debug)]
 struct Place {
     _sole: KeyGuard,
+    /// Deletes the key if the ticket is dropped outside a runtime.
+    runtime: Handle,
 }
 
 /// What the store had when a key was put.
@@ -76,7 +78,11 @@ impl Queue {
 
     /// Waits until no other ticket of this session has the key, then puts it.
     pub(super) async fn enter(&self, value: Bytes) -> Result<Entered, Error> {
-        let sole = self.session.key(&self.key).lock_owned().await;
+        let sole = tokio::select! {
+            biased;
+            sole = self.session.key(&self.key).lock_owned() => sole,
+            () = self.session.ended() => return Err(Error::LeaseGone),
+        };
         self.enter_as(sole, value).await
     }
 
@@ -90,7 +96,10 @@ impl Queue {
 
     async fn enter_as(&self, sole: KeyGuard, value: Bytes) -> Result<Entered, Error> {
         let ticket = Ticket {
-            place: Some(Place { _sole: sole }),
+            place: Some(Place {
+                _sole: sole,
+                runtime: Handle::current(),
+            }),
             session: self.session.clone(),
             key: self.key.clone(),
             revision: 0,
@@ -218,9 +227,10 @@ impl Ticket {
 
 impl Drop for Ticket {
     fn drop(&mut self) {
-        let (Some(place), Ok(runtime)) = (self.place.take(), Handle::try_current()) else {
+        let Some(place) = self.place.take() else {
             return;
         };
+        let runtime = Handle::try_current().unwrap_or_else(|_| place.runtime.clone());
         let rest = Self {
             place: None,
             session: self.session.clone(),
@@ -261,7 +271,8 @@ fn oldest(range: RangeRequest) -> RangeRequest {
 async fn deletion(client: &Client, key: Bytes, revision: i64) -> Result<(), Error> {
     let request = WatchCreateRequest {
         key,
-        start_revision: revision + 1,
+        // Older etcd versions accept a watch from the compaction revision, but omit a deletion at that revision.
+        start_revision: revision,
         ..WatchCreateRequest::default()
     };
     let mut watcher = match client.watch(request).await {

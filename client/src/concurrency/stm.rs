@@ -112,8 +112,14 @@ impl Stm {
 
     /// Commits the buffered writes. On a conflict, it writes nothing, resets the transaction and returns `None`.
     /// The caller must then repeat its reads and writes.
+    ///
+    /// # Errors
+    /// The request failed, and may have been applied. The reads and writes stay buffered, so create a new [`Stm`]
+    /// to start over.
     pub async fn commit(&mut self) -> Result<Option<TxnResponse>, Error> {
-        let read: Vec<Bytes> = self.reads.keys().cloned().collect();
+        // Only the serializable levels reuse these reads after a conflict.
+        let read = self.reads.keys().filter(|_| self.reads_one_revision());
+        let read: Vec<Bytes> = read.cloned().collect();
         let writes = self.writes.iter().map(|(key, write)| match write {
             Some(put) => put.clone().operation(),
             None => delete(key.clone()).operation(),
@@ -133,15 +139,13 @@ impl Stm {
         if answer.succeeded {
             return Ok(Some(answer));
         }
-        if self.reads_one_revision() {
-            let revision = answer.header.map_or(0, |header| header.revision);
-            let found = answer.responses.into_iter().map(|op| match op.response {
-                Some(Response::ResponseRange(range)) => range.kvs.into_iter().next(),
-                _ => None,
-            });
-            let found = found.map(|found| Read { found, revision });
-            self.ahead = read.into_iter().zip(found).collect();
-        }
+        let revision = answer.header.map_or(0, |header| header.revision);
+        let found = answer.responses.into_iter().map(|op| match op.response {
+            Some(Response::ResponseRange(range)) => range.kvs.into_iter().next(),
+            _ => None,
+        });
+        let found = found.map(|found| Read { found, revision });
+        self.ahead = read.into_iter().zip(found).collect();
         Ok(None)
     }
 

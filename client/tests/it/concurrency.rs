@@ -4,10 +4,10 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use varve_client::proto::etcdserverpb::TxnRequest;
+use varve_client::proto::etcdserverpb::{CompactionRequest, TxnRequest};
 use varve_client::{Client, Election, Error, Mutex, Operation as _, Session, put, range_prefix};
 
-use crate::cluster::{Cluster, test_each_server, varve, with_cluster};
+use crate::cluster::{Cluster, retry, test_each_server, varve, with_cluster, with_processes};
 
 /// A running `etcdctl`, which is killed when it is dropped.
 struct Etcdctl(Child);
@@ -162,3 +162,79 @@ fn locks_and_elections_interoperate_with_etcdctl() {
         share_an_election(&server, &ctl);
     }
 }
+
+#[test]
+fn a_guard_dropped_outside_the_runtime_unlocks() {
+    with_cluster(&varve(), 1, &[], async |cluster: Cluster| {
+        let client = cluster.client();
+        let session = Session::new(&client, 600).await.unwrap();
+        let held = Mutex::new(&session, "l").lock().await.unwrap();
+        std::thread::spawn(move || drop(held)).join().unwrap();
+        wanted_by(&client, "l/", 0).await;
+    });
+}
+
+#[test]
+fn a_waiter_behind_its_own_session_fails_when_that_ends() {
+    with_cluster(&varve(), 1, &[], async |cluster: Cluster| {
+        let session = Session::new(&cluster.client(), 600).await.unwrap();
+        let mutex = Mutex::new(&session, "l");
+        let _held = mutex.lock().await.unwrap();
+        session.close().await.unwrap();
+        let error = mutex.lock().await.unwrap_err();
+        assert!(matches!(error, Error::LeaseGone), "{error}");
+    });
+}
+
+/// etcd 3.5.1 drops a deletion at the compaction revision, but accepts a watch from there.
+fn a_waiter_notices_an_unlock_at_the_compaction_revision(server: &Path) {
+    with_processes(server, 1, &[], async |mut cluster: Cluster| {
+        let direct = cluster.client();
+        let mut config = cluster.config();
+        config.wait_for_ready = true;
+        let client = Client::new(&config).unwrap();
+        let session = Session::new(&client, 600).await.unwrap();
+        client.keep_alive(session.lease()).next().await.unwrap();
+        direct.put("l/holder", "").await.unwrap();
+        let waiting = tokio::spawn(async move { Mutex::new(&session, "l").lock().await });
+        wanted_by(&direct, "l/", 2).await;
+        // Lets the waiter create its watch. The test also passes if it has not.
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let dir = tempfile::tempdir().unwrap();
+        let nowhere = format!("unix://{}/missing", dir.path().display());
+        client.set_endpoints(&[nowhere]).unwrap();
+        cluster.restart(0);
+        retry(|| direct.get("l/holder")).await;
+        let deleted = direct.delete("l/holder").await.unwrap();
+        let request = CompactionRequest {
+            revision: deleted.header.unwrap().revision,
+            physical: true,
+        };
+        direct.compact(request).await.unwrap();
+        client.set_endpoints(&cluster.urls()).unwrap();
+        drop(waiting.await.unwrap().unwrap());
+    });
+}
+test_each_server!(a_waiter_notices_an_unlock_at_the_compaction_revision);
+
+fn an_observer_finds_the_leader_after_a_compaction(server: &Path) {
+    with_cluster(server, 1, &[], async |cluster: Cluster| {
+        let client = cluster.client().in_namespace("team/");
+        let session = Session::new(&client, 600).await.unwrap();
+        let election = Election::new(&session, "e");
+        let mut leaders = election.observe();
+        let first = election.campaign("first").await.unwrap();
+        assert_eq!(leaders.next().await.unwrap().kvs[0].value, "first");
+        first.resign().await.unwrap();
+        let second = election.campaign("second").await.unwrap();
+        let request = CompactionRequest {
+            revision: second.revision(),
+            physical: true,
+        };
+        client.compact(request).await.unwrap();
+        let leader = leaders.next().await.unwrap().kvs.remove(0);
+        assert_eq!(leader.key, second.key());
+        assert_eq!(leader.value, "second");
+    });
+}
+test_each_server!(an_observer_finds_the_leader_after_a_compaction);

@@ -227,3 +227,15 @@ fn services_are_stored_as_gos_resolver_reads_them(server: &Path) {
     });
 }
 test_each_server!(services_are_stored_as_gos_resolver_reads_them);
+
+fn read_committed_allows_more_reads_than_a_transaction_has_operations(server: &Path) {
+    with_cluster(server, 1, &[], async |cluster: Cluster| {
+        let mut stm = Stm::new(&cluster.client(), Isolation::ReadCommitted);
+        for n in 0..129 {
+            stm.get(n.to_string()).await.unwrap();
+        }
+        stm.put("sum", "0");
+        stm.commit().await.unwrap().unwrap();
+    });
+}
+test_each_server!(read_committed_allows_more_reads_than_a_transaction_has_operations);
