@@ -32,6 +32,9 @@ const MAX_IDLE: usize = 256;
 /// The same as etcd's.
 const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Keeps a deadline from overflowing, because callers pass `Duration::MAX` for no timeout.
+const MAX_RESPONSE_TIMEOUT: Duration = Duration::from_hours(24 * 365);
+
 /// How long each piece of a refusal's text is waited for.
 const REFUSAL_PATIENCE: Duration = Duration::from_millis(500);
 
@@ -209,6 +212,7 @@ impl PeerClient {
         url: &PeerUrl,
         answer: Duration,
     ) -> Result<Link, PeerError> {
+        let answer = answer.min(MAX_RESPONSE_TIMEOUT);
         let io = self.dial(url, answer).await?;
         let io = DeadlineIo::new(io, Some(answer), Some(self.timings.write)).while_writing();
         let (sender, driver) = handshake(url, io).await?;

@@ -8,8 +8,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, StreamExt as _, try_unfold};
-use http::{HeaderMap, Method, Request, Response, StatusCode};
+use http::{HeaderMap, Method, Request, Response, StatusCode, Uri};
 use varve_raftnode::PeerError as TransportError;
+
+/// The pause between the probes of a peer that has not responded to a request yet, and the timeout of each.
+const PROBE_INTERVAL: Duration = Duration::from_secs(10);
+const PROBE_PATH: &str = "/raft/probing";
 
 /// Why a member gave no usable answer.
 #[derive(Debug, thiserror::Error)]
@@ -71,7 +75,15 @@ impl PeerTransport for varve_raftnode::PeerClient {
         request: Request<Bytes>,
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Response<Bytes>, TransportError>> {
-        Box::pin(async move { self.request(&[url.to_owned()], request, timeout).await })
+        Box::pin(async move {
+            let urls = [url.to_owned()];
+            let probe = || {
+                let mut probe = Request::new(Bytes::new());
+                *probe.uri_mut() = Uri::from_static(PROBE_PATH);
+                self.request(&urls, probe, PROBE_INTERVAL)
+            };
+            while_responsive(self.request(&urls, request, timeout), probe).await
+        })
     }
 
     fn download<'a>(
@@ -88,6 +100,29 @@ impl PeerTransport for varve_raftnode::PeerClient {
             });
             Ok((headers, chunks.boxed()))
         })
+    }
+}
+
+/// Waits for `response` until two probes in a row fail. A peer may need minutes to hash its database, and the connection
+/// alone does not show whether it has frozen meanwhile.
+async fn while_responsive<T, E, P: Future<Output = Result<T, E>>>(
+    response: impl Future<Output = Result<T, E>>,
+    probe: impl Fn() -> P,
+) -> Result<T, E> {
+    let unresponsive = async {
+        let mut has_failed = false;
+        loop {
+            tokio::time::sleep(PROBE_INTERVAL).await;
+            match probe().await {
+                Err(error) if has_failed => return error,
+                result => has_failed = result.is_err(),
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        response = response => response,
+        error = unresponsive => Err(error),
     }
 }
 

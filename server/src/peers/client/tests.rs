@@ -98,3 +98,43 @@ async fn the_connection_timeout_does_not_limit_the_tls_handshake() {
         .await
         .unwrap_err();
 }
+
+#[tokio::test]
+async fn a_long_request_fails_when_the_peer_freezes() {
+    let (listener, url) = listen().await;
+    let timings = varve_raftnode::PeerTimings::new(Duration::from_mins(1));
+    let client = PeerClient::new(varve_raftnode::PeerClient::new(None, timings));
+    let mut request = std::pin::pin!(client.get(&url, "/", Duration::from_mins(11)));
+    let received = async {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        stream.read_u8().await.unwrap();
+        stream
+    };
+    let _stream = tokio::select! {
+        stream = received => stream,
+        result = &mut request => panic!("{result:?}"),
+    };
+    tokio::time::pause();
+    let result = tokio::time::timeout(Duration::from_mins(1), request).await;
+    assert!(result.unwrap().is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_request_outlasts_single_failed_probes() {
+    let response = async {
+        tokio::time::sleep(Duration::from_mins(10)).await;
+        Ok(())
+    };
+    let fails = std::cell::Cell::new(true);
+    let probe = || std::future::ready((!fails.replace(!fails.get())).then_some(()).ok_or(()));
+    assert_eq!(while_responsive(response, probe).await, Ok(()));
+}
+
+#[tokio::test]
+async fn the_largest_timeout_does_not_overflow() {
+    let (listener, url) = listen().await;
+    let client = client();
+    let served = serve(listener, b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n");
+    let (_, response) = tokio::join!(served, client.get(&url, "/", Duration::MAX));
+    assert_eq!(response.unwrap().status, StatusCode::OK);
+}
