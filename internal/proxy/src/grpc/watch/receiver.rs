@@ -171,13 +171,17 @@ impl Receiver {
                 self.next = self.next.max(revision + 1);
                 return Delivery::Done;
             }
+            self.next = revision + 1;
             return self.send(happened.header, Arc::default(), revision);
         }
         if revision < self.next {
             return Delivery::Done;
         }
         let first = happened.events.first().and_then(|event| event.kv.as_ref());
-        let has_all = first.is_some_and(|kv| kv.mod_revision >= self.next);
+        let first = first.map_or(0, |kv| kv.mod_revision);
+        let has_all = first >= self.next;
+        // A receiver that falls behind resumes here. Earlier revisions have no events for it, and may be compacted.
+        self.next = self.next.max(first);
         let events = if has_all && !self.no_put && !self.no_delete {
             happened.all(self.wants_previous)
         } else {

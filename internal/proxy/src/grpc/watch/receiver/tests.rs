@@ -86,6 +86,22 @@ fn who_does_not_read_is_told_apart_and_keeps_its_place() {
     assert_eq!(receiver.deliver(&mut events(&[2])), Delivery::Done);
 }
 
+/// The revisions that it skips may be compacted, which would cancel it.
+#[test]
+fn a_receiver_that_falls_behind_skips_revisions_without_events() {
+    let create = WatchCreateRequest {
+        progress_notify: true,
+        ..WatchCreateRequest::default()
+    };
+    let (mut receiver, _items) = receiver(&create, 1);
+    receiver.created(1);
+    let mut progress = EventBatch::new(super::header(5), Vec::new());
+    assert_eq!(receiver.deliver(&mut progress), Delivery::Behind);
+    assert_eq!(receiver.next, 6);
+    assert_eq!(receiver.deliver(&mut events(&[8, 9])), Delivery::Behind);
+    assert_eq!(receiver.next, 8);
+}
+
 #[test]
 fn progress_comes_to_who_wants_it() {
     let progress = || {
