@@ -50,12 +50,14 @@ pub(crate) fn run(mut config: Config) -> Result<(), StartError> {
         .build();
     let runtime = runtime.map_err(|error| failed(&error))?;
     runtime.block_on(async {
+        // Generated settings must not replace the peer certificate, or turn off verification of client URLs.
+        let fetcher = fetcher(&config)?;
         own_certificates::complete(&mut config)?;
         let ports = ports::bind_clients(&mut config, false)?;
         let members = Arc::new(open_members(&config).await?);
         let handler = Handler::new(
             Arc::clone(&members),
-            fetcher(&config)?,
+            fetcher,
             config.http_proxy.mode == ProxyMode::Readonly,
         );
         let endpoint = Endpoint::new(

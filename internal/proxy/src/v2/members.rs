@@ -118,13 +118,15 @@ impl<S: MemberSource> Members<S> {
     /// Reads the membership once. Keeps the known members if none responds.
     pub async fn refresh(&self) {
         let urls = self.peer_urls.lock().clone();
-        let Some(ClusterUrls { peers, clients }) = self.source.fetch(&urls).await else {
+        let Some(ClusterUrls { peers, mut clients }) = self.source.fetch(&urls).await else {
             return;
         };
         if let Err(error) = self.remember(&peers) {
             tracing::warn!(path = %self.path.display(), %error, "proxy failed to write cluster file");
         }
         *self.peer_urls.lock() = peers;
+        // This spreads proxies over the members.
+        fastrand::shuffle(&mut clients);
         let mut members = self.endpoints.lock();
         let known = std::mem::take(&mut *members);
         *members = clients
@@ -149,16 +151,15 @@ impl<S: MemberSource> Members<S> {
         fs::rename(&unfinished, &self.path)
     }
 
-    /// The members that are not left out, in no order: clients are spread over them.
+    /// The members that are not left out. As in etcd, the order changes only with a refresh, so that a read goes to the
+    /// member that applied the previous write.
     pub(super) fn available(&self) -> Vec<String> {
         let now = Instant::now();
         let members = self.endpoints.lock();
         let available = members
             .iter()
             .filter(|member| member.back.is_none_or(|back| back <= now));
-        let mut urls: Vec<String> = available.map(|member| member.url.clone()).collect();
-        fastrand::shuffle(&mut urls);
-        urls
+        available.map(|member| member.url.clone()).collect()
     }
 
     /// Leaves a member out for a while.

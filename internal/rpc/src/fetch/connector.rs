@@ -78,11 +78,15 @@ impl Connector {
     }
 
     pub(super) async fn connect(self, uri: Uri) -> io::Result<Stream> {
-        let is_secure = uri.scheme_str() == Some("https");
+        // `unix://host:port` names a socket in the working directory.
+        let is_unix = self.via.is_none() && matches!(uri.scheme_str(), Some("unix" | "unixs"));
+        let named_socket = uri.authority().filter(|_| is_unix);
+        let named_socket = named_socket.map(|name| PathBuf::from(name.as_str()));
+        let is_secure = matches!(uri.scheme_str(), Some("https" | "unixs"));
         let host = uri.host().unwrap_or_default();
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let port = uri.port_u16().unwrap_or(if is_secure { 443 } else { 80 });
-        let stream = if let Some(path) = &self.unix_socket {
+        let stream = if let Some(path) = self.unix_socket.or(named_socket) {
             crate::Stream::other(UnixStream::connect(path).await?)
         } else {
             let mut stream = match &self.via {

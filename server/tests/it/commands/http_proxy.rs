@@ -1,6 +1,6 @@
 //! The reverse proxy for the v2 API, in front of servers that have it.
 use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
+use std::net::{Ipv4Addr, TcpStream};
 use std::path::Path;
 use std::process::Command;
 
@@ -124,4 +124,105 @@ fn a_proxy_needs_only_a_ca_bundle_to_reach_tls_members() {
     varve_testkit::wait_for("the proxy to reach the member", || {
         (ask(address, CLIENT_PORT, "GET", "/version", "").0 == 200).then_some(())
     });
+}
+
+/// Starts a member in `dir` that listens on `client_urls`. Returns its peer URL.
+fn start_member(dir: &Path, client_urls: &str, flags: &[&str]) -> (String, Process) {
+    let peer = format!("http://{}:{PEER_PORT}", own_address());
+    let mut command = Command::new(binary().path);
+    command.current_dir(dir).args(flags).args([
+        "--name=s1",
+        &format!("--listen-client-urls={client_urls}"),
+        &format!("--advertise-client-urls={client_urls}"),
+        &format!("--listen-peer-urls={peer}"),
+        &format!("--initial-advertise-peer-urls={peer}"),
+        &format!("--initial-cluster=s1={peer}"),
+    ]);
+    (peer, Process::run(dir, &mut command))
+}
+
+/// Starts a proxy in `dir` and waits until it knows a member. It never refreshes after that.
+fn start_proxy(dir: &Path, peer: &str, flags: &[&str]) -> (Ipv4Addr, Process) {
+    let address = own_address();
+    let mut command = Command::new(binary().path);
+    command.current_dir(dir).args(flags).args([
+        "--proxy=on",
+        "--proxy-refresh-interval=3600000",
+        "--proxy-failure-wait=0",
+        &format!("--data-dir=proxy-{address}"),
+        &format!("--listen-client-urls=http://{address}:{CLIENT_PORT}"),
+        &format!("--initial-cluster=s1={peer}"),
+    ]);
+    let mut proxy = Process::run(dir, &mut command);
+    proxy.wait_for("v2 proxy started listening");
+    varve_testkit::wait_for("the proxy to find the member", || {
+        endpoints(address).contains("://").then_some(())
+    });
+    (address, proxy)
+}
+
+/// The proxy's client URLs, in the order in which it tries them.
+fn endpoints(proxy: Ipv4Addr) -> String {
+    ask(proxy, CLIENT_PORT, "GET", "/v2/config/local/proxy", "").1
+}
+
+fn wait_until_forwarding(proxy: Ipv4Addr) {
+    varve_testkit::wait_for("the proxy to reach the member", || {
+        (ask(proxy, CLIENT_PORT, "GET", "/version", "").0 == 200).then_some(())
+    });
+}
+
+/// Otherwise a read can reach a member that has not applied the previous write.
+#[test]
+fn a_proxy_keeps_to_one_member_between_refreshes() {
+    let dir = scratch();
+    let urls = [(); 3].map(|()| format!("http://{}:{CLIENT_PORT}", own_address()));
+    let (peer, _member) = start_member(dir.path(), &urls.join(","), &[]);
+    let (address, _proxy) = start_proxy(dir.path(), &peer, &[]);
+    let first = endpoints(address);
+    for _ in 0..20 {
+        assert_eq!(endpoints(address), first);
+    }
+}
+
+#[test]
+fn a_proxy_reaches_a_member_on_a_unix_socket() {
+    let dir = scratch();
+    let (peer, _member) = start_member(dir.path(), "unix://member:0", &[]);
+    let (address, _proxy) = start_proxy(dir.path(), &peer, &[]);
+    wait_until_forwarding(address);
+}
+
+#[test]
+fn generated_certificates_do_not_change_how_a_proxy_dials_client_urls() {
+    for requires_certificate in [false, true] {
+        let dir = scratch();
+        let authority = crate::certificates::Authority::new(dir.path());
+        let host = own_address();
+        let issued = authority.issue("member", 1, &[host.into()]);
+        let (cert, key, ca) = (&issued.cert, &issued.key, authority.ca());
+        let mut flags = vec!["--cert-file", cert, "--key-file", key];
+        if requires_certificate {
+            flags.extend(["--client-cert-auth", "--trusted-ca-file", &ca]);
+        }
+        let url = format!("https://{host}:{CLIENT_PORT}");
+        let (peer, _member) = start_member(dir.path(), &url, &flags);
+        let start = |flags: &[&str]| start_proxy(dir.path(), &peer, flags);
+        if requires_certificate {
+            let flags = [
+                "--auto-tls",
+                "--peer-cert-file",
+                cert,
+                "--peer-key-file",
+                key,
+            ];
+            let (address, _proxy) = start(&flags);
+            wait_until_forwarding(address);
+        } else {
+            let (trusting, _proxy) = start(&["--peer-auto-tls", "--peer-trusted-ca-file", &ca]);
+            wait_until_forwarding(trusting);
+            let (distrusting, _proxy) = start(&["--peer-auto-tls"]);
+            assert_eq!(ask(distrusting, CLIENT_PORT, "GET", "/version", "").0, 502);
+        }
+    }
 }
