@@ -295,6 +295,14 @@ fn ignored_fields_must_not_be_given_and_need_a_key() {
             let answer = client.kv.txn(txn([op_put(missing)])).await;
             assert_refused(answer, code, "etcdserver: key not found");
         }
+        let both_missing = PutRequest {
+            ignore_value: true,
+            lease: 7,
+            ..put("k", "")
+        };
+        let answer = client.kv.put(both_missing).await;
+        let text = "etcdserver: requested lease not found";
+        assert_refused(answer, Code::NotFound, text);
         let none = txn([RequestOp { request: None }]);
         assert_refused(client.kv.txn(none).await, code, "etcdserver: key not found");
         1

@@ -91,9 +91,9 @@ const DIFFERENCES: &[(&str, Effect)] = &[
         let mut operations = ["success", "failure"].into_iter().filter_map(|branch| it.message[branch].as_array()).flatten();
         is_outdated(it.etcd) && it.method() == "Txn" && it.varve.error == NO_SPACE && !operations.any(is_put)
     })),
-    ("A transaction with an invalid range revision before an invalid put", Effect::Mask(|it, response| {
-        let is_put_error = ["key not found", "lease not found"].iter().any(|error| response.error.ends_with(error));
-        if it.etcd < [3, 6, 0] && it.method() == "Txn" && it.varve.error.contains("required revision") && is_put_error {
+    ("A transaction with several missing keys, leases or revisions", Effect::Mask(|it, response| {
+        let is_missing = |response: &Response| ["key not found", "lease not found", "required revision"].iter().any(|error| response.error.contains(error));
+        if it.etcd < [3, 7, 0] && it.method() == "Txn" && is_missing(it.varve) && is_missing(response) {
             response.clone_from(it.varve);
             response.normalize(it.method(), it.message);
         }

@@ -273,6 +273,9 @@ pub(crate) fn check_put(
     put: &PutRequest,
     lessor: &Lessor,
 ) -> Result<(), ApplyError> {
+    if put.lease != 0 && !lessor.lookup(put.lease) {
+        return Err(RpcError::LeaseNotFound.into());
+    }
     if (put.ignore_value || put.ignore_lease)
         && reader
             .range(&RangeOptions {
@@ -283,9 +286,6 @@ pub(crate) fn check_put(
             == 0
     {
         return Err(RpcError::KeyNotFound.into());
-    }
-    if put.lease != 0 && !lessor.lookup(put.lease) {
-        return Err(RpcError::LeaseNotFound.into());
     }
     Ok(())
 }
