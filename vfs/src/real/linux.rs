@@ -65,7 +65,8 @@ pub(super) fn try_ofd(file: &File) -> io::Result<()> {
 
 /// Releases both kinds of lock. After a failure, closing the file releases them.
 pub(super) fn unlock(file: &File) {
-    let _ = fcntl(file, FcntlArg::F_OFD_SETLK(&whole_file(F_UNLCK)));
+    let unlocked = fcntl(file, FcntlArg::F_OFD_SETLK(&whole_file(F_UNLCK)));
+    drop(unlocked.map_err(io::Error::from));
     unlock_flock(file);
 }
 
