@@ -169,11 +169,12 @@ impl Client {
     }
 
     /// Opens a bidirectional stream. Unlike [`watch`](Self::watch) and [`keep_alive`](Self::keep_alive), it does
-    /// not reconnect.
+    /// not reconnect. A client with credentials logs in first, because the stream cannot renew an expired token.
     pub async fn exchange<T: Message + Default>(
         &self,
         method: Method,
     ) -> Result<Exchange<T>, Error> {
+        self.calls.discard_token(&self.metadata);
         let token = self.calls.token(&self.metadata).await;
         let token = token.map_err(|failure| failure.status)?;
         let stream = Stream::new(&self.calls, method.path(), token, &self.metadata);

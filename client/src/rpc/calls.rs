@@ -235,6 +235,11 @@ impl Calls {
         metadata.token.is_none() && self.tokens.renews(refusal, token)
     }
 
+    /// Makes the next call log in again. Returns `false` if calls with this metadata do not log in.
+    pub(crate) fn discard_token(&self, metadata: &Metadata) -> bool {
+        metadata.token.is_none() && self.tokens.discard()
+    }
+
     /// The token that goes with a call.
     pub(crate) async fn token(&self, metadata: &Metadata) -> Result<Option<HeaderValue>, Failure> {
         if metadata.token.is_some() {

@@ -81,6 +81,12 @@ impl Tokens {
         }
     }
 
+    /// Discards the token. Returns whether there are credentials to get another.
+    pub(crate) fn discard(&self) -> bool {
+        self.known.send_replace(Known::Nothing);
+        self.user.is_some()
+    }
+
     /// Waits until any login has succeeded.
     async fn learned(&self) -> Option<HeaderValue> {
         let mut known = self.known.subscribe();

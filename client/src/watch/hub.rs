@@ -3,6 +3,9 @@
 //! One task per client and kind of metadata. It never waits for a watcher: one that does not take its events is
 //! cancelled at the server, and reads what it missed from the history once it has room.
 //!
+//! A stream's token cannot be replaced, and servers check it only when they create a watcher. Once it is rejected, the
+//! stream keeps its watchers, which might be unable to resume after a compaction. New ones go to a successor hub.
+//!
 //! # Invariants
 //! 1. Watchers are created one at a time: the server's answers to that carry no sign of whose they are.
 //! 2. A watcher's place moves only with what was put into its queue, so that a new stream begins where that ended.
@@ -15,6 +18,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use http::HeaderValue;
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
 use varve_proto::etcdserverpb::{
     WatchCancelRequest, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
     watch_request::RequestUnion,
@@ -34,6 +38,8 @@ const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 /// The server lost its leader, and ends streams that want one.
 const NO_LEADER: &str = "etcdserver: no leader";
+/// etcd 3.4 and early 3.5 also reject a watch with this if its token is invalid.
+const DENIED: &str = "etcdserver: permission denied";
 
 pub(super) type Events = mpsc::Sender<Result<WatchResponse, Error>>;
 
@@ -47,11 +53,14 @@ pub(crate) enum Command {
         /// Told the store's revision at the beginning.
         created: oneshot::Sender<Result<i64, Error>>,
     },
+    /// Takes over a watcher from a hub whose token was rejected.
+    Adopt(u64, Box<Entry>),
     Cancel(u64),
     RequestProgress,
 }
 
-struct Entry {
+#[derive(Debug)]
+pub(crate) struct Entry {
     place: Place,
     events: Events,
     created: Option<oneshot::Sender<Result<i64, Error>>>,
@@ -59,6 +68,8 @@ struct Entry {
     on_stream: Option<i64>,
     /// It waits for its owner.
     is_behind: bool,
+    /// When its pending creation was first denied.
+    denied: Option<Instant>,
 }
 
 /// Why a stream is over.
@@ -78,8 +89,15 @@ struct Hub {
     queue: VecDeque<u64>,
     /// The one that it was told of and has not answered.
     creating: Option<u64>,
+    /// The last watch ID that was requested. A proxy may assign another.
+    last_watch_id: i64,
     /// Those that are behind, until they have room.
     behind: FuturesUnordered<BoxFuture<'static, u64>>,
+    /// When the hub asked for the stream's token.
+    opened: Instant,
+    /// The stream's token was rejected, so it takes no more watchers.
+    is_stale: bool,
+    successor: Option<mpsc::UnboundedSender<Command>>,
 }
 
 /// Serves watchers until the last one who could ask for one is gone.
@@ -95,7 +113,11 @@ pub(crate) async fn run(
         owners: HashMap::new(),
         queue: VecDeque::new(),
         creating: None,
+        last_watch_id: 0,
         behind: FuturesUnordered::new(),
+        opened: Instant::now(),
+        is_stale: false,
+        successor: None,
     };
     let mut pause = FIRST_PAUSE;
     loop {
@@ -106,6 +128,7 @@ pub(crate) async fn run(
             }
         }
         let mut answered = false;
+        hub.opened = Instant::now();
         let token = hub.calls.token(&hub.metadata).await;
         let end = match &token {
             Ok(token) => {
@@ -202,22 +225,48 @@ impl Hub {
                     created: Some(created),
                     on_stream: None,
                     is_behind: false,
+                    denied: None,
                 };
                 self.entries.insert(id, entry);
                 self.queue.push_back(id);
             }
-            Command::Cancel(id) => {
-                if let Some(entry) = self.entries.remove(&id) {
-                    self.leave(entry.on_stream, stream);
-                }
+            Command::Adopt(id, entry) => {
+                self.entries.insert(id, *entry);
+                self.queue.push_back(id);
             }
+            Command::Cancel(id) => match self.entries.remove(&id) {
+                Some(entry) => self.leave(entry.on_stream, stream),
+                None => self.forward(Command::Cancel(id)),
+            },
             Command::RequestProgress => {
+                self.forward(Command::RequestProgress);
                 if let Some(stream) = stream {
                     let request = RequestUnion::ProgressRequest(WatchProgressRequest {});
                     send(stream, request);
                 }
             }
         }
+    }
+
+    /// Sends a command to the successor, if there is one.
+    fn forward(&self, command: Command) {
+        if let Some(successor) = &self.successor {
+            drop(successor.send(command));
+        }
+    }
+
+    /// Moves a watcher to the successor, which is started on first use.
+    fn hand_over(&mut self, id: u64) {
+        let Some(entry) = self.entries.remove(&id) else {
+            return;
+        };
+        let successor = self.successor.get_or_insert_with(|| {
+            let (sender, commands) = mpsc::unbounded_channel();
+            let run = run(Arc::clone(&self.calls), self.metadata.clone(), commands);
+            drop(tokio::spawn(run));
+            sender
+        });
+        drop(successor.send(Command::Adopt(id, Box::new(entry))));
     }
 
     /// Tells the server that an id of the stream is not wanted any more.
@@ -236,12 +285,42 @@ impl Hub {
         while self.creating.is_none()
             && let Some(id) = self.queue.pop_front()
         {
-            // It may have been cancelled meanwhile.
-            if let Some(entry) = self.entries.get_mut(&id) {
-                send(stream, RequestUnion::CreateRequest(entry.place.request()));
+            if self.is_stale {
+                self.hand_over(id);
+            } else if let Some(entry) = self.entries.get_mut(&id) {
+                // When etcd 3.5.1 denies a request, it mutes the watcher with the request's ID, even if that is 0.
+                self.last_watch_id += 1;
+                let request = WatchCreateRequest {
+                    watch_id: self.last_watch_id,
+                    ..entry.place.request()
+                };
+                send(stream, RequestUnion::CreateRequest(request));
                 self.creating = Some(id);
             }
         }
+    }
+
+    /// Whether a canceled watcher should be retried with a new token. If so, the old token is discarded.
+    fn needs_new_token(&mut self, answer: &WatchResponse, token: Option<&HeaderValue>) -> bool {
+        // Servers format a status as `rpc error: code = CODE desc = MESSAGE`.
+        let reason = answer.cancel_reason.as_str();
+        let message = reason
+            .split_once(" desc = ")
+            .map_or(reason, |(_, text)| text);
+        if answer.created
+            && message == DENIED
+            && let Some(entry) = self.creating.and_then(|id| self.entries.get_mut(&id))
+        {
+            // A denial is final if the stream's token is newer than the first denial.
+            if let Some(denied) = entry.denied {
+                return self.opened < denied;
+            }
+            let logs_in = self.calls.discard_token(&self.metadata);
+            entry.denied = Some(Instant::now());
+            return logs_in;
+        }
+        let refusal = Status::new(Code::Unauthenticated, message.to_owned());
+        self.calls.renews(&refusal, token, &self.metadata)
     }
 
     /// An error asks for a new stream.
@@ -251,16 +330,13 @@ impl Hub {
         stream: &mut Stream,
         token: Option<&HeaderValue>,
     ) -> Result<(), Status> {
-        if answer.canceled {
-            // Servers format a status as `rpc error: code = CODE desc = MESSAGE`.
-            let reason = answer.cancel_reason.as_str();
-            let message = reason
-                .split_once(" desc = ")
-                .map_or(reason, |(_, text)| text);
-            let refusal = Status::new(Code::Unauthenticated, message.to_owned());
-            if self.calls.renews(&refusal, token, &self.metadata) {
-                return Err(refusal);
+        if answer.canceled && self.needs_new_token(&answer, token) {
+            if !answer.created || self.owners.is_empty() {
+                return Err(Status::unavailable(answer.cancel_reason));
             }
+            self.is_stale = true;
+            self.queue.extend(self.creating.take());
+            return Ok(());
         }
         let revision = answer.header.as_ref().map_or(0, |header| header.revision);
         if answer.created {
@@ -271,6 +347,7 @@ impl Hub {
                 self.fail(id, why(&answer));
             } else if let Some(entry) = self.entries.get_mut(&id) {
                 entry.place.created(revision);
+                entry.denied = None;
                 entry.on_stream = Some(answer.watch_id);
                 self.owners.insert(answer.watch_id, id);
                 if let Some(created) = entry.created.take() {
@@ -355,6 +432,7 @@ impl Hub {
     fn requeue(&mut self) {
         self.owners.clear();
         self.creating = None;
+        self.is_stale = false;
         for entry in self.entries.values_mut() {
             entry.on_stream = None;
         }

@@ -25,8 +25,6 @@ impl Place {
         self.partial = None;
         WatchCreateRequest {
             start_revision: self.next,
-            // Servers choose, so that watchers of several clients can share a stream on their way.
-            watch_id: 0,
             ..self.request.clone()
         }
     }

@@ -6,9 +6,10 @@ use futures_util::FutureExt as _;
 use varve_client::http::HeaderValue;
 use varve_client::proto::etcdserverpb::{
     AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthUserAddRequest,
-    AuthUserGrantRoleRequest,
+    AuthUserGrantRoleRequest, CompactionRequest, WatchRequest, WatchResponse,
+    watch_request::RequestUnion,
 };
-use varve_client::{Client, Code, Mutex, Session, watch_prefix};
+use varve_client::{Client, Code, Method, Mutex, Session, watch_prefix};
 
 use crate::cluster::{Cluster, retry, test_each_server, varve, with_cluster, with_processes};
 
@@ -150,5 +151,58 @@ fn a_session_ends_while_its_login_hangs() {
     with_processes(&varve(), 1, &[], async |cluster: Cluster| {
         let client = client_of_a_frozen_member(&cluster).await;
         Session::with_lease(&client, 1).ended().await;
+    });
+}
+
+/// Invalidates all tokens.
+async fn toggle_auth(cluster: &Cluster, root: &Client) {
+    root.auth_disable(AuthDisableRequest {}).await.unwrap();
+    let client = cluster.client();
+    client.auth_enable(AuthEnableRequest {}).await.unwrap();
+}
+
+/// etcd 3.5.1 reports an invalid token as `permission denied` in watch responses.
+fn a_new_watch_renews_its_token_without_disturbing_the_others(server: &Path) {
+    with_cluster(server, 1, &["--bcrypt-cost=4"], async |cluster: Cluster| {
+        let [root, guest] = root_and_guest(&cluster).await;
+        let mut watchers = Vec::new();
+        for _ in 0..3 {
+            toggle_auth(&cluster, &root).await;
+            watchers.push(root.watch(watch_prefix("w/")).await.unwrap());
+            // No watcher could resume after this.
+            root.put("elsewhere", "").await.unwrap();
+            let put = root.put("elsewhere", "").await.unwrap();
+            let request = CompactionRequest {
+                revision: put.header.unwrap().revision,
+                physical: true,
+            };
+            root.compact(request).await.unwrap();
+        }
+        root.put("w/a", "").await.unwrap();
+        for watcher in &mut watchers {
+            assert_eq!(watcher.next().await.unwrap().unwrap().events.len(), 1);
+        }
+        root.request_progress();
+        for watcher in &mut watchers {
+            assert_eq!(watcher.next().await.unwrap().unwrap().events, []);
+        }
+        let error = guest.watch(watch_prefix("w/")).await.unwrap_err();
+        assert!(error.to_string().contains("permission denied"), "{error}");
+    });
+}
+test_each_server!(a_new_watch_renews_its_token_without_disturbing_the_others);
+
+#[test]
+fn an_exchange_does_not_reuse_an_invalid_token() {
+    let flags = ["--bcrypt-cost=4"];
+    with_cluster(&varve(), 1, &flags, async |cluster: Cluster| {
+        let [root, _] = root_and_guest(&cluster).await;
+        toggle_auth(&cluster, &root).await;
+        let method = Method::once("/etcdserverpb.Watch/Watch");
+        let mut exchange = root.exchange::<WatchResponse>(method).await.unwrap();
+        exchange.send(&WatchRequest {
+            request_union: Some(RequestUnion::CreateRequest(watch_prefix("w/"))),
+        });
+        assert_eq!(exchange.next().await.unwrap().unwrap().cancel_reason, "");
     });
 }
