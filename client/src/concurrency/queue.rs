@@ -2,12 +2,14 @@
 //!
 //! # Invariants
 //! 1. A key that was put is deleted again, whatever becomes of the future that wanted it: it belongs to a [`Ticket`] from
-//!    before it is put, and putting it runs in a task of its own, so that no request is under way when it is deleted.
+//!    before it is put. The put runs in its own task, which deletes the key again if the ticket is gone by then.
 //! 2. Within a session a key has one ticket at a time (`Session::key`): the end of one does not delete the key of the next.
+//! 3. A request that hangs at one member blocks neither the release of a key nor the next ticket.
 use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::runtime::Handle;
+use tokio::sync::oneshot;
 use varve_proto::etcdserverpb::{
     Compare, PutRequest, RangeRequest, ResponseHeader, TxnRequest, TxnResponse, WatchCreateRequest,
     range_request::{SortOrder, SortTarget},
@@ -27,6 +29,9 @@ use crate::rpc::status::{Code, Status};
 const REPEATABLE_TXN: Method = Method::repeatable("/etcdserverpb.KV/Txn");
 /// Pause before the next attempt to delete a key that nobody wants any more.
 const PAUSE: Duration = Duration::from_millis(500);
+/// The timeout of the first such attempt. It doubles with each attempt, up to [`LONGEST_TIMEOUT`].
+const FIRST_TIMEOUT: Duration = Duration::from_secs(2);
+const LONGEST_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// A name that several want.
 #[derive(Clone, Debug)]
@@ -68,7 +73,9 @@ pub(super) struct Entered {
 impl Queue {
     pub(super) fn new(session: &Session, name: impl AsRef<[u8]>) -> Self {
         let prefix = [name.as_ref(), b"/"].concat();
-        let lease = format!("{:x}", session.lease());
+        // Go prints a negative number with a sign, not in two's complement.
+        let sign = if session.lease() < 0 { "-" } else { "" };
+        let lease = format!("{sign}{:x}", session.lease().unsigned_abs());
         Self {
             session: session.clone(),
             key: [&prefix, lease.as_bytes()].concat().into(),
@@ -105,11 +112,35 @@ impl Queue {
             revision: 0,
             header: ResponseHeader::default(),
         };
-        let first = self.first();
-        // If the caller gives up, the task goes on, and drops the ticket that nobody takes.
-        let entering = tokio::spawn(ticket.put(value, first));
         let stopped = |_| Status::new(Code::Canceled, "the runtime is shutting down");
-        entering.await.map_err(stopped)?
+        // On cancellation the receiver is dropped before the ticket, so one of them deletes the key after the put.
+        let answer = self.put(value).await.map_err(stopped)??;
+        Ok(ticket.entered(answer))
+    }
+
+    /// Puts the key in a separate task, which cleans up if nobody takes the response.
+    fn put(&self, value: Bytes) -> oneshot::Receiver<Result<TxnResponse, Error>> {
+        let put = PutRequest {
+            lease: self.session.lease(),
+            ..crate::requests::range::put(self.key.clone(), value)
+        };
+        let request = TxnRequest {
+            compare: vec![created_at(self.key.clone(), 0)],
+            success: vec![put.operation(), self.first().operation()],
+            failure: vec![get(self.key.clone()).operation(), self.first().operation()],
+        };
+        let (client, key) = (self.session.client().clone(), self.key.clone());
+        let (sole, is_ended) = (self.session.key(&key), self.session.end_check());
+        let (sender, response) = oneshot::channel();
+        drop(tokio::spawn(async move {
+            let response = client.scoped(REPEATABLE_TXN, request).await;
+            if sender.send(response).is_err() {
+                // While this is held, the key belongs to no ticket.
+                let _sole = sole.lock().await;
+                clean_up(&client, &key, 0, is_ended).await;
+            }
+        }));
+        response
     }
 
     /// Asks for the oldest key.
@@ -153,21 +184,8 @@ impl Queue {
 }
 
 impl Ticket {
-    async fn put(mut self, value: Bytes, first: RangeRequest) -> Result<Entered, Error> {
-        let put = PutRequest {
-            lease: self.session.lease(),
-            ..crate::requests::range::put(self.key.clone(), value)
-        };
-        let request = TxnRequest {
-            compare: vec![created_at(self.key.clone(), 0)],
-            success: vec![put.operation(), first.clone().operation()],
-            failure: vec![get(self.key.clone()).operation(), first.operation()],
-        };
-        let answer: TxnResponse = self
-            .session
-            .client()
-            .scoped(REPEATABLE_TXN, request)
-            .await?;
+    /// Reads the response to the put.
+    fn entered(mut self, answer: TxnResponse) -> Entered {
         let mut ranges = answer.responses.into_iter().map(|op| match op.response {
             Some(Response::ResponseRange(range)) => range.kvs.into_iter().next(),
             _ => None,
@@ -179,11 +197,11 @@ impl Ticket {
             Some(own) => own.create_revision,
             None => self.header.revision,
         };
-        Ok(Entered {
+        Entered {
             is_first: oldest.is_none_or(|oldest| oldest.key == self.key),
             ticket: self,
             before,
-        })
+        }
     }
 
     /// True in a transaction as long as the key stands.
@@ -193,25 +211,8 @@ impl Ticket {
 
     /// Deletes the key.
     pub(super) async fn leave(mut self) -> Result<(), Error> {
-        self.delete().await?;
+        remove(self.session.client(), &self.key, self.revision).await?;
         self.place = None;
-        Ok(())
-    }
-
-    async fn delete(&self) -> Result<(), Error> {
-        let request = TxnRequest {
-            compare: if self.revision == 0 {
-                Vec::new()
-            } else {
-                vec![self.is_owner()]
-            },
-            success: vec![delete(self.key.clone()).operation()],
-            failure: Vec::new(),
-        };
-        let client = self.session.client();
-        client
-            .scoped::<TxnResponse>(REPEATABLE_TXN, request)
-            .await?;
         Ok(())
     }
 
@@ -231,29 +232,56 @@ impl Drop for Ticket {
             return;
         };
         let runtime = Handle::try_current().unwrap_or_else(|_| place.runtime.clone());
-        let rest = Self {
-            place: None,
-            session: self.session.clone(),
-            key: self.key.clone(),
-            revision: self.revision,
-            header: self.header,
-        };
+        let (session, key, revision) = (self.session.clone(), self.key.clone(), self.revision);
         drop(runtime.spawn(async move {
-            while let Err(error) = rest.delete().await {
-                // Retrying a rejected request forever would keep the session alive and block its next attempt.
-                let is_rejected = matches!(
-                    error.code(),
-                    Some(Code::PermissionDenied | Code::Unauthenticated | Code::InvalidArgument)
-                );
-                if is_rejected || rest.session.is_ended() {
-                    break;
-                }
-                tracing::warn!(%error, "failed to delete lock or election key; retrying");
-                tokio::time::sleep(PAUSE).await;
-            }
+            clean_up(session.client(), &key, revision, || session.is_ended()).await;
             // Only now may the next ticket have the key.
             drop(place);
         }));
+    }
+}
+
+/// Deletes a key if it was created at `revision`. The condition makes a delayed request harmless.
+async fn remove(client: &Client, key: &Bytes, revision: i64) -> Result<(), Error> {
+    let request = TxnRequest {
+        compare: vec![created_at(key.clone(), revision)],
+        success: vec![delete(key.clone()).operation()],
+        failure: Vec::new(),
+    };
+    client
+        .scoped::<TxnResponse>(REPEATABLE_TXN, request)
+        .await?;
+    Ok(())
+}
+
+/// Deletes an abandoned key, retrying until its session ends. `revision` is its create revision, or 0 if unknown.
+async fn clean_up(client: &Client, key: &Bytes, mut revision: i64, is_ended: impl Fn() -> bool) {
+    let mut timeout = FIRST_TIMEOUT;
+    loop {
+        let client = client.clone().with_timeout(timeout);
+        let attempt = async {
+            if revision == 0 {
+                match client.get(key.clone()).await?.kvs.first() {
+                    Some(found) => revision = found.create_revision,
+                    None => return Ok(()),
+                }
+            }
+            remove(&client, key, revision).await
+        };
+        let Err(error) = attempt.await else {
+            return;
+        };
+        // Retrying a rejected request forever would keep the session alive and block its next attempt.
+        let is_rejected = matches!(
+            error.code(),
+            Some(Code::PermissionDenied | Code::Unauthenticated | Code::InvalidArgument)
+        );
+        if is_rejected || is_ended() {
+            return;
+        }
+        tracing::warn!(%error, "failed to delete lock or election key; retrying");
+        tokio::time::sleep(PAUSE).await;
+        timeout = LONGEST_TIMEOUT.min(timeout * 2);
     }
 }
 

@@ -1,6 +1,7 @@
 //! A process as the others see it: a lease that lives while the process does.
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::{OwnedMutexGuard, watch};
@@ -9,6 +10,10 @@ use varve_proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest};
 use crate::client::Client;
 use crate::error::Error;
 use crate::lease::KeepAlive;
+use crate::rpc::status::{Code, Status};
+
+/// The TTL assumed for an existing lease, as in etcd's client.
+const DEFAULT_TTL: Duration = Duration::from_mins(1);
 
 /// A lease that is kept alive until the last clone is dropped. Locks and candidates end with it.
 ///
@@ -33,6 +38,7 @@ pub struct Session(Arc<Inner>);
 struct Inner {
     client: Client,
     lease: i64,
+    ttl: Duration,
     kept: KeepAlive,
     /// Whether the lease was revoked here.
     closed: watch::Sender<bool>,
@@ -48,15 +54,21 @@ impl Session {
             ttl: ttl_seconds,
             id: 0,
         };
-        let lease = client.lease_grant(grant).await?.id;
-        Ok(Self::with_lease(client, lease))
+        let lease = client.lease_grant(grant).await?;
+        let ttl = Duration::from_secs(lease.ttl.unsigned_abs());
+        Ok(Self::start(client, lease.id, ttl))
     }
 
     /// Creates a session from an existing lease.
     pub fn with_lease(client: &Client, lease: i64) -> Self {
+        Self::start(client, lease, DEFAULT_TTL)
+    }
+
+    fn start(client: &Client, lease: i64, ttl: Duration) -> Self {
         Self(Arc::new(Inner {
             client: client.clone(),
             lease,
+            ttl,
             kept: client.keep_alive(lease),
             closed: watch::Sender::new(false),
             keys: std::sync::Mutex::default(),
@@ -90,11 +102,21 @@ impl Session {
 
     /// Revokes the lease, which immediately deletes the session's locks, candidates and keys. If the session is
     /// only dropped, they remain until the lease expires.
+    ///
+    /// # Errors
+    /// The request failed, or took longer than the TTL (60 s for [`Self::with_lease`]).
     pub async fn close(self) -> Result<(), Error> {
         let revoke = LeaseRevokeRequest { id: self.lease() };
-        self.client().lease_revoke(revoke).await?;
+        let revoked = tokio::time::timeout(self.0.ttl, self.client().lease_revoke(revoke)).await;
+        revoked.map_err(|_| Status::new(Code::DeadlineExceeded, "context deadline exceeded"))??;
         self.0.closed.send_replace(true);
         Ok(())
+    }
+
+    /// Returns a check like [`Self::is_ended`] that does not keep the lease alive.
+    pub(super) fn end_check(&self) -> impl Fn() -> bool + Send + Sync + use<> {
+        let weak = Arc::downgrade(&self.0);
+        move || weak.upgrade().is_none_or(|inner| Self(inner).is_ended())
     }
 
     /// Only the owner of this may use the key.

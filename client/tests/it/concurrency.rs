@@ -4,8 +4,10 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use varve_client::proto::etcdserverpb::{CompactionRequest, TxnRequest};
-use varve_client::{Client, Election, Error, Mutex, Operation as _, Session, put, range_prefix};
+use varve_client::proto::etcdserverpb::{CompactionRequest, LeaseGrantRequest, TxnRequest};
+use varve_client::{
+    Client, Code, Election, Error, Mutex, Operation as _, Session, put, range_prefix,
+};
 
 use crate::cluster::{Cluster, retry, test_each_server, varve, with_cluster, with_processes};
 
@@ -238,3 +240,68 @@ fn an_observer_finds_the_leader_after_a_compaction(server: &Path) {
     });
 }
 test_each_server!(an_observer_finds_the_leader_after_a_compaction);
+
+#[test]
+fn a_lock_key_has_the_sign_of_its_lease() {
+    with_cluster(&varve(), 1, &[], async |cluster: Cluster| {
+        let client = cluster.client();
+        let grant = LeaseGrantRequest { id: -26, ttl: 600 };
+        client.lease_grant(grant).await.unwrap();
+        let session = Session::with_lease(&client, -26);
+        let held = Mutex::new(&session, "l").lock().await.unwrap();
+        assert_eq!(held.key(), "l/-1a");
+    });
+}
+
+/// Returns a session whose keep-alive stream is on the second member, and whose requests go to the first.
+async fn session_of_two_members(cluster: &Cluster) -> Session {
+    let (client, urls) = (cluster.client(), cluster.urls());
+    client.set_endpoints(&urls[1..2]).unwrap();
+    let session = retry(|| Session::new(&client, 600)).await;
+    client.keep_alive(session.lease()).next().await.unwrap();
+    client.set_endpoints(&urls[..1]).unwrap();
+    retry(|| client.get("a")).await;
+    session
+}
+
+#[test]
+fn a_lock_attempt_at_a_frozen_member_does_not_block_the_next() {
+    with_processes(&varve(), 3, &[], async |cluster: Cluster| {
+        let session = session_of_two_members(&cluster).await;
+        let mutex = Mutex::new(&session, "l");
+        cluster.freeze(0);
+        let attempt = tokio::time::timeout(Duration::from_millis(200), mutex.lock());
+        attempt.await.unwrap_err();
+        let client = session.client();
+        client.set_endpoints(&cluster.urls()[1..]).unwrap();
+        drop(retry(|| mutex.lock()).await);
+    });
+}
+
+#[test]
+fn a_dropped_guard_unlocks_despite_a_frozen_member() {
+    with_processes(&varve(), 3, &[], async |cluster: Cluster| {
+        let session = session_of_two_members(&cluster).await;
+        let mutex = Mutex::new(&session, "l");
+        let held = retry(|| mutex.lock()).await;
+        cluster.freeze(0);
+        drop(held);
+        // Lets the request leave. The test also passes if it has not.
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        let client = session.client();
+        client.set_endpoints(&cluster.urls()[1..]).unwrap();
+        while retry(|| client.range(range_prefix("l/"))).await.count > 0 {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    });
+}
+
+#[test]
+fn closing_a_session_gives_up_on_a_frozen_member() {
+    with_processes(&varve(), 1, &[], async |cluster: Cluster| {
+        let session = Session::new(&cluster.client(), 2).await.unwrap();
+        cluster.freeze(0);
+        let error = session.close().await.unwrap_err();
+        assert_eq!(error.code(), Some(Code::DeadlineExceeded), "{error}");
+    });
+}
