@@ -3,9 +3,9 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use varve_client::proto::etcdserverpb::CompactionRequest;
+use varve_client::proto::etcdserverpb::{CompactionRequest, RangeRequest, TxnRequest};
 use varve_client::proto::mvccpb::KeyValue;
-use varve_client::{Cache, Change, Client, range_prefix};
+use varve_client::{Cache, Change, Client, Operation, delete_prefix, range_prefix};
 
 use crate::cluster::{Cluster, put, test_each_server, with_cluster, with_processes};
 
@@ -93,3 +93,48 @@ fn a_revision_that_changed_other_keys_is_waited_for_too(server: &Path) {
     });
 }
 test_each_server!(a_revision_that_changed_other_keys_is_waited_for_too);
+
+/// The keys outnumber a page, and writes that cancel each other race with `wait_for`.
+fn every_snapshot_matches_the_store_at_its_revision(server: &Path) {
+    with_cluster(server, 1, &[], async |cluster: Cluster| {
+        let client = cluster.client().in_namespace(b"team\xff");
+        for batch in 0..11 {
+            let puts = (0..100).map(|n| varve_client::put(format!("c/{batch}/{n}"), ""));
+            let request = TxnRequest {
+                success: puts.map(Operation::operation).collect(),
+                ..TxnRequest::default()
+            };
+            client.txn(request).await.unwrap();
+        }
+        let write = async {
+            for n in 0..40 {
+                let key = format!("c/0/{}", n * 5);
+                client.put(key.clone(), "new").await.unwrap();
+                client.delete(key).await.unwrap();
+                client.put("elsewhere", "").await.unwrap();
+            }
+            client.delete_range(delete_prefix("c/1")).await.unwrap();
+        };
+        let read = async {
+            let cache = Cache::new(&client, "c/").await.unwrap();
+            for _ in 0..10 {
+                let revision = put(&client, "elsewhere", String::new()).await;
+                cache.wait_for(revision).await.unwrap();
+                let snapshot = cache.snapshot();
+                let request = RangeRequest {
+                    revision: snapshot.revision(),
+                    ..range_prefix("c/")
+                };
+                let expected = client.range(request).await.unwrap().kvs;
+                assert_eq!(snapshot.len(), expected.len());
+                for kv in expected {
+                    assert_eq!(**snapshot.get(&kv.key).unwrap(), kv);
+                }
+            }
+            cache
+        };
+        let ((), cache) = tokio::join!(write, read);
+        check(&client, &cache).await;
+    });
+}
+test_each_server!(every_snapshot_matches_the_store_at_its_revision);
