@@ -7,8 +7,10 @@
 //! 1. A watcher's `created` precedes everything else about it: both go through the stream's queue.
 //! 2. Create requests are answered in order, because clients match the responses by position. The next request is read
 //!    only after the previous `created` was sent.
-//! 3. Sends to a client never block: a response is not queued if its queue is full.
+//! 3. Sends to a client never block: a watcher overflows only if its client has stopped reading (`queue`).
+//! 4. A request that waits for the cluster never delays the events of other watchers.
 mod group;
+mod queue;
 mod receiver;
 mod response;
 
@@ -16,7 +18,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use http::HeaderValue;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 use varve_client::Client;
 use varve_proto::etcdserverpb::{
     RangeRequest, RangeResponse, WatchCreateRequest, WatchRequest, WatchResponse,
@@ -28,11 +31,10 @@ use super::leader::{self, LeaderLost};
 use super::upstream::call;
 pub(super) use group::Ranges;
 use group::{Range, WatcherId};
+use queue::Queue;
 use receiver::{Item, Receiver};
 use response::header;
 
-/// Answers that wait for a client.
-const QUEUE: usize = 1024;
 /// The id of watchers that were refused.
 const NO_WATCHER: i64 = -1;
 
@@ -45,36 +47,34 @@ pub(super) async fn serve(
     mut requests: RequestStream,
     out: ResponseSink,
 ) -> Result<(), Status> {
-    let (queue, mut items) = mpsc::channel(QUEUE);
+    let (queue, mut items) = Queue::new();
+    let queue = Arc::new(queue);
     let mut session = Session {
         ranges: Arc::clone(ranges),
         client,
         token,
-        queue,
-        behind: Arc::default(),
+        queue: Arc::clone(&queue),
+        checking: JoinSet::new(),
         watchers: HashMap::new(),
         next_id: 0,
         creating: None,
     };
-    let behind = Arc::clone(&session.behind);
     let mut half_closed = false;
     loop {
+        let is_creating = session.creating.is_some() || !session.checking.is_empty();
         tokio::select! {
             () = out.closed() => return Ok(()),
             () = leader::lost(probe) => return Err(RpcError::NoLeader.into()),
-            message = requests.next(), if !half_closed && session.creating.is_none() => match message {
-                Some(message) => {
-                    let request: WatchRequest = decode(message?)?;
-                    if let Some(answer) = session.request(request).await? {
-                        // A canceled watcher's queued events precede its `canceled`.
-                        session.send_queued(&mut items, &out).await?;
-                        out.send(answer.encode()).await?;
-                    }
-                }
+            message = requests.next(), if !half_closed && !is_creating => match message {
+                Some(message) => session.request(decode(message?)?),
                 None => half_closed = true,
             },
+            Some(checked) = session.checking.join_next() => {
+                let (create, revision) = checked.map_err(|error| Status::internal(error.to_string()))?;
+                session.create(&create, revision);
+            }
             Some(item) = items.recv() => session.send(&item, &out).await?,
-            () = behind.notified() => {
+            () = queue.overflowed() => {
                 session.send_queued(&mut items, &out).await?;
                 session.catch_up();
             }
@@ -86,9 +86,9 @@ struct Session {
     ranges: Arc<Ranges>,
     client: Client,
     token: Option<HeaderValue>,
-    queue: mpsc::Sender<Item>,
-    /// Told when a watcher was taken out because the queue was full.
-    behind: Arc<Notify>,
+    queue: Arc<Queue>,
+    /// The permission check of the current create request, if any.
+    checking: JoinSet<(WatchCreateRequest, Result<i64, Status>)>,
     watchers: HashMap<i64, (Range, WatcherId)>,
     next_id: i64,
     /// The watcher whose `created` has not been sent.
@@ -96,66 +96,67 @@ struct Session {
 }
 
 impl Session {
-    /// Carries out a request. Returns what has to be answered at once.
-    async fn request(&mut self, request: WatchRequest) -> Result<Option<Item>, SinkClosed> {
+    /// Starts a request. Its response goes through the queue.
+    fn request(&mut self, request: WatchRequest) {
         match request.request_union {
-            Some(RequestUnion::CreateRequest(create)) => Ok(self.create(create).await),
+            Some(RequestUnion::CreateRequest(create)) if create.start_revision < 0 => {
+                self.reject(RpcError::Compacted.text());
+            }
+            Some(RequestUnion::CreateRequest(create)) => self.check_permission(create),
             Some(RequestUnion::CancelRequest(cancel)) => {
-                let id = cancel.watch_id;
-                Ok(self.watchers.remove(&id).map(|(range, seat)| {
+                if let Some((range, seat)) = self.watchers.remove(&cancel.watch_id) {
                     let revision = self.ranges.leave(&range, seat);
-                    Item::answer(WatchResponse {
+                    self.queue.push(Item::answer(WatchResponse {
                         header: Some(header(revision)),
-                        watch_id: id,
+                        watch_id: cancel.watch_id,
                         canceled: true,
                         ..WatchResponse::default()
-                    })
-                }))
+                    }));
+                }
             }
             // etcd's proxy does not know it either: each watcher behind it is somewhere else.
             Some(RequestUnion::ProgressRequest(_)) | None => {
                 tracing::debug!("the proxy does not support watch progress requests");
-                Ok(None)
             }
         }
     }
 
-    async fn create(&mut self, create: WatchCreateRequest) -> Option<Item> {
-        let refused = |reason: String| {
-            Some(Item::answer(WatchResponse {
-                header: Some(header(0)),
-                watch_id: NO_WATCHER,
-                created: true,
-                canceled: true,
-                cancel_reason: reason,
-                ..WatchResponse::default()
-            }))
-        };
-        if create.start_revision < 0 {
-            return refused(RpcError::Compacted.text().to_owned());
-        }
-        let revision = match self.may_watch(&create).await {
+    /// Rejects a create request.
+    fn reject(&mut self, reason: &str) {
+        self.creating = Some(NO_WATCHER);
+        self.queue.push(Item::answer(WatchResponse {
+            header: Some(header(0)),
+            watch_id: NO_WATCHER,
+            created: true,
+            canceled: true,
+            cancel_reason: reason.to_owned(),
+            ..WatchResponse::default()
+        }));
+    }
+
+    /// Finishes a create request, given the result of its permission check.
+    fn create(&mut self, create: &WatchCreateRequest, revision: Result<i64, Status>) {
+        let revision = match revision {
             Ok(revision) => revision,
-            Err(status) => return refused(status.message().to_owned()),
+            Err(status) => return self.reject(status.message()),
         };
         let end = &create.range_end;
         if !(end.is_empty() || *end > create.key || end[..] == [0]) {
-            return refused(String::new());
+            return self.reject("");
         }
         let id = self.next_id;
         self.next_id += 1;
-        let range = Range::new(&create);
-        let receiver = Receiver::new(id, &create, self.queue.clone(), Arc::clone(&self.behind));
+        let range = Range::new(create);
+        let receiver = Receiver::new(id, create, Arc::clone(&self.queue));
         let seat = self
             .ranges
             .join(&range, receiver, revision, self.token.clone());
         self.watchers.insert(id, (range, seat));
         self.creating = Some(id);
-        None
     }
 
-    /// Whether the client may read the range; the revision of the member that says so.
-    async fn may_watch(&self, create: &WatchCreateRequest) -> Result<i64, Status> {
+    /// Starts a read that checks whether the client may watch the range, and yields the member's revision.
+    fn check_permission(&mut self, create: WatchCreateRequest) {
         let mut request = RangeRequest {
             key: create.key.clone(),
             range_end: create.range_end.clone(),
@@ -168,8 +169,12 @@ impl Session {
             (request.key, request.range_end) = ("\0".into(), "\0".into());
         }
         self.ranges.namespace().enter_range(&mut request);
-        let answer: RangeResponse = call(&self.client, Method::Range, &request).await?;
-        Ok(answer.header.map_or(0, |header| header.revision))
+        let client = self.client.clone();
+        self.checking.spawn(async move {
+            let response = call::<RangeResponse>(&client, Method::Range, &request).await;
+            let revision = response.map(|response| response.header.unwrap_or_default().revision);
+            (create, revision)
+        });
     }
 
     /// Watchers that fell behind read on from where they were.
@@ -182,7 +187,7 @@ impl Session {
     /// Sends the items that are queued now.
     async fn send_queued(
         &mut self,
-        items: &mut mpsc::Receiver<Item>,
+        items: &mut mpsc::UnboundedReceiver<Item>,
         out: &ResponseSink,
     ) -> Result<(), SinkClosed> {
         for _ in 0..items.len() {
@@ -200,7 +205,7 @@ impl Session {
         if item.is_last() {
             self.watchers.remove(&id);
         }
-        out.send(item.encode()).await
+        self.queue.limit_if_stalled(out.send(item.encode())).await
     }
 }
 

@@ -1,6 +1,7 @@
 //! The gRPC proxy in front of a member.
 use std::time::Duration;
 
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use varve_client::proto::etcdserverpb::{
     AuthEnableRequest, AuthRoleAddRequest, AuthUserAddRequest, AuthUserGrantRoleRequest,
     CompactionRequest, Compare, LeaseGrantRequest, LeaseRevokeRequest, MemberListRequest,
@@ -227,29 +228,112 @@ fn pipelined_watch_requests_are_answered_in_order() {
     });
 }
 
+async fn enable_auth(server: &Server) {
+    let (direct, root) = (client(&server.url()), || "root".to_owned());
+    let user = AuthUserAddRequest {
+        name: root(),
+        password: root(),
+        ..AuthUserAddRequest::default()
+    };
+    direct.user_add(user).await.unwrap();
+    let role = AuthRoleAddRequest { name: root() };
+    direct.role_add(role).await.unwrap();
+    let grant = AuthUserGrantRoleRequest {
+        user: root(),
+        role: root(),
+    };
+    direct.user_grant_role(grant).await.unwrap();
+    direct.auth_enable(AuthEnableRequest {}).await.unwrap();
+}
+
+fn root_client(address: &str) -> Client {
+    let mut config = Config::new([address]);
+    config.user = Some(("root".to_owned(), "root".to_owned()));
+    Client::new(&config).unwrap()
+}
+
+/// Enabling authentication has the effect of an expired token: the watchers cannot be created again.
+#[test]
+fn a_burst_cancels_no_watcher_of_a_client_that_keeps_reading() {
+    const WATCHERS: usize = 1500;
+    let proxied = proxied(&[]);
+    block_on(async {
+        let client = client(&proxied.address);
+        let stream = client.exchange::<WatchResponse>(Method::once("/etcdserverpb.Watch/Watch"));
+        let mut stream = stream.await.unwrap();
+        for _ in 0..WATCHERS {
+            let request_union = Some(RequestUnion::CreateRequest(watch_prefix("w/")));
+            stream.send(&WatchRequest { request_union });
+            assert!(stream.next().await.unwrap().unwrap().created);
+        }
+        enable_auth(&proxied.server).await;
+        let root = root_client(&proxied.server.url());
+        root.put("w/a", "x").await.unwrap();
+        for _ in 0..WATCHERS {
+            let response = stream.next().await.unwrap().unwrap();
+            assert_eq!(response.events.len(), 1, "{response:?}");
+        }
+    });
+}
+
+/// Relays one connection to `target`, and returns both sockets when a request contains `marker`.
+async fn relay_until(
+    listener: tokio::net::TcpListener,
+    target: &str,
+    marker: &[u8],
+) -> [tokio::net::TcpStream; 2] {
+    let (mut proxy, _) = listener.accept().await.unwrap();
+    let mut member = tokio::net::TcpStream::connect(target).await.unwrap();
+    let (mut request, mut response) = (vec![0; 4096], vec![0; 4096]);
+    loop {
+        tokio::select! {
+            length = proxy.read(&mut request) => {
+                let request = &request[..length.unwrap()];
+                assert!(!request.is_empty());
+                if request.windows(marker.len()).any(|bytes| bytes == marker) {
+                    return [proxy, member];
+                }
+                member.write_all(request).await.unwrap();
+            }
+            length = member.read(&mut response) => {
+                proxy.write_all(&response[..length.unwrap()]).await.unwrap();
+            }
+        }
+    }
+}
+
+#[test]
+fn a_create_request_that_hangs_delays_no_other_watcher() {
+    let relay = format!("{}:23791", own_address());
+    let proxied = proxied(&[&format!("--endpoints=http://{relay}")]);
+    block_on(async {
+        let client = client(&proxied.address);
+        // The relay is not listening yet, so this watch uses the direct connection.
+        let mut watcher = client.watch(watch_prefix("watched/")).await.unwrap();
+        let listener = tokio::net::TcpListener::bind(&relay).await.unwrap();
+        let url = proxied.server.url();
+        // These share the upstream watch, so only their permission checks reach the relay.
+        let create_watchers = async {
+            while client.watch(watch_prefix("watched/")).await.is_ok() {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        let _frozen = tokio::select! {
+            sockets = relay_until(listener, url.trim_start_matches("http://"), b"watched/") => sockets,
+            () = create_watchers => panic!("failed to create a watcher"),
+        };
+        super::client(&url).put("watched/a", "x").await.unwrap();
+        let response = tokio::time::timeout(Duration::from_mins(1), watcher.next()).await;
+        assert_eq!(response.unwrap().unwrap().unwrap().events.len(), 1);
+    });
+}
+
 #[test]
 fn requiring_a_leader_and_listing_members_work_with_authentication() {
     let proxied = proxied(&["--resolver-prefix=proxies", "--resolver-ttl=600"]);
     block_on(async {
-        let (direct, root) = (client(&proxied.server.url()), || "root".to_owned());
-        let user = AuthUserAddRequest {
-            name: root(),
-            password: root(),
-            ..AuthUserAddRequest::default()
-        };
-        direct.user_add(user).await.unwrap();
-        let role = AuthRoleAddRequest { name: root() };
-        direct.role_add(role).await.unwrap();
-        let grant = AuthUserGrantRoleRequest {
-            user: root(),
-            role: root(),
-        };
-        direct.user_grant_role(grant).await.unwrap();
-        direct.auth_enable(AuthEnableRequest {}).await.unwrap();
-
-        let mut config = Config::new([&proxied.address]);
-        config.user = Some((root(), root()));
-        let through = Client::new(&config).unwrap().requiring_leader();
+        enable_auth(&proxied.server).await;
+        let through = root_client(&proxied.address).requiring_leader();
         let mut watcher = through.watch(watch_prefix("w/")).await.unwrap();
         for _ in 0..10 {
             through.put("w/a", "x").await.unwrap();

@@ -2,7 +2,6 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tokio::sync::{Notify, mpsc};
 use varve_proto::etcdserverpb::{
     ResponseHeader, WatchCreateRequest, WatchResponse, watch_create_request::FilterType,
 };
@@ -11,6 +10,7 @@ use varve_proto::prost::Message as _;
 use varve_proto::wire;
 use varve_rpc::{EncodedMessage, MessageBuilder};
 
+use super::queue::Queue;
 use super::response::header;
 
 /// Field number of the events in a `WatchResponse`.
@@ -112,8 +112,7 @@ pub(super) enum Delivery {
 #[derive(Debug)]
 pub(super) struct Receiver {
     id: i64,
-    queue: mpsc::Sender<Item>,
-    behind: Arc<Notify>,
+    queue: Arc<Queue>,
     /// The oldest revision it still wants; 0: from now on.
     pub(super) next: i64,
     pub(super) is_created: bool,
@@ -124,17 +123,11 @@ pub(super) struct Receiver {
 }
 
 impl Receiver {
-    pub(super) fn new(
-        id: i64,
-        create: &WatchCreateRequest,
-        queue: mpsc::Sender<Item>,
-        behind: Arc<Notify>,
-    ) -> Self {
+    pub(super) fn new(id: i64, create: &WatchCreateRequest, queue: Arc<Queue>) -> Self {
         let filters = |kind: FilterType| create.filters.contains(&i32::from(kind));
         Self {
             id,
             queue,
-            behind,
             next: create.start_revision,
             is_created: false,
             wants_progress: create.progress_notify,
@@ -158,7 +151,7 @@ impl Receiver {
             created: true,
             ..WatchResponse::default()
         };
-        let delivery = self.post(Item::answer(answer));
+        let delivery = self.queue.offer(Item::answer(answer));
         self.is_created = delivery == Delivery::Done;
         delivery
     }
@@ -219,7 +212,7 @@ impl Receiver {
             watch_id: self.id,
             ..WatchResponse::default()
         };
-        let delivery = self.post(Item { answer, events });
+        let delivery = self.queue.offer(Item { answer, events });
         if delivery == Delivery::Done {
             self.next = self.next.max(revision + 1);
         }
@@ -233,20 +226,7 @@ impl Receiver {
             created: !self.is_created,
             ..answer
         };
-        let (queue, item) = (self.queue.clone(), Item::answer(answer));
-        // Behind what waits, however long that takes.
-        drop(tokio::spawn(async move { drop(queue.send(item).await) }));
-    }
-
-    fn post(&self, item: Item) -> Delivery {
-        match self.queue.try_send(item) {
-            Err(mpsc::error::TrySendError::Full(_)) => {
-                self.behind.notify_one();
-                Delivery::Behind
-            }
-            // Who is gone leaves by himself.
-            Ok(()) | Err(mpsc::error::TrySendError::Closed(_)) => Delivery::Done,
-        }
+        self.queue.push(Item::answer(answer));
     }
 }
 

@@ -7,11 +7,12 @@ use varve_proto::etcdserverpb::{
 use varve_proto::mvccpb::{Event, KeyValue, event::EventType};
 use varve_proto::prost::Message as _;
 
-use super::{Delivery, EventBatch, Item, Receiver};
+use super::{Delivery, EventBatch, Item, Queue, Receiver};
 
-fn receiver(create: &WatchCreateRequest, room: usize) -> (Receiver, mpsc::Receiver<Item>) {
-    let (queue, items) = mpsc::channel(room);
-    (Receiver::new(7, create, queue, Arc::default()), items)
+fn receiver(create: &WatchCreateRequest, room: usize) -> (Receiver, mpsc::UnboundedReceiver<Item>) {
+    let (queue, items) = Queue::new();
+    queue.set_room(room);
+    (Receiver::new(7, create, Arc::new(queue)), items)
 }
 
 /// Puts with a previous value at these revisions, and a deletion at the last.
@@ -35,7 +36,7 @@ fn events(revisions: &[i64]) -> EventBatch {
 }
 
 /// The revisions that the client gets next, and whether they have previous values.
-fn next(items: &mut mpsc::Receiver<Item>) -> Option<(Vec<i64>, bool)> {
+fn next(items: &mut mpsc::UnboundedReceiver<Item>) -> Option<(Vec<i64>, bool)> {
     let item = items.try_recv().ok()?;
     let answer = WatchResponse::decode(item.encode().into_bytes()).unwrap();
     assert_eq!(answer.watch_id, 7);
@@ -83,6 +84,7 @@ fn who_does_not_read_is_told_apart_and_keeps_its_place() {
     assert_eq!(receiver.deliver(&mut events(&[2])), Delivery::Behind);
     assert_eq!(receiver.next, 2);
     next(&mut items);
+    receiver.queue.set_room(1);
     assert_eq!(receiver.deliver(&mut events(&[2])), Delivery::Done);
 }
 
