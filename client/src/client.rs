@@ -248,8 +248,24 @@ impl Client {
     /// # Errors
     /// [`Error::WatchCanceled`] or [`Error::Compacted`]. While no server is reachable, the client keeps retrying.
     pub async fn watch(&self, request: WatchCreateRequest) -> Result<Watcher, Error> {
+        self.watch_buffered(request, watch::BUFFER).await
+    }
+
+    /// Like [`Self::watch`], but the buffer never overflows. For the gRPC proxy; not part of the stable API.
+    #[doc(hidden)]
+    pub async fn watch_unbounded(&self, request: WatchCreateRequest) -> Result<Watcher, Error> {
+        self.watch_buffered(request, tokio::sync::Semaphore::MAX_PERMITS)
+            .await
+    }
+
+    async fn watch_buffered(
+        &self,
+        request: WatchCreateRequest,
+        buffer: usize,
+    ) -> Result<Watcher, Error> {
         let id = self.hubs.next_watcher.fetch_add(1, Ordering::Relaxed);
-        Watcher::create(id, request, self.scope.namespace.clone(), self.watch_hub()).await
+        let namespace = self.scope.namespace.clone();
+        Watcher::create(id, request, namespace, buffer, self.watch_hub()).await
     }
 
     /// Requests a progress notification for all of this client's watchers; see [`Watcher::request_progress`].

@@ -10,6 +10,9 @@ use crate::error::Error;
 use crate::scope::Keys as _;
 pub(crate) use hub::{Command, run};
 
+/// The default capacity of a watcher's buffer, in responses.
+pub(crate) const BUFFER: usize = hub::QUEUE;
+
 /// An ordered stream of changes to a key or range, with no gaps or duplicates across failovers. Returned by
 /// [`Client::watch`](crate::Client::watch). Dropping it cancels the watch.
 ///
@@ -31,12 +34,13 @@ impl Watcher {
         id: u64,
         mut request: WatchCreateRequest,
         namespace: Bytes,
+        buffer: usize,
         hub: mpsc::UnboundedSender<Command>,
     ) -> Result<Self, Error> {
         if !namespace.is_empty() {
             request.enter(&namespace);
         }
-        let (sender, events) = mpsc::channel(hub::QUEUE);
+        let (sender, events) = mpsc::channel(buffer);
         let (created, answer) = oneshot::channel();
         let command = Command::Create {
             id,

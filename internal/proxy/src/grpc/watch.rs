@@ -7,7 +7,7 @@
 //! 1. A watcher's `created` precedes everything else about it: both go through the stream's queue.
 //! 2. Create requests are answered in order, because clients match the responses by position. The next request is read
 //!    only after the previous `created` was sent.
-//! 3. Sends to a client never block: a watcher overflows only if its client has stopped reading (`queue`).
+//! 3. Sends to a client never block: a watcher overflows only if its client is stalled or far behind (`queue`).
 //! 4. A request that waits for the cluster never delays the events of other watchers.
 mod group;
 mod queue;
@@ -199,6 +199,7 @@ impl Session {
     }
 
     async fn send(&mut self, item: &Item, out: &ResponseSink) -> Result<(), SinkClosed> {
+        self.queue.taken(item);
         let id = item.watch_id();
         // A watcher's first item is its `created`.
         self.creating.take_if(|creating| *creating == id);

@@ -276,6 +276,33 @@ fn a_burst_cancels_no_watcher_of_a_client_that_keeps_reading() {
     });
 }
 
+#[test]
+fn an_upstream_backlog_cancels_no_watcher() {
+    const WRITES: usize = 900;
+    let proxied = proxied(&[]);
+    block_on(async {
+        let client = client(&proxied.address);
+        let stream = client.exchange::<WatchResponse>(Method::once("/etcdserverpb.Watch/Watch"));
+        let mut stream = stream.await.unwrap();
+        let request_union = Some(RequestUnion::CreateRequest(watch_prefix("w/")));
+        stream.send(&WatchRequest { request_union });
+        assert!(stream.next().await.unwrap().unwrap().created);
+        enable_auth(&proxied.server).await;
+        let root = root_client(&proxied.server.url());
+        proxied.proxy.0.signal(varve_testkit::Signal::STOP).unwrap();
+        for _ in 0..WRITES {
+            root.put("w/a", "x").await.unwrap();
+        }
+        proxied.proxy.0.signal(varve_testkit::Signal::CONT).unwrap();
+        let mut events = 0;
+        while events < WRITES {
+            let response = stream.next().await.unwrap().unwrap();
+            assert!(!response.canceled, "{response:?}");
+            events += response.events.len();
+        }
+    });
+}
+
 /// Relays one connection to `target`, and returns both sockets when a request contains `marker`.
 async fn relay_until(
     listener: tokio::net::TcpListener,

@@ -414,7 +414,8 @@ async fn feed(
             prev_kv: true,
             ..WatchCreateRequest::default()
         };
-        let error = match client.watch(request).await {
+        // An overflow would recreate the watch with a token that may have expired. This loop never waits for a client.
+        let error = match client.watch_unbounded(request).await {
             Err(error) => error,
             Ok(mut watcher) => {
                 if !ranges.started(&range, id, watcher.revision()) {

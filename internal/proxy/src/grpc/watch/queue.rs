@@ -1,7 +1,7 @@
 //! The responses that wait for one client stream.
 //!
-//! The queue has no limit while its client reads. A watcher that overflows needs a new upstream watch, which fails if
-//! its token has expired or its revision is compacted, so no burst may cause an overflow.
+//! The limit is high while the client reads. A watcher that overflows needs a new upstream watch, which fails if its
+//! token has expired or its revision is compacted, so a burst should not cause an overflow.
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -13,12 +13,16 @@ use super::receiver::{Delivery, Item};
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// How many more responses are queued once a client is stalled.
 const STALLED_ROOM: usize = 1024;
+/// The limit for a client that reads, but too slowly.
+const MAX_BYTES: usize = 256 << 20;
 
 #[derive(Debug)]
 pub(super) struct Queue {
     items: mpsc::UnboundedSender<Item>,
     /// How many more responses `offer` accepts.
     room: AtomicUsize,
+    /// The size of the responses that are not sent yet. Events count once for each watcher.
+    bytes: AtomicUsize,
     overflowed: Notify,
 }
 
@@ -28,6 +32,7 @@ impl Queue {
         let queue = Self {
             items,
             room: AtomicUsize::new(usize::MAX),
+            bytes: AtomicUsize::new(0),
             overflowed: Notify::new(),
         };
         (queue, receiver)
@@ -35,17 +40,23 @@ impl Queue {
 
     /// Queues a response regardless of the limit.
     pub(super) fn push(&self, item: Item) {
+        self.bytes.fetch_add(item.size(), Ordering::Relaxed);
         // A stream that has ended removes its own watchers.
         drop(self.items.send(item));
     }
 
-    /// Queues a response, unless the client is stalled and the queue is full.
+    /// Accounts for a response that was taken from the queue.
+    pub(super) fn taken(&self, item: &Item) {
+        self.bytes.fetch_sub(item.size(), Ordering::Relaxed);
+    }
+
+    /// Queues a response, unless the queue is full.
     pub(super) fn offer(&self, item: Item) -> Delivery {
         let take = |room: usize| room.checked_sub(1);
         let taken = self
             .room
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, take);
-        if taken.is_err() {
+        if taken.is_err() || self.bytes.load(Ordering::Relaxed) > MAX_BYTES {
             self.overflowed.notify_one();
             return Delivery::Behind;
         }
@@ -81,8 +92,18 @@ mod tests {
 
     use super::*;
 
+    #[test]
+    fn a_slow_client_overflows_at_the_size_limit() {
+        let (queue, mut items) = Queue::new();
+        let large = Item::with_events([vec![0; MAX_BYTES / 100].into()].into());
+        let accepted = (0..200).take_while(|_| queue.offer(large.clone()) == Delivery::Done);
+        assert_eq!(accepted.count(), 100);
+        queue.taken(&items.try_recv().unwrap());
+        assert_eq!(queue.offer(large), Delivery::Done);
+    }
+
     #[tokio::test]
-    async fn the_queue_is_limited_only_while_its_client_is_stalled() {
+    async fn a_stalled_client_has_a_lower_limit() {
         let (queue, _items) = Queue::new();
         let offer = || queue.offer(Item::answer(WatchResponse::default()));
         let accepts_burst = || (0..=STALLED_ROOM).all(|_| offer() == Delivery::Done);

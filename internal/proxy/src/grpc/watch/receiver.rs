@@ -33,6 +33,17 @@ impl Item {
         }
     }
 
+    #[cfg(test)]
+    pub(super) fn with_events(events: Arc<[Bytes]>) -> Self {
+        let answer = WatchResponse::default();
+        Self { answer, events }
+    }
+
+    /// Roughly the memory that it keeps.
+    pub(super) fn size(&self) -> usize {
+        size_of::<Self>() + self.events.iter().map(Bytes::len).sum::<usize>()
+    }
+
     pub(super) fn watch_id(&self) -> i64 {
         self.answer.watch_id
     }
