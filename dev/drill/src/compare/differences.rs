@@ -157,6 +157,9 @@ const DIFFERENCES: &[(&str, Effect)] = &[
         // A restart of etcd 3.5.1 loads only the leases from 1 to `i64::MAX - 1`.
         if is_outdated(it.etcd) && let Some(Value::Array(leases)) = response.body.get_mut("leases") {
             leases.retain(|lease| lease["ID"].as_i64().is_none_or(|id| (1..i64::MAX).contains(&id)));
+            if leases.is_empty() {
+                remove(&mut response.body, &["leases"]);
+            }
         }
     })),
     (PATCHES, Effect::Rows(|rows, etcd| {
