@@ -210,7 +210,9 @@ impl World<'_> {
         self.complete(leader, Request::MoveLeader(id))?;
         // A lease that starts again gets an election timeout on top, which exceeds the 450 ms allowed for the handover.
         self.run_for((granted + 2450).saturating_sub(self.now()))?;
-        if is_granted && self.reign(1) == Some((term + 1, successor)) && self.wake(successor) {
+        // A snapshot replaces the predecessor's leases, so it cannot tell whether its times still belong to them.
+        let has_times = is_granted && self.slot(leader).received < granted;
+        if has_times && self.reign(1) == Some((term + 1, successor)) && self.wake(successor) {
             let lease = self
                 .member(successor)
                 .and_then(|member| member.store().lessor().lease_info(LEASE.id, false));
