@@ -36,6 +36,7 @@ impl KeepAlive {
     ///
     /// # Errors
     /// [`Error::LeaseGone`] if the lease has expired or was revoked, or if no server was reachable for its TTL.
+    /// The first response must arrive within the dial timeout plus 1 s, or within 6 s if that is longer.
     pub async fn next(&mut self) -> Result<LeaseKeepAliveResponse, Error> {
         loop {
             self.beats.changed().await.map_err(|_| Error::LeaseGone)?;

@@ -32,6 +32,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// The timeout of the first such attempt. It doubles with each attempt, up to [`LONGEST_TIMEOUT`].
 const FIRST_TIMEOUT: Duration = Duration::from_secs(2);
 const LONGEST_TIMEOUT: Duration = Duration::from_mins(1);
+const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 
 /// A name that several want.
 #[derive(Clone, Debug)]
@@ -248,10 +249,17 @@ async fn remove(client: &Client, key: &Bytes, revision: i64) -> Result<(), Error
         success: vec![delete(key.clone()).operation()],
         failure: Vec::new(),
     };
-    client
-        .scoped::<TxnResponse>(REPEATABLE_TXN, request)
-        .await?;
-    Ok(())
+    match client.scoped::<TxnResponse>(REPEATABLE_TXN, request).await {
+        // Over its quota, etcd 3.5.1 rejects every transaction, but accepts a plain delete.
+        Err(Error::Status(status)) if status.message == NO_SPACE => {
+            let found = client.get(key.clone()).await?.kvs;
+            if found.iter().any(|kv| kv.create_revision == revision) {
+                client.delete(key.clone()).await?;
+            }
+            Ok(())
+        }
+        response => response.map(drop),
+    }
 }
 
 /// Deletes an abandoned key, retrying until its session ends. `revision` is its create revision, or 0 if unknown.

@@ -39,9 +39,8 @@ struct Inner {
     client: Client,
     lease: i64,
     ttl: Duration,
-    kept: KeepAlive,
-    /// Whether the lease was revoked here.
-    closed: watch::Sender<bool>,
+    /// `None` once the session is closed.
+    kept: watch::Sender<Option<Arc<KeepAlive>>>,
     /// Keys of this session that are in use. Two users of one name have the same key: the second one waits here.
     keys: std::sync::Mutex<HashMap<Bytes, Weak<tokio::sync::Mutex<()>>>>,
 }
@@ -69,8 +68,7 @@ impl Session {
             client: client.clone(),
             lease,
             ttl,
-            kept: client.keep_alive(lease),
-            closed: watch::Sender::new(false),
+            kept: watch::Sender::new(Some(Arc::new(client.keep_alive(lease)))),
             keys: std::sync::Mutex::default(),
         }))
     }
@@ -88,28 +86,33 @@ impl Session {
     /// Waits until the lease is revoked, has expired or may have expired. Other clients may then hold the session's
     /// locks.
     pub async fn ended(&self) {
-        let mut closed = self.0.closed.subscribe();
+        let mut closed = self.0.kept.subscribe();
+        let Some(kept) = closed.borrow().clone() else {
+            return;
+        };
         tokio::select! {
-            () = self.0.kept.ended() => {}
-            _ = closed.wait_for(|closed| *closed) => {}
+            () = kept.ended() => {}
+            _ = closed.changed() => {}
         }
     }
 
     /// Whether [`Self::ended`] would return at once.
     pub fn is_ended(&self) -> bool {
-        *self.0.closed.borrow() || self.0.kept.is_ended()
+        let kept = self.0.kept.borrow();
+        kept.as_ref().is_none_or(|kept| kept.is_ended())
     }
 
     /// Revokes the lease, which immediately deletes the session's locks, candidates and keys. If the session is
     /// only dropped, they remain until the lease expires.
     ///
     /// # Errors
-    /// The request failed, or took longer than the TTL (60 s for [`Self::with_lease`]).
+    /// The request failed, or took longer than the TTL (60 s for [`Self::with_lease`]). The session and its
+    /// clones end anyway, and the lease expires.
     pub async fn close(self) -> Result<(), Error> {
+        self.0.kept.send_replace(None);
         let revoke = LeaseRevokeRequest { id: self.lease() };
         let revoked = tokio::time::timeout(self.0.ttl, self.client().lease_revoke(revoke)).await;
         revoked.map_err(|_| Status::new(Code::DeadlineExceeded, "context deadline exceeded"))??;
-        self.0.closed.send_replace(true);
         Ok(())
     }
 

@@ -17,8 +17,11 @@ use crate::rpc::stream::Stream;
 
 /// How often is looked whether a lease is due, and the pause before a new stream.
 const TICK: Duration = Duration::from_millis(500);
-/// How long the first answer may take.
-const FIRST_ANSWER: Duration = Duration::from_secs(6);
+/// The first response may take this much longer than the dial timeout.
+const GRACE: Duration = Duration::from_secs(1);
+/// The bounds of the sum. The upper one prevents an overflow.
+const SHORTEST_WAIT: Duration = Duration::from_secs(6);
+const LONGEST_WAIT: Duration = Duration::from_hours(24);
 
 /// What is known of a lease.
 #[derive(Clone, Debug)]
@@ -59,26 +62,28 @@ pub(crate) async fn run(
         requires_leader: true,
         ..metadata
     };
+    let wait = calls.dial_timeout().saturating_add(GRACE);
+    let wait = wait.clamp(SHORTEST_WAIT, LONGEST_WAIT);
     let mut leases = HashMap::new();
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         while leases.is_empty() {
             match commands.recv().await {
-                Some(keep) => add(&mut leases, keep),
+                Some(keep) => add(&mut leases, keep, wait),
                 None => return,
             }
         }
         let token = tokio::select! {
             biased;
             token = calls.token(&metadata) => token,
-            () = expire(&mut leases, &mut commands, &mut ticks) => continue,
+            () = expire(&mut leases, &mut commands, &mut ticks, wait) => continue,
         };
         let status = match &token {
             Ok(token) => {
                 let path = "/etcdserverpb.Lease/LeaseKeepAlive";
                 let mut stream = Stream::new(&calls, path, token.clone(), &metadata);
-                serve(&mut stream, &mut leases, &mut commands, &mut ticks).await
+                serve(&mut stream, &mut leases, &mut commands, &mut ticks, wait).await
             }
             Err(failure) => Some(failure.status.clone()),
         };
@@ -104,11 +109,12 @@ async fn expire(
     leases: &mut HashMap<i64, Kept>,
     commands: &mut mpsc::UnboundedReceiver<Keep>,
     ticks: &mut tokio::time::Interval,
+    wait: Duration,
 ) {
     while !leases.is_empty() {
         tokio::select! {
             keep = commands.recv() => match keep {
-                Some(keep) => add(leases, keep),
+                Some(keep) => add(leases, keep, wait),
                 None => leases.clear(),
             },
             _ = ticks.tick() => bury(leases),
@@ -122,13 +128,14 @@ async fn serve(
     leases: &mut HashMap<i64, Kept>,
     commands: &mut mpsc::UnboundedReceiver<Keep>,
     ticks: &mut tokio::time::Interval,
+    wait: Duration,
 ) -> Option<Status> {
     ask(stream, leases);
     while !leases.is_empty() {
         tokio::select! {
             keep = commands.recv() => match keep {
                 Some(keep) => {
-                    add(leases, keep);
+                    add(leases, keep, wait);
                     ask(stream, leases);
                 }
                 None => {
@@ -154,14 +161,15 @@ async fn serve(
     None
 }
 
-fn add(leases: &mut HashMap<i64, Kept>, keep: Keep) {
+/// `wait` is how long the first response may take.
+fn add(leases: &mut HashMap<i64, Kept>, keep: Keep, wait: Duration) {
     let now = Instant::now();
     let kept = leases.entry(keep.lease).or_insert_with(|| Kept {
         owners: Vec::new(),
         last: None,
         asked: VecDeque::new(),
         due: now,
-        dead: now + FIRST_ANSWER,
+        dead: now + wait,
     });
     // A new owner needs a new response, because the lease may have been revoked since the last one. However many
     // owners there are, the server is asked twice a second at most.
@@ -248,7 +256,7 @@ mod tests {
         let mut leases = HashMap::new();
         for _ in 0..2 {
             let (beats, owner) = watch::channel(Beat::Waiting);
-            add(&mut leases, Keep { lease: 1, beats });
+            add(&mut leases, Keep { lease: 1, beats }, SHORTEST_WAIT);
             assert!(matches!(*owner.borrow(), Beat::Waiting));
             assert!(leases[&1].due <= Instant::now() + TICK);
             leases.get_mut(&1).unwrap().asked.push_back(Instant::now());
@@ -266,7 +274,7 @@ mod tests {
     async fn slow_responses_leave_time_for_the_next_renewal() {
         let (beats, _owner) = watch::channel(Beat::Waiting);
         let mut leases = HashMap::new();
-        add(&mut leases, Keep { lease: 1, beats });
+        add(&mut leases, Keep { lease: 1, beats }, SHORTEST_WAIT);
         let ttl = Duration::from_secs(3);
         let sent = [Instant::now(), Instant::now() + TICK];
         leases.get_mut(&1).unwrap().asked.extend(sent);

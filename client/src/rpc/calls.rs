@@ -111,6 +111,10 @@ impl Calls {
         })
     }
 
+    pub(crate) fn dial_timeout(&self) -> Duration {
+        self.dialer.timeout
+    }
+
     pub(crate) fn endpoints(&self) -> Vec<String> {
         let links = self.links.all();
         links.iter().map(|link| link.endpoint.to_string()).collect()

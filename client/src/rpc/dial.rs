@@ -45,7 +45,7 @@ pub(crate) struct Dialer {
     tls: Option<ClientTls>,
     /// The same without certificates of our own, for `https` endpoints of a client without TLS settings.
     system_tls: Option<ClientTls>,
-    timeout: Duration,
+    pub(super) timeout: Duration,
     keepalive: Option<Keepalive>,
     in_process: Option<InProcess>,
 }

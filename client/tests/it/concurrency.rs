@@ -4,7 +4,9 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use varve_client::proto::etcdserverpb::{CompactionRequest, LeaseGrantRequest, TxnRequest};
+use varve_client::proto::etcdserverpb::{
+    CompactionRequest, LeaseGrantRequest, LeaseTimeToLiveRequest, TxnRequest,
+};
 use varve_client::{
     Client, Code, Election, Error, Mutex, Operation as _, Session, put, range_prefix,
 };
@@ -305,3 +307,55 @@ fn closing_a_session_gives_up_on_a_frozen_member() {
         assert_eq!(error.code(), Some(Code::DeadlineExceeded), "{error}");
     });
 }
+
+#[test]
+fn a_failed_close_lets_the_lease_expire() {
+    with_processes(&varve(), 3, &[], async |mut cluster: Cluster| {
+        let (client, urls) = (cluster.client(), cluster.urls());
+        cluster.kill(0);
+        client.set_endpoints(&urls[1..]).unwrap();
+        let session = retry(|| Session::new(&client, 8)).await;
+        // Opens the keep-alive stream, which outlives the change of endpoints.
+        drop(client.keep_alive(session.lease()).next().await);
+        let lease = session.lease();
+        // This handle shares the session.
+        let _mutex = Mutex::new(&session, "l");
+        client.set_endpoints(&urls[..1]).unwrap();
+        session.close().await.unwrap_err();
+        client.set_endpoints(&urls[1..]).unwrap();
+        let request = || LeaseTimeToLiveRequest {
+            id: lease,
+            keys: false,
+        };
+        while retry(|| client.lease_time_to_live(request())).await.ttl >= 0 {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    });
+}
+
+#[test]
+fn the_first_keep_alive_may_take_as_long_as_a_dial() {
+    with_processes(&varve(), 1, &[], async |cluster: Cluster| {
+        let session = Session::new(&cluster.client(), 600).await.unwrap();
+        let mut config = cluster.config();
+        config.dial_timeout = Duration::from_mins(5);
+        cluster.freeze(0);
+        let resumed = Session::with_lease(&Client::new(&config).unwrap(), session.lease());
+        let ended = tokio::time::timeout(Duration::from_secs(8), resumed.ended());
+        ended.await.unwrap_err();
+    });
+}
+
+fn a_lock_is_released_over_the_quota(server: &Path) {
+    let flags = ["--quota-backend-bytes=200000"];
+    with_cluster(server, 1, &flags, async |cluster: Cluster| {
+        let client = cluster.client();
+        let session = Session::new(&client, 600).await.unwrap();
+        let held = Mutex::new(&session, "l").lock().await.unwrap();
+        while client.put("filler", vec![1; 30_000]).await.is_ok() {}
+        // Lets the backend commit, so that the file exceeds the quota.
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        held.unlock().await.unwrap();
+    });
+}
+test_each_server!(a_lock_is_released_over_the_quota);
