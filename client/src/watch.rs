@@ -81,6 +81,9 @@ impl Watcher {
 
     /// Requests a progress notification for this client's watchers. The server sends it only when they are all
     /// caught up.
+    ///
+    /// It does not advance the resume point, because older etcd releases send it too early. An idle watcher can therefore
+    /// get [`Error::Compacted`] after a reconnect. Set `progress_notify` to make that less likely.
     pub fn request_progress(&self) {
         drop(self.hub.send(Command::RequestProgress));
     }

@@ -309,6 +309,11 @@ impl Comparison {
                     && message["hashedPassword"].is_null()
                     && message["options"]["no_password"].is_null()
             }
+            // In a longer list, the order of equal keys depends on the Go release.
+            "RoleGrantPermission" if differences::is_outdated(self.etcd) => {
+                let role = self.nodes[VARVE].call("RoleGet", &json!({"role": message["name"]}))?;
+                role.body["perm"].as_array().map_or(0, Vec::len) < 6
+            }
             // The voter would never start.
             "MemberAdd" => message["isLearner"] == true || message["peerURLs"].is_null(),
             // An outdated follower or leader loses the token, and the call times out.

@@ -1,10 +1,12 @@
 //! The intended differences from etcd. Each names the row of `docs/differences.md` that gives its reason.
 
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use serde_json::Value;
 
 use super::response::{Response, mask, remove, visit};
 use crate::programs::Version;
-use crate::requests::{Form, MAX_REQUEST_BYTES, Request, User};
+use crate::requests::{Body, Form, MAX_REQUEST_BYTES, Request, User};
 
 /// A request, and what Varve responded.
 #[derive(Debug)]
@@ -68,6 +70,7 @@ const DIFFERENCES: &[(&str, Effect)] = &[
     ("A request field with the wrong wire type", Effect::Skip(|it| {
         it.etcd >= [3, 7, 0] && it.request.form == Form::Mistyped && it.is_undecodable()
     })),
+    ("A varint with more than 64 bits", Effect::Skip(|it| it.etcd < [3, 7, 0] && it.is_undecodable() && has_long_varint(it.request))),
     ("A user or role name that is not UTF-8", Effect::Skip(|it| {
         it.etcd < [3, 7, 0] && it.request.form == Form::InvalidText && it.is_undecodable()
     })),
@@ -190,6 +193,17 @@ fn is_read(exchange: &Exchange<'_>) -> bool {
     matches!(exchange.request.method(), "Range" | "RangeStream" | "Txn")
         && !text.contains("request_put")
         && !text.contains("request_delete")
+}
+
+fn has_long_varint(request: &Request) -> bool {
+    let Body::Grpc { messages, .. } = &request.body else {
+        return false;
+    };
+    let overflows = |bytes: &[u8]| bytes[..9].iter().all(|byte| *byte >= 0x80) && bytes[9] > 1;
+    let mut messages = messages
+        .iter()
+        .flat_map(|text| BASE64_STANDARD.decode(text));
+    messages.any(|message| message.windows(10).any(overflows))
 }
 
 fn has_unbounded_delete(message: &Value) -> bool {
