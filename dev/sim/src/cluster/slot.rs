@@ -113,6 +113,8 @@ pub(super) struct Slot {
     /// The disk has little space left.
     pub(super) full: bool,
     pub(super) misread: Option<Misread>,
+    /// Whether an interrupted start may have taken a misread final commit for a torn one, and dropped it.
+    pub(super) has_misread_at_start: bool,
     /// Whether its files were damaged, replaced or hidden, which entitles it to exit.
     pub(super) is_touched: bool,
     /// Whether its WAL may have a corrupt record that no start has needed yet.
@@ -169,7 +171,7 @@ impl Slot {
 
     /// Whether its database may be unreadable. That never excuses a wrong value.
     pub(super) fn may_be_unreadable(&self) -> bool {
-        self.misread.is_some() || self.is_touched || self.has_failed()
+        self.misread.is_some() || self.has_misread_at_start || self.is_touched || self.has_failed()
     }
 
     /// Whether the disk did not do what it was told: the fault that was arranged has happened, or there

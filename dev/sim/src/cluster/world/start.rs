@@ -175,7 +175,7 @@ impl World<'_> {
     /// Sets a member going that has just completed its start.
     fn begin(&mut self, id: u64) -> Checked {
         let slot = self.slot_mut(id);
-        slot.standing = Standing::Taken;
+        (slot.standing, slot.has_misread_at_start) = (Standing::Taken, false);
         if slot.misread.take().is_some() {
             slot.fs.repair();
         }
@@ -225,9 +225,12 @@ impl World<'_> {
 
     /// Ends the process at once and for good. This also removes `--force-new-cluster`, as an operator must.
     pub(super) fn stop(&mut self, id: u64) {
-        drop(self.detach(id));
+        let was_starting = self
+            .detach(id)
+            .is_some_and(|running| running.process.member().is_none());
         let slot = self.slot_mut(id);
         slot.flags.force_new_cluster = false;
+        slot.has_misread_at_start |= was_starting && slot.misread.is_some();
         if slot.misread.take().is_some() {
             // It was the cable. What the member wrote since must not come from what it misread.
             slot.fs.repair();
