@@ -105,6 +105,17 @@ const DIFFERENCES: &[(&str, Effect)] = &[
     ("A lock or campaign without permission for its name, during an alarm", Effect::Skip(|it| {
         matches!(it.method(), "Lock" | "Campaign") && it.has_alarm && it.is_denied()
     })),
+    ("Ties in a range that is sorted by version, revision or value", Effect::Mask(|it, response| {
+        let is_sorted = it.message.to_string().contains("sort_target");
+        let unstable_from = if it.etcd[1] == 5 && is_outdated(it.etcd) { 7 } else { 13 };
+        visit(&mut response.body, &mut |range| {
+            // The gateway sends numbers as strings.
+            let count = range["count"].as_u64().or_else(|| range["count"].as_str()?.parse().ok());
+            if is_sorted && count >= Some(unstable_from) {
+                mask(range, &["kvs"]);
+            }
+        });
+    })),
     ("Keys-only ranges at 3.7", Effect::Mask(|it, response| {
         let applies = it.etcd >= [3, 7, 0] && it.message.to_string().contains("keys_only");
         visit(&mut response.body, &mut |kv| {
