@@ -30,7 +30,6 @@ enum Effect {
 const NOT_CAPABLE: &str = "etcdserver: not capable";
 const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 const PERMISSION_DENIED: u64 = 7;
-const INTERNAL: u64 = 13;
 
 /// The errors of checks that the outdated releases lack.
 const LATER_ERRORS: [&str; 4] = [
@@ -72,13 +71,9 @@ const DIFFERENCES: &[(&str, Effect)] = &[
     })),
     ("A varint with more than 64 bits", Effect::Skip(|it| it.etcd < [3, 7, 0] && it.is_undecodable() && has_long_varint(it.request))),
     ("A user or role name that is not UTF-8", Effect::Skip(|it| {
-        it.etcd < [3, 7, 0] && it.request.form == Form::InvalidText && it.is_undecodable()
+        it.etcd < [3, 7, 0] && has_invalid_text(it.request) && it.is_undecodable()
     })),
-    ("A password that is not UTF-8", Effect::Skip(|it| {
-        // A truncation can split a character.
-        let is_split = it.request.form == Form::Truncated && it.message.is_null() && it.varve.code != INTERNAL;
-        it.method() == "Authenticate" && (it.request.form == Form::InvalidText || is_split)
-    })),
+    ("A password that is not UTF-8", Effect::Skip(|it| it.method() == "Authenticate" && has_invalid_text(it.request))),
     ("A read with an explicit empty `range_end`", Effect::Skip(|it| {
         it.etcd < [3, 7, 0] && it.request.form == Form::ExplicitDefaults && is_read(it)
     })),
@@ -206,15 +201,28 @@ fn is_read(exchange: &Exchange<'_>) -> bool {
         && !text.contains("request_delete")
 }
 
-fn has_long_varint(request: &Request) -> bool {
+/// Whether a gRPC message has `len` consecutive bytes that satisfy `test`.
+fn has_bytes(request: &Request, len: usize, test: fn(&[u8]) -> bool) -> bool {
     let Body::Grpc { messages, .. } = &request.body else {
         return false;
     };
-    let overflows = |bytes: &[u8]| bytes[..9].iter().all(|byte| *byte >= 0x80) && bytes[9] > 1;
     let mut messages = messages
         .iter()
         .flat_map(|text| BASE64_STANDARD.decode(text));
-    messages.any(|message| message.windows(10).any(overflows))
+    messages.any(|message| message.windows(len).any(test))
+}
+
+fn has_long_varint(request: &Request) -> bool {
+    has_bytes(request, 10, |bytes| {
+        bytes[..9].iter().all(|byte| *byte >= 0x80) && bytes[9] > 1
+    })
+}
+
+/// A truncation can split the two bytes of the names' "é".
+fn has_invalid_text(request: &Request) -> bool {
+    request.form == Form::InvalidText
+        || request.form == Form::Truncated
+            && has_bytes(request, 2, |bytes| bytes[0] == 0xc3 && bytes[1] < 0x80)
 }
 
 fn has_unbounded_delete(message: &Value) -> bool {
