@@ -218,7 +218,7 @@ fn has_long_varint(request: &Request) -> bool {
     })
 }
 
-/// A truncation can split the two bytes of the names' "é".
+/// A truncation can split a two-byte character.
 fn has_invalid_text(request: &Request) -> bool {
     request.form == Form::InvalidText
         || request.form == Form::Truncated

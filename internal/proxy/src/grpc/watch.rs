@@ -10,6 +10,7 @@
 //! 3. Sends to a client never block: a watcher overflows only if its client is stalled or far behind (`queue`).
 //! 4. A request that waits for the cluster never delays the events of other watchers.
 mod group;
+mod item;
 mod queue;
 mod receiver;
 mod response;
@@ -31,8 +32,9 @@ use super::leader::{self, LeaderLost};
 use super::upstream::call;
 pub(super) use group::Ranges;
 use group::{Range, WatcherId};
+use item::Item;
 use queue::Queue;
-use receiver::{Item, Receiver};
+use receiver::Receiver;
 use response::header;
 
 /// The id of watchers that were refused.

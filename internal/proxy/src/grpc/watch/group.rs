@@ -18,7 +18,8 @@ use tokio::task::AbortHandle;
 use varve_client::{Client, Error};
 use varve_proto::etcdserverpb::{WatchCreateRequest, WatchResponse};
 
-use super::receiver::{Delivery, EventBatch, Receiver};
+use super::queue::Delivery;
+use super::receiver::{EventBatch, Receiver};
 use super::response::last_answer;
 use crate::grpc::metrics::ProxyMetrics;
 use crate::grpc::namespace::Namespace;

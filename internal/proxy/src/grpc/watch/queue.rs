@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, mpsc};
 
-use super::receiver::{Delivery, Item};
+use super::item::Item;
 
 /// A client that accepts no response for this long is stalled.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -15,6 +15,14 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 const STALLED_ROOM: usize = 1024;
 /// The limit for a client that reads, but too slowly.
 const MAX_BYTES: usize = 256 << 20;
+
+/// What became of an answer.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Delivery {
+    Done,
+    /// The client does not read: nothing more may be sent before it has caught up.
+    Behind,
+}
 
 #[derive(Debug)]
 pub(super) struct Queue {
@@ -95,7 +103,8 @@ mod tests {
     #[test]
     fn a_slow_client_overflows_at_the_size_limit() {
         let (queue, mut items) = Queue::new();
-        let large = Item::with_events([vec![0; MAX_BYTES / 100].into()].into());
+        let events = [vec![0; MAX_BYTES / 100].into()];
+        let large = Item::new(WatchResponse::default(), events.into());
         let accepted = (0..200).take_while(|_| queue.offer(large.clone()) == Delivery::Done);
         assert_eq!(accepted.count(), 100);
         queue.taken(&items.try_recv().unwrap());

@@ -7,64 +7,10 @@ use varve_proto::etcdserverpb::{
 };
 use varve_proto::mvccpb::{Event, event::EventType};
 use varve_proto::prost::Message as _;
-use varve_proto::wire;
-use varve_rpc::{EncodedMessage, MessageBuilder};
 
-use super::queue::Queue;
+use super::item::Item;
+use super::queue::{Delivery, Queue};
 use super::response::header;
-
-/// Field number of the events in a `WatchResponse`.
-const EVENTS: u32 = 11;
-
-/// An answer on its way to a client.
-#[derive(Clone, Debug)]
-pub(super) struct Item {
-    /// Everything but the events.
-    answer: WatchResponse,
-    /// Encoded once for all receivers.
-    events: Arc<[Bytes]>,
-}
-
-impl Item {
-    pub(super) fn answer(answer: WatchResponse) -> Self {
-        Self {
-            answer,
-            events: Arc::default(),
-        }
-    }
-
-    #[cfg(test)]
-    pub(super) fn with_events(events: Arc<[Bytes]>) -> Self {
-        let answer = WatchResponse::default();
-        Self { answer, events }
-    }
-
-    /// Roughly the memory that it keeps.
-    pub(super) fn size(&self) -> usize {
-        size_of::<Self>() + self.events.iter().map(Bytes::len).sum::<usize>()
-    }
-
-    pub(super) fn watch_id(&self) -> i64 {
-        self.answer.watch_id
-    }
-
-    /// Whether nothing follows for its watcher.
-    pub(super) fn is_last(&self) -> bool {
-        self.answer.canceled
-    }
-
-    pub(super) fn encode(&self) -> EncodedMessage {
-        let events: usize = self.events.iter().map(|event| event.len() + 8).sum();
-        let mut out =
-            MessageBuilder::with_capacity(self.answer.encoded_len() + events.min(16 << 10));
-        out.merge(&self.answer);
-        for event in &*self.events {
-            wire::put_len_delimited_head(out.buf(), EVENTS, event.len());
-            out.push(event.clone());
-        }
-        out.finish()
-    }
-}
 
 /// Events of one answer, and their encodings for those who want all of them.
 pub(super) struct EventBatch {
@@ -109,14 +55,6 @@ impl EventBatch {
         let events = &self.events;
         Arc::clone(kept.get_or_insert_with(|| Self::encode(events.iter().cloned(), previous)))
     }
-}
-
-/// What became of an answer.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Delivery {
-    Done,
-    /// The client does not read: nothing more may be sent before it has caught up.
-    Behind,
 }
 
 /// A client's watcher.
@@ -223,7 +161,7 @@ impl Receiver {
             watch_id: self.id,
             ..WatchResponse::default()
         };
-        let delivery = self.queue.offer(Item { answer, events });
+        let delivery = self.queue.offer(Item::new(answer, events));
         if delivery == Delivery::Done {
             self.next = self.next.max(revision + 1);
         }
