@@ -2,7 +2,7 @@
 //!
 //! Values up to a page are copied out; larger ones, when the file is mapped, borrow from the map and keep the
 //! commit's pages from being reused for as long as they live. They also keep the file locked after the engine is
-//! dropped: nobody may write to a mapped file.
+//! dropped: another process must not write to a mapped file.
 
 use std::sync::Arc;
 

@@ -119,7 +119,7 @@ impl Queue {
         Ok(ticket.entered(answer))
     }
 
-    /// Puts the key in a separate task, which cleans up if nobody takes the response.
+    /// Puts the key in a separate task, which deletes it again if the caller was canceled.
     fn put(&self, value: Bytes) -> oneshot::Receiver<Result<TxnResponse, Error>> {
         let put = PutRequest {
             lease: self.session.lease(),
@@ -250,7 +250,8 @@ async fn remove(client: &Client, key: &Bytes, revision: i64) -> Result<(), Error
         failure: Vec::new(),
     };
     match client.scoped::<TxnResponse>(REPEATABLE_TXN, request).await {
-        // Over its quota, etcd 3.5.1 rejects every transaction, but accepts a plain delete.
+        // Over its quota, etcd 3.5.1 rejects every transaction, but accepts a plain delete. That has no condition, so a
+        // delayed one can delete the key of this session's next ticket.
         Err(Error::Status(status)) if status.message == NO_SPACE => {
             let found = client.get(key.clone()).await?.kvs;
             if found.iter().any(|kv| kv.create_revision == revision) {

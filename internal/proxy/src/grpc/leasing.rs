@@ -376,7 +376,7 @@ impl<'l> PendingWrite<'l> {
         }
     }
 
-    /// Nobody but this proxy owns what is written.
+    /// Comparisons that fail if another proxy owns a written key.
     fn guards(&self, ranges: &[(Bytes, Bytes)], unowned_at: &[i64]) -> Vec<Compare> {
         let guards = ranges.iter().zip(unowned_at).map(|((key, end), since)| {
             let own = self
