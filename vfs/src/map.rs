@@ -16,8 +16,9 @@
 use std::fs::File;
 use std::io;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
-use memmap2::{MmapOptions, MmapRaw};
+use memmap2::{Advice, MmapOptions, MmapRaw};
 
 use last_word::Known;
 
@@ -28,6 +29,12 @@ mod tests;
 /// Bytes of a cache line.
 #[cfg(target_arch = "x86_64")]
 const LINE: usize = 64;
+
+/// Linux limits one `MADV_WILLNEED` call to the device's read-ahead window, which is at least this by default.
+const ADVICE_BYTES: usize = 128 << 10;
+
+/// More than a minor page fault takes, and less than a read from an SSD.
+const DISK_WAIT: Duration = Duration::from_micros(15);
 
 /// A read-only memory map of a file.
 ///
@@ -93,6 +100,31 @@ impl Map {
         } else {
             Err(io::Error::last_os_error())
         }
+    }
+
+    /// Makes a page fault read one page instead of the kernel's read-ahead window. Sequential readers then need
+    /// [`will_need`](Self::will_need).
+    pub fn disable_read_ahead(&self) {
+        // Without the advice, reads are slower but still correct.
+        drop(self.raw.advise(Advice::Random));
+    }
+
+    /// Starts loading a range from disk, without waiting for it. It costs a system call per 128 KiB, even if the range
+    /// is cached. The part outside the map or the file is ignored.
+    pub fn will_need(&self, offset: usize, len: usize) {
+        let end = offset.saturating_add(len).min(self.raw.len());
+        for start in (offset..end).step_by(ADVICE_BYTES) {
+            let len = (end - start).min(ADVICE_BYTES);
+            drop(self.raw.advise_range(Advice::WillNeed, start, len));
+        }
+    }
+
+    /// Reads the byte at `offset`, which must be in the file, and guesses from the elapsed time whether it came from
+    /// disk. Use it to call [`will_need`](Self::will_need) only for cold data.
+    pub fn waits_for_disk(&self, offset: usize) -> bool {
+        let start = Instant::now();
+        std::hint::black_box(self.slice(offset, 1).and_then(<[u8]>::first).copied());
+        start.elapsed() > DISK_WAIT
     }
 
     /// Bytes mapped.

@@ -27,6 +27,7 @@ fn asking_for_any_place_changes_nothing() {
         usize::MAX - 1,
     ] {
         map.prefetch(offset, 256);
+        map.will_need(offset, 1 << 19);
     }
     assert_eq!(map.slice(0, 8192), Some(&[7; 8192][..]));
     assert_eq!(map.slice((1 << 20) - 1, 2), None);
