@@ -142,7 +142,7 @@ impl Check<'_> {
             return self.elements(&node, depth);
         }
         for index in 0..node.count() {
-            let (key, child) = node.branch(index)?;
+            let ((key, _), child) = (node.branch(index)?, node.next_child(index)?);
             let before = if index + 1 < node.count() {
                 Some(Bytes::copy_from_slice(node.key(index + 1)?))
             } else {

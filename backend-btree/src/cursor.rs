@@ -6,15 +6,20 @@
 //! 1. The stack leads from the bucket's root to a leaf; only its last node may be a leaf.
 //! 2. Keys come strictly ascending (or descending); a file in which they do not (damage, a graph with
 //!    cycles or shared pages) ends the walk with an error, so it always ends.
-use varve_backend::Result;
+use varve_backend::{Direction, Result};
 
 use crate::page::{MAX_DEPTH, Node, Pages, SHARES};
+use crate::read_ahead::BATCH_PAGES;
 use crate::search::{Between, Wanted};
 
 #[derive(Debug)]
 pub(crate) struct Cursor<'a> {
     pages: &'a Pages,
     stack: Vec<(Node<'a>, usize)>,
+    /// The leaves that it has moved to. It prefetches as many, so a short scan reads little too much.
+    moves: usize,
+    /// The moves that remain in the last prefetched batch.
+    prefetched: usize,
 }
 
 impl<'a> Cursor<'a> {
@@ -23,6 +28,8 @@ impl<'a> Cursor<'a> {
         let mut cursor = Self {
             pages,
             stack: Vec::with_capacity(4),
+            moves: 0,
+            prefetched: 0,
         };
         let (wanted, mut between) = (Wanted::new(key), Between::default());
         let mut node = root;
@@ -45,6 +52,8 @@ impl<'a> Cursor<'a> {
         let mut cursor = Self {
             pages,
             stack: Vec::with_capacity(4),
+            moves: 0,
+            prefetched: 0,
         };
         let mut node = root;
         while node.is_branch() {
@@ -74,6 +83,40 @@ impl<'a> Cursor<'a> {
             return Err(next.corrupt(10, "leaf below a branch", "at least one key", "none"));
         }
         Ok(next)
+    }
+
+    /// Descends to the nearest leaf below `child`, in the direction of the scan.
+    fn move_to_leaf(
+        &mut self,
+        mut node: Node<'a>,
+        mut child: usize,
+        direction: Direction,
+    ) -> Result<()> {
+        loop {
+            node = self.descend(node, child)?;
+            child = match direction {
+                Direction::Forward => 0,
+                Direction::Backward => node.count() - 1,
+            };
+            if !node.is_branch() {
+                break;
+            }
+            self.prefetched = 0;
+        }
+        self.moves += 1;
+        if self.prefetched > 0 {
+            self.prefetched -= 1;
+        } else if let Some((parent, index)) = self.stack.last() {
+            self.prefetched = self.moves.min(BATCH_PAGES);
+            match direction {
+                Direction::Forward => parent.load_children((index + 1..).take(self.prefetched)),
+                Direction::Backward => {
+                    parent.load_children((0..*index).rev().take(self.prefetched))
+                }
+            }
+        }
+        self.stack.push((node, child));
+        Ok(())
     }
 
     /// The leaf and index it stands on; `None` behind the end.
@@ -124,12 +167,7 @@ impl<'a> Cursor<'a> {
                     return Ok(());
                 }
                 let (node, index) = self.stack.pop().expect("the loop saw a last element");
-                let mut node = self.descend(node, index)?;
-                while node.is_branch() {
-                    node = self.descend(node, 0)?;
-                }
-                self.stack.push((node, 0));
-                return Ok(());
+                return self.move_to_leaf(node, index, Direction::Forward);
             }
             self.stack.pop();
             if let Some((_, index)) = self.stack.last_mut() {
@@ -147,14 +185,7 @@ impl<'a> Cursor<'a> {
                     return Ok(());
                 }
                 let (node, index) = self.stack.pop().expect("the loop saw a last element");
-                let mut node = self.descend(node, index)?;
-                while node.is_branch() {
-                    let last = node.count() - 1;
-                    node = self.descend(node, last)?;
-                }
-                let last = node.count() - 1;
-                self.stack.push((node, last));
-                return Ok(());
+                return self.move_to_leaf(node, index, Direction::Backward);
             }
             self.stack.pop();
         }

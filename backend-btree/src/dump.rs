@@ -325,7 +325,7 @@ impl Walk<'_> {
         }
         for index in 0..node.count() {
             if node.is_branch() {
-                let child = self.pages.node(node.branch(index)?.1)?;
+                let child = self.pages.node(node.next_child(index)?)?;
                 if !self.node(&child, depth + 1, level + 1)? {
                     return Ok(false);
                 }

@@ -36,6 +36,7 @@ use crate::open::open;
 use crate::options::{BtreeOptions, FreelistType};
 use crate::out::Out;
 use crate::page::Pages;
+use crate::read_ahead::ReadAhead;
 use crate::readers::{Registry, State};
 use crate::source::{MappedSource, PageSource, PreadSource};
 use crate::view::BtreeSnapshot;
@@ -506,13 +507,16 @@ fn make_source(
         let len = usize::try_from(len)
             .map_err(|_| Error::invalid(format!("not enough address space to map {len} bytes")))?;
         let map = Map::new(real, len, &path).map_err(|e| Error::io("map", &path, e))?;
+        map.disable_read_ahead();
         if options.lock_memory {
             let filled = usize::try_from(end.min(file_len.load(Ordering::Acquire))).unwrap_or(len);
+            map.will_need(0, filled);
             map.lock(filled).map_err(|e| Error::io("mlock", &path, e))?;
         }
         return Ok(Arc::new(MappedSource {
             map,
             _file: Arc::clone(file),
+            read_ahead: ReadAhead::default(),
             file_len: Arc::clone(file_len),
             path,
         }));

@@ -28,6 +28,7 @@ mod options;
 mod out;
 mod page;
 mod persisted;
+mod read_ahead;
 mod readers;
 mod salvage;
 mod scan;

@@ -62,6 +62,13 @@ impl<'a> LocatedRows<'a> {
         std::hint::black_box(self.generations.within(extent.page.into(), self.txid));
     }
 
+    /// Prefetches a batch of rows from disk.
+    pub(crate) fn load<'l>(&self, locators: impl Iterator<Item = &'l Locator>) {
+        let pages = locators.map(|locator| u64::from(decode(locator).0.page));
+        self.pages
+            .load(pages.filter(|page| self.generations.within(*page, self.txid).is_some()));
+    }
+
     /// The verified key and value, if the locator is valid for `key`.
     #[inline]
     pub(crate) fn read(&self, key: &[u8], locator: &Locator) -> Option<PageBuf<'a>> {

@@ -21,6 +21,7 @@ use varve_backend::{Error, ErrorKind, Result};
 use crate::checksums::groups::GROUPS;
 use crate::checksums::{Table, checksum};
 use crate::generations::Generations;
+use crate::read_ahead::BATCH_PAGES;
 use crate::slice::Slice;
 use crate::source::{PageBuf, PageSource};
 
@@ -123,6 +124,13 @@ impl Pages {
         self.source.prefetch(offset, ASK_HEAD);
         let at = u64::try_from(self.page_size * share / SHARES).unwrap_or(0);
         self.source.prefetch(offset.saturating_add(at), ASK_PAIR);
+    }
+
+    /// Prefetches a batch of pages from disk. IDs outside this commit are ignored.
+    pub(crate) fn load(&self, ids: impl Iterator<Item = u64>) {
+        let ids = ids.filter(|id| *id < self.high_water);
+        let mut offsets = ids.map(|id| self.offset(id));
+        self.source.load_pages(&mut offsets, self.page_size);
     }
 
     /// The header of a tree page, checked against its place.
@@ -453,6 +461,20 @@ impl<'a> Node<'a> {
             .and_then(|bytes| BranchElement::decode(bytes))
             .and_then(place)
             .ok_or_else(|| self.bad_element(index))
+    }
+
+    /// Prefetches a batch of this branch's children from disk.
+    pub(crate) fn load_children(&self, indices: impl Iterator<Item = usize>) {
+        let elements = indices.map_while(|index| BranchElement::decode(self.element(index)?));
+        self.pages.load(elements.map(|element| element.child));
+    }
+
+    /// The child at `index`, for a reader that visits all children in order.
+    pub(crate) fn next_child(&self, index: usize) -> Result<u64> {
+        if index.is_multiple_of(BATCH_PAGES) {
+            self.load_children(index..self.count());
+        }
+        Ok(self.branch(index)?.1)
     }
 
     /// Bytes of the page that stay where they are for as long as the source does.

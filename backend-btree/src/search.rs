@@ -209,6 +209,9 @@ impl Pages {
         if ways.is_empty() {
             return Ok(());
         }
+        if ways.len() > 1 {
+            self.load(ways.iter().map(|way| way.page));
+        }
         for way in &*ways {
             self.preload_checksums(way.page);
         }

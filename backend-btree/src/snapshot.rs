@@ -9,6 +9,7 @@ use varve_backend::{Bucket, Direction, KeyRange, Locator, Result, Scan, Snapshot
 use crate::cursor::Cursor;
 use crate::located::LocatedRows;
 use crate::page::{LeafEntry, Node};
+use crate::read_ahead::BATCH_PAGES;
 use crate::scan::{NoScan, TreeScan};
 use crate::search::Wanted;
 use crate::view::BtreeSnapshot;
@@ -228,6 +229,9 @@ impl Snapshot for BtreeSnapshot {
                 .take(PREFETCH_ROWS)
                 .for_each(|locator| rows.prefetch(locator));
             for (at, (key, locator)) in keys.iter().enumerate() {
+                if at.is_multiple_of(BATCH_PAGES) && at + 1 < keys.len() {
+                    rows.load(keys[at..].iter().take(BATCH_PAGES).map(|key| key.1));
+                }
                 if let Some(locator) = ahead.next() {
                     rows.prefetch(locator);
                 }

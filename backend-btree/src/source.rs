@@ -16,6 +16,8 @@ use bytes::Bytes;
 use varve_backend::{Error, ErrorKind, Result};
 use varve_vfs::{File, Map};
 
+use crate::read_ahead::{BATCH_PAGES, ReadAhead};
+
 /// Bytes of one or more pages.
 #[derive(Clone, Debug)]
 pub(crate) enum PageBuf<'a> {
@@ -47,6 +49,9 @@ pub(crate) trait PageSource: Send + Sync + Debug {
 
     /// Asks for bytes that will be read soon, if asking costs next to nothing.
     fn prefetch(&self, _offset: u64, _len: usize) {}
+
+    /// Starts reading the pages at up to [`BATCH_PAGES`] `offsets` from disk, unless they are cached.
+    fn load_pages(&self, _offsets: &mut dyn Iterator<Item = u64>, _page_size: usize) {}
 }
 
 fn past_end(path: &Path, offset: u64, len: usize, have: u64) -> Error {
@@ -65,22 +70,35 @@ pub(crate) struct MappedSource {
     pub(crate) map: Map,
     /// Keeps the file locked while it is mapped.
     pub(crate) _file: Arc<dyn File>,
+    pub(crate) read_ahead: ReadAhead,
     /// Length of the file as the engine knows it; it changes only through the engine.
     pub(crate) file_len: Arc<AtomicU64>,
     pub(crate) path: PathBuf,
 }
 
+/// A longer read is requested from disk at once, instead of by one page fault after another.
+const LARGE_READ_BYTES: usize = 8192;
+
+impl MappedSource {
+    /// The bytes that are both mapped and in the file.
+    fn len(&self) -> usize {
+        let file_len = usize::try_from(self.file_len.load(Ordering::Relaxed));
+        file_len.unwrap_or(usize::MAX).min(self.map.len())
+    }
+}
+
 impl PageSource for MappedSource {
     fn read(&self, offset: u64, len: usize) -> Result<PageBuf<'_>> {
-        self.mapped(offset, len)
-            .map(PageBuf::Borrowed)
-            .ok_or_else(|| {
-                let have = self
-                    .file_len
-                    .load(Ordering::Relaxed)
-                    .min(self.map.len() as u64);
-                past_end(&self.path, offset, len, have)
-            })
+        let Some(bytes) = self.mapped(offset, len) else {
+            return Err(past_end(&self.path, offset, len, self.len() as u64));
+        };
+        if len > LARGE_READ_BYTES
+            && let Ok(offset) = usize::try_from(offset)
+            && self.map.waits_for_disk([offset + len - 1])
+        {
+            self.map.will_need(offset, len);
+        }
+        Ok(PageBuf::Borrowed(bytes))
     }
 
     fn mapped(&self, offset: u64, len: usize) -> Option<&[u8]> {
@@ -94,6 +112,19 @@ impl PageSource for MappedSource {
     fn prefetch(&self, offset: u64, len: usize) {
         if let Ok(offset) = usize::try_from(offset) {
             self.map.prefetch(offset, len);
+        }
+    }
+
+    fn load_pages(&self, offsets: &mut dyn Iterator<Item = u64>, page_size: usize) {
+        let (len, mut batch, mut count) = (self.len(), [0; BATCH_PAGES], 0);
+        let offsets = offsets.filter_map(|offset| usize::try_from(offset).ok());
+        for (slot, offset) in batch.iter_mut().zip(offsets.filter(|at| *at < len)) {
+            *slot = offset;
+            count += 1;
+        }
+        if count > 1 {
+            self.read_ahead
+                .load(&self.map, len, page_size, &batch[..count]);
         }
     }
 }

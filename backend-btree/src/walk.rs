@@ -105,11 +105,15 @@ pub(crate) fn each_run(
 }
 
 fn push_children(node: &Node<'_>, depth: usize, todo: &mut Vec<(u64, usize)>) -> Result<()> {
-    for index in (0..node.count()).rev() {
-        if node.is_branch() {
-            todo.push((node.branch(index)?.1, depth + 1));
-            continue;
+    if node.is_branch() {
+        let first = todo.len();
+        for index in 0..node.count() {
+            todo.push((node.next_child(index)?, depth + 1));
         }
+        todo[first..].reverse();
+        return Ok(());
+    }
+    for index in (0..node.count()).rev() {
         if !node.flags(index)?.is_bucket() {
             continue;
         }

@@ -119,11 +119,13 @@ impl Map {
         }
     }
 
-    /// Reads the byte at `offset`, which must be in the file, and guesses from the elapsed time whether it came from
-    /// disk. Use it to call [`will_need`](Self::will_need) only for cold data.
-    pub fn waits_for_disk(&self, offset: usize) -> bool {
+    /// Reads the bytes at a few `offsets`, which must be in the file, and guesses from the elapsed time whether one came
+    /// from disk. Use it to call [`will_need`](Self::will_need) only for cold data.
+    pub fn waits_for_disk(&self, offsets: impl IntoIterator<Item = usize>) -> bool {
         let start = Instant::now();
-        std::hint::black_box(self.slice(offset, 1).and_then(<[u8]>::first).copied());
+        for offset in offsets {
+            std::hint::black_box(self.slice(offset, 1).and_then(<[u8]>::first).copied());
+        }
         start.elapsed() > DISK_WAIT
     }
 

@@ -139,8 +139,7 @@ fn decode(bytes: &[u8], high_water: u64) -> Option<Vec<Run>> {
     Some(runs)
 }
 
-/// A hash over the branch pages of all buckets and the leaves of the bucket of buckets. Of sibling
-/// leaves only the first is looked at: its level tells that they are leaves.
+/// A hash over the branch pages of all buckets and the leaves of the bucket of buckets.
 fn fingerprint(pages: &Pages, meta: &Meta) -> Result<u64> {
     let mut hash = mix(SEED, &meta.encode(0));
     let mut roots = Vec::new();
@@ -157,7 +156,8 @@ fn fingerprint(pages: &Pages, meta: &Meta) -> Result<u64> {
         cursor.forward()?;
     }
     for root in roots {
-        hash = mix_tree(pages, &pages.node(root)?, hash, 0)?;
+        let root = pages.node(root)?;
+        hash = mix_tree(pages, &root, hash, height(pages, root.clone())?)?;
     }
     Ok(hash)
 }
@@ -177,18 +177,27 @@ fn mix(hash: u64, bytes: &[u8]) -> u64 {
     step(step(hash, u64::from_le_bytes(last)), bytes.len() as u64)
 }
 
-fn mix_tree(pages: &Pages, node: &Node<'_>, mut hash: u64, depth: usize) -> Result<u64> {
+/// The number of branch levels in a tree.
+fn height<'a>(pages: &'a Pages, mut node: Node<'a>) -> Result<usize> {
+    let mut height = 0;
+    while node.is_branch() && height < MAX_DEPTH {
+        node = pages.node(node.branch(0)?.1)?;
+        height += 1;
+    }
+    Ok(height)
+}
+
+fn mix_tree(pages: &Pages, node: &Node<'_>, mut hash: u64, height: usize) -> Result<u64> {
     hash = mix(hash, &node.id().to_le_bytes());
-    if !node.is_branch() || depth >= MAX_DEPTH {
+    if !node.is_branch() {
         return Ok(hash);
     }
     hash = mix(hash, node.page());
-    let first = pages.node(node.branch(0)?.1)?;
-    if !first.is_branch() {
-        return Ok(hash);
-    }
-    for index in 0..node.count() {
-        hash = mix_tree(pages, &pages.node(node.branch(index)?.1)?, hash, depth + 1)?;
+    if height > 1 {
+        for index in 0..node.count() {
+            let child = pages.node(node.next_child(index)?)?;
+            hash = mix_tree(pages, &child, hash, height - 1)?;
+        }
     }
     Ok(hash)
 }

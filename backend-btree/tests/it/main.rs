@@ -7,6 +7,7 @@
 mod ahead;
 mod bulk;
 mod checksums;
+mod cold;
 mod common;
 mod concurrency;
 mod conformance;

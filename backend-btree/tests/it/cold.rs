@@ -1,0 +1,118 @@
+//! What reads cost when the file is not in the page cache.
+#![cfg(target_os = "linux")]
+use std::path::Path;
+
+use rustix::fs::{Advice, fadvise};
+use varve_backend::{Batch, Direction, Engine, KeyRange, Snapshot};
+use varve_backend_btree::{BtreeEngine, BtreeOptions};
+
+use crate::common::{KEY, real, revision, revisions};
+
+const ROWS: u64 = 32_000;
+const PAGES: u64 = ROWS / 4;
+
+/// This thread's major page faults, and the bytes that it has read from disk.
+fn counters() -> (u64, u64) {
+    let stat = std::fs::read_to_string("/proc/thread-self/stat").unwrap();
+    let faults = stat.rsplit_once(')').unwrap().1.split_whitespace().nth(9);
+    let io = std::fs::read_to_string("/proc/thread-self/io").unwrap();
+    let bytes = io.lines().find_map(|l| l.strip_prefix("read_bytes: "));
+    (
+        faults.unwrap().parse().unwrap(),
+        bytes.unwrap().parse().unwrap(),
+    )
+}
+
+/// Evicts the file, opens it and runs `work`. Returns the increase of the counters.
+fn cold(path: &Path, read_only: bool, work: impl FnOnce(&BtreeEngine)) -> (u64, u64) {
+    fadvise(
+        std::fs::File::open(path).unwrap(),
+        0,
+        None,
+        Advice::DontNeed,
+    )
+    .unwrap();
+    let options = BtreeOptions {
+        read_only,
+        sidecars: false,
+        ..BtreeOptions::default()
+    };
+    let before = counters();
+    work(&BtreeEngine::open(real(), path, options).unwrap());
+    let after = counters();
+    assert!(after.1 > before.1, "{} is not on a disk", path.display());
+    (after.0 - before.0, after.1 - before.1)
+}
+
+fn create(batch: &Batch) -> (tempfile::TempDir, std::path::PathBuf) {
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let path = dir.path().join("db");
+    BtreeEngine::open_file(&path)
+        .unwrap()
+        .commit(batch)
+        .unwrap();
+    (dir, path)
+}
+
+#[test]
+#[ignore = "needs a target directory on a disk"]
+fn gets_read_little_and_scans_read_ahead() {
+    let (_dir, path) = create(&revisions(0, ROWS, 800));
+    let (_, bytes) = cold(&path, true, |db| {
+        for n in 0..100 {
+            let key = revision(n * 7919 % ROWS);
+            assert!(db.btree_snapshot().get(KEY, &key).unwrap().is_some());
+        }
+    });
+    assert!(bytes / 100 < 16 << 10, "{bytes} bytes for 100 gets");
+
+    let scan = |direction, limit| {
+        cold(&path, true, |db| {
+            let mut rows = 0;
+            let mut count = |_: &[u8], _: &[u8]| {
+                rows += 1;
+                rows < limit
+            };
+            let snapshot = db.btree_snapshot();
+            snapshot
+                .visit(KEY, &KeyRange::all(), direction, &mut count)
+                .unwrap();
+            assert_eq!(rows, limit);
+        })
+    };
+    let (_, bytes) = scan(Direction::Forward, 50);
+    assert!(bytes < 1 << 20, "{bytes} bytes for 50 rows");
+
+    let many = cold(&path, true, |db| {
+        let keys: Vec<_> = (0..ROWS).map(|n| revision(n * 7919 % ROWS)).collect();
+        for keys in keys.chunks(500) {
+            let keys: Vec<&[u8]> = keys.iter().map(|key| &key[..]).collect();
+            let values = db.btree_snapshot().get_many(KEY, &keys).unwrap();
+            assert!(values.iter().all(Option::is_some));
+        }
+    });
+    for (name, (faults, _)) in [
+        ("forward", scan(Direction::Forward, ROWS)),
+        ("backward", scan(Direction::Backward, ROWS)),
+        ("scattered rows", many),
+        (
+            "check",
+            cold(&path, true, |db| assert!(db.check().is_sound())),
+        ),
+        ("free-page walk", cold(&path, false, |_| ())),
+    ] {
+        println!("{name}: {faults} major faults");
+        assert!(faults < PAGES / 4, "{name}: {faults} major faults");
+    }
+}
+
+#[test]
+#[ignore = "needs a target directory on a disk"]
+fn a_large_value_is_read_at_once() {
+    let (_dir, path) = create(&revisions(0, 8, 1 << 20));
+    let (faults, _) = cold(&path, true, |db| {
+        let value = db.btree_snapshot().get(KEY, &revision(3)).unwrap().unwrap();
+        std::hint::black_box(value.to_vec());
+    });
+    assert!(faults < 128, "{faults} major faults for 256 pages");
+}
