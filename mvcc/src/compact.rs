@@ -3,7 +3,7 @@
 //! A transaction accepts a compaction: from then on older revisions are refused, which is all a client
 //! can observe. The work follows in the background, in bounded steps: first the index lets go of what
 //! dies, then the rows are deleted and, on the way, what stays is hashed for comparison with other
-//! members. Within a step, writers are kept waiting for [`SLICE`] keys at a time. [`pacer`] decides how long
+//! members. Within a step, writers wait for [`SLICE`] keys at a time, unless compactions queue up. [`pacer`] decides how long
 //! the background thread pauses between steps.
 //!
 //! # Failure model
@@ -98,7 +98,9 @@ fn try_step(core: &Core) -> Result<Stepped> {
                 run.phase = Phase::Rows(RowsPhase {
                     dead,
                     deleted: 0,
-                    hashing: (core.options.compaction_hash && !run.job.resumed)
+                    hashing: run
+                        .job
+                        .is_hashed
                         .then(|| (Bytes::new(), CompactionHasher::new(run.job.previous))),
                 });
             }
@@ -160,7 +162,12 @@ fn step_index(core: &Core, at: i64, dead: &mut DeadRows) -> (bool, Duration) {
     let mut left = core.options.compaction_batch_limit.max(1);
     let mut worked = Duration::ZERO;
     loop {
-        let slice = left.min(SLICE);
+        // A busy writer leaves few turns at the lock, so short ones could never catch up.
+        let slice = if core.compactor.is_behind() {
+            left
+        } else {
+            left.min(SLICE)
+        };
         let buffer = dead.buffer();
         let mut writer = core.writer.lock();
         let start = Instant::now();

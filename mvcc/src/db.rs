@@ -16,6 +16,7 @@
 mod batch;
 mod bounds;
 mod commit;
+mod debt;
 mod files;
 mod gaps;
 mod handle;

@@ -19,7 +19,7 @@ use crate::revision::{Revision, RowKey};
 use crate::schema::{self, KEY, META};
 
 /// Compaction hashes that are remembered.
-const REMEMBERED: usize = 10;
+pub(crate) const REMEMBERED: usize = 10;
 
 /// Keys of bucket `meta` that may differ between equal members.
 const VOLATILE: [&str; 3] = [

@@ -71,7 +71,7 @@ pub(crate) fn restore(
     let resume = (scheduled > finished).then_some(Job {
         at: scheduled,
         previous: finished,
-        resumed: true,
+        is_hashed: false,
     });
     Ok(Restored {
         writer: Writer {

@@ -391,7 +391,7 @@ impl<'a> WriteTxn<'a> {
             previous: self
                 .compaction
                 .map_or(self.writer.compacted, |j| j.previous),
-            resumed: false,
+            is_hashed: self.core.options.compaction_hash,
         };
         schema::set_compaction(self.guard(), schema::META_SCHEDULED_COMPACT, revision);
         #[cfg(feature = "failpoints")]

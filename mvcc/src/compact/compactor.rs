@@ -7,7 +7,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::dead::{DeadRows, SortedRows};
-use crate::hash::CompactionHasher;
+use crate::hash::{CompactionHasher, REMEMBERED};
 
 type Waiter = Box<dyn FnOnce(i64) + Send>;
 
@@ -44,8 +44,8 @@ pub(crate) struct Job {
     pub at: i64,
     /// The compaction before it, -1 for none.
     pub previous: i64,
-    /// Whether an earlier process may have done part of it.
-    pub resumed: bool,
+    /// Whether to compute its hash. That needs all rows since `previous`, and exactly those.
+    pub is_hashed: bool,
 }
 
 pub(super) struct Run {
@@ -72,8 +72,22 @@ pub(super) struct RowsPhase {
 }
 
 impl Compactor {
+    /// Queues a compaction. The waiting ones whose hashes would not be kept merge into one, which bounds the queue.
     pub(crate) fn push(&self, job: Job) {
-        self.queue.lock().jobs.push_back(job);
+        let kept = if job.is_hashed { REMEMBERED } else { 0 };
+        let jobs = &mut self.queue.lock().jobs;
+        jobs.push_back(job);
+        if jobs.len() > kept + 1 {
+            jobs.pop_front();
+            jobs[0].is_hashed = false;
+        }
+    }
+
+    /// Whether a compaction was accepted before the previous one had finished.
+    pub(crate) fn is_behind(&self) -> bool {
+        let queue = self.queue.lock();
+        let newest = queue.jobs.back();
+        newest.is_some_and(|job| job.previous > queue.finished)
     }
 
     /// The number of compactions that have not started.

@@ -70,11 +70,12 @@ impl Shared {
     /// The first half of a commit. The store rejects either the first write or none, because they were validated.
     pub(super) fn apply(
         &self,
-        _lock: &WriteGuard<'_>,
+        lock: &WriteGuard<'_>,
         store: &Store,
         durability: Durability,
         writes: WriteSet,
     ) -> Result<Applied> {
+        self.pay_debt(lock, store, &writes)?;
         // A custom clock may panic, so read it before the first change.
         let now_ms = if writes.has_ttl() {
             self.clock.now_ms()

@@ -251,7 +251,7 @@ impl Db {
         self.shared().run_maintenance()
     }
 
-    /// Flushes pending writes, stops the background threads, ends all watchers and releases the files.
+    /// Flushes pending writes, completes compactions, stops the background threads, ends all watchers and releases the files.
     ///
     /// This applies to all clones. Their operations, including the commit of an open transaction, then return
     /// [`Error::Closed`](crate::Error::Closed). Snapshots and iterators stay readable, and keep the database

@@ -149,10 +149,7 @@ impl Shared {
     }
 
     fn apply_retention(&self) -> Result<()> {
-        // The revision is read first, so that it is at least as old as its timestamp.
-        let revision = self.visible();
-        let target = self.retention.lock().target(self.clock.now_ms(), revision);
-        match target {
+        match self.retention_target() {
             Some(target) if target > self.oldest_revision()? => {
                 self.compact(self.lock_writes_until_closed()?, target)
             }

@@ -125,7 +125,9 @@ impl DbOptions {
         self
     }
 
-    /// Compacts automatically, about once a second, keeping the current revision and `count` earlier ones.
+    /// Compacts automatically, keeping the current revision and `count` earlier ones.
+    ///
+    /// That happens once a second, after every 32 MiB of writes, and on closing. Commits help if compaction falls behind.
     ///
     /// ```
     /// let db = varve_mvcc::Db::options().retain_revisions(1).in_memory()?;

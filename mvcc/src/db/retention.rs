@@ -19,6 +19,12 @@ impl Retention {
         self.revisions.is_some() || self.period_ms.is_some()
     }
 
+    /// The revision to compact at, if the settings do not depend on the time.
+    pub(super) fn timeless_target(&self, revision: i64) -> Option<i64> {
+        let count = self.revisions.filter(|_| self.period_ms.is_none())?;
+        Some(revision.saturating_sub_unsigned(count))
+    }
+
     /// Records that the database is at `revision`, and returns the revision to compact at, if any.
     pub(super) fn target(&mut self, now_ms: u64, revision: i64) -> Option<i64> {
         let by_count = self.revisions.map(|n| revision.saturating_sub_unsigned(n));

@@ -3,7 +3,7 @@
 use std::ops::{Deref, DerefMut};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::time::Duration;
 
 use parking_lot::{
@@ -73,6 +73,7 @@ pub(super) struct Shared {
     pub clock: Arc<dyn Clock>,
     pub deadlines: Arc<Deadlines>,
     pub retention: Mutex<Retention>,
+    pub bytes_since_retention: AtomicUsize,
     /// Wakes or stops the maintenance thread.
     pub maintenance: Signal,
 }
@@ -124,6 +125,7 @@ impl Shared {
             durability: options.durability,
             clock: options.clock,
             retention: Mutex::new(options.retention),
+            bytes_since_retention: AtomicUsize::new(0),
             maintenance: Signal::default(),
         })
     }
@@ -244,7 +246,8 @@ impl Shared {
         let closed = if self.is_read_only {
             Ok(())
         } else {
-            self.remove_log(&store).and(store.close())
+            let settled = self.settle_debt(&store);
+            self.remove_log(&store).and(store.close()).and(settled)
         };
         if let Some(log) = &self.log {
             log.close();

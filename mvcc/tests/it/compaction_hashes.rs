@@ -146,3 +146,25 @@ fn a_hash_with_nothing_to_keep_does_not_depend_on_how_far_a_compaction_has_come(
     assert_eq!(store.stats().compacted_rows, 2);
     assert_eq!(store.hash_kv(5).unwrap(), pending);
 }
+
+#[test]
+fn a_backlog_merges_and_keeps_the_newest_hashes() {
+    let run = |waits: bool| {
+        let store = open_on(Arc::new(MemoryEngine::new()), manual_options());
+        for round in 0..30 {
+            put(&store, "kept", &round.to_string());
+            put(&store, "deleted", "v");
+            delete(&store, "deleted");
+            compact(&store, store.revision());
+            if waits {
+                finish_compaction(&store);
+            }
+        }
+        finish_compaction(&store);
+        let hashes = store.compaction_hashes();
+        (store.stats().compactions, hashes, store.hash().unwrap())
+    };
+    let (prompt, late) = (run(true), run(false));
+    assert_eq!((prompt.0, late.0), (30, 11));
+    assert_eq!((prompt.1, prompt.2), (late.1, late.2));
+}

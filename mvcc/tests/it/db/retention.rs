@@ -4,7 +4,13 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use varve_mvcc::{Db, ManualClock};
+use bytes::Bytes;
+use varve_backend::Engine;
+use varve_mvcc::backend_btree::{BtreeEngine, BtreeOptions};
+use varve_mvcc::{Db, Durability, EngineKind, ManualClock};
+use varve_vfs::Fs;
+
+use super::support::{ENGINES, Fixture, PATH};
 
 #[test]
 fn the_background_thread_keeps_the_requested_revisions() {
@@ -56,4 +62,46 @@ fn a_revision_is_kept_while_any_setting_covers_it() {
         oldest_by_minute(Db::options().retain_for(Duration::MAX)),
         [1; 6]
     );
+}
+
+#[test]
+fn retention_follows_the_write_volume() {
+    for engine in ENGINES {
+        let fixture = Fixture::new(engine);
+        let options = fixture.options().durability(Durability::Batch);
+        let db = options.retain_revisions(0).open(PATH).unwrap();
+        let value = Bytes::from(vec![7; 1 << 20]);
+        for _ in 0..80 {
+            let revision = db.put("k", value.clone()).unwrap();
+            assert!(revision - db.oldest_revision().unwrap() <= 33);
+        }
+    }
+}
+
+#[test]
+fn closing_completes_retention_and_saves_the_index() {
+    let fixture = Fixture::new(EngineKind::Btree);
+    let open = || fixture.options().retain_revisions(1).open(PATH).unwrap();
+    let db = open();
+    for _ in 0..3 {
+        db.transaction(|tx| (0..5000_u32).try_for_each(|n| tx.put(n.to_be_bytes(), "v")))
+            .unwrap();
+    }
+    db.close().unwrap();
+
+    let options = BtreeOptions {
+        sidecars: true,
+        ..BtreeOptions::default()
+    };
+    let engine = BtreeEngine::open_standalone(fixture.disk.shared(), "/data/app/db", options);
+    let engine = engine.unwrap();
+    assert!(engine.hint().is_some());
+    assert!((10_000..10_010).contains(&engine.check().keys));
+    drop(engine);
+
+    // Neither opening nor closing has anything to compact, so the saved index stays as it is.
+    let hint = || fixture.disk.read("/data/app/db.hint".as_ref()).unwrap();
+    let before = hint();
+    open().close().unwrap();
+    assert_eq!(hint(), before);
 }
