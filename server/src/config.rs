@@ -14,7 +14,7 @@ mod archive;
 mod auth;
 mod automation;
 mod build;
-mod cgroup;
+pub(crate) mod cgroup;
 mod choices;
 mod discovery;
 mod features;

@@ -3,6 +3,7 @@
 //! A [`Supervisor`] decides when to stop. Listeners are bound before the data directory is touched, as in etcd, so
 //! that a port in use leaves the directory alone.
 mod stop;
+mod warm_up;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -215,6 +216,11 @@ async fn serve(
     let why = match joined {
         Ok(None) => {
             tasks.duties.start(duties::after_joining(&core));
+            if warm_up::is_worthwhile(core.store().backend().sizes().total_bytes)
+                && let Ok(database) = repair.database()
+            {
+                tasks.duties.start(vec![Box::pin(warm_up::run(database))]);
+            }
             repair.finish();
             let connector = accept(
                 &core,

@@ -2,7 +2,7 @@
 use std::path::{Component, Path};
 
 /// Returns the lowest memory limit of the cgroup and its visible ancestors. Without one, cgroup v1 reports a huge number.
-pub(super) fn memory_limit() -> Option<u64> {
+pub(crate) fn memory_limit() -> Option<u64> {
     find(&|path| {
         let bytes = std::fs::read(path).ok()?;
         Some(String::from_utf8_lossy(&bytes).into_owned())

@@ -140,3 +140,25 @@ fn a_snapshot_of_the_lsm_engine_is_etcds_file() {
     assert_eq!(found.kvs, before.kvs);
     server.stop();
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_restarted_member_loads_its_database_into_the_page_cache() {
+    require_varve();
+    for engine in ["btree", "lsm"] {
+        let dir = scratch();
+        let member = with_engine(&Member::new(dir.path()), engine);
+        let server = member.start();
+        block_on(async { Client::connect(&server).await.fill(2200, 8000).await });
+        server.stop();
+        let server = member.start();
+        let bytes: u64 = varve_testkit::wait_for("the warm-up", || {
+            let output = server.output();
+            let line = output.lines().find(|l| l.contains("into the page cache"))?;
+            let record: serde_json::Value = serde_json::from_str(line).ok()?;
+            Some(record["bytes"].as_u64().unwrap())
+        });
+        assert!(bytes > 2200 * 8000, "{engine}: {bytes}");
+        server.stop();
+    }
+}

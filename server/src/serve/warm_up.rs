@@ -1,0 +1,74 @@
+//! Loads the database into the page cache after a start, as etcd does with `MAP_POPULATE`, but in the background.
+//!
+//! A lookup reads only its own pages, so without this the first access to each page would wait for the disk.
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use varve_state::database::Database;
+use varve_vfs::{File, OpenOptions};
+
+use crate::config::cgroup;
+use crate::runtime::spawn_blocking;
+
+/// A smaller database is soon loaded by its requests.
+const MIN_BYTES: u64 = 16 << 20;
+
+/// Shutdown waits for one read at most.
+const READ_BYTES: usize = 1 << 20;
+
+/// Whether to load a database of this size. If it does not fit in half the memory, it would evict more useful pages.
+pub(super) fn is_worthwhile(bytes: u64) -> bool {
+    bytes >= MIN_BYTES && memory_bytes().is_some_and(|memory| bytes <= memory / 2)
+}
+
+fn memory_bytes() -> Option<u64> {
+    let text = std::fs::read_to_string("/proc/meminfo").ok()?;
+    let line = text.lines().find_map(|l| l.strip_prefix("MemAvailable:"))?;
+    let kib: u64 = line.split_whitespace().next()?.parse().ok()?;
+    let limit = cgroup::memory_limit().unwrap_or(u64::MAX);
+    Some(limit.min(kib.saturating_mul(1024)))
+}
+
+/// The background task. An error only ends it: the engine reports errors in the data that it needs.
+pub(super) async fn run(database: Database) {
+    match load(database).await {
+        Ok(bytes) => tracing::info!(bytes, "loaded the database into the page cache"),
+        Err(error) => tracing::warn!(%error, "failed to load the database into the page cache"),
+    }
+}
+
+async fn load(database: Database) -> io::Result<u64> {
+    let (fs, mut total) = (database.fs.clone(), 0);
+    for path in spawn_blocking(move || files(&database)).await?? {
+        let fs = fs.clone();
+        let file: Arc<dyn File> =
+            match spawn_blocking(move || fs.open(&path, OpenOptions::read_only())).await? {
+                // The engine has deleted it meanwhile.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                opened => opened?.into(),
+            };
+        let mut offset = 0;
+        loop {
+            let file = Arc::clone(&file);
+            let read = spawn_blocking(move || file.read_at(&mut vec![0; READ_BYTES], offset));
+            match read.await?? {
+                0 => break,
+                len => offset += len as u64,
+            }
+        }
+        total += offset;
+    }
+    Ok(total)
+}
+
+fn files(database: &Database) -> io::Result<Vec<PathBuf>> {
+    let Some(path) = database.current_path().map_err(io::Error::other)? else {
+        return Ok(Vec::new());
+    };
+    if !database.fs.metadata(&path)?.is_dir {
+        return Ok(vec![path]);
+    }
+    let names = database.fs.read_dir(&path)?;
+    Ok(names.into_iter().map(|name| path.join(name)).collect())
+}
