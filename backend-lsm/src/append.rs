@@ -14,6 +14,7 @@ use varve_vfs::{DynFs, File, OpenOptions};
 
 use crate::file::{DataFile, file_path};
 use crate::log::Head;
+use crate::reserve::is_shortage;
 
 /// By how much the length is ahead of small commits.
 const AHEAD_BYTES: u64 = 256 << 10;
@@ -23,6 +24,11 @@ const SMALL_BYTES: u64 = 2 << 10;
 const WRITE_BYTES: usize = 64 << 10;
 /// So many small commits in a row, and more are expected.
 const SMALL_IN_A_ROW: u32 = 8;
+
+/// The size of a log's map. A log outgrows its capacity while the next one cannot be created.
+pub(crate) const fn max_len(capacity: u64) -> u64 {
+    capacity.saturating_mul(2)
+}
 
 /// Writes much without making the page cache expensive.
 pub(crate) fn write_in_pieces(file: &dyn File, bytes: &[u8], offset: u64) -> std::io::Result<()> {
@@ -42,14 +48,16 @@ pub(crate) struct Appender {
     pub(crate) last: u64,
     /// Length of the file.
     pub(crate) len: u64,
-    /// It takes no commit that would end behind this.
+    /// A commit that would end after this starts a new log.
     pub(crate) capacity: u64,
     pub(crate) commits: u32,
     pub(crate) small_in_a_row: u32,
+    /// Whether its index is durable.
+    pub(crate) is_sealed: bool,
 }
 
 impl Appender {
-    /// A new file, durable with its name.
+    /// Creates a log, and syncs it and its directory. After a shortage, recovery ignores any remains of the file.
     pub(crate) fn create(
         fs: &DynFs,
         dir: &Path,
@@ -68,12 +76,28 @@ impl Appender {
             .open(&path, OpenOptions::create_new())
             .map_err(io("create"))?
             .into();
-        handle.write_all_at(&bytes, 0).map_err(io("write"))?;
-        handle.sync_data().map_err(io("sync"))?;
-        fs.sync_dir(dir)
-            .map_err(io("sync the parent directory of"))?;
+        let written = handle
+            .write_all_at(&bytes, 0)
+            .map_err(io("write"))
+            .and_then(|()| handle.sync_data().map_err(io("sync")))
+            .and_then(|()| fs.sync_dir(dir).map_err(io("sync the parent directory of")));
+        if written.as_ref().is_err_and(is_shortage) {
+            // The header has the previous log's commit count, which later commits would contradict. Erasing it needs
+            // no descriptor, unlike syncing the removal.
+            handle.set_len(0).map_err(io("truncate"))?;
+            handle.sync_data().map_err(io("sync"))?;
+            fs.remove_file(&path).map_err(io("remove"))?;
+        }
+        written?;
         let len = bytes.len() as u64;
-        let data = DataFile::new(number, path, &handle, len, mmap.then_some(capacity))?;
+        let data = DataFile::new(
+            number,
+            path,
+            &handle,
+            len,
+            mmap.then_some(max_len(capacity)),
+        )?;
+        data.use_own_read_ahead();
         Ok(Self {
             data: Arc::new(data),
             handle,
@@ -83,6 +107,7 @@ impl Appender {
             capacity,
             commits: 0,
             small_in_a_row: 0,
+            is_sealed: false,
         })
     }
 
@@ -94,6 +119,16 @@ impl Appender {
     pub(crate) fn write_ahead(&self, bytes: &[u8], offset: u64) -> Result<()> {
         write_in_pieces(&*self.handle, bytes, offset)
             .map_err(|e| Error::io("write", &self.data.path, e))
+    }
+
+    /// Durably removes everything after the last commit.
+    pub(crate) fn truncate(&mut self) -> Result<()> {
+        let path = &self.data.path;
+        let io = |op| move |e| Error::io(op, path, e);
+        self.handle.set_len(self.end).map_err(io("truncate"))?;
+        self.handle.sync_data().map_err(io("sync"))?;
+        (self.len, self.small_in_a_row) = (self.end, 0);
+        Ok(())
     }
 
     /// Writes the last part of a commit; the whole is durable when this returns `Ok`.

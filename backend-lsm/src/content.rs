@@ -11,7 +11,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use varve_backend::Result;
+use varve_backend::{Error, ErrorKind, Result};
 
 use crate::file::DataFile;
 use crate::format::cells::head;
@@ -26,6 +26,7 @@ pub(crate) mod dead;
 mod key_filter;
 pub(crate) mod memory;
 pub(crate) mod part;
+mod prefetch;
 mod row_cache;
 mod rows;
 pub(crate) mod run;
@@ -75,6 +76,12 @@ impl Found<'_> {
     }
 }
 
+/// The error for a violation of invariant 1.
+pub(crate) fn live_twice(key: &[u8]) -> Error {
+    let what = format!("key \"{}\" is live in two locations", key.escape_ascii());
+    ErrorKind::Content { what }.into()
+}
+
 impl Content {
     pub(crate) fn new(id: u32) -> Self {
         Self {
@@ -95,13 +102,17 @@ impl Content {
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>> {
+        self.find(key, Access::Row)
+    }
+
+    fn find(&self, key: &[u8], access: Access) -> Result<Option<Found<'_>>> {
         if !self.memory.is_empty()
             && let Some(value) = self.memory.get(key)
         {
             return Ok(value.as_ref().map(Found::InMemory));
         }
         for run in self.runs() {
-            if let Some((place, hit)) = run.find(key, Access::Row)?
+            if let Some((place, hit)) = run.find(key, access)?
                 && let Some(slot) = run.slot(place)
             {
                 return Ok(Some(Found::Stored(hit, slot)));
@@ -117,15 +128,33 @@ impl Content {
         mut found: impl FnMut(usize, Found<'a>),
     ) -> Result<()> {
         let mut order: Vec<_> = keys.iter().map(|key| head(key, 0)).zip(0..).collect();
-        order.sort_unstable();
+        order.sort_unstable_by(|a: &(u64, usize), b| {
+            a.0.cmp(&b.0).then_with(|| keys[a.1].cmp(keys[b.1]))
+        });
+        self.prefetch(keys.len(), order.iter().map(|(_, at)| keys[*at]));
+        let access = if keys.len() > 2 {
+            Access::Rows
+        } else {
+            Access::Row
+        };
         let mut last: Option<(&Slot, usize)> = None;
         for (_, at) in order {
-            // A live pair in the last key's cell is the only live one (invariant 1).
-            let nearby = last.and_then(|(slot, cell)| match slot.part.probe(cell, keys[at]) {
-                Probe::Found(hit) if !slot.dead.has(hit.ordinal) => Some(Found::Stored(hit, slot)),
-                _ => None,
+            // A live pair in the last key's cell, or the next one, is the only live one (invariant 1).
+            let nearby = last.and_then(|(slot, cell)| {
+                let probe = match slot.part.probe(cell, keys[at]) {
+                    Probe::Missing => slot.part.probe(cell + 1, keys[at]),
+                    probe => probe,
+                };
+                match probe {
+                    Probe::Found(hit) if !slot.dead.has(hit.ordinal) => {
+                        Some(Found::Stored(hit, slot))
+                    }
+                    _ => None,
+                }
             });
-            if let Some(value) = nearby.map_or_else(|| self.get(keys[at]), |hit| Ok(Some(hit)))? {
+            if let Some(value) =
+                nearby.map_or_else(|| self.find(keys[at], access), |hit| Ok(Some(hit)))?
+            {
                 if let Found::Stored(hit, slot) = &value {
                     last = Some((slot, hit.cell));
                 }
@@ -139,12 +168,29 @@ impl Content {
     fn kill(&mut self, key: &[u8], access: Access, edit: &mut Edit) -> Result<bool> {
         edit.last
             .resize_with(1 + self.others.len(), LastBlock::default);
+        let mut was_live = false;
         for (run, last) in self.runs_mut().zip(&mut edit.last) {
-            if run.kill(key, access, last)? {
-                return Ok(true);
+            was_live = run.kill(key, access, last)?;
+            if was_live {
+                break;
             }
         }
-        Ok(false)
+        if was_live && !self.others.is_empty() {
+            self.debug_check_not_stored(key)?;
+        }
+        Ok(was_live)
+    }
+
+    /// In debug builds, fails if a run has the key live. It does not panic, because corrupt files can cause that.
+    fn debug_check_not_stored(&self, key: &[u8]) -> Result<()> {
+        if cfg!(debug_assertions) {
+            for run in self.runs() {
+                if run.find(key, Access::Row)?.is_some() {
+                    return Err(live_twice(key));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Deletes a key. Returns whether it was there.
@@ -155,6 +201,7 @@ impl Content {
         match self.memory.get(key) {
             Some(None) => Ok(false),
             Some(Some(_)) => {
+                self.debug_check_not_stored(key)?;
                 edit.changes.push((Bytes::copy_from_slice(key), None));
                 Ok(true)
             }
@@ -166,6 +213,8 @@ impl Content {
     pub(crate) fn put_loose(&mut self, key: &[u8], value: &[u8], edit: &mut Edit) -> Result<()> {
         if self.memory.get(key).is_none() {
             self.kill(key, Access::Row, edit)?;
+        } else {
+            self.debug_check_not_stored(key)?;
         }
         // Copies: the caller's bytes may be small parts of large messages.
         let mut value = Bytes::from([key, value].concat());
@@ -181,6 +230,10 @@ impl Content {
         blocks: &[Added<'_>],
     ) {
         let Some(last) = blocks.last() else { return };
+        debug_assert!(
+            *blocks[0].first > self.greatest[..],
+            "an appended key may be live elsewhere"
+        );
         let tail = self
             .growing
             .tail_mut(|| Part::empty(file, cache, self.id), blocks);

@@ -4,8 +4,8 @@
 //! keeps the files in order (`keeper.rs`).
 //!
 //! # Failure model
-//! A commit is durable when it returns. After a write or sync failed, of a commit or of the keeper, nothing is committed
-//! any more until the store is opened again; snapshots go on reading.
+//! A commit is durable when it returns. An operation that lacks disk space or descriptors fails without effect. After any
+//! other failed write or sync, the store rejects commits until it is reopened. Snapshots stay readable.
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -17,12 +17,12 @@ use varve_backend::{
 };
 use varve_vfs::{DynFs, RealFs, open_hint, replace_hint};
 
-use crate::keeper::{Background, Keeper};
+use crate::keeper::{Background, Keeper, Schedule};
 use crate::options::LsmOptions;
-use crate::store::{Store, Writer};
+use crate::store::Store;
 
 mod check;
-mod open;
+pub(crate) mod open;
 mod recovery;
 mod scrub;
 mod snapshot;
@@ -90,7 +90,7 @@ impl LsmEngine {
     /// Runs all pending flushes and compactions, for stores without a background thread.
     ///
     /// # Errors
-    /// An I/O error or corruption. The engine then rejects commits.
+    /// An I/O error or corruption. The engine then rejects commits, unless it only lacked disk space or descriptors.
     pub fn maintain(&self) -> Result<()> {
         while self.step()? {}
         Ok(())
@@ -107,26 +107,18 @@ impl LsmEngine {
         prepared
     }
 
-    /// One thing that is due; an error ends all writing.
+    /// Runs one step of maintenance, and returns whether there was any.
     fn step(&self) -> Result<bool> {
         let Some(keeper) = &self.keeper else {
             return Ok(false);
         };
         let mut keeper = keeper.lock();
         self.store.writer.lock().refuse_if_unusable(&self.store)?;
-        let step = keeper.step(&self.store);
+        let step = keeper.step(&self.store, Schedule::AT_ONCE);
         if let Err(error) = &step {
             self.store.fail(error);
         }
         step
-    }
-
-    fn commit_locked(&self, writer: &mut Writer, batch: &Batch) -> Result<()> {
-        if let Some(prepared) = writer.prepare(&self.store, batch)? {
-            let buckets = writer.write(&self.store, prepared)?;
-            self.store.publish(buckets);
-        }
-        Ok(())
     }
 
     /// With this mistake the keeper sees deletions that are not durable.
@@ -196,10 +188,7 @@ impl Engine for LsmEngine {
             drop(writer);
             return self.commit_after_the_keeper(batch);
         }
-        if let Err(error) = self.commit_locked(&mut writer, batch) {
-            writer.failure = Some(error.clone());
-            return Err(error);
-        }
+        writer.commit(&self.store, batch)?;
         drop(writer);
         match &self.background {
             Some(background) => background.wake(),

@@ -11,11 +11,18 @@ use std::fmt::{Debug, Display};
 use std::ops::{Deref, Range};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use varve_backend::{Error, ErrorKind, Result};
 use varve_vfs::{File, Map};
+
+use crate::read_ahead::{self, Pattern};
+
+/// Scattered reads never start loading a whole file before there have been this many.
+const MIN_SCATTERED_READS: u64 = 64;
+/// The size of a read that costs about as much as a scattered one.
+const WARM_UP_BYTES: u64 = 256 << 10;
 
 /// Bytes are not what the format demands.
 pub(crate) fn corrupt(
@@ -77,6 +84,9 @@ pub(crate) struct DataFile {
     pub(crate) path: PathBuf,
     source: Source,
     len: AtomicU64,
+    /// Whether `read_ahead.rs` has replaced the kernel's read-ahead.
+    has_own_read_ahead: AtomicBool,
+    scattered_reads: AtomicU64,
 }
 
 /// Keeps a file for as long as somebody has bytes of it.
@@ -114,7 +124,62 @@ impl DataFile {
             path,
             source,
             len: AtomicU64::new(len),
+            has_own_read_ahead: AtomicBool::new(false),
+            scattered_reads: AtomicU64::new(0),
         })
+    }
+
+    /// Turns off the kernel's read-ahead, which suits recovery but not lookups.
+    pub(crate) fn use_own_read_ahead(&self) {
+        if let Source::Map(map) = &self.source {
+            map.disable_read_ahead();
+            self.has_own_read_ahead.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// The map and a range in it, if the range is readable and the kernel does not read ahead.
+    fn advisable(&self, offset: u64, len: usize) -> Option<(&Map, Range<usize>)> {
+        let Source::Map(map) = &self.source else {
+            return None;
+        };
+        let start = usize::try_from(offset).ok()?;
+        (self.has_own_read_ahead.load(Ordering::Relaxed) && self.mapped(offset, len).is_some())
+            .then(|| (map, start..start + len))
+    }
+
+    /// Reads the byte at `offset`, and guesses whether it came from disk.
+    pub(crate) fn waits_for_disk(&self, offset: u64) -> bool {
+        self.advisable(offset, 1)
+            .is_some_and(|(map, range)| map.waits_for_disk(range.start))
+    }
+
+    /// Starts loading a range from disk.
+    pub(crate) fn will_need(&self, range: Range<u64>) {
+        if let Source::Map(map) = &self.source
+            && let Ok(start) = usize::try_from(range.start)
+            && let Ok(len) = usize::try_from(range.end.min(self.len()).saturating_sub(range.start))
+        {
+            map.will_need(start, len);
+        }
+    }
+
+    /// Loads the file step by step, and at most once, if batches of keys keep reading small pieces of it from disk. An
+    /// iteration in key order does that to rows in revision order.
+    pub(crate) fn count_scattered_read(&self) {
+        let count = self.scattered_reads.fetch_add(1, Ordering::Relaxed);
+        let break_even = MIN_SCATTERED_READS.max(self.len() / WARM_UP_BYTES);
+        if let Some(step) = count.checked_sub(break_even) {
+            let start = step.saturating_mul(WARM_UP_BYTES);
+            self.will_need(start..start.saturating_add(WARM_UP_BYTES));
+        }
+    }
+
+    /// Like [`read`](Self::read), and also reads ahead if this thread is moving through the file.
+    pub(crate) fn read_on(&self, offset: u64, len: usize, pattern: Pattern) -> Result<Buf<'_>> {
+        if let Some((map, range)) = self.advisable(offset, len) {
+            read_ahead::follow(map, range, pattern);
+        }
+        self.read(offset, len)
     }
 
     /// Bytes that may be read.
@@ -140,6 +205,11 @@ impl DataFile {
     /// Exactly `len` bytes at `offset`.
     pub(crate) fn read(&self, offset: u64, len: usize) -> Result<Buf<'_>> {
         if let Some(bytes) = self.mapped(offset, len) {
+            if len > read_ahead::PAGE_BYTES
+                && let Some((map, range)) = self.advisable(offset, len)
+            {
+                read_ahead::load(map, range);
+            }
             return Ok(Buf::Lent(bytes));
         }
         let Source::Handle(handle) = &self.source else {

@@ -10,10 +10,12 @@
 //!
 //! # Failure model
 //! New files are durable before the manifest names them; old ones are removed after it has forgotten them. A crash in
-//! between leaves files that nothing refers to; opening the store removes them. After an error nothing is committed
-//! any more, as after an error of a commit.
+//! between leaves files that nothing refers to; opening the store removes them. A step that lacks space or
+//! descriptors can be repeated. If only the manifest could not be written, the step takes effect in memory and the old
+//! files stay until a later write succeeds. After any other error, the store rejects commits.
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
+use std::time::Instant;
 
 use varve_backend::{Direction, Error, KeyRange, Result};
 
@@ -24,18 +26,24 @@ use crate::content::scan::LsmScan;
 use crate::file::file_path;
 use crate::format::block::{Blocks, Place};
 use crate::manifest::{CleanEnd, FileState, Manifest, State, bucket_states};
-use crate::store::{Closed, Store};
+use crate::reserve::{Purpose, defer_shortage, is_disk_full};
+use crate::store::Store;
 use crate::version::Buckets;
 
 mod background;
 mod checkpoint;
+mod dying;
 mod pace;
 mod pick;
+mod reclaim;
 mod replace;
 mod sorted;
+#[cfg(test)]
+mod tests;
 
 pub(crate) use background::Background;
 
+use dying::DyingFiles;
 use replace::{Replacement, as_content, move_out};
 use sorted::{Sorter, put_index};
 
@@ -56,6 +64,23 @@ pub(crate) struct Keeper {
     idle_dead: u64,
     /// New parts that are written and not yet in place.
     job: Option<Job>,
+    dying: DyingFiles,
+}
+
+/// Which work a step may postpone.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Schedule {
+    /// The time, if the caller returns at [`Keeper::next_due`]. Without it, dying files are rewritten too.
+    pub(crate) now: Option<Instant>,
+    /// If false, only files without live records are reclaimed.
+    pub(crate) may_rewrite: bool,
+}
+
+impl Schedule {
+    pub(crate) const AT_ONCE: Self = Self {
+        now: None,
+        may_rewrite: true,
+    };
 }
 
 /// Parts to be put in the place of others.
@@ -63,6 +88,8 @@ pub(crate) struct Keeper {
 struct Job {
     replacements: Vec<Replacement>,
     files: Vec<FileState>,
+    /// Whether it merges files or runs, and is not expected to free space.
+    is_merge: bool,
 }
 
 impl Keeper {
@@ -76,26 +103,52 @@ impl Keeper {
             forgotten: BTreeMap::new(),
             idle_dead: 0,
             job: None,
+            dying: DyingFiles::default(),
         }
     }
 
-    /// Does one thing that is due. Returns whether there was one.
-    pub(crate) fn step(&mut self, store: &Store) -> Result<bool> {
-        if self.record(store)? {
-            return Ok(true);
-        }
+    /// Records the closed logs, and advances compaction by one step. Returns whether there was any work.
+    ///
+    /// It does both, or a writer that fills logs quickly would starve compaction. Compaction may also free the space
+    /// that recording lacks.
+    pub(crate) fn step(&mut self, store: &Store, schedule: Schedule) -> Result<bool> {
+        let recorded = defer_shortage(self.record(store))?;
+        let compacted = defer_shortage(self.compact(store, schedule))?;
+        store.refill_reserve();
+        Ok(compacted? || recorded?)
+    }
+
+    /// When postponed work may be due, even without a commit.
+    pub(crate) fn next_due(&self) -> Option<Instant> {
+        self.dying.next_change()
+    }
+
+    fn compact(&mut self, store: &Store, schedule: Schedule) -> Result<bool> {
         if let Some(job) = self.job.take() {
             self.install(store, job)?;
             return Ok(true);
         }
-        let Some(old) = self.pick(store) else {
-            if !pick::log_is_wasteful(store) {
+        let Some((old, is_merge)) = self.pick(store, schedule) else {
+            if !schedule.may_rewrite || !pick::log_is_wasteful(store) {
                 return Ok(false);
             }
             return self.record_newest(store).map(|()| true);
         };
-        self.job = Some(Self::rewrite(store, old)?);
+        self.job = Some(match Self::rewrite(store, old) {
+            Err(error) if is_disk_full(&error) => self.rewrite_cheapest(store)?.ok_or(error)?,
+            job => Job { is_merge, ..job? },
+        });
         Ok(true)
+    }
+
+    /// Rewrites one file on a full disk, using the reserve. `None` if no file would shrink.
+    fn rewrite_cheapest(&self, store: &Store) -> Result<Option<Job>> {
+        let rewrite = |old: pick::Picked| {
+            store
+                .reserve
+                .spend(|| Purpose::Rewrite, || Self::rewrite(store, old.clone()))
+        };
+        self.pick_cheapest(store).map(rewrite).transpose()
     }
 
     /// The structure of the store as the manifest shall say it.
@@ -114,7 +167,8 @@ impl Keeper {
         let state = self.state(store, clean_end);
         let len = self.manifest.len();
         let slack = store.options.segment_bytes;
-        self.manifest.write(&state, &self.base, slack)?;
+        let write = || self.manifest.write(&state, &self.base, slack);
+        store.reserve.spend(|| Purpose::Metadata, write)?;
         store.count_bytes(len, self.manifest.len());
         Ok(())
     }
@@ -132,89 +186,62 @@ impl Keeper {
                 commits: log.commits,
             }
         };
-        self.write_manifest(store, end)
-    }
-
-    /// Moves everything together that would take less room, however little.
-    pub(crate) fn reclaim(&mut self, store: &Store) -> Result<()> {
-        if !self.is_worth_it(store) {
-            return Ok(());
-        }
-        self.record_newest(store)?;
-        if let Some(job) = self.job.take() {
-            self.install(store, job)?;
-        }
-        for piece in self.pick_all(store) {
-            let job = Self::rewrite(store, piece)?;
-            #[cfg(feature = "failpoints")]
-            fail::fail_point!("defragBeforeRename");
-            self.install(store, job)?;
-        }
-        self.shorten_manifest(store)
+        let written = defer_shortage(self.write_manifest(store, end))?;
+        store.refill_reserve();
+        written
     }
 
     /// Records the newest commit: a new log begins if this one has commits.
     fn record_newest(&mut self, store: &Store) -> Result<()> {
         {
             let mut writer = store.writer.lock();
+            writer.refuse_if_unusable(store)?;
             if writer.log.as_ref().is_some_and(|log| log.commits > 0) {
-                writer.rotate(store, 0)?;
+                store
+                    .reserve
+                    .spend(|| Purpose::Metadata, || writer.rotate(store, 0))?;
             }
         }
         self.record(store).map(drop)
     }
 
-    /// Whether enough is dead or could be compressed: the files of a small store are mostly what is between pairs.
-    fn is_worth_it(&self, store: &Store) -> bool {
-        const LEAST: u64 = 16 << 10;
-        let total = store.file_bytes.load(Ordering::Relaxed);
-        let live = store.newest().live_bytes();
-        let logs = self.files.values().filter(|file| file.is_log);
-        let raw: u64 = logs.map(|file| file.len).sum();
-        let open = store.writer.lock().log.as_ref().map_or(0, |log| log.end);
-        total.saturating_sub(live) > LEAST
-            || (store.options.compression > 0 && raw + open > 4 * LEAST)
-    }
-
-    /// Puts a manifest without history in the place of this one.
-    fn shorten_manifest(&mut self, store: &Store) -> Result<()> {
-        let state = self.state(store, CleanEnd::default());
-        let len = self.manifest.len();
-        self.manifest = Manifest::create(&store.fs, &store.dir, &state, &self.base)?;
-        store.count_bytes(len, self.manifest.len());
-        Ok(())
-    }
-
-    /// Records the store as it was when the newest log began. Returns whether it was not recorded yet.
+    /// Records the store as it was when the newest log began. Returns whether the manifest lacked anything.
     pub(crate) fn record(&mut self, store: &Store) -> Result<bool> {
-        let (closed, logs) = {
-            let mut writer = store.writer.lock();
-            let Some(closed) = writer.closed.take() else {
-                return Ok(false);
-            };
-            (closed, std::mem::take(&mut writer.closed_logs))
+        let mut writer = store.writer.lock();
+        let Some(closed) = writer.closed.take() else {
+            drop(writer);
+            return self.retry_manifest(store);
+        };
+        let mut logs = std::mem::take(&mut writer.closed_logs);
+        drop(writer);
+        let mut buckets = closed.buckets.clone();
+        let flushed = match Self::seal_and_flush(store, &mut logs, &mut buckets) {
+            Ok(flushed) => flushed,
+            Err(error) => {
+                // A log may have been closed since, with a newer state.
+                let mut writer = store.writer.lock();
+                writer.closed.get_or_insert(closed);
+                writer.closed_logs.splice(0..0, logs);
+                return Err(error);
+            }
         };
         for log in logs {
-            let file = seal(store, &closed.buckets, &log)?;
-            self.files.insert(file.number, file);
+            debug_assert!(log.is_sealed && log.number() < closed.replay_from);
+            let (number, len) = (log.number(), log.len);
+            self.list(&[FileState {
+                number,
+                len,
+                is_log: true,
+            }]);
         }
-        let Closed {
-            mut buckets,
-            replay_from,
-            next_bucket,
-        } = closed;
-        let written = if buckets.memory_bytes() > store.small_memory() {
-            let before = buckets.clone();
-            let written = Self::write_memory(store, &mut buckets)?;
-            self.list(&written.files);
-            Some((before, written))
-        } else {
-            None
-        };
+        if let Some(flushed) = &flushed {
+            self.list(&flushed.files);
+        }
         self.base = buckets;
-        (self.replay_from, self.next_bucket) = (replay_from, next_bucket);
+        (self.replay_from, self.next_bucket) = (closed.replay_from, closed.next_bucket);
+        let written = flushed.map(|flushed| (closed.buckets, flushed));
         self.let_go();
-        self.write_manifest(store, CleanEnd::default())?;
+        let saved = defer_shortage(self.write_manifest(store, CleanEnd::default()))?;
 
         let mut writer = store.writer.lock();
         let mut newest = store.newest().buckets.clone();
@@ -233,8 +260,37 @@ impl Keeper {
         }
         store.publish(newest);
         drop(writer);
+        saved?;
         self.remove_files(store)?;
         Ok(true)
+    }
+
+    /// Completes a step that could not write the manifest. Returns whether there was one.
+    fn retry_manifest(&mut self, store: &Store) -> Result<bool> {
+        let is_pending = self.manifest.is_stale() || !self.forgotten.is_empty();
+        if self.manifest.is_stale() {
+            self.write_manifest(store, CleanEnd::default())?;
+        }
+        self.remove_files(store)?;
+        Ok(is_pending)
+    }
+
+    /// Seals the logs, and flushes the memtables if they are too large for the manifest.
+    fn seal_and_flush(
+        store: &Store,
+        logs: &mut [Appender],
+        buckets: &mut Buckets,
+    ) -> Result<Option<sorted::Written>> {
+        for log in logs.iter_mut().filter(|log| !log.is_sealed) {
+            store
+                .reserve
+                .spend(|| Purpose::Metadata, || seal(store, buckets, log))?;
+        }
+        if buckets.memory_bytes() <= store.small_memory() {
+            return Ok(None);
+        }
+        let flush = || Self::write_memory(store, buckets);
+        store.reserve.spend(|| Purpose::Rewrite, flush).map(Some)
     }
 
     /// Writes what is in memory into sorted files, and puts it there in `buckets`.
@@ -281,6 +337,7 @@ impl Keeper {
         Ok(Job {
             replacements,
             files: written.files,
+            is_merge: false,
         })
     }
 
@@ -317,6 +374,10 @@ impl Keeper {
     }
 
     fn remove_files(&mut self, store: &Store) -> Result<()> {
+        debug_assert!(
+            !self.manifest.is_stale(),
+            "the manifest may still need the files"
+        );
         while let Some((number, file)) = self.forgotten.pop_first() {
             let path = file_path(&store.dir, number, file.is_log);
             let removed = store.fs.remove_file(&path);
@@ -331,19 +392,19 @@ impl Keeper {
         let written: u64 = job.files.iter().map(|file| file.len).sum();
         self.list(&job.files);
         for replacement in &job.replacements {
-            replacement.apply(&mut self.base)?;
+            replacement.apply(&mut self.base, false)?;
         }
         self.let_go();
         let given_back: u64 = self.forgotten.values().map(|file| file.len).sum();
-        self.idle_dead = if given_back > written + written / 16 {
-            0
-        } else {
-            self.dead_bytes()
-        };
-        if store.options.seeded.removes_early() {
+        if given_back > written + written / 16 {
+            self.idle_dead = 0;
+        } else if !job.is_merge {
+            self.idle_dead = self.dead_bytes();
+        }
+        if store.options.seeded.removes_early() && !self.manifest.is_stale() {
             self.remove_files(store)?;
         }
-        self.write_manifest(store, CleanEnd::default())?;
+        let saved = defer_shortage(self.write_manifest(store, CleanEnd::default()))?;
 
         loop {
             let newest = store.newest();
@@ -357,14 +418,15 @@ impl Keeper {
         }
         let mut writer = store.writer.lock();
         let mut newest = store.newest().buckets.clone();
-        let others = writer.closed.as_mut().map(|closed| &mut closed.buckets);
-        for version in std::iter::once(&mut newest).chain(others) {
-            for replacement in &job.replacements {
-                replacement.apply(version)?;
+        for replacement in &job.replacements {
+            replacement.apply(&mut newest, true)?;
+            if let Some(closed) = &mut writer.closed {
+                replacement.apply(&mut closed.buckets, false)?;
             }
         }
         store.publish(newest);
         drop(writer);
+        saved?;
         self.remove_files(store)
     }
 }
@@ -381,7 +443,7 @@ fn copy(content: &Content, sorter: &mut Sorter<'_>) -> Result<()> {
 }
 
 /// Puts the index behind the commits of a closed log and cuts off what was reserved.
-fn seal(store: &Store, buckets: &Buckets, log: &Appender) -> Result<FileState> {
+fn seal(store: &Store, buckets: &Buckets, log: &mut Appender) -> Result<()> {
     let place = Place {
         file: log.number(),
         offset: log.end,
@@ -400,11 +462,8 @@ fn seal(store: &Store, buckets: &Buckets, log: &Appender) -> Result<FileState> {
     let bytes = blocks.finish();
     let len = log.end + bytes.len() as u64;
     let io = |op| move |e| (op, e);
-    let cut = if log.len > log.end {
-        log.handle.set_len(log.end).map_err(io("truncate"))
-    } else {
-        Ok(())
-    };
+    // An earlier attempt may have left part of an index, so `log.len` is only a lower bound.
+    let cut = log.handle.set_len(log.end).map_err(io("truncate"));
     cut.and_then(|()| {
         log.handle
             .write_all_at(&bytes, log.end)
@@ -417,9 +476,6 @@ fn seal(store: &Store, buckets: &Buckets, log: &Appender) -> Result<FileState> {
     for (slot, extent) in extents {
         slot.part.set_extent(extent);
     }
-    Ok(FileState {
-        number: log.number(),
-        len,
-        is_log: true,
-    })
+    (log.len, log.is_sealed) = (len, true);
+    Ok(())
 }

@@ -8,7 +8,9 @@
 //! 1. Data files are append-only. Keys written in ascending order stay in place until their file is rewritten to reclaim space.
 //! 2. A file is deleted only after its removal from the manifest is durable.
 //! 3. The manifest marks a record as dead only after the commit that deletes it is durable.
-//! 4. After a failed write or sync, the engine rejects commits until it is reopened.
+//! 4. An operation that lacks disk space or file descriptors is undone, and can be retried. After any other failed write,
+//!    and after any failed sync, the engine rejects commits until it is reopened.
+//! 5. Each key is live in at most one location. A violation is reported as corruption, because bad files can cause it.
 #![forbid(unsafe_code)]
 #![warn(unnameable_types)]
 
@@ -21,6 +23,8 @@ mod keeper;
 mod log;
 mod manifest;
 mod options;
+mod read_ahead;
+mod reserve;
 mod salvage;
 mod seeded;
 mod store;

@@ -6,7 +6,10 @@
 //! A commit is there when all its blocks are, the last of which says so. What follows the last whole commit is either
 //! nothing, or a commit that was never acknowledged: then the next one never began. So if anything of a later commit
 //! stands behind the place where reading ends, that place is damaged, and nothing is cut off.
+use std::sync::Arc;
+
 use varve_backend::{Error, Result};
+use varve_vfs::File;
 
 use crate::file::{Buf, DataFile};
 use crate::format::block::{ALIGN, Blocks, HEADER_LEN, Header, Kind, Place, verify};
@@ -69,6 +72,32 @@ impl<'a> Record<'a> {
     }
 }
 
+/// The zeros at the end of a log, which may be a hole. Reading a hole through a map allocates a page on tmpfs, and
+/// raises SIGBUS if that is full.
+#[derive(Debug)]
+pub(crate) struct ZeroTail {
+    pub(crate) start: u64,
+    unmapped: DataFile,
+}
+
+impl ZeroTail {
+    pub(crate) fn find(file: &DataFile, handle: &Arc<dyn File>) -> Result<Self> {
+        const STEP: usize = 64 << 10;
+        let unmapped = DataFile::new(file.number, file.path.clone(), handle, file.len(), None)?;
+        let mut start = file.len();
+        while start > 0 {
+            let len = usize::try_from(start).map_or(STEP, |left| left.min(STEP));
+            start -= len as u64;
+            let bytes = unmapped.read(start, len)?;
+            if let Some(last) = bytes.iter().rposition(|byte| *byte != 0) {
+                start += last as u64 + 1;
+                break;
+            }
+        }
+        Ok(Self { start, unmapped })
+    }
+}
+
 /// Why reading ended.
 #[derive(Debug)]
 struct Stop {
@@ -81,6 +110,7 @@ struct Stop {
 #[derive(Debug)]
 pub(crate) struct Log<'a> {
     file: &'a DataFile,
+    zeros: Option<&'a ZeroTail>,
     /// Behind the last whole commit.
     pub(crate) end: u64,
     /// Where the last whole commit begins.
@@ -93,8 +123,17 @@ pub(crate) struct Log<'a> {
 impl<'a> Log<'a> {
     /// Begins behind the head; `None` if the file was never finished being created.
     pub(crate) fn open(file: &'a DataFile) -> Result<Option<(Self, Head)>> {
+        Self::open_with(file, None)
+    }
+
+    /// The same for a file that may be mapped, if `zeros` is given.
+    pub(crate) fn open_with(
+        file: &'a DataFile,
+        zeros: Option<&'a ZeroTail>,
+    ) -> Result<Option<(Self, Head)>> {
         let mut log = Self {
             file,
+            zeros,
             end: 0,
             last: 0,
             commits: 0,
@@ -147,20 +186,29 @@ impl<'a> Log<'a> {
         Ok(None)
     }
 
+    fn read(&self, offset: u64, len: usize) -> Result<Buf<'a>> {
+        match self.zeros {
+            Some(zeros) if offset.saturating_add(len as u64) > zeros.start => {
+                zeros.unmapped.read(offset, len)
+            }
+            _ => self.file.read(offset, len),
+        }
+    }
+
     /// The block at a place, if there is a whole one.
     fn record(&mut self, offset: u64) -> Result<Option<Record<'a>>> {
         self.stop = None;
         let left = self.file.len().saturating_sub(offset);
-        let mut stop = |what, expected: String, found: String| {
-            self.stop = Some(Stop {
+        let stop = |what, expected, found| {
+            Some(Stop {
                 offset,
                 what,
                 expected,
                 found,
-            });
+            })
         };
         if left < HEADER_LEN as u64 {
-            stop(
+            self.stop = stop(
                 "block",
                 format!("{HEADER_LEN} bytes"),
                 format!("{left} bytes"),
@@ -171,14 +219,14 @@ impl<'a> Log<'a> {
             file: self.file.number,
             offset,
         };
-        let head = self.file.read(offset, HEADER_LEN)?;
+        let head = self.read(offset, HEADER_LEN)?;
         let Some(header) = Header::read(&head, place) else {
             let found = if head.iter().all(|byte| *byte == 0) {
                 "zeros"
             } else {
                 "invalid data"
             };
-            stop(
+            self.stop = stop(
                 "block header",
                 "a valid header for this file and offset".into(),
                 found.into(),
@@ -187,13 +235,13 @@ impl<'a> Log<'a> {
         };
         if left < header.span() {
             let expected = format!("{} bytes", header.span());
-            stop("block", expected, format!("{left} bytes"));
+            self.stop = stop("block", expected, format!("{left} bytes"));
             return Ok(None);
         }
-        let bytes = self.file.read(offset, header.block_len())?;
+        let bytes = self.read(offset, header.block_len())?;
         if let Err((found, expected)) = verify(&bytes, place) {
             let (expected, found) = (format!("{expected:#010x}"), format!("{found:#010x}"));
-            stop("block checksum", expected, found);
+            self.stop = stop("block checksum", expected, found);
             return Ok(None);
         }
         Ok(Some(Record {
@@ -226,7 +274,7 @@ impl<'a> Log<'a> {
         let mut at = self.end;
         while at + HEADER_LEN as u64 <= self.file.len() {
             let left = usize::try_from(self.file.len() - at).unwrap_or(usize::MAX);
-            let window = self.file.read(at, left.min(WINDOW))?;
+            let window = self.read(at, left.min(WINDOW))?;
             let mut in_window = 0;
             while let Some(head) = window.get(in_window..in_window + HEADER_LEN) {
                 let offset = at + in_window as u64;
@@ -252,7 +300,7 @@ impl<'a> Log<'a> {
         if offset + header.block_len() as u64 > self.file.len() {
             return Ok(false);
         }
-        let block = self.file.read(offset, header.block_len())?;
+        let block = self.read(offset, header.block_len())?;
         Ok(verify(&block, place).is_ok())
     }
 }

@@ -11,7 +11,8 @@
 //! # Failure model
 //! An edit counts once it is whole; each one is durable before anything relies on it. When the file has become much
 //! longer than it need be, a new one takes its place by a rename, and so it does whenever the store is opened: what
-//! a failed sync left in memory only is then written again.
+//! a failed sync left in memory only is then written again. After a failed write the file is stale: it holds the
+//! previous edit or the new one, so the files of both must stay until the next write has replaced it.
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -50,7 +51,8 @@ pub(crate) type PartId = (u64, u64);
 pub(crate) struct Manifest {
     fs: DynFs,
     path: PathBuf,
-    file: Arc<dyn File>,
+    /// `None` if the file is stale.
+    file: Option<Box<dyn File>>,
     end: u64,
     edits: u32,
     /// Length when it was written anew.
@@ -82,12 +84,45 @@ impl Manifest {
         Ok(Self {
             fs: Arc::clone(fs),
             path,
-            file: Arc::from(file),
+            file: Some(file),
             end: bytes.len() as u64,
             edits: 1,
             whole_bytes: bytes.len() as u64,
             dead,
         })
+    }
+
+    /// Keeps the existing file, for lack of space to replace it. Syncs it, because the caller relies on its contents.
+    pub(crate) fn stale(fs: &DynFs, dir: &Path) -> Result<Self> {
+        let path = dir.join(NAME);
+        let io = |op| {
+            let path = path.clone();
+            move |e| Error::io(op, path, e)
+        };
+        let file = fs
+            .open(&path, OpenOptions::read_write())
+            .map_err(io("open"))?;
+        file.sync_data().map_err(io("sync"))?;
+        fs.sync_dir(dir)
+            .map_err(io("sync the parent directory of"))?;
+        Ok(Self {
+            fs: Arc::clone(fs),
+            end: file.len().map_err(io("stat"))?,
+            path,
+            file: None,
+            edits: 0,
+            whole_bytes: 0,
+            dead: BTreeMap::new(),
+        })
+    }
+
+    pub(crate) const fn is_stale(&self) -> bool {
+        self.file.is_none()
+    }
+
+    /// Makes the next write replace the file.
+    pub(crate) fn discard_history(&mut self) {
+        self.file = None;
     }
 
     /// Bytes of the file.
@@ -102,18 +137,19 @@ impl Manifest {
         buckets: &Buckets,
         segment_bytes: u64,
     ) -> Result<()> {
-        if self.end > 2 * self.whole_bytes + SLACK_BYTES.min(segment_bytes) {
+        let is_short = self.end <= 2 * self.whole_bytes + SLACK_BYTES.min(segment_bytes);
+        let Some(file) = self.file.take().filter(|_| is_short) else {
             let dir = varve_vfs::parent_dir(&self.path);
             *self = Self::create(&self.fs, &dir, state, buckets)?;
             return Ok(());
-        }
+        };
         let (bytes, dead) = edit(self.end, self.edits + 1, state, buckets, &self.dead);
         let io = |op| move |e| (op, e);
-        self.file
-            .write_all_at(&bytes, self.end)
+        file.write_all_at(&bytes, self.end)
             .map_err(io("write"))
-            .and_then(|()| self.file.sync_data().map_err(io("sync")))
+            .and_then(|()| file.sync_data().map_err(io("sync")))
             .map_err(|(op, e)| Error::io(op, &self.path, e))?;
+        self.file = Some(file);
         self.end += bytes.len() as u64;
         self.edits += 1;
         self.dead = dead;

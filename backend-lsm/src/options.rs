@@ -30,12 +30,14 @@ pub struct LsmOptions {
     pub memory_bytes: usize,
     /// The size of the cache of decompressed blocks.
     pub cache_bytes: usize,
-    /// The zstd level (1 to 22) for rewritten data, or 0 for no compression.
+    /// The zstd level (1 to 22) for rewritten data, or 0 for no compression. Level 1 favors fast lookups. Higher
+    /// levels save more space, and a lookup takes a few microseconds longer.
     pub compression: i32,
     /// The percentage of dead data (5 to 90) above which the files with the least live data are
     /// rewritten.
     pub dead_percent: u8,
-    /// The rate limit for rewriting live data in the background, or `None` for no limit.
+    /// The rate limit for rewriting live data in the background, or `None` for no limit. The limit rises as dead data
+    /// exceeds `dead_percent`, and no longer applies halfway from there to 100%.
     pub rewrite_bytes_per_second: Option<u64>,
     /// Flush and compact on a background thread. Otherwise, each commit runs the pending work in a
     /// deterministic order, for simulations.
@@ -69,6 +71,11 @@ impl Default for LsmOptions {
 }
 
 impl LsmOptions {
+    /// The percentage of dead data from which rewrites wait for nothing.
+    pub(crate) const fn dead_ceiling(&self) -> u8 {
+        self.dead_percent.midpoint(100)
+    }
+
     /// Whether the numbers make sense; the text says which one does not.
     pub(crate) fn validate(&self) -> Result<(), String> {
         if self.segment_bytes < MIN_SEGMENT_BYTES {

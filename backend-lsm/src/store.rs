@@ -12,11 +12,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::{Mutex, RwLock};
 use varve_backend::{Error, Result};
-use varve_vfs::{DynFs, File};
+use varve_vfs::DynFs;
 
 use crate::append::Appender;
 use crate::content::caches::Caches;
 use crate::options::LsmOptions;
+use crate::reserve::{Reserve, is_shortage};
 use crate::version::{Buckets, Version};
 
 mod commit;
@@ -27,8 +28,8 @@ pub(crate) struct Store {
     pub(crate) dir: PathBuf,
     pub(crate) options: LsmOptions,
     pub(crate) cache: Arc<Caches>,
-    /// Keeps others away; goes with the store.
-    pub(crate) _lock: Option<Box<dyn File>>,
+    /// Also holds the lock that keeps other processes out.
+    pub(crate) reserve: Reserve,
     pub(crate) newest: RwLock<Arc<Version>>,
     pub(crate) readers: Arc<AtomicU64>,
     /// Bytes of all files that have a name.
@@ -62,6 +63,15 @@ pub(crate) struct Closed {
     /// The log that has all later commits.
     pub(crate) replay_from: u64,
     pub(crate) next_bucket: u32,
+}
+
+impl Writer {
+    /// Rejects all further writes, unless the error is a shortage, which leaves the state of the disk known.
+    pub(crate) fn fail(&mut self, error: &Error) {
+        if !is_shortage(error) {
+            self.failure.get_or_insert_with(|| error.clone());
+        }
+    }
 }
 
 impl Store {
@@ -113,10 +123,20 @@ impl Store {
         }
     }
 
-    /// Ends all writing after a failure whose effect on the disk is unknown.
+    /// The percentage of all bytes on disk that hold no live record.
+    pub(crate) fn dead_percent(&self) -> u8 {
+        let total = self.file_bytes.load(Ordering::Relaxed);
+        let dead = total.saturating_sub(self.newest().live_bytes());
+        u8::try_from(dead.saturating_mul(100) / total.max(1)).unwrap_or(100)
+    }
+
+    pub(crate) fn refill_reserve(&self) {
+        self.reserve.refill(self.file_bytes.load(Ordering::Relaxed));
+    }
+
+    /// See [`Writer::fail`].
     pub(crate) fn fail(&self, error: &Error) {
-        let mut writer = self.writer.lock();
-        writer.failure.get_or_insert_with(|| error.clone());
+        self.writer.lock().fail(error);
     }
 
     pub(crate) fn sync_dir(&self) -> Result<()> {

@@ -21,8 +21,10 @@ use crate::file::{Buf, DataFile};
 use crate::format::block::{HEADER_LEN, Header, Kind, Place, verify};
 use crate::format::cells::{Cells, Spot};
 use crate::format::pairs::{Pair, Pairs};
+use crate::read_ahead::Pattern;
 
 mod lookup;
+mod search;
 
 pub(crate) use lookup::{Access, Hit, Probe};
 
@@ -227,7 +229,7 @@ impl Part {
         let Some(spot) = index.spot(cell) else {
             return Ok(());
         };
-        let mut group = Group::new(self, spot)?;
+        let mut group = Group::new(self, spot, Pattern::Sequential)?;
         while let Some(block) = group.next()? {
             into.push(block);
         }
@@ -275,7 +277,7 @@ impl Part {
         let Some(spot) = index.spot(cell) else {
             return Ok(None);
         };
-        let mut group = Group::new(self, spot)?;
+        let mut group = Group::new(self, spot, Pattern::Sequential)?;
         while let Some(block) = group.next()? {
             let at = ordinal.saturating_sub(block.ordinal);
             if at < block.count {
@@ -334,10 +336,9 @@ struct Group<'a> {
 }
 
 impl<'a> Group<'a> {
-    fn new(part: &'a Part, spot: Spot) -> Result<Self> {
-        let bytes = part
-            .file
-            .read(spot.offset, usize::try_from(spot.len).unwrap_or(usize::MAX))?;
+    fn new(part: &'a Part, spot: Spot, pattern: Pattern) -> Result<Self> {
+        let len = usize::try_from(spot.len).unwrap_or(usize::MAX);
+        let bytes = part.file.read_on(spot.offset, len, pattern)?;
         Ok(Self {
             part,
             bytes,
@@ -353,6 +354,11 @@ impl<'a> Group<'a> {
 
     /// The next block of the part; what belongs to others is passed over.
     fn next(&mut self) -> Result<Option<Block<'a>>> {
+        self.next_from(0)
+    }
+
+    /// The next block with a record from number `ordinal` on. The bodies of earlier blocks are not read.
+    fn next_from(&mut self, ordinal: u32) -> Result<Option<Block<'a>>> {
         while self.at < self.bytes.len() {
             let (at, offset) = (self.at, self.offset + self.at as u64);
             let rest = self.bytes.get(at..).unwrap_or_default();
@@ -374,6 +380,11 @@ impl<'a> Group<'a> {
                 .and_then(|span| at.checked_add(span))
                 .unwrap_or(usize::MAX);
             if header.kind != Kind::Pairs || header.bucket != self.part.bucket {
+                continue;
+            }
+            let end = self.ordinal.saturating_add(header.count);
+            if self.ordinal < ordinal && end <= ordinal {
+                self.ordinal = end;
                 continue;
             }
             return self.open(at, &header, place).map(Some);
@@ -399,7 +410,8 @@ impl<'a> Group<'a> {
             })?;
         }
         let body = if header.is_packed {
-            let body = cached.or_else(|| self.part.cache.blocks.get(place, &block[HEADER_LEN..]));
+            let body =
+                cached.or_else(|| self.part.cache.blocks.insert(place, &block[HEADER_LEN..]));
             Buf::Kept(body.ok_or_else(|| {
                 file.corrupt(
                     place.offset,

@@ -2,12 +2,14 @@
 //!
 //! # Invariants
 //! 1. No key is alive in two places (`content.rs`), so the nearest key of all sources is the next one.
+use std::cmp::Ordering;
+
 use bytes::Bytes;
 use varve_backend::{Direction, KeyRange, Result, Scan};
 
-use crate::content::Content;
 use crate::content::cursor::Cursor;
 use crate::content::memory::MemoryCursor;
+use crate::content::{Content, live_twice};
 
 enum Source<'a> {
     Run(Cursor<'a>),
@@ -84,10 +86,11 @@ impl<'a> LsmScan<'a> {
             let Some((key, _)) = source.current()? else {
                 continue;
             };
-            let is_nearer = nearest.is_none_or(|(_, other)| match self.direction {
-                Direction::Forward => key < other,
-                Direction::Backward => key > other,
-            });
+            let is_nearer = match nearest.map(|(_, other)| key.cmp(other)) {
+                None => true,
+                Some(Ordering::Equal) => return Err(live_twice(key)),
+                Some(order) => order.is_lt() == (self.direction == Direction::Forward),
+            };
             if is_nearer {
                 nearest = Some((at, key));
             }

@@ -4,7 +4,7 @@
 //! A new store is there once its manifest is; the log that it names is made before. Opening for writing puts everything
 //! on disk again that a sync may have failed for: the last commit and the manifest. What follows the last commit and was
 //! never acknowledged is cut off, and files that nothing refers to are removed. Damage is an error, and then nothing is
-//! written.
+//! written. Opening needs no free space.
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,15 +15,17 @@ use parking_lot::{Mutex, RwLock};
 use varve_backend::{Error, ErrorKind, Result};
 use varve_vfs::{DynFs, File, LockKind, OpenOptions, durable};
 
-use crate::append::Appender;
+use crate::append::{Appender, max_len};
 use crate::content::Content;
 use crate::content::caches::Caches;
+use crate::content::run::Run;
 use crate::engine::recovery::{Replay, restore};
 use crate::file::{DataFile, file_path, parse_name};
 use crate::keeper::Keeper;
-use crate::log::{Head, Log};
+use crate::log::{Head, Log, ZeroTail};
 use crate::manifest::{FileState, Loaded, Manifest, NAME, State};
 use crate::options::LsmOptions;
+use crate::reserve::{Purpose, Reserve, is_disk_full};
 use crate::store::{Closed, Store, Writer};
 use crate::version::{Buckets, Version};
 
@@ -32,6 +34,9 @@ const LOCK_POLL: Duration = Duration::from_millis(50);
 
 /// The file whose lock is the store's.
 const LOCK: &str = "lock";
+
+/// How much of the files' indexes is loaded in the background on opening.
+const INDEX_PREFETCH_BYTES: u64 = 8 << 20;
 
 /// A directory being opened.
 struct Opening<'a> {
@@ -54,6 +59,8 @@ struct Replayed {
     next_bucket: u32,
     closed: Option<Closed>,
     logs: Vec<Appender>,
+    /// Whether anything but zeros follows the last commit.
+    is_torn: bool,
 }
 
 /// Opens a store, or creates one in a directory that is empty or not there.
@@ -67,7 +74,7 @@ pub(crate) fn open(
         let created = durable::create_dir_all(&**fs, dir, 0o700);
         created.map_err(|e| Error::io("create", dir, e))?;
     }
-    let lock = lock(fs, dir, options)?;
+    let reserve = Reserve::new(lock(fs, dir, options)?, options.segment_bytes);
     let opening = Opening {
         fs,
         dir,
@@ -89,7 +96,14 @@ pub(crate) fn open(
     let files = opening.closed_files(&loaded.state)?;
     let base = restore(&mut loaded, dir, &files, &opening.cache)?;
     let state = &mut loaded.state;
+    prefetch_indexes(&base);
     let replayed = opening.replay(&present, &base, state)?;
+    for file in files
+        .values()
+        .chain(replayed.logs.iter().map(|log| &log.data))
+    {
+        file.use_own_read_ahead();
+    }
     let beyond = present
         .keys()
         .last()
@@ -100,13 +114,24 @@ pub(crate) fn open(
     file_bytes += replayed.logs.iter().map(|log| log.len).sum::<u64>();
     let (mut keeper, mut logs) = (None, replayed.logs);
     if !options.read_only {
+        reserve.reallocate();
         if let Some(log) = logs.last_mut() {
-            Opening::repair(log, state)?;
+            let len = log.len;
+            // Even overwriting needs space on a copy-on-write file system.
+            reserve.spend(
+                || Purpose::Metadata,
+                || Opening::repair(log, state, replayed.is_torn),
+            )?;
+            file_bytes -= len - log.len;
         }
-        opening.remove_remains(&names, state, &logs)?;
         state.clean_end = crate::manifest::CleanEnd::default();
-        let manifest = Manifest::create(fs, dir, state, &base)?;
+        let manifest = match Manifest::create(fs, dir, state, &base) {
+            Err(error) if is_disk_full(&error) => Manifest::stale(fs, dir)?,
+            created => created?,
+        };
+        opening.remove_remains(&names, state, &logs)?;
         file_bytes += manifest.len();
+        reserve.refill(file_bytes);
         keeper = Some(Keeper::new(manifest, base, state));
     }
     let log = logs.pop().filter(|_| !options.read_only);
@@ -115,7 +140,7 @@ pub(crate) fn open(
         dir: dir.to_path_buf(),
         options: options.clone(),
         cache: opening.cache,
-        _lock: lock,
+        reserve,
         newest: RwLock::new(Arc::new(Version::new(replayed.buckets))),
         readers: Arc::default(),
         file_bytes: AtomicU64::new(file_bytes),
@@ -132,6 +157,26 @@ pub(crate) fn open(
         }),
     };
     Ok((store, keeper))
+}
+
+/// Starts loading the indexes of the newest files. The first lookup in a file would otherwise wait for its whole index.
+fn prefetch_indexes(buckets: &Buckets) {
+    let slots = buckets
+        .iter()
+        .flat_map(|(_, content)| content.runs())
+        .flat_map(Run::slots);
+    let mut indexes: Vec<_> = slots
+        .filter_map(|slot| Some((&slot.part.file, slot.part.extent()?)))
+        .collect();
+    indexes.sort_unstable_by_key(|(file, _)| file.number);
+    let mut total = 0;
+    for (file, extent) in indexes.into_iter().rev() {
+        total += u64::from(extent.len).max(4096);
+        if total > INDEX_PREFETCH_BYTES {
+            return;
+        }
+        file.will_need(extent.offset..extent.offset.saturating_add(extent.len.into()));
+    }
 }
 
 fn lock(fs: &DynFs, dir: &Path, options: &LsmOptions) -> Result<Option<Box<dyn File>>> {
@@ -170,9 +215,10 @@ impl Opening<'_> {
         for (number, is_log) in present {
             let path = file_path(self.dir, *number, *is_log);
             let opened = self.open_file(&path, *number, OpenOptions::read_only())?;
+            let zeros = ZeroTail::find(&opened.data, &opened.handle)?;
             let is_new = *number == 1
                 && *is_log
-                && match Log::open(&opened.data)? {
+                && match Log::open_with(&opened.data, Some(&zeros))? {
                     Some((mut log, _)) => log.next()?.is_none() && log.check_tail().is_ok(),
                     None => true,
                 };
@@ -221,9 +267,8 @@ impl Opening<'_> {
             opened => opened.map_err(|e| Error::io("open", path, e))?.into(),
         };
         let len = handle.len().map_err(|e| Error::io("stat", path, e))?;
-        // A log may grow up to its capacity.
         let bytes = if how.write {
-            len.max(self.options.segment_bytes)
+            max_len(len.max(self.options.segment_bytes))
         } else {
             len
         };
@@ -291,7 +336,7 @@ impl Opening<'_> {
             cache: &self.cache,
         };
         let (mut closed, mut logs) = (None, Vec::<Appender>::new());
-        let first = state.replay_from;
+        let (first, mut is_torn) = (state.replay_from, false);
         // The first one may be new, and the listing older.
         let later = present
             .iter()
@@ -304,7 +349,8 @@ impl Opening<'_> {
                 OpenOptions::read_write()
             };
             let opened = self.open_file(&path, number, how)?;
-            let Some((mut log, head)) = Log::open(&opened.data)? else {
+            let zeros = ZeroTail::find(&opened.data, &opened.handle)?;
+            let Some((mut log, head)) = Log::open_with(&opened.data, Some(&zeros))? else {
                 if number == first {
                     return Err(opened
                         .data
@@ -329,6 +375,8 @@ impl Opening<'_> {
                 return Err(log.damage());
             }
             let (end, last, commits) = (log.end, log.last, log.commits);
+            is_torn = zeros.start > end;
+            opened.data.set_len(end);
             logs.push(Appender {
                 data: opened.data,
                 handle: opened.handle,
@@ -338,6 +386,7 @@ impl Opening<'_> {
                 capacity: self.options.segment_bytes.max(opened.len),
                 commits,
                 small_in_a_row: 0,
+                is_sealed: false,
             });
         }
         if state.clean_end.log > logs.last().map_or(0, Appender::number) {
@@ -349,6 +398,7 @@ impl Opening<'_> {
             next_bucket: replay.next_bucket,
             closed,
             logs,
+            is_torn,
         })
     }
 
@@ -368,16 +418,15 @@ impl Opening<'_> {
     }
 
     /// Makes the end of the newest log what it seems to be.
-    fn repair(log: &mut Appender, state: &State) -> Result<()> {
+    fn repair(log: &mut Appender, state: &State, is_torn: bool) -> Result<()> {
         let path: &PathBuf = &log.data.path;
         let io = |op| move |e| Error::io(op, path, e);
         let clean = &state.clean_end;
         let is_clean = clean.log == log.number() && clean.end == log.end;
-        if log.len > log.end && !is_zero(&log.data, log.end)? {
+        if is_torn {
             log.handle.set_len(log.end).map_err(io("truncate"))?;
             log.len = log.end;
         } else if is_clean {
-            log.data.set_len(log.end);
             return Ok(());
         }
         // A sync that failed may have left the last commit, or the head of a new file, in memory only.
@@ -385,9 +434,7 @@ impl Opening<'_> {
         let len = usize::try_from(log.end - from).unwrap_or(usize::MAX);
         let bytes = log.data.read(from, len)?.to_vec();
         log.handle.write_all_at(&bytes, from).map_err(io("write"))?;
-        log.handle.sync_data().map_err(io("sync"))?;
-        log.data.set_len(log.end);
-        Ok(())
+        log.handle.sync_data().map_err(io("sync"))
     }
 
     /// Removes what an interruption has left.
@@ -415,15 +462,5 @@ impl Opening<'_> {
     }
 }
 
-/// Whether only zeros follow a place.
-fn is_zero(file: &DataFile, mut at: u64) -> Result<bool> {
-    while at < file.len() {
-        let left = usize::try_from(file.len() - at).unwrap_or(usize::MAX);
-        let bytes = file.read(at, left.min(1 << 20))?;
-        if bytes.iter().any(|byte| *byte != 0) {
-            return Ok(false);
-        }
-        at += bytes.len() as u64;
-    }
-    Ok(true)
-}
+#[cfg(test)]
+mod tests;

@@ -1,6 +1,6 @@
 //! The index of a part: where in the file to look for a key.
 //!
-//! A cell stands for neighbouring blocks of together about 4 KiB or more. Commits append cells while a log grows;
+//! A cell stands for neighbouring blocks of at most 6 KiB together, or for one larger block. Commits append cells while a log grows;
 //! what a closed file has of them is one block at its end, read when somebody looks for a key there first.
 //!
 //! # Layout
@@ -17,8 +17,8 @@ use crate::format::wire::{Reader, put_u32, put_u64};
 #[cfg(test)]
 mod tests;
 
-/// Blocks share a cell until it has so many bytes.
-pub(crate) const CELL_BYTES: u32 = 4096;
+/// The size limit for a cell of several blocks. A cold lookup reads one cell, and each cell needs memory.
+pub(crate) const CELL_BYTES: usize = 6 << 10;
 
 /// Where a cell lies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +27,16 @@ pub(crate) struct Spot {
     pub(crate) len: u32,
     /// Number of its first pair in the part.
     pub(crate) ordinal: u32,
+}
+
+impl Spot {
+    /// Extends this cell to the end of a later block, and returns whether that fits.
+    pub(crate) fn absorb(&mut self, block: Self) -> bool {
+        let len = u32::try_from(block.offset - self.offset + u64::from(block.len));
+        let len = len.ok().filter(|len| *len as usize <= CELL_BYTES);
+        self.len = len.unwrap_or(self.len);
+        len.is_some()
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -74,17 +84,15 @@ impl Cells {
         head(key, self.skip)
     }
 
+    /// The length of the key prefix that the index knows.
+    pub(crate) const fn head_end(&self) -> usize {
+        self.skip.saturating_add(8)
+    }
+
     /// Adds a block at the end of a part that grows.
     pub(crate) fn push(&mut self, key: &[u8], spot: Spot) {
-        if let Some(last) = self.spots.last_mut()
-            && last.len < CELL_BYTES
-            && spot.offset - last.offset < u64::from(CELL_BYTES)
-        {
-            let len = spot.offset - last.offset + u64::from(spot.len);
-            if let Ok(len) = u32::try_from(len) {
-                last.len = len;
-                return;
-            }
+        if self.spots.last_mut().is_some_and(|last| last.absorb(spot)) {
+            return;
         }
         self.heads.push(head(key, self.skip));
         self.spots.push(spot);

@@ -8,10 +8,14 @@
 //! # Invariants
 //! 1. The cache holds at most as many bytes as it was told, and forgets first what was not asked for since it was
 //!    last looked at.
-use std::collections::{BTreeMap, VecDeque};
+use std::cell::RefCell;
+use std::collections::{HashMap, VecDeque};
+use std::fmt;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use zstd::bulk::{Compressor, Decompressor};
+use zstd::zstd_safe::CParameter;
 
 use crate::format::block::Place;
 use crate::format::wire::{Reader, put_u32};
@@ -21,20 +25,77 @@ mod tests;
 
 /// What is longer is not packed, and what claims to be is not unpacked.
 const MAX_BYTES: u32 = 1 << 23;
+/// If a block needs coded literals, this many more are assumed to, which saves compressing them twice.
+const CODED_BLOCKS: u32 = 15;
 
-/// The packed form of a body, if it is worth it.
-pub(crate) fn pack(body: &[u8], level: i32) -> Option<Vec<u8>> {
-    let len = u32::try_from(body.len())
-        .ok()
-        .filter(|len| *len <= MAX_BYTES)?;
-    let packed = zstd::bulk::compress(body, level).ok()?;
-    if packed.len() + 4 > body.len() / 8 * 7 {
-        return None;
+/// Compresses the blocks of a file with one zstd context.
+pub(crate) struct Packer {
+    level: i32,
+    context: Compressor<'static>,
+    /// The blocks left before uncoded literals are tried again.
+    coded_blocks: u32,
+}
+
+impl fmt::Debug for Packer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Packer(level {})", self.level)
     }
-    let mut out = Vec::with_capacity(packed.len() + 4);
-    put_u32(&mut out, len);
-    out.extend_from_slice(&packed);
-    Some(out)
+}
+
+impl Packer {
+    /// `None` for level 0, which means no compression.
+    pub(crate) fn new(level: i32) -> Option<Self> {
+        let context = (level > 0).then(|| Compressor::new(level))?.ok()?;
+        Some(Self {
+            level,
+            context,
+            coded_blocks: 0,
+        })
+    }
+
+    /// The compressed form of a body, if it saves an eighth.
+    ///
+    /// Building the Huffman table takes longer than the rest of decoding a small block. Level 1 therefore stores
+    /// literals uncoded, unless repetitions alone save less than a quarter.
+    pub(crate) fn pack(&mut self, body: &[u8]) -> Option<Vec<u8>> {
+        let len = u32::try_from(body.len())
+            .ok()
+            .filter(|len| *len <= MAX_BYTES)?;
+        let mut uncoded = None;
+        if self.coded_blocks > 0 {
+            self.coded_blocks -= 1;
+        } else if self.level == 1 {
+            uncoded = self
+                .compress(body, false)
+                .filter(|frame| frame.len() <= body.len() / 4 * 3);
+            self.coded_blocks = if uncoded.is_some() { 0 } else { CODED_BLOCKS };
+        }
+        let frame = uncoded.or_else(|| self.compress(body, true))?;
+        if frame.len() + 4 > body.len() / 8 * 7 {
+            return None;
+        }
+        let mut out = Vec::with_capacity(frame.len() + 4);
+        put_u32(&mut out, len);
+        out.extend_from_slice(&frame);
+        Some(out)
+    }
+
+    fn compress(&mut self, body: &[u8], codes_literals: bool) -> Option<Vec<u8>> {
+        // With zstd's fastest strategy, a target length of 1 only turns off Huffman coding. 0 is the default.
+        let target = CParameter::TargetLength(u32::from(!codes_literals));
+        self.context.set_parameter(target).ok()?;
+        self.context.compress(body).ok()
+    }
+}
+
+fn decompress(frame: &[u8], len: usize) -> Option<Vec<u8>> {
+    thread_local! {
+        static CONTEXT: RefCell<Decompressor<'static>> = RefCell::default();
+    }
+    let body = CONTEXT.try_with(|context| context.borrow_mut().decompress(frame, len));
+    // The context is gone if the caller is the destructor of another thread-local value.
+    body.unwrap_or_else(|_| zstd::bulk::decompress(frame, len))
+        .ok()
 }
 
 /// The body again; `None` if this is no packed one.
@@ -42,7 +103,7 @@ pub(crate) fn unpack(packed: &[u8]) -> Option<Bytes> {
     let mut reader = Reader::new(packed);
     let len = reader.u32().filter(|len| *len <= MAX_BYTES)?;
     let len = usize::try_from(len).ok()?;
-    let body = zstd::bulk::decompress(packed.get(4..)?, len).ok()?;
+    let body = decompress(packed.get(4..)?, len)?;
     (body.len() == len).then(|| body.into())
 }
 
@@ -54,7 +115,7 @@ struct Entry {
 
 #[derive(Debug, Default)]
 struct Entries {
-    by_place: BTreeMap<(u64, u64), Entry>,
+    by_place: HashMap<(u64, u64), Entry>,
     order: VecDeque<(u64, u64)>,
     bytes: usize,
 }
@@ -74,11 +135,8 @@ impl Cache {
         }
     }
 
-    /// The body at this place, unpacked now or before.
-    pub(crate) fn get(&self, place: Place, packed: &[u8]) -> Option<Bytes> {
-        if let Some(body) = self.cached(place) {
-            return Some(body);
-        }
+    /// Decompresses a verified body, and caches it.
+    pub(crate) fn insert(&self, place: Place, packed: &[u8]) -> Option<Bytes> {
         // Not under the lock: others go on meanwhile, and at worst unpack the same.
         let body = unpack(packed)?;
         self.keep((place.file, place.offset), &body);

@@ -1,19 +1,24 @@
 //! The keeper's own thread.
 //!
-//! It looks for work when a commit has been made, rests between looks, and ends with the engine.
+//! It looks for work after a commit and when postponed work is due, and ends with the engine.
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 use varve_backend::{Error, Result};
 
-use crate::keeper::Keeper;
+use crate::keeper::{Keeper, Schedule};
+use crate::reserve::is_shortage;
 use crate::store::Store;
 
 /// Commits of this time are looked at together.
 const REST: Duration = Duration::from_millis(20);
+/// The pause after a shortage of space or descriptors. Rewrites wait twice as long after each further one, because an
+/// attempt fills the disk for a moment.
+const MIN_RETRY: Duration = Duration::from_millis(100);
+const MAX_RETRY: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 struct Signal {
@@ -74,34 +79,56 @@ impl Drop for Background {
 }
 
 fn work(store: &Store, signal: &Signal, keeper: &Mutex<Keeper>) {
+    let (mut wake_at, mut retry_at): (Option<Instant>, Option<Instant>) = (None, None);
+    let mut retry_delay = MIN_RETRY;
     loop {
         {
             let mut due = signal.due.lock();
-            while !due.work && !due.end {
-                signal.changed.wait(&mut due);
-            }
-            if due.end {
-                return;
+            let is_idle = |due: &mut Due| !due.work && !due.end;
+            match wake_at {
+                Some(time) => _ = signal.changed.wait_while_until(&mut due, is_idle, time),
+                None => signal.changed.wait_while(&mut due, is_idle),
             }
             due.work = false;
         }
-        loop {
-            // Callers who wait for the keeper come in between two steps.
-            let step = keeper.lock().step(store);
-            match step {
-                Ok(true) => {}
-                Ok(false) => break,
-                Err(error) => {
-                    store.fail(&error);
-                    return;
-                }
-            }
+        let had_shortage = loop {
             if signal.due.lock().end {
                 return;
             }
-        }
+            // Callers who wait for the keeper come in between two steps.
+            let mut keeper = keeper.lock();
+            let now = Instant::now();
+            retry_at = retry_at.filter(|time| *time > now);
+            let schedule = Schedule {
+                now: Some(now),
+                may_rewrite: retry_at.is_none(),
+            };
+            match keeper.step(store, schedule) {
+                Ok(true) => {}
+                Ok(false) => {
+                    if retry_at.is_none() {
+                        retry_delay = MIN_RETRY;
+                    }
+                    wake_at = retry_at.or_else(|| keeper.next_due());
+                    break false;
+                }
+                Err(error) if is_shortage(&error) => {
+                    if retry_at.is_none() {
+                        retry_at = Some(Instant::now() + retry_delay);
+                        retry_delay = MAX_RETRY.min(2 * retry_delay);
+                    }
+                    wake_at = retry_at;
+                    break true;
+                }
+                Err(error) => return store.fail(&error),
+            }
+        };
         let mut due = signal.due.lock();
-        if !due.end {
+        if had_shortage {
+            signal
+                .changed
+                .wait_while_for(&mut due, |due| !due.end, MIN_RETRY);
+        } else if !due.end {
             signal.changed.wait_for(&mut due, REST);
         }
     }

@@ -2,11 +2,12 @@
 //!
 //! In this order: files without a living pair go; when too much of all files is dead, the emptiest are moved together;
 //! many small files become one; of many runs of a bucket those of like size become one, so that a key is looked for in
-//! few places and a pair is moved a logarithm of times. When none of this is due and the open log is mostly dead, it is closed.
+//! few places and a pair is moved a logarithm of times. Files that are dying quickly wait, unless dead data reaches its ceiling.
+//! When none of this is due and the open log is mostly dead, it is closed.
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 
-use super::Keeper;
+use super::{Keeper, Schedule};
 use crate::content::run::{Run, Slot};
 use crate::store::Store;
 use crate::version::Buckets;
@@ -37,17 +38,48 @@ impl Usage {
 }
 
 impl Keeper {
-    /// The next thing that is worth it.
-    pub(super) fn pick(&self, store: &Store) -> Option<Picked> {
+    /// The next parts to rewrite, and whether the purpose is to merge them rather than to free space.
+    pub(super) fn pick(&mut self, store: &Store, schedule: Schedule) -> Option<(Picked, bool)> {
         let newest = store.newest();
         let usage = self.usage(&newest.buckets);
-        let files = dead(&usage)
-            .or_else(|| self.emptiest(&usage, store))
-            .or_else(|| smallest(&usage, store));
-        match files {
-            Some(files) => Some(parts_in(&newest.buckets, &files)),
-            None => many_runs(&newest.buckets),
+        let parts = |files| parts_in(&newest.buckets, &files);
+        let mut settled = usage.clone();
+        if let Some(now) = schedule.now {
+            let live = usage
+                .iter()
+                .map(|(number, file)| (*number, file.live_bytes));
+            self.dying.observe(live, now);
+            settled.retain(|number, _| !self.dying.contains(*number));
         }
+        if let Some(files) = dead(&usage) {
+            return Some((parts(files), false));
+        }
+        if !schedule.may_rewrite {
+            return None;
+        }
+        let emptiest = self.emptiest(&usage, &settled, store).or_else(|| {
+            is_above_ceiling(&usage, store).then(|| self.emptiest(&usage, &usage, store))?
+        });
+        if let Some(files) = emptiest {
+            return Some((parts(files), false));
+        }
+        let merged = smallest(&settled, store).map(parts);
+        Some((merged.or_else(|| many_runs(&newest.buckets))?, true))
+    }
+
+    /// The file that needs the least space to rewrite, among those that would shrink by a tenth.
+    pub(super) fn pick_cheapest(&self, store: &Store) -> Option<Picked> {
+        let newest = store.newest();
+        let page = least_dead(store).min(4096);
+        let shrinks = |file: &Usage| {
+            file.live_entries == 0 || file.live_bytes + page.max(file.len / 10) <= file.len
+        };
+        let files = self
+            .usage(&newest.buckets)
+            .into_iter()
+            .filter(|(_, file)| shrinks(file));
+        let (number, _) = files.min_by_key(|(_, file)| file.live_bytes)?;
+        Some(parts_in(&newest.buckets, &BTreeSet::from([number])))
     }
 
     /// Everything in closed files that would take less room, in pieces.
@@ -74,20 +106,24 @@ impl Keeper {
         pieces
     }
 
-    /// The emptiest files, if too much of all is dead.
-    fn emptiest(&self, usage: &BTreeMap<u64, Usage>, store: &Store) -> Option<BTreeSet<u64>> {
+    /// The emptiest of `candidates`, if their dead data is too large a share of all files.
+    fn emptiest(
+        &self,
+        all: &BTreeMap<u64, Usage>,
+        candidates: &BTreeMap<u64, Usage>,
+        store: &Store,
+    ) -> Option<BTreeSet<u64>> {
         let options = &store.options;
-        let len: u64 = usage.values().map(|file| file.len).sum();
-        let live: u64 = usage.values().map(|file| file.live_bytes).sum();
-        let dead = len.saturating_sub(live);
+        let (len, _) = totals(all);
+        let (candidates_len, dead) = totals(candidates);
         if dead * 100 <= len * u64::from(options.dead_percent)
             || dead < least_dead(store)
             || dead <= self.idle_dead.saturating_mul(5) / 4
         {
             return None;
         }
-        let average = live.saturating_mul(1000) / len.max(1);
-        let mut by_life: Vec<(&u64, &Usage)> = usage.iter().collect();
+        let average = (candidates_len - dead).saturating_mul(1000) / candidates_len.max(1);
+        let mut by_life: Vec<(&u64, &Usage)> = candidates.iter().collect();
         by_life.sort_by_key(|(number, file)| (file.per_mille(), **number));
         let (mut bytes, limit) = (0, store.file_target());
         let picked = by_life.into_iter().take_while(|(_, file)| {
@@ -131,6 +167,18 @@ impl Keeper {
         }
         usage
     }
+}
+
+/// The total size of the files, and their dead bytes.
+fn totals(files: &BTreeMap<u64, Usage>) -> (u64, u64) {
+    let len: u64 = files.values().map(|file| file.len).sum();
+    let live: u64 = files.values().map(|file| file.live_bytes).sum();
+    (len, len.saturating_sub(live))
+}
+
+fn is_above_ceiling(files: &BTreeMap<u64, Usage>, store: &Store) -> bool {
+    let ((len, dead), options) = (totals(files), &store.options);
+    dead > options.segment_bytes / 4 && dead * 100 > len * u64::from(options.dead_ceiling())
 }
 
 fn least_dead(store: &Store) -> u64 {

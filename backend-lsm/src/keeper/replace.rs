@@ -6,7 +6,7 @@
 //! # Invariants
 //! 1. Marks are only of durable commits, and the log has them until the state that a restart begins with has them too. So
 //!    new parts may have more marks than that state: applying the commits again finds these keys gone.
-use varve_backend::Result;
+use varve_backend::{ErrorKind, Result};
 
 use crate::content::Content;
 use crate::content::part::{Access, Part};
@@ -71,12 +71,25 @@ impl Replacement {
         Ok(count)
     }
 
-    /// Puts the new parts where the first of the old ones is. A bucket that is gone has no place for them.
-    pub(crate) fn apply(&self, buckets: &mut Buckets) -> Result<()> {
+    /// Puts the new parts where the first of the old ones is. A deleted bucket needs none.
+    ///
+    /// Fails if that would revive a record, or lose one from the newest version. An older version may lose records
+    /// that are deleted in the log (invariant 1).
+    pub(crate) fn apply(&self, buckets: &mut Buckets, is_newest: bool) -> Result<()> {
         let Some(content) = buckets.with_id_mut(self.bucket) else {
             return Ok(());
         };
         let (new, _) = self.marked(content)?;
+        let live = |slot: &Slot| u64::from(slot.live_entries());
+        let old = content
+            .runs()
+            .flat_map(Run::slots)
+            .filter(|slot| self.takes(slot));
+        let (before, after): (u64, u64) = (old.map(live).sum(), new.slots().map(live).sum());
+        if (after > before && !self.revives) || (after < before && is_newest) {
+            let what = format!("a rewrite turned {before} live records into {after}");
+            return Err(ErrorKind::Content { what }.into());
+        }
         let mut new = Some(new);
         for run in content.runs_mut() {
             let Some(at) = run.slots().position(|slot| self.takes(slot)) else {

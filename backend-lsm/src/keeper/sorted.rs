@@ -6,11 +6,11 @@
 //!
 //! # Failure model
 //! Nothing refers to these files before they are durable with their names. What a crash leaves of them is removed
-//! when the store is opened.
+//! when the store is opened, and what an error leaves is removed at once.
 use std::sync::Arc;
 
 use bytes::Bytes;
-use varve_backend::{Error, Result};
+use varve_backend::{Error, ErrorKind, Result};
 use varve_vfs::{File, OpenOptions};
 
 use super::pace::Pace;
@@ -19,18 +19,20 @@ use crate::content::dead::Dead;
 use crate::content::part::{Extent, Part, Summary};
 use crate::content::run::Slot;
 use crate::file::{DataFile, file_path};
-use crate::format::block::{Blocks, Kind, Place};
-use crate::format::cells::{Cells, Spot};
-use crate::format::packed::pack;
+use crate::format::block::{Blocks, HEADER_LEN, Kind, Place};
+use crate::format::cells::{CELL_BYTES, Cells, Spot};
+use crate::format::packed::Packer;
 use crate::format::pairs::Gathered;
 use crate::log::Head;
 use crate::manifest::FileState;
 use crate::store::Store;
 
-/// Bytes of a block before it is compressed; larger ones compress better and take longer to read.
-const PACKED_BYTES: usize = 32 << 10;
-/// Bytes of a block that is not compressed.
-const RAW_BYTES: usize = 16 << 10;
+/// The size of a block before compression. Larger blocks compress better, but a lookup decompresses a whole one.
+const PACKED_BYTES: usize = 2 << 10;
+/// The body size of an uncompressed block.
+const RAW_BYTES: usize = CELL_BYTES - HEADER_LEN;
+/// The limit on a cell's keys and values, because the first lookup in a cell decompresses all of its blocks.
+const CELL_RAW_BYTES: u64 = 32 << 10;
 /// Blocks are written when there are so many bytes of them.
 const WRITE_BYTES: usize = 1 << 20;
 
@@ -73,8 +75,9 @@ impl Written {
 pub(crate) struct Sorter<'a> {
     store: &'a Store,
     pace: Pace<'a>,
-    /// Level of compression; 0 for none.
-    level: i32,
+    packer: Option<Packer>,
+    /// The number and size of each file that is removed unless the sorter finishes.
+    created: Vec<(u64, u64)>,
     written: Written,
     open: Option<Open>,
     tag: usize,
@@ -82,8 +85,10 @@ pub(crate) struct Sorter<'a> {
     gathered: Gathered,
     first: Vec<u8>,
     last: Vec<u8>,
-    /// First keys and places of the blocks of the part.
+    /// The first key and location of each cell of the part.
     cells: Vec<(Bytes, Spot)>,
+    /// The keys and values in the last cell.
+    cell_raw_bytes: u64,
     raw_bytes: u64,
     entries: u32,
 }
@@ -93,7 +98,8 @@ impl<'a> Sorter<'a> {
         Self {
             store,
             pace: Pace::new(store),
-            level,
+            packer: Packer::new(level),
+            created: Vec::new(),
             written: Written::default(),
             open: None,
             tag: 0,
@@ -102,6 +108,7 @@ impl<'a> Sorter<'a> {
             first: Vec::new(),
             last: Vec::new(),
             cells: Vec::new(),
+            cell_raw_bytes: 0,
             raw_bytes: 0,
             entries: 0,
         }
@@ -111,12 +118,17 @@ impl<'a> Sorter<'a> {
     pub(crate) fn begin(&mut self, tag: usize, bucket: u32) -> Result<()> {
         self.end_part()?;
         (self.tag, self.bucket) = (tag, bucket);
+        self.last.clear();
         Ok(())
     }
 
     /// Appends a pair whose key is greater than the one before.
     pub(crate) fn add(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
-        let target = if self.level == 0 {
+        if *key <= self.last[..] {
+            let what = format!("key \"{}\" is out of order", key.escape_ascii());
+            return Err(ErrorKind::Content { what }.into());
+        }
+        let target = if self.packer.is_none() {
             RAW_BYTES
         } else {
             PACKED_BYTES
@@ -142,6 +154,7 @@ impl<'a> Sorter<'a> {
                 let path = file_path(&self.store.dir, number, false);
                 let handle = self.store.fs.open(&path, OpenOptions::create_new());
                 let handle = handle.map_err(|e| Error::io("create", &path, e))?;
+                self.created.push((number, 0));
                 let mut blocks = Blocks::new(
                     Vec::new(),
                     Place {
@@ -167,34 +180,35 @@ impl<'a> Sorter<'a> {
         if entries == 0 {
             return Ok(());
         }
-        let (bucket, level) = (self.bucket, self.level);
-        let mut gathered = std::mem::take(&mut self.gathered);
-        let raw_bytes = gathered.raw_bytes;
-        let open = self.open_file()?;
-        let offset = open.blocks.end();
-        open.blocks.begin(Kind::Pairs, bucket, entries);
-        if level == 0 {
-            gathered.finish(open.blocks.body());
-        } else {
-            let mut body = Vec::new();
-            gathered.finish(&mut body);
-            match pack(&body, level) {
-                Some(packed) => {
-                    open.blocks.body().extend_from_slice(&packed);
-                    open.blocks.mark_packed();
-                }
-                None => open.blocks.body().extend_from_slice(&body),
-            }
+        let (store, bucket, raw_bytes) = (self.store, self.bucket, self.gathered.raw_bytes);
+        let mut body = Vec::new();
+        self.gathered.finish(&mut body);
+        let packed = self.packer.as_mut().and_then(|packer| packer.pack(&body));
+        let blocks = &mut self.open_file()?.blocks;
+        let offset = blocks.end();
+        blocks.begin(Kind::Pairs, bucket, entries);
+        blocks
+            .body()
+            .extend_from_slice(packed.as_ref().unwrap_or(&body));
+        if packed.is_some() {
+            blocks.mark_packed();
         }
-        let len = open.blocks.end() - offset;
-        let is_full = open.blocks.end() >= self.store.file_target();
-        self.gathered = gathered;
+        let len = blocks.end() - offset;
+        let is_full = blocks.end() >= store.file_target();
         let spot = Spot {
             offset,
             len: u32::try_from(len).unwrap_or(u32::MAX),
             ordinal: self.entries,
         };
-        self.cells.push((Bytes::copy_from_slice(&self.first), spot));
+        self.cell_raw_bytes += raw_bytes;
+        let last = self
+            .cells
+            .last_mut()
+            .filter(|_| self.cell_raw_bytes <= CELL_RAW_BYTES);
+        if !last.is_some_and(|(_, cell)| cell.absorb(spot)) {
+            self.cells.push((Bytes::copy_from_slice(&self.first), spot));
+            self.cell_raw_bytes = raw_bytes;
+        }
         self.entries += entries;
         self.raw_bytes += raw_bytes;
         self.write_some(WRITE_BYTES)?;
@@ -246,6 +260,9 @@ impl<'a> Sorter<'a> {
             let path = || file_path(&store.dir, number, false);
             written.map_err(|e| Error::io("write", path(), e))?;
             store.count_bytes(0, bytes.len() as u64);
+            if let Some((_, size)) = self.created.last_mut() {
+                *size += bytes.len() as u64;
+            }
             Ok(())
         })
     }
@@ -261,6 +278,7 @@ impl<'a> Sorter<'a> {
         let len = open.blocks.end();
         let map = self.store.options.mmap.then_some(len);
         let file = Arc::new(DataFile::new(open.number, path, &open.handle, len, map)?);
+        file.use_own_read_ahead();
         self.written.files.push(FileState {
             number: open.number,
             len,
@@ -281,7 +299,20 @@ impl<'a> Sorter<'a> {
         if !self.written.files.is_empty() {
             self.store.sync_dir()?;
         }
-        Ok(self.written)
+        self.created.clear();
+        Ok(std::mem::take(&mut self.written))
+    }
+}
+
+impl Drop for Sorter<'_> {
+    fn drop(&mut self) {
+        for &(number, size) in &self.created {
+            // If this fails, the next open removes the file.
+            let path = file_path(&self.store.dir, number, false);
+            if self.store.fs.remove_file(&path).is_ok() {
+                self.store.count_bytes(size, 0);
+            }
+        }
     }
 }
 

@@ -8,25 +8,27 @@
 //! are there go into the log. The next version is made at the same time. One write, one sync, and it is shown.
 //!
 //! # Failure model
-//! Until the sync has returned nothing is shown. After an error it is unknown whether the commit is on disk; the
-//! recovery finds it whole or takes it for the remains of one.
+//! Readers see nothing until the sync has returned. A commit that lacks space or descriptors is truncated from the log.
+//! After any other error it is unknown whether the commit is on disk; recovery keeps all of it or none.
 use bytes::Bytes;
 use varve_backend::{Batch, Bucket, Error, ErrorKind, Result};
 use varve_vfs::SyncAhead;
 
-use crate::append::Appender;
+use crate::append::{Appender, max_len};
 use crate::content::part::Added;
 use crate::content::{Content, Edit};
-use crate::format::block::{Blocks, Kind, Place};
+use crate::format::block::{Blocks, HEADER_LEN, Kind, Place};
+use crate::format::cells::CELL_BYTES;
 use crate::format::gone;
 use crate::format::pairs;
 use crate::format::wire::{put_counted, put_u32};
 use crate::log::Head;
+use crate::reserve::{Purpose, is_shortage};
 use crate::store::{Closed, Store, Writer};
 use crate::version::Buckets;
 
-/// Bytes of a block of pairs.
-const BLOCK_BYTES: usize = 16 << 10;
+/// The body size of a block of records.
+const BLOCK_BYTES: usize = CELL_BYTES - HEADER_LEN;
 
 /// Blocks of a large commit that are written together, so that it needs no memory of its own size.
 const WRITE_BYTES: usize = 256 << 10;
@@ -94,6 +96,38 @@ impl Writer {
         }
     }
 
+    /// Makes a batch durable and publishes it. The store stays usable only after a shortage.
+    pub(crate) fn commit(&mut self, store: &Store, batch: &Batch) -> Result<()> {
+        let result = store
+            .reserve
+            .spend(|| purpose(batch), || self.commit_or_undo(store, batch));
+        if let Err(error) = &result {
+            self.fail(error);
+        }
+        if self.failure.is_none() {
+            store.refill_reserve();
+        }
+        result
+    }
+
+    fn commit_or_undo(&mut self, store: &Store, batch: &Batch) -> Result<()> {
+        let result = self.prepare(store, batch).and_then(|prepared| {
+            if let Some(prepared) = prepared {
+                store.publish(self.write(store, prepared)?);
+            }
+            Ok(())
+        });
+        if result.as_ref().is_err_and(is_shortage)
+            && let Some(log) = &mut self.log
+        {
+            // If only zeros are missing, the file's extension would complete the commit.
+            let len = log.len;
+            log.truncate()?;
+            store.count_bytes(len, log.len);
+        }
+        result
+    }
+
     /// Puts a commit together; `None` if it changes nothing.
     pub(crate) fn prepare(&mut self, store: &Store, batch: &Batch) -> Result<Option<Prepared>> {
         self.make_room(store, most_bytes(batch))?;
@@ -152,11 +186,16 @@ impl Writer {
     fn make_room(&mut self, store: &Store, bytes: u64) -> Result<()> {
         let Some(log) = &self.log else { return Ok(()) };
         let is_full = log.end + bytes > log.capacity;
+        let can_wait = log.end + bytes <= max_len(log.capacity);
         let newest = store.newest();
         let in_memory = newest.buckets.memory_bytes();
         let frozen = self.closed.is_some();
         if is_full || (in_memory > store.memory_limit() && !frozen && log.commits > 0) {
-            self.rotate(store, bytes)?;
+            match self.rotate(store, bytes) {
+                // The next commit tries again.
+                Err(error) if can_wait && is_shortage(&error) => {}
+                rotated => rotated?,
+            }
         }
         Ok(())
     }
@@ -171,7 +210,8 @@ impl Writer {
         let options = &store.options;
         let capacity = options.segment_bytes.max(bytes + 4096);
         let number = store.take_number();
-        let next = Appender::create(&store.fs, &store.dir, number, head, capacity, options.mmap)?;
+        let next = Appender::create(&store.fs, &store.dir, number, head, capacity, options.mmap);
+        let next = next.inspect_err(|error| self.fail(error))?;
         store.count_bytes(0, next.len);
         self.closed_logs.extend(self.log.replace(next));
         let mut buckets = store.newest().buckets.clone();
@@ -183,6 +223,17 @@ impl Writer {
         });
         store.publish(buckets);
         Ok(())
+    }
+}
+
+/// How much of the reserve a batch may use on a full disk.
+fn purpose(batch: &Batch) -> Purpose {
+    let deletes =
+        |bucket| batch.removes(bucket) || batch.rows(bucket).any(|(_, value)| value.is_none());
+    if batch.buckets().any(deletes) {
+        Purpose::Deletion
+    } else {
+        Purpose::Growth
     }
 }
 
@@ -231,6 +282,7 @@ fn part<'a>(batch: &'a Batch, bucket: Bucket, content: &mut Content) -> Result<P
     let mut parted = Parted::default();
     let appended = batch.trailing_puts(bucket).after(&content.greatest);
     let before = batch.ops_len(bucket) - appended.len();
+    content.prefetch(before, batch.rows(bucket).take(before).map(|(key, _)| key));
     for (key, value) in batch.rows(bucket).take(before) {
         match value {
             Some(value) if *key > content.greatest[..] => parted.growing.push((key, value)),

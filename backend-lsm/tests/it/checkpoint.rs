@@ -96,6 +96,9 @@ fn a_copy_that_fails_is_no_concern_of_the_store() {
 fn the_next_copy_shares_what_did_not_change() {
     let fs = SimFs::new();
     let db = filled(&fs);
+    // Leaves nothing for a later commit to rewrite.
+    db.checkpoint("/closes-the-log".as_ref()).unwrap();
+    db.maintain().unwrap();
     let first = db.checkpoint("/first".as_ref()).unwrap();
     db.commit(&revisions(2000, 2010, 100)).unwrap();
     let used = fs.used_bytes();

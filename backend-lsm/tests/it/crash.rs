@@ -9,7 +9,7 @@ use crate::common::{
     Content, KEY, LEASE, META, content, crash_images, revision, revisions, states, tiny,
 };
 
-const DB: &str = "/db";
+pub(crate) const DB: &str = "/db";
 
 /// Files of a few commits, so that a short workload has everything: new logs, memory that is written out, files that
 /// die, and what is left of others moved together.
@@ -21,7 +21,7 @@ pub(crate) fn options() -> LsmOptions {
     }
 }
 
-enum Step {
+pub(crate) enum Step {
     Commit(Batch),
     Reclaim,
     Prepare,
@@ -36,7 +36,7 @@ fn leases(from: u32, to: u32, fill: u8) -> Batch {
     batch
 }
 
-fn steps() -> Vec<Step> {
+pub(crate) fn steps() -> Vec<Step> {
     let mut steps = Vec::new();
     let mut first = revisions(0, 20, 60);
     first.put(META, "consistent_index".into(), "1".into());
@@ -82,7 +82,7 @@ fn steps() -> Vec<Step> {
 }
 
 /// What the store holds after each number of commits.
-fn expected() -> Vec<Content> {
+pub(crate) fn expected() -> Vec<Content> {
     states(steps().into_iter().filter_map(|step| match step {
         Step::Commit(batch) => Some(batch),
         Step::Reclaim | Step::Prepare => None,
@@ -113,7 +113,7 @@ fn work(fs: &SimFs, options: &LsmOptions) -> (usize, bool, Option<LsmEngine>) {
 }
 
 /// Opens what is on the disk, which must be whole and one of the two commits around the crash, and writes to it.
-fn verify(
+pub(crate) fn verify(
     fs: &SimFs,
     options: &LsmOptions,
     states: &[Content],
@@ -195,7 +195,7 @@ fn a_crash_at_any_operation_leaves_a_whole_commit() {
 }
 
 #[test]
-fn a_failed_operation_stops_all_commits_and_loses_none() {
+fn a_failed_operation_loses_no_commit() {
     let options = options();
     let states = expected();
     let healthy = SimFs::new();
@@ -212,11 +212,15 @@ fn a_failed_operation_stops_all_commits_and_loses_none() {
                     shown == states[acknowledged],
                     "{what}: readers see the last commit"
                 );
-                let error = db.commit(&revisions(5000, 5001, 1)).unwrap_err();
-                assert!(
-                    error.is_poisoned() || well && error.is_closed(),
-                    "{what}: {error}"
-                );
+                // An empty batch fails only if the engine rejects all commits.
+                match db.commit(&Batch::new()) {
+                    Ok(()) => assert_eq!(fault, Fault::Enospc, "{what}"),
+                    Err(error) => assert!(
+                        error.is_poisoned()
+                            || error.is_closed() && (well || fault == Fault::Enospc),
+                        "{what}: {error}"
+                    ),
+                }
             }
             assert!(
                 well || fault != Fault::ShortWrite,

@@ -116,7 +116,8 @@ fn a_wrong_byte_anywhere_is_named_or_costs_the_last_commit() {
 #[test]
 fn a_cut_file_is_named_or_costs_the_last_commit() {
     let (fs, now, before) = sample();
-    for name in fs.read_dir(DB.as_ref()).unwrap() {
+    let names = fs.read_dir(DB.as_ref()).unwrap();
+    for name in names.into_iter().filter(|name| name != "lock") {
         let good = fs.read(&Path::new(DB).join(&name)).unwrap();
         for len in (0..good.len()).step_by(13) {
             let copy = copy_with(&fs, &name, &good[..len]);
@@ -128,6 +129,8 @@ fn a_cut_file_is_named_or_costs_the_last_commit() {
 #[test]
 fn a_file_that_is_missing_is_named() {
     let (fs, now, before) = sample();
+    // This removes the output of an unfinished rewrite.
+    drop(LsmEngine::open(fs.shared(), DB, options()).unwrap());
     for name in fs.read_dir(DB.as_ref()).unwrap() {
         let copy = fs.crash_image(varve_vfs::CrashRule::KeepAll, 0);
         copy.remove_file(&Path::new(DB).join(&name)).unwrap();

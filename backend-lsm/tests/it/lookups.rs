@@ -3,9 +3,36 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use varve_backend::{Batch, Engine as _};
+use varve_backend_lsm::LsmOptions;
 use varve_vfs::SimFs;
 
-use crate::common::{KEY, Numbers, content, open, revision, tiny};
+use crate::common::{KEY, Numbers, content, open, revision, revisions, tiny};
+
+#[test]
+fn a_lookup_decompresses_only_a_few_rows() {
+    let (disk, options) = (
+        SimFs::new(),
+        LsmOptions {
+            segment_bytes: 1 << 20,
+            cache_bytes: 0,
+            ..tiny()
+        },
+    );
+    let db = open(&disk.shared(), "/db".as_ref(), options);
+    db.commit(&revisions(0, 200, 500)).unwrap();
+    db.reclaim().unwrap();
+    let snapshot = db.snapshot().unwrap();
+    let failures = || {
+        (0..200)
+            .filter(|n| snapshot.get(KEY, &revision(*n)).is_err())
+            .count()
+    };
+    assert_eq!(failures(), 0);
+    // Every lookup that decompresses the first block now fails.
+    let file = std::path::Path::new("/db").join(&db.segments()[0].name);
+    disk.spoil(&file, 80).unwrap();
+    assert_eq!(failures(), 3);
+}
 
 #[test]
 fn concurrent_lookups_agree_with_the_model_at_the_row_cache_limit() {

@@ -6,6 +6,8 @@
 mod any_bytes;
 mod checkpoint;
 mod cleanup;
+#[cfg(target_os = "linux")]
+mod cold;
 mod common;
 mod conformance;
 mod crash;
@@ -18,3 +20,4 @@ mod mutations;
 mod salvage;
 #[cfg(feature = "seeded-bugs")]
 mod seeded;
+mod shortage;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use varve_backend::Result;
 
+use super::search::CellSearch;
 use super::{Block, Group, Part};
 use crate::content::row_cache::CachedRows;
 use crate::content::rows::{CellRows, Row, fingerprint};
@@ -11,6 +12,7 @@ use crate::file::{Buf, DataFile};
 use crate::format::block::HEADER_LEN;
 use crate::format::cells::Spot;
 use crate::format::wire::u16_at;
+use crate::read_ahead::Pattern;
 
 /// Values of this size and more are lent instead of copied.
 const LEND_FROM: usize = 2048;
@@ -22,8 +24,19 @@ const KEY_LEN_BYTES: usize = 2;
 pub(crate) enum Access {
     /// Only the row, where [`CellRows`] allow it.
     Row,
+    /// The same, for one of a sorted batch of keys.
+    Rows,
     /// The whole block, because its other keys probably follow.
     Block,
+}
+
+impl Access {
+    const fn pattern(self) -> Pattern {
+        match self {
+            Self::Row => Pattern::Point,
+            Self::Rows | Self::Block => Pattern::Sequential,
+        }
+    }
 }
 
 /// A verified pair.
@@ -49,51 +62,86 @@ pub(crate) enum Probe<'a> {
 }
 
 impl Part {
-    /// The cell that has the key, if this part does.
-    pub(crate) fn cell_for(&self, key: &[u8]) -> Result<usize> {
-        let (cells, base) = self.index()?.cells_for(key);
-        let candidates = cells.candidates(key);
-        let (mut low, mut high) = (base + candidates.start, base + candidates.end);
-        // Several begin with the same eight bytes, so their whole keys decide.
-        while high - low > 1 {
-            let middle = low.midpoint(high);
-            if self.starts_after(middle, key)? {
-                high = middle;
-            } else {
-                low = middle;
-            }
-        }
-        Ok(low)
+    fn search<'a>(&'a self, key: &'a [u8]) -> Result<CellSearch<'a>> {
+        let index = self.index()?;
+        let (cells, base) = index.cells_for(key);
+        let first_key = if base == 0 {
+            &self.first
+        } else {
+            &index.recent_from
+        };
+        Ok(CellSearch::new(cells, base, first_key, key))
     }
 
-    fn starts_after(&self, cell: usize, key: &[u8]) -> Result<bool> {
-        if let Some(rows) = self.cell_rows(cell) {
-            return Ok(*rows.first_key > *key);
+    /// The cell that has the key, if this part does.
+    pub(crate) fn cell_for(&self, key: &[u8]) -> Result<usize> {
+        let mut search = self.search(key)?;
+        while let Some(cell) = search.next_probe() {
+            self.narrow(&mut search, cell, Pattern::Point)?;
         }
-        let Some(spot) = self.index()?.spot(cell) else {
-            return Ok(true);
+        Ok(search.best())
+    }
+
+    /// The cell that a lookup would read first, if any.
+    pub(crate) fn likely_cell(&self, key: &[u8]) -> Option<Spot> {
+        let search = self.may_contain(key).then(|| self.search(key))?.ok()?;
+        self.index
+            .get()?
+            .spot(search.next_probe().unwrap_or(search.best()))
+    }
+
+    /// Reports a cell's first key to the search, and returns whether the cell can hold the key.
+    fn narrow(&self, search: &mut CellSearch<'_>, cell: usize, pattern: Pattern) -> Result<bool> {
+        if let Some(rows) = self.cell_rows(cell, pattern) {
+            return Ok(search.report(cell, Some(&rows.first_key)));
+        }
+        let block = match self.index()?.spot(cell) {
+            Some(spot) => Group::new(self, spot, pattern)?.next()?,
+            None => None,
         };
-        match Group::new(self, spot)?.next()? {
-            Some(block) => Ok(self.key_in(&block, 0)? > key),
-            None => Ok(false),
+        let first_key = block.as_ref().map(|block| self.key_in(block, 0));
+        Ok(search.report(cell, first_key.transpose()?))
+    }
+
+    fn may_contain(&self, key: &[u8]) -> bool {
+        self.filter.may_contain(key) && key >= &self.first[..] && key <= &self.last[..]
+    }
+
+    /// Looks in each probed cell at once. Proving that a cell is the right one would read its neighbor too.
+    fn find_in_cells(&self, key: &[u8], access: Access) -> Result<Option<Hit<'_>>> {
+        let mut search = self.search(key)?;
+        let first = search.best();
+        while let Some(cell) = search.next_probe() {
+            if self.narrow(&mut search, cell, access.pattern())?
+                && let Some(hit) = self.find_in_cell(cell, key, access)?
+            {
+                return Ok(Some(hit));
+            }
+        }
+        if search.best() == first {
+            return self.find_in_cell(first, key, access);
+        }
+        Ok(None)
+    }
+
+    fn find_in_cell(&self, cell: usize, key: &[u8], access: Access) -> Result<Option<Hit<'_>>> {
+        let rows = match access {
+            Access::Row | Access::Rows => self.cell_rows(cell, access.pattern()),
+            Access::Block => None,
+        };
+        match rows.map(|rows| self.probe_rows(cell, &rows, key)) {
+            Some(Probe::Found(hit)) => Ok(Some(hit)),
+            Some(Probe::Missing) => Ok(None),
+            Some(Probe::Unknown) | None => self.search_blocks(cell, key, access.pattern()),
         }
     }
 
     /// The pair under a key, dead or alive.
     pub(crate) fn find(&self, key: &[u8], access: Access) -> Result<Option<Hit<'_>>> {
-        if !self.filter.may_contain(key) || key < &self.first[..] || key > &self.last[..] {
+        if !self.may_contain(key) {
             return Ok(None);
         }
-        let cell = self.cell_for(key)?;
-        let rows = match access {
-            Access::Row => self.cell_rows(cell),
-            Access::Block => None,
-        };
-        let hit = match rows.map(|rows| self.probe_rows(cell, &rows, key)) {
-            Some(Probe::Found(hit)) => Some(hit),
-            Some(Probe::Missing) => None,
-            Some(Probe::Unknown) | None => self.search_blocks(cell, key)?,
-        };
+        let hit = self.find_in_cells(key, access)?;
         if hit.is_none() && self.extent().is_some() {
             // A corrupt count must not cause a huge allocation.
             let keys = self
@@ -109,7 +157,7 @@ impl Part {
 
     /// `None` if the cell is corrupt.
     fn visit_keys(&self, cell: usize, visit: &mut dyn FnMut(&[u8])) -> Option<()> {
-        self.visit_blocks(self.index.get()?.spot(cell)?, |block| {
+        self.visit_blocks(self.index.get()?.spot(cell)?, Pattern::Point, |block| {
             let pairs = block.pairs()?;
             (0..pairs.len()).try_for_each(|at| pairs.key(at).map(&mut *visit))
         })
@@ -119,9 +167,10 @@ impl Part {
     fn visit_blocks(
         &self,
         spot: Spot,
+        pattern: Pattern,
         mut visit: impl FnMut(&Block<'_>) -> Option<()>,
     ) -> Option<()> {
-        let mut group = Group::new(self, spot).ok()?;
+        let mut group = Group::new(self, spot, pattern).ok()?;
         while let Some(block) = group.next().ok()? {
             visit(&block)?;
         }
@@ -159,7 +208,11 @@ impl Part {
         at: usize,
         key: &[u8],
     ) -> Option<Option<Hit<'_>>> {
-        let (row, spot) = (rows.rows.get(at)?, self.index.get()?.spot(cell)?);
+        let spot = self.index.get()?.spot(cell)?;
+        let ordinal = spot.ordinal.checked_add(u32::try_from(at).ok()?)?;
+        let Some(row) = rows.rows.get(at) else {
+            return self.read_from_block(cell, spot, ordinal, key).map(Some);
+        };
         let offset = spot.offset + u64::from(row.start);
         let bytes = self.file.read(offset, row.len.into()).ok()?;
         let value_start = KEY_LEN_BYTES + usize::from(u16_at(&bytes, 0)?);
@@ -167,7 +220,6 @@ impl Part {
         if crc32fast::hash(&bytes) != row.checksum {
             return None;
         }
-        let ordinal = spot.ordinal.checked_add(u32::try_from(at).ok()?)?;
         Some(is_match.then(|| Hit {
             cell,
             ordinal,
@@ -178,27 +230,36 @@ impl Part {
         }))
     }
 
-    fn search_blocks(&self, cell: usize, key: &[u8]) -> Result<Option<Hit<'_>>> {
+    /// Reads only the block with record `ordinal`. `None` if that record is unreadable or has another key.
+    fn read_from_block(
+        &self,
+        cell: usize,
+        spot: Spot,
+        ordinal: u32,
+        key: &[u8],
+    ) -> Option<Hit<'_>> {
+        let mut group = Group::new(self, spot, Pattern::Point).ok()?;
+        let block = group.next_from(ordinal).ok()??;
+        let at = ordinal
+            .checked_sub(block.ordinal)
+            .filter(|at| *at < block.count)? as usize;
+        (block.pairs()?.key(at)? == key).then(|| Hit::in_block(cell, block, at))?
+    }
+
+    fn search_blocks(&self, cell: usize, key: &[u8], pattern: Pattern) -> Result<Option<Hit<'_>>> {
         let index = self.index()?;
         let Some(spot) = index.spot(cell) else {
             return Ok(None);
         };
-        let mut group = Group::new(self, spot)?;
+        let mut group = Group::new(self, spot, pattern)?;
         while let Some(block) = group.next()? {
             let pairs = block.pairs().ok_or_else(|| self.malformed(&block))?;
             let guess = index.guess(key, cell, pairs.len(), &self.last);
             let place = pairs.search(key, guess);
             match place.ok_or_else(|| self.malformed(&block))? {
                 Ok(at) => {
-                    let pair = pairs.get(at).ok_or_else(|| self.malformed(&block))?;
-                    return Ok(Some(Hit {
-                        cell,
-                        ordinal: block.number(at),
-                        raw_bytes: pair.raw_bytes(),
-                        offset: block.offset + (HEADER_LEN + pair.at.start) as u64,
-                        value: block.body.slice(pair.at),
-                        block: Some(block),
-                    }));
+                    pairs.get(at).ok_or_else(|| self.malformed(&block))?;
+                    return Ok(Hit::in_block(cell, block, at));
                 }
                 // In a later block of the cell, if anywhere.
                 Err(at) if at == pairs.len() => {}
@@ -209,21 +270,21 @@ impl Part {
     }
 
     /// `None` if the cell can still grow or is corrupt, or if the cache does not admit it.
-    fn cell_rows(&self, cell: usize) -> Option<CachedRows<'_>> {
+    fn cell_rows(&self, cell: usize, pattern: Pattern) -> Option<CachedRows<'_>> {
         self.rows.get(cell).or_else(|| {
             let index = self.index.get()?;
             let is_complete = self.extent().is_some() || index.spot(cell + 1).is_some();
             let spot = index
                 .spot(cell)
                 .filter(|_| is_complete && self.cache.rows.admits())?;
-            self.rows.insert(cell, self.summarize(spot)?)
+            self.rows.insert(cell, self.summarize(spot, pattern)?)
         })
     }
 
     #[inline(never)]
-    fn summarize(&self, spot: Spot) -> Option<CellRows> {
+    fn summarize(&self, spot: Spot, pattern: Pattern) -> Option<CellRows> {
         let (mut first_key, mut fingerprints, mut rows) = (None, Vec::new(), Vec::new());
-        self.visit_blocks(spot, |block| {
+        self.visit_blocks(spot, pattern, |block| {
             let pairs = block.pairs()?;
             let body_start = usize::try_from(block.offset - spot.offset).ok()? + HEADER_LEN;
             fingerprints.reserve_exact(pairs.len());
@@ -257,7 +318,19 @@ impl Part {
     }
 }
 
-impl Hit<'_> {
+impl<'a> Hit<'a> {
+    fn in_block(cell: usize, block: Block<'a>, at: usize) -> Option<Self> {
+        let pair = block.pairs()?.get(at)?;
+        Some(Self {
+            cell,
+            ordinal: block.number(at),
+            raw_bytes: pair.raw_bytes(),
+            offset: block.offset + (HEADER_LEN + pair.at.start) as u64,
+            value: block.body.slice(pair.at),
+            block: Some(block),
+        })
+    }
+
     /// The block that contains the pair, if it was read.
     pub(crate) fn keep_block(&self, file: &Arc<DataFile>) -> Option<Block<'static>> {
         let block = self.block.as_ref()?;

@@ -15,8 +15,8 @@ fn small_blocks_share_a_cell() {
     cells.push(b"b", spot(1100, 1000, 1));
     cells.push(b"c", spot(3000, 2000, 2));
     assert_eq!(cells.spots, [spot(100, 4900, 0)], "with what lies between");
-    cells.push(b"d", spot(5000, 10, 3));
-    assert_eq!(cells.len(), 2, "the first one is full");
+    cells.push(b"d", spot(5000, 2000, 3));
+    assert_eq!(cells.len(), 2, "it does not fit");
     cells.push(b"e", spot(50_000, 10, 4));
     assert_eq!(cells.len(), 3, "what lies between is not read for nothing");
 }

@@ -1,5 +1,9 @@
 use super::*;
 
+fn pack(body: &[u8], level: i32) -> Option<Vec<u8>> {
+    Packer::new(level)?.pack(body)
+}
+
 fn place(offset: u64) -> Place {
     Place { file: 1, offset }
 }
@@ -35,16 +39,30 @@ fn what_does_not_shrink_is_not_packed() {
 }
 
 #[test]
+fn level_1_codes_literals_only_if_repetitions_save_little() {
+    // The type of the first literals section (RFC 8878), after the length and a frame header of 7 bytes.
+    let is_coded = |body: String| pack(body.as_bytes(), 1).unwrap()[4 + 7 + 3] & 3 == 2;
+    let number = |n: u64| n.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    let item = |n| format!(r#"{{"name":"item","quantity":{}}}"#, number(n) % 99_991);
+    assert!(!is_coded((0..60).map(item).collect()));
+    let hex = |n| format!("{:x}", number(n));
+    assert!(is_coded((1..120).map(hex).collect()));
+}
+
+#[test]
 fn the_cache_stays_in_its_bounds_and_keeps_what_is_asked_for() {
     let packed = pack(&[7; 1000], 1).unwrap();
     let cache = Cache::new(3500);
     for offset in 0..3 {
-        cache.get(place(offset), &packed).unwrap();
+        cache.insert(place(offset), &packed).unwrap();
     }
-    cache.get(place(0), &packed).unwrap();
-    cache.get(place(3), &packed).unwrap();
+    cache.cached(place(0)).unwrap();
+    cache.insert(place(3), &packed).unwrap();
     let there = |offset| cache.entries.lock().by_place.contains_key(&(1, offset));
     assert_eq!([0, 1, 2, 3].map(there), [true, false, true, true]);
     assert_eq!(cache.entries.lock().bytes, 3000);
-    assert_eq!(Cache::new(10).get(place(0), &packed).unwrap().len(), 1000);
+    assert_eq!(
+        Cache::new(10).insert(place(0), &packed).unwrap().len(),
+        1000
+    );
 }

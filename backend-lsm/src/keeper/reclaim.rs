@@ -1,0 +1,72 @@
+//! Reclaims all dead space on request.
+use std::sync::atomic::Ordering;
+
+use varve_backend::Result;
+
+use super::Keeper;
+use crate::manifest::CleanEnd;
+use crate::reserve::{defer_shortage, is_disk_full};
+use crate::store::Store;
+
+impl Keeper {
+    /// Rewrites every file that would shrink. A full disk is an error only if no space could be freed.
+    pub(crate) fn reclaim(&mut self, store: &Store) -> Result<()> {
+        if !self.is_worth_reclaiming(store) {
+            return Ok(());
+        }
+        let size = || store.file_bytes.load(Ordering::Relaxed);
+        let size_before = size();
+        let mut result = self.reclaim_all(store);
+        if result.as_ref().is_err_and(is_disk_full) {
+            result = self.reclaim_file_by_file(store);
+        }
+        store.refill_reserve();
+        match result {
+            // Snapshots may pin the freed space, so that only a later call can continue.
+            Err(error) if is_disk_full(&error) && size() < size_before => Ok(()),
+            result => result,
+        }
+    }
+
+    fn reclaim_all(&mut self, store: &Store) -> Result<()> {
+        if let Some(job) = self.job.take() {
+            self.install(store, job)?;
+        }
+        self.record_newest(store)?;
+        for piece in self.pick_all(store) {
+            let job = Self::rewrite(store, piece)?;
+            #[cfg(feature = "failpoints")]
+            fail::fail_point!("defragBeforeRename");
+            self.install(store, job)?;
+        }
+        self.manifest.discard_history();
+        self.write_manifest(store, CleanEnd::default())
+    }
+
+    /// Starts with the file that needs the least space, so that each one makes room for the next.
+    fn reclaim_file_by_file(&mut self, store: &Store) -> Result<()> {
+        let mut recorded = defer_shortage(self.record_newest(store))?;
+        for _ in 0..=self.files.len() {
+            let Some(job) = self.rewrite_cheapest(store)? else {
+                break;
+            };
+            self.install(store, job)?;
+            if recorded.is_err() {
+                recorded = defer_shortage(self.record_newest(store))?;
+            }
+        }
+        recorded
+    }
+
+    /// Whether enough data is dead or uncompressed. The files of a small store are mostly overhead.
+    fn is_worth_reclaiming(&self, store: &Store) -> bool {
+        const LEAST: u64 = 16 << 10;
+        let total = store.file_bytes.load(Ordering::Relaxed);
+        let live = store.newest().live_bytes();
+        let logs = self.files.values().filter(|file| file.is_log);
+        let raw: u64 = logs.map(|file| file.len).sum();
+        let open = store.writer.lock().log.as_ref().map_or(0, |log| log.end);
+        total.saturating_sub(live) > LEAST
+            || (store.options.compression > 0 && raw + open > 4 * LEAST)
+    }
+}

@@ -1,0 +1,115 @@
+//! What reads cost when the files are not in the page cache.
+use std::path::Path;
+
+use bytes::Bytes;
+use varve_backend::{Batch, Direction, Engine, KeyRange};
+use varve_backend_lsm::{LsmEngine, LsmOptions};
+use varve_vfs::{OpenOptions, drop_cached_pages};
+
+use crate::common::{KEY, Numbers, open, real};
+
+const ROWS: u64 = 20_000;
+const PER_TRANSACTION: u64 = 4000;
+const VALUE_BYTES: u64 = 800;
+const PAGES: u64 = ROWS * VALUE_BYTES / 4096;
+
+fn row(n: u64) -> Bytes {
+    let (main, sub) = (n / PER_TRANSACTION, n % PER_TRANSACTION);
+    [&main.to_be_bytes()[..], b"_", &sub.to_be_bytes()]
+        .concat()
+        .into()
+}
+
+fn options() -> LsmOptions {
+    LsmOptions {
+        segment_bytes: 8 << 20,
+        background: false,
+        ..LsmOptions::default()
+    }
+}
+
+/// The bytes that this thread has read from disk, and its major faults.
+fn counters() -> [u64; 2] {
+    let read = |name| std::fs::read_to_string(Path::new("/proc/thread-self").join(name)).unwrap();
+    let (io, stat) = (read("io"), read("stat"));
+    let bytes = io
+        .lines()
+        .find_map(|line| line.strip_prefix("read_bytes: "));
+    let faults = stat.rsplit_once(") ").unwrap().1.split(' ').nth(9);
+    [bytes, faults].map(|number| number.unwrap().parse().unwrap())
+}
+
+/// Opens the store with a cold cache, and returns how `work` changes the counters.
+fn measure(dir: &Path, work: impl FnOnce(&LsmEngine)) -> [u64; 2] {
+    for name in real().read_dir(dir).unwrap() {
+        drop_cached_pages(
+            &*real()
+                .open(&dir.join(name), OpenOptions::read_only())
+                .unwrap(),
+        );
+    }
+    let db = open(&real(), dir, options());
+    let before = counters();
+    work(&db);
+    let after = counters();
+    assert!(after[0] > before[0], "{} must be on a disk", dir.display());
+    [after[0] - before[0], after[1] - before[1]]
+}
+
+fn assert_reads_are_cheap(dir: &Path) {
+    let scattered = |n: u64| row(n * 7919 % ROWS);
+    let [bytes, _] = measure(dir, |db| {
+        let snapshot = db.snapshot().unwrap();
+        for key in (0..50).map(scattered) {
+            snapshot.get(KEY, &key).unwrap().unwrap();
+        }
+    });
+    assert!(bytes / 50 < 16 << 10, "{} bytes per get", bytes / 50);
+
+    let scan = |db: &LsmEngine, direction| {
+        let snapshot = db.snapshot().unwrap();
+        snapshot
+            .visit(KEY, &KeyRange::all(), direction, &mut |_, _| true)
+            .unwrap();
+    };
+    let batches = |db: &LsmEngine, keys: Vec<Bytes>| {
+        for keys in keys.chunks(32) {
+            let keys: Vec<_> = keys.iter().map(|key| &key[..]).collect();
+            db.snapshot().unwrap().get_many(KEY, &keys).unwrap();
+        }
+    };
+    let bulk_reads: [&dyn Fn(&LsmEngine); 5] = [
+        &|db| scan(db, Direction::Forward),
+        &|db| scan(db, Direction::Backward),
+        &|db| drop(db.export().unwrap()),
+        &|db| batches(db, (0..ROWS).rev().map(row).collect()),
+        &|db| batches(db, (0..ROWS / 10).map(scattered).collect()),
+    ];
+    for (case, work) in bulk_reads.into_iter().enumerate() {
+        let [_, faults] = measure(dir, work);
+        assert!(faults < PAGES / 25, "case {case}: {faults} faults");
+    }
+}
+
+#[test]
+fn a_get_reads_few_pages_and_bulk_reads_take_few_faults() {
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let (db, mut numbers) = (open(&real(), dir.path(), options()), Numbers(1));
+    for first in (0..ROWS / PER_TRANSACTION).map(|n| n * PER_TRANSACTION) {
+        let mut batch = Batch::new();
+        for n in first..first + PER_TRANSACTION {
+            let words = (0..VALUE_BYTES / 8).map(|_| numbers.below(1 << 40).to_le_bytes());
+            batch.put(KEY, row(n), words.flatten().collect());
+        }
+        db.commit(&batch).unwrap();
+    }
+    // This seals the log, which the next open would otherwise read into the cache.
+    db.checkpoint(&dir.path().join("copy")).unwrap();
+    std::fs::remove_dir_all(dir.path().join("copy")).unwrap();
+    drop(db);
+    assert_reads_are_cheap(dir.path());
+
+    let [_, faults] = measure(dir.path(), |db| _ = db.reclaim().unwrap());
+    assert!(faults < PAGES / 25, "{faults} faults");
+    assert_reads_are_cheap(dir.path());
+}
