@@ -150,7 +150,7 @@ impl DataFile {
     /// Reads the byte at `offset`, and guesses whether it came from disk.
     pub(crate) fn waits_for_disk(&self, offset: u64) -> bool {
         self.advisable(offset, 1)
-            .is_some_and(|(map, range)| map.waits_for_disk(range.start))
+            .is_some_and(|(map, range)| map.waits_for_disk([range.start]))
     }
 
     /// Starts loading a range from disk.

@@ -50,7 +50,7 @@ pub(crate) trait Pages {
 
 impl Pages for Map {
     fn waits_for_disk(&self, offset: usize) -> bool {
-        Self::waits_for_disk(self, offset)
+        Self::waits_for_disk(self, [offset])
     }
 
     fn will_need(&self, range: Range<usize>) {
