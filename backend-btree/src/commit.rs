@@ -6,22 +6,29 @@
 //!
 //! # Invariants
 //! 1. Pages of the newest commit are never written to: a changed node always moves.
-//! 2. Every page is in exactly one place: reachable, free, pending, or one of this transaction's.
+//! 2. Every page is in exactly one place: reachable, free, pending, or one of this transaction's. Allocations and
+//!    releases are checked against [`LivePages`].
+use std::io;
+
 use bytes::Bytes;
 use varve_backend::bbolt::{BUCKET_FLAG, BucketHeader, NO_FREELIST};
-use varve_backend::{Batch, Bucket, Puts, Result};
+use varve_backend::{Batch, Bucket, Error, Puts, Result};
 
 use crate::content::{Child, Content, Item, Items};
 use crate::freelist::{FreeList, Run};
+use crate::live::LivePages;
 use crate::options::BtreeOptions;
 use crate::out::Out;
-use crate::page::{Node, Pages};
+use crate::page::{Node, Pages, corrupt};
+use crate::rewrites::Rewrites;
+use crate::slack::{self, SlackChange};
 use crate::slice::Slice;
-use crate::split::Fill;
+use crate::split::{Fill, Piece};
 use crate::walk::each_run;
 
 mod apply;
 mod direct;
+mod merge;
 mod tail;
 
 /// What happens to one key of a tree.
@@ -34,8 +41,6 @@ pub(crate) enum Change<'c> {
     Delete,
     /// The key holds a bucket whose pages were let go of.
     DeleteBucket,
-    /// The leaf moves to another page as it is.
-    Move,
     /// Puts alone, from the change's key on, behind all keys of the tree; the last change of all.
     Puts(Puts<'c>),
 }
@@ -52,35 +57,42 @@ fn may_be_bulk(changes: &[(&[u8], Change<'_>)]) -> bool {
         || matches!(changes.last(), Some((_, Change::Puts(puts))) if puts.len() >= BULK)
 }
 
-/// A page to move, by the name of its bucket and its first key.
-pub(crate) type Move = (Bytes, Bytes);
-
 /// A commit under construction.
 pub(crate) struct Tx<'a> {
     pages: &'a Pages,
     free: &'a mut FreeList,
+    live: &'a LivePages,
     options: &'a BtreeOptions,
+    rewrites: &'a Rewrites,
     pub(crate) out: Out<'a>,
     pub(crate) high_water: u64,
+    /// Growing the file beyond this many pages fails as if the disk were full.
+    pub(crate) page_limit: u64,
     pub(crate) written: Vec<Run>,
     pub(crate) freed: Vec<Run>,
+    pub(crate) slack: SlackChange,
 }
 
 impl<'a> Tx<'a> {
     pub(crate) fn new(
         pages: &'a Pages,
-        free: &'a mut FreeList,
+        (free, live): (&'a mut FreeList, &'a LivePages),
         options: &'a BtreeOptions,
+        rewrites: &'a Rewrites,
         out: Out<'a>,
     ) -> Self {
         Self {
             pages,
             free,
+            live,
             options,
+            rewrites,
             out,
             high_water: pages.high_water,
+            page_limit: u64::MAX,
             written: Vec::new(),
             freed: Vec::new(),
+            slack: SlackChange::default(),
         }
     }
 
@@ -94,10 +106,11 @@ impl<'a> Tx<'a> {
         }
     }
 
-    /// Takes the free pages at the end of the file out of it; returns the new mark.
-    pub(crate) fn free_tail(&mut self) -> Option<u64> {
-        let run = self.free.take_tail(self.high_water)?;
-        Some(run.start)
+    /// Takes the free pages at the end out of the file. The transaction can no longer be aborted.
+    pub(crate) fn lower_high_water(&mut self) {
+        if let Some(run) = self.free.take_tail(self.high_water) {
+            self.high_water = run.start;
+        }
     }
 
     fn fill(&self, append_percent: u8) -> Fill {
@@ -113,17 +126,58 @@ impl<'a> Tx<'a> {
             self.high_water += len;
             start
         });
-        self.written.push(Run { start, len });
+        let run = Run { start, len };
+        assert!(!self.live.overlaps(run), "{run:?} is allocated while live");
+        self.written.push(run);
         start
     }
 
-    pub(crate) fn release(&mut self, run: Run) {
-        self.freed.push(run);
+    fn allocate_node(&mut self, piece: &Piece) -> Result<u64> {
+        let page_size = self.pages.page_size;
+        let start = self.allocate(piece.size.div_ceil(page_size) as u64);
+        if self.high_water > self.page_limit {
+            let full = io::ErrorKind::StorageFull.into();
+            return Err(Error::io("grow", &*self.pages.path, full));
+        }
+        self.slack.written += slack::estimate(page_size, piece.range.len(), piece.size);
+        Ok(start)
     }
 
-    /// Applies a batch, and moves in ascending order, to the bucket of buckets at `root`; returns its new
-    /// root.
-    pub(crate) fn apply_batch(&mut self, root: u64, batch: &Batch, moves: &[Move]) -> Result<u64> {
+    fn release(&mut self, node: &Node<'_>) {
+        self.slack.freed += slack::of_node(node, self.pages.page_size);
+        self.freed.push(Run {
+            start: node.id(),
+            len: node.page_count(),
+        });
+    }
+
+    /// Fails if a page is freed twice or was not in use, as happens if a corrupt tree refers to it.
+    pub(crate) fn check_freed(&mut self) -> Result<()> {
+        let Some(run) = self.live.find_invalid_free(&mut self.freed) else {
+            return Ok(());
+        };
+        Err(corrupt(
+            &self.pages.path,
+            self.pages.offset(run.start),
+            "page",
+            "one reference to a page in use",
+            format!("a reference to page {}, which is already free", run.start),
+        ))
+    }
+
+    /// Applies the batch and the rewrites to the root bucket at `root`, and writes the new pages. Returns the new root.
+    pub(crate) fn write_tree(&mut self, root: u64, batch: &Batch) -> Result<u64> {
+        let avoided = self.free.take_range(self.rewrites.avoid.clone());
+        let root = self.apply_batch(root, batch);
+        for run in avoided {
+            self.free.release_run(run);
+        }
+        let root = root?;
+        self.out.flush()?;
+        Ok(root)
+    }
+
+    fn apply_batch(&mut self, root: u64, batch: &Batch) -> Result<u64> {
         let mut buckets: Changes<'_> = Vec::new();
         for bucket in batch.buckets() {
             let name = bucket.as_bytes();
@@ -134,36 +188,23 @@ impl<'a> Tx<'a> {
             if let Some(behind) = behind {
                 changes.push((behind.get(0).0, Change::Puts(behind)));
             }
-            add_moves(&mut changes, moves, name);
             if let Some(change) = self.apply_bucket(root, batch, bucket, &changes)? {
                 buckets.push((name, change));
             }
         }
-        // What is left moves in buckets the batch does not touch.
-        for same in moves.chunk_by(|(a, _), (b, _)| a == b) {
-            let Some(name) = same.first().map(|(name, _)| &name[..]) else {
-                continue;
-            };
+        let (rewrites, changes) = (self.rewrites, Changes::new());
+        for name in rewrites.buckets() {
             if batch.buckets().any(|bucket| bucket.as_bytes() == name) {
                 continue;
             }
-            if name.is_empty() {
-                add_moves(&mut buckets, moves, name);
-                continue;
-            }
-            let mut changes = Changes::new();
-            add_moves(&mut changes, moves, name);
             if let Some((header, content)) = self.load_bucket(root, name, &changes)? {
                 let value = self.finish_bucket(header, content, self.options.fill_percent(name))?;
                 let change = Change::Put {
                     flags: BUCKET_FLAG,
                     value: Slice::Kept(value),
                 };
-                match buckets.binary_search_by(|(k, _)| (*k).cmp(name)) {
-                    // The element was only to be moved; rewriting it moves it.
-                    Ok(at) => buckets[at].1 = change,
-                    Err(at) => buckets.insert(at, (name, change)),
-                }
+                let at = buckets.partition_point(|(other, _)| *other < name);
+                buckets.insert(at, (name, change));
             }
         }
         let fill = self.options.fill_percent(&[]);
@@ -339,7 +380,7 @@ impl<'a> Tx<'a> {
         let pieces = content.cut(self.fill(fill));
         let mut children = Vec::with_capacity(pieces.len());
         for piece in pieces {
-            let page = self.allocate(piece.size.div_ceil(page_size) as u64);
+            let page = self.allocate_node(&piece)?;
             self.out
                 .page(page, |buf| content.encode(&piece, buf, page, page_size))?;
             let key = content.key(piece.range.start);
@@ -358,9 +399,13 @@ impl<'a> Tx<'a> {
         if header.root == 0 {
             return Ok(());
         }
-        let freed = &mut self.freed;
+        // The walk verifies each node.
+        let unverified = Pages {
+            defers_verification: true,
+            ..self.pages.clone()
+        };
         each_run(self.pages, header.root, &mut |run| {
-            freed.push(run);
+            self.release(&unverified.node(run.start)?);
             Ok(())
         })
     }
@@ -405,13 +450,4 @@ fn change<'c>((key, value): (&'c [u8], Option<&'c [u8]>)) -> (&'c [u8], Change<'
         None => Change::Delete,
     };
     (key, change)
-}
-
-/// Adds the moves of one bucket on keys nothing else happens to.
-fn add_moves<'c>(changes: &mut Changes<'c>, moves: &'c [Move], name: &[u8]) {
-    for (_, key) in moves.iter().filter(|(n, _)| n[..] == *name) {
-        if let Err(at) = changes.binary_search_by(|(k, _)| (*k).cmp(key)) {
-            changes.insert(at, (key, Change::Move));
-        }
-    }
 }

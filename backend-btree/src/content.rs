@@ -10,8 +10,9 @@ use varve_backend::Result;
 use varve_backend::bbolt::{BUCKET_FLAG, BUCKET_LEN, ELEMENT_LEN, HEADER_LEN, PageBuilder};
 
 use crate::page::{LeafEntry, Node};
+use crate::rewrites::Rewrite;
 use crate::slice::Slice;
-use crate::split::{Fill, Piece, Plan, Why};
+use crate::split::{Fill, Piece, Plan, Why, page_count};
 
 #[cfg(test)]
 mod tests;
@@ -104,6 +105,8 @@ pub(crate) struct Content<'a> {
     pub(crate) appended: bool,
     /// Something came in elsewhere.
     pub(crate) grown: bool,
+    /// Overrides how the node is cut.
+    pub(crate) rewrite: Option<Rewrite>,
 }
 
 /// Bytes a pair takes on a page.
@@ -119,23 +122,45 @@ fn child_len(child: &Child<'_>) -> usize {
     ELEMENT_LEN + child.key.len()
 }
 
+/// The minimum number of elements in a node.
+fn min_elements(is_branch: bool) -> usize {
+    if is_branch { 2 } else { 1 }
+}
+
+/// The number of pages that elements of these lengths occupy when they are repacked.
+pub(crate) fn dense_pages(lens: impl Iterator<Item = usize>, is_branch: bool, fill: Fill) -> usize {
+    let pieces = Plan::dense(fill).cut(lens, min_elements(is_branch));
+    page_count(&pieces, fill.page_size)
+}
+
 impl<'a> Content<'a> {
-    pub(crate) fn leaf(items: Vec<Item<'a>>) -> Self {
+    fn new(items: Items<'a>) -> Self {
         Self {
-            items: Items::Leaf(items),
+            items,
             shrunk: false,
             appended: false,
             grown: false,
+            rewrite: None,
         }
     }
 
+    pub(crate) fn leaf(items: Vec<Item<'a>>) -> Self {
+        Self::new(Items::Leaf(items))
+    }
+
     pub(crate) fn branch(children: Vec<Child<'a>>) -> Self {
-        Self {
-            items: Items::Branch(children),
-            shrunk: false,
-            appended: false,
-            grown: false,
-        }
+        Self::new(Items::Branch(children))
+    }
+
+    /// A stored node that is rewritten with the same elements.
+    pub(crate) fn unchanged(node: &Node<'a>, rewrite: Rewrite) -> Result<Self> {
+        let mut content = if node.is_branch() {
+            Self::load(node, 0)?
+        } else {
+            Self::new(Items::Left(Left::new(node, &[])?))
+        };
+        content.rewrite = Some(rewrite);
+        Ok(content)
     }
 
     /// The elements of a page of the file, with room for `more`.
@@ -164,10 +189,8 @@ impl<'a> Content<'a> {
     /// What is left of a leaf of the file without the elements at `gone`, which ascend.
     pub(crate) fn left(node: &Node<'a>, gone: &[usize]) -> Result<Self> {
         Ok(Self {
-            items: Items::Left(Left::new(node, gone)?),
             shrunk: true,
-            appended: false,
-            grown: false,
+            ..Self::new(Items::Left(Left::new(node, gone)?))
         })
     }
 
@@ -193,6 +216,31 @@ impl<'a> Content<'a> {
         HEADER_LEN + data
     }
 
+    pub(crate) fn element_bytes(&self) -> usize {
+        self.size() - HEADER_LEN
+    }
+
+    pub(crate) fn element_lens(&self) -> impl Iterator<Item = usize> {
+        (0..self.len()).map(|index| match &self.items {
+            Items::Leaf(items) => item_len(&items[index]),
+            Items::Left(left) => entry_len(&left.entries[index]),
+            Items::Branch(children) => child_len(&children[index]),
+        })
+    }
+
+    /// The number of pages that the node occupies when it is written by itself.
+    pub(crate) fn pages(&self, fill: Fill) -> usize {
+        if self.size() <= fill.page_size {
+            return 1;
+        }
+        page_count(&self.cut(fill), fill.page_size)
+    }
+
+    /// Whether the node may be repacked with its siblings. Nodes that only grew keep their room for further puts.
+    pub(crate) fn is_packable(&self) -> bool {
+        self.shrunk || self.rewrite == Some(Rewrite::Repack)
+    }
+
     pub(crate) fn key(&self, index: usize) -> Option<Slice<'a>> {
         match &self.items {
             Items::Leaf(items) => items.get(index).map(|i| i.key.clone()),
@@ -215,6 +263,10 @@ impl<'a> Content<'a> {
         self.shrunk |= right.shrunk;
         self.grown |= right.grown;
         self.appended = false;
+        self.rewrite = self
+            .rewrite
+            .max(right.rewrite)
+            .filter(|r| *r == Rewrite::Repack);
         true
     }
 
@@ -289,19 +341,26 @@ impl<'a> Content<'a> {
     /// Cuts the node into pieces that get a page, or a run of pages, each.
     pub(crate) fn cut(&self, fill: Fill) -> Vec<Piece> {
         let whole = self.whole();
-        if whole.size <= fill.page_size || self.len() < 2 {
+        if whole.size <= fill.page_size || self.len() < 2 || self.rewrite == Some(Rewrite::Move) {
             return vec![whole];
+        }
+        let cut = |plan: Plan| plan.cut(self.element_lens(), min_elements(self.is_branch()));
+        if self.rewrite == Some(Rewrite::Repack) {
+            return cut(Plan::dense(fill));
         }
         let why = match (self.appended, self.shrunk) {
             (true, _) => Why::Appended,
             (false, false) if self.grown => Why::Grown,
             _ => Why::Kept,
         };
-        let plan = Plan::new(whole.size, self.len(), fill, why);
-        match &self.items {
-            Items::Leaf(items) => plan.cut(items.iter().map(item_len), 1),
-            Items::Left(left) => plan.cut(left.entries.iter().map(entry_len), 1),
-            Items::Branch(children) => plan.cut(children.iter().map(child_len), 2),
+        let pieces = cut(Plan::new(whole.size, self.len(), fill, why));
+        if why == Why::Kept {
+            // An even cut leaves no thin remainder, but must not cost a page.
+            let dense = cut(Plan::dense(fill));
+            if page_count(&dense, fill.page_size) < page_count(&pieces, fill.page_size) {
+                return dense;
+            }
         }
+        pieces
     }
 }

@@ -17,6 +17,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use varve_backend::bbolt::{META_LEN, Meta, NO_FREELIST};
@@ -28,28 +29,34 @@ use varve_vfs::{DynFs, File, HintFile, Map, RealFs, open_hint, replace_hint};
 
 use crate::check::{CheckReport, check};
 use crate::checksums::file::ChecksumFile;
-use crate::commit::{Move, Tx};
 use crate::export::FileExport;
 use crate::freelist::{FreeList, Run};
 use crate::generations::Generations;
+use crate::live::LivePages;
 use crate::open::open;
 use crate::options::{BtreeOptions, FreelistType};
-use crate::out::Out;
+use crate::out::grown_len;
 use crate::page::Pages;
 use crate::readers::{Registry, State};
+use crate::slack::{self, Slack};
 use crate::source::{MappedSource, PageSource, PreadSource};
 use crate::view::BtreeSnapshot;
 use crate::walk::{PageSet, claim, each_run, freelist_run};
+use density::Density;
 
 mod checkpoint;
+mod density;
 mod integrity;
 mod reclaim;
 mod recovery;
 mod sidecar;
+mod trim;
 mod write;
 
 /// What the name of the file with a hint adds to that of the database.
 const HINT: &str = ".hint";
+/// How long [`Engine::reclaim`] waits for a reader. It is short, because the caller may hold a snapshot itself.
+const READER_WAIT: Duration = Duration::from_millis(50);
 
 /// A storage engine that uses a single file in bbolt's format.
 #[derive(Debug)]
@@ -74,16 +81,11 @@ enum Mode {
     Standalone,
 }
 
-/// Whether a commit that changes nothing is written all the same.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Write {
-    IfChanged,
-    Always,
-}
-
 #[derive(Debug)]
 struct Writer {
     free: FreeList,
+    live: LivePages,
+    density: Density,
     failure: Option<Error>,
     /// A freelist page the newest commit has on disk.
     freelist_page: Option<Run>,
@@ -149,14 +151,14 @@ impl BtreeEngine {
             )?,
             None => None,
         };
-        let (mut free, mut freelist_page) = (FreeList::default(), None);
+        let (mut free, mut slack, mut freelist_page) = Default::default();
         let free_list = HintFile::new(&*fs, sidecar::beside(path, ".freelist"));
         if !options.read_only {
             let listed = sidecar::read(&fs, &*file, &options, &free_list, &meta, &pages);
             // Reading the pages of a recovered commit shows that this file has them.
             let is_recovered = meta.txid != stored_txid;
-            (free, freelist_page) = match listed.filter(|_| !is_recovered) {
-                Some(free) => (free, None),
+            (free, slack, freelist_page) = match listed.filter(|_| !is_recovered) {
+                Some((free, slack)) => (free, slack, None),
                 None => find_free_pages(&pages, &meta, options.freelist_type)?,
             };
             if let Some(token) = token.filter(|_| is_recovered) {
@@ -179,6 +181,8 @@ impl BtreeEngine {
             registry: Registry::new(state),
             file_len,
             writer: Mutex::new(Writer {
+                live: LivePages::new(meta.high_water, free.runs()),
+                density: Density::new(slack),
                 free,
                 failure: None,
                 freelist_page,
@@ -266,7 +270,7 @@ impl BtreeEngine {
             .is_some_and(|file| !file.is_stored());
         for _ in 0..2 {
             if is_stale || !is_mirror(0)? || !is_mirror(1)? {
-                self.commit_with(&mut writer, &Batch::new(), Vec::new(), Write::Always)?;
+                self.commit_meta(&mut writer)?;
             }
         }
         Ok(())
@@ -294,89 +298,6 @@ impl BtreeEngine {
             .into()),
             None => Ok(()),
         }
-    }
-
-    /// One commit: the batch, and pages to move by `(bucket, key)`.
-    /// Returns whether there was anything to write.
-    fn commit_with(
-        &self,
-        writer: &mut Writer,
-        batch: &Batch,
-        mut moves: Vec<Move>,
-        when: Write,
-    ) -> Result<bool> {
-        let state = self.registry.newest();
-        writer.free.release(&self.registry.open());
-        moves.sort();
-        let old_list = writer.freelist_page;
-        let out = Out::new(
-            self.target(),
-            std::mem::take(&mut writer.buffer),
-            writer.checksums.is_some(),
-        );
-        let mut tx = Tx::new(&state.pages, &mut writer.free, &self.options, out);
-        let root = match tx.apply_batch(state.meta.root, batch, &moves) {
-            Ok(root) => root,
-            Err(error) => {
-                tx.abort();
-                if !matches!(error.kind(), ErrorKind::Invalid { .. }) {
-                    writer.failure = Some(error.clone());
-                }
-                return Err(error);
-            }
-        };
-        tx.lower_high_water();
-        if when == Write::IfChanged
-            && tx.written.is_empty()
-            && root == state.meta.root
-            && tx.high_water == state.meta.high_water
-        {
-            return Ok(false);
-        }
-        writer.free_list.forget(&*self.fs);
-        if let Some(run) = old_list {
-            tx.release(run);
-        }
-        let on_disk = tx.write_freelist().and_then(|freelist| {
-            tx.out.sync(tx.high_water * self.page_size)?;
-            let meta = Meta {
-                root,
-                freelist,
-                high_water: tx.high_water,
-                txid: state.meta.txid + 1,
-                ..state.meta
-            };
-            let written = tx.out.checksums.as_deref().unwrap_or_default();
-            Ok((
-                meta,
-                self.finish(&state, &meta, writer.checksums.as_mut(), written)?,
-            ))
-        });
-        let (written, freed) = (tx.written, tx.freed);
-        writer.buffer = tx.out.into_buffer();
-        let (meta, mut pages) = match on_disk {
-            Ok(on_disk) => on_disk,
-            Err(error) => {
-                writer.failure = Some(error.clone());
-                return Err(error);
-            }
-        };
-        if let Some(generations) = &mut pages.generations {
-            generations.commit(meta.txid, meta.high_water, &written, &freed);
-        }
-        writer.free.commit(meta.txid, &written, &freed);
-        writer.freelist_page = (meta.freelist != NO_FREELIST)
-            .then(|| {
-                written
-                    .iter()
-                    .copied()
-                    .find(|run| run.start == meta.freelist)
-            })
-            .flatten();
-        writer.previous_high_water = state.meta.high_water;
-        let free_pages = writer.free.free_pages();
-        self.registry.publish(State::new(meta, pages, free_pages));
-        Ok(true)
     }
 
     /// The pages of a new commit: the old source, or a larger map when the file has outgrown it.
@@ -414,8 +335,7 @@ impl Engine for BtreeEngine {
         if batch.is_empty() {
             return Ok(());
         }
-        let moves = self.pick_moves(&mut writer);
-        self.commit_with(&mut writer, batch, moves, Write::IfChanged)?;
+        self.commit_batch(&mut writer, batch)?;
         self.trim_if_worth_it(&mut writer);
         Ok(())
     }
@@ -440,20 +360,26 @@ impl Engine for BtreeEngine {
     }
 
     fn reclaim(&self) -> Result<Reclaimed> {
-        self.reclaim_space()
+        self.reclaim_space(READER_WAIT, &mut || Ok(()))
+    }
+
+    fn reclaim_with(
+        &self,
+        max_wait: Duration,
+        refresh: &mut dyn FnMut() -> Result<()>,
+    ) -> Result<Reclaimed> {
+        self.reclaim_space(max_wait, refresh)
     }
 
     fn reclaimable_bytes(&self) -> u64 {
         let writer = self.writer.lock();
-        let unused = writer.free.free_pages() + writer.free.pending_pages();
-        let used = self
-            .registry
-            .newest()
-            .meta
-            .high_water
-            .saturating_sub(unused);
+        let total = self.registry.newest().meta.high_water * self.page_size;
+        // The next commit would restore the room to grow.
+        let room = grown_len(total, self.options.grow_bytes) - total;
         let len = self.file_len.load(Ordering::Relaxed);
-        len.saturating_sub(used * self.page_size)
+        let live_pages = writer.live.count();
+        let unused = total.max(len.saturating_sub(room)) - (2 + live_pages) * self.page_size;
+        unused.saturating_add(writer.density.slack.removable(live_pages))
     }
 
     fn trim(&self) -> bool {
@@ -524,12 +450,12 @@ fn make_source(
 }
 
 /// Walks the tree: what it does not reach is free. A persisted list is not believed, but its own pages
-/// are in use until the next commit lets go of them.
+/// are in use until the next commit lets go of them. Also sums up the slack.
 fn find_free_pages(
     pages: &Pages,
     meta: &Meta,
     kind: FreelistType,
-) -> Result<(FreeList, Option<Run>)> {
+) -> Result<(FreeList, Slack, Option<Run>)> {
     let mut seen = PageSet::new(meta.high_water);
     let list = match meta.freelist {
         NO_FREELIST => None,
@@ -538,9 +464,18 @@ fn find_free_pages(
     if let Some(run) = list {
         claim(pages, &mut seen, run)?;
     }
-    each_run(pages, meta.root, &mut |run| claim(pages, &mut seen, run))?;
+    // The walk verifies each node.
+    let unverified = Pages {
+        defers_verification: true,
+        ..pages.clone()
+    };
+    let mut slack = 0;
+    each_run(pages, meta.root, &mut |run| {
+        slack += slack::of_node(&unverified.node(run.start)?, pages.page_size);
+        claim(pages, &mut seen, run)
+    })?;
     let free = FreeList::new(kind, seen.gaps().into_iter());
-    Ok((free, list))
+    Ok((free, Slack::new(slack), list))
 }
 
 impl Drop for BtreeEngine {

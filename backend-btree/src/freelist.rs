@@ -8,6 +8,7 @@
 //!    commit `r` with `a <= r < f` is left. The writer calls `release` with the readers that are open
 //!    after the newest state was published; later readers read `f` or newer.
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Range;
 
 use crate::options::FreelistType;
 
@@ -126,12 +127,20 @@ impl FreeList {
         Some(run.start)
     }
 
-    /// Whether a row of `len` pages that ends at or before `below` is free.
-    pub(crate) fn fits_below(&self, len: u64, below: u64) -> bool {
-        if len == 1 {
-            return self.runs.first_key_value().is_some_and(|(s, _)| *s < below);
-        }
-        self.row(len).is_some_and(|run| run.start + len <= below)
+    /// Removes the runs that start in `range`.
+    pub(crate) fn take_range(&mut self, range: Range<u64>) -> Vec<Run> {
+        let runs = self.runs.range(range);
+        let runs: Vec<Run> = runs.map(|(&start, &len)| Run { start, len }).collect();
+        runs.iter().for_each(|run| self.cut(run.start, run.len));
+        runs
+    }
+
+    /// The free run that contains `page`, or else the next one.
+    pub(crate) fn run_from(&self, page: u64) -> Option<Run> {
+        self.run_at(page).or_else(|| {
+            let (&start, &len) = self.runs.range(page..).next()?;
+            Some(Run { start, len })
+        })
     }
 
     /// The free run a page lies in.
@@ -147,7 +156,14 @@ impl FreeList {
     /// Gives pages back for immediate use.
     pub(crate) fn release_run(&mut self, run: Run) {
         let (mut start, mut len) = (run.start, run.len);
-        if let Some((s, l)) = self.runs.range(..start).next_back().map(|(s, l)| (*s, *l))
+        // This is also the last run that could overlap.
+        let previous = self.runs.range(..run.end()).next_back();
+        let previous = previous.map(|(s, l)| (*s, *l));
+        assert!(
+            previous.is_none_or(|(s, l)| s + l <= start),
+            "{run:?} is freed twice"
+        );
+        if let Some((s, l)) = previous
             && s + l == start
         {
             self.cut(s, l);
@@ -170,7 +186,12 @@ impl FreeList {
     }
 
     fn cut(&mut self, start: u64, len: u64) {
-        self.runs.remove(&start);
+        let removed = self.runs.remove(&start);
+        debug_assert_eq!(
+            removed,
+            Some(len),
+            "page {start} does not start this free run"
+        );
         if let Some(by_size) = &mut self.by_size {
             by_size.remove(&(len, start));
         }

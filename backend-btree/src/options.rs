@@ -62,8 +62,10 @@ pub struct BtreeOptions {
     /// syncs only at its end. On a simulated file system, the syncs run between the writes, so that
     /// fault injection is deterministic.
     pub sync_ahead_bytes: u64,
-    /// The maximum number of pages that a commit relocates from the end of the file when enough
-    /// space is free. With 0, only [`reclaim`](varve_backend::Engine::reclaim) relocates pages.
+    /// The maximum number of nodes that a commit relocates from the end of the file when enough
+    /// space is free. While deletions have left many pages thin, a commit also repacks this many
+    /// pages, or more if deletions continue. With 0, only
+    /// [`reclaim`](varve_backend::Engine::reclaim) does either.
     pub move_pages_per_commit: usize,
     /// Write sidecar files that speed up the next open. `<name>.freelist` is saved on a clean
     /// shutdown, and avoids a tree traversal if the database has not changed since. `<name>.hint`

@@ -6,12 +6,13 @@
 //! # Failure model
 //! What is written here are pages that are free in every commit the file has and that no reader sees:
 //! whether they reach the medium matters only once a meta names them. After an error nobody knows what
-//! is in them; the engine refuses further commits.
+//! is in them. The engine then rejects further commits, unless the disk was only too full for optional work.
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use varve_backend::{Error, Result};
+use varve_backend::{Error, ErrorKind, Result};
 use varve_vfs::{File, SyncAhead};
 
 use crate::checksums::{RunChecksum, checksum};
@@ -83,7 +84,7 @@ impl<'e> Out<'e> {
         self.write(whole)
     }
 
-    fn flush(&mut self) -> Result<()> {
+    pub(crate) fn flush(&mut self) -> Result<()> {
         self.write(self.buf.len())
     }
 
@@ -141,6 +142,12 @@ impl Target<'_> {
         let synced = self.file.sync_data();
         synced.map_err(|e| Error::io(what, self.path, e))
     }
+}
+
+/// Whether an operation failed for lack of disk space.
+pub(crate) fn is_storage_full(error: &Error) -> bool {
+    use io::ErrorKind::{QuotaExceeded, StorageFull};
+    matches!(error.kind(), ErrorKind::Io { source, .. } if matches!(source.kind(), StorageFull | QuotaExceeded))
 }
 
 /// Files below this length double, so that tests and small stores stay small.

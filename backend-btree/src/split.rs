@@ -29,6 +29,10 @@ const SPLIT_PERCENT: usize = 75;
 /// Pages a node of several elements may take: if the next commit may have to write it again, and if not.
 const SHORT_RUN: usize = 4;
 const MAX_RUN: usize = 8;
+/// The number of pages that two elements may share in a dense node. Larger elements waste at most a sixteenth alone.
+pub(crate) const MAX_PAIR: usize = 16;
+/// Nodes are repacked if that saves at least one in this many pages.
+pub(crate) const SAVING_DIVISOR: usize = 32;
 /// At most one part in so many of a run may be empty, if there are elements to fill it with: of a short
 /// one, and of a longer one.
 const SHORT_WASTE: usize = 4;
@@ -41,11 +45,14 @@ fn are_large(total: usize, count: usize, page_size: usize) -> bool {
     total > count * page_size / 2
 }
 
-/// Whether two nodes that are both to be written take fewer pages as one of `size` bytes and `count`
-/// elements than the `pages` they take as two: large elements that were left over.
-pub(crate) fn save_pages(size: usize, count: usize, pages: usize, page_size: usize) -> bool {
-    let together = size.div_ceil(page_size);
-    are_large(size, count, page_size) && together < pages && together <= MAX_RUN
+/// Whether going from `before` to `after` pages saves at least one in `divisor` of them.
+pub(crate) fn saves(before: usize, after: usize, divisor: usize) -> bool {
+    after < before && (before - after) * divisor >= before
+}
+
+/// The number of pages that `pieces` occupy.
+pub(crate) fn page_count(pieces: &[Piece], page_size: usize) -> usize {
+    pieces.iter().map(|p| p.size.div_ceil(page_size)).sum()
 }
 
 /// Elements that get a page (or a run of them) of their own.
@@ -71,6 +78,8 @@ enum Runs {
     No,
     Short,
     Long,
+    /// Like `Long`, and never much worse than bbolt, whose nodes have at least two elements.
+    Dense,
 }
 
 /// What happened to the elements of a node that is to be cut.
@@ -89,9 +98,7 @@ impl Plan {
     pub(crate) fn new(total: usize, count: usize, fill: Fill, why: Why) -> Self {
         let percent = match why {
             Why::Appended => return Self::appending(fill, total),
-            Why::Kept if are_large(total, count, fill.page_size) => {
-                return Self::filling(fill, Runs::Long);
-            }
+            Why::Kept if are_large(total, count, fill.page_size) => return Self::dense(fill),
             Why::Kept => fill.append_percent,
             Why::Grown => SPLIT_PERCENT,
         };
@@ -102,6 +109,11 @@ impl Plan {
             page_size: fill.page_size,
             runs: Runs::No,
         }
+    }
+
+    /// For repacking: as few pages as short nodes allow.
+    pub(crate) fn dense(fill: Fill) -> Self {
+        Self::filling(fill, Runs::Dense)
     }
 
     /// For elements that came in at the end of a node that has `total` bytes with them.
@@ -120,7 +132,7 @@ impl Plan {
     pub(crate) fn first(&self, from: usize, lens: impl Iterator<Item = usize>) -> Piece {
         let (mut to, mut size) = (from, HEADER_LEN);
         for len in lens {
-            if to > from && self.is_full(size, len) {
+            if to > from && self.ends_before(to - from, size, len) {
                 break;
             }
             size += len;
@@ -150,11 +162,27 @@ impl Plan {
         let (share, longest) = match self.runs {
             Runs::No => return true,
             // Small ones waste little in any case.
-            Runs::Long if are_large(len, 1, self.page_size) => (LONG_WASTE, MAX_RUN),
-            Runs::Long | Runs::Short => (SHORT_WASTE, SHORT_RUN),
+            Runs::Long | Runs::Dense if are_large(len, 1, self.page_size) => (LONG_WASTE, MAX_RUN),
+            Runs::Long | Runs::Dense | Runs::Short => (SHORT_WASTE, SHORT_RUN),
         };
         let wasteful = (room - size) * share > room;
         !(wasteful && size + len <= longest * self.page_size)
+    }
+
+    /// Whether a node with `count` elements in `size` bytes ends before an element of `len` bytes.
+    fn ends_before(&self, count: usize, size: usize, len: usize) -> bool {
+        self.is_full(size, len) && !(self.runs == Runs::Dense && self.has_gap_for(count, size, len))
+    }
+
+    /// Whether the element can use the rest of the node's last page, in a pair or in a short run.
+    fn has_gap_for(&self, count: usize, size: usize, len: usize) -> bool {
+        let pages = |bytes: usize| bytes.div_ceil(self.page_size);
+        let (now, together) = (pages(size), pages(size + len));
+        if count == 1 {
+            together < now + pages(HEADER_LEN + len) && together <= MAX_PAIR
+        } else {
+            together == now && (2..=SHORT_RUN).contains(&now)
+        }
     }
 
     /// Cuts elements of these lengths into pieces of at least `least` of them.
@@ -164,7 +192,7 @@ impl Plan {
         for len in lens {
             let share_full = self.share != usize::MAX
                 && seen / self.share > (seen.saturating_sub(size - HEADER_LEN)) / self.share;
-            if to - from >= least && (self.is_full(size, len) || share_full) {
+            if to - from >= least && (self.ends_before(to - from, size, len) || share_full) {
                 let range = from..to;
                 pieces.push(Piece { range, size });
                 (from, size) = (to, HEADER_LEN);

@@ -6,10 +6,14 @@
 use std::fmt::Debug;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 
 use crate::{Batch, Bucket, Direction, ErrorKind, KeyRange, Locator, Result};
+
+/// [`Engine::reclaim_with`] ends after this many steps even if each gains a little, because writers may keep freeing space.
+const MAX_RECLAIM_STEPS: usize = 1000;
 
 /// An engine's space usage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -87,7 +91,29 @@ pub trait Engine: Send + Sync + Debug + 'static {
     /// writers.
     fn reclaim(&self) -> Result<Reclaimed>;
 
-    /// An estimate of the bytes that [`reclaim`](Self::reclaim) can return once no snapshot reads them.
+    /// Like [`reclaim`](Self::reclaim), for a caller that keeps a snapshot open.
+    ///
+    /// Between its steps, and while it holds no lock, the engine calls `refresh`, which replaces the caller's snapshot by
+    /// the newest one. The engine may wait up to `max_wait` for any other snapshot that pins freed space. The default
+    /// alternates `reclaim` and `refresh` until the store stops shrinking, and does not wait.
+    fn reclaim_with(
+        &self,
+        _max_wait: Duration,
+        refresh: &mut dyn FnMut() -> Result<()>,
+    ) -> Result<Reclaimed> {
+        let mut done = self.reclaim()?;
+        for _ in 0..MAX_RECLAIM_STEPS {
+            refresh()?;
+            let bytes_after = self.reclaim()?.bytes_after;
+            if bytes_after >= std::mem::replace(&mut done.bytes_after, bytes_after) {
+                break;
+            }
+        }
+        Ok(done)
+    }
+
+    /// An estimate of the bytes that [`reclaim`](Self::reclaim) can return once no snapshot reads them. It can exceed the
+    /// free space in [`sizes`](Self::sizes), because `reclaim` may also pack the data more densely.
     fn reclaimable_bytes(&self) -> u64 {
         let sizes = self.sizes();
         sizes.total_bytes.saturating_sub(sizes.in_use_bytes)

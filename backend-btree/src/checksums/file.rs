@@ -12,6 +12,7 @@ use varve_vfs::{DynFs, File, OpenOptions, parent_dir};
 use super::meta_copy::MetaCopy;
 use super::{RunChecksum, Table};
 use crate::freelist::Run;
+use crate::out::is_storage_full;
 
 /// Length and CRC-32 of the body.
 const HEADER_LEN: usize = 8;
@@ -32,6 +33,10 @@ pub(crate) struct ChecksumFile {
     copies_meta: bool,
     /// The newest copy, which a rewrite keeps.
     meta_copy: Option<MetaCopy>,
+    /// The log lacks commits that were made on a full disk.
+    is_obsolete: bool,
+    /// [`Self::commit_if_space`] does not try to write.
+    is_suspended: bool,
 }
 
 impl ChecksumFile {
@@ -43,6 +48,8 @@ impl ChecksumFile {
             token: 0,
             copies_meta: false,
             meta_copy: None,
+            is_obsolete: false,
+            is_suspended: false,
         }
     }
 
@@ -155,7 +162,36 @@ impl ChecksumFile {
         .map_err(|error| Error::io("write", &self.path, error))?;
         self.log = Some((file, end));
         self.token = token;
+        (self.is_obsolete, self.is_suspended) = (false, false);
         Ok(token)
+    }
+
+    /// Like [`Self::commit`], but returns the token 0 from the first time that the disk is full until [`Self::resume`].
+    /// The table in memory stays valid, and the next stored commit writes all of it.
+    pub(crate) fn commit_if_space(
+        &mut self,
+        table: &Table,
+        pages: u64,
+        written: &[RunChecksum],
+        meta: &Meta,
+    ) -> Result<u64> {
+        if self.is_suspended {
+            return Ok(0);
+        }
+        match self.commit(table, pages, written, meta) {
+            Err(error) if is_storage_full(&error) => {
+                drop(self.fs.remove_file(&temporary(&self.path)));
+                (self.token, self.meta_copy) = (0, None);
+                (self.is_obsolete, self.is_suspended) = (true, true);
+                Ok(0)
+            }
+            result => result,
+        }
+    }
+
+    /// Returns whether commits were made without stored checksums.
+    pub(crate) fn resume(&mut self) -> bool {
+        std::mem::take(&mut self.is_suspended)
     }
 
     fn meta_entries(&self) -> impl Iterator<Item = RunChecksum> {
@@ -163,6 +199,10 @@ impl ChecksumFile {
     }
 
     fn rewrite(&mut self, table: &Table, pages: u64) -> io::Result<(Box<dyn File>, u64)> {
+        if self.is_obsolete {
+            // The newest meta page does not refer to it, and the new log may need its space.
+            drop(self.fs.remove_file(&self.path));
+        }
         if self.token == 0 {
             self.token = next_token(0, table.entries(pages));
         }

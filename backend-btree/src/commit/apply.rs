@@ -2,23 +2,16 @@
 use varve_backend::bbolt::BUCKET_FLAG;
 use varve_backend::{Error, Result};
 
+use super::merge::Slot;
 use super::{Change, Tx, change, direct, may_be_bulk};
 use crate::content::{Child, Content, Item, Items, pair_len};
-use crate::freelist::Run;
 use crate::page::{MAX_DEPTH, Node};
+use crate::rewrites::Rewrite;
 use crate::slice::Slice;
-use crate::split::{Fill, Plan, save_pages};
+use crate::split::{Fill, Plan};
 
 #[cfg(test)]
 mod tests;
-
-/// A child while its parent is rebuilt.
-enum Slot<'c> {
-    Clean(Child<'c>),
-    Dirty(Content<'c>),
-    /// A leaf that this commit has written. It cannot be read yet, so it is never merged.
-    Written(Child<'c>),
-}
 
 /// What changes make of a node.
 enum Outcome<'c> {
@@ -56,7 +49,7 @@ impl<'a> Tx<'a> {
     where
         'a: 'c,
     {
-        if changes.is_empty() {
+        if changes.is_empty() && !self.rewrites.contains(root) {
             return Ok(None);
         }
         Ok(match self.apply_at(root, changes, fill, 0)? {
@@ -90,16 +83,23 @@ impl<'a> Tx<'a> {
         if depth >= MAX_DEPTH {
             return Err(node.corrupt(0, "tree depth", format!("at most {MAX_DEPTH}"), "more"));
         }
-        let outcome = if node.is_branch() {
+        let mut outcome = if node.is_branch() {
             self.branch(&node, changes, fill, depth)?
         } else {
             leaf(&node, changes, Some(self.fill(fill)))?
         };
-        if let Outcome::New(_) = outcome {
-            self.release(Run {
-                start: id,
-                len: node.page_count(),
-            });
+        match (&mut outcome, self.rewrites.get(id)) {
+            (Outcome::Same, Some(rewrite)) => {
+                outcome = Outcome::New(Content::unchanged(&node, rewrite)?);
+            }
+            (Outcome::New(content), Some(Rewrite::Repack)) if !content.appended => {
+                content.rewrite = Some(Rewrite::Repack);
+            }
+            _ => {}
+        }
+        if let Outcome::New(content) = &outcome {
+            self.slack.has_deletions |= content.shrunk && !node.is_branch();
+            self.release(&node);
         }
         Ok(outcome)
     }
@@ -146,7 +146,7 @@ impl<'a> Tx<'a> {
             } else {
                 (now, Vec::new())
             };
-            let outcome = if now.is_empty() {
+            let outcome = if now.is_empty() && !self.rewrites.contains(child.page) {
                 Outcome::Same
             } else {
                 self.apply_at(child.page, now, fill, depth + 1)?
@@ -167,7 +167,7 @@ impl<'a> Tx<'a> {
         if !touched {
             return Ok(Outcome::Same);
         }
-        let mut slots = self.merge(slots)?;
+        let mut slots = self.merge(slots, fill)?;
         if depth == 0 && slots.len() == 1 {
             // The root has one child left: that child is the root now.
             match slots.remove(0) {
@@ -190,92 +190,11 @@ impl<'a> Tx<'a> {
         Ok(Outcome::New(content))
     }
 
-    /// Drops empty nodes and merges thin ones with their neighbours, as many as it takes.
-    fn merge<'c>(&mut self, slots: Vec<Slot<'c>>) -> Result<Vec<Slot<'c>>>
-    where
-        'a: 'c,
-    {
-        let mut out: Vec<Slot<'c>> = Vec::with_capacity(slots.len());
-        for slot in slots {
-            if let Slot::Dirty(content) = &slot
-                && content.len() == 0
-            {
-                continue;
-            }
-            match out.pop() {
-                Some(left) if self.should_merge(&left, &slot) => {
-                    let mut left = self.take_slot(left)?;
-                    if !left.append(self.take_slot(slot)?) {
-                        let at = self.pages.offset(0);
-                        let path = &self.pages.path;
-                        let (expected, found) = (
-                            "sibling pages of the same type",
-                            "both leaf and branch pages",
-                        );
-                        return Err(crate::page::corrupt(
-                            path,
-                            at,
-                            "tree level",
-                            expected,
-                            found,
-                        ));
-                    }
-                    out.push(Slot::Dirty(left));
-                }
-                Some(left) => out.extend([left, slot]),
-                None => out.push(slot),
-            }
-        }
-        Ok(out)
-    }
-
-    /// A thin node is merged with any neighbour, a half-full one with a neighbour that is rewritten
-    /// anyway if both fit one page, or if their elements are large and together take fewer pages.
-    fn should_merge(&self, left: &Slot<'_>, right: &Slot<'_>) -> bool {
-        let page_size = self.pages.page_size;
-        if matches!(left, Slot::Written(_)) || matches!(right, Slot::Written(_)) {
-            return false;
-        }
-        let thin = |slot: &Slot<'_>| match slot {
-            Slot::Clean(_) | Slot::Written(_) => false,
-            Slot::Dirty(content) => {
-                (content.shrunk && content.size() <= page_size / 4)
-                    || (content.is_branch() && content.len() < 2)
-            }
-        };
-        if thin(left) || thin(right) {
-            return true;
-        }
-        match (left, right) {
-            (Slot::Dirty(left), Slot::Dirty(right)) if left.shrunk || right.shrunk => {
-                let (a, b) = (left.size(), right.size());
-                let pages = a.div_ceil(page_size) + b.div_ceil(page_size);
-                a + b <= page_size * 9 / 10
-                    || save_pages(a + b, left.len() + right.len(), pages, page_size)
-            }
-            _ => false,
-        }
-    }
-
-    fn take_slot<'c>(&mut self, slot: Slot<'c>) -> Result<Content<'c>>
-    where
-        'a: 'c,
-    {
-        match slot {
-            Slot::Dirty(content) => Ok(content),
-            Slot::Clean(child) => self.take_child(child.page),
-            Slot::Written(_) => unreachable!("written leaves are never merged"),
-        }
-    }
-
     /// Reads a child of the newest commit to rewrite it: its page is let go of.
     pub(super) fn take_child(&mut self, page: u64) -> Result<Content<'a>> {
         let node = self.pages.node(page)?;
         let content = Content::load(&node, 0)?;
-        self.release(Run {
-            start: page,
-            len: node.page_count(),
-        });
+        self.release(&node);
         Ok(content)
     }
 }
@@ -330,7 +249,6 @@ fn leaf<'c>(
         }
         let replaced = old.next_if(|item| item.key[..] == *key);
         match change {
-            Change::Move => items.extend(replaced),
             Change::Delete => {
                 shrunk |= replaced.is_some();
                 refuse_bucket(replaced.as_ref(), 0)?;
@@ -393,7 +311,7 @@ fn append<'c>(
                 key: Slice::Lent(key),
                 value: value.clone(),
             }),
-            Change::Delete | Change::DeleteBucket | Change::Move => None,
+            Change::Delete | Change::DeleteBucket => None,
             Change::Puts(_) => unreachable!("puts behind all keys were listed before"),
         })
         .peekable();
@@ -437,7 +355,7 @@ fn holds_bucket(key: &[u8]) -> Error {
 fn changes_something(node: &Node<'_>, changes: ChangeSlice<'_>) -> Result<bool> {
     for (key, change) in changes {
         match change {
-            Change::Put { .. } | Change::Puts(_) | Change::Move => return Ok(true),
+            Change::Put { .. } | Change::Puts(_) => return Ok(true),
             Change::Delete | Change::DeleteBucket => {
                 if node.search(key)?.is_ok() {
                     return Ok(true);

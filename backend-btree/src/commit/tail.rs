@@ -11,7 +11,6 @@ use super::apply::ChangeSlice;
 use super::direct::{self, Way};
 use super::{BULK, Change, Tx};
 use crate::content::{Child, Content, Item, Items, item_len, pair_len};
-use crate::freelist::Run;
 use crate::page::{MAX_DEPTH, Node};
 use crate::slice::Slice;
 use crate::split::{Fill, Piece, Plan};
@@ -147,8 +146,7 @@ impl<'a> Tx<'a> {
         if stays {
             elements.old.clear();
         } else {
-            let (start, len) = (leaf.id(), leaf.page_count());
-            self.release(Run { start, len });
+            self.release(leaf);
         }
         let written = self.write_elements(&elements, fill)?;
         Ok(Some(Tail { stays, written }))
@@ -230,7 +228,7 @@ impl<'a> Tx<'a> {
                     size: total,
                 },
             };
-            let page = self.allocate(piece.size.div_ceil(fill.page_size) as u64);
+            let page = self.allocate_node(&piece)?;
             self.out.page(page, |buf| {
                 elements.build(&piece, buf).finish(page, fill.page_size)
             })?;

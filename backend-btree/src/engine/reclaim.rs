@@ -1,231 +1,312 @@
-//! Giving space back without a pause: pages at the end of the file move down in ordinary commits.
+//! Online defragmentation, in a series of ordinary commits. Other commits run in between.
 //!
-//! Called by every commit (within a budget) and by [`Engine::reclaim`](varve_backend::Engine::reclaim),
-//! under the writer lock.
+//! 1. **Repack** every window of siblings that fits into fewer pages.
+//! 2. **Drain** the end of the file into lower free pages. If a multi-page node fits into no hole, **slide** the nodes
+//!    between the lowest holes away to make a longer one.
+//! 3. **Truncate** the file.
 //!
-//! A page is moved by rewriting the path from its bucket's root to it, which copy-on-write does anyway;
-//! the copies go to the lowest free pages. When the last pages of the file are free, the next meta says
-//! so (a lower high-water mark) and the file is cut behind what both metas need.
+//! Steps use free pages if they can. The file grows only by a bounded amount, and only if no reader would keep it from
+//! shrinking again.
 //!
 //! # Failure model
-//! Every step is a commit like any other; between them the file is a valid bbolt file. Cutting the file
-//! removes bytes that no valid meta and no reader can reach; a crash before it only leaves them there.
+//! The file is a valid bbolt database after every step. A step that finds the disk full has written only to free pages,
+//! and is repeated with fewer nodes.
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
-use bytes::Bytes;
-use varve_backend::{Batch, Error, Reclaimed, Result};
+use parking_lot::MutexGuard;
+use varve_backend::{Batch, Reclaimed, Result};
 
-use super::{BtreeEngine, Write, Writer};
-use crate::commit::Tx;
-use crate::out::grown_len;
-use crate::page::{MAX_DEPTH, Node, Pages};
+use super::write::{Outcome, Request};
+use super::{BtreeEngine, Writer};
+use crate::checksums::file::ChecksumFile;
 use crate::readers::State;
+use crate::relocate::{Drain, HOLE_DIVISOR, Planner};
+use crate::repack::{self, Limits, Position};
+use crate::rewrites::Rewrites;
+use crate::split::SAVING_DIVISOR;
 
-/// Moving starts when at least this share of the pages is free, in percent; below it, the freedom is
-/// what the next commits need. Pages filled to nine tenths, this and the room to grow keep a file that
-/// was thinned out within 1.3 times what lives in it.
-const WORTH_MOVING_PERCENT: u64 = 6;
-/// Files with fewer free pages are left alone.
-const MIN_FREE_PAGES: u64 = 16;
-/// Free pages that must be there per page to be moved: for it and for branches above it.
-const PAGES_PER_MOVE: usize = 4;
-/// Pages looked at per page that may be moved.
-const LOOKS_PER_MOVE: usize = 4;
-/// Pages moved per commit by `reclaim`.
-const RECLAIM_BUDGET: usize = 256;
-/// Commits of `reclaim` without any gain after which it stops (readers may pin the tail).
-const FRUITLESS_COMMITS: u32 = 3;
-/// Bytes that one step removes from the file. Truncating a GiB at once blocks commits for half a second.
-const TRIM_BYTES: u64 = 16 << 20;
-/// Buckets asked whether a page is theirs.
-const MAX_BUCKETS: usize = 64;
+/// A step rewrites this fraction of the file, within the following bounds in pages.
+const STEP_DIVISOR: u64 = 32;
+const MIN_STEP_PAGES: u64 = 64;
+const MAX_STEP_PAGES: u64 = 1024;
+/// Every commit frees about this many pages, so a file with fewer free pages is not fragmented.
+const COMMIT_PAGES: u64 = 8;
+/// Draining ends after this many moves of a single node that did not lower the last live page.
+const MAX_FRUITLESS_MOVES: u32 = 3;
+/// On a full disk, a pass ends after this many consecutive steps without space, and runs at most this often.
+const MAX_FAILED_STEPS: u32 = 256;
+const MAX_PASSES: u32 = 4;
+/// Readers are polled at this interval, at most once per page of the file: little is at stake in a small one.
+const POLL: Duration = Duration::from_millis(1);
 
-impl Tx<'_> {
-    /// Leaves out the free pages at the end of the file.
-    pub(super) fn lower_high_water(&mut self) {
-        while let Some(mark) = self.free_tail() {
-            self.high_water = mark;
-        }
-    }
+struct Reclaim<'a> {
+    engine: &'a BtreeEngine,
+    refresh: &'a mut dyn FnMut() -> Result<()>,
+    max_wait: Duration,
+    /// The commit of a reader that outlasted `max_wait`.
+    long_reader: Option<u64>,
+    step_pages: u64,
+    /// The size in pages to which the file may grow temporarily.
+    page_limit: u64,
+}
+
+/// How a repacking pass ended.
+#[derive(PartialEq, Eq)]
+enum Pass {
+    Complete,
+    /// It skipped nodes for lack of space, and freed some.
+    Partial,
+    Stuck,
 }
 
 impl BtreeEngine {
-    /// Pages worth moving with the next commit, as `(bucket, key)`. Half of the free pages stay free for
-    /// what comes next.
-    pub(super) fn pick_moves(&self, writer: &mut Writer) -> Vec<(Bytes, Bytes)> {
-        let state = self.registry.newest();
-        let (free, all) = (writer.free.free_pages(), state.meta.high_water);
-        let budget = self.options.move_pages_per_commit;
-        if budget == 0 || free < MIN_FREE_PAGES || free * 100 < all * WORTH_MOVING_PERCENT {
-            return Vec::new();
-        }
-        find_moves(&state, writer, budget, all - free / 2)
-    }
-
-    /// Moves pages down and cuts the file until nothing more is gained.
-    pub(super) fn reclaim_space(&self) -> Result<Reclaimed> {
+    pub(super) fn reclaim_space(
+        &self,
+        max_wait: Duration,
+        refresh: &mut dyn FnMut() -> Result<()>,
+    ) -> Result<Reclaimed> {
         let bytes_before = self.file_len.load(Ordering::Relaxed);
-        let mut fruitless = 0;
-        loop {
-            // The lock is released between commits: writers get their turn.
-            let mut writer = self.writer.lock();
-            self.refuse_if_unusable(&writer)?;
-            let before = self.registry.newest();
-            writer.free.release(&self.registry.open());
-            let moves = if writer.free.free_pages() == 0 {
-                Vec::new()
-            } else {
-                let used = before.meta.high_water - writer.free.free_pages();
-                find_moves(&before, &mut writer, RECLAIM_BUDGET, used)
-            };
-            let committed =
-                self.commit_with(&mut writer, &Batch::new(), moves, Write::IfChanged)?;
-            let after = self.registry.newest();
-            if after.meta.high_water >= before.meta.high_water {
-                fruitless += 1;
-            } else {
-                fruitless = 0;
-            }
-            if !committed || fruitless >= FRUITLESS_COMMITS {
-                if writer.previous_high_water > after.meta.high_water {
-                    // The other meta still names a higher mark; one more meta and it does not.
-                    self.commit_with(&mut writer, &Batch::new(), Vec::new(), Write::Always)?;
-                }
-                let newest = self.registry.newest().meta.high_water;
-                let mark = newest.max(writer.previous_high_water);
-                #[cfg(feature = "failpoints")]
-                fail::fail_point!("defragBeforeRename");
-                self.cut(&mut writer, mark * self.page_size)?;
-                break;
-            }
+        let pages = self.registry.newest().meta.high_water;
+        let step_pages = (pages / STEP_DIVISOR).clamp(MIN_STEP_PAGES, MAX_STEP_PAGES);
+        let mut reclaim = Reclaim {
+            engine: self,
+            refresh,
+            max_wait: max_wait.min(POLL * u32::try_from(pages).unwrap_or(u32::MAX)),
+            long_reader: None,
+            step_pages,
+            page_limit: pages + (2 * step_pages).max(pages / STEP_DIVISOR),
+        };
+        if self.registry.count() > 0 {
+            // This makes a long reader recognizable before the file grows.
+            reclaim.commit_meta(&mut *reclaim.lock()?, true)?;
         }
+        reclaim.repack()?;
+        reclaim.shrink()?;
         Ok(Reclaimed {
             bytes_before,
             bytes_after: self.file_len.load(Ordering::Relaxed),
         })
     }
+}
 
-    /// Shortens the file by about [`TRIM_BYTES`] if a good part of it lies past both metas' marks. Returns whether
-    /// there is more to remove.
-    pub(super) fn trim_if_worth_it(&self, writer: &mut Writer) -> bool {
-        let newest = self.registry.newest().meta.high_water;
-        let need = newest.max(writer.previous_high_water) * self.page_size;
-        let room = grown_len(need, self.options.grow_bytes);
-        // Twice the room: a file at rest is not cut and grown in turns.
-        let tolerated = room + (room - need).max(self.page_size);
-        let len = self.file_len.load(Ordering::Relaxed);
-        if len <= tolerated {
-            return false;
-        }
-        let partial = Some(len.saturating_sub(TRIM_BYTES)).filter(|len| *len > tolerated);
-        // The commit itself stands; a file that could not be cut is only longer than needed.
-        self.cut(writer, partial.unwrap_or(room)).is_ok() && partial.is_some()
+impl<'a> Reclaim<'a> {
+    fn lock(&self) -> Result<MutexGuard<'a, Writer>> {
+        let mut writer = self.engine.writer.lock();
+        self.engine.refuse_if_unusable(&writer)?;
+        writer.free.release(&self.engine.registry.open());
+        Ok(writer)
     }
 
-    fn cut(&self, writer: &mut Writer, len: u64) -> Result<()> {
-        if self.file_len.load(Ordering::Relaxed) <= len {
+    /// Waits for the readers of older commits. Returns `false` if one remains, and may pin what the next step frees.
+    fn await_readers(&mut self) -> Result<bool> {
+        let registry = &self.engine.registry;
+        let (txid, mut waited) = (registry.newest().meta.txid, Duration::ZERO);
+        loop {
+            (self.refresh)()?;
+            let Some(oldest) = registry.open().first().copied().filter(|r| *r < txid) else {
+                return Ok(true);
+            };
+            if waited >= self.max_wait || self.long_reader == Some(oldest) {
+                self.long_reader = Some(oldest);
+                return Ok(false);
+            }
+            std::thread::sleep(POLL);
+            waited += POLL;
+        }
+    }
+
+    /// Returns `false` if the rewrites fit neither into the free pages nor below `page_limit`, or the disk is full.
+    fn commit(&self, writer: &mut Writer, rewrites: &Rewrites, page_limit: u64) -> Result<bool> {
+        let request = Request {
+            batch: &Batch::new(),
+            rewrites,
+            is_forced: false,
+            page_limit: Some(page_limit.max(self.high_water())),
+        };
+        let outcome = self.engine.commit_with(writer, request)?;
+        Ok(!matches!(outcome, Outcome::NoSpace))
+    }
+
+    /// Commits the current tree, if that lowers the high-water mark or `is_forced` is set.
+    fn commit_meta(&self, writer: &mut Writer, is_forced: bool) -> Result<()> {
+        let request = Request {
+            batch: &Batch::new(),
+            rewrites: &Rewrites::default(),
+            is_forced,
+            page_limit: Some(self.high_water()),
+        };
+        self.engine.commit_with(writer, request).map(drop)
+    }
+
+    fn high_water(&self) -> u64 {
+        self.engine.registry.newest().meta.high_water
+    }
+
+    fn repack(&mut self) -> Result<()> {
+        let writer = self.lock()?;
+        let Some(started_at) = writer.density.start_repacking(writer.live.count()) else {
             return Ok(());
-        }
-        // Readers stop looking there before the bytes go away.
-        self.file_len.store(len, Ordering::Relaxed);
-        self.file.set_len(len).map_err(|e| {
-            let error = Error::io("truncate", &self.path, e);
-            writer.failure = Some(error.clone());
-            error
-        })
-    }
-}
-
-/// Owners of up to `budget` pages at or above page `goal` that have room further down. The search goes
-/// on where the last one ended; damage met on the way is left to the reads and commits that need the
-/// page.
-fn find_moves(state: &State, writer: &mut Writer, budget: usize, goal: u64) -> Vec<(Bytes, Bytes)> {
-    let goal = goal.max(4);
-    // A move rewrites the path above the page as well; copies that find no free page would make the file
-    // longer instead of shorter.
-    let free = usize::try_from(writer.free.free_pages()).unwrap_or(usize::MAX);
-    let budget = budget.min(free / PAGES_PER_MOVE);
-    let high_water = state.meta.high_water;
-    let mut at = writer
-        .search_below
-        .filter(|at| *at <= high_water)
-        .unwrap_or(high_water);
-    let (mut moves, mut looks) = (Vec::new(), 0);
-    while at > goal && moves.len() < budget && looks < budget * LOOKS_PER_MOVE {
-        at -= 1;
-        if let Some(run) = writer.free.run_at(at) {
-            at = run.start;
-            continue;
-        }
-        looks += 1;
-        if let Ok(Some((owner, len))) = owner_of(state, at)
-            && writer.free.fits_below(len, at)
-        {
-            moves.push(owner);
-        }
-    }
-    writer.search_below = (at > goal).then_some(at);
-    moves.dedup();
-    moves
-}
-
-/// Bucket and first key of the page, if a top-level bucket (or the bucket of buckets, named by an empty
-/// name) reaches it, and how many pages it takes. `None` for the middle of a run, for pages of nested
-/// buckets, and for pages nothing reaches.
-fn owner_of(state: &State, id: u64) -> Result<Option<((Bytes, Bytes), u64)>> {
-    let pages = &state.pages;
-    // Not every page is a tree page: inner pages of a run hold any bytes.
-    let Ok(header) = pages.header(id) else {
-        return Ok(None);
-    };
-    let Some(key) = first_key(pages, id) else {
-        return Ok(None);
-    };
-    let len = u64::from(header.overflow) + 1;
-    let root = pages.node(state.meta.root)?;
-    if leads_to(pages, pages.node(state.meta.root)?, &key, id)? {
-        return Ok(Some(((Bytes::new(), key), len)));
-    }
-    let mut cursor = crate::cursor::Cursor::at_or_after(pages, root, &[])?;
-    let mut asked = 0;
-    while let Some((node, index)) = cursor.current() {
-        asked += 1;
-        if asked > MAX_BUCKETS {
-            break;
-        }
-        let entry = node.leaf(index)?;
-        if entry.is_bucket() && node.bucket_header(&entry)?.root != 0 {
-            let name = Bytes::copy_from_slice(node.bytes(&entry.key));
-            if leads_to(pages, node.bucket_root(&entry)?, &key, id)? {
-                return Ok(Some(((name, key), len)));
+        };
+        drop(writer);
+        for _ in 0..MAX_PASSES {
+            match self.repack_pass()? {
+                Pass::Complete => {
+                    let mut writer = self.lock()?;
+                    let live_pages = writer.live.count();
+                    writer.density.finish_repacking(started_at, live_pages);
+                    break;
+                }
+                Pass::Partial => {}
+                Pass::Stuck => break,
             }
         }
-        cursor.forward()?;
+        Ok(())
     }
-    Ok(None)
-}
 
-/// The first key of a page that looks like a tree page; damage means it is none.
-fn first_key(pages: &Pages, id: u64) -> Option<Bytes> {
-    let node = pages.node(id).ok()?;
-    if node.count() == 0 {
-        return None;
+    fn repack_pass(&mut self) -> Result<Pass> {
+        let (mut position, mut max_pages) = (Some(Position::default()), self.step_pages);
+        let (mut has_skipped, mut has_saved, mut may_shrink, mut failures) =
+            (false, false, true, 0);
+        while let Some(from) = &position {
+            if failures > MAX_FAILED_STEPS || !self.await_readers()? {
+                return Ok(Pass::Stuck);
+            }
+            let free_pages = self.lock()?.free.free_pages();
+            let pages = max_pages.min(free_pages.max(MIN_STEP_PAGES));
+            let (step, fits) = self.repack_step(from, pages)?;
+            if fits {
+                if step.saved_pages > 0 {
+                    (has_saved, may_shrink, failures) = (true, true, 0);
+                } else {
+                    // A longer window might have saved a page.
+                    has_skipped |= pages < MIN_STEP_PAGES;
+                }
+                (position, max_pages) = (step.next, self.step_pages.min(2 * pages));
+                continue;
+            }
+            failures += 1;
+            if free_pages >= 2 * pages && std::mem::take(&mut may_shrink) {
+                // There are enough free pages, but they are too scattered for multi-page nodes.
+                self.shrink()?;
+            } else if pages > 2 {
+                max_pages = pages / 2;
+            } else {
+                (position, has_skipped) = (step.next, true);
+            }
+        }
+        Ok(match (has_skipped, has_saved) {
+            (false, _) => Pass::Complete,
+            (true, true) => Pass::Partial,
+            (true, false) => Pass::Stuck,
+        })
     }
-    node.key(0).ok().map(Bytes::copy_from_slice)
-}
 
-/// Whether the path to a key passes through a page.
-fn leads_to(pages: &Pages, root: Node<'_>, key: &[u8], id: u64) -> Result<bool> {
-    let mut node = root;
-    for _ in 0..MAX_DEPTH {
-        if node.id() == id {
-            return Ok(true);
+    /// Repacks the next `pages` pages. Also returns whether there was space for that.
+    fn repack_step(&self, from: &Position, pages: u64) -> Result<(repack::Step, bool)> {
+        let plan = |state: &State| {
+            let limits = Limits {
+                pages,
+                saving_divisor: SAVING_DIVISOR,
+            };
+            let (options, mut rewrites) = (&self.engine.options, Rewrites::default());
+            repack::plan(state, options, from.clone(), limits, &mut rewrites)
+                .map(|step| (step, rewrites))
+        };
+        // Without the lock, so that other commits do not wait while cold leaves are read.
+        let snapshot = self.engine.btree_snapshot();
+        let (txid, (mut step, mut rewrites)) = (snapshot.txid(), plan(&snapshot.state)?);
+        drop(snapshot);
+        if rewrites.is_empty() {
+            return Ok((step, true));
         }
-        if !node.is_branch() {
-            return Ok(false);
+        let mut writer = self.lock()?;
+        let state = self.engine.registry.newest();
+        if state.meta.txid != txid {
+            (step, rewrites) = plan(&state)?;
         }
-        let child = node.child_for(key)?;
-        node = pages.node(node.branch(child)?.1)?;
+        Ok((step, self.commit(&mut writer, &rewrites, self.page_limit)?))
     }
-    Ok(false)
+
+    fn shrink(&mut self) -> Result<()> {
+        let mut slid_to = 0;
+        while self.drain()? && self.slide(&mut slid_to)? {}
+        self.await_readers()?;
+        let mut writer = self.lock()?;
+        self.commit_meta(&mut writer, false)?;
+        if writer.previous_high_water > self.high_water() {
+            // The other meta page still has the higher mark.
+            self.commit_meta(&mut writer, true)?;
+        }
+        let mark = self.high_water().max(writer.previous_high_water);
+        #[cfg(feature = "failpoints")]
+        fail::fail_point!("defragBeforeRename");
+        self.engine.cut(&mut writer, mark * self.engine.page_size)?;
+        if writer.checksums.as_mut().is_some_and(ChecksumFile::resume) {
+            self.commit_meta(&mut writer, true)?;
+        }
+        Ok(())
+    }
+
+    /// Moves the last nodes to lower pages while that helps. Returns whether the last one needs a longer hole.
+    fn drain(&mut self) -> Result<bool> {
+        let (mut budget, mut fruitless) = (self.step_pages, 0);
+        let mut lowest_end = self.lock()?.live.end();
+        while fruitless < MAX_FRUITLESS_MOVES {
+            let has_long_reader = !self.await_readers()?;
+            let writer = &mut *self.lock()?;
+            let end = writer.live.end();
+            if has_long_reader && writer.free.pending_runs().any(|run| run.start >= end) {
+                break;
+            }
+            let (state, mut rewrites) = (self.engine.registry.newest(), Rewrites::default());
+            let planner = Planner::new(&state, &writer.live, &mut writer.free, &mut rewrites);
+            let pages = match planner.drain_end(budget) {
+                Drain::Moves(pages) => pages,
+                Drain::Blocked => return Ok(true),
+                Drain::Done => break,
+            };
+            self.commit(writer, &rewrites, 0)?;
+            if writer.live.end() < lowest_end {
+                lowest_end = writer.live.end();
+                (budget, fruitless) = (self.step_pages.min(2 * pages), 0);
+            } else {
+                // The commit allocates in key order, so nodes can take the runs that were planned for others.
+                fruitless += u32::from(budget == 1);
+                budget = (budget.min(pages) / 4).max(1);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Joins the next holes from page `from` on. Returns `false` if there is nothing more to gain.
+    fn slide(&mut self, from: &mut u64) -> Result<bool> {
+        let mut budget = self.step_pages;
+        while self.await_readers()? {
+            let writer = &mut *self.lock()?;
+            let end = writer.live.end();
+            if end - writer.live.count() <= end / HOLE_DIVISOR + COMMIT_PAGES {
+                break;
+            }
+            let (state, mut rewrites) = (self.engine.registry.newest(), Rewrites::default());
+            let planner = Planner::new(&state, &writer.live, &mut writer.free, &mut rewrites);
+            // Other commits may keep growing the file.
+            let slide = planner.slide(*from, budget);
+            let Some(slide) = slide.filter(|_| *from < self.page_limit) else {
+                break;
+            };
+            if !rewrites.is_empty() {
+                if self.commit(writer, &rewrites, self.page_limit + slide.largest)? {
+                    *from = slide.end;
+                    return Ok(true);
+                }
+                if slide.nodes > 1 {
+                    budget = (budget.min(slide.pages) / 2).max(1);
+                    continue;
+                }
+            }
+            *from = slide.end;
+        }
+        Ok(false)
+    }
 }

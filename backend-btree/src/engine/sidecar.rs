@@ -6,8 +6,8 @@
 //!
 //! # Layout
 //! That of [`HintFile`]. It is about: the meta's 80 bytes as page 0 would hold them, the file's inode number, time of
-//! last change (ns) and length, and a fingerprint of the branch pages, u64 each, little-endian. The free list is one block
-//! of runs, {start u64, length u64}. The fingerprint is FNV-1a over words of eight bytes instead of bytes, with a
+//! last change (ns) and length, a fingerprint of the branch pages and the version (2), u64 each, little-endian. Its one block
+//! has the four counters of [`Slack`], u64 each, and then the free runs, {start u64, length u64}. The fingerprint is FNV-1a over words of eight bytes instead of bytes, with a
 //! rotation, so that every bit of a word reaches the low ones: a file of 1 GiB has 8 MiB of branch pages.
 //!
 //! # Invariants
@@ -31,6 +31,10 @@ use super::{BtreeEngine, Writer};
 use crate::freelist::{FreeList, Run};
 use crate::options::{BtreeOptions, FreelistType};
 use crate::page::{MAX_DEPTH, Node, Pages};
+use crate::slack::Slack;
+
+/// A file of another version does not match, and is ignored.
+const VERSION: u64 = 2;
 
 /// A file beside a database.
 pub(super) fn beside(path: &Path, suffix: &str) -> PathBuf {
@@ -46,6 +50,7 @@ fn about(file: &dyn File, meta: &Meta, pages: &Pages) -> Result<Vec<u8>> {
     let mut about = meta.encode(0).to_vec();
     about.extend_from_slice(identity.as_flattened());
     about.extend_from_slice(&fingerprint(pages, meta)?.to_le_bytes());
+    about.extend_from_slice(&VERSION.to_le_bytes());
     Ok(about)
 }
 
@@ -89,17 +94,14 @@ pub(super) fn put(engine: &BtreeEngine, writer: &mut Writer) -> Result<()> {
     for run in writer.free.pending_runs() {
         all.release_run(run);
     }
-    let mut runs = Vec::new();
-    for run in all.runs() {
-        runs.extend_from_slice(&run.start.to_le_bytes());
-        runs.extend_from_slice(&run.len.to_le_bytes());
-    }
-    let mut blocks = Some(runs).filter(|runs| !runs.is_empty()).into_iter();
+    let runs = all.runs().flat_map(|run| [run.start, run.len]);
+    let words = writer.density.slack.to_words().into_iter().chain(runs);
+    let mut blocks = std::iter::once(words.flat_map(u64::to_le_bytes).collect());
     let kept = writer.free_list.keep(&*engine.fs, &about, &mut blocks);
     kept.map_err(io("write the freelist of"))
 }
 
-/// The list beside the file if it is this tree's.
+/// The freelist and slack beside the file if they are this tree's.
 pub(super) fn read(
     fs: &DynFs,
     file: &dyn File,
@@ -107,15 +109,19 @@ pub(super) fn read(
     free_list: &HintFile,
     meta: &Meta,
     pages: &Pages,
-) -> Option<FreeList> {
+) -> Option<(FreeList, Slack)> {
     if !options.sidecars || !free_list.is_there() {
         return None;
     }
     let about = about(file, meta, pages).ok()?;
     let blocks = free_list.open(&**fs, &about)?;
     let blocks: Vec<Vec<u8>> = blocks.collect::<std::io::Result<_>>().ok()?;
-    let runs = decode(&blocks.concat(), meta.high_water)?;
-    Some(FreeList::new(options.freelist_type, runs.into_iter()))
+    let bytes = blocks.concat();
+    let (slack, runs) = bytes.split_first_chunk::<32>()?;
+    let slack = std::array::from_fn(|at| u64::from_le_bytes(slack.as_chunks().0[at]));
+    let runs = decode(runs, meta.high_water)?;
+    let free = FreeList::new(options.freelist_type, runs.into_iter());
+    Some((free, Slack::from_words(slack)))
 }
 
 /// The runs, if they are some of a file with so many pages.

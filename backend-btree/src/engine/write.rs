@@ -1,15 +1,172 @@
 //! Putting a commit on disk.
-use varve_backend::Result;
-use varve_backend::bbolt::{META_LEN, Meta};
+use varve_backend::bbolt::{META_LEN, Meta, NO_FREELIST};
+use varve_backend::{Batch, ErrorKind, Result};
 
-use super::BtreeEngine;
+use super::{BtreeEngine, Writer};
 use crate::checksums::RunChecksum;
 use crate::checksums::file::ChecksumFile;
-use crate::out::Target;
+use crate::commit::Tx;
+use crate::freelist::Run;
+use crate::out::{Out, Target, is_storage_full};
 use crate::page::Pages;
 use crate::readers::State;
+use crate::rewrites::Rewrites;
+use crate::slack::SlackChange;
+
+/// What a commit writes.
+#[derive(Clone, Copy)]
+pub(super) struct Request<'a> {
+    pub(super) batch: &'a Batch,
+    pub(super) rewrites: &'a Rewrites,
+    /// Writes a meta page even if nothing changes.
+    pub(super) is_forced: bool,
+    /// Set by `reclaim`: the commit does not grow the file beyond this many pages, and a full disk is not an error.
+    pub(super) page_limit: Option<u64>,
+}
+
+pub(super) enum Outcome {
+    Committed {
+        slack: SlackChange,
+        written_pages: u64,
+    },
+    Unchanged,
+    /// There is no space for the rewrites. Nothing is committed, and the engine stays usable.
+    NoSpace,
+}
 
 impl BtreeEngine {
+    /// Commits a batch, together with a bounded number of moved and repacked nodes.
+    pub(super) fn commit_batch(&self, writer: &mut Writer, batch: &Batch) -> Result<()> {
+        let state = self.registry.newest();
+        let mut rewrites = self.pick_moves(&state, writer);
+        writer.free.release(&self.registry.open());
+        let pages = (writer.live.count(), writer.free.pending_pages());
+        let density = &mut writer.density;
+        let mut swept = density.sweep(&state, &self.options, pages, &mut rewrites);
+        loop {
+            let request = Request {
+                batch,
+                rewrites: &rewrites,
+                is_forced: false,
+                page_limit: None,
+            };
+            match self.commit_with(writer, request)? {
+                Outcome::Committed {
+                    slack,
+                    written_pages,
+                } => writer.density.record(slack, written_pages, swept),
+                Outcome::Unchanged => {}
+                Outcome::NoSpace => {
+                    // The batch alone may fit.
+                    (rewrites, swept) = (Rewrites::default(), 0);
+                    continue;
+                }
+            }
+            return Ok(());
+        }
+    }
+
+    /// Writes a meta page for the current tree.
+    pub(super) fn commit_meta(&self, writer: &mut Writer) -> Result<()> {
+        writer.free.release(&self.registry.open());
+        let request = Request {
+            batch: &Batch::new(),
+            rewrites: &Rewrites::default(),
+            is_forced: true,
+            page_limit: None,
+        };
+        self.commit_with(writer, request).map(drop)
+    }
+
+    /// One commit. The caller has released the pages that readers no longer need.
+    pub(super) fn commit_with(&self, writer: &mut Writer, request: Request<'_>) -> Result<Outcome> {
+        let state = self.registry.newest();
+        let out = Out::new(
+            self.target(),
+            std::mem::take(&mut writer.buffer),
+            writer.checksums.is_some(),
+        );
+        let space = (&mut writer.free, &writer.live);
+        let mut tx = Tx::new(&state.pages, space, &self.options, request.rewrites, out);
+        tx.page_limit = request.page_limit.unwrap_or(u64::MAX);
+        let root = match tx.write_tree(state.meta.root, request.batch) {
+            Ok(root) => root,
+            Err(error) => {
+                tx.abort();
+                if is_storage_full(&error) && !request.rewrites.is_empty() {
+                    return Ok(Outcome::NoSpace);
+                }
+                if !matches!(error.kind(), ErrorKind::Invalid { .. }) {
+                    writer.failure = Some(error.clone());
+                }
+                return Err(error);
+            }
+        };
+        tx.lower_high_water();
+        if !request.is_forced
+            && tx.written.is_empty()
+            && root == state.meta.root
+            && tx.high_water == state.meta.high_water
+        {
+            return Ok(Outcome::Unchanged);
+        }
+        writer.free_list.forget(&*self.fs);
+        tx.freed.extend(writer.freelist_page);
+        let on_disk = tx.check_freed().and_then(|()| {
+            let freelist = tx.write_freelist()?;
+            tx.out.sync(tx.high_water * self.page_size)?;
+            let meta = Meta {
+                root,
+                freelist,
+                high_water: tx.high_water,
+                txid: state.meta.txid + 1,
+                ..state.meta
+            };
+            let written = tx.out.checksums.as_deref().unwrap_or_default();
+            let (checksums, is_reclaim) = (writer.checksums.as_mut(), request.page_limit.is_some());
+            let pages = self.finish(&state, &meta, checksums, written, is_reclaim)?;
+            Ok((meta, pages))
+        });
+        let (written, freed, slack) = (tx.written, tx.freed, tx.slack);
+        writer.buffer = tx.out.into_buffer();
+        let (meta, pages) = on_disk.inspect_err(|error| writer.failure = Some(error.clone()))?;
+        writer.density.slack.apply(slack);
+        writer.previous_high_water = state.meta.high_water;
+        self.publish(writer, meta, pages, &written, &freed);
+        Ok(Outcome::Committed {
+            slack,
+            written_pages: written.iter().map(|run| run.len).sum(),
+        })
+    }
+
+    /// Records the new owners of a durable commit's pages, and shows the commit to new readers.
+    fn publish(
+        &self,
+        writer: &mut Writer,
+        meta: Meta,
+        mut pages: Pages,
+        written: &[Run],
+        freed: &[Run],
+    ) {
+        if let Some(generations) = &mut pages.generations {
+            generations.commit(meta.txid, meta.high_water, written, freed);
+        }
+        writer.free.commit(meta.txid, written, freed);
+        writer.live.commit(written, freed);
+        let free_pages = writer.free.free_pages();
+        assert_eq!(
+            2 + writer.live.count() + free_pages + writer.free.pending_pages(),
+            meta.high_water,
+            "each page must be a meta page, live, free or pending"
+        );
+        // The freelist is written last.
+        writer.freelist_page = written
+            .last()
+            .copied()
+            .filter(|_| meta.freelist != NO_FREELIST);
+        self.registry.publish(State::new(meta, pages, free_pages));
+    }
+
     /// Where pages are written to.
     pub(super) fn target(&self) -> Target<'_> {
         Target {
@@ -23,13 +180,14 @@ impl BtreeEngine {
     }
 
     /// Writes the meta that names pages which are durable. On error the state of the file is unknown.
-    /// The checksums of the `written` runs become durable first.
-    pub(super) fn finish(
+    /// The checksums of the `written` runs become durable first, unless `reclaim` finds no space for them.
+    fn finish(
         &self,
         state: &State,
         meta: &Meta,
         checksums: Option<&mut ChecksumFile>,
         written: &[RunChecksum],
+        is_reclaim: bool,
     ) -> Result<Pages> {
         let target = self.target();
         let slot = meta.slot();
@@ -37,7 +195,11 @@ impl BtreeEngine {
         let image = meta.encode(slot);
         page[..image.len()].copy_from_slice(&image);
         if let Some((file, table)) = checksums.zip(state.pages.checksums.as_ref()) {
-            let token = file.commit(table, state.meta.high_water, written, meta)?;
+            let token = if is_reclaim {
+                file.commit_if_space(table, state.meta.high_water, written, meta)?
+            } else {
+                file.commit(table, state.meta.high_water, written, meta)?
+            };
             page[META_LEN..META_LEN + 8].copy_from_slice(&token.to_le_bytes());
         }
         target.write("write the meta page of", &page, slot * self.page_size)?;

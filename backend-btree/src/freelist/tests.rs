@@ -22,7 +22,6 @@ fn without_an_index_of_sizes_rows_come_from_the_lowest_place() {
     let runs = [run(5, 4), run(20, 2), run(30, 9)];
     let mut free = FreeList::new(FreelistType::Array, runs.into_iter());
     assert_eq!(free.free_pages(), 15);
-    assert!(free.fits_below(3, 9) && !free.fits_below(5, 34));
     assert_eq!(free.allocate(2), Some(5));
     assert_eq!(free.allocate(9), Some(30));
     assert_eq!(free.allocate(1), Some(7));
@@ -51,6 +50,12 @@ fn neighbours_become_one_run() {
 }
 
 #[test]
+#[should_panic(expected = "freed twice")]
+fn freeing_a_free_page_panics() {
+    list(&[run(10, 2), run(8, 3)]);
+}
+
+#[test]
 fn single_pages_and_rows_come_from_the_bottom() {
     let mut free = list(&[run(5, 4), run(20, 2), run(30, 9)]);
     assert_eq!(free.allocate(2), Some(5));
@@ -65,7 +70,6 @@ fn a_row_comes_from_low_room_however_many_better_fits_lie_above() {
     let above = (0..30).map(|n| run(1000 + 200 * n, 4 + n));
     let runs: Vec<Run> = std::iter::once(run(5, 100)).chain(above).collect();
     let mut free = list(&runs);
-    assert!(free.fits_below(4, 900) && !free.fits_below(101, 10_000));
     for n in 0..25 {
         assert_eq!(free.allocate(4), Some(5 + 4 * n));
     }

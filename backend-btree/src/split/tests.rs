@@ -1,4 +1,4 @@
-use super::{Fill, Piece, Plan, Why, save_pages};
+use super::{Fill, Piece, Plan, Why, page_count};
 
 fn appended(lens: &[usize]) -> Vec<Piece> {
     let fill = Fill {
@@ -65,8 +65,59 @@ fn what_is_left_of_large_elements_stays_together() {
     assert_eq!(cut(4129, 2, Why::Kept), 3);
     // Where more is expected in between, none is written because of its neighbours.
     assert_eq!(cut(4129, 3, Why::Grown), 6);
-    // Two that take two pages each, and two halves of a page that do not take less.
-    assert!(save_pages(16 + 2 * 4129, 2, 4, 4096));
-    assert!(!save_pages(16 + 10 * 289, 10, 2, 4096));
-    assert!(!save_pages(16 + 9 * 4129, 9, 12, 4096), "longer than a run");
+}
+
+/// The pages that etcd's defragmentation needs: it fills nodes to 90%, with at least two elements each.
+fn etcd_pages(lens: &[usize]) -> usize {
+    let (mut pages, mut count, mut size) = (0, 0, 16usize);
+    for len in lens {
+        if count >= 2 && size + len > 4096 * 9 / 10 {
+            pages += size.div_ceil(4096);
+            (count, size) = (0, 16);
+        }
+        (count, size) = (count + 1, size + len);
+    }
+    pages + size.div_ceil(4096)
+}
+
+fn assert_close_to_etcd(lens: &[usize]) {
+    for append_percent in [90, 100] {
+        let fill = Fill {
+            page_size: 4096,
+            append_percent,
+        };
+        let pieces = Plan::dense(fill).cut(lens.iter().copied(), 1);
+        let (ours, theirs) = (page_count(&pieces, 4096), etcd_pages(lens));
+        assert!(
+            ours * 100 <= theirs * 107,
+            "{ours} pages instead of {theirs} at {append_percent}% for {:?}",
+            &lens[..4]
+        );
+    }
+}
+
+#[test]
+fn dense_nodes_are_close_to_etcds_for_any_row_size() {
+    for len in (17..5000).chain((5000..80_000).step_by(41)) {
+        assert_close_to_etcd(&[len; 240]);
+    }
+}
+
+#[test]
+fn dense_nodes_are_close_to_etcds_for_mixed_row_sizes() {
+    let sizes = [
+        40, 300, 900, 1100, 1500, 2100, 3100, 3900, 4200, 6200, 7900, 15_000, 33_000,
+    ];
+    let mut random = 1u32;
+    for a in sizes {
+        for b in sizes {
+            assert_close_to_etcd(&[a, b].repeat(200));
+            let lens = (0..1000).map(|_| {
+                random = random.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
+                let len = if random >> 31 == 0 { a } else { b };
+                len + usize::try_from(random >> 8).unwrap() % (len / 4)
+            });
+            assert_close_to_etcd(&lens.collect::<Vec<_>>());
+        }
+    }
 }

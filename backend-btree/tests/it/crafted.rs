@@ -222,6 +222,31 @@ fn a_page_used_twice_is_refused() {
     refused_everywhere(&fs, "one reference");
 }
 
+/// The file changes after opening, which would have found the second reference.
+#[test]
+fn a_commit_that_would_free_a_page_twice_fails() {
+    // Page 4 is the first child, and page 6 is free.
+    for second_child in [4, 6] {
+        let fs = with_key_bucket(vec![
+            branch(3, &[(b"a", 4), (b"m", 5)]),
+            leaf(4, &[(0, b"a", b"1")]),
+            leaf(5, &[(0, b"m", b"1")]),
+            leaf(6, &[(0, b"m", b"0")]),
+        ]);
+        let db = open(&fs, "/db".as_ref(), small_pages());
+        let corrupt = branch(3, &[(b"a", 4), (b"m", second_child)]);
+        let file = fs.open("/db".as_ref(), OpenOptions::read_write()).unwrap();
+        file.write_all_at(&corrupt, 3 * 512).unwrap();
+        let mut batch = Batch::new();
+        batch.put(KEY, "b".into(), "2".into());
+        batch.put(KEY, "n".into(), "2".into());
+        let error = db.commit(&batch).unwrap_err();
+        assert!(error.is_corruption(), "{error}");
+        assert!(error.to_string().contains("already free"), "{error}");
+        assert_eq!(db.btree_snapshot().txid(), 2);
+    }
+}
+
 #[test]
 fn keys_out_of_order_are_refused() {
     let fs = with_key_bucket(vec![leaf(3, &[(0, b"b", b"1"), (0, b"a", b"2")])]);

@@ -42,7 +42,7 @@ fn write(bytes: &[u8]) -> DynFs {
     fs
 }
 
-/// Opens, checks, reads everything, commits; whatever fails must fail with an error.
+/// Opens, checks, reads everything, commits, reclaims; whatever fails must fail with an error.
 fn exercise(bytes: &[u8]) -> Result<(), varve_backend::Error> {
     let fs = write(bytes);
     let db = match BtreeEngine::open(fs.clone(), DB, small_pages()) {
@@ -59,6 +59,7 @@ fn exercise(bytes: &[u8]) -> Result<(), varve_backend::Error> {
     let sound = db.check().is_sound();
     let read = content(&db.btree_snapshot());
     let wrote = db.commit(&revisions(35, 45, 10));
+    let wrote = wrote.and_then(|()| db.reclaim().map(drop));
     if sound {
         read.as_ref().unwrap();
         wrote.as_ref().unwrap();

@@ -20,6 +20,8 @@ mod lookups;
 mod meta_copy;
 mod model;
 mod readers;
+mod repack;
+mod repack_faults;
 mod salvage;
 mod shape;
 mod sidecar;

@@ -174,7 +174,7 @@ impl Task<'_> {
         reserve_active
     }
 
-    /// Shrinks a B+tree file, whose free pages count against the quota. The engine does this during commits, but there
+    /// Shrinks a B+tree file, whose free and thin pages count against the quota. The engine does this during commits, but there
     /// are none while writes are rejected. Returns false if a compaction has to finish first.
     async fn reclaim(&mut self) -> Result<bool, Status> {
         let store = self.core.store().clone();
@@ -182,7 +182,6 @@ impl Task<'_> {
         if compacted > 0 && !store.compaction_done(compacted) {
             return Ok(false);
         }
-        // The engine's count of free pages lags by a commit, so it cannot show whether this is worthwhile.
         let interval = if compacted == std::mem::replace(&mut self.reclaimed_after, compacted) {
             RECLAIM_INTERVAL
         } else {
@@ -194,8 +193,13 @@ impl Task<'_> {
             return Ok(true);
         }
         let bytes_before = self.core.quota_used_bytes();
-        let reclaimed = spawn_blocking(move || store.backend().reclaim()).await;
-        reclaimed.map_err(|_| RpcError::Stopped)??;
+        let min_bytes = self.quota.min(bytes_before) / 1000;
+        let reclaimed = spawn_blocking(move || {
+            let backend = store.backend();
+            let is_worthwhile = backend.engine().reclaimable_bytes() > min_bytes;
+            is_worthwhile.then(|| backend.reclaim()).transpose()
+        });
+        reclaimed.await.map_err(|_| RpcError::Stopped)??;
         let bytes_after = self.core.quota_used_bytes();
         if bytes_before.saturating_sub(bytes_after) > self.quota / 100 {
             tracing::info!(bytes_before, bytes_after, "reclaimed free database pages");
