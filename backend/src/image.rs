@@ -20,6 +20,8 @@ use crate::{Direction, Error, Export, KeyRange, Result, Snapshot};
 mod tests;
 
 const PAGE: usize = 4096;
+/// The number of pages that two rows may share. A larger row wastes at most a sixteenth alone.
+const MAX_PAIR_PAGES: usize = 16;
 
 /// Streams any snapshot in bbolt's file format. Use it to implement
 /// [`Engine::export`](crate::Engine::export).
@@ -180,6 +182,15 @@ fn leaf_bytes(snapshot: &dyn Snapshot, bucket: &[u8], plan: &LeafPlan) -> Result
     Ok(leaf_builder(&leaf_pairs(snapshot, bucket, plan)?, 0)?.finish(plan.page, PAGE))
 }
 
+impl OpenLeaf {
+    /// Whether a row of `size` bytes fits the page. As in bbolt, two rows may also share several pages, if that saves one.
+    fn has_room_for(&self, size: usize) -> bool {
+        let together = (self.size + size).div_ceil(PAGE);
+        let apart = self.size.div_ceil(PAGE) + (HEADER_LEN + size).div_ceil(PAGE);
+        together == 1 || (self.count == 1 && together < apart && together <= MAX_PAIR_PAGES)
+    }
+}
+
 impl Layout {
     fn take_pages(&mut self, size: usize) -> u64 {
         let page = self.next_page;
@@ -197,7 +208,7 @@ impl Layout {
         let mut leaves: Vec<LeafPlan> = Vec::new();
         while let Some((key, value)) = scan.next()? {
             let size = ELEMENT_LEN + key.len() + value.len();
-            if open.count > 0 && open.size + size > PAGE {
+            if open.count > 0 && !open.has_room_for(size) {
                 leaves.push(self.close_leaf(&mut open));
             }
             if open.count == 0 {

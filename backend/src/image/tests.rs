@@ -53,3 +53,17 @@ fn an_image_has_the_announced_length_whatever_the_reads() {
     }
     assert_eq!(id, first.high_water);
 }
+
+#[test]
+fn large_rows_share_pages_as_in_bbolt() {
+    for (value_len, pages_per_pair) in [(2100, 2), (4096, 3), (6000, 3), (16_400, 9)] {
+        let (engine, mut batch) = (MemoryEngine::new(), Batch::new());
+        for n in 0..20u8 {
+            batch.put(A, vec![n].into(), vec![n; value_len].into());
+        }
+        engine.commit(&batch).unwrap();
+        // Two meta pages, a branch and the root bucket.
+        let pages = image(&engine, 1 << 20).len() / 4096;
+        assert_eq!(pages, 4 + 10 * pages_per_pair, "{value_len}");
+    }
+}
