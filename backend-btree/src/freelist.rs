@@ -131,7 +131,9 @@ impl FreeList {
     pub(crate) fn take_range(&mut self, range: Range<u64>) -> Vec<Run> {
         let runs = self.runs.range(range);
         let runs: Vec<Run> = runs.map(|(&start, &len)| Run { start, len }).collect();
-        runs.iter().for_each(|run| self.cut(run.start, run.len));
+        for run in &runs {
+            self.cut(run.start, run.len);
+        }
         runs
     }
 

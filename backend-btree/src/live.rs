@@ -77,8 +77,12 @@ impl LivePages {
     }
 
     pub(crate) fn commit(&mut self, written: &[Run], freed: &[Run]) {
-        written.iter().for_each(|run| self.insert(*run));
-        freed.iter().for_each(|run| self.remove(*run));
+        for run in written {
+            self.insert(*run);
+        }
+        for run in freed {
+            self.remove(*run);
+        }
     }
 
     fn insert(&mut self, run: Run) {
