@@ -162,7 +162,12 @@ fn reclaim_through_a_backend_gives_back_as_much() {
     let fs = SimFs::new().shared();
     let db = Arc::new(thinned(&fs));
     let engine = Arc::clone(&db) as Arc<dyn Engine>;
-    let backend = Backend::open(engine, BackendOptions::default()).unwrap();
+    // Without a committer thread, which could hold an old snapshot for any length of time.
+    let options = BackendOptions {
+        manual: true,
+        ..BackendOptions::default()
+    };
+    let backend = Backend::open(engine, options).unwrap();
     let pending = revisions(20_000, 20_001, 50);
     let mut guard = backend.begin();
     for (key, _) in pending.ops(KEY) {
