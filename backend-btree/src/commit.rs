@@ -399,13 +399,8 @@ impl<'a> Tx<'a> {
         if header.root == 0 {
             return Ok(());
         }
-        // The walk verifies each node.
-        let unverified = Pages {
-            defers_verification: true,
-            ..self.pages.clone()
-        };
-        each_run(self.pages, header.root, &mut |run| {
-            self.release(&unverified.node(run.start)?);
+        each_run(self.pages, header.root, &mut |_, node| {
+            self.release(node);
             Ok(())
         })
     }

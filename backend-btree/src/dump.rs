@@ -230,7 +230,7 @@ impl BtreeSnapshot {
             claim(pages, &mut seen, run)?;
             used.push(run);
         }
-        each_run(pages, state.root, &mut |run| {
+        each_run(pages, state.root, &mut |run, _| {
             claim(pages, &mut seen, run)?;
             used.push(run);
             Ok(())

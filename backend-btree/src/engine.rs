@@ -468,14 +468,9 @@ fn find_free_pages(
     if let Some(run) = list {
         claim(pages, &mut seen, run)?;
     }
-    // The walk verifies each node.
-    let unverified = Pages {
-        defers_verification: true,
-        ..pages.clone()
-    };
     let mut slack = 0;
-    each_run(pages, meta.root, &mut |run| {
-        slack += slack::of_node(&unverified.node(run.start)?, pages.page_size);
+    each_run(pages, meta.root, &mut |run, node| {
+        slack += slack::of_node(node, pages.page_size);
         claim(pages, &mut seen, run)
     })?;
     let free = FreeList::new(kind, seen.gaps().into_iter());

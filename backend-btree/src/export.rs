@@ -57,7 +57,7 @@ impl FileExport {
     fn walk(&mut self) -> Result<()> {
         let state = &self.snapshot.state;
         let mut seen = PageSet::new(state.meta.high_water);
-        each_run(&state.pages, state.meta.root, &mut |run| {
+        each_run(&state.pages, state.meta.root, &mut |run, _| {
             claim(&state.pages, &mut seen, run)
         })?;
         self.walked = true;

@@ -8,6 +8,7 @@ use crate::cursor::Cursor;
 use crate::freelist::{FreeList, Run};
 use crate::live::LivePages;
 use crate::page::{MAX_DEPTH, Node, Pages};
+use crate::read_ahead::BATCH_PAGES;
 use crate::readers::State;
 use crate::rewrites::{Rewrite, Rewrites};
 
@@ -79,6 +80,7 @@ impl<'a> Planner<'a> {
         let affordable = self.free.free_pages() / PAGES_PER_MOVE;
         let nodes = nodes.min(usize::try_from(affordable).unwrap_or(usize::MAX));
         let (mut at, mut moved, mut looks) = (from, 0, 0);
+        self.load((goal..from).rev().take(nodes));
         while at > goal && moved < nodes && looks < nodes * LOOKS_PER_MOVE {
             at -= 1;
             if let Some(run) = self.free.run_at(at) {
@@ -96,7 +98,10 @@ impl<'a> Planner<'a> {
     /// Moves about `budget` pages from the end of the file, up to the first node that fits nowhere lower.
     pub(crate) fn drain_end(mut self, budget: u64) -> Drain {
         let mut moved = 0;
-        for at in (2..self.live.end()).rev() {
+        for (looks, at) in (2..self.live.end()).rev().enumerate() {
+            if looks.is_multiple_of(BATCH_PAGES) {
+                self.load((2..=at).rev());
+            }
             let Some(node) = self.locate(at) else {
                 continue;
             };
@@ -124,8 +129,12 @@ impl<'a> Planner<'a> {
         let hole = self.free.run_from(from.saturating_sub(1));
         let hole = hole.filter(|hole| hole.end() < end)?;
         let (mut at, mut pages, mut unused) = (hole.end(), 0, hole.len);
-        let mut nodes = Vec::new();
+        let (mut nodes, mut loaded) = (Vec::new(), at);
         while at < end && pages < budget {
+            if at >= loaded {
+                self.load(at..end);
+                loaded = at + BATCH_PAGES as u64;
+            }
             if !self.live.contains(at) {
                 let next = self.free.run_at(at).map_or(at + 1, Run::end);
                 unused += next - std::mem::replace(&mut at, next);
@@ -175,6 +184,12 @@ impl<'a> Planner<'a> {
         }
         node.add_to(self.rewrites);
         true
+    }
+
+    /// Prefetches the live pages among the first of `ids`.
+    fn load(&self, ids: impl Iterator<Item = u64>) {
+        let live = ids.take(BATCH_PAGES).filter(|id| self.live.contains(*id));
+        self.state.pages.load(live);
     }
 
     fn locate(&self, page: u64) -> Option<Placement> {

@@ -10,6 +10,7 @@ use crate::content::{Content, dense_pages};
 use crate::cursor::Cursor;
 use crate::options::BtreeOptions;
 use crate::page::{MAX_DEPTH, Node, Pages};
+use crate::read_ahead::BATCH_PAGES;
 use crate::readers::State;
 use crate::rewrites::{Rewrite, Rewrites};
 use crate::split::{Fill, MAX_PAIR, saves};
@@ -149,6 +150,9 @@ fn read_window(
             break;
         }
         window.next = index + 1;
+        if (index - first).is_multiple_of(BATCH_PAGES) {
+            parent.load_children((index..).take(budget));
+        }
         let (_, id) = parent.branch(index)?;
         let overflow = usize::try_from(pages.header(id)?.overflow).unwrap_or(usize::MAX);
         if overflow >= MAX_PAIR {

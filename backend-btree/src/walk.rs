@@ -83,19 +83,17 @@ pub(crate) fn claim(pages: &Pages, seen: &mut PageSet, run: Run) -> Result<()> {
     Ok(())
 }
 
-/// Calls `visit` with every page run of the tree below `root`, nested buckets included.
+/// Calls `visit` with every page run and node of the tree below `root`, nested buckets included.
 pub(crate) fn each_run(
     pages: &Pages,
     root: u64,
-    visit: &mut dyn FnMut(Run) -> Result<()>,
+    visit: &mut dyn FnMut(Run, &Node<'_>) -> Result<()>,
 ) -> Result<()> {
     let mut todo = vec![(root, 0)];
     while let Some((id, depth)) = todo.pop() {
         let node = pages.node(id)?;
-        visit(Run {
-            start: id,
-            len: node.page_count(),
-        })?;
+        let len = node.page_count();
+        visit(Run { start: id, len }, &node)?;
         if depth >= MAX_DEPTH {
             return Err(node.corrupt(0, "tree depth", format!("at most {MAX_DEPTH}"), "more"));
         }

@@ -104,6 +104,21 @@ impl<'a> Tx<'a> {
         Ok(outcome)
     }
 
+    /// Prefetches the children that have changes, as the leaves of a compaction do.
+    fn load_changed(&self, children: &[Child<'_>], mut changes: ChangeSlice<'_>) {
+        let ([(first, _), _, ..], Some(last)) = (changes, children.last()) else {
+            return;
+        };
+        if **first >= *last.key {
+            return;
+        }
+        self.pages.load(children.windows(2).filter_map(|pair| {
+            let count = count_before(changes, &pair[1].key);
+            changes = &changes[count..];
+            (count > 0).then_some(pair[0].page)
+        }));
+    }
+
     fn branch<'c>(
         &mut self,
         node: &Node<'a>,
@@ -117,6 +132,7 @@ impl<'a> Tx<'a> {
         let Items::Branch(children) = Content::load(node, 0)?.items else {
             return Err(node.corrupt(8, "page type", "branch", "leaf"));
         };
+        self.load_changed(&children, changes);
         let (before, mut touched, mut only_last) = (children.len(), false, true);
         let mut slots = Vec::with_capacity(before + 1);
         let mut children = children.into_iter().peekable();

@@ -153,9 +153,9 @@ pub(super) fn attach_checksums(
 fn compute_checksums(pages: &Pages, root: u64) -> Result<Table> {
     let table = Table::new(pages.high_water);
     let mut seen = PageSet::new(pages.high_water);
-    each_run(pages, root, &mut |run| {
+    each_run(pages, root, &mut |run, node| {
         claim(pages, &mut seen, run)?;
-        table.set((run, checksum(pages.node(run.start)?.page())));
+        table.set((run, checksum(node.page())));
         Ok(())
     })?;
     Ok(table)
