@@ -66,7 +66,7 @@ pub fn copy(from: &dyn Snapshot, to: &dyn Engine, progress: &mut dyn FnMut(u64))
 }
 
 /// The bucket of a name that was read from a store.
-fn named(name: &Bytes) -> Result<Bucket> {
+pub(crate) fn named(name: &Bytes) -> Result<Bucket> {
     let text = std::str::from_utf8(name)
         .map_err(|_| Error::invalid(format!("bucket name {name:?} is not valid UTF-8")))?;
     let mut names = NAMES.lock();

@@ -179,6 +179,20 @@ impl Error {
         }
     }
 
+    /// Whether the disk, a quota or the supply of file descriptors was exhausted, which may be temporary.
+    pub fn is_shortage(&self) -> bool {
+        /// `ENFILE` and `EMFILE` on every Unix. They have no `io::ErrorKind`.
+        const NO_DESCRIPTORS: [i32; 2] = [23, 24];
+        let ErrorKind::Io { source, .. } = self.kind() else {
+            return false;
+        };
+        let code = source.raw_os_error();
+        matches!(
+            source.kind(),
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+        ) || code.is_some_and(|code| NO_DESCRIPTORS.contains(&code))
+    }
+
     /// Whether the operation was rejected because an earlier one failed.
     pub fn is_poisoned(&self) -> bool {
         matches!(self.kind(), ErrorKind::Poisoned { .. })

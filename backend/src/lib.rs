@@ -16,7 +16,8 @@
 //!  8. **Batch order.** The last operation on a key in a batch wins. A bucket deletion does not affect later operations.
 //!  9. **Limits.** Bucket names and keys have 1 to [`MAX_KEY_LEN`] bytes, and values up to [`MAX_VALUE_LEN`]. A batch that
 //!     violates a limit is rejected entirely, and the engine stays usable.
-//! 10. **Sticky failure.** After any other commit error, all later commits are rejected.
+//! 10. **Sticky failure.** After any other commit error, all later commits are rejected. The exception is a
+//!     [shortage](Error::is_shortage), after which an engine may stay usable if it has committed nothing.
 //! 11. **Value lifetime.** Returned bytes stay valid and unchanged after the snapshot and the engine are dropped.
 //! 12. **Export.** An image has exactly its reported length, and contains the state at one commit.
 //! 13. **Reclaim.** Reclaiming space never changes the contents or grows the store.
@@ -62,7 +63,8 @@ pub use puts::Puts;
 pub use range::{Direction, KeyRange};
 pub use run::Run;
 pub use write_behind::{
-    Backend, BackendOptions, CommitCounts, CommitStats, Guard, OnCommit, OnFailure, View, ViewScan,
+    Backend, BackendOptions, CommitCounts, CommitStats, Guard, OnCommit, OnFailure, OnShortage,
+    View, ViewScan,
 };
 
 pub use bytes;

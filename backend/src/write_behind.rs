@@ -30,9 +30,10 @@
 //! ([`Backend::failure`]): nothing is committed any more and everybody who waits gets the error (`owner`
 //! says which errors these are). Views keep working on memory and the last snapshot, so that a server can
 //! say why it stops. It is expected to stop: what is written from then on stays in memory only.
+//! [`Backend::tolerate_shortages`] exempts a lack of disk space or file descriptors.
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -46,6 +47,7 @@ mod layer;
 mod limit;
 mod owner;
 mod retired;
+mod shortage;
 #[cfg(test)]
 mod tests;
 mod view;
@@ -55,6 +57,8 @@ use layer::Layer;
 use limit::Limit;
 use owner::{OwnedExport, Owner};
 use retired::Retired;
+use shortage::Attempts;
+pub use shortage::OnShortage;
 pub use view::{View, ViewScan};
 
 /// The writer waits when more than this many times the batch limit is frozen and not yet committed.
@@ -207,6 +211,7 @@ struct Published {
 }
 
 /// The writer's own state, behind the lock a guard holds.
+#[derive(Default)]
 struct Writer {
     ops: usize,
     /// How many of the operations are rows of packed runs.
@@ -232,6 +237,7 @@ struct Frozen {
     generation: u64,
 }
 
+#[derive(Default)]
 struct Queue {
     frozen: Vec<Frozen>,
     /// When the open batch is due; set by its first operation.
@@ -241,6 +247,7 @@ struct Queue {
     /// Generations the last `swap_engine` dropped.
     dropped: std::ops::Range<u64>,
     failure: Option<Error>,
+    attempts: Attempts,
     /// How often the engine was replaced.
     swaps: u64,
     stop: bool,
@@ -267,6 +274,7 @@ struct Shared {
     durable_tag: AtomicU64,
     limit: Limit,
     on_durable: Mutex<Vec<DurableCallback>>,
+    on_shortage: OnceLock<OnShortage>,
 }
 
 impl Backend {
@@ -281,25 +289,8 @@ impl Backend {
             options,
             engine: RwLock::new(engine),
             commit: Mutex::new(()),
-            writer: Mutex::new(Writer {
-                ops: 0,
-                packed: 0,
-                bytes: 0,
-                tag: 0,
-                frozen_tag: 0,
-                generation: 0,
-                closed: false,
-            }),
-            queue: Mutex::new(Queue {
-                frozen: Vec::new(),
-                deadline: None,
-                committed: 0,
-                dropped: 0..0,
-                failure: None,
-                swaps: 0,
-                stop: false,
-                counts: CommitCounts::default(),
-            }),
+            writer: Mutex::default(),
+            queue: Mutex::default(),
             wake: Condvar::new(),
             done: Condvar::new(),
             published: RwLock::new((
@@ -314,6 +305,7 @@ impl Backend {
             durable_tag: AtomicU64::new(0),
             limit: Limit::default(),
             on_durable: Mutex::new(Vec::new()),
+            on_shortage: OnceLock::new(),
         });
         let thread = if manual {
             None
@@ -440,7 +432,7 @@ impl Backend {
         queue.deadline = None;
         queue.dropped = queue.committed + 1..writer.generation;
         queue.committed = writer.generation;
-        queue.failure = None;
+        (queue.failure, queue.attempts.stall) = (None, None);
         queue.swaps += 1;
         shared.durable_tag.store(0, Ordering::Release);
         let old_engine = std::mem::replace(&mut *shared.engine.write(), engine);
@@ -461,7 +453,11 @@ impl Backend {
     /// not pin free space. Reads and writes continue meanwhile. Open views still pin the data that
     /// they can read.
     pub fn reclaim(&self) -> Result<Reclaimed> {
-        self.owner().heard(self.reclaim_in_steps())
+        let reclaimed = match self.reclaim_in_steps() {
+            Err(error) if self.shared().relieve(&error, None) => self.reclaim_in_steps(),
+            reclaimed => reclaimed,
+        };
+        self.owner().heard(reclaimed)
     }
 
     fn reclaim_in_steps(&self) -> Result<Reclaimed> {

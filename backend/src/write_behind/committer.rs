@@ -52,7 +52,7 @@ impl Shared {
         let mut queue = self.queue.lock();
         let mut trim = None;
         while !queue.stop {
-            if queue.failure.is_some() {
+            if queue.failure.is_some() || queue.attempts.is_paused() {
                 self.wake.wait(&mut queue);
                 continue;
             }
@@ -152,8 +152,9 @@ impl Shared {
         if self.options.manual {
             self.commit_frozen()?;
         }
-        self.wake.notify_one();
         let mut queue = self.queue.lock();
+        let attempt = queue.attempts.request();
+        self.wake.notify_one();
         loop {
             if let Some(error) = &queue.failure {
                 return Err(error.clone());
@@ -165,6 +166,9 @@ impl Shared {
                 } else {
                     Ok(())
                 };
+            }
+            if let Some(error) = queue.attempts.error_since(attempt) {
+                return Err(error.clone());
             }
             if queue.stop {
                 return Err(ErrorKind::Closed.into());
@@ -185,6 +189,7 @@ impl Shared {
         let queue = self.queue.lock();
         if self.options.manual
             || queue.failure.is_some()
+            || queue.attempts.stall.is_some()
             || queue.stop
             || self.is_blocked_for_good(&queue)
         {
@@ -225,6 +230,7 @@ impl Shared {
     pub(super) fn wait_for_room(&self) {
         let mut queue = self.queue.lock();
         while queue.failure.is_none()
+            && queue.attempts.stall.is_none()
             && !queue.stop
             && self.is_full(&queue)
             && !self.is_blocked_for_good(&queue)
@@ -241,12 +247,13 @@ impl Shared {
     /// Commits the frozen batches up to the limit as one. Returns whether there were any.
     pub(super) fn commit_frozen(&self) -> Result<bool> {
         let commit = self.commit.lock();
-        let work: Vec<Frozen> = {
-            let queue = self.queue.lock();
+        let (attempt, work): (_, Vec<Frozen>) = {
+            let mut queue = self.queue.lock();
             if let Some(error) = &queue.failure {
                 return Err(error.clone());
             }
-            queue.frozen[..self.committable(&queue)].to_vec()
+            let work = queue.frozen[..self.committable(&queue)].to_vec();
+            (queue.attempts.start(), work)
         };
         let Some(generation) = work.last().map(|newest| newest.generation) else {
             return Ok(false);
@@ -262,13 +269,18 @@ impl Shared {
         let outcome = if batch.is_empty() {
             Ok(())
         } else {
-            engine.commit(&batch)
+            self.commit_with_retries(&*engine, &batch)
         };
         #[cfg(feature = "failpoints")]
         fail::fail_point!("afterCommit");
         let duration = began.elapsed();
         let snapshot = match outcome.and_then(|()| engine.snapshot()) {
             Ok(snapshot) => snapshot,
+            Err(error) if self.tolerates(&error) => {
+                self.queue.lock().attempts.stall = Some((attempt, error.clone()));
+                self.done.notify_all();
+                return Err(error);
+            }
             Err(error) => {
                 let first = self.keep_failure(None, &error);
                 drop(commit);
@@ -285,6 +297,7 @@ impl Shared {
             let tag = queue.frozen[work.len() - 1].tag;
             queue.frozen.drain(..work.len());
             queue.committed = generation;
+            queue.attempts.stall = None;
             queue.counts.commits += 1;
             queue.counts.ops += batch.len() as u64;
             queue.counts.bytes += batch.bytes() as u64;
@@ -321,7 +334,11 @@ impl Shared {
 
     /// The oldest `count` layers are in this snapshot.
     #[must_use = "it may be the last to hold a snapshot: it goes when no lock is held"]
-    fn publish(&self, snapshot: Arc<dyn crate::Snapshot>, count: usize) -> Arc<Published> {
+    pub(super) fn publish(
+        &self,
+        snapshot: Arc<dyn crate::Snapshot>,
+        count: usize,
+    ) -> Arc<Published> {
         let mut published = self.published.write();
         let mut layers = published.0.layers.clone();
         layers.truncate(layers.len() - count);

@@ -49,6 +49,7 @@ impl Owner {
     pub(super) fn tell(&self, error: &Error) {
         if error.is_failure()
             && let Some(shared) = self.shared.upgrade()
+            && !shared.tolerates(error)
             && shared.keep_failure(Some(self.swaps), error)
         {
             shared.report_failure(error);

@@ -5,7 +5,7 @@ use bytes::Bytes;
 
 use super::Published;
 use super::layer::{Layer, Resume, Source};
-use crate::{Bucket, Direction, KeyRange, Locator, Op, Result, Scan};
+use crate::{Bucket, Direction, KeyRange, Locator, Op, Result, Scan, Snapshot};
 
 /// A point-in-time view of a backend, including uncommitted batches.
 ///
@@ -390,5 +390,36 @@ impl<'a> LayerScan<'a> {
 
     fn pop(&mut self) -> Option<Op> {
         self.buffer.pop().map(|(_, op)| op)
+    }
+}
+
+impl Scan for ViewScan<'_> {
+    fn next(&mut self) -> Result<Option<(Bytes, Bytes)>> {
+        Self::next(self)
+    }
+}
+
+/// This lets a view be exported or copied with its uncommitted writes.
+impl Snapshot for View {
+    fn buckets(&self) -> Result<Vec<Bytes>> {
+        Self::buckets(self)
+    }
+
+    fn has_bucket(&self, bucket: Bucket) -> Result<bool> {
+        Self::has_bucket(self, bucket)
+    }
+
+    fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Bytes>> {
+        Self::get(self, bucket, key)
+    }
+
+    fn scan_bucket_name(
+        &self,
+        name: &[u8],
+        range: &KeyRange,
+        direction: Direction,
+    ) -> Result<Box<dyn Scan + '_>> {
+        let bucket = crate::copy::named(&Bytes::copy_from_slice(name))?;
+        Ok(Box::new(Self::scan(self, bucket, range, direction)?))
     }
 }
