@@ -182,6 +182,10 @@ impl Appender {
         } else if must_sync {
             self.sync()?;
         }
+        debug_assert!(
+            !(cut || must_sync) || self.is_synced(),
+            "a batch is reported as synced, but is not"
+        );
         Ok(SaveStats {
             written_bytes,
             synced: cut || must_sync,
@@ -260,6 +264,10 @@ impl Appender {
         // The segment before the first that begins at or above the index may hold it.
         let needed = above.unwrap_or(self.segments.len()).saturating_sub(1);
         self.segments.drain(..needed);
+        debug_assert!(
+            needed == 0 || self.segments[0].name.index < index,
+            "the segment with index {index} was released"
+        );
         Ok(())
     }
 
@@ -289,6 +297,11 @@ impl Appender {
             .expect("an appender holds its newest segment")
     }
 
+    /// Whether all records are written, and durable unless syncing is disabled.
+    fn is_synced(&self) -> bool {
+        self.encoder.bytes().is_empty() && (!self.unsynced || self.options.unsafe_no_fsync)
+    }
+
     /// Writes what is encoded at the end of the log.
     fn flush(&mut self) -> Result<()> {
         let bytes = self.encoder.bytes();
@@ -297,6 +310,8 @@ impl Appender {
         }
         let tail = self.tail();
         let len = bytes.len() as u64;
+        debug_assert!(self.poison.is_none(), "a write follows a failed one");
+        debug_assert!(len.is_multiple_of(8), "a frame is not padded");
         let written = tail
             .file
             .write_all_at(bytes, self.offset)

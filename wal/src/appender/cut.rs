@@ -58,6 +58,7 @@ impl Appender {
     }
 
     fn begin_segment(&mut self) -> Result<()> {
+        debug_assert!(self.is_synced(), "only the newest segment may be unsynced");
         let Prepared {
             path: temporary,
             file,
