@@ -88,6 +88,9 @@ impl Standing {
 /// Writes after a reader whose transactions leave a picture for the next one, with [`Publish::WhenRead`].
 const EXPECT_READERS: usize = 32;
 
+/// Delivering the events of this many writes, and freeing what they replaced, takes too long for readers to wait.
+const LARGE_WRITES: usize = 4096;
+
 /// What only the writer changes.
 #[derive(Debug)]
 pub(crate) struct Writer {
@@ -185,7 +188,7 @@ impl Core {
             } else {
                 writer.expecting = writer.expecting.saturating_sub(writes.max(1));
             }
-            writer.expecting > 0
+            writer.expecting > 0 || writes >= LARGE_WRITES
         };
         self.publish_as(writer, expected);
     }

@@ -12,16 +12,21 @@
 //! 4. Locks nest in this order: write lock, store handle, then the store's own locks. Nothing acquires the store
 //!    handle twice.
 //! 5. A revision is durable once the engine and the log together have it and all earlier ones.
+//! 6. A blocking write commits after the asynchronous batches that were submitted before it, and after the expiry of
+//!    every overdue key that it has hidden or replaces.
 
+mod admission;
 mod batch;
 mod bounds;
 mod commit;
+mod expiry;
 mod files;
 mod gaps;
 mod handle;
 mod history;
 mod iter;
 mod keyspace;
+mod lineage;
 mod links;
 mod log;
 mod maintenance;
@@ -30,9 +35,11 @@ mod merge;
 mod open;
 mod options;
 mod reads;
+mod reserve;
 mod retention;
 mod rows;
 mod shared;
+mod shortage;
 mod snapshot;
 mod subscriptions;
 mod transaction;

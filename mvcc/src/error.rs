@@ -226,6 +226,12 @@ impl Error {
         }
     }
 
+    /// Whether the disk, a quota or the supply of file descriptors was exhausted. A [`Db`](crate::Db) accepts writes again
+    /// once that has ended.
+    pub fn is_shortage(&self) -> bool {
+        matches!(self, Self::Backend(error) if error.is_shortage())
+    }
+
     /// Whether this is damage that only this crate can see: the backend's own is sound.
     fn is_damage(&self) -> bool {
         matches!(

@@ -76,7 +76,7 @@ pub fn finished_compaction(view: &View) -> Result<Option<i64>> {
     revision(view, META_FINISHED_COMPACT)
 }
 
-fn number(view: &View, key: &'static str) -> Result<Option<u64>> {
+pub(crate) fn number(view: &View, key: &'static str) -> Result<Option<u64>> {
     let Some(value) = view.get(META, key.as_bytes())? else {
         return Ok(None);
     };

@@ -3,17 +3,17 @@
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
-use std::thread::JoinHandle;
+use std::thread::{JoinHandle, ThreadId};
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, ReentrantMutex};
 
 use super::shared::Shared;
 use super::ttl;
 use super::write_set::WriteSet;
 use crate::error::{Error, Result};
-use crate::options::Durability;
 use crate::panic::wake;
 use crate::signal::Signal;
 
@@ -90,6 +90,7 @@ pub struct Commit(Arc<Mutex<Slot>>);
 struct Slot {
     result: Option<Result<i64>>,
     waker: Option<Waker>,
+    is_observed: bool,
 }
 
 impl Future for Commit {
@@ -98,7 +99,10 @@ impl Future for Commit {
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let mut slot = self.0.lock();
         match slot.result.take() {
-            Some(result) => Poll::Ready(result),
+            Some(result) => {
+                slot.is_observed = true;
+                Poll::Ready(result)
+            }
             None => {
                 slot.waker = Some(cx.waker().clone());
                 Poll::Pending
@@ -126,12 +130,19 @@ pub(super) struct AsyncWriter {
     state: Mutex<State>,
     signal: Signal,
     /// Held while batches have left the queue and are not committed yet, but not while their wakers run.
-    committing: Mutex<()>,
+    /// It is reentrant because a watcher's waker may write.
+    committing: ReentrantMutex<()>,
+    /// Whether `State::unfinished` has any entry.
+    is_busy: AtomicBool,
 }
 
 #[derive(Default)]
 struct State {
     queue: Vec<(WriteSet, Promise)>,
+    /// The submitter of each batch that is queued or being committed, oldest first.
+    unfinished: Vec<ThreadId>,
+    /// Batches that a shortage has rejected, until their futures or a flush report that.
+    rejected: Vec<(Arc<Mutex<Slot>>, varve_backend::Error)>,
     thread: Option<JoinHandle<()>>,
     is_stopped: bool,
 }
@@ -152,9 +163,34 @@ impl AsyncWriter {
         }
         if state.thread.is_some() && promise.1.is_none() {
             state.queue.push((writes, promise));
+            state.unfinished.push(std::thread::current().id());
+            self.is_busy.store(true, Ordering::Release);
             self.signal.notify();
         }
         Commit(slot)
+    }
+
+    /// Returns once all batches that were submitted so far have committed. It commits them itself if necessary, because
+    /// the writer thread may be running a waker that waits for the caller.
+    pub(super) fn drain(&self, shared: &Shared) {
+        // They cannot commit before this thread's transaction ends, and that began after this thread's batches.
+        if self.is_busy.load(Ordering::Acquire) && !shared.has_transaction_on_this_thread() {
+            shared.supervise(|| self.commit_queued(shared));
+        }
+    }
+
+    pub(super) fn has_batch_of_this_thread(&self) -> bool {
+        self.is_busy.load(Ordering::Acquire)
+            && (self.state.lock().unfinished).contains(&std::thread::current().id())
+    }
+
+    /// The error of a rejected batch whose future has not returned it.
+    pub(super) fn take_rejection(&self) -> Result<()> {
+        let rejected = std::mem::take(&mut self.state.lock().rejected);
+        let unobserved = rejected
+            .into_iter()
+            .find(|(slot, _)| !slot.lock().is_observed);
+        unobserved.map_or(Ok(()), |(_, error)| Err(error.into()))
     }
 
     /// Commits what is queued, and ends the thread. A waker may call this too, so the caller must not hold a lock that
@@ -196,21 +232,41 @@ impl AsyncWriter {
         let Ok(store) = shared.store() else {
             return;
         };
-        let (durability, mut applied) = (shared.durability, Vec::new());
+        let (count, mut applied, mut rejected) = (batches.len(), Vec::new(), Vec::new());
         for (writes, promise) in batches.into_iter().zip(&mut promises) {
-            match shared.apply(&lock, &store, durability, writes) {
-                Ok(commit) if durability == Durability::Immediate => {
-                    applied.push((commit, promise));
-                }
-                commit => {
-                    promise.1 =
-                        Some(commit.and_then(|c| shared.expose(&store, &c).map(|()| c.revision)));
+            match shared.apply(&lock, &store, shared.durability, writes) {
+                Ok(commit) => applied.push((commit, promise)),
+                Err(error) => {
+                    if let Error::Backend(cause) = &error
+                        && cause.is_shortage()
+                    {
+                        rejected.push((Arc::clone(&promise.0), cause.clone()));
+                    }
+                    promise.1 = Some(Err(error));
                 }
             }
         }
         drop(lock);
         for (commit, promise) in applied {
             promise.1 = Some(shared.expose(&store, &commit).map(|()| commit.revision));
+        }
+        let mut state = self.state.lock();
+        state.add_rejected(rejected);
+        state.unfinished.drain(..count);
+        self.is_busy
+            .store(!state.unfinished.is_empty(), Ordering::Release);
+    }
+}
+
+impl State {
+    fn add_rejected(&mut self, rejected: Vec<(Arc<Mutex<Slot>>, varve_backend::Error)>) {
+        self.rejected.retain(|(slot, _)| !slot.lock().is_observed);
+        // One dropped future is enough to fail the next flush.
+        let is_dropped = |(slot, _): &(Arc<Mutex<Slot>>, _)| {
+            Arc::strong_count(slot) == 1 && !slot.lock().is_observed
+        };
+        if !self.rejected.iter().any(is_dropped) {
+            self.rejected.extend(rejected);
         }
     }
 }

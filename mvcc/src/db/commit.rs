@@ -5,7 +5,8 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-use super::log::{self, Record};
+use super::log::{self, Log, Record};
+use super::reserve::Claim;
 use super::shared::{Shared, WriteGuard};
 use super::ttl;
 use super::write_set::{Write, WriteSet};
@@ -22,28 +23,27 @@ const MAX_LOGGED_BYTES: usize = 1 << 20;
 #[must_use]
 pub(super) struct Applied {
     pub revision: i64,
-    must_sync: bool,
+    /// The revision that must be durable first.
+    sync_to: Option<i64>,
 }
 
 impl Shared {
-    /// Runs `change` in one store transaction, which bypasses the log.
-    ///
-    /// The store cannot roll back, so `change` must not fail after its first change to a key.
+    /// Runs `change` in one store transaction, which bypasses the log and must not change any key.
     pub(super) fn commit(
         &self,
         lock: WriteGuard<'_>,
         change: impl FnOnce(&mut WriteTxn<'_>, &Lessor) -> Result<()>,
     ) -> Result<()> {
         let store = self.store()?;
-        let must_sync = self.must_sync(&store, self.durability);
+        self.admit(&lock, &store, Claim::NONE)?;
         let mut txn = store.write();
         change(&mut txn, store.lessor())?;
-        let revision = self.end(txn, false)?;
-        if must_sync {
-            drop(lock);
+        debug_assert_eq!(txn.changes(), 0);
+        self.end(txn, false)?;
+        drop(lock);
+        if self.durability == Durability::Immediate {
             store.backend().force_commit()?;
         }
-        self.subscriptions.advance(revision);
         Ok(())
     }
 
@@ -56,34 +56,45 @@ impl Shared {
     ) -> Result<i64> {
         let store = self.store()?;
         let applied = self.apply(&lock, &store, durability, writes)?;
-        // A commit that needs no sync becomes visible under the lock, or the next one would take it for a pending one.
-        let _lock = (!applied.must_sync).then_some(lock);
+        drop(lock);
         self.expose(&store, &applied)?;
         Ok(applied.revision)
     }
 
-    /// Exposing a revision also exposes the previous one, which may still be waiting for its sync.
-    fn must_sync(&self, store: &Store, durability: Durability) -> bool {
-        durability == Durability::Immediate || self.visible() < store.revision()
+    /// The sync that exposing `revision` must wait for, because that also exposes all earlier revisions.
+    fn pending_sync(&self, revision: i64) -> Option<i64> {
+        let newest = self.last_immediate.load(Ordering::Acquire).min(revision);
+        (self.visible() < newest).then_some(newest)
+    }
+
+    /// The log, if a commit of this size should go through it. A buffered commit does if a durable one is pending, so
+    /// that it does not force that one to wait for the engine.
+    pub(super) fn log_for(&self, durability: Durability, bytes: usize) -> Option<&dyn Log> {
+        let waits = durability == Durability::Immediate || self.pending_sync(i64::MAX).is_some();
+        let log = self.log.as_deref().filter(|log| log.accepts_records());
+        log.filter(|_| waits && bytes <= MAX_LOGGED_BYTES && self.session.is_tree_named())
     }
 
     /// The first half of a commit. The store rejects either the first write or none, because they were validated.
     pub(super) fn apply(
         &self,
-        _lock: &WriteGuard<'_>,
+        lock: &WriteGuard<'_>,
         store: &Store,
         durability: Durability,
         writes: WriteSet,
     ) -> Result<Applied> {
         // A custom clock may panic, so read it before the first change.
-        let now_ms = if writes.has_ttl() {
+        let now_ms = if writes.has_ttl() || self.deadlines.earliest().is_some() {
             self.clock.now_ms()
         } else {
             0
         };
-        let must_sync = self.must_sync(store, durability);
-        let log = self.log.as_deref().filter(|log| log.accepts_records());
-        let log = log.filter(|_| must_sync && writes.bytes() <= MAX_LOGGED_BYTES);
+        self.expire_before(lock, store, durability, &writes, now_ms)?;
+        self.admit(lock, store, Claim::of(&writes))?;
+        if durability == Durability::Immediate && writes.has_puts() {
+            self.resume_log(lock, store)?;
+        }
+        let log = self.log_for(durability, writes.bytes());
         let mut operations = Vec::with_capacity(log.map_or(0, |_| writes.len()));
 
         let mut txn = store.write();
@@ -102,24 +113,41 @@ impl Shared {
             operation
         });
         self.write(&mut txn, store.lessor(), writes, now_ms)?;
-        let changes = txn.changes();
-        let revision = self.end(txn, log.is_some())?;
-        if let Some(log) = log.filter(|_| changes > 0) {
-            log.push(Record {
+        self.finish(store, txn, durability, log.map(|log| (log, operations)))
+    }
+
+    /// Ends the store transaction, and queues its operations for the log. Call this under the write lock.
+    pub(super) fn finish(
+        &self,
+        store: &Store,
+        txn: WriteTxn<'_>,
+        durability: Durability,
+        logged: Option<(&dyn Log, Vec<log::Operation>)>,
+    ) -> Result<Applied> {
+        let (has_changes, is_immediate) = (txn.changes() > 0, durability == Durability::Immediate);
+        let revision = self.end(txn, logged.is_some())?;
+        if has_changes && is_immediate {
+            self.last_immediate.store(revision, Ordering::Release);
+        }
+        if let Some((log, operations)) = logged.filter(|_| has_changes) {
+            let record = Record {
                 revision,
                 operations,
-            });
+            };
+            log.push(record, store.backend().durable_tag().cast_signed());
         }
-        Ok(Applied {
-            revision,
-            must_sync,
-        })
+        let sync_to = if is_immediate {
+            Some(revision)
+        } else {
+            self.pending_sync(revision)
+        };
+        Ok(Applied { revision, sync_to })
     }
 
     /// The second half of a commit.
     pub(super) fn expose(&self, store: &Store, applied: &Applied) -> Result<()> {
-        if applied.must_sync {
-            self.sync(store, applied.revision)?;
+        if let Some(revision) = applied.sync_to {
+            self.sync(store, revision)?;
         }
         self.subscriptions.advance(applied.revision);
         Ok(())
@@ -179,6 +207,7 @@ impl Shared {
         if txn.changes() > 0 {
             let revision = (txn.revision() + 1).cast_unsigned();
             txn.set_tag(revision);
+            self.session.mark(&mut txn);
             if !is_logged {
                 self.unlogged.store(revision, Ordering::Release);
             }
@@ -189,32 +218,40 @@ impl Shared {
     /// Makes all revisions up to `revision` durable. The log is enough if the engine has everything that the log lacks.
     fn sync(&self, store: &Store, revision: i64) -> Result<()> {
         let backend = store.backend();
-        match self.log.as_deref().filter(|log| log.accepts_records()) {
-            Some(log) if self.unlogged.load(Ordering::Acquire) <= backend.durable_tag() => {
-                let synced = log.sync(revision, backend.durable_tag().cast_signed());
-                Ok(synced.inspect_err(|error| backend.report_failure(error))?)
+        if let Some(log) = &self.log
+            && self.unlogged.load(Ordering::Acquire) <= backend.durable_tag()
+        {
+            let synced = log.sync(revision, backend.durable_tag().cast_signed());
+            if synced.inspect_err(|error| backend.report_failure(error))? {
+                return Ok(());
             }
-            _ => Ok(backend.force_commit()?),
         }
+        Ok(backend.force_commit()?)
     }
 
-    /// Waits until `revision`, which is in the store, is visible.
+    /// Waits until `revision`, which was read under the write lock, is visible.
     pub(super) fn await_visible(&self, revision: i64) -> Result<()> {
         if self.visible() < revision {
             match self.store() {
-                Ok(store) => self.sync(&store, revision)?,
+                Ok(store) => {
+                    let sync_to = self.pending_sync(revision);
+                    self.expose(&store, &Applied { revision, sync_to })?;
+                }
                 // Its writer has finished, because closing waits for writers.
                 Err(_) if self.visible() >= revision => {}
                 Err(closed) => return Err(closed),
             }
-            self.subscriptions.advance(revision);
         }
         Ok(())
     }
 
     /// Applies the records that the engine lacks. Those after a gap were never acknowledged.
     pub(super) fn replay(&self, contents: log::Contents) -> Result<()> {
-        let log::Contents { records, in_engine } = contents;
+        let log::Contents {
+            records,
+            in_engine,
+            lineage,
+        } = contents;
         let (store, now_ms) = (self.store()?, self.clock.now_ms());
         // The log is purged only up to what the engine has.
         if let Some(first) = records
@@ -236,6 +273,16 @@ impl Shared {
             )));
         }
         reject_other_history(&store, &records)?;
+        if let Some(lineage) = lineage.filter(|_| !records.is_empty()) {
+            if !lineage.includes(&store)? {
+                return Err(corrupt(
+                    "the log belongs to another database, or to a copy that has changed since; to open the database \
+                     without it, move db.wal aside"
+                        .to_owned(),
+                ));
+            }
+            self.session.replay(&lineage);
+        }
         for Record {
             revision,
             operations,

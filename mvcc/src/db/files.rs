@@ -11,6 +11,14 @@ const SCRUB_BYTES: u64 = 4 << 20;
 
 /// # Files
 impl Db {
+    /// Returns false if the engine lacks commits, because it is read-only or because of a shortage.
+    fn try_commit_to_engine(&self) -> Result<bool> {
+        match self.commit_to_engine() {
+            Err(error) if error.is_shortage() => Ok(false),
+            committed => committed.map(|()| !self.shared().is_read_only),
+        }
+    }
+
     /// Follows symbolic links to a B+tree file up to the name that has its log and checksums beside it.
     #[doc(hidden)]
     pub fn beside_sidecars(file: &std::path::Path) -> Result<std::path::PathBuf> {
@@ -31,7 +39,7 @@ impl Db {
     /// ```
     pub fn verify(&self) -> Result<()> {
         let shared = self.shared();
-        self.flush()?;
+        self.try_commit_to_engine()?;
         let mut position = Some(ScrubPosition::default());
         while let Some(from) = position {
             position = shared.store()?.backend().scrub(from, SCRUB_BYTES)?;
@@ -68,13 +76,16 @@ impl Db {
     pub fn reclaim(&self) -> Result<u64> {
         let shared = self.shared();
         shared.check_writable()?;
-        self.flush()?;
+        self.commit_to_engine()?;
         let before = self.size_on_disk()?;
         let target = shared.store()?.compact_revision();
         while !shared.store()?.compaction_done(target) {
             shared.store()?.step_compaction()?;
         }
-        shared.store()?.backend().reclaim()?;
+        let reclaimed = shared.store()?.backend().reclaim();
+        shared.shortages.settle(0);
+        shared.shortages.reserve.trim();
+        reclaimed?;
         Ok(before.saturating_sub(self.size_on_disk()?))
     }
 
@@ -82,7 +93,7 @@ impl Db {
     ///
     /// The copy has every commit from before the call, with its history and TTLs, and never part of a transaction. The
     /// directory appears only when it is complete and durable. An LSM database shares files with its copy through hard
-    /// links where it can, so put a backup on another file system. It must be open for writing.
+    /// links where it can, so put a backup on another file system.
     ///
     /// ```
     /// # let dir = tempfile::tempdir().unwrap();
@@ -100,21 +111,12 @@ impl Db {
         if shared.location.is_lsm {
             self.verify()?;
         }
-        self.flush()?;
+        let is_committed = self.try_commit_to_engine()?;
         let store = shared.store()?;
-        if shared.is_read_only
-            && store.backend().durable_tag()
-                < shared.unlogged.load(std::sync::atomic::Ordering::Acquire)
-        {
-            return Err(Error::Open {
-                path: path.as_ref().to_owned(),
-                reason:
-                    "the source was not closed cleanly; open it for writing once before a backup"
-                        .to_owned(),
-            });
-        }
-        let engine = store.backend().engine();
+        // The engine also keeps the files locked while a view of them is copied.
+        let (engine, view) = (store.backend().engine(), store.backend().view());
         drop(store);
-        shared.location.backup(&*engine, path.as_ref())
+        let uncommitted = (!is_committed).then_some(view);
+        shared.location.backup(&*engine, uncommitted, path.as_ref())
     }
 }

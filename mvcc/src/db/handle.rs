@@ -14,6 +14,7 @@ use super::batch::{AsyncWriter, Commit};
 use super::log::Log;
 use super::maintenance;
 use super::options::DbOptions;
+use super::reserve::Reserve;
 use super::shared::Shared;
 use super::write_set::WriteSet;
 use crate::error::Result;
@@ -62,7 +63,7 @@ impl Handle {
             // The panic hook has already reported any panic, and the store must still be closed.
             drop(thread.join());
         }
-        self.shared.close()
+        self.shared.close().and(self.writer.take_rejection())
     }
 }
 
@@ -87,7 +88,7 @@ impl DbOptions {
     pub fn open(mut self, path: impl AsRef<Path>) -> Result<Db> {
         let opened = super::open::engine(&self, path.as_ref())?;
         self.engine = Some(opened.kind);
-        self.start(opened.engine, opened.log)
+        self.start(opened.engine, opened.log, opened.reserve)
     }
 
     /// Like [`Db::in_memory`], with these settings.
@@ -120,17 +121,29 @@ impl DbOptions {
         };
         #[cfg(not(any(feature = "btree", feature = "lsm")))]
         let options = self;
-        options.start(engine, None)
+        options.start(engine, None, Reserve::default())
     }
 
-    fn start(self, engine: Arc<dyn Engine>, log: Option<Box<dyn Log>>) -> Result<Db> {
+    fn start(
+        self,
+        engine: Arc<dyn Engine>,
+        log: Option<Arc<dyn Log>>,
+        reserve: Reserve,
+    ) -> Result<Db> {
         let records = log.as_ref().map(|log| log.read()).transpose()?;
-        let shared = Arc::new(Shared::open(engine, log, self)?);
+        let shared = Arc::new(Shared::open(engine, log, reserve, self)?);
         shared.replay(records.unwrap_or_default())?;
         let mut thread = None;
         if !shared.is_read_only {
-            shared.remove_log(&*shared.store()?)?;
-            shared.run_maintenance()?;
+            let log = shared.log.as_ref().filter(|log| log.is_enabled());
+            let lineage = shared.session.begin(&*shared.store()?, log.is_some())?;
+            log.inspect(|log| log.bind(lineage));
+            // The first write and the maintenance thread repeat these steps after a shortage.
+            let removed = shared.remove_old_log(&*shared.store()?);
+            match removed.and_then(|()| shared.run_maintenance()) {
+                Err(error) if !error.is_shortage() => return Err(error),
+                _ => shared.shortages.settle(0),
+            }
             thread = Some(maintenance::spawn(Arc::clone(&shared))?);
         }
         let handle = Arc::new(Handle {
@@ -192,11 +205,29 @@ impl Db {
         &self.handle.shared
     }
 
+    /// Like [`shared`](Self::shared), after all batches that were submitted so far have committed.
+    pub(super) fn after_batches(&self) -> &Shared {
+        self.handle.writer.drain(self.shared());
+        self.shared()
+    }
+
+    /// Like [`after_batches`](Self::after_batches), but waits only if this thread has submitted one of them.
+    pub(super) fn after_own_batches(&self) -> &Shared {
+        if self.handle.writer.has_batch_of_this_thread() {
+            self.after_batches();
+        }
+        self.shared()
+    }
+
     pub(super) fn submit(&self, writes: WriteSet) -> Commit {
         self.handle.writer.submit(&self.handle.shared, writes)
     }
 
-    /// Waits until all earlier commits are on disk. Only [`Durability::Batch`](crate::Durability::Batch) needs it.
+    /// Waits until all earlier writes are on disk. Only [`Durability::Batch`](crate::Durability::Batch) and
+    /// [`write_async`](Self::write_async) need it.
+    ///
+    /// If a [shortage](crate::Error::is_shortage) has rejected a batch whose [`Commit`] has not returned that error, the next
+    /// `flush` or `close` returns it. Inside a transaction, this does not wait for other threads' batches.
     ///
     /// ```
     /// # use varve_mvcc::{Db, Durability};
@@ -206,7 +237,12 @@ impl Db {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn flush(&self) -> Result<()> {
-        let store = self.shared().store()?;
+        self.commit_to_engine()?;
+        self.handle.writer.take_rejection()
+    }
+
+    pub(super) fn commit_to_engine(&self) -> Result<()> {
+        let store = self.after_batches().store()?;
         if !self.shared().is_read_only {
             store.backend().force_commit()?;
         }
@@ -229,6 +265,8 @@ impl Db {
     /// # Ok::<(), Error>(())
     /// ```
     pub fn compact(&self, revision: i64) -> Result<()> {
+        // On a full disk, a compaction can proceed in small steps only if the engine has its revision.
+        self.commit_to_engine()?;
         let shared = self.shared();
         shared.compact(shared.lock_writes()?, revision)
     }
@@ -248,7 +286,7 @@ impl Db {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn run_maintenance(&self) -> Result<()> {
-        self.shared().run_maintenance()
+        self.after_batches().run_maintenance()
     }
 
     /// Flushes pending writes, stops the background threads, ends all watchers and releases the files.
@@ -276,7 +314,9 @@ impl Db {
 
 impl fmt::Debug for Db {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let queued = self.shared().log.as_ref().map_or(0, |log| log.queued());
         f.debug_struct("Db")
+            .field("queued_log_records", &queued)
             .field("revision", &self.shared().visible())
             .finish_non_exhaustive()
     }

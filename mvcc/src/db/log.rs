@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use varve_backend::Result;
 
+use super::lineage::Lineage;
 use super::ttl::tagged_deadline;
 use crate::record::check_size;
 
@@ -40,23 +41,36 @@ pub(super) struct Contents {
     pub records: Vec<Record>,
     /// The newest revision that the engine is known to have committed.
     pub in_engine: i64,
+    /// `None` before version 3.
+    pub lineage: Option<Lineage>,
 }
 
+/// A log starts closed, and [`remove`](Self::remove) opens it. A shortage closes it again.
 pub(super) trait Log: Send + Sync {
     fn read(&self) -> Result<Contents>;
+
+    /// If false, it can only be read and removed.
+    fn is_enabled(&self) -> bool;
 
     /// If false, every commit goes straight to the engine.
     fn accepts_records(&self) -> bool;
 
-    /// Queues a record. Call this under the write lock.
-    fn push(&self, record: Record);
+    /// Sets the tree that new records belong to. Call this once, before the first one.
+    fn bind(&self, lineage: Lineage);
 
-    /// Makes the queued records up to `revision` durable. Those up to `in_engine` are no longer needed.
-    fn sync(&self, revision: i64, in_engine: i64) -> Result<()>;
+    /// Queues a record, and drops those up to `in_engine`. Call this under the write lock.
+    fn push(&self, record: Record, in_engine: i64);
 
-    /// Deletes the log, all of which the engine must have committed.
+    /// The number of records in memory.
+    fn queued(&self) -> usize;
+
+    /// Makes the queued records up to `revision` durable, or returns false if the log is closed. Those up to `in_engine`
+    /// are no longer needed.
+    fn sync(&self, revision: i64, in_engine: i64) -> Result<bool>;
+
+    /// Deletes the log, all of which the engine must have committed. The next record starts a new one.
     fn remove(&self) -> Result<()>;
 
-    /// Releases its files.
-    fn close(&self);
+    /// Releases its descriptors and its spare segment. Returns whether it had any.
+    fn close(&self) -> bool;
 }

@@ -16,9 +16,6 @@ const MIN_FREE_BYTES: u64 = 1 << 20;
 /// Attempts to return space are at most 2^6 ticks apart.
 const MAX_BACKOFF_EXPONENT: u32 = 6;
 
-/// Limits the size of one expiry transaction.
-const LEASES_PER_COMMIT: usize = 1000;
-
 pub(super) fn spawn(shared: Arc<Shared>) -> Result<JoinHandle<()>> {
     std::thread::Builder::new()
         .name("mvcc-maintenance".into())
@@ -41,13 +38,25 @@ fn run(shared: &Shared) -> Result<()> {
         if !shared.maintenance.wait(until) {
             return Ok(());
         }
-        shared.expire()?;
+        let mut outcome = shared.resume_after_stall().and_then(|()| shared.expire());
+        // This may free the space that an expiry lacks.
         if next_tick <= Instant::now() {
-            shared.apply_retention()?;
-            shrinker.tick(&*shared.store()?)?;
+            let compacted = shared.apply_retention();
+            outcome = outcome.and(compacted.and_then(|()| shrinker.tick(&*shared.store()?)));
             next_tick = Instant::now() + TICK;
         }
+        match outcome {
+            Err(error) if error.is_shortage() => pause_for_shortage(shared),
+            outcome => outcome?,
+        }
     }
+}
+
+/// Each failed commit notifies this thread, so a notification must not end the pause.
+fn pause_for_shortage(shared: &Shared) {
+    let retry = Instant::now() + TICK;
+    while shared.maintenance.wait(Some(retry)) && Instant::now() < retry {}
+    shared.maintenance.notify();
 }
 
 /// Returns the space that compactions have freed. Commits do that bit by bit, so this is for an idle database.
@@ -112,7 +121,7 @@ impl Shared {
         self.apply_retention()
     }
 
-    fn await_pending(&self, _lock: &WriteGuard<'_>) -> Result<()> {
+    pub(super) fn await_pending(&self, _lock: &WriteGuard<'_>) -> Result<()> {
         let revision = self.store()?.revision();
         self.await_visible(revision)
     }
@@ -127,20 +136,13 @@ impl Shared {
         {
             return Ok(());
         }
-        let next_due = |lessor: &_| {
-            let first = self.deadlines.first(lessor);
-            first.filter(|(deadline, _)| *deadline <= now_ms)
-        };
-        while next_due(self.store()?.lessor()).is_some() {
-            self.commit(self.lock_writes_until_closed()?, |txn, lessor| {
-                for _ in 0..LEASES_PER_COMMIT {
-                    let Some((_, id)) = next_due(lessor) else {
-                        break;
-                    };
-                    txn.lease_revoke(id)?;
-                }
-                Ok(())
-            })?;
+        loop {
+            let (lock, store) = (self.lock_writes_until_closed()?, self.store()?);
+            let Some(applied) = self.apply_expiry(&lock, &store, self.durability, now_ms)? else {
+                break;
+            };
+            drop(lock);
+            self.expose(&store, &applied)?;
         }
         let lock = self.lock_writes_until_closed()?;
         self.await_pending(&lock)?;

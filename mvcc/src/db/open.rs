@@ -11,12 +11,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use varve_backend::{Engine, ErrorKind};
+use varve_backend::{Engine, ErrorKind, Export, ImageExport, View};
 use varve_vfs::{DynFs, OpenOptions, anchor, durable, parent_dir, pin_dir};
 
 use super::links;
 use super::log::Log;
 use super::options::DbOptions;
+use super::reserve::Reserve;
 use crate::engine_kind::EngineKind;
 use crate::error::{Error, Result};
 
@@ -24,6 +25,7 @@ const BTREE_FILE: &str = "db";
 const COPY_BYTES: usize = 256 << 10;
 const LSM_LOCK: &str = "lock";
 const LSM_MANIFEST: &str = "manifest";
+const RESERVE: &str = "reserve";
 /// Subdirectories of a server's data directory and of its `member/snap`.
 const SERVER_DIRS: [&str; 2] = ["member", "lsm"];
 
@@ -38,7 +40,8 @@ const DEFAULT_ENGINE: EngineKind = if cfg!(feature = "btree") {
 
 pub(super) struct Opened {
     pub engine: Arc<dyn Engine>,
-    pub log: Option<Box<dyn Log>>,
+    pub log: Option<Arc<dyn Log>>,
+    pub reserve: Reserve,
     pub kind: EngineKind,
 }
 
@@ -122,16 +125,28 @@ pub(super) fn engine(options: &DbOptions, path: &Path) -> Result<Opened> {
             _ => error.into(),
         }
     })?;
+    let mut reserve = Reserve::default();
     if !is_file && !options.is_read_only {
         // Fails if another process created a database of the other engine at the same time.
         detect(fs, path)?;
         // An earlier attempt may have created the database and failed before its name was durable.
         fs.sync_dir(path).map_err(io_error("sync", path))?;
+        let name = if kind == EngineKind::Btree {
+            file.with_added_extension(RESERVE)
+        } else {
+            home.join(RESERVE)
+        };
+        reserve = Reserve::open(&*pinned, name)?;
     }
-    Ok(Opened { engine, log, kind })
+    Ok(Opened {
+        engine,
+        log,
+        reserve,
+        kind,
+    })
 }
 
-type EngineAndLog = (Arc<dyn Engine>, Option<Box<dyn Log>>);
+type EngineAndLog = (Arc<dyn Engine>, Option<Arc<dyn Log>>);
 /// The flags say whether to open it read-only, and whether the user named a single file.
 type Opener = fn(&DynFs, &Path, bool, bool) -> varve_backend::Result<EngineAndLog>;
 
@@ -151,7 +166,7 @@ fn opener(kind: EngineKind) -> Option<Opener> {
             reject_unusable_checksums(&engine)?;
             // A single file stays complete by itself, because it may be meant for etcd.
             let log = super::log::wal::WalLog::new(Arc::clone(fs), &engine, !is_file);
-            Ok((engine, Some(Box::new(log))))
+            Ok((engine, Some(Arc::new(log))))
         }),
         #[cfg(feature = "lsm")]
         EngineKind::Lsm => Some(|fs, path, read_only, _| {
@@ -278,23 +293,34 @@ impl Location {
         }
     }
 
-    /// Copies the engine's newest commit. Any engine but LSM becomes a B+tree.
-    pub(super) fn backup(&self, engine: &dyn Engine, to: &Path) -> Result<()> {
+    /// Copies the engine's newest commit, or else the view. Any engine but LSM becomes a B+tree.
+    pub(super) fn backup(&self, engine: &dyn Engine, view: Option<View>, to: &Path) -> Result<()> {
         // The engine resolves relative paths against the directory in which it was opened.
         let to = &self.fs.working_dir().unwrap_or_default().join(to);
         reject_member(&self.fs, to)?;
-        if self.is_lsm {
+        if self.is_lsm && view.is_none() {
             return Ok(engine.checkpoint(to).map(drop)?);
         }
         let staged = durable::StagedDir::create(&*self.fs, to, 0o700);
         let staged = staged.map_err(io_error("create", to))?;
-        self.write_image(engine, &staged.path().join(BTREE_FILE))?;
+        let file = staged.path().join(BTREE_FILE);
+        match (view, opener(EngineKind::Lsm).filter(|_| self.is_lsm)) {
+            (Some(view), Some(open)) => {
+                let (copy, _) = open(&self.fs, staged.path(), false, false)?;
+                varve_backend::copy(&view, &*copy, &mut drop)?;
+                copy.prepare_reopening();
+            }
+            (Some(view), None) => {
+                self.write_image(&mut ImageExport::new(Arc::new(view))?, &file)?;
+            }
+            (None, _) => self.write_image(&mut *engine.export()?, &file)?,
+        }
         staged.place().map_err(io_error("create", to))
     }
 
-    fn write_image(&self, engine: &dyn Engine, path: &Path) -> Result<()> {
+    fn write_image(&self, image: &mut dyn Export, path: &Path) -> Result<()> {
         let file = self.fs.open(path, OpenOptions::create_new());
-        let (file, mut image) = (file.map_err(io_error("create", path))?, engine.export()?);
+        let file = file.map_err(io_error("create", path))?;
         let (mut buffer, mut offset) = (vec![0; COPY_BYTES], 0);
         while let len @ 1.. = image.read(&mut buffer)? {
             file.write_all_at(&buffer[..len], offset)

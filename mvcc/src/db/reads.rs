@@ -45,7 +45,7 @@ impl Db {
         key: impl AsRef<[u8]>,
         read: impl FnOnce(&[u8]) -> T,
     ) -> Result<Option<T>> {
-        self.snapshot()?.get_with(key, read)
+        Snapshot(self.shared().pin()?).get_with(key, read)
     }
 
     /// Returns the value of a key with its revisions and version.
@@ -174,7 +174,8 @@ impl Db {
         Ok(History::new(self.shared().pin()?, key.as_ref()))
     }
 
-    /// Returns a consistent view of the current revision, for several reads.
+    /// Returns a consistent view of the current revision, for several reads. It includes the batches that this thread has
+    /// submitted with [`write_async`](Self::write_async), and waits for them.
     ///
     /// ```
     /// # let db = varve_mvcc::Db::in_memory()?;
@@ -184,7 +185,7 @@ impl Db {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn snapshot(&self) -> Result<Snapshot> {
-        self.shared().pin().map(Snapshot)
+        self.after_own_batches().pin().map(Snapshot)
     }
 
     /// Returns a view of an earlier revision: [`Error::Compacted`] below the [oldest](Self::oldest_revision) one,
@@ -198,7 +199,7 @@ impl Db {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn snapshot_at(&self, revision: i64) -> Result<Snapshot> {
-        let mut pinned = self.shared().pin()?;
+        let mut pinned = self.after_own_batches().pin()?;
         if revision > pinned.revision {
             return Err(Error::FutureRevision);
         }

@@ -3,7 +3,7 @@
 use std::ops::{Deref, DerefMut};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicI64, AtomicU64};
 use std::time::Duration;
 
 use parking_lot::{
@@ -11,9 +11,12 @@ use parking_lot::{
 };
 use varve_backend::{Backend, BackendOptions, Engine};
 
+use super::lineage::Session;
 use super::log::Log;
 use super::options::DbOptions;
+use super::reserve::Reserve;
 use super::retention::Retention;
+use super::shortage::Shortages;
 use super::subscriptions::Subscriptions;
 use super::ttl::{Deadlines, Overdue};
 use crate::clock::Clock;
@@ -62,9 +65,13 @@ pub(super) struct Shared {
     store: RwLock<Option<Store>>,
     /// Reentrant only to detect its owner. It is never acquired twice.
     write_lock: ReentrantMutex<()>,
-    pub log: Option<Box<dyn Log>>,
+    pub log: Option<Arc<dyn Log>>,
+    pub session: Session,
+    pub shortages: Arc<Shortages>,
     /// The newest revision that is not in the log.
     pub unlogged: AtomicU64,
+    /// The newest revision that must be durable before it is visible.
+    pub last_immediate: AtomicI64,
     #[cfg(any(feature = "btree", feature = "lsm"))]
     pub location: super::open::Location,
     pub is_read_only: bool,
@@ -74,18 +81,22 @@ pub(super) struct Shared {
     pub deadlines: Arc<Deadlines>,
     pub retention: Mutex<Retention>,
     /// Wakes or stops the maintenance thread.
-    pub maintenance: Signal,
+    pub maintenance: Arc<Signal>,
 }
 
 impl Shared {
     pub(super) fn open(
         engine: Arc<dyn Engine>,
-        log: Option<Box<dyn Log>>,
+        log: Option<Arc<dyn Log>>,
+        reserve: Reserve,
         options: DbOptions,
     ) -> Result<Self> {
         let subscriptions = Arc::new(Subscriptions::default());
         let observer = Arc::downgrade(&subscriptions);
+        let maintenance = Arc::default();
+        let shortages = Shortages::new(&engine, log.clone(), reserve, Arc::clone(&maintenance));
         let mut backend_options = BackendOptions {
+            on_commit: Some(shortages.on_commit()),
             on_failure: Some(Arc::new(move |error| {
                 if let Some(subscriptions) = observer.upgrade() {
                     subscriptions.fail(error);
@@ -109,6 +120,7 @@ impl Shared {
             (backend_options.batch_limit, backend_options.batch_bytes) = (usize::MAX, usize::MAX);
         }
         let backend = Backend::open(engine, backend_options)?;
+        backend.tolerate_shortages(shortages.on_shortage());
         let store = Store::open_as(backend, store_options, !options.is_read_only)?;
         subscriptions.advance(store.revision());
         Ok(Self {
@@ -116,7 +128,10 @@ impl Shared {
             store: RwLock::new(Some(store)),
             write_lock: ReentrantMutex::new(()),
             log,
+            session: Session::default(),
+            shortages,
             unlogged: AtomicU64::new(0),
+            last_immediate: AtomicI64::new(0),
             #[cfg(any(feature = "btree", feature = "lsm"))]
             location: super::open::Location::new(&options),
             is_read_only: options.is_read_only,
@@ -124,7 +139,7 @@ impl Shared {
             durability: options.durability,
             clock: options.clock,
             retention: Mutex::new(options.retention),
-            maintenance: Signal::default(),
+            maintenance,
         })
     }
 
@@ -249,6 +264,7 @@ impl Shared {
         if let Some(log) = &self.log {
             log.close();
         }
+        self.shortages.reserve.close();
         self.subscriptions.close();
         closed
     }

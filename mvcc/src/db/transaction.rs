@@ -268,7 +268,8 @@ impl<'db> Transaction<'db> {
     /// changed. By default, the writes are on disk before any reader or watcher sees them.
     ///
     /// After an I/O error, the writes stay invisible and the database rejects further writes. Reopening it finds
-    /// either all of this transaction or none of it.
+    /// either all of this transaction or none of it. After a [shortage](crate::Error::is_shortage), the database stays
+    /// usable, and the transaction may still take effect when that ends.
     ///
     /// ```
     /// # let db = varve_mvcc::Db::in_memory()?;
@@ -278,7 +279,9 @@ impl<'db> Transaction<'db> {
     /// assert_eq!(tx.commit()?, db.revision());
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
-    pub fn commit(self) -> Result<i64> {
+    pub fn commit(mut self) -> Result<i64> {
+        let read_at = |base: &PinnedView| base.overdue.as_ref().map_or(0, |due| due.now_ms);
+        self.writes.read_at_ms = self.base.get().map(read_at);
         // The view would prevent this commit from reusing disk space.
         drop(self.base);
         self.shared

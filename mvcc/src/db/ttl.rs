@@ -73,7 +73,7 @@ pub(super) struct Deadlines {
 /// The keys that are past their deadline at one time, and whose deletion may still be waiting for the write lock.
 #[derive(Clone, Debug)]
 pub(super) struct Overdue {
-    now_ms: u64,
+    pub now_ms: u64,
     deadlines: Arc<Deadlines>,
 }
 
@@ -136,8 +136,23 @@ impl Deadlines {
         tagged_deadline(id).or_else(|| self.untagged.get(&id).copied())
     }
 
+    /// Up to `limit` leases that are due at `now_ms`, by deadline.
+    pub(super) fn due(&self, lessor: &Lessor, now_ms: u64, limit: usize) -> Vec<i64> {
+        let first_from = |id| lessor.first_in(id..=lease_id(MAX_DEADLINE_MS));
+        let next = |id: &i64| (*id < lease_id(now_ms)).then(|| first_from(id + 1))?;
+        let tagged = std::iter::successors(first_from(lease_id(0)), next);
+        let tagged = tagged.filter_map(|id| Some((tagged_deadline(id)?, id)));
+        let queue = self.untagged_queue.lock();
+        let untagged = queue.range(..=(now_ms, i64::MAX)).copied();
+        let untagged = untagged.filter(|(_, id)| lessor.lookup(*id));
+        let mut due: Vec<_> = tagged.take(limit).chain(untagged.take(limit)).collect();
+        due.retain(|(deadline, _)| *deadline <= now_ms);
+        due.sort_unstable();
+        due.into_iter().take(limit).map(|(_, id)| id).collect()
+    }
+
     /// The deadline and ID of the lease that expires first.
-    pub(super) fn first(&self, lessor: &Lessor) -> Option<(u64, i64)> {
+    fn first(&self, lessor: &Lessor) -> Option<(u64, i64)> {
         let mut queue = self.untagged_queue.lock();
         while queue.first().is_some_and(|(_, id)| !lessor.lookup(*id)) {
             queue.pop_first();

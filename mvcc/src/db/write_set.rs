@@ -90,6 +90,9 @@ pub(super) struct WriteSet {
     /// The size of all keys and values that were written, including replaced ones.
     bytes: usize,
     has_ttl: bool,
+    has_puts: bool,
+    /// The time up to which the transaction has seen keys expire, if it has read.
+    pub read_at_ms: Option<u64>,
     pub gaps: Gaps,
 }
 
@@ -100,6 +103,7 @@ impl WriteSet {
         self.reserve(key.len() + value.len());
         let (key, value) = (self.copy(key), self.copy(value));
         self.has_ttl |= ttl_ms > 0;
+        self.has_puts = true;
         let mut gaps = std::mem::take(&mut self.gaps);
         gaps.remove_key(&key, || self.neighbors(&key));
         self.gaps = gaps;
@@ -184,6 +188,10 @@ impl WriteSet {
 
     pub(super) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    pub(super) fn has_puts(&self) -> bool {
+        self.has_puts
     }
 
     pub(super) fn has_ttl(&self) -> bool {

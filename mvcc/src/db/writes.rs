@@ -33,7 +33,8 @@ impl Db {
     /// Sets the value of a key that expires after `ttl`. Returns the new revision.
     ///
     /// Reads stop returning the key at its deadline. A background thread deletes it then, or after any open
-    /// transaction, and watchers see an ordinary deletion. The deadline is in system time and survives reopening, which deletes overdue keys.
+    /// transaction, and watchers see an ordinary deletion. That precedes any later write of the key.
+    /// The deadline is in system time and survives reopening, which deletes overdue keys.
     /// Writing the key again replaces or removes its TTL.
     ///
     /// ```
@@ -72,12 +73,15 @@ impl Db {
 
     /// Commits a batch as one revision. Returns that, or the current one if no key changed.
     pub fn write(&self, batch: WriteBatch) -> Result<i64> {
-        let shared = self.shared();
+        let shared = self.after_batches();
         shared.commit_writes(shared.lock_writes()?, shared.durability, batch.0)
     }
 
     /// Like [`write`](Self::write), but does not block. A background thread commits batches in the order of these calls,
     /// with one sync for all that are waiting. The queue has no limit, so await the results.
+    ///
+    /// Later writes, transactions, [`flush`](Self::flush), backups and closing wait for the batch, and so does a
+    /// [`snapshot`](Self::snapshot) on this thread. Other reads do not.
     ///
     /// ```
     /// async fn save(db: &varve_mvcc::Db) -> varve_mvcc::Result<i64> {
@@ -215,7 +219,7 @@ impl Db {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn begin(&self) -> Result<Transaction<'_>> {
-        Transaction::begin(self.shared())
+        Transaction::begin(self.after_batches())
     }
 
     /// Runs `f` once in a transaction. Commits if it returns `Ok`, and rolls back if it returns `Err` or panics.

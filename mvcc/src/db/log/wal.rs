@@ -1,9 +1,9 @@
 //! The log of a B+tree database: a `varve-wal` directory with one etcd transaction request per revision.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::hash::{BuildHasher as _, RandomState};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Weak};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use prost::Message as _;
@@ -18,11 +18,15 @@ use varve_vfs::{DynFs, parent_dir};
 use varve_wal::{Appender, RecordKind, SegmentSalvage, Wal, WalOptions};
 
 use super::{Contents, Log, Operation, Record};
+use crate::db::lineage::{Lineage, random_id};
 
 // The WAL's metadata record is etcd's message with extra fields, which the dump tools skip. Field 15 has the version.
 const VERSION_1: &[u8] = b"\x7a\x0evarve-db-log 1";
 /// Ends with the tag of field 14, a `fixed64` with the log's ID.
 const VERSION_2: &[u8] = b"\x7a\x0evarve-db-log 2\x71";
+/// Followed by fields 14 to 11, each a `fixed64`: the log's ID, and the session, parent and base revision of its [`Lineage`].
+const VERSION_3: &[u8] = b"\x7a\x0evarve-db-log 3";
+const VERSION_3_TAGS: [u8; 4] = [0x71, 0x69, 0x61, 0x59];
 
 const OPTIONS: WalOptions = WalOptions {
     segment_size_bytes: 2 << 20,
@@ -36,10 +40,12 @@ pub(in crate::db) struct WalLog {
     dir: PathBuf,
     /// Weak, because a closed database must not stay locked.
     engine: Weak<BtreeEngine>,
-    accepts_records: bool,
-    /// Random, and repeated in each new entry. It distinguishes them from another log's entries inside a value.
-    id: u64,
-    queue: Mutex<Vec<Record>>,
+    is_enabled: bool,
+    /// Cleared only under the `writer` lock.
+    is_open: AtomicBool,
+    lineage: OnceLock<Lineage>,
+    /// In revision order.
+    queue: Mutex<VecDeque<Record>>,
     /// Held during a sync. The next thread to get it writes everything that was queued meanwhile.
     writer: Mutex<Writer>,
     /// Separate from `writer`, so that a thread whose revision is synced does not wait for the next sync too.
@@ -67,6 +73,8 @@ impl Drop for SyncGuard<'_> {
 struct Writer {
     /// Created by the first sync.
     appender: Option<Appender>,
+    /// Random, and repeated in each new entry. It distinguishes them from another log's entries inside a value.
+    id: u64,
     synced: i64,
     /// The last revision and index of each closed segment.
     closed: VecDeque<(i64, u64)>,
@@ -78,13 +86,14 @@ pub(in crate::db) fn dir_of(file: &Path) -> PathBuf {
 }
 
 impl WalLog {
-    pub(in crate::db) fn new(fs: DynFs, engine: &Arc<BtreeEngine>, accepts_records: bool) -> Self {
+    pub(in crate::db) fn new(fs: DynFs, engine: &Arc<BtreeEngine>, is_enabled: bool) -> Self {
         Self {
             fs,
             dir: dir_of(engine.path()),
             engine: Arc::downgrade(engine),
-            accepts_records,
-            id: RandomState::new().hash_one(()),
+            is_enabled,
+            is_open: AtomicBool::new(false),
+            lineage: OnceLock::new(),
             queue: Mutex::default(),
             writer: Mutex::default(),
             progress: Mutex::default(),
@@ -103,20 +112,23 @@ impl WalLog {
     fn append(&self, writer: &mut Writer, in_engine: i64) -> varve_wal::Result<()> {
         let mut records = std::mem::take(&mut *self.queue.lock());
         records.retain(|record| record.revision > in_engine);
-        let Some(revision) = records.last().map(|record| record.revision) else {
+        let Some(revision) = records.back().map(|record| record.revision) else {
             return Ok(());
         };
         let appender = match &mut writer.appender {
             Some(appender) => appender,
             none => {
-                let metadata = [VERSION_2, &self.id.to_le_bytes()].concat();
+                writer.id = random_id();
+                let lineage = self.lineage.get().expect("opening binds the log");
+                let metadata = encode_metadata(writer.id, lineage);
                 none.insert(Wal::create(&self.fs, &self.dir, &metadata, OPTIONS)?)
             }
         };
         let synced = appender.last_index();
-        let entry = |(index, record)| encode(self.id, index, synced, in_engine, record);
+        let entry = |(index, record)| encode(writer.id, index, synced, in_engine, record);
         let entries: Vec<_> = (synced + 1..).zip(records).map(entry).collect();
         let saved = appender.save(None, &entries, true)?;
+        debug_assert!(saved.synced && revision > writer.synced);
         writer.synced = revision;
         if saved.cut {
             writer.closed.push_back((revision, appender.last_index()));
@@ -126,6 +138,14 @@ impl WalLog {
             varve_wal::purge(&self.fs, &self.dir, 1)?;
         }
         Ok(())
+    }
+
+    /// Returns whether any files were open.
+    fn close_locked(&self, writer: &mut Writer) -> bool {
+        self.is_open.store(false, Ordering::Release);
+        self.queue.lock().clear();
+        writer.closed.clear();
+        writer.appender.take().is_some()
     }
 
     /// The last index that any readable entry reports as synced, by log ID.
@@ -196,7 +216,8 @@ impl Log for WalLog {
                         let found = record.data.escape_ascii();
                         Error::invalid(format!("{}: unknown log format \"{found}\"", dir.display()))
                     };
-                    id = Some(log_id(&record.data).ok_or_else(unknown)?);
+                    let (log, lineage) = decode_metadata(&record.data).ok_or_else(unknown)?;
+                    (id, contents.lineage) = (Some(log), lineage);
                 }
                 RecordKind::Entry => {
                     let malformed = || {
@@ -234,15 +255,38 @@ impl Log for WalLog {
         Ok(contents)
     }
 
+    fn is_enabled(&self) -> bool {
+        self.is_enabled
+    }
+
     fn accepts_records(&self) -> bool {
-        self.accepts_records
+        self.is_open.load(Ordering::Acquire)
     }
 
-    fn push(&self, record: Record) {
-        self.queue.lock().push(record);
+    fn bind(&self, lineage: Lineage) {
+        self.lineage.get_or_init(|| lineage);
     }
 
-    fn sync(&self, revision: i64, in_engine: i64) -> Result<()> {
+    fn push(&self, record: Record, in_engine: i64) {
+        let mut queue = self.queue.lock();
+        debug_assert!(
+            queue
+                .back()
+                .is_none_or(|last| last.revision < record.revision)
+        );
+        // A record that became durable through the engine was never taken by a sync.
+        while queue
+            .pop_front_if(|old| old.revision <= in_engine)
+            .is_some()
+        {}
+        queue.push_back(record);
+    }
+
+    fn queued(&self) -> usize {
+        self.queue.lock().len()
+    }
+
+    fn sync(&self, revision: i64, in_engine: i64) -> Result<bool> {
         let mut progress = self.progress.lock();
         while revision > progress.synced.max(in_engine) {
             if let Some(error) = &progress.failure {
@@ -253,51 +297,88 @@ impl Log for WalLog {
                 continue;
             };
             let _wake = SyncGuard(&self.synced);
+            if !self.accepts_records() {
+                return Ok(false);
+            }
             let appended =
                 MutexGuard::unlocked(&mut progress, || self.append(&mut writer, in_engine));
             progress.synced = writer.synced;
-            progress.failure = appended.err().map(|error| self.convert(error));
-            // A revision that is not queued changed nothing, or was dropped because the engine has it.
-            if progress.failure.is_none() {
-                break;
+            match appended.map_err(|error| self.convert(error)) {
+                // A revision that is not queued changed nothing, or was dropped because the engine has it.
+                Ok(()) => break,
+                Err(error) if error.is_shortage() => drop(self.close_locked(&mut writer)),
+                Err(error) => progress.failure = Some(error),
             }
         }
-        Ok(())
+        Ok(true)
     }
 
     fn remove(&self) -> Result<()> {
         self.close();
-        self.engine
-            .upgrade()
-            .ok_or(ErrorKind::Closed)?
-            .mirror_meta()?;
+        let engine = self.engine.upgrade().ok_or(ErrorKind::Closed)?;
+        match engine.mirror_meta() {
+            // The checksum file has a copy of the meta page too, and deleting the log frees space.
+            Err(error) if error.is_shortage() => {}
+            mirrored => mirrored?,
+        }
         // A partly deleted log would look corrupt.
         let (fs, old) = (&self.fs, self.dir.with_added_extension("old"));
-        let remove_old = || match fs.remove_dir_all(&old) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
-            removed => removed,
+        let remove_old = || {
+            if fs.exists(&old)? {
+                fs.sync_dir(&parent_dir(&old))?;
+                fs.remove_dir_all(&old)?;
+            }
+            Ok(())
         };
+        let failed = |error| Error::io("remove", &self.dir, error);
+        remove_old().map_err(failed)?;
         if self.is_present()? {
-            let removed = remove_old()
-                .and_then(|()| fs.rename(&self.dir, &old))
-                .and_then(|()| fs.sync_dir(&parent_dir(&old)))
-                .and_then(|()| remove_old());
-            removed.map_err(|error| Error::io("remove", &self.dir, error))?;
+            let renamed = fs.rename(&self.dir, &old);
+            renamed.and_then(|()| remove_old()).map_err(failed)?;
         }
+        self.is_open.store(self.is_enabled, Ordering::Release);
         Ok(())
     }
 
-    fn close(&self) {
-        self.writer.lock().appender = None;
+    fn close(&self) -> bool {
+        let had_files = self.close_locked(&mut self.writer.lock());
+        // A sync may have found the writer locked.
+        let _progress = self.progress.lock();
+        self.synced.notify_all();
+        had_files
     }
 }
 
-/// The ID in a metadata record, or `None` for an unknown format. Version 1 has the ID 0.
-fn log_id(metadata: &[u8]) -> Option<u64> {
-    match metadata.strip_prefix(VERSION_2) {
-        Some(id) => id.try_into().ok().map(u64::from_le_bytes),
-        None => (metadata == VERSION_1).then_some(0),
+fn encode_metadata(id: u64, lineage: &Lineage) -> Vec<u8> {
+    let base = lineage.base_revision.cast_unsigned();
+    let mut metadata = VERSION_3.to_vec();
+    let values = [id, lineage.session, lineage.parent, base];
+    for (tag, value) in VERSION_3_TAGS.into_iter().zip(values) {
+        metadata.push(tag);
+        metadata.extend(value.to_le_bytes());
     }
+    metadata
+}
+
+/// The log's ID, which is 0 in version 1, and its lineage. `None` for an unknown format.
+fn decode_metadata(metadata: &[u8]) -> Option<(u64, Option<Lineage>)> {
+    if let Some(id) = metadata.strip_prefix(VERSION_2) {
+        return Some((u64::from_le_bytes(id.try_into().ok()?), None));
+    }
+    let Some(fields) = metadata.strip_prefix(VERSION_3) else {
+        return (metadata == VERSION_1).then_some((0, None));
+    };
+    let (fields, []) = fields.as_chunks::<9>() else {
+        return None;
+    };
+    let fields: [[u8; 9]; 4] = fields.try_into().ok()?;
+    let [id, session, parent, base] = fields.map(|[_, value @ ..]| u64::from_le_bytes(value));
+    let lineage = Lineage {
+        session,
+        parent,
+        base_revision: base.cast_signed(),
+    };
+    (fields.map(|[tag, ..]| tag) == VERSION_3_TAGS).then_some((id, Some(lineage)))
 }
 
 fn encode(log: u64, index: u64, synced: u64, in_engine: i64, record: Record) -> Entry {

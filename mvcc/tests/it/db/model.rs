@@ -1,9 +1,10 @@
 //! Seeded random workloads compared with a `BTreeMap`: transactions that commit, fail, panic or are dropped, mixed
-//! with TTLs, compaction and reopening.
+//! with asynchronous writes, TTLs, compaction and reopening.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, RangeBounds};
 use std::panic::{self, AssertUnwindSafe};
+use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,7 +14,9 @@ use varve_mvcc::{
     WriteBatch,
 };
 
-use super::support::{Change, Fixture, PATH, change, ready};
+use super::support::{Change, Fixture, PATH, change, queued_log_records, ready};
+
+mod faults;
 
 const SEEDS: u64 = 6;
 const STEPS: usize = 240;
@@ -35,6 +38,10 @@ fn value(rng: &mut Rng) -> Bytes {
         rng.usize(..20)
     };
     vec![rng.u8(..); len].into()
+}
+
+fn durability(rng: &mut Rng) -> Durability {
+    [Durability::Immediate, Durability::Batch][rng.usize(..2)]
 }
 
 /// Possibly empty or inverted.
@@ -101,9 +108,7 @@ impl Draft {
 
     /// Runs random operations on both the transaction and the model.
     fn work(&mut self, tx: &mut Transaction<'_>, rng: &mut Rng, now_ms: u64) {
-        if rng.bool() {
-            tx.set_durability(Durability::Batch);
-        }
+        tx.set_durability(durability(rng));
         for _ in 0..rng.usize(..16) {
             let (key, value, bounds) = (key(rng), value(rng), bounds(rng));
             let has_prefix = |other: &Bytes| other.starts_with(&key);
@@ -342,18 +347,35 @@ fn collection_operation(db: &Db, rng: &mut Rng, draft: &mut Draft) {
     }
 }
 
+/// Fails if a step does not return.
+fn run(engine: EngineKind, seed: u64) -> usize {
+    let (progress, steps) = mpsc::channel();
+    let worker = std::thread::spawn(move || run_steps(engine, seed, &progress));
+    loop {
+        match steps.recv_timeout(varve_testkit::TIMEOUT) {
+            Ok(()) => {}
+            Err(RecvTimeoutError::Timeout) => panic!("{engine}, seed {seed}: a call hangs"),
+            Err(RecvTimeoutError::Disconnected) => return worker.join().unwrap(),
+        }
+    }
+}
+
 /// Returns the number of rolled-back transactions that had written something.
 #[expect(clippy::print_stdout, reason = "identifies the failing seed")]
-fn run(engine: EngineKind, seed: u64) -> usize {
+fn run_steps(engine: EngineKind, seed: u64, progress: &Sender<()>) -> usize {
     println!("{engine}, seed {seed}");
     let rng = &mut Rng::with_seed(seed);
     let fixture = Fixture::new(engine);
-    let open = || -> (Db, Watcher) {
-        let db = fixture.open();
+    let open = |rng: &mut Rng| -> (Db, Watcher) {
+        let db = fixture
+            .options()
+            .durability(durability(rng))
+            .open(PATH)
+            .unwrap();
         let watcher = db.watch_prefix("").unwrap();
         (db, watcher)
     };
-    let (mut db, mut watcher) = open();
+    let (mut db, mut watcher) = open(rng);
     let mut model = Model {
         states: vec![State::new()],
         log: Vec::new(),
@@ -365,7 +387,7 @@ fn run(engine: EngineKind, seed: u64) -> usize {
         let now_ms = fixture.clock.now_ms();
         let mut logged = model.log.len();
         let mut draft = model.draft();
-        match rng.u8(..120) {
+        match rng.u8(..132) {
             0..60 => {
                 if transaction(&db, rng, &mut draft, now_ms) {
                     model.commit(draft);
@@ -398,6 +420,12 @@ fn run(engine: EngineKind, seed: u64) -> usize {
             114..117 => {
                 db.reclaim().unwrap();
             }
+            117..125 => faults::write_async(&db, rng, &fixture, &mut model),
+            125..129 => {
+                fixture.clock.advance_ms(rng.u64(1..6) * 100);
+                model.expire(fixture.clock.now_ms());
+                faults::write_blocking(&db, rng, &mut model);
+            }
             _ => {
                 held = None;
                 db.close().unwrap();
@@ -406,11 +434,13 @@ fn run(engine: EngineKind, seed: u64) -> usize {
                 model.check(rng, &reader.snapshot().unwrap(), model.oldest);
                 reader.close().unwrap();
                 fixture.clock.advance_ms(rng.u64(0..6) * 100);
-                (db, watcher) = open();
+                (db, watcher) = open(rng);
                 model.expire(fixture.clock.now_ms());
                 logged = model.log.len();
             }
         }
+        progress.send(()).unwrap();
+        assert!(queued_log_records(&db) <= 2 * faults::MAX_BATCHES, "{db:?}");
         assert_eq!(db.revision(), model.revision());
         assert_eq!(db.oldest_revision().unwrap(), model.oldest);
         assert_eq!(ready(&mut watcher), model.log[logged..]);

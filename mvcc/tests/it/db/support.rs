@@ -1,13 +1,16 @@
 //! A database on a simulated disk with a manual clock.
 
+use std::io;
+use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use varve_mvcc::{Db, DbOptions, EngineKind, Event, ManualClock, Result, Watcher};
-use varve_vfs::{Latency, SimFs};
+use varve_mvcc::{Db, DbOptions, EngineKind, Event, ManualClock, Result, Watcher, WriteBatch};
+use varve_vfs::{CrashRule, File, Fs, FsHooks, Hooked, Latency, OpenOptions, SimFs};
 
 pub(super) const ENGINES: [EngineKind; 2] = [EngineKind::Btree, EngineKind::Lsm];
 pub(super) const PATH: &str = "/data/app";
@@ -16,6 +19,34 @@ pub(super) struct Fixture {
     pub disk: SimFs,
     pub clock: Arc<ManualClock>,
     pub engine: EngineKind,
+    pub descriptors: Descriptors,
+}
+
+/// Simulates a process that has no file descriptors left.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Descriptors(Arc<AtomicBool>);
+
+impl Descriptors {
+    pub(super) fn set_exhausted(&self, is_exhausted: bool) {
+        self.0.store(is_exhausted, Ordering::SeqCst);
+    }
+
+    fn acquire(&self) -> io::Result<()> {
+        if self.0.load(Ordering::SeqCst) {
+            return Err(rustix::io::Errno::MFILE.into());
+        }
+        Ok(())
+    }
+}
+
+impl FsHooks for Descriptors {
+    fn open(&self, fs: &dyn Fs, path: &Path, options: OpenOptions) -> io::Result<Box<dyn File>> {
+        self.acquire().and_then(|()| fs.open(path, options))
+    }
+
+    fn sync_dir(&self, fs: &dyn Fs, path: &Path) -> io::Result<()> {
+        self.acquire().and_then(|()| fs.sync_dir(path))
+    }
 }
 
 impl Fixture {
@@ -24,13 +55,25 @@ impl Fixture {
             disk: SimFs::new(),
             clock: Arc::default(),
             engine,
+            descriptors: Descriptors::default(),
+        }
+    }
+
+    /// The same database after a power loss.
+    pub(super) fn crashed(&self) -> Self {
+        Self {
+            disk: self.disk.crash_image(CrashRule::LoseUnsynced, 0),
+            ..Self::new(self.engine)
         }
     }
 
     pub(super) fn options(&self) -> DbOptions {
         Db::options()
             .engine(self.engine)
-            .file_system(self.disk.shared())
+            .file_system(Arc::new(Hooked::new(
+                self.disk.shared(),
+                self.descriptors.clone(),
+            )))
             .clock(self.clock.clone())
     }
 
@@ -73,4 +116,17 @@ pub(super) fn texts(pairs: impl Iterator<Item = Result<(Bytes, Bytes)>>) -> Vec<
     let text =
         |(key, value): (Bytes, Bytes)| format!("{}={}", key.escape_ascii(), value.escape_ascii());
     pairs.map(|pair| text(pair.unwrap())).collect()
+}
+
+pub(super) fn batch_of(key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> WriteBatch {
+    let mut batch = WriteBatch::new();
+    batch.put(key, value).unwrap();
+    batch
+}
+
+/// The number of records that the log holds in memory.
+pub(super) fn queued_log_records(db: &Db) -> usize {
+    let text = format!("{db:?}");
+    let (_, rest) = text.split_once("queued_log_records: ").unwrap();
+    rest.split_once(',').unwrap().0.parse().unwrap()
 }

@@ -1,13 +1,15 @@
 //! Expiry, overwrites and reopening of keys with a TTL.
 
 use std::sync::Arc;
+use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
+use futures_util::Stream as _;
 use varve_backend::MemoryEngine;
 use varve_mvcc::{Db, Durability, ManualClock, Store};
 use varve_vfs::CrashRule;
 
-use super::support::{ENGINES, Fixture, texts};
+use super::support::{ENGINES, Fixture, batch_of, ready, texts};
 
 const MINUTE: Duration = Duration::from_mins(1);
 
@@ -137,4 +139,108 @@ fn opening_expires_more_leases_than_fit_in_one_commit() {
     drop(db);
     fixture.clock.advance_ms(2499);
     assert_eq!(fixture.open().range(..).unwrap().count(), 1);
+}
+
+#[test]
+fn an_overdue_key_expires_before_a_write_replaces_it() {
+    type Write = fn(&Db, &dyn Fn());
+    let writes: [Write; 5] = [
+        |db, pass_deadline| {
+            pass_deadline();
+            db.put("lock", "bob").unwrap();
+        },
+        |db, pass_deadline| {
+            pass_deadline();
+            drop(db.write_async(batch_of("lock", "bob")));
+            db.flush().unwrap();
+        },
+        |db, pass_deadline| {
+            pass_deadline();
+            assert!(db.put_if_absent("lock", "bob").unwrap());
+        },
+        |db, pass_deadline| {
+            let mut tx = db.begin().unwrap();
+            tx.put("lock", "bob").unwrap();
+            pass_deadline();
+            tx.commit().unwrap();
+        },
+        |db, pass_deadline| {
+            let mut tx = db.begin().unwrap();
+            assert!(tx.contains_key("lock").unwrap());
+            pass_deadline();
+            tx.put("lock", "bob").unwrap();
+            tx.commit().unwrap();
+        },
+    ];
+    for (engine, write) in ENGINES.into_iter().flat_map(|e| writes.map(|w| (e, w))) {
+        let fixture = Fixture::new(engine);
+        let db = fixture.open();
+        db.put_with_ttl("lock", "ada", MINUTE).unwrap();
+        let mut watcher = db.watch("lock").unwrap();
+        write(&db, &|| fixture.clock.advance_ms(60_000));
+        assert_eq!(
+            ready(&mut watcher),
+            [
+                (3, "lock".into(), None),
+                (4, "lock".into(), Some("bob".into()))
+            ]
+        );
+        for db in [db, fixture.crashed().open()] {
+            let pair = db.get_pair("lock").unwrap().unwrap();
+            assert_eq!((pair.create_revision, pair.version), (4, 1));
+        }
+    }
+}
+
+#[test]
+fn a_transaction_is_ordered_with_an_expiry_as_it_has_seen_the_key() {
+    for sees_lock in [true, false] {
+        let fixture = Fixture::new(ENGINES[0]);
+        let db = fixture.open();
+        db.put_with_ttl("lock", "", MINUTE).unwrap();
+        let mut tx = db.begin().unwrap();
+        fixture.clock.advance_ms(if sees_lock { 0 } else { 60_000 });
+        assert_eq!(tx.contains_key("lock").unwrap(), sees_lock);
+        fixture.clock.advance_ms(60_000);
+        tx.put("guarded", "").unwrap();
+        let committed = db.snapshot_at(tx.commit().unwrap()).unwrap();
+        assert_eq!(committed.get("lock").unwrap().is_some(), sees_lock);
+    }
+}
+
+/// Reads on another thread while the expiry that wakes it is still in its store transaction.
+struct ReadOnWake(Db, std::sync::mpsc::Sender<bool>);
+
+impl Wake for ReadOnWake {
+    fn wake(self: Arc<Self>) {
+        let (db, (sender, read)) = (self.0.clone(), std::sync::mpsc::channel());
+        std::thread::spawn(move || sender.send(db.get("other").is_ok()));
+        let has_read = read.recv_timeout(varve_testkit::TIMEOUT) == Ok(true);
+        self.1.send(has_read).unwrap();
+    }
+}
+
+#[test]
+fn a_read_does_not_wait_for_a_large_expiry() {
+    let clock = Arc::new(ManualClock::new());
+    let db = Db::options().clock(clock.clone()).in_memory().unwrap();
+    db.transaction(|tx| {
+        (0..5000_u32).try_for_each(|n| tx.put_with_ttl(n.to_be_bytes(), "", MINUTE))
+    })
+    .unwrap();
+    let (sender, has_read) = std::sync::mpsc::channel();
+    let waker = Waker::from(Arc::new(ReadOnWake(db.clone(), sender)));
+    let events = std::pin::pin!(db.watch([0; 4]).unwrap().into_stream());
+    assert!(
+        events
+            .poll_next(&mut Context::from_waker(&waker))
+            .is_pending()
+    );
+    // Without recent reads, the store does not prepare a view for the next one.
+    for _ in 0..100 {
+        db.put("other", "").unwrap();
+    }
+    clock.advance_ms(60_000);
+    db.run_maintenance().unwrap();
+    assert!(has_read.recv().unwrap());
 }

@@ -1,0 +1,142 @@
+//! Full disks, and processes without file descriptors.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use varve_backend::{Batch, Engine, Export, MemoryEngine, Reclaimed, Sizes, Snapshot};
+use varve_mvcc::{EngineKind, ManualClock};
+use varve_testkit::wait_for;
+use varve_vfs::Fs as _;
+
+use super::support::{ENGINES, Fixture, PATH, batch_of, texts};
+
+#[derive(Debug, Default)]
+struct FullEngine {
+    inner: MemoryEngine,
+    is_full: AtomicBool,
+}
+
+impl Engine for FullEngine {
+    fn snapshot(&self) -> varve_backend::Result<Arc<dyn Snapshot>> {
+        self.inner.snapshot()
+    }
+
+    fn commit(&self, batch: &Batch) -> varve_backend::Result<()> {
+        if self.is_full.load(Ordering::SeqCst) {
+            let full = std::io::ErrorKind::StorageFull.into();
+            return Err(varve_backend::Error::io("write", "memory", full));
+        }
+        self.inner.commit(batch)
+    }
+
+    fn sizes(&self) -> Sizes {
+        self.inner.sizes()
+    }
+
+    fn export(&self) -> varve_backend::Result<Box<dyn Export>> {
+        self.inner.export()
+    }
+
+    fn reclaim(&self) -> varve_backend::Result<Reclaimed> {
+        self.inner.reclaim()
+    }
+}
+
+#[test]
+fn a_stalled_database_rejects_writes_and_resumes_by_itself() {
+    let (engine, clock) = (
+        Arc::new(FullEngine::default()),
+        Arc::new(ManualClock::new()),
+    );
+    let fixture = Fixture::new(EngineKind::Btree);
+    let options = fixture.options().clock(clock.clone());
+    let db = options.open_engine(engine.clone()).unwrap();
+    db.put_with_ttl("session", "", Duration::from_secs(1))
+        .unwrap();
+    let mut watcher = db.watch_prefix("").unwrap();
+
+    engine.is_full.store(true, Ordering::SeqCst);
+    assert!(db.put("in-flight", "").unwrap_err().is_shortage());
+    assert!(db.put("rejected", "").unwrap_err().is_shortage());
+    drop(db.write_async(batch_of("dropped", "")));
+    assert!(db.flush().unwrap_err().is_shortage());
+    assert_eq!(texts(db.range(..).unwrap()), ["session="]);
+    db.backup("/copy").unwrap();
+    assert!(
+        fixture
+            .options()
+            .open("/copy")
+            .unwrap()
+            .contains_key("session")
+            .unwrap()
+    );
+
+    clock.advance_ms(1000);
+    engine.is_full.store(false, Ordering::SeqCst);
+    for key in ["in-flight", "session"] {
+        let event = watcher.next_timeout(varve_testkit::TIMEOUT).unwrap();
+        assert_eq!(event.unwrap().key(), key);
+    }
+    // No future has reported the dropped batch.
+    assert!(db.flush().unwrap_err().is_shortage());
+    db.flush().unwrap();
+    db.put("after", "").unwrap();
+    assert_eq!(texts(db.range(..).unwrap()), ["after=", "in-flight="]);
+}
+
+#[test]
+fn writes_continue_without_descriptors_and_the_log_returns_afterwards() {
+    let fixture = Fixture::new(EngineKind::Btree);
+    let db = fixture.open();
+    db.put("before", "").unwrap();
+    fixture.descriptors.set_exhausted(true);
+    // These fill more than the segments that are open.
+    for n in 0..10 {
+        db.put([n], vec![n; 500_000]).unwrap();
+    }
+    assert_eq!(fixture.crashed().open().len().unwrap(), 11);
+
+    fixture.descriptors.set_exhausted(false);
+    let syncs = (0..100).map(|_| {
+        let before = fixture.disk.counts().file_syncs;
+        db.put("after", "").unwrap();
+        fixture.disk.counts().file_syncs - before
+    });
+    assert_eq!(syncs.min(), Some(1));
+    assert_eq!(fixture.crashed().open().revision(), db.revision());
+}
+
+#[test]
+fn a_read_only_database_is_backed_up_with_its_log() {
+    for engine in ENGINES {
+        let fixture = Fixture::new(engine);
+        let db = fixture.open();
+        (0..20).for_each(|n| _ = db.put([n], "").unwrap());
+        let crashed = fixture.crashed();
+        let reader = crashed.options().read_only(true).open(PATH).unwrap();
+        reader.backup("/copy").unwrap();
+        assert_eq!(
+            crashed
+                .crashed()
+                .options()
+                .open("/copy")
+                .unwrap()
+                .len()
+                .unwrap(),
+            20
+        );
+    }
+}
+
+#[test]
+fn the_reserve_shrinks_after_a_large_transaction() {
+    let fixture = Fixture::new(EngineKind::Btree);
+    let db = fixture.open();
+    db.put("large", vec![7; 4 << 20]).unwrap();
+    let reserve = Path::new(PATH).join("db.reserve");
+    wait_for("the reserve to shrink", || {
+        (fixture.disk.metadata(&reserve).unwrap().len_bytes < 1 << 20).then_some(())
+    });
+}
