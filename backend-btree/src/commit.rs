@@ -66,6 +66,8 @@ pub(crate) struct Tx<'a> {
     rewrites: &'a Rewrites,
     pub(crate) out: Out<'a>,
     pub(crate) high_water: u64,
+    /// The free pages that `lower_high_water` has taken.
+    tail: Option<Run>,
     /// Growing the file beyond this many pages fails as if the disk were full.
     pub(crate) page_limit: u64,
     pub(crate) written: Vec<Run>,
@@ -89,6 +91,7 @@ impl<'a> Tx<'a> {
             rewrites,
             out,
             high_water: pages.high_water,
+            tail: None,
             page_limit: u64::MAX,
             written: Vec::new(),
             freed: Vec::new(),
@@ -98,18 +101,22 @@ impl<'a> Tx<'a> {
 
     /// Gives back what was taken. What was written went to free pages and means nothing.
     pub(crate) fn abort(self) {
+        if let Some(tail) = self.tail {
+            self.free.release_run(tail);
+        }
+        let end = self.tail.map_or(self.pages.high_water, |tail| tail.start);
         for run in self.written {
-            // What lies past the old mark was never part of the file.
-            if run.start < self.pages.high_water {
+            // What lies past the mark was never part of the file, or is part of the tail.
+            if run.start < end {
                 self.free.release_run(run);
             }
         }
     }
 
-    /// Takes the free pages at the end out of the file. The transaction can no longer be aborted.
+    /// Takes the free pages at the end out of the file.
     pub(crate) fn lower_high_water(&mut self) {
         if let Some(run) = self.free.take_tail(self.high_water) {
-            self.high_water = run.start;
+            (self.high_water, self.tail) = (run.start, Some(run));
         }
     }
 

@@ -13,7 +13,8 @@
 //! A crash before the meta is durable leaves the old commit, after it the new one. When a write or sync
 //! fails, what is on disk is unknown: the engine keeps the error and refuses all further commits;
 //! snapshots go on reading the last commit it knows to be whole. A batch that is refused for its content
-//! ([`ErrorKind::Invalid`]) changes nothing and poisons nothing.
+//! ([`ErrorKind::Invalid`]) changes nothing and poisons nothing. A standalone engine also survives a
+//! [shortage](Error::is_shortage) that occurs before the meta is written.
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -407,6 +408,10 @@ impl Engine for BtreeEngine {
         let path = sidecar::beside(&self.path, HINT);
         let hint = self.options.sidecars.then(|| open_hint(&*self.fs, &path));
         Some(Box::new(hint??))
+    }
+
+    fn leftover_log(&self) -> Result<Option<PathBuf>> {
+        sidecar::find_log(self)
     }
 
     fn prepare_reopening(&self) {

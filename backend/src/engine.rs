@@ -4,7 +4,7 @@
 //! the write-behind [`Backend`](crate::Backend) (commits, on its committer thread) and by its views
 //! (reads, on any thread). The numbered guarantees stand in the crate documentation.
 use std::fmt::Debug;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -78,7 +78,8 @@ pub trait Engine: Send + Sync + Debug + 'static {
     ///
     /// # Errors
     /// After any error other than [`Invalid`](crate::ErrorKind::Invalid), either all or none of the
-    /// batch is on disk, and the engine rejects commits until it is reopened.
+    /// batch is on disk, and the engine rejects commits until it is reopened. After a
+    /// [shortage](crate::Error::is_shortage), it may instead discard the batch and stay usable.
     fn commit(&self, batch: &Batch) -> Result<()>;
 
     /// Sizes as of the newest commit. Cheap enough to be called per request.
@@ -154,6 +155,12 @@ pub trait Engine: Send + Sync + Debug + 'static {
     /// changed the store since.
     fn hint(&self) -> Option<Hint> {
         None
+    }
+
+    /// The write-ahead log that `varve-mvcc`'s `Db` has left beside this engine's files, if there is one. It may have
+    /// commits that the engine lacks. An engine that wraps another one must forward this call.
+    fn leftover_log(&self) -> Result<Option<PathBuf>> {
+        Ok(None)
     }
 
     /// Called on a clean shutdown, so that the engine can save state that speeds up the next open.

@@ -64,8 +64,8 @@ pub use view::{View, ViewScan};
 /// The writer waits when more than this many times the batch limit is frozen and not yet committed.
 const BACKPRESSURE_FACTOR: usize = 4;
 
-/// `reclaim` ends after so many steps even if each gains a little: writers may free space for ever.
-const MAX_RECLAIM_STEPS: usize = 1000;
+/// How long `reclaim` waits for a view that pins freed space.
+const RECLAIM_READER_WAIT: Duration = Duration::from_secs(2);
 
 /// The callback for [`BackendOptions::on_commit`].
 pub type OnCommit = Arc<dyn Fn(CommitStats) + Send + Sync>;
@@ -464,16 +464,14 @@ impl Backend {
         let shared = self.shared();
         #[cfg(feature = "failpoints")]
         fail::fail_point!("defragBeforeCopy");
-        let mut done = self.engine().reclaim()?;
-        for _ in 0..MAX_RECLAIM_STEPS {
-            shared.refresh_snapshot()?;
-            let step = self.engine().reclaim()?;
-            let gained = step.bytes_after < done.bytes_after;
-            done.bytes_after = step.bytes_after;
-            if !gained {
-                break;
-            }
-        }
+        // A manual backend has no other thread that could end a read.
+        let max_wait = if shared.options.manual {
+            Duration::ZERO
+        } else {
+            RECLAIM_READER_WAIT
+        };
+        let refresh = &mut || shared.refresh_snapshot();
+        let done = self.engine().reclaim_with(max_wait, refresh)?;
         shared.refresh_snapshot()?;
         Ok(done)
     }

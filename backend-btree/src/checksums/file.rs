@@ -22,12 +22,14 @@ const RECORD_ENTRIES: usize = 4096;
 /// The log is rewritten once it is this much larger than twice the table.
 const SLACK_BYTES: u64 = 64 << 10;
 
+type Log = (Box<dyn File>, u64);
+
 #[derive(Debug)]
 pub(crate) struct ChecksumFile {
     fs: DynFs,
     path: PathBuf,
     /// The open log and the end of its newest record; `None` if the next commit has to rewrite it.
-    log: Option<(Box<dyn File>, u64)>,
+    log: Option<Log>,
     /// The token of the newest commit; 0 if it has none.
     token: u64,
     copies_meta: bool,
@@ -147,21 +149,23 @@ impl ChecksumFile {
         let limit = 2 * pages * ENTRY_LEN as u64 + SLACK_BYTES;
         let (file, end) = match self.log.take() {
             Some((file, end)) if end <= limit => (file, end),
-            _ => self
-                .rewrite(table, pages)
-                .map_err(|error| Error::io("rewrite", &self.path, error))?,
+            old => self.rewrite(table, pages, old)?,
         };
         let token = next_token(self.token, written.iter().copied());
-        self.meta_copy = self.copies_meta.then(|| MetaCopy::new(self.token, meta));
-        let end = append(
-            &*file,
-            end,
-            token,
-            written.iter().copied().chain(self.meta_entries()),
-        )
-        .map_err(|error| Error::io("write", &self.path, error))?;
-        self.log = Some((file, end));
-        self.token = token;
+        let copy = self.copies_meta.then(|| MetaCopy::new(self.token, meta));
+        let copied = copy.into_iter().flat_map(MetaCopy::entries);
+        let appended = append(&*file, end, token, written.iter().copied().chain(copied));
+        match appended.map_err(|error| Error::io("write", &self.path, error)) {
+            Ok(end) => self.log = Some((file, end)),
+            Err(error) => {
+                // A retry then needs no space for a rewrite.
+                if error.is_shortage() && file.set_len(end).is_ok() {
+                    self.log = Some((file, end));
+                }
+                return Err(error);
+            }
+        }
+        (self.token, self.meta_copy) = (token, copy);
         (self.is_obsolete, self.is_suspended) = (false, false);
         Ok(token)
     }
@@ -181,7 +185,7 @@ impl ChecksumFile {
         match self.commit(table, pages, written, meta) {
             Err(error) if is_storage_full(&error) => {
                 drop(self.fs.remove_file(&temporary(&self.path)));
-                (self.token, self.meta_copy) = (0, None);
+                (self.log, self.token, self.meta_copy) = (None, 0, None);
                 (self.is_obsolete, self.is_suspended) = (true, true);
                 Ok(0)
             }
@@ -198,7 +202,8 @@ impl ChecksumFile {
         self.meta_copy.into_iter().flat_map(MetaCopy::entries)
     }
 
-    fn rewrite(&mut self, table: &Table, pages: u64) -> io::Result<(Box<dyn File>, u64)> {
+    /// A standalone file continues with the `old` log if a shortage prevents writing a new one.
+    fn rewrite(&mut self, table: &Table, pages: u64, old: Option<Log>) -> Result<Log> {
         if self.is_obsolete {
             // The newest meta page does not refer to it, and the new log may need its space.
             drop(self.fs.remove_file(&self.path));
@@ -207,16 +212,23 @@ impl ChecksumFile {
             self.token = next_token(0, table.entries(pages));
         }
         let temporary = temporary(&self.path);
-        let file = self.fs.open(&temporary, OpenOptions::create_truncate())?;
-        let end = append(
-            &*file,
-            0,
-            self.token,
-            table.entries(pages).chain(self.meta_entries()),
-        )?;
-        self.fs.rename(&temporary, &self.path)?;
-        self.fs.sync_dir(&parent_dir(&self.path))?;
-        Ok((file, end))
+        let failed = |error| Error::io("rewrite", &self.path, error);
+        let opened = self.fs.open(&temporary, OpenOptions::create_truncate());
+        let written = opened.and_then(|file| {
+            let entries = table.entries(pages).chain(self.meta_entries());
+            let end = append(&*file, 0, self.token, entries)?;
+            Ok((file, end))
+        });
+        let new = match written.map_err(failed) {
+            Err(error) if error.is_shortage() && self.copies_meta => {
+                drop(self.fs.remove_file(&temporary));
+                return old.ok_or(error);
+            }
+            written => written?,
+        };
+        self.fs.rename(&temporary, &self.path).map_err(failed)?;
+        self.fs.sync_dir(&parent_dir(&self.path)).map_err(failed)?;
+        Ok(new)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Putting a commit on disk.
 use varve_backend::bbolt::{META_LEN, Meta, NO_FREELIST};
-use varve_backend::{Batch, ErrorKind, Result};
+use varve_backend::{Batch, Error, ErrorKind, Result};
 
 use super::{BtreeEngine, Writer};
 use crate::checksums::RunChecksum;
@@ -89,6 +89,9 @@ impl BtreeEngine {
         let space = (&mut writer.free, &writer.live);
         let mut tx = Tx::new(&state.pages, space, &self.options, request.rewrites, out);
         tx.page_limit = request.page_limit.unwrap_or(u64::MAX);
+        // A standalone file has no other member to fall back on, so its user retries.
+        let is_standalone = state.pages.generations.is_some();
+        let is_retryable = |error: &Error| is_standalone && error.is_shortage();
         let root = match tx.write_tree(state.meta.root, request.batch) {
             Ok(root) => root,
             Err(error) => {
@@ -96,7 +99,9 @@ impl BtreeEngine {
                 if is_storage_full(&error) && !request.rewrites.is_empty() {
                     return Ok(Outcome::NoSpace);
                 }
-                if !matches!(error.kind(), ErrorKind::Invalid { .. }) {
+                if is_retryable(&error) {
+                    self.discard_uncommitted(writer, &state)?;
+                } else if !matches!(error.kind(), ErrorKind::Invalid { .. }) {
                     writer.failure = Some(error.clone());
                 }
                 return Err(error);
@@ -112,7 +117,7 @@ impl BtreeEngine {
         }
         writer.free_list.forget(&*self.fs);
         tx.freed.extend(writer.freelist_page);
-        let on_disk = tx.check_freed().and_then(|()| {
+        let prepared = tx.check_freed().and_then(|()| {
             let freelist = tx.write_freelist()?;
             tx.out.sync(tx.high_water * self.page_size)?;
             let meta = Meta {
@@ -124,9 +129,20 @@ impl BtreeEngine {
             };
             let written = tx.out.checksums.as_deref().unwrap_or_default();
             let (checksums, is_reclaim) = (writer.checksums.as_mut(), request.page_limit.is_some());
-            let pages = self.finish(&state, &meta, checksums, written, is_reclaim)?;
-            Ok((meta, pages))
+            let token = store_checksums(&state, &meta, checksums, written, is_reclaim)?;
+            Ok((meta, token))
         });
+        let on_disk = match prepared {
+            Err(error) if is_retryable(&error) => {
+                tx.abort();
+                self.discard_uncommitted(writer, &state)?;
+                return Err(error);
+            }
+            prepared => prepared.and_then(|(meta, token)| {
+                let written = tx.out.checksums.as_deref().unwrap_or_default();
+                Ok((meta, self.finish(&state, &meta, token, written)?))
+            }),
+        };
         let (written, freed, slack) = (tx.written, tx.freed, tx.slack);
         writer.buffer = tx.out.into_buffer();
         let (meta, pages) = on_disk.inspect_err(|error| writer.failure = Some(error.clone()))?;
@@ -137,6 +153,12 @@ impl BtreeEngine {
             slack,
             written_pages: written.iter().map(|run| run.len).sum(),
         })
+    }
+
+    /// Returns the space that a failed commit has taken at the end of the file. A smaller one may need it for its checksums.
+    fn discard_uncommitted(&self, writer: &mut Writer, state: &State) -> Result<()> {
+        let pages = state.meta.high_water.max(writer.previous_high_water);
+        self.cut(writer, pages * self.page_size)
     }
 
     /// Records the new owners of a durable commit's pages, and shows the commit to new readers.
@@ -180,28 +202,19 @@ impl BtreeEngine {
     }
 
     /// Writes the meta that names pages which are durable. On error the state of the file is unknown.
-    /// The checksums of the `written` runs become durable first, unless `reclaim` finds no space for them.
     fn finish(
         &self,
         state: &State,
         meta: &Meta,
-        checksums: Option<&mut ChecksumFile>,
+        token: u64,
         written: &[RunChecksum],
-        is_reclaim: bool,
     ) -> Result<Pages> {
         let target = self.target();
         let slot = meta.slot();
         let mut page = vec![0; state.pages.page_size];
         let image = meta.encode(slot);
         page[..image.len()].copy_from_slice(&image);
-        if let Some((file, table)) = checksums.zip(state.pages.checksums.as_ref()) {
-            let token = if is_reclaim {
-                file.commit_if_space(table, state.meta.high_water, written, meta)?
-            } else {
-                file.commit(table, state.meta.high_water, written, meta)?
-            };
-            page[META_LEN..META_LEN + 8].copy_from_slice(&token.to_le_bytes());
-        }
+        page[META_LEN..META_LEN + 8].copy_from_slice(&token.to_le_bytes());
         target.write("write the meta page of", &page, slot * self.page_size)?;
         target.sync("sync the meta page of")?;
         let mut pages = self.pages_for(&state.pages, meta.high_water)?;
@@ -212,5 +225,21 @@ impl BtreeEngine {
             }
         }
         Ok(pages)
+    }
+}
+
+/// Makes the checksums of the `written` runs durable, unless `reclaim` finds no space for them. Returns their token, or 0.
+fn store_checksums(
+    state: &State,
+    meta: &Meta,
+    checksums: Option<&mut ChecksumFile>,
+    written: &[RunChecksum],
+    is_reclaim: bool,
+) -> Result<u64> {
+    let pages = state.meta.high_water;
+    match checksums.zip(state.pages.checksums.as_ref()) {
+        Some((file, table)) if is_reclaim => file.commit_if_space(table, pages, written, meta),
+        Some((file, table)) => file.commit(table, pages, written, meta),
+        None => Ok(0),
     }
 }

@@ -130,7 +130,11 @@ fn a_failed_write_during_reclaim_loses_nothing() {
             fs.fail_at(op, fault);
             let db = open(&fs, small_pages()).unwrap();
             if db.reclaim().is_err() {
-                assert!(db.reclaim().unwrap_err().is_poisoned());
+                // A standalone engine survives a full disk, unless the meta page was being written.
+                match db.reclaim() {
+                    Ok(_) => assert_eq!(fault, Fault::Enospc),
+                    Err(error) => assert!(error.is_poisoned()),
+                }
             }
             drop(db);
             let image = fs.crash_image(CrashRule::LoseUnsynced, 0);

@@ -105,6 +105,9 @@ impl DbOptions {
     /// Opens a database on any [`Engine`], such as your own or a built-in one with custom options. Nothing else
     /// may write to the engine while the database is open.
     ///
+    /// Such a database has no log. If `open` has left one beside the engine's file, as it does in a crash, this returns
+    /// [`Error::Open`](crate::Error::Open).
+    ///
     /// ```
     /// use std::sync::Arc;
     /// use varve_backend::MemoryEngine;
@@ -121,6 +124,12 @@ impl DbOptions {
         };
         #[cfg(not(any(feature = "btree", feature = "lsm")))]
         let options = self;
+        if let Some(path) = engine.leftover_log()? {
+            let reason = "this log may have commits that the engine lacks; open the database with `Db::open` and close \
+                          it before using `open_engine`";
+            let reason = reason.to_owned();
+            return Err(crate::Error::Open { path, reason });
+        }
         options.start(engine, None, Reserve::default())
     }
 

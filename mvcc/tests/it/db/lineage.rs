@@ -117,3 +117,24 @@ fn a_tree_without_an_id_gets_one_before_its_first_log() {
         assert_eq!(fixture.crashed().open().revision(), revision);
     }
 }
+
+#[test]
+fn an_engine_does_not_open_without_its_log() {
+    let source = Fixture::new(EngineKind::Btree);
+    let db = source.open();
+    write_to_log(&source, &db);
+    let fixture = source.crashed();
+    let open_engine = |read_only| {
+        let (path, options) = (format!("{PATH}/db"), BtreeOptions::default());
+        let engine = BtreeEngine::open_standalone(fixture.disk.shared(), path, options).unwrap();
+        Db::options()
+            .read_only(read_only)
+            .open_engine(Arc::new(engine))
+    };
+    for read_only in [true, false] {
+        let error = open_engine(read_only).unwrap_err().to_string();
+        assert!(error.contains("db.wal"), "{error}");
+    }
+    fixture.open().close().unwrap();
+    assert!(open_engine(false).unwrap().contains_key("logged").unwrap());
+}

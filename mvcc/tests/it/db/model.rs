@@ -1,5 +1,5 @@
 //! Seeded random workloads compared with a `BTreeMap`: transactions that commit, fail, panic or are dropped, mixed
-//! with asynchronous writes, TTLs, compaction and reopening.
+//! with asynchronous writes, TTLs, compaction, reopening, and shortages of disk space and file descriptors.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, RangeBounds};
@@ -387,7 +387,7 @@ fn run_steps(engine: EngineKind, seed: u64, progress: &Sender<()>) -> usize {
         let now_ms = fixture.clock.now_ms();
         let mut logged = model.log.len();
         let mut draft = model.draft();
-        match rng.u8(..132) {
+        match rng.u8(..136) {
             0..60 => {
                 if transaction(&db, rng, &mut draft, now_ms) {
                     model.commit(draft);
@@ -426,6 +426,7 @@ fn run_steps(engine: EngineKind, seed: u64, progress: &Sender<()>) -> usize {
                 model.expire(fixture.clock.now_ms());
                 faults::write_blocking(&db, rng, &mut model);
             }
+            129..133 => faults::write_during_shortage(&db, rng, &fixture, &mut model),
             _ => {
                 held = None;
                 db.close().unwrap();

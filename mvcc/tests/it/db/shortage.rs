@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use fastrand::Rng;
 use varve_backend::{Batch, Engine, Export, MemoryEngine, Reclaimed, Sizes, Snapshot};
-use varve_mvcc::{EngineKind, ManualClock};
+use varve_mvcc::{Db, Durability, EngineKind, ManualClock};
 use varve_testkit::wait_for;
 use varve_vfs::Fs as _;
 
@@ -130,6 +131,92 @@ fn a_read_only_database_is_backed_up_with_its_log() {
     }
 }
 
+/// Writes incompressible values until the disk is full. Returns the number of acknowledged keys.
+fn fill(db: &Db) -> u32 {
+    let (mut rng, mut value) = (Rng::with_seed(0), [0; 1000]);
+    let mut put = |n: u32| {
+        rng.fill(&mut value);
+        db.transaction(|tx| (n..n + 20).try_for_each(|key| tx.put(key.to_be_bytes(), value)))
+    };
+    let (keys, error) = (0..)
+        .step_by(20)
+        .find_map(|n| Some((n, put(n).err()?)))
+        .unwrap();
+    assert!(error.is_shortage(), "{error}");
+    keys
+}
+
+#[test]
+fn a_full_btree_database_opens_and_can_be_emptied() {
+    fill_and_empty(EngineKind::Btree);
+}
+
+#[test]
+fn a_full_lsm_database_opens_and_can_be_emptied() {
+    fill_and_empty(EngineKind::Lsm);
+}
+
+fn fill_and_empty(engine: EngineKind) {
+    for durability in [Durability::Immediate, Durability::Batch] {
+        let fixture = Fixture::new(engine);
+        let open = || fixture.options().durability(durability).open(PATH).unwrap();
+        let db = open();
+        fixture.disk.limit_space(Some(5 << 20));
+        let keys = fill(&db);
+        assert!(keys > 2000, "{engine}: {keys}");
+        db.close().unwrap();
+        fixture.disk.limit_space(Some(fixture.disk.used_bytes()));
+
+        let db = open();
+        assert_eq!(db.len().unwrap(), keys as usize, "{engine}");
+        // An LSM backup needs almost no space, because it links the files.
+        if engine == EngineKind::Btree {
+            assert!(db.backup("/data/copy").unwrap_err().is_shortage());
+        }
+        // The compaction rewrites every page.
+        db.retain(|key, _| key[3] % 4 == 0).unwrap();
+        db.delete(0_u32.to_be_bytes()).unwrap();
+        db.compact(db.revision()).unwrap();
+        db.reclaim().unwrap();
+        db.put("large", vec![7; 500_000]).unwrap();
+        db.flush().unwrap();
+        let recovered = fixture.crashed().open();
+        assert_eq!(recovered.len().unwrap(), keys as usize / 4, "{engine}");
+        recovered.verify().unwrap();
+    }
+}
+
+#[test]
+fn a_log_that_does_not_fit_into_the_tree_is_readable_until_it_does() {
+    let source = Fixture::new(EngineKind::Btree);
+    let db = source.open();
+    // The tree lacks these writes, because its commits are blocked.
+    let gate = Arc::new(parking_lot::RwLock::new(()));
+    let (closed, hook) = (gate.write(), Arc::clone(&gate));
+    source
+        .disk
+        .slow_down(varve_vfs::Latency::default(), move |_| {
+            if std::thread::current().name() == Some("backend-commit") {
+                drop(hook.read());
+            }
+        });
+    (0..20).for_each(|n| _ = db.put([n], [7; 10_000]).unwrap());
+    let fixture = source.crashed();
+    drop(closed);
+
+    fixture.disk.limit_space(Some(0));
+    for _ in 0..2 {
+        let db = fixture.open();
+        assert_eq!(db.len().unwrap(), 20);
+        assert!(db.put("rejected", "").unwrap_err().is_shortage());
+        assert!(db.close().unwrap_err().is_shortage());
+    }
+    let db = fixture.open();
+    fixture.disk.limit_space(None);
+    assert_eq!(db.put("after", "").unwrap(), 22);
+    assert_eq!(fixture.crashed().open().len().unwrap(), 21);
+}
+
 #[test]
 fn the_reserve_shrinks_after_a_large_transaction() {
     let fixture = Fixture::new(EngineKind::Btree);
@@ -139,4 +226,28 @@ fn the_reserve_shrinks_after_a_large_transaction() {
     wait_for("the reserve to shrink", || {
         (fixture.disk.metadata(&reserve).unwrap().len_bytes < 1 << 20).then_some(())
     });
+}
+
+#[test]
+fn an_expiry_that_exceeds_the_reserve_proceeds_in_parts() {
+    let fixture = Fixture::new(EngineKind::Btree);
+    let db = fixture.open();
+    let ttl = Duration::from_secs(1);
+    db.transaction(|tx| {
+        (0..10_000_u32).try_for_each(|n| tx.put_with_ttl(n.to_be_bytes(), "", ttl))
+    })
+    .unwrap();
+    drop(db);
+    let db = fixture.open();
+    fixture.disk.limit_space(Some(fixture.disk.used_bytes()));
+    fixture.clock.advance_ms(1000);
+    let mut rounds = 0;
+    while let Err(error) = db.run_maintenance() {
+        rounds += 1;
+        assert!(error.is_shortage() && rounds < 10, "{error}");
+        db.compact(db.revision()).unwrap();
+        db.reclaim().unwrap();
+    }
+    assert!(db.revision() > 3);
+    assert_eq!(db.snapshot_at(db.revision()).unwrap().range(..).count(), 0);
 }
