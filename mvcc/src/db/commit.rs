@@ -83,7 +83,6 @@ impl Shared {
         durability: Durability,
         writes: WriteSet,
     ) -> Result<Applied> {
-        self.pay_debt(lock, store, &writes)?;
         // A custom clock may panic, so read it before the first change.
         let now_ms = if writes.has_ttl() || self.deadlines.earliest().is_some() {
             self.clock.now_ms()
@@ -92,6 +91,7 @@ impl Shared {
         };
         self.expire_before(lock, store, durability, &writes, now_ms)?;
         self.admit(lock, store, Claim::of(&writes))?;
+        self.pay_debt(lock, store, &writes)?;
         if durability == Durability::Immediate && writes.has_puts() {
             self.resume_log(lock, store)?;
         }

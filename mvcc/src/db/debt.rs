@@ -50,9 +50,7 @@ impl Shared {
     /// Applies retention and completes all compactions, because the index can be saved only without pending ones. The
     /// next open then has nothing to compact.
     pub(super) fn settle_debt(&self, store: &Store) -> Result<()> {
-        if store.failure().is_some() {
-            return Ok(());
-        }
+        store.backend().force_commit()?;
         let target = self.retention.lock().timeless_target(self.visible());
         self.schedule_compaction(store, target)?;
         while !store.compaction_done(store.compact_revision()) {

@@ -153,6 +153,8 @@ impl Shared {
     fn apply_retention(&self) -> Result<()> {
         match self.retention_target() {
             Some(target) if target > self.oldest_revision()? => {
+                // On a full disk, a compaction can proceed in small steps only if the engine has its revision.
+                self.store()?.backend().force_commit()?;
                 self.compact(self.lock_writes_until_closed()?, target)
             }
             _ => Ok(()),
