@@ -99,8 +99,9 @@ impl Client {
         self
     }
 
-    /// Enables monotonic reads. A serializable read that is older than an earlier response is retried on another
-    /// member, and fails with [`Error::Stale`] if none is recent enough. Clones share the highest revision seen.
+    /// Enables monotonic reads. A serializable read that is older than a response received before it began is retried
+    /// on another member, and fails with [`Error::Stale`] if none is recent enough. Clones share the highest revision
+    /// seen.
     #[must_use]
     pub fn in_order(mut self) -> Self {
         self.scope.order = Some(Arc::default());
@@ -168,11 +169,12 @@ impl Client {
     }
 
     /// Opens a bidirectional stream. Unlike [`watch`](Self::watch) and [`keep_alive`](Self::keep_alive), it does
-    /// not reconnect.
+    /// not reconnect. A client with credentials logs in first, because the stream cannot renew an expired token.
     pub async fn exchange<T: Message + Default>(
         &self,
         method: Method,
     ) -> Result<Exchange<T>, Error> {
+        self.calls.discard_token(&self.metadata);
         let token = self.calls.token(&self.metadata).await;
         let token = token.map_err(|failure| failure.status)?;
         let stream = Stream::new(&self.calls, method.path(), token, &self.metadata);
@@ -206,17 +208,17 @@ impl Client {
             message.enter(namespace);
         }
         let frame = wire::encode(&message);
+        let floor = self.scope.floor();
         let mut attempts = 0;
         loop {
             let answer = self.send(method, frame.clone()).await?;
             let mut answer = T::decode(answer)?;
-            if self.scope.is_in_order(answer.header()) {
+            if self.scope.is_in_order(answer.header(), floor) || !message.is_read() {
                 if !namespace.is_empty() {
                     answer.leave(namespace);
                 }
                 return Ok(answer);
             }
-            // Only reads of a member's own state can be old: what went through the log is newer than all before.
             attempts += 1;
             if attempts == STALE_ANSWERS {
                 return Err(Error::Stale);
@@ -246,8 +248,24 @@ impl Client {
     /// # Errors
     /// [`Error::WatchCanceled`] or [`Error::Compacted`]. While no server is reachable, the client keeps retrying.
     pub async fn watch(&self, request: WatchCreateRequest) -> Result<Watcher, Error> {
+        self.watch_buffered(request, watch::BUFFER).await
+    }
+
+    /// Like [`Self::watch`], but the buffer never overflows. For the gRPC proxy; not part of the stable API.
+    #[doc(hidden)]
+    pub async fn watch_unbounded(&self, request: WatchCreateRequest) -> Result<Watcher, Error> {
+        self.watch_buffered(request, tokio::sync::Semaphore::MAX_PERMITS)
+            .await
+    }
+
+    async fn watch_buffered(
+        &self,
+        request: WatchCreateRequest,
+        buffer: usize,
+    ) -> Result<Watcher, Error> {
         let id = self.hubs.next_watcher.fetch_add(1, Ordering::Relaxed);
-        Watcher::create(id, request, self.scope.namespace.clone(), self.watch_hub()).await
+        let namespace = self.scope.namespace.clone();
+        Watcher::create(id, request, namespace, buffer, self.watch_hub()).await
     }
 
     /// Requests a progress notification for all of this client's watchers; see [`Watcher::request_progress`].
@@ -282,6 +300,8 @@ fn hub<C>(
     if let Some(hub) = hubs
         .get(metadata)
         .and_then(mpsc::WeakUnboundedSender::upgrade)
+        // The task ends with its runtime, even if it still has users.
+        .filter(|hub| !hub.is_closed())
     {
         return hub;
     }

@@ -10,6 +10,9 @@ use crate::error::Error;
 use crate::scope::Keys as _;
 pub(crate) use hub::{Command, run};
 
+/// The default capacity of a watcher's buffer, in responses.
+pub(crate) const BUFFER: usize = hub::QUEUE;
+
 /// An ordered stream of changes to a key or range, with no gaps or duplicates across failovers. Returned by
 /// [`Client::watch`](crate::Client::watch). Dropping it cancels the watch.
 ///
@@ -31,12 +34,13 @@ impl Watcher {
         id: u64,
         mut request: WatchCreateRequest,
         namespace: Bytes,
+        buffer: usize,
         hub: mpsc::UnboundedSender<Command>,
     ) -> Result<Self, Error> {
         if !namespace.is_empty() {
             request.enter(&namespace);
         }
-        let (sender, events) = mpsc::channel(hub::QUEUE);
+        let (sender, events) = mpsc::channel(buffer);
         let (created, answer) = oneshot::channel();
         let command = Command::Create {
             id,
@@ -77,6 +81,9 @@ impl Watcher {
 
     /// Requests a progress notification for this client's watchers. The server sends it only when they are all
     /// caught up.
+    ///
+    /// It does not advance the resume point, because older etcd releases send it too early. An idle watcher can therefore
+    /// get [`Error::Compacted`] after a reconnect. Set `progress_notify` to make that less likely.
     pub fn request_progress(&self) {
         drop(self.hub.send(Command::RequestProgress));
     }

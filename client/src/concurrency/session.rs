@@ -1,6 +1,7 @@
 //! A process as the others see it: a lease that lives while the process does.
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::{OwnedMutexGuard, watch};
@@ -9,6 +10,10 @@ use varve_proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest};
 use crate::client::Client;
 use crate::error::Error;
 use crate::lease::KeepAlive;
+use crate::rpc::status::{Code, Status};
+
+/// The TTL assumed for an existing lease, as in etcd's client.
+const DEFAULT_TTL: Duration = Duration::from_mins(1);
 
 /// A lease that is kept alive until the last clone is dropped. Locks and candidates end with it.
 ///
@@ -33,9 +38,9 @@ pub struct Session(Arc<Inner>);
 struct Inner {
     client: Client,
     lease: i64,
-    kept: KeepAlive,
-    /// Whether the lease was revoked here.
-    closed: watch::Sender<bool>,
+    ttl: Duration,
+    /// `None` once the session is closed.
+    kept: watch::Sender<Option<Arc<KeepAlive>>>,
     /// Keys of this session that are in use. Two users of one name have the same key: the second one waits here.
     keys: std::sync::Mutex<HashMap<Bytes, Weak<tokio::sync::Mutex<()>>>>,
 }
@@ -48,17 +53,22 @@ impl Session {
             ttl: ttl_seconds,
             id: 0,
         };
-        let lease = client.lease_grant(grant).await?.id;
-        Ok(Self::with_lease(client, lease))
+        let lease = client.lease_grant(grant).await?;
+        let ttl = Duration::from_secs(lease.ttl.unsigned_abs());
+        Ok(Self::start(client, lease.id, ttl))
     }
 
     /// Creates a session from an existing lease.
     pub fn with_lease(client: &Client, lease: i64) -> Self {
+        Self::start(client, lease, DEFAULT_TTL)
+    }
+
+    fn start(client: &Client, lease: i64, ttl: Duration) -> Self {
         Self(Arc::new(Inner {
             client: client.clone(),
             lease,
-            kept: client.keep_alive(lease),
-            closed: watch::Sender::new(false),
+            ttl,
+            kept: watch::Sender::new(Some(Arc::new(client.keep_alive(lease)))),
             keys: std::sync::Mutex::default(),
         }))
     }
@@ -76,25 +86,40 @@ impl Session {
     /// Waits until the lease is revoked, has expired or may have expired. Other clients may then hold the session's
     /// locks.
     pub async fn ended(&self) {
-        let mut closed = self.0.closed.subscribe();
+        let mut closed = self.0.kept.subscribe();
+        let Some(kept) = closed.borrow().clone() else {
+            return;
+        };
         tokio::select! {
-            () = self.0.kept.ended() => {}
-            _ = closed.wait_for(|closed| *closed) => {}
+            () = kept.ended() => {}
+            _ = closed.changed() => {}
         }
     }
 
     /// Whether [`Self::ended`] would return at once.
     pub fn is_ended(&self) -> bool {
-        *self.0.closed.borrow() || self.0.kept.is_ended()
+        let kept = self.0.kept.borrow();
+        kept.as_ref().is_none_or(|kept| kept.is_ended())
     }
 
     /// Revokes the lease, which immediately deletes the session's locks, candidates and keys. If the session is
     /// only dropped, they remain until the lease expires.
+    ///
+    /// # Errors
+    /// The request failed, or took longer than the TTL (60 s for [`Self::with_lease`]). The session and its
+    /// clones end anyway, and the lease expires.
     pub async fn close(self) -> Result<(), Error> {
+        self.0.kept.send_replace(None);
         let revoke = LeaseRevokeRequest { id: self.lease() };
-        self.client().lease_revoke(revoke).await?;
-        self.0.closed.send_replace(true);
+        let revoked = tokio::time::timeout(self.0.ttl, self.client().lease_revoke(revoke)).await;
+        revoked.map_err(|_| Status::new(Code::DeadlineExceeded, "context deadline exceeded"))??;
         Ok(())
+    }
+
+    /// Returns a check like [`Self::is_ended`] that does not keep the lease alive.
+    pub(super) fn end_check(&self) -> impl Fn() -> bool + Send + Sync + use<> {
+        let weak = Arc::downgrade(&self.0);
+        move || weak.upgrade().is_none_or(|inner| Self(inner).is_ended())
     }
 
     /// Only the owner of this may use the key.

@@ -24,6 +24,8 @@ use crate::rpc::wire::{self, Failure};
 const MAX_ATTEMPTS: usize = 100;
 /// Pause after a majority of the endpoints was tried.
 const PAUSE: Duration = Duration::from_millis(25);
+/// The same after [`MAX_ATTEMPTS`]. A proxy can have thousands of calls that wait for a server.
+const OUTAGE_PAUSE: Duration = Duration::from_millis(250);
 /// Part of the pause by which it varies, so that clients do not come back together.
 const JITTER: f64 = 0.1;
 /// What a cluster answers to a login while it asks nobody who he is.
@@ -109,6 +111,10 @@ impl Calls {
         })
     }
 
+    pub(crate) fn dial_timeout(&self) -> Duration {
+        self.dialer.timeout
+    }
+
     pub(crate) fn endpoints(&self) -> Vec<String> {
         let links = self.links.all();
         links.iter().map(|link| link.endpoint.to_string()).collect()
@@ -178,7 +184,8 @@ impl Calls {
             }
             tracing::debug!(method = method.path, error = %failure.status, attempts, "retrying request");
             if attempts % (self.links.all().len() / 2 + 1) == 0 {
-                pause().await;
+                let is_outage = attempts >= MAX_ATTEMPTS;
+                pause_for(if is_outage { OUTAGE_PAUSE } else { PAUSE }).await;
             }
         }
     }
@@ -230,6 +237,11 @@ impl Calls {
         metadata: &Metadata,
     ) -> bool {
         metadata.token.is_none() && self.tokens.renews(refusal, token)
+    }
+
+    /// Makes the next call log in again. Returns `false` if calls with this metadata do not log in.
+    pub(crate) fn discard_token(&self, metadata: &Metadata) -> bool {
+        metadata.token.is_none() && self.tokens.discard()
     }
 
     /// The token that goes with a call.
@@ -291,6 +303,10 @@ impl Calls {
 
 /// Waits a little before the next round over the endpoints.
 pub(crate) async fn pause() {
+    pause_for(PAUSE).await;
+}
+
+async fn pause_for(length: Duration) {
     let vary = 1.0 + JITTER * (2.0 * fastrand::f64() - 1.0);
-    tokio::time::sleep(PAUSE.mul_f64(vary)).await;
+    tokio::time::sleep(length.mul_f64(vary)).await;
 }

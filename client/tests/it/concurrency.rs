@@ -4,10 +4,14 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use varve_client::proto::etcdserverpb::TxnRequest;
-use varve_client::{Client, Election, Error, Mutex, Operation as _, Session, put, range_prefix};
+use varve_client::proto::etcdserverpb::{
+    CompactionRequest, LeaseGrantRequest, LeaseTimeToLiveRequest, TxnRequest,
+};
+use varve_client::{
+    Client, Code, Election, Error, Mutex, Operation as _, Session, put, range_prefix,
+};
 
-use crate::cluster::{Cluster, test_each_server, varve, with_cluster};
+use crate::cluster::{Cluster, retry, test_each_server, varve, with_cluster, with_processes};
 
 /// A running `etcdctl`, which is killed when it is dropped.
 struct Etcdctl(Child);
@@ -162,3 +166,196 @@ fn locks_and_elections_interoperate_with_etcdctl() {
         share_an_election(&server, &ctl);
     }
 }
+
+#[test]
+fn a_guard_dropped_outside_the_runtime_unlocks() {
+    with_cluster(&varve(), 1, &[], async |cluster: Cluster| {
+        let client = cluster.client();
+        let session = Session::new(&client, 600).await.unwrap();
+        let held = Mutex::new(&session, "l").lock().await.unwrap();
+        std::thread::spawn(move || drop(held)).join().unwrap();
+        wanted_by(&client, "l/", 0).await;
+    });
+}
+
+#[test]
+fn a_waiter_behind_its_own_session_fails_when_that_ends() {
+    with_cluster(&varve(), 1, &[], async |cluster: Cluster| {
+        let session = Session::new(&cluster.client(), 600).await.unwrap();
+        let mutex = Mutex::new(&session, "l");
+        let _held = mutex.lock().await.unwrap();
+        session.close().await.unwrap();
+        let error = mutex.lock().await.unwrap_err();
+        assert!(matches!(error, Error::LeaseGone), "{error}");
+    });
+}
+
+/// etcd 3.5.1 drops a deletion at the compaction revision, but accepts a watch from there.
+fn a_waiter_notices_an_unlock_at_the_compaction_revision(server: &Path) {
+    with_processes(server, 1, &[], async |mut cluster: Cluster| {
+        let direct = cluster.client();
+        let mut config = cluster.config();
+        config.wait_for_ready = true;
+        let client = Client::new(&config).unwrap();
+        let session = Session::new(&client, 600).await.unwrap();
+        client.keep_alive(session.lease()).next().await.unwrap();
+        direct.put("l/holder", "").await.unwrap();
+        let waiting = tokio::spawn(async move { Mutex::new(&session, "l").lock().await });
+        wanted_by(&direct, "l/", 2).await;
+        // Lets the waiter create its watch. The test also passes if it has not.
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let dir = tempfile::tempdir().unwrap();
+        let nowhere = format!("unix://{}/missing", dir.path().display());
+        client.set_endpoints(&[nowhere]).unwrap();
+        cluster.restart(0);
+        retry(|| direct.get("l/holder")).await;
+        let deleted = direct.delete("l/holder").await.unwrap();
+        let request = CompactionRequest {
+            revision: deleted.header.unwrap().revision,
+            physical: true,
+        };
+        direct.compact(request).await.unwrap();
+        client.set_endpoints(&cluster.urls()).unwrap();
+        drop(waiting.await.unwrap().unwrap());
+    });
+}
+test_each_server!(a_waiter_notices_an_unlock_at_the_compaction_revision);
+
+fn an_observer_finds_the_leader_after_a_compaction(server: &Path) {
+    with_cluster(server, 1, &[], async |cluster: Cluster| {
+        let client = cluster.client().in_namespace("team/");
+        let session = Session::new(&client, 600).await.unwrap();
+        let election = Election::new(&session, "e");
+        let mut leaders = election.observe();
+        let first = election.campaign("first").await.unwrap();
+        assert_eq!(leaders.next().await.unwrap().kvs[0].value, "first");
+        first.resign().await.unwrap();
+        let second = election.campaign("second").await.unwrap();
+        let request = CompactionRequest {
+            revision: second.revision(),
+            physical: true,
+        };
+        client.compact(request).await.unwrap();
+        let leader = leaders.next().await.unwrap().kvs.remove(0);
+        assert_eq!(leader.key, second.key());
+        assert_eq!(leader.value, "second");
+    });
+}
+test_each_server!(an_observer_finds_the_leader_after_a_compaction);
+
+#[test]
+fn a_lock_key_has_the_sign_of_its_lease() {
+    with_cluster(&varve(), 1, &[], async |cluster: Cluster| {
+        let client = cluster.client();
+        let grant = LeaseGrantRequest { id: -26, ttl: 600 };
+        client.lease_grant(grant).await.unwrap();
+        let session = Session::with_lease(&client, -26);
+        let held = Mutex::new(&session, "l").lock().await.unwrap();
+        assert_eq!(held.key(), "l/-1a");
+    });
+}
+
+/// Returns a session whose keep-alive stream is on the second member, and whose requests go to the first.
+async fn session_of_two_members(cluster: &Cluster) -> Session {
+    let (client, urls) = (cluster.client(), cluster.urls());
+    client.set_endpoints(&urls[1..2]).unwrap();
+    let session = retry(|| Session::new(&client, 600)).await;
+    client.keep_alive(session.lease()).next().await.unwrap();
+    client.set_endpoints(&urls[..1]).unwrap();
+    retry(|| client.get("a")).await;
+    session
+}
+
+#[test]
+fn a_lock_attempt_at_a_frozen_member_does_not_block_the_next() {
+    with_processes(&varve(), 3, &[], async |cluster: Cluster| {
+        let session = session_of_two_members(&cluster).await;
+        let mutex = Mutex::new(&session, "l");
+        cluster.freeze(0);
+        let attempt = tokio::time::timeout(Duration::from_millis(200), mutex.lock());
+        attempt.await.unwrap_err();
+        let client = session.client();
+        client.set_endpoints(&cluster.urls()[1..]).unwrap();
+        drop(retry(|| mutex.lock()).await);
+    });
+}
+
+#[test]
+fn a_dropped_guard_unlocks_despite_a_frozen_member() {
+    with_processes(&varve(), 3, &[], async |cluster: Cluster| {
+        let session = session_of_two_members(&cluster).await;
+        let mutex = Mutex::new(&session, "l");
+        let held = retry(|| mutex.lock()).await;
+        cluster.freeze(0);
+        drop(held);
+        // Lets the request leave. The test also passes if it has not.
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        let client = session.client();
+        client.set_endpoints(&cluster.urls()[1..]).unwrap();
+        while retry(|| client.range(range_prefix("l/"))).await.count > 0 {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    });
+}
+
+#[test]
+fn closing_a_session_gives_up_on_a_frozen_member() {
+    with_processes(&varve(), 1, &[], async |cluster: Cluster| {
+        let session = Session::new(&cluster.client(), 2).await.unwrap();
+        cluster.freeze(0);
+        let error = session.close().await.unwrap_err();
+        assert_eq!(error.code(), Some(Code::DeadlineExceeded), "{error}");
+    });
+}
+
+#[test]
+fn a_failed_close_lets_the_lease_expire() {
+    with_processes(&varve(), 3, &[], async |mut cluster: Cluster| {
+        let (client, urls) = (cluster.client(), cluster.urls());
+        cluster.kill(0);
+        client.set_endpoints(&urls[1..]).unwrap();
+        let session = retry(|| Session::new(&client, 8)).await;
+        // Opens the keep-alive stream, which outlives the change of endpoints.
+        drop(client.keep_alive(session.lease()).next().await);
+        let lease = session.lease();
+        // This handle shares the session.
+        let _mutex = Mutex::new(&session, "l");
+        client.set_endpoints(&urls[..1]).unwrap();
+        session.close().await.unwrap_err();
+        client.set_endpoints(&urls[1..]).unwrap();
+        let request = || LeaseTimeToLiveRequest {
+            id: lease,
+            keys: false,
+        };
+        while retry(|| client.lease_time_to_live(request())).await.ttl >= 0 {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    });
+}
+
+#[test]
+fn the_first_keep_alive_may_take_as_long_as_a_dial() {
+    with_processes(&varve(), 1, &[], async |cluster: Cluster| {
+        let session = Session::new(&cluster.client(), 600).await.unwrap();
+        let mut config = cluster.config();
+        config.dial_timeout = Duration::from_mins(5);
+        cluster.freeze(0);
+        let resumed = Session::with_lease(&Client::new(&config).unwrap(), session.lease());
+        let ended = tokio::time::timeout(Duration::from_secs(8), resumed.ended());
+        ended.await.unwrap_err();
+    });
+}
+
+fn a_lock_is_released_over_the_quota(server: &Path) {
+    let flags = ["--quota-backend-bytes=200000"];
+    with_cluster(server, 1, &flags, async |cluster: Cluster| {
+        let client = cluster.client();
+        let session = Session::new(&client, 600).await.unwrap();
+        let held = Mutex::new(&session, "l").lock().await.unwrap();
+        while client.put("filler", vec![1; 30_000]).await.is_ok() {}
+        // Lets the backend commit, so that the file exceeds the quota.
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        held.unlock().await.unwrap();
+    });
+}
+test_each_server!(a_lock_is_released_over_the_quota);

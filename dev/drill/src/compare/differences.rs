@@ -1,10 +1,12 @@
 //! The intended differences from etcd. Each names the row of `docs/differences.md` that gives its reason.
 
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use serde_json::Value;
 
 use super::response::{Response, mask, remove, visit};
 use crate::programs::Version;
-use crate::requests::{Form, MAX_REQUEST_BYTES, Request, User};
+use crate::requests::{Body, Form, MAX_REQUEST_BYTES, Request, User};
 
 /// A request, and what Varve responded.
 #[derive(Debug)]
@@ -13,6 +15,7 @@ pub(super) struct Exchange<'a> {
     pub(super) message: &'a Value,
     pub(super) varve: &'a Response,
     pub(super) etcd: Version,
+    pub(super) has_alarm: bool,
 }
 
 enum Effect {
@@ -25,6 +28,7 @@ enum Effect {
 }
 
 const NOT_CAPABLE: &str = "etcdserver: not capable";
+const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 const PERMISSION_DENIED: u64 = 7;
 
 /// The errors of checks that the outdated releases lack.
@@ -65,14 +69,48 @@ const DIFFERENCES: &[(&str, Effect)] = &[
     ("A request field with the wrong wire type", Effect::Skip(|it| {
         it.etcd >= [3, 7, 0] && it.request.form == Form::Mistyped && it.is_undecodable()
     })),
+    ("A varint with more than 64 bits", Effect::Skip(|it| it.etcd < [3, 7, 0] && it.is_undecodable() && has_long_varint(it.request))),
     ("A user or role name that is not UTF-8", Effect::Skip(|it| {
-        it.etcd < [3, 7, 0] && it.request.form == Form::InvalidText && it.is_undecodable()
+        it.etcd < [3, 7, 0] && has_invalid_text(it.request) && it.is_undecodable()
     })),
-    ("A password that is not UTF-8", Effect::Skip(|it| it.method() == "Authenticate" && it.request.form == Form::InvalidText)),
+    ("A password that is not UTF-8", Effect::Skip(|it| it.method() == "Authenticate" && has_invalid_text(it.request))),
     ("A read with an explicit empty `range_end`", Effect::Skip(|it| {
         it.etcd < [3, 7, 0] && it.request.form == Form::ExplicitDefaults && is_read(it)
     })),
     ("`RangeStream` before 3.7", Effect::Skip(|it| it.etcd < [3, 7, 0] && it.method() == "RangeStream")),
+    ("`RangeStream` with a sort target but no order", Effect::Skip(|it| {
+        it.method() == "RangeStream" && it.varve.is_ok() && !it.message["sort_target"].is_null() && it.message["sort_order"].is_null()
+    })),
+    ("A put with `ignore_value` or `ignore_lease` after an unbounded delete that covers its key, in one transaction", Effect::Skip(|it| {
+        it.varve.error == "etcdserver: key not found" && has_unbounded_delete(it.message)
+    })),
+    ("A transaction whose only puts are nested, during a NOSPACE alarm", Effect::Skip(|it| {
+        let is_put = |operation: &Value| operation.get("request_put").is_some();
+        let mut operations = ["success", "failure"].into_iter().filter_map(|branch| it.message[branch].as_array()).flatten();
+        is_outdated(it.etcd) && it.method() == "Txn" && it.varve.error == NO_SPACE && !operations.any(is_put)
+    })),
+    ("A transaction with several missing keys, leases or revisions", Effect::Mask(|it, response| {
+        let is_missing = |response: &Response| ["key not found", "lease not found", "required revision"].iter().any(|error| response.error.contains(error));
+        if it.etcd < [3, 7, 0] && it.method() == "Txn" && is_missing(it.varve) && is_missing(response) {
+            response.clone_from(it.varve);
+            response.normalize(it.method(), it.message);
+        }
+    })),
+    ("Permission checks during an alarm", Effect::Skip(|it| it.etcd < [3, 6, 0] && it.has_alarm && it.is_denied())),
+    ("A lock or campaign without permission for its name, during an alarm", Effect::Skip(|it| {
+        matches!(it.method(), "Lock" | "Campaign") && it.has_alarm && it.is_denied()
+    })),
+    ("Ties in a range that is sorted by version, revision or value", Effect::Mask(|it, response| {
+        let is_sorted = it.message.to_string().contains("sort_target");
+        let unstable_from = if it.etcd[1] == 5 && is_outdated(it.etcd) { 7 } else { 13 };
+        visit(&mut response.body, &mut |range| {
+            // The gateway sends numbers as strings.
+            let count = range["count"].as_u64().or_else(|| range["count"].as_str()?.parse().ok());
+            if is_sorted && count >= Some(unstable_from) {
+                mask(range, &["kvs"]);
+            }
+        });
+    })),
     ("Keys-only ranges at 3.7", Effect::Mask(|it, response| {
         let applies = it.etcd >= [3, 7, 0] && it.message.to_string().contains("keys_only");
         visit(&mut response.body, &mut |kv| {
@@ -89,7 +127,8 @@ const DIFFERENCES: &[(&str, Effect)] = &[
         !(0..3).contains(&it.message["perm"]["permType"].as_i64().unwrap_or_default()) && !it.varve.is_ok()
     })),
     (REVERSED, Effect::Skip(|it| {
-        it.request.user == User::Restricted && has_reversed_range(it.message) && (is_read(it) || !it.varve.is_ok())
+        it.request.user == User::Restricted && has_reversed_range(it.message)
+            && (is_read(it) || it.method() == "DeleteRange" || !it.varve.is_ok())
     })),
     (REVERSED, Effect::Mask(|it, response| {
         if it.method() == "Watch" && it.request.user == User::Restricted && has_reversed_range(&it.messages()) {
@@ -127,6 +166,9 @@ const DIFFERENCES: &[(&str, Effect)] = &[
         // A restart of etcd 3.5.1 loads only the leases from 1 to `i64::MAX - 1`.
         if is_outdated(it.etcd) && let Some(Value::Array(leases)) = response.body.get_mut("leases") {
             leases.retain(|lease| lease["ID"].as_i64().is_none_or(|id| (1..i64::MAX).contains(&id)));
+            if leases.is_empty() {
+                remove(&mut response.body, &["leases"]);
+            }
         }
     })),
     (PATCHES, Effect::Rows(|rows, etcd| {
@@ -159,6 +201,38 @@ fn is_read(exchange: &Exchange<'_>) -> bool {
         && !text.contains("request_delete")
 }
 
+/// Whether a gRPC message has `len` consecutive bytes that satisfy `test`.
+fn has_bytes(request: &Request, len: usize, test: fn(&[u8]) -> bool) -> bool {
+    let Body::Grpc { messages, .. } = &request.body else {
+        return false;
+    };
+    let mut messages = messages
+        .iter()
+        .flat_map(|text| BASE64_STANDARD.decode(text));
+    messages.any(|message| message.windows(len).any(test))
+}
+
+fn has_long_varint(request: &Request) -> bool {
+    has_bytes(request, 10, |bytes| {
+        bytes[..9].iter().all(|byte| *byte >= 0x80) && bytes[9] > 1
+    })
+}
+
+/// A truncation can split a two-byte character.
+fn has_invalid_text(request: &Request) -> bool {
+    request.form == Form::InvalidText
+        || request.form == Form::Truncated
+            && has_bytes(request, 2, |bytes| bytes[0] == 0xc3 && bytes[1] < 0x80)
+}
+
+fn has_unbounded_delete(message: &Value) -> bool {
+    let mut found = false;
+    visit(&mut message.clone(), &mut |operation| {
+        found |= operation["request_delete_range"]["range_end"] == "\\x00";
+    });
+    found
+}
+
 fn has_reversed_range(message: &Value) -> bool {
     let mut found = false;
     visit(&mut message.clone(), &mut |range| {
@@ -180,7 +254,10 @@ impl Exchange<'_> {
     }
 
     fn is_denied(&self) -> bool {
-        self.varve.code == PERMISSION_DENIED || self.varve.error == "etcdserver: user name is empty"
+        // The lock and election services report every error with the code Unknown.
+        let error = self.varve.error.strip_prefix("etcdserver: ");
+        self.varve.code == PERMISSION_DENIED
+            || matches!(error, Some("user name is empty" | "permission denied"))
     }
 
     fn is_undecodable(&self) -> bool {

@@ -18,7 +18,8 @@ use tokio::task::AbortHandle;
 use varve_client::{Client, Error};
 use varve_proto::etcdserverpb::{WatchCreateRequest, WatchResponse};
 
-use super::receiver::{Delivery, EventBatch, Receiver};
+use super::queue::Delivery;
+use super::receiver::{EventBatch, Receiver};
 use super::response::last_answer;
 use crate::grpc::metrics::ProxyMetrics;
 use crate::grpc::namespace::Namespace;
@@ -414,7 +415,8 @@ async fn feed(
             prev_kv: true,
             ..WatchCreateRequest::default()
         };
-        let error = match client.watch(request).await {
+        // An overflow would recreate the watch with a token that may have expired. This loop never waits for a client.
+        let error = match client.watch_unbounded(request).await {
             Err(error) => error,
             Ok(mut watcher) => {
                 if !ranges.started(&range, id, watcher.revision()) {

@@ -2,58 +2,15 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tokio::sync::{Notify, mpsc};
 use varve_proto::etcdserverpb::{
     ResponseHeader, WatchCreateRequest, WatchResponse, watch_create_request::FilterType,
 };
 use varve_proto::mvccpb::{Event, event::EventType};
 use varve_proto::prost::Message as _;
-use varve_proto::wire;
-use varve_rpc::{EncodedMessage, MessageBuilder};
 
+use super::item::Item;
+use super::queue::{Delivery, Queue};
 use super::response::header;
-
-/// Field number of the events in a `WatchResponse`.
-const EVENTS: u32 = 11;
-
-/// An answer on its way to a client.
-#[derive(Clone, Debug)]
-pub(super) struct Item {
-    /// Everything but the events.
-    answer: WatchResponse,
-    /// Encoded once for all receivers.
-    events: Arc<[Bytes]>,
-}
-
-impl Item {
-    pub(super) fn answer(answer: WatchResponse) -> Self {
-        Self {
-            answer,
-            events: Arc::default(),
-        }
-    }
-
-    pub(super) fn watch_id(&self) -> i64 {
-        self.answer.watch_id
-    }
-
-    /// Whether nothing follows for its watcher.
-    pub(super) fn is_last(&self) -> bool {
-        self.answer.canceled
-    }
-
-    pub(super) fn encode(&self) -> EncodedMessage {
-        let events: usize = self.events.iter().map(|event| event.len() + 8).sum();
-        let mut out =
-            MessageBuilder::with_capacity(self.answer.encoded_len() + events.min(16 << 10));
-        out.merge(&self.answer);
-        for event in &*self.events {
-            wire::put_len_delimited_head(out.buf(), EVENTS, event.len());
-            out.push(event.clone());
-        }
-        out.finish()
-    }
-}
 
 /// Events of one answer, and their encodings for those who want all of them.
 pub(super) struct EventBatch {
@@ -100,20 +57,11 @@ impl EventBatch {
     }
 }
 
-/// What became of an answer.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Delivery {
-    Done,
-    /// The client does not read: nothing more may be sent before it has caught up.
-    Behind,
-}
-
 /// A client's watcher.
 #[derive(Debug)]
 pub(super) struct Receiver {
     id: i64,
-    queue: mpsc::Sender<Item>,
-    behind: Arc<Notify>,
+    queue: Arc<Queue>,
     /// The oldest revision it still wants; 0: from now on.
     pub(super) next: i64,
     pub(super) is_created: bool,
@@ -124,17 +72,11 @@ pub(super) struct Receiver {
 }
 
 impl Receiver {
-    pub(super) fn new(
-        id: i64,
-        create: &WatchCreateRequest,
-        queue: mpsc::Sender<Item>,
-        behind: Arc<Notify>,
-    ) -> Self {
+    pub(super) fn new(id: i64, create: &WatchCreateRequest, queue: Arc<Queue>) -> Self {
         let filters = |kind: FilterType| create.filters.contains(&i32::from(kind));
         Self {
             id,
             queue,
-            behind,
             next: create.start_revision,
             is_created: false,
             wants_progress: create.progress_notify,
@@ -158,7 +100,7 @@ impl Receiver {
             created: true,
             ..WatchResponse::default()
         };
-        let delivery = self.post(Item::answer(answer));
+        let delivery = self.queue.offer(Item::answer(answer));
         self.is_created = delivery == Delivery::Done;
         delivery
     }
@@ -171,13 +113,17 @@ impl Receiver {
                 self.next = self.next.max(revision + 1);
                 return Delivery::Done;
             }
+            self.next = revision + 1;
             return self.send(happened.header, Arc::default(), revision);
         }
         if revision < self.next {
             return Delivery::Done;
         }
         let first = happened.events.first().and_then(|event| event.kv.as_ref());
-        let has_all = first.is_some_and(|kv| kv.mod_revision >= self.next);
+        let first = first.map_or(0, |kv| kv.mod_revision);
+        let has_all = first >= self.next;
+        // A receiver that falls behind resumes here. Earlier revisions have no events for it, and may be compacted.
+        self.next = self.next.max(first);
         let events = if has_all && !self.no_put && !self.no_delete {
             happened.all(self.wants_previous)
         } else {
@@ -215,7 +161,7 @@ impl Receiver {
             watch_id: self.id,
             ..WatchResponse::default()
         };
-        let delivery = self.post(Item { answer, events });
+        let delivery = self.queue.offer(Item::new(answer, events));
         if delivery == Delivery::Done {
             self.next = self.next.max(revision + 1);
         }
@@ -229,20 +175,7 @@ impl Receiver {
             created: !self.is_created,
             ..answer
         };
-        let (queue, item) = (self.queue.clone(), Item::answer(answer));
-        // Behind what waits, however long that takes.
-        drop(tokio::spawn(async move { drop(queue.send(item).await) }));
-    }
-
-    fn post(&self, item: Item) -> Delivery {
-        match self.queue.try_send(item) {
-            Err(mpsc::error::TrySendError::Full(_)) => {
-                self.behind.notify_one();
-                Delivery::Behind
-            }
-            // Who is gone leaves by himself.
-            Ok(()) | Err(mpsc::error::TrySendError::Closed(_)) => Delivery::Done,
-        }
+        self.queue.push(Item::answer(answer));
     }
 }
 
