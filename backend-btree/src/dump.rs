@@ -230,7 +230,7 @@ impl BtreeSnapshot {
             claim(pages, &mut seen, run)?;
             used.push(run);
         }
-        each_run(pages, state.root, &mut |run| {
+        each_run(pages, state.root, &mut |run, _| {
             claim(pages, &mut seen, run)?;
             used.push(run);
             Ok(())
@@ -325,7 +325,7 @@ impl Walk<'_> {
         }
         for index in 0..node.count() {
             if node.is_branch() {
-                let child = self.pages.node(node.branch(index)?.1)?;
+                let child = self.pages.node(node.next_child(index)?)?;
                 if !self.node(&child, depth + 1, level + 1)? {
                     return Ok(false);
                 }

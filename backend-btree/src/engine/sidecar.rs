@@ -6,8 +6,8 @@
 //!
 //! # Layout
 //! That of [`HintFile`]. It is about: the meta's 80 bytes as page 0 would hold them, the file's inode number, time of
-//! last change (ns) and length, and a fingerprint of the branch pages, u64 each, little-endian. The free list is one block
-//! of runs, {start u64, length u64}. The fingerprint is FNV-1a over words of eight bytes instead of bytes, with a
+//! last change (ns) and length, a fingerprint of the branch pages and the version (2), u64 each, little-endian. Its one block
+//! has the four counters of [`Slack`], u64 each, and then the free runs, {start u64, length u64}. The fingerprint is FNV-1a over words of eight bytes instead of bytes, with a
 //! rotation, so that every bit of a word reaches the low ones: a file of 1 GiB has 8 MiB of branch pages.
 //!
 //! # Invariants
@@ -31,12 +31,38 @@ use super::{BtreeEngine, Writer};
 use crate::freelist::{FreeList, Run};
 use crate::options::{BtreeOptions, FreelistType};
 use crate::page::{MAX_DEPTH, Node, Pages};
+use crate::slack::Slack;
+
+/// A file of another version does not match, and is ignored.
+const VERSION: u64 = 2;
 
 /// A file beside a database.
 pub(super) fn beside(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_os_string();
     name.push(suffix);
     PathBuf::from(name)
+}
+
+/// The log of an embedded database, beside the file or beside a name that it links to.
+pub(super) fn find_log(engine: &BtreeEngine) -> Result<Option<PathBuf>> {
+    /// Linux's limit.
+    const MAX_LINKS: usize = 40;
+    // Only the real file system has symbolic links.
+    let follow = |name: &PathBuf| {
+        let target = engine.fs.working_dir()?.join(name).read_link().ok()?;
+        Some(varve_vfs::parent_dir(name).join(target))
+    };
+    for name in std::iter::successors(Some(engine.path.clone()), follow).take(MAX_LINKS) {
+        let log = beside(&name, ".wal");
+        match engine.fs.metadata(&log) {
+            Ok(found) if found.is_dir => return Ok(Some(log)),
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                return Err(Error::io("stat", log, error));
+            }
+            _ => {}
+        }
+    }
+    Ok(None)
 }
 
 /// What a file beside this very tree is about.
@@ -46,6 +72,7 @@ fn about(file: &dyn File, meta: &Meta, pages: &Pages) -> Result<Vec<u8>> {
     let mut about = meta.encode(0).to_vec();
     about.extend_from_slice(identity.as_flattened());
     about.extend_from_slice(&fingerprint(pages, meta)?.to_le_bytes());
+    about.extend_from_slice(&VERSION.to_le_bytes());
     Ok(about)
 }
 
@@ -89,17 +116,14 @@ pub(super) fn put(engine: &BtreeEngine, writer: &mut Writer) -> Result<()> {
     for run in writer.free.pending_runs() {
         all.release_run(run);
     }
-    let mut runs = Vec::new();
-    for run in all.runs() {
-        runs.extend_from_slice(&run.start.to_le_bytes());
-        runs.extend_from_slice(&run.len.to_le_bytes());
-    }
-    let mut blocks = Some(runs).filter(|runs| !runs.is_empty()).into_iter();
+    let runs = all.runs().flat_map(|run| [run.start, run.len]);
+    let words = writer.density.slack.to_words().into_iter().chain(runs);
+    let mut blocks = std::iter::once(words.flat_map(u64::to_le_bytes).collect());
     let kept = writer.free_list.keep(&*engine.fs, &about, &mut blocks);
     kept.map_err(io("write the freelist of"))
 }
 
-/// The list beside the file if it is this tree's.
+/// The freelist and slack beside the file if they are this tree's.
 pub(super) fn read(
     fs: &DynFs,
     file: &dyn File,
@@ -107,15 +131,19 @@ pub(super) fn read(
     free_list: &HintFile,
     meta: &Meta,
     pages: &Pages,
-) -> Option<FreeList> {
+) -> Option<(FreeList, Slack)> {
     if !options.sidecars || !free_list.is_there() {
         return None;
     }
     let about = about(file, meta, pages).ok()?;
     let blocks = free_list.open(&**fs, &about)?;
     let blocks: Vec<Vec<u8>> = blocks.collect::<std::io::Result<_>>().ok()?;
-    let runs = decode(&blocks.concat(), meta.high_water)?;
-    Some(FreeList::new(options.freelist_type, runs.into_iter()))
+    let bytes = blocks.concat();
+    let (slack, runs) = bytes.split_first_chunk::<32>()?;
+    let slack = std::array::from_fn(|at| u64::from_le_bytes(slack.as_chunks().0[at]));
+    let runs = decode(runs, meta.high_water)?;
+    let free = FreeList::new(options.freelist_type, runs.into_iter());
+    Some((free, Slack::from_words(slack)))
 }
 
 /// The runs, if they are some of a file with so many pages.
@@ -139,8 +167,7 @@ fn decode(bytes: &[u8], high_water: u64) -> Option<Vec<Run>> {
     Some(runs)
 }
 
-/// A hash over the branch pages of all buckets and the leaves of the bucket of buckets. Of sibling
-/// leaves only the first is looked at: its level tells that they are leaves.
+/// A hash over the branch pages of all buckets and the leaves of the bucket of buckets.
 fn fingerprint(pages: &Pages, meta: &Meta) -> Result<u64> {
     let mut hash = mix(SEED, &meta.encode(0));
     let mut roots = Vec::new();
@@ -157,7 +184,8 @@ fn fingerprint(pages: &Pages, meta: &Meta) -> Result<u64> {
         cursor.forward()?;
     }
     for root in roots {
-        hash = mix_tree(pages, &pages.node(root)?, hash, 0)?;
+        let root = pages.node(root)?;
+        hash = mix_tree(pages, &root, hash, height(pages, root.clone())?)?;
     }
     Ok(hash)
 }
@@ -177,18 +205,27 @@ fn mix(hash: u64, bytes: &[u8]) -> u64 {
     step(step(hash, u64::from_le_bytes(last)), bytes.len() as u64)
 }
 
-fn mix_tree(pages: &Pages, node: &Node<'_>, mut hash: u64, depth: usize) -> Result<u64> {
+/// The number of branch levels in a tree.
+fn height<'a>(pages: &'a Pages, mut node: Node<'a>) -> Result<usize> {
+    let mut height = 0;
+    while node.is_branch() && height < MAX_DEPTH {
+        node = pages.node(node.branch(0)?.1)?;
+        height += 1;
+    }
+    Ok(height)
+}
+
+fn mix_tree(pages: &Pages, node: &Node<'_>, mut hash: u64, height: usize) -> Result<u64> {
     hash = mix(hash, &node.id().to_le_bytes());
-    if !node.is_branch() || depth >= MAX_DEPTH {
+    if !node.is_branch() {
         return Ok(hash);
     }
     hash = mix(hash, node.page());
-    let first = pages.node(node.branch(0)?.1)?;
-    if !first.is_branch() {
-        return Ok(hash);
-    }
-    for index in 0..node.count() {
-        hash = mix_tree(pages, &pages.node(node.branch(index)?.1)?, hash, depth + 1)?;
+    if height > 1 {
+        for index in 0..node.count() {
+            let child = pages.node(node.next_child(index)?)?;
+            hash = mix_tree(pages, &child, hash, height - 1)?;
+        }
     }
     Ok(hash)
 }

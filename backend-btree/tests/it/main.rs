@@ -7,6 +7,7 @@
 mod ahead;
 mod bulk;
 mod checksums;
+mod cold;
 mod common;
 mod concurrency;
 mod conformance;
@@ -20,6 +21,8 @@ mod lookups;
 mod meta_copy;
 mod model;
 mod readers;
+mod repack;
+mod repack_faults;
 mod salvage;
 mod shape;
 mod sidecar;
