@@ -29,6 +29,7 @@ use crate::status::{BasicStatus, Status};
 use crate::storage::Storage;
 
 mod extensions;
+mod invariants;
 
 /// Whether a snapshot reached its receiver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -369,6 +370,7 @@ impl<S: Storage> RawNode<S> {
     }
 
     fn collect(&mut self) -> Result<Ready, Error> {
+        self.assert_invariants();
         let allow_unstable = self.applies_unstable();
         let raft = &mut self.raft;
         // What can fail comes first: an error leaves everything in place.

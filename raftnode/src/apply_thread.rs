@@ -146,6 +146,10 @@ impl ApplyWork {
         let applied = self.published.applied.get();
         let known = entries.iter().take_while(|e| e.index <= applied).count();
         let entries = &entries[known..];
+        debug_assert!(
+            (applied + 1..).zip(entries).all(|(at, e)| e.index == at),
+            "the entries to apply do not follow index {applied} without a gap"
+        );
         let mut remember = Remember {
             inner: reconfigure,
             conf_state: &mut self.conf_state,

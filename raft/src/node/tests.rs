@@ -419,3 +419,18 @@ fn log_lines_go_to_the_logger_that_was_given() {
     let lines = lines.0.lock().unwrap();
     assert!(lines.contains(&(Level::Info, "1 became candidate at term 1".to_owned())));
 }
+
+#[test]
+#[cfg(all(debug_assertions, not(feature = "seeded-bugs")))]
+#[should_panic(expected = "the vote changed within a term")]
+fn a_second_vote_in_one_term_is_never_handed_out() {
+    let storage = MemoryStorage::new();
+    storage.set_hard_state(HardState {
+        term: 1,
+        vote: 2,
+        commit: 0,
+    });
+    let mut node = RawNode::new(config(), storage).unwrap();
+    node.raft.vote = crate::ids::NodeId::new(3);
+    node.ready();
+}

@@ -55,6 +55,10 @@ impl Driver {
     pub(super) fn has_ready(&mut self, work: &mut Work) -> bool {
         if let Some(index) = self.raw.durable_commit() {
             self.durable.advance(index);
+            debug_assert!(
+                self.durable.allows_unsynced() || self.applying <= self.durable.get(),
+                "a state machine without a commit limit got entries that are not durable"
+            );
         }
         // An export persists the state, so it has to run at a durable index.
         if self.applying <= self.durable.get() {
