@@ -347,7 +347,9 @@ impl World<'_> {
         let slot = self.slot(id);
         let is_excused = slot.is_touched
             || slot.standing == Standing::Joining
-            || slot.misread == Some(Misread::UntilRepair);
+            || slot.misread == Some(Misread::UntilRepair)
+            // A removed member reports the error of its last commit, and does not restart itself.
+            || slot.misread.is_some() && self.reign(id).is_some() && self.listed_id(id).is_none();
         // The cluster was upgraded while the member joined, or the operator acted on a downgrade that had already ended.
         let may_be_too_old = id > self.plan.settings.members || slot.was_exchanged_early;
         self.stop(id);
