@@ -15,6 +15,7 @@ mod restore;
 mod shapes;
 mod sites;
 mod small_device;
+mod soak;
 mod start;
 mod v2;
 
@@ -32,6 +33,7 @@ pub(crate) const ALL: &[(&str, &str, Benchmark)] = &[
     ("learners", learners::HELP, learners::run),
     ("catch-up", catch_up::HELP, catch_up::run),
     ("small-device", small_device::HELP, small_device::run),
+    ("soak", soak::HELP, soak::run),
     ("shapes", shapes::HELP, shapes::run),
     ("lists", lists::HELP, lists::run),
     ("start", start::HELP, start::run),
