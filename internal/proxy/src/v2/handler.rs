@@ -65,6 +65,12 @@ impl<S: MemberSource> Handler<S> {
             let text = serde_json::json!({ "endpoints": endpoints });
             return whole(StatusCode::OK, &format!("{text}\n"));
         }
+        let path = request.uri().path_and_query();
+        let path = path.map_or("/", |path| path.as_str()).to_owned();
+        // Any other target would become part of the member's address.
+        if !path.starts_with(['/', '?']) {
+            return refused(StatusCode::BAD_REQUEST, "the request target must be a path");
+        }
         let (mut parts, body) = request.into_parts();
         let began = Instant::now();
         self.metrics.received(&parts.method);
@@ -84,11 +90,6 @@ impl<S: MemberSource> Handler<S> {
         remove_single_hop(&mut parts.headers);
         forwarded_for(&mut parts.headers, &peer);
         parts.version = http::Version::HTTP_11;
-        let path = parts
-            .uri
-            .path_and_query()
-            .map_or("/", |path| path.as_str())
-            .to_owned();
         for member in &members {
             let Ok(uri) = format!("{member}{path}").parse() else {
                 continue;

@@ -45,6 +45,7 @@ fn passes_requests_on(dir: &Path, member: &Member) {
     let cluster = format!("s1=http://{}:{PEER_PORT}", member.address);
     let (address, proxy) = start("on", &cluster);
     let asked = |method, path, form| ask(address, CLIENT_PORT, method, path, form);
+    assert_eq!(asked("GET", "*", "").0, 400);
     assert_eq!(asked("PUT", "/v2/keys/a", "value=1").0, 201);
     let (status, body) = asked("GET", "/v2/keys/a", "");
     assert!(
