@@ -105,16 +105,18 @@ impl Kv {
             return self.read_once(client, &request).await;
         };
         let floor = ordering.floor();
-        for _ in 0..Ordering::attempts(client.endpoints().len()) {
-            let answer = self.read_once(client, &request).await?;
-            let header = RangeResponse::decode(answer.clone())
-                .ok()
-                .and_then(|answer| answer.header);
-            if ordering.admits(header.map_or(0, |header| header.revision), floor) {
-                return Ok(answer);
+        if request.serializable {
+            for _ in 0..Ordering::attempts(client.endpoints().len()) {
+                let answer = self.read_once(client, &request).await?;
+                if ordering.admits(revision(&answer), floor) {
+                    return Ok(answer);
+                }
             }
+            request.serializable = false;
         }
-        Err(Ordering::violated())
+        let answer = self.read_once(client, &request).await?;
+        ordering.confirm(revision(&answer), floor);
+        Ok(answer)
     }
 
     async fn read_once(&self, client: &Client, request: &RangeRequest) -> Result<Bytes, Status> {
@@ -272,6 +274,12 @@ impl Kv {
         }
         Ok(())
     }
+}
+
+/// The revision in the header of an encoded `RangeResponse`.
+fn revision(response: &Bytes) -> i64 {
+    let response = RangeResponse::decode(response.clone()).unwrap_or_default();
+    response.header.map_or(0, |header| header.revision)
 }
 
 /// Whether a transaction only reads. One with others in it counts as a write.

@@ -1,10 +1,8 @@
 //! `--experimental-serializable-ordering`: a client never sees an older state than before.
 //!
 //! Members lag by different amounts, and a serializable read is answered by any of them. An answer older than the newest
-//! one seen is thrown away, and the next member is asked.
+//! one seen is thrown away, and the next member is asked. If all of them lag, the read becomes linearizable.
 use std::sync::atomic::{AtomicI64, Ordering as Order};
-
-use varve_rpc::{Code, Status};
 
 /// Rounds over all members until none is taken to be new enough: etcd's number.
 const ROUNDS: usize = 5;
@@ -25,17 +23,19 @@ impl Ordering {
         revision >= floor
     }
 
-    /// Attempts at a read.
+    /// Serializable attempts at a read.
     pub(super) fn attempts(members: usize) -> usize {
         ROUNDS * members.max(1)
     }
 
-    /// What a client is told when all members lag.
-    pub(super) fn violated() -> Status {
-        Status::new(
-            Code::Unknown,
-            "etcdclient: no cluster members have a revision higher than the previously received revision",
-        )
+    /// Records the revision of a linearizable read with this floor. A lower one means that the cluster was restored.
+    pub(super) fn confirm(&self, revision: i64, floor: i64) {
+        if !self.admits(revision, floor) {
+            // If the floor has changed meanwhile, another read has a later view.
+            let _changed = self
+                .0
+                .compare_exchange(floor, revision, Order::Relaxed, Order::Relaxed);
+        }
     }
 }
 
@@ -48,6 +48,17 @@ mod tests {
         let ordering = Ordering::default();
         let admitted = [3, 5, 4, 5, 6].map(|revision| ordering.admits(revision, ordering.floor()));
         assert_eq!(admitted, [true, true, false, true, true]);
+    }
+
+    #[test]
+    fn only_a_restore_lowers_the_floor() {
+        let ordering = Ordering::default();
+        ordering.confirm(9, 0);
+        ordering.confirm(8, 0);
+        assert_eq!(ordering.floor(), 9);
+        ordering.confirm(3, 9);
+        ordering.confirm(2, 9);
+        assert_eq!(ordering.floor(), 3);
     }
 
     #[test]

@@ -1,4 +1,6 @@
 //! The gRPC proxy in front of a member.
+mod restore;
+
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

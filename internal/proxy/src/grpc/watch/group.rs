@@ -7,6 +7,7 @@
 //! # Invariants
 //! 1. A receiver in a feed wants nothing that the feed has passed (`Receiver::next` is at least `Feed::seen + 1`).
 //! 2. A line without feeds and receivers is closed and leaves the map; who finds it closed looks again.
+//! 3. Receivers move only to an older feed. Feeds may use different members, and a new one may be stuck.
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -70,13 +71,12 @@ struct State {
 
 #[derive(Debug)]
 struct Feed {
+    /// Later feeds have higher IDs.
     id: u64,
     /// Where it began; 0: at the present.
     start: i64,
     /// The newest revision it has passed; `None` until the cluster has the watcher.
     seen: Option<i64>,
-    /// The store's revision when the cluster created the watcher.
-    created_at: i64,
     receivers: HashMap<WatcherId, Member>,
     task: Option<AbortHandle>,
 }
@@ -88,17 +88,11 @@ struct Member {
 }
 
 impl Feed {
-    /// The newest store revision known from this feed or from `revision`. A feed that starts in the future has passed
-    /// revisions that do not exist yet.
-    fn now(&self, revision: i64) -> i64 {
-        let delivered = self.seen.filter(|seen| *seen >= self.start);
-        revision.max(self.created_at).max(delivered.unwrap_or(0))
-    }
-
-    /// Whether it will deliver every event from `next` on, or with 0, every event after the current revision.
+    /// Whether it will deliver every event from `next` on, or with 0, every event after `revision`. The feed's own
+    /// position does not tell the current revision, which a restore of the cluster lowers.
     fn suits(&self, next: i64, revision: i64) -> bool {
         match self.seen {
-            Some(seen) if next == 0 => self.now(revision) >= seen,
+            Some(seen) if next == 0 => revision >= seen,
             Some(seen) => next > seen,
             None if self.start == 0 => next == 0,
             None => next >= self.start,
@@ -204,9 +198,7 @@ impl Ranges {
         let next = member.receiver.next;
         let mut feeds = state.feeds.iter_mut();
         if let Some(feed) = feeds.find(|feed| feed.suits(next, revision)) {
-            if feed.seen.is_some()
-                && member.receiver.created(feed.now(revision)) == Delivery::Behind
-            {
+            if feed.seen.is_some() && member.receiver.created(revision) == Delivery::Behind {
                 self.spare(-1);
                 state.parked.insert(seat, member.receiver);
                 return;
@@ -220,7 +212,6 @@ impl Ranges {
             id,
             start: next,
             seen: None,
-            created_at: 0,
             receivers: HashMap::from([(seat, member)]),
             task: None,
         });
@@ -265,7 +256,6 @@ impl Ranges {
             let Some(feed) = feeds.iter_mut().find(|feed| feed.id == id) else {
                 return false;
             };
-            feed.created_at = revision;
             feed.seen = Some(if feed.start == 0 {
                 revision
             } else {
@@ -376,9 +366,9 @@ impl Ranges {
     }
 }
 
-/// Moves the receivers of a feed to one that has not gone further, if there is one.
+/// Moves the receivers of a feed to an older one that has not gone further, if there is one.
 fn merge(state: &mut State, id: u64, seen: i64) {
-    let behind = |feed: &&mut Feed| feed.id != id && feed.seen.is_some_and(|other| other <= seen);
+    let behind = |feed: &&mut Feed| feed.id < id && feed.seen.is_some_and(|other| other <= seen);
     let Some(at) = state.feeds.iter().position(|feed| feed.id == id) else {
         return;
     };
@@ -443,3 +433,6 @@ async fn feed(
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

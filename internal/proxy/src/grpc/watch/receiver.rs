@@ -65,6 +65,8 @@ pub(super) struct Receiver {
     /// The oldest revision it still wants; 0: from now on.
     pub(super) next: i64,
     pub(super) is_created: bool,
+    /// The revision of its `created` response, which the first attempt to send it decides.
+    created_at: Option<i64>,
     wants_progress: bool,
     wants_previous: bool,
     no_put: bool,
@@ -79,6 +81,7 @@ impl Receiver {
             queue,
             next: create.start_revision,
             is_created: false,
+            created_at: None,
             wants_progress: create.progress_notify,
             wants_previous: create.prev_kv,
             no_put: filters(FilterType::Noput),
@@ -88,6 +91,7 @@ impl Receiver {
 
     /// Tells the client that its watcher is there, once. `revision` is the store's as far as known.
     pub(super) fn created(&mut self, revision: i64) -> Delivery {
+        let revision = *self.created_at.get_or_insert(revision);
         if self.next == 0 {
             self.next = revision + 1;
         }

@@ -88,6 +88,18 @@ fn who_does_not_read_is_told_apart_and_keeps_its_place() {
     assert_eq!(receiver.deliver(&mut events(&[2])), Delivery::Done);
 }
 
+/// A client resumes from this revision if it reconnects before its first event.
+#[test]
+fn a_delayed_created_response_keeps_its_revision() {
+    let (mut receiver, mut items) = receiver(&WatchCreateRequest::default(), 0);
+    assert_eq!(receiver.created(4), Delivery::Behind);
+    receiver.queue.set_room(1);
+    assert_eq!(receiver.created(9), Delivery::Done);
+    let response = WatchResponse::decode(items.try_recv().unwrap().encode().into_bytes());
+    assert_eq!(response.unwrap().header.unwrap().revision, 4);
+    assert_eq!(receiver.next, 5);
+}
+
 /// The revisions that it skips may be compacted, which would cancel it.
 #[test]
 fn a_receiver_that_falls_behind_skips_revisions_without_events() {
