@@ -32,7 +32,7 @@ def main() -> None:
     ]
     graph = unit_graph("bench", "--workspace")
     targets = {graph["units"][root]["target"]["name"] for root in graph["roots"]}
-    errors += [f"cargo bench runs {name}: set bench = false" for name in sorted(targets - {"backends"})]
+    errors += [f"cargo bench runs {name}: set bench = false" for name in sorted(targets - {"backends", "db"})]
     if errors:
         sys.exit("\n".join(errors))
 

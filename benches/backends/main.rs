@@ -17,7 +17,6 @@ use anyhow::Result;
 
 mod cost;
 mod engines;
-mod figures;
 mod floor;
 mod ours;
 #[cfg(feature = "light-peers")]
@@ -27,6 +26,8 @@ mod replay;
 mod report;
 mod rows;
 mod setting;
+#[path = "../shared/shared.rs"]
+mod shared;
 mod store;
 mod stores;
 mod table;
@@ -51,7 +52,14 @@ fn main() -> Result<()> {
         return asked.iter().try_for_each(|trial| trial.run(&setting));
     }
     if setting.extent != Extent::Tiny {
-        compare(&setting);
+        // Without a filter, `cargo bench` runs only the `db` benchmark, which also owns `--long`.
+        let has_filter = words.iter().any(|word| !word.starts_with('-'));
+        let has = |flag| words.iter().any(|word| word == flag);
+        if (has_filter || has("--list")) && !has("--long") {
+            compare(&setting);
+        } else {
+            println!("To compare the storage engines, run `cargo bench -- backends`.");
+        }
         return Ok(());
     }
     // `cargo test`: everything runs once. A filter or a list is meant for other tests.

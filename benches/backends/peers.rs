@@ -5,20 +5,19 @@ use std::path::Path;
 use anyhow::Result;
 
 use crate::setting::Setting;
+use crate::shared::adapters::{fjall, lmdb, redb};
 use crate::store::{Entrant, Store};
 
+mod adapted;
 mod bbolt;
-mod fjall;
-mod lmdb;
-mod redb;
 #[cfg(feature = "peers")]
 mod rocksdb;
 
 pub(crate) fn all(setting: &Setting) -> Vec<Entrant> {
     let mut all = vec![
-        entrant("lmdb", lmdb::open),
-        entrant("redb", redb::open),
-        entrant("fjall", fjall::open),
+        entrant("lmdb", |dir| adapted::open(lmdb::open, dir)),
+        entrant("redb", |dir| adapted::open(redb::open, dir)),
+        entrant("fjall", |dir| adapted::open(fjall::open, dir)),
     ];
     #[cfg(feature = "peers")]
     all.push(entrant("rocksdb", rocksdb::open));

@@ -4,8 +4,8 @@ use std::time::Duration;
 use anyhow::Result;
 use criterion::{Criterion, SamplingMode};
 
-use crate::figures::median;
 use crate::setting::{Extent, Setting};
+use crate::shared::figures::median;
 use crate::stores::Costs;
 use crate::table::{self, Row};
 
@@ -73,10 +73,11 @@ impl Report {
                 if self.is_quick {
                     samples = vec![median(samples)];
                 }
-                let seconds = samples[turn % samples.len()] / crate::figures::ratio(operations, 1);
+                let seconds =
+                    samples[turn % samples.len()] / crate::shared::figures::ratio(operations, 1);
                 turn += 1;
                 bencher.iter_custom(|iterations| {
-                    let all = seconds * crate::figures::ratio(iterations, 1);
+                    let all = seconds * crate::shared::figures::ratio(iterations, 1);
                     Duration::try_from_secs_f64(all).unwrap_or(Duration::MAX)
                 });
             });

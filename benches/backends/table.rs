@@ -2,7 +2,7 @@
 use std::time::Duration;
 
 use crate::cost::Cost;
-use crate::figures::{figure, median, ratio};
+use crate::shared::figures::{figure, median, ratio};
 use crate::stores::Costs;
 
 /// One workload.

@@ -5,8 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use varve_backend::{Engine, Result};
 
-use crate::figures::ratio;
 use crate::ours;
+use crate::shared::figures::ratio;
 use crate::workload::Values;
 
 /// Bytes of the values that trials write, unless they say otherwise.

@@ -88,7 +88,7 @@ struct Puts {
 impl Puts {
     /// Puts in a second.
     fn rate(&self) -> f64 {
-        crate::figures::ratio(self.times.count(), 1) / self.took.as_secs_f64()
+        crate::shared::figures::ratio(self.times.count(), 1) / self.took.as_secs_f64()
     }
 }
 

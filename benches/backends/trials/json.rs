@@ -5,10 +5,10 @@ use varve_vfs::RealFs;
 
 use super::bed::{file_bytes, mib};
 use crate::cost::Meter;
-use crate::figures::ratio;
 use crate::ours;
 use crate::pods;
 use crate::setting::Setting;
+use crate::shared::figures::ratio;
 
 /// Writes of one commit.
 const STEP: u64 = 1000;

@@ -8,9 +8,9 @@ use varve_vfs::RealFs;
 
 use super::bed::{PAIR_LEN, Times, VALUE_LEN, file_bytes, fill, mib, value};
 use crate::cost::Meter;
-use crate::figures::ratio;
 use crate::ours::{self, KEY};
 use crate::setting::Setting;
+use crate::shared::figures::ratio;
 use crate::workload::{Values, numbers, revision};
 
 /// Puts of one commit.

@@ -7,9 +7,9 @@ use varve_backend::{Backend, BackendOptions};
 use varve_vfs::RealFs;
 
 use super::bed::{PAIR_LEN, Times, VALUE_LEN, file_bytes, fill, mib, value};
-use crate::figures::ratio;
 use crate::ours::{self, KEY, Ours};
 use crate::setting::Setting;
+use crate::shared::figures::ratio;
 use crate::workload::{Values, revision};
 
 /// Revisions of one write, as a compaction takes them.

@@ -1,0 +1,62 @@
+//! Compares `Db` with other embedded databases: `cargo bench` at the root of the workspace.
+//!
+//! A scenario is a series of steps on one database. Each step runs in a child process for each contender, so that
+//! its CPU time, I/O and memory are its own. `benches/README.md` has the method and the options.
+//!
+//! This program keeps the system allocator, as most programs that embed a database do.
+#![expect(clippy::print_stdout, reason = "a benchmark prints its results")]
+use anyhow::{Result, ensure};
+
+mod cell;
+mod cgroup;
+mod client;
+mod contenders;
+mod data;
+mod files;
+mod meter;
+mod model;
+mod peers;
+mod report;
+mod runner;
+mod scenarios;
+mod settings;
+#[path = "../shared/shared.rs"]
+mod shared;
+mod step;
+mod workloads;
+
+use settings::{Mode, Settings};
+
+fn main() -> Result<()> {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let settings = Settings::new(&arguments)?;
+    if let Some(outcome) = cell::run_if_child(&settings) {
+        return outcome;
+    }
+    // Under `cargo test`, arguments are meant for other tests.
+    if settings.mode == Mode::Tiny && !arguments.is_empty() {
+        return Ok(());
+    }
+    let scenarios = scenarios::all(&settings);
+    let steps = scenarios.iter().flat_map(|scenario| &scenario.steps);
+    let rows: Vec<_> = steps.filter(|step| step.is_selected(&settings)).collect();
+    if settings.is_listing {
+        for row in rows {
+            println!("db/{}: {}", row.name, row.title);
+        }
+        return Ok(());
+    }
+    // The filter may be meant for the `backends` benchmark.
+    if rows.is_empty() {
+        println!("The filter matches no row of the `db` benchmark; see `cargo bench -- --list`.");
+        return Ok(());
+    }
+    let wanted = contenders::wanted(&settings)?;
+    if settings.mode != Mode::Tiny {
+        peers::rebuild_if_missing(&wanted, &arguments)?;
+    }
+    let contenders = contenders::available(&wanted, &settings)?;
+    let failures = runner::run(&settings, &scenarios, &contenders)?;
+    ensure!(failures.is_empty(), "{}", failures.join("\n"));
+    Ok(())
+}

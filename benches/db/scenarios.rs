@@ -1,0 +1,150 @@
+//! The rows of the comparison, grouped by the database that they run on.
+use crate::data::{Order, Values};
+use crate::model::{Keys, Shape};
+use crate::settings::{Mode, Settings};
+use crate::shared::database::Tuning;
+use crate::step::Action::{self, Fresh, Warm};
+use crate::step::Metric::{self, Cpu, Disk, Memory, Read, Slowest, Written};
+use crate::step::{Cache, Scenario, Step, Workload};
+use crate::workloads::{self as run, SERIES};
+
+const VALUES: Values = Values::Random(150);
+/// With its key, such a value takes 1 KiB.
+const KIB_VALUES: Values = Values::Random(1000);
+
+fn row(name: &'static str, title: impl Into<String>, action: Action) -> Step {
+    Step {
+        name,
+        title: title.into(),
+        unit: "",
+        action,
+        cache: Cache::Warm,
+        is_required: false,
+        highlights: &[],
+    }
+}
+
+/// A step that only prepares later ones.
+fn setup(name: &'static str, workload: Workload) -> Step {
+    row(name, "", Fresh(workload)).required()
+}
+
+impl Step {
+    fn required(mut self) -> Self {
+        self.is_required = true;
+        self
+    }
+
+    fn per_key(mut self) -> Self {
+        self.unit = " per key";
+        self
+    }
+
+    fn cache(mut self, cache: Cache) -> Self {
+        self.cache = cache;
+        self
+    }
+
+    fn show(mut self, highlights: &'static [Metric]) -> Self {
+        self.highlights = highlights;
+        self
+    }
+}
+
+/// Every scenario ends by reopening its database and comparing all of it with the model.
+fn scenario(keys: Keys, values: Values, len: u64, mut steps: Vec<Step>) -> Scenario {
+    steps.push(setup("verify", run::scan_once));
+    Scenario {
+        shape: Shape { keys, values, len },
+        tuning: Tuning {
+            has_large_values: values == Values::Large,
+            is_compressible: values == Values::Json,
+            ..Tuning::default()
+        },
+        steps,
+    }
+}
+
+#[rustfmt::skip]
+pub(crate) fn all(settings: &Settings) -> Vec<Scenario> {
+    let (keys, limit) = (settings.keys, settings.memory_limit);
+    let (table, random) = (Keys::Table(settings.order), Keys::Table(Order::Random));
+    let is_tiny = settings.mode == Mode::Tiny;
+    let transaction_keys = if is_tiny { keys } else { 1_000_000 };
+    let (tiny_keys, backlog, points) = (4 * keys, keys / 10, keys.div_ceil(10 * SERIES) * 10 * SERIES);
+    let beyond_memory = format!("{} MiB of data in {} MiB of memory", 4 * (limit >> 20), limit >> 20);
+    vec![
+        scenario(table, VALUES, 1, vec![
+            row("empty", "Create a database, write one key and close", Action::Create).required().show(&[Disk]),
+        ]),
+        scenario(table, VALUES, keys, vec![
+            row("load", "Load in ten transactions", Fresh(run::load)).required().per_key().show(&[Memory]),
+            row("reopen", "Open, get and close", Action::Reopen),
+            row("cold-open", "Cold open and first get", Action::Open).cache(Cache::Cold).show(&[Read]),
+            row("cold-get", "Cold get", Fresh(run::get_few)).cache(Cache::Cold).show(&[Read]),
+            row("first-scan", "First scan after opening", Fresh(run::scan_once)).per_key(),
+            row("get", "Get", Warm(run::get)),
+            row("get-missing", "Get of a missing key", Warm(run::get_missing)),
+            row("range", "Range of 10", Warm(run::range)),
+            row("scan", "Full scan", Warm(run::scan)).per_key(),
+            row("put-durable", "Durable overwrite", Warm(run::put_durable)),
+            row("update-durable", "Durable read-modify-write, 8 threads", Warm(run::increments)),
+            row("put-buffered", "Buffered overwrite", Warm(run::put_buffered)),
+            row("batch-overwrite", "Durable batches of 1,000 overwrites", Warm(run::overwrite_batches))
+                .per_key().show(&[Cpu, Written, Disk, Slowest]),
+        ]),
+        scenario(table, VALUES, keys, vec![
+            setup("load", run::load),
+            row("batch-insert", "Durable batches of 1,000 new keys", Warm(run::insert_batches)).per_key().show(&[Cpu]),
+        ]),
+        scenario(table, VALUES, transaction_keys, vec![
+            row("transaction", format!("One transaction of {transaction_keys} new keys"), Fresh(run::load_at_once))
+                .required().per_key().show(&[Memory]),
+        ]),
+        scenario(random, VALUES, keys, vec![
+            setup("load", run::load),
+            row("age", "Overwrite three times the data", Fresh(run::age)).required().per_key().show(&[Disk]),
+            row("ycsb-a", "Then YCSB A: 50% gets, 50% overwrites", Warm(run::ycsb::<'A'>)).show(&[Cpu, Slowest]),
+            row("ycsb-b", "YCSB B: 95% gets, 5% overwrites", Warm(run::ycsb::<'B'>)),
+            row("ycsb-c", "YCSB C: only gets", Warm(run::ycsb::<'C'>)),
+            row("ycsb-f", "YCSB F: 50% gets, 50% read-modify-writes", Warm(run::ycsb::<'F'>)),
+            row("ycsb-d", "YCSB D: 95% gets of recent keys, 5% inserts", Warm(run::ycsb::<'D'>)),
+            row("ycsb-e", "YCSB E: 95% ranges of 1 to 100, 5% inserts", Warm(run::ycsb::<'E'>)),
+        ]),
+        scenario(Keys::Series(1), VALUES, backlog, vec![
+            setup("load", run::load),
+            row("queue", "Queue: buffered push and pop", Warm(run::queue)).show(&[Disk]),
+        ]),
+        scenario(Keys::Series(SERIES), Values::Random(8), points, vec![
+            setup("load", run::load),
+            row("series-append", "Time series: buffered append and expiry", Warm(run::append_points)).required().per_key(),
+            row("series-read", "Time series: newest 100 points", Warm(run::newest_points)),
+        ]),
+        scenario(random, Values::Json, keys, vec![
+            setup("load", run::load),
+            row("json-overwrite", "JSON: durable batches of 1,000 overwrites", Warm(run::overwrite_batches))
+                .required().per_key().show(&[Written]),
+            setup("rewrite", run::rewrite),
+            row("json-get", "Get of compressible, rewritten rows", Warm(run::get)).show(&[Disk, Memory]),
+        ]),
+        scenario(random, Values::Large, keys.div_ceil(1000).max(5), vec![
+            setup("load", run::load),
+            row("large-put", "Values of 64 KiB to 1 MiB: durable overwrite", Warm(run::put_durable)).show(&[Written]),
+            row("large-get", "Values of 64 KiB to 1 MiB: get", Warm(run::get)),
+        ]),
+        scenario(Keys::Integers, Values::Random(8), tiny_keys, vec![
+            row("tiny-load", format!("{tiny_keys} ascending pairs of 8 + 8 B: load"), Fresh(run::load))
+                .required().per_key(),
+            row("tiny-get", "Pairs of 8 + 8 B: get", Warm(run::get)).show(&[Disk, Memory]),
+        ]),
+        Scenario {
+            tuning: Tuning { memory_limit: Some(limit), ..Tuning::default() },
+            ..scenario(Keys::Table(Order::Random), KIB_VALUES, if is_tiny { keys } else { 4 * limit / 1024 }, vec![
+                setup("load", run::load_in_batches),
+                row("limit-get", format!("{beyond_memory}: get"), Fresh(run::get)).cache(Cache::Limited).show(&[Read]),
+                row("limit-put", format!("{beyond_memory}: buffered overwrite"), Fresh(run::put_buffered))
+                    .cache(Cache::Limited).show(&[Read]),
+            ])
+        },
+    ]
+}

@@ -1,0 +1,206 @@
+//! The operations of each step. `scenarios.rs` describes them.
+use std::time::Duration;
+
+use anyhow::{Result, anyhow};
+
+use crate::client::Client;
+use crate::data::Zipf;
+use crate::meter::Timing;
+use crate::shared::database::Commit::{Buffered, Durable};
+
+pub(crate) const SERIES: u64 = 100;
+const BATCH_KEYS: u64 = 1000;
+const THREADS: u64 = 8;
+
+/// Repeats one operation for `duration`.
+fn timed(
+    client: &mut Client<'_>,
+    duration: Duration,
+    mut operation: impl FnMut(&mut Client<'_>) -> Result<()>,
+) -> Result<Timing> {
+    Timing::repeat(duration, || operation(client).map(|()| 1))
+}
+
+/// Calls `write` with batch sizes of up to `batch`, until they add up to `total`.
+fn batches(total: u64, batch: u64, mut write: impl FnMut(u64) -> Result<u64>) -> Result<Timing> {
+    let mut left = total;
+    Timing::repeat(Duration::MAX, || {
+        let done = if left > 0 { write(batch.min(left))? } else { 0 };
+        left -= done;
+        Ok(done)
+    })
+}
+
+fn insert(client: &mut Client<'_>, total: u64, batch: u64) -> Result<Timing> {
+    batches(total, batch, |n| client.insert(n, 0, Durable).map(|()| n))
+}
+
+pub(crate) fn load(client: &mut Client<'_>, _: Duration) -> Result<Timing> {
+    let len = client.model.shape.len;
+    insert(client, len, len.div_ceil(10))
+}
+
+pub(crate) fn load_at_once(client: &mut Client<'_>, _: Duration) -> Result<Timing> {
+    let len = client.model.shape.len;
+    insert(client, len, len)
+}
+
+/// Ends with a rewrite, so that no log of the load is left to replay under the memory limit.
+pub(crate) fn load_in_batches(client: &mut Client<'_>, duration: Duration) -> Result<Timing> {
+    insert(client, client.model.shape.len, BATCH_KEYS)?;
+    rewrite(client, duration)
+}
+
+/// Keys are drawn at random, so a few rows of every age survive. Overwriting each key in turn would let whole pages
+/// and files die together.
+pub(crate) fn age(client: &mut Client<'_>, _: Duration) -> Result<Timing> {
+    let len = client.model.shape.len;
+    batches(3 * len, len.div_ceil(10), |n| client.overwrite_batch(n))
+}
+
+pub(crate) fn rewrite(client: &mut Client<'_>, _: Duration) -> Result<Timing> {
+    Timing::once(|| client.db.rewrite().map(|()| 1))
+}
+
+pub(crate) fn get(client: &mut Client<'_>, duration: Duration) -> Result<Timing> {
+    timed(client, duration, |client| {
+        let id = client.pick();
+        client.get(id)
+    })
+}
+
+/// Reads so few keys that nearly all of their pages are read for the first time.
+pub(crate) fn get_few(client: &mut Client<'_>, _: Duration) -> Result<Timing> {
+    batches(client.model.shape.len.div_ceil(500), 1, |_| {
+        let id = client.pick();
+        client.get(id).map(|()| 1)
+    })
+}
+
+pub(crate) fn get_missing(client: &mut Client<'_>, duration: Duration) -> Result<Timing> {
+    timed(client, duration, |client| {
+        let id = client.pick();
+        client.get_missing(id)
+    })
+}
+
+pub(crate) fn range(client: &mut Client<'_>, duration: Duration) -> Result<Timing> {
+    timed(client, duration, |client| {
+        let id = client.pick();
+        client.scan(id, 10).map(drop)
+    })
+}
+
+pub(crate) fn scan_once(client: &mut Client<'_>, _: Duration) -> Result<Timing> {
+    Timing::once(|| client.scan_all())
+}
+
+pub(crate) fn scan(client: &mut Client<'_>, duration: Duration) -> Result<Timing> {
+    Timing::repeat(duration, || client.scan_all())
+}
+
+pub(crate) fn put_durable(client: &mut Client<'_>, duration: Duration) -> Result<Timing> {
+    timed(client, duration, |client| {
+        let id = client.pick();
+        client.overwrite(&[id], Durable)
+    })
+}
+
+pub(crate) fn put_buffered(client: &mut Client<'_>, duration: Duration) -> Result<Timing> {
+    timed(client, duration, |client| {
+        let id = client.pick();
+        client.overwrite(&[id], Buffered)
+    })
+}
+
+pub(crate) fn increments(client: &mut Client<'_>, duration: Duration) -> Result<Timing> {
+    let fork = |_| Client::new(client.db, client.model, client.rng.u64(..));
+    let clients: Vec<_> = (0..THREADS).map(fork).collect();
+    let run = move |mut client: Client<'_>| {
+        timed(&mut client, duration, |client| {
+            let id = client.pick();
+            client.increment(id, Durable)
+        })
+    };
+    std::thread::scope(|scope| {
+        let spawn = |client| scope.spawn(move || run(client));
+        let threads: Vec<_> = clients.into_iter().map(spawn).collect();
+        let mut total = Timing::default();
+        for thread in threads {
+            total = total.alongside(thread.join().map_err(|_| anyhow!("a writer panicked"))??);
+        }
+        Ok(total)
+    })
+}
+
+pub(crate) fn overwrite_batches(client: &mut Client<'_>, duration: Duration) -> Result<Timing> {
+    Timing::repeat(duration, || client.overwrite_batch(BATCH_KEYS))
+}
+
+/// Adds half as many keys as were loaded.
+pub(crate) fn insert_batches(client: &mut Client<'_>, _: Duration) -> Result<Timing> {
+    insert(client, client.model.shape.len / 2, BATCH_KEYS)
+}
+
+/// Runs one of the YCSB core workloads, `'A'` to `'F'`.
+pub(crate) fn ycsb<const NAME: char>(
+    client: &mut Client<'_>,
+    duration: Duration,
+) -> Result<Timing> {
+    let model = client.model;
+    let zipf = Zipf::new(model.shape.len);
+    // D and E share the room for inserts, and end early if theirs runs out.
+    let mut inserts = model.room().min(model.shape.len / 2);
+    let write_percent = match NAME {
+        'A' | 'F' => 50,
+        'C' => 0,
+        _ => 5,
+    };
+    Timing::repeat(duration, || {
+        let rank = zipf.rank(&mut client.rng);
+        let id = model.id(match NAME {
+            'D' => model.numbers().end - 1 - rank,
+            _ => rank,
+        });
+        match (NAME, client.rng.u8(..100) < write_percent) {
+            ('D' | 'E', true) if inserts == 0 => return Ok(0),
+            ('D' | 'E', true) => {
+                inserts -= 1;
+                client.insert(1, 0, Buffered)?;
+            }
+            ('F', true) => client.increment(id, Buffered)?,
+            (_, true) => client.overwrite(&[id], Buffered)?,
+            ('E', false) => {
+                let limit = client.rng.usize(1..=100);
+                client.scan(id, limit)?;
+            }
+            (_, false) => client.get(id)?,
+        }
+        Ok(1)
+    })
+}
+
+/// The consumer remembers its position, so it does not search through deleted keys.
+pub(crate) fn queue(client: &mut Client<'_>, duration: Duration) -> Result<Timing> {
+    timed(client, duration, |client| {
+        client.insert(1, 0, Buffered)?;
+        client.scan(client.model.id(client.model.numbers().start), 1)?;
+        client.insert(0, 1, Buffered)
+    })
+}
+
+pub(crate) fn append_points(client: &mut Client<'_>, duration: Duration) -> Result<Timing> {
+    Timing::repeat(duration, || {
+        client.insert(SERIES, SERIES, Buffered).map(|()| SERIES)
+    })
+}
+
+pub(crate) fn newest_points(client: &mut Client<'_>, duration: Duration) -> Result<Timing> {
+    let points = (client.model.shape.len / SERIES).min(100);
+    let first = client.model.numbers().end - points * SERIES;
+    let limit = usize::try_from(points)?;
+    timed(client, duration, |client| {
+        let start = client.model.id(first + client.rng.u64(..SERIES));
+        client.scan(start, limit).map(drop)
+    })
+}
