@@ -18,7 +18,7 @@ use crate::content::caches::Caches;
 use crate::content::key_filter::KeyFilter;
 use crate::content::row_cache::RowCache;
 use crate::file::{Buf, DataFile};
-use crate::format::block::{HEADER_LEN, Header, Kind, Place, verify};
+use crate::format::block::{ALIGN, HEADER_LEN, Header, Kind, Place, verify};
 use crate::format::cells::{Cells, Spot};
 use crate::format::pairs::{Pair, Pairs};
 use crate::read_ahead::Pattern;
@@ -206,15 +206,30 @@ impl Part {
                 format!("{found:#010x}"),
             )
         })?;
-        let cells = Header::plausible(&block)
+        let mut cells = Header::plausible(&block)
             .filter(|h| h.kind == Kind::Index && h.bucket == self.bucket)
             .and_then(|header| Cells::decode(&block[HEADER_LEN..], header.count))
             .ok_or_else(|| wrong("index", "ascending cells of the bucket", "others".into()))?;
+        if let Some(tails) = self.read_tails(extent, cells.len()) {
+            cells.decode_tails(&tails);
+        }
         let index = Index {
             old: Arc::new(cells),
             ..Index::default()
         };
         Ok(self.index.get_or_init(|| index))
+    }
+
+    /// The body of the block of tails after the index, if there is an intact one.
+    fn read_tails(&self, index: Extent, cells: usize) -> Option<Buf<'_>> {
+        let offset = (index.offset + u64::from(index.len)).next_multiple_of(ALIGN);
+        let (file, len) = (self.file.number, HEADER_LEN + cells * size_of::<u64>());
+        let place = Place { file, offset };
+        Header::read(&self.file.read(offset, HEADER_LEN).ok()?, place)
+            .filter(|h| h.kind == Kind::Index && h.bucket == self.bucket && h.block_len() == len)?;
+        let block = self.file.read(offset, len).ok()?;
+        verify(&block, place).ok()?;
+        Some(block.slice(HEADER_LEN..len))
     }
 
     pub(crate) fn cell_count(&self) -> Result<usize> {

@@ -171,11 +171,13 @@ fn prefetch_indexes(buckets: &Buckets) {
     indexes.sort_unstable_by_key(|(file, _)| file.number);
     let mut total = 0;
     for (file, extent) in indexes.into_iter().rev() {
-        total += u64::from(extent.len).max(4096);
+        // The block of tails, or the place to look for it, follows the index.
+        let len = u64::from(extent.len) * 4 / 3 + 32;
+        total += len.max(4096);
         if total > INDEX_PREFETCH_BYTES {
             return;
         }
-        file.will_need(extent.offset..extent.offset.saturating_add(extent.len.into()));
+        file.will_need(extent.offset..extent.offset.saturating_add(len));
     }
 }
 

@@ -8,6 +8,9 @@
 //! bytes behind these of its first key, as a number that sorts like them (u64); per cell {offset u64, bytes u32,
 //! number of its first pair u32}.
 //!
+//! In a sorted file, a part with equal heads has a second `Index` block directly after it, with each cell's tail: the
+//! next eight bytes of its first key, encoded like the head. Tails only choose the cell to try first, so they are optional.
+//!
 //! # Invariants
 //! 1. Heads never descend, nor do numbers of pairs; [`Cells::decode`] refuses anything else.
 use std::ops::Range;
@@ -44,6 +47,8 @@ pub(crate) struct Cells {
     /// Bytes that all keys begin with.
     skip: usize,
     heads: Vec<u64>,
+    /// One per cell, or none.
+    tails: Vec<u64>,
     spots: Vec<Spot>,
 }
 
@@ -62,8 +67,18 @@ pub(crate) fn head(key: &[u8], skip: usize) -> u64 {
 impl Cells {
     /// Cells of a finished part by their first keys, all of which begin with the same `skip` bytes.
     pub(crate) fn of<'a>(skip: usize, cells: impl Iterator<Item = (&'a [u8], Spot)>) -> Self {
-        let (heads, spots) = cells.map(|(key, spot)| (head(key, skip), spot)).unzip();
-        Self { skip, heads, spots }
+        let (heads, mut tails, spots): (Vec<_>, Vec<_>, _) = cells
+            .map(|(key, spot)| (head(key, skip), head(key, skip + 8), spot))
+            .collect();
+        if heads.windows(2).all(|pair| pair[0] != pair[1]) {
+            tails = Vec::new();
+        }
+        Self {
+            skip,
+            heads,
+            tails,
+            spots,
+        }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -116,6 +131,31 @@ impl Cells {
         low.saturating_sub(1)..high
     }
 
+    /// The candidate that has the key according to the tails, if there are several.
+    pub(crate) fn by_tail(&self, key: &[u8]) -> Option<usize> {
+        if self.tails.is_empty() {
+            return None;
+        }
+        let Range { start, end } = self.candidates(key);
+        // The first candidate has a lower head, unless it is the first cell.
+        let tails = self
+            .tails
+            .get(start + 1..end)
+            .filter(|tails| !tails.is_empty())?;
+        let wanted = head(key, self.head_end());
+        Some(start + tails.partition_point(|tail| *tail <= wanted))
+    }
+
+    pub(crate) fn tails(&self) -> &[u64] {
+        &self.tails
+    }
+
+    /// Takes the tails from the body of their block, which has eight bytes per cell.
+    pub(crate) fn decode_tails(&mut self, body: &[u8]) {
+        let words = body.as_chunks().0.iter();
+        self.tails = words.map(|word| u64::from_le_bytes(*word)).collect();
+    }
+
     /// The cell that holds the pair of this number.
     pub(crate) fn holding(&self, ordinal: u32) -> usize {
         let behind = self.spots.partition_point(|spot| spot.ordinal <= ordinal);
@@ -152,6 +192,11 @@ impl Cells {
             .collect();
         let sorted = heads.is_sorted() && spots.is_sorted_by(|a, b| a.ordinal < b.ordinal);
         let first = spots.first()?.ordinal == 0;
-        (sorted && first).then_some(Self { skip, heads, spots })
+        (sorted && first).then_some(Self {
+            skip,
+            heads,
+            tails: Vec::new(),
+            spots,
+        })
     }
 }

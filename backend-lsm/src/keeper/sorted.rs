@@ -23,6 +23,7 @@ use crate::format::block::{Blocks, HEADER_LEN, Kind, Place};
 use crate::format::cells::{CELL_BYTES, Cells, Spot};
 use crate::format::packed::Packer;
 use crate::format::pairs::Gathered;
+use crate::format::wire::put_u64;
 use crate::log::Head;
 use crate::manifest::FileState;
 use crate::store::Store;
@@ -322,8 +323,12 @@ pub(crate) fn put_index(blocks: &mut Blocks, bucket: u32, cells: &Cells) -> Exte
     let count = u32::try_from(cells.len()).expect("a part has fewer cells than pairs");
     blocks.begin(Kind::Index, bucket, count);
     cells.encode(blocks.body());
-    Extent {
-        offset,
-        len: u32::try_from(blocks.unpadded_end() - offset).unwrap_or(u32::MAX),
+    let len = u32::try_from(blocks.unpadded_end() - offset).unwrap_or(u32::MAX);
+    if !cells.tails().is_empty() {
+        blocks.begin(Kind::Index, bucket, count);
+        for tail in cells.tails() {
+            put_u64(blocks.body(), *tail);
+        }
     }
+    Extent { offset, len }
 }

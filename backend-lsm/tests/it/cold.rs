@@ -113,3 +113,33 @@ fn a_get_reads_few_pages_and_bulk_reads_take_few_faults() {
     assert!(faults < PAGES / 25, "{faults} faults");
     assert_reads_are_cheap(dir.path());
 }
+
+#[test]
+fn a_get_reads_one_cell_of_a_thinned_transaction() {
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let (db, mut numbers) = (open(&real(), dir.path(), options()), Numbers(1));
+    let (mut puts, mut deletes, mut kept) = (Batch::new(), Batch::new(), Vec::new());
+    for n in 0..ROWS {
+        let words = (0..VALUE_BYTES / 8).map(|_| numbers.below(u64::MAX).to_le_bytes());
+        puts.put(KEY, row(n), words.flatten().collect());
+        // Uneven gaps defeat interpolation.
+        if numbers.below(10) < [9, 1, 5, 2][usize::try_from(n / 300 % 4).unwrap()] {
+            kept.push(row(n));
+        } else {
+            deletes.delete(KEY, row(n));
+        }
+    }
+    db.commit(&puts).unwrap();
+    db.commit(&deletes).unwrap();
+    db.reclaim().unwrap();
+    assert!(db.check().is_sound());
+    drop(db);
+    let [bytes, _] = measure(dir.path(), |db| {
+        let snapshot = db.snapshot().unwrap();
+        for n in 0..50 {
+            let key = &kept[n * 7919 % kept.len()];
+            snapshot.get(KEY, key).unwrap().unwrap();
+        }
+    });
+    assert!(bytes / 50 < 13 << 10, "{} bytes per get", bytes / 50);
+}

@@ -85,9 +85,9 @@ impl Part {
     /// The cell that a lookup would read first, if any.
     pub(crate) fn likely_cell(&self, key: &[u8]) -> Option<Spot> {
         let search = self.may_contain(key).then(|| self.search(key))?.ok()?;
-        self.index
-            .get()?
-            .spot(search.next_probe().unwrap_or(search.best()))
+        let index = self.index.get()?;
+        let cell = index.old.by_tail(key).or_else(|| search.next_probe());
+        index.spot(cell.unwrap_or(search.best()))
     }
 
     /// Reports a cell's first key to the search, and returns whether the cell can hold the key.
@@ -109,6 +109,11 @@ impl Part {
 
     /// Looks in each probed cell at once. Proving that a cell is the right one would read its neighbor too.
     fn find_in_cells(&self, key: &[u8], access: Access) -> Result<Option<Hit<'_>>> {
+        if let Some(cell) = self.index()?.old.by_tail(key)
+            && let Some(hit) = self.find_in_cell(cell, key, access)?
+        {
+            return Ok(Some(hit));
+        }
         let mut search = self.search(key)?;
         let first = search.best();
         while let Some(cell) = search.next_probe() {

@@ -56,3 +56,23 @@ fn cells_come_back_and_nonsense_does_not() {
     descending[11] = 0xff;
     assert_eq!(Cells::decode(&descending, 2), None);
 }
+
+#[test]
+fn tails_separate_cells_with_equal_heads() {
+    let cells = |firsts: &[&str]| {
+        let spots = (0..).map(|n| spot(u64::from(n) * 10_000, 9000, n * 5));
+        Cells::of(0, firsts.iter().map(|k| k.as_bytes()).zip(spots))
+    };
+    let tied = cells(&["aaaaaaaa1", "aaaaaaaa5", "bbbbbbbb3", "bbbbbbbb7"]);
+    for (key, expected) in [
+        ("aaaaaaaa1", Some(0)),
+        ("aaaaaaaa5", Some(1)),
+        ("b", None),
+        ("bbbbbbbb2", Some(1)),
+        ("bbbbbbbb6", Some(2)),
+        ("bbbbbbbb9", Some(3)),
+    ] {
+        assert_eq!(tied.by_tail(key.as_bytes()), expected, "{key}");
+    }
+    assert!(cells(&["aaaaaaaa1", "bbbbbbbb3"]).tails().is_empty());
+}
