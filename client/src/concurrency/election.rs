@@ -37,18 +37,19 @@ impl Election {
     ///
     /// # Errors
     /// [`Error::LeaseGone`] if the session ends, or [`Error::KeyLost`] if the candidate's key is deleted.
+    /// Like [`Mutex::lock`](crate::Mutex::lock), it can require a new session after the server was over its quota.
     pub async fn campaign(&self, value: impl Into<Bytes>) -> Result<Leadership, Error> {
         let value = value.into();
-        let mut entered = self.0.enter(value.clone()).await?;
-        if !entered.is_first {
-            self.0.wait(&mut entered.ticket).await?;
-        }
-        let mut leadership = Leadership(entered.ticket);
-        // The session may have stood already, with another value.
+        let entered = self.0.enter(value.clone()).await?;
+        let mut candidate = Leadership(entered.ticket);
+        // An earlier campaign may have left another value. Replace it before observers see it as the leader's.
         if entered.before.is_some_and(|before| before.value != value) {
-            leadership.proclaim(value).await?;
+            candidate.proclaim(value).await?;
         }
-        Ok(leadership)
+        if !entered.is_first {
+            self.0.wait(&mut candidate.0).await?;
+        }
+        Ok(candidate)
     }
 
     /// Returns the leader's key and value. The response is empty if there is no leader.

@@ -5,6 +5,7 @@
 //!    before it is put. The put runs in its own task, which deletes the key again if the ticket is gone by then.
 //! 2. Within a session a key has one ticket at a time (`Session::key`): the end of one does not delete the key of the next.
 //! 3. A request that hangs at one member blocks neither the release of a key nor the next ticket.
+//! 4. A delayed delete cannot remove a later ticket's key: it is conditional, or the session has retired the key.
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,7 +18,7 @@ use varve_proto::etcdserverpb::{
 };
 use varve_proto::mvccpb::{KeyValue, event::EventType};
 
-use super::session::{KeyGuard, Session};
+use super::session::{KeyGuard, RetiredKeys, Session};
 use crate::client::Client;
 use crate::error::Error;
 use crate::requests::range::{delete, get, range_prefix};
@@ -103,6 +104,16 @@ impl Queue {
     }
 
     async fn enter_as(&self, sole: KeyGuard, value: Bytes) -> Result<Entered, Error> {
+        if self.session.is_ended() {
+            return Err(Error::LeaseGone);
+        }
+        if self.session.retired().contains(&self.key) {
+            let key = String::from_utf8_lossy(&self.key);
+            let text = format!(
+                "failed to reuse key {key}: an earlier delete of it may still be applied; create a new session"
+            );
+            return Err(Status::new(Code::FailedPrecondition, text).into());
+        }
         let ticket = Ticket {
             place: Some(Place {
                 _sole: sole,
@@ -132,13 +143,14 @@ impl Queue {
         };
         let (client, key) = (self.session.client().clone(), self.key.clone());
         let (sole, is_ended) = (self.session.key(&key), self.session.end_check());
+        let retired = self.session.retired().clone();
         let (sender, response) = oneshot::channel();
         drop(tokio::spawn(async move {
             let response = client.scoped(REPEATABLE_TXN, request).await;
             if sender.send(response).is_err() {
                 // While this is held, the key belongs to no ticket.
                 let _sole = sole.lock().await;
-                clean_up(&client, &key, 0, is_ended).await;
+                clean_up(&client, &retired, &key, 0, is_ended).await;
             }
         }));
         response
@@ -212,7 +224,8 @@ impl Ticket {
 
     /// Deletes the key.
     pub(super) async fn leave(mut self) -> Result<(), Error> {
-        remove(self.session.client(), &self.key, self.revision).await?;
+        let (client, retired) = (self.session.client(), self.session.retired());
+        remove(client, retired, &self.key, self.revision).await?;
         self.place = None;
         Ok(())
     }
@@ -235,7 +248,8 @@ impl Drop for Ticket {
         let runtime = Handle::try_current().unwrap_or_else(|_| place.runtime.clone());
         let (session, key, revision) = (self.session.clone(), self.key.clone(), self.revision);
         drop(runtime.spawn(async move {
-            clean_up(session.client(), &key, revision, || session.is_ended()).await;
+            let (client, retired) = (session.client(), session.retired());
+            clean_up(client, retired, &key, revision, || session.is_ended()).await;
             // Only now may the next ticket have the key.
             drop(place);
         }));
@@ -243,19 +257,23 @@ impl Drop for Ticket {
 }
 
 /// Deletes a key if it was created at `revision`. The condition makes a delayed request harmless.
-async fn remove(client: &Client, key: &Bytes, revision: i64) -> Result<(), Error> {
+async fn remove(
+    client: &Client,
+    retired: &RetiredKeys,
+    key: &Bytes,
+    revision: i64,
+) -> Result<(), Error> {
     let request = TxnRequest {
         compare: vec![created_at(key.clone(), revision)],
         success: vec![delete(key.clone()).operation()],
         failure: Vec::new(),
     };
     match client.scoped::<TxnResponse>(REPEATABLE_TXN, request).await {
-        // Over its quota, etcd 3.5.1 rejects every transaction, but accepts a plain delete. That has no condition, so a
-        // delayed one can delete the key of this session's next ticket.
+        // Over its quota, etcd 3.5.1 rejects every transaction, but accepts a plain delete.
         Err(Error::Status(status)) if status.message == NO_SPACE => {
             let found = client.get(key.clone()).await?.kvs;
             if found.iter().any(|kv| kv.create_revision == revision) {
-                client.delete(key.clone()).await?;
+                retired.delete(client, key).await?;
             }
             Ok(())
         }
@@ -264,7 +282,13 @@ async fn remove(client: &Client, key: &Bytes, revision: i64) -> Result<(), Error
 }
 
 /// Deletes an abandoned key, retrying until its session ends. `revision` is its create revision, or 0 if unknown.
-async fn clean_up(client: &Client, key: &Bytes, mut revision: i64, is_ended: impl Fn() -> bool) {
+async fn clean_up(
+    client: &Client,
+    retired: &RetiredKeys,
+    key: &Bytes,
+    mut revision: i64,
+    is_ended: impl Fn() -> bool,
+) {
     let mut timeout = FIRST_TIMEOUT;
     loop {
         let client = client.clone().with_timeout(timeout);
@@ -275,7 +299,7 @@ async fn clean_up(client: &Client, key: &Bytes, mut revision: i64, is_ended: imp
                     None => return Ok(()),
                 }
             }
-            remove(&client, key, revision).await
+            remove(&client, retired, key, revision).await
         };
         let Err(error) = attempt.await else {
             return;

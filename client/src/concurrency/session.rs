@@ -1,6 +1,6 @@
 //! A process as the others see it: a lease that lives while the process does.
-use std::collections::HashMap;
-use std::sync::{Arc, PoisonError, Weak};
+use std::collections::{HashMap, HashSet};
+use std::sync::{Arc, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -43,6 +43,33 @@ struct Inner {
     kept: watch::Sender<Option<Arc<KeepAlive>>>,
     /// Keys of this session that are in use. Two users of one name have the same key: the second one waits here.
     keys: std::sync::Mutex<HashMap<Bytes, Weak<tokio::sync::Mutex<()>>>>,
+    retired: RetiredKeys,
+}
+
+/// Keys for which an unconditional delete may still be applied. Their session must not put them again.
+#[derive(Clone, Debug, Default)]
+pub(super) struct RetiredKeys(Arc<std::sync::Mutex<HashSet<Bytes>>>);
+
+impl RetiredKeys {
+    fn lock(&self) -> MutexGuard<'_, HashSet<Bytes>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn contains(&self, key: &Bytes) -> bool {
+        self.lock().contains(key)
+    }
+
+    /// Deletes a key unconditionally. The caller holds its [`KeyGuard`].
+    ///
+    /// The key stays retired if this or an earlier delete failed or was canceled.
+    pub(super) async fn delete(&self, client: &Client, key: &Bytes) -> Result<(), Error> {
+        let is_only_delete = self.lock().insert(key.clone());
+        client.delete(key.clone()).await?;
+        if is_only_delete {
+            self.lock().remove(key);
+        }
+        Ok(())
+    }
 }
 
 impl Session {
@@ -70,6 +97,7 @@ impl Session {
             ttl,
             kept: watch::Sender::new(Some(Arc::new(client.keep_alive(lease)))),
             keys: std::sync::Mutex::default(),
+            retired: RetiredKeys::default(),
         }))
     }
 
@@ -120,6 +148,10 @@ impl Session {
     pub(super) fn end_check(&self) -> impl Fn() -> bool + Send + Sync + use<> {
         let weak = Arc::downgrade(&self.0);
         move || weak.upgrade().is_none_or(|inner| Self(inner).is_ended())
+    }
+
+    pub(super) fn retired(&self) -> &RetiredKeys {
+        &self.0.retired
     }
 
     /// Only the owner of this may use the key.

@@ -4,8 +4,9 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use varve_client::proto::etcdserverpb::{
-    CompactionRequest, LeaseGrantRequest, LeaseTimeToLiveRequest, TxnRequest,
+    CompactionRequest, LeaseGrantRequest, LeaseTimeToLiveRequest, PutRequest, TxnRequest,
 };
 use varve_client::{
     Client, Code, Election, Error, Mutex, Operation as _, Session, put, range_prefix,
@@ -346,16 +347,42 @@ fn the_first_keep_alive_may_take_as_long_as_a_dial() {
     });
 }
 
-fn a_lock_is_released_over_the_quota(server: &Path) {
-    let flags = ["--quota-backend-bytes=200000"];
-    with_cluster(server, 1, &flags, async |cluster: Cluster| {
+#[test]
+fn an_ended_session_acquires_no_lock() {
+    with_cluster(&varve(), 1, &[], async |cluster: Cluster| {
         let client = cluster.client();
         let session = Session::new(&client, 600).await.unwrap();
-        let held = Mutex::new(&session, "l").lock().await.unwrap();
-        while client.put("filler", vec![1; 30_000]).await.is_ok() {}
-        // Lets the backend commit, so that the file exceeds the quota.
-        tokio::time::sleep(Duration::from_millis(500)).await;
-        held.unlock().await.unwrap();
+        let mutex = Mutex::new(&session, "l");
+        let dir = tempfile::tempdir().unwrap();
+        let nowhere = format!("unix://{}/missing", dir.path().display());
+        client.set_endpoints(&[nowhere]).unwrap();
+        // The lease still exists afterwards, but is no longer renewed.
+        assert!(session.close().now_or_never().is_none());
+        client.set_endpoints(&cluster.urls()).unwrap();
+        assert!(matches!(mutex.lock().await, Err(Error::LeaseGone)));
+        assert!(matches!(mutex.try_lock().await, Err(Error::LeaseGone)));
     });
 }
-test_each_server!(a_lock_is_released_over_the_quota);
+
+fn a_resumed_candidate_never_leads_with_its_old_value(server: &Path) {
+    with_cluster(server, 1, &[], async |cluster: Cluster| {
+        let client = cluster.client();
+        client.put("e/leader", "").await.unwrap();
+        let session = Session::new(&client, 600).await.unwrap();
+        let key = format!("e/{:x}", session.lease());
+        let earlier_campaign = PutRequest {
+            lease: session.lease(),
+            ..put(key.clone(), "old")
+        };
+        client.put_with(earlier_campaign).await.unwrap();
+        let election = Election::new(&session, "e");
+        let campaign = tokio::spawn(async move { election.campaign("new").await });
+        while client.get(key.clone()).await.unwrap().kvs[0].value == "old" {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        assert!(!campaign.is_finished());
+        client.delete("e/leader").await.unwrap();
+        assert_eq!(campaign.await.unwrap().unwrap().key(), key.as_str());
+    });
+}
+test_each_server!(a_resumed_candidate_never_leads_with_its_old_value);

@@ -15,5 +15,6 @@ mod concurrency;
 mod examples;
 mod kills;
 mod lease;
+mod quota;
 mod toolkit;
 mod watch;
