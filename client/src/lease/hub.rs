@@ -49,6 +49,8 @@ struct Kept {
     due: Instant,
     /// When the lease has expired for all that is known here.
     dead: Instant,
+    /// How many streams failed at this lease's request since its last response. Higher counts are sent later.
+    failures: u64,
 }
 
 /// Keeps leases until the last one who could ask for it is gone.
@@ -91,6 +93,7 @@ pub(crate) async fn run(
             continue;
         };
         tracing::debug!(error = %status, "lease keepalive stream failed; reconnecting");
+        postpone_first_pending(&mut leases);
         let token = token.ok().flatten();
         if !calls.renews(&status, token.as_ref(), &metadata) {
             ticks.tick().await;
@@ -101,6 +104,16 @@ pub(crate) async fn run(
             kept.asked.clear();
             kept.due = Instant::now();
         }
+    }
+}
+
+/// A server ends the stream at a lease that the user may not renew, and ignores later requests. Sending that lease
+/// last on the next stream keeps the others alive.
+fn postpone_first_pending(leases: &mut HashMap<i64, Kept>) {
+    let pending = leases.iter_mut().filter(|(_, kept)| !kept.asked.is_empty());
+    let first = pending.min_by_key(|(id, kept)| (kept.asked.front().copied(), kept.failures, **id));
+    if let Some((_, kept)) = first {
+        kept.failures += 1;
     }
 }
 
@@ -170,6 +183,7 @@ fn add(leases: &mut HashMap<i64, Kept>, keep: Keep, wait: Duration) {
         asked: VecDeque::new(),
         due: now,
         dead: now + wait,
+        failures: 0,
     });
     // A new owner needs a new response, because the lease may have been revoked since the last one. However many
     // owners there are, the server is asked twice a second at most.
@@ -182,7 +196,10 @@ fn add(leases: &mut HashMap<i64, Kept>, keep: Keep, wait: Duration) {
 /// Asks for every lease that is due.
 fn ask(stream: &mut Stream, leases: &mut HashMap<i64, Kept>) {
     let now = Instant::now();
-    for (&id, kept) in leases.iter_mut().filter(|(_, kept)| kept.due <= now) {
+    let due = leases.iter_mut().filter(|(_, kept)| kept.due <= now);
+    let mut due: Vec<_> = due.collect();
+    due.sort_unstable_by_key(|(id, kept)| (kept.failures, **id));
+    for (&id, kept) in due {
         stream.send(&LeaseKeepAliveRequest { id });
         kept.asked.push_back(now);
         // The answer says when the next one is; without one it is asked for again.
@@ -205,6 +222,7 @@ fn hear(leases: &mut HashMap<i64, Kept>, answer: LeaseKeepAliveResponse) {
         return;
     }
     kept.last = Some(now);
+    kept.failures = 0;
     // The server counts from when it got the request, which is not before it was sent.
     if let Some(sent) = kept.asked.pop_front() {
         kept.dead = sent + ttl;

@@ -6,10 +6,10 @@ use futures_util::FutureExt as _;
 use varve_client::http::HeaderValue;
 use varve_client::proto::etcdserverpb::{
     AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthUserAddRequest,
-    AuthUserGrantRoleRequest, CompactionRequest, WatchRequest, WatchResponse,
-    watch_request::RequestUnion,
+    AuthUserGrantRoleRequest, CompactionRequest, LeaseGrantRequest, PutRequest, WatchRequest,
+    WatchResponse, watch_request::RequestUnion,
 };
-use varve_client::{Client, Code, Method, Mutex, Session, watch_prefix};
+use varve_client::{Client, Code, Method, Mutex, Session, put, watch_prefix};
 
 use crate::cluster::{Cluster, retry, test_each_server, varve, with_cluster, with_processes};
 
@@ -206,3 +206,31 @@ fn an_exchange_does_not_reuse_an_invalid_token() {
         assert_eq!(exchange.next().await.unwrap().unwrap().cancel_reason, "");
     });
 }
+
+/// A server ends the keep-alive stream at a lease with a key that the user may not write.
+fn a_denied_lease_does_not_starve_the_others(server: &Path) {
+    with_cluster(server, 1, &["--bcrypt-cost=4"], async |cluster: Cluster| {
+        let [root, _] = root_and_guest(&cluster).await;
+        for id in 1..=20 {
+            let grant = LeaseGrantRequest { id, ttl: 600 };
+            root.lease_grant(grant).await.unwrap();
+        }
+        for lease in 1..=2 {
+            let request = PutRequest {
+                lease,
+                ..put(format!("protected/{lease}"), "")
+            };
+            root.put_with(request).await.unwrap();
+        }
+        let mut config = cluster.config();
+        config.user = Some(("guest".to_owned(), "secret".to_owned()));
+        // Keeps the client from giving up on the denied leases.
+        config.dial_timeout = Duration::from_mins(10);
+        let guest = Client::new(&config).unwrap();
+        let mut kept: Vec<_> = (1..=20).map(|id| guest.keep_alive(id)).collect();
+        for permitted in &mut kept[2..] {
+            permitted.next().await.unwrap();
+        }
+    });
+}
+test_each_server!(a_denied_lease_does_not_starve_the_others);
