@@ -208,6 +208,10 @@ impl Drop for Subscription {
     fn drop(&mut self) {
         let callbacks = &self.shared.callbacks.all;
         let mut all = callbacks.lock().unwrap_or_else(PoisonError::into_inner);
-        all.retain(|(id, _)| *id != self.id);
+        let position = all.iter().position(|(id, _)| *id == self.id);
+        let callback = position.map(|position| all.remove(position));
+        // The callback may own another subscription, whose drop needs the lock.
+        drop(all);
+        drop(callback);
     }
 }

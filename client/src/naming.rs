@@ -129,7 +129,7 @@ impl Followed {
 fn read<'a>(pairs: impl IntoIterator<Item = &'a KeyValue>) -> BTreeMap<String, ServiceEndpoint> {
     let endpoints = pairs.into_iter().filter_map(|pair| {
         let key = String::from_utf8_lossy(&pair.key).into_owned();
-        match serde_json::from_slice(&pair.value) {
+        match decode(&pair.value) {
             Ok(endpoint) => Some((key, endpoint)),
             Err(error) => {
                 tracing::warn!(key, %error, "failed to decode service endpoint");
@@ -138,4 +138,15 @@ fn read<'a>(pairs: impl IntoIterator<Item = &'a KeyValue>) -> BTreeMap<String, S
         }
     });
     endpoints.collect()
+}
+
+/// Decodes a stored endpoint. Like Go, it ignores the case of field names.
+fn decode(value: &[u8]) -> serde_json::Result<ServiceEndpoint> {
+    let fields: serde_json::Map<_, _> = serde_json::from_slice(value)?;
+    let known = fields.into_iter().filter_map(|(name, value)| {
+        let mut known = ["Addr", "Metadata"].into_iter();
+        let name = known.find(|known| known.eq_ignore_ascii_case(&name))?;
+        Some((name, value))
+    });
+    serde_json::from_value(known.collect())
 }

@@ -7,7 +7,7 @@ use varve_client::proto::etcdserverpb::{CompactionRequest, RangeRequest, TxnRequ
 use varve_client::proto::mvccpb::KeyValue;
 use varve_client::{Cache, Change, Client, Operation, delete_prefix, range_prefix};
 
-use crate::cluster::{Cluster, put, test_each_server, with_cluster, with_processes};
+use crate::cluster::{Cluster, put, test_each_server, varve, with_cluster, with_processes};
 
 /// Fails unless the cache has what the store has.
 async fn check(client: &Client, cache: &Cache) {
@@ -138,3 +138,21 @@ fn every_snapshot_matches_the_store_at_its_revision(server: &Path) {
     });
 }
 test_each_server!(every_snapshot_matches_the_store_at_its_revision);
+
+#[test]
+fn a_callback_may_own_another_subscription() {
+    with_cluster(&varve(), 1, &[], async |cluster: Cluster| {
+        let cache = Cache::new(&cluster.client(), "c/").await.unwrap();
+        let inner = cache.on_change(|_| {});
+        let outer = cache.on_change(move |_| {
+            let _owned = &inner;
+        });
+        let (sender, dropped) = tokio::sync::oneshot::channel();
+        // A deadlock in a separate thread lets the test time out.
+        std::thread::spawn(move || {
+            drop(outer);
+            sender.send(())
+        });
+        dropped.await.unwrap();
+    });
+}

@@ -209,6 +209,12 @@ fn services_are_stored_as_gos_resolver_reads_them(server: &Path) {
         let found = services.list().await.unwrap();
         assert_eq!(found.len(), 2);
         assert_eq!(found["billing/2"].metadata["zone"], "b");
+        // Go ignores the case of field names.
+        let by_hand = r#"{"addr":"10.0.0.3:80","METADATA":{"Zone":"c"}}"#;
+        client.put("billing/2", by_hand).await.unwrap();
+        let found = services.list().await.unwrap();
+        assert_eq!(found["billing/2"].addr, "10.0.0.3:80");
+        assert_eq!(found["billing/2"].metadata["Zone"], "c");
         services.deregister("2").await.unwrap();
         session.close().await.unwrap();
         while !followed.next().await.is_empty() {}
