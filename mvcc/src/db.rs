@@ -28,6 +28,7 @@ mod history;
 mod iter;
 mod keyspace;
 mod lineage;
+#[cfg(any(feature = "btree", feature = "lsm"))]
 mod links;
 mod log;
 mod maintenance;
@@ -41,6 +42,7 @@ mod retention;
 mod rows;
 mod shared;
 mod shortage;
+mod shrinker;
 mod snapshot;
 mod subscriptions;
 mod transaction;

@@ -42,12 +42,24 @@ pub(crate) struct Restored {
 impl Restored {
     /// Reads an engine that nobody uses yet, and creates in it what is missing.
     pub(crate) fn of_engine(engine: Arc<dyn Engine>, options: &StoreOptions) -> Result<Self> {
+        reject_leftover_log(&*engine)?;
         let backend = Backend::open(engine, BackendOptions::manual())?;
         let restored = restore(&backend, None, options)?;
         // The backend it will serve behind knows nothing of what this one holds.
         backend.force_commit()?;
         Ok(restored)
     }
+}
+
+/// Only `Db::open` can apply the log that it keeps beside an engine.
+pub(crate) fn reject_leftover_log(engine: &dyn Engine) -> Result<()> {
+    let Some(path) = engine.leftover_log()? else {
+        return Ok(());
+    };
+    let reason = "this log may have commits that the engine lacks; to apply them, open the database with `Db::open` \
+                  and close it";
+    let reason = reason.to_owned();
+    Err(Error::Open { path, reason })
 }
 
 /// Creates the buckets that are missing and reads everything else; of the rows those behind the hint.

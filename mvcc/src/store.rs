@@ -16,7 +16,7 @@ use crate::hint::keeper;
 use crate::lease::Lessor;
 use crate::options::StoreOptions;
 use crate::read::ReadView;
-use crate::restore::{Restored, restore};
+use crate::restore::{Restored, reject_leftover_log, restore};
 use crate::schema;
 use crate::stats::Stats;
 use crate::watch::WatchStream;
@@ -105,6 +105,8 @@ impl Store {
     /// and resumes an interrupted compaction. With a saved index
     /// ([`StoreOptions::hint_from_keys`]), it reads only newer rows. Otherwise it reads all rows.
     ///
+    /// Returns [`Error::Open`] if a [`Db`](crate::Db) has left its log beside the engine's file, as it does in a crash.
+    ///
     /// ```
     /// # use std::sync::Arc;
     /// use varve_mvcc::backend::{Backend, BackendOptions, MemoryEngine};
@@ -117,6 +119,7 @@ impl Store {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn open(backend: Backend, options: StoreOptions) -> Result<Self> {
+        reject_leftover_log(&*backend.engine())?;
         Self::open_as(backend, options, true)
     }
 

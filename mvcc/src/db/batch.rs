@@ -1,5 +1,6 @@
 //! Writes that are collected without the write lock, and committed from any thread or task.
 
+use std::collections::HashSet;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -138,13 +139,31 @@ pub(super) struct AsyncWriter {
 
 #[derive(Default)]
 struct State {
-    queue: Vec<(WriteSet, Promise)>,
+    queue: Vec<((WriteSet, ThreadId), Promise)>,
     /// The submitter of each batch that is queued or being committed, oldest first.
     unfinished: Vec<ThreadId>,
-    /// Batches that a shortage has rejected, until their futures or a flush report that.
-    rejected: Vec<(Arc<Mutex<Slot>>, varve_backend::Error)>,
+    rejected: Vec<Rejection>,
     thread: Option<JoinHandle<()>>,
     is_stopped: bool,
+}
+
+/// A batch that a shortage has rejected. It is kept until its future, or a flush on its submitter's thread, reports that.
+struct Rejection {
+    slot: Arc<Mutex<Slot>>,
+    error: varve_backend::Error,
+    submitter: ThreadId,
+    /// The first flush reports it on any thread, because a task can move between threads.
+    has_been_flushed: bool,
+}
+
+impl Rejection {
+    fn is_observed(&self) -> bool {
+        self.slot.lock().is_observed
+    }
+
+    fn is_dropped(&self) -> bool {
+        Arc::strong_count(&self.slot) == 1 && !self.is_observed()
+    }
 }
 
 impl AsyncWriter {
@@ -162,8 +181,9 @@ impl AsyncWriter {
             }
         }
         if state.thread.is_some() && promise.1.is_none() {
-            state.queue.push((writes, promise));
-            state.unfinished.push(std::thread::current().id());
+            let submitter = std::thread::current().id();
+            state.queue.push(((writes, submitter), promise));
+            state.unfinished.push(submitter);
             self.is_busy.store(true, Ordering::Release);
             self.signal.notify();
         }
@@ -186,11 +206,19 @@ impl AsyncWriter {
 
     /// The error of a rejected batch whose future has not returned it.
     pub(super) fn take_rejection(&self) -> Result<()> {
-        let rejected = std::mem::take(&mut self.state.lock().rejected);
-        let unobserved = rejected
-            .into_iter()
-            .find(|(slot, _)| !slot.lock().is_observed);
-        unobserved.map_or(Ok(()), |(_, error)| Err(error.into()))
+        let (rejected, caller) = (&mut self.state.lock().rejected, std::thread::current().id());
+        let mut outcome = Ok(());
+        rejected.retain_mut(|batch| {
+            if batch.is_observed() {
+                return false;
+            }
+            let is_own = batch.submitter == caller;
+            if !std::mem::replace(&mut batch.has_been_flushed, true) || is_own {
+                outcome = Err(batch.error.clone().into());
+            }
+            !is_own
+        });
+        outcome
     }
 
     /// Commits what is queued, and ends the thread. A waker may call this too, so the caller must not hold a lock that
@@ -233,14 +261,19 @@ impl AsyncWriter {
             return;
         };
         let (count, mut applied, mut rejected) = (batches.len(), Vec::new(), Vec::new());
-        for (writes, promise) in batches.into_iter().zip(&mut promises) {
+        for ((writes, submitter), promise) in batches.into_iter().zip(&mut promises) {
             match shared.apply(&lock, &store, shared.durability, writes) {
                 Ok(commit) => applied.push((commit, promise)),
                 Err(error) => {
                     if let Error::Backend(cause) = &error
                         && cause.is_shortage()
                     {
-                        rejected.push((Arc::clone(&promise.0), cause.clone()));
+                        rejected.push(Rejection {
+                            slot: Arc::clone(&promise.0),
+                            error: cause.clone(),
+                            submitter,
+                            has_been_flushed: false,
+                        });
                     }
                     promise.1 = Some(Err(error));
                 }
@@ -259,14 +292,14 @@ impl AsyncWriter {
 }
 
 impl State {
-    fn add_rejected(&mut self, rejected: Vec<(Arc<Mutex<Slot>>, varve_backend::Error)>) {
-        self.rejected.retain(|(slot, _)| !slot.lock().is_observed);
-        // One dropped future is enough to fail the next flush.
-        let is_dropped = |(slot, _): &(Arc<Mutex<Slot>>, _)| {
-            Arc::strong_count(slot) == 1 && !slot.lock().is_observed
-        };
-        if !self.rejected.iter().any(is_dropped) {
-            self.rejected.extend(rejected);
-        }
+    fn add_rejected(&mut self, rejected: Vec<Rejection>) {
+        // One dropped future per thread is enough to fail its next flush.
+        let mut threads = HashSet::new();
+        self.rejected.retain(|batch| {
+            !batch.is_observed()
+                && (!batch.is_dropped()
+                    || threads.insert((batch.submitter, batch.has_been_flushed)))
+        });
+        self.rejected.extend(rejected);
     }
 }

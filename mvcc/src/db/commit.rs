@@ -135,7 +135,12 @@ impl Shared {
                 revision,
                 operations,
             };
-            log.push(record, store.backend().durable_tag().cast_signed());
+            let unlogged = self.unlogged.load(Ordering::Acquire).cast_signed();
+            log.push(
+                record,
+                unlogged,
+                store.backend().durable_tag().cast_signed(),
+            );
         }
         let sync_to = if is_immediate {
             Some(revision)

@@ -62,6 +62,8 @@ impl Shared {
     /// The caller excludes other writers. The compaction need not be durable, because retention would repeat it.
     fn schedule_compaction(&self, store: &Store, target: Option<i64>) -> Result<()> {
         if let Some(target) = target.filter(|target| *target > store.compact_revision().max(1)) {
+            // On a full disk, a compaction can proceed in small steps only if the engine has its revision.
+            store.backend().force_commit()?;
             store.write().compact(target)?;
             self.maintenance.notify();
         }

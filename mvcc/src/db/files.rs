@@ -21,8 +21,15 @@ impl Db {
 
     /// Follows symbolic links to a B+tree file up to the name that has its log and checksums beside it.
     #[doc(hidden)]
+    #[cfg(any(feature = "btree", feature = "lsm"))]
     pub fn beside_sidecars(file: &std::path::Path) -> Result<std::path::PathBuf> {
         super::links::beside_sidecars(file)
+    }
+
+    /// The memory of the key index, for tests. This blocks writers while it traverses the index.
+    #[doc(hidden)]
+    pub fn index_memory_bytes(&self) -> Result<usize> {
+        Ok(self.shared().store()?.index_memory_bytes())
     }
 
     /// Reads all stored data, including history, and verifies its checksums. Reads and writes continue meanwhile.
@@ -76,16 +83,25 @@ impl Db {
     pub fn reclaim(&self) -> Result<u64> {
         let shared = self.shared();
         shared.check_writable()?;
-        self.commit_to_engine()?;
+        self.try_commit_to_engine()?;
         let before = self.size_on_disk()?;
         let target = shared.store()?.compact_revision();
-        while !shared.store()?.compaction_done(target) {
-            shared.store()?.step_compaction()?;
+        let finish_compaction = || -> Result<()> {
+            shared.store()?.backend().force_commit()?;
+            while !shared.store()?.compaction_done(target) {
+                shared.store()?.step_compaction()?;
+            }
+            Ok(())
+        };
+        match finish_compaction() {
+            // A commit needs some disk space even if the engine has plenty of free pages.
+            Err(error) if error.is_shortage() => {
+                shared.reclaim_space()?;
+                finish_compaction()?;
+            }
+            finished => finished?,
         }
-        let reclaimed = shared.store()?.backend().reclaim();
-        shared.shortages.settle(0);
-        shared.shortages.reserve.trim();
-        reclaimed?;
+        shared.reclaim_space()?;
         Ok(before.saturating_sub(self.size_on_disk()?))
     }
 

@@ -124,12 +124,7 @@ impl DbOptions {
         };
         #[cfg(not(any(feature = "btree", feature = "lsm")))]
         let options = self;
-        if let Some(path) = engine.leftover_log()? {
-            let reason = "this log may have commits that the engine lacks; open the database with `Db::open` and close \
-                          it before using `open_engine`";
-            let reason = reason.to_owned();
-            return Err(crate::Error::Open { path, reason });
-        }
+        crate::restore::reject_leftover_log(&*engine)?;
         options.start(engine, None, Reserve::default())
     }
 
@@ -236,7 +231,7 @@ impl Db {
     /// [`write_async`](Self::write_async) need it.
     ///
     /// If a [shortage](crate::Error::is_shortage) has rejected a batch whose [`Commit`] has not returned that error, the next
-    /// `flush` or `close` returns it. Inside a transaction, this does not wait for other threads' batches.
+    /// `flush` or `close` returns it, and so does the next one on the thread that submitted the batch. Inside a transaction, this does not wait for other threads' batches.
     ///
     /// ```
     /// # use varve_mvcc::{Db, Durability};

@@ -1,4 +1,4 @@
-//! Finds the log and checksums of a B+tree file that is reached through symbolic links.
+//! Finds the log and checksums of a B+tree file that is reached through links.
 
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
@@ -65,6 +65,14 @@ fn owners<'a>(names: &'a [PathBuf], extensions: &[&str]) -> Result<Vec<&'a PathB
         }
     }
     Ok(owners)
+}
+
+/// Whether a file has other hard links, which cannot be followed.
+pub(super) fn has_other_names(fs: &dyn varve_vfs::Fs, file: &Path) -> bool {
+    use std::os::unix::fs::MetadataExt as _;
+    // Only the real file system has a working directory.
+    let metadata = fs.working_dir().map(|dir| dir.join(file).metadata());
+    metadata.is_some_and(|found| found.is_ok_and(|found| found.nlink() > 1))
 }
 
 /// The target may be on a volume that is not mounted yet.

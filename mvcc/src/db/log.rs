@@ -59,7 +59,9 @@ pub(super) trait Log: Send + Sync {
     fn bind(&self, lineage: Lineage);
 
     /// Queues a record, and drops those up to `in_engine`. Call this under the write lock.
-    fn push(&self, record: Record, in_engine: i64);
+    ///
+    /// `unlogged` is the newest revision that has bypassed the log. The record is written only once the engine has that.
+    fn push(&self, record: Record, unlogged: i64, in_engine: i64);
 
     /// The number of records in memory.
     fn queued(&self) -> usize;

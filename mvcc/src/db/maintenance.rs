@@ -1,30 +1,25 @@
-//! TTL expiry, automatic compaction and shrinking, and the `mvcc-maintenance` thread that runs them.
+//! TTL expiry and automatic compaction, and the `mvcc-maintenance` thread that runs them.
 
 use std::sync::Arc;
-use std::thread::JoinHandle;
+use std::thread::{self, JoinHandle, Scope};
 use std::time::{Duration, Instant};
 
 use super::shared::{Shared, WriteGuard};
+use super::shrinker::Shrinker;
 use crate::error::{Error, Result};
-use crate::store::Store;
 
 /// The interval of automatic compaction. It also bounds the delay of an expiry after a clock step or a suspend.
 const TICK: Duration = Duration::from_secs(1);
 
-/// Less free space is not worth another attempt to return it.
-const MIN_FREE_BYTES: u64 = 1 << 20;
-/// Attempts to return space are at most 2^6 ticks apart.
-const MAX_BACKOFF_EXPONENT: u32 = 6;
-
 pub(super) fn spawn(shared: Arc<Shared>) -> Result<JoinHandle<()>> {
-    std::thread::Builder::new()
+    thread::Builder::new()
         .name("mvcc-maintenance".into())
         // An error means that the database closed or failed, which its other operations report.
-        .spawn(move || shared.supervise(|| drop(run(&shared))))
+        .spawn(move || shared.supervise(|| thread::scope(|scope| drop(run(&shared, scope)))))
         .map_err(Error::Thread)
 }
 
-fn run(shared: &Shared) -> Result<()> {
+fn run<'scope>(shared: &'scope Shared, scope: &'scope Scope<'scope, '_>) -> Result<()> {
     let compacts = shared.retention.lock().is_enabled();
     let (mut shrinker, mut next_tick) = (Shrinker::default(), Instant::now() + TICK);
     loop {
@@ -38,11 +33,13 @@ fn run(shared: &Shared) -> Result<()> {
         if !shared.maintenance.wait(until) {
             return Ok(());
         }
-        let mut outcome = shared.resume_after_stall().and_then(|()| shared.expire());
+        let resumed = shared.resume_after_stall();
+        let is_stalled = resumed.is_err();
+        let mut outcome = resumed.and_then(|()| shared.expire());
         // This may free the space that an expiry lacks.
         if next_tick <= Instant::now() {
-            let compacted = shared.apply_retention();
-            outcome = outcome.and(compacted.and_then(|()| shrinker.tick(&*shared.store()?)));
+            outcome = outcome.and(shared.apply_retention());
+            shrinker.tick(shared, scope, is_stalled)?;
             next_tick = Instant::now() + TICK;
         }
         match outcome {
@@ -57,51 +54,6 @@ fn pause_for_shortage(shared: &Shared) {
     let retry = Instant::now() + TICK;
     while shared.maintenance.wait(Some(retry)) && Instant::now() < retry {}
     shared.maintenance.notify();
-}
-
-/// Returns the space that compactions have freed. Commits do that bit by bit, so this is for an idle database.
-#[derive(Default)]
-struct Shrinker {
-    /// The compaction after which little enough space was free.
-    settled: Option<i64>,
-    /// The revision at the last tick.
-    revision: i64,
-    /// Attempts that left too much free space, as they do while a snapshot reads it.
-    failures: u32,
-    ticks_to_skip: u32,
-}
-
-impl Shrinker {
-    fn is_pending(&self, store: &Store) -> bool {
-        self.settled != Some(store.compact_revision())
-    }
-
-    fn tick(&mut self, store: &Store) -> Result<()> {
-        let is_idle = std::mem::replace(&mut self.revision, store.revision()) == self.revision;
-        let compacted = store.compact_revision();
-        self.ticks_to_skip = self.ticks_to_skip.saturating_sub(1);
-        if !is_idle
-            || self.ticks_to_skip > 0
-            || !self.is_pending(store)
-            || !store.compaction_done(compacted)
-        {
-            return Ok(());
-        }
-        let is_wasteful = || {
-            let engine = store.backend().engine();
-            engine.reclaimable_bytes() > MIN_FREE_BYTES.max(engine.sizes().total_bytes / 4)
-        };
-        if is_wasteful() {
-            store.backend().reclaim()?;
-        }
-        if is_wasteful() {
-            self.ticks_to_skip = 1 << self.failures.min(MAX_BACKOFF_EXPONENT);
-            self.failures += 1;
-        } else {
-            (self.settled, self.failures) = (Some(compacted), 0);
-        }
-        Ok(())
-    }
 }
 
 impl Shared {

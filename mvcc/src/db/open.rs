@@ -117,13 +117,16 @@ pub(super) fn engine(options: &DbOptions, path: &Path) -> Result<Opened> {
         .filter(|_| kind == EngineKind::Btree)
         .unwrap_or(LSM_LOCK.as_ref());
     let pinned = pin_dir(&options.fs, &home, locked).map_err(io_error("resolve", &home))?;
-    let (engine, log) = open(&pinned, target, options.is_read_only, is_file).map_err(|error| {
-        match error.kind() {
-            ErrorKind::Locked { .. } => Error::Locked {
-                path: path.to_owned(),
-            },
-            _ => error.into(),
-        }
+    let access = Access {
+        read_only: options.is_read_only,
+        is_file,
+        is_linked: links::has_other_names(&*options.fs, &file),
+    };
+    let (engine, log) = open(&pinned, target, access).map_err(|error| match error.kind() {
+        ErrorKind::Locked { .. } => Error::Locked {
+            path: path.to_owned(),
+        },
+        _ => error.into(),
     })?;
     let mut reserve = Reserve::default();
     if !is_file && !options.is_read_only {
@@ -136,7 +139,7 @@ pub(super) fn engine(options: &DbOptions, path: &Path) -> Result<Opened> {
         } else {
             home.join(RESERVE)
         };
-        reserve = Reserve::open(&*pinned, name)?;
+        reserve = Reserve::open(&*pinned, name, kind == EngineKind::Lsm)?;
     }
     Ok(Opened {
         engine,
@@ -147,32 +150,45 @@ pub(super) fn engine(options: &DbOptions, path: &Path) -> Result<Opened> {
 }
 
 type EngineAndLog = (Arc<dyn Engine>, Option<Arc<dyn Log>>);
-/// The flags say whether to open it read-only, and whether the user named a single file.
-type Opener = fn(&DynFs, &Path, bool, bool) -> varve_backend::Result<EngineAndLog>;
+type Opener = fn(&DynFs, &Path, Access) -> varve_backend::Result<EngineAndLog>;
+
+#[derive(Clone, Copy, Default)]
+#[cfg_attr(
+    not(feature = "btree"),
+    expect(dead_code, reason = "only a B+tree is a file")
+)]
+struct Access {
+    read_only: bool,
+    /// The user named a single file.
+    is_file: bool,
+    /// The file has other hard links.
+    is_linked: bool,
+}
 
 /// `None` if the engine's feature is disabled.
 fn opener(kind: EngineKind) -> Option<Opener> {
     match kind {
         #[cfg(feature = "btree")]
-        EngineKind::Btree => Some(|fs, path, read_only, is_file| {
+        EngineKind::Btree => Some(|fs, path, access| {
             use varve_backend_btree::{BtreeEngine, BtreeOptions};
             let options = BtreeOptions {
                 sidecars: true,
-                read_only,
+                read_only: access.read_only,
                 lock_wait: LOCK_WAIT,
                 ..BtreeOptions::default()
             };
             let engine = Arc::new(BtreeEngine::open_standalone(Arc::clone(fs), path, options)?);
-            reject_unusable_checksums(&engine)?;
-            // A single file stays complete by itself, because it may be meant for etcd.
-            let log = super::log::wal::WalLog::new(Arc::clone(fs), &engine, !is_file);
+            reject_unusable_checksums(&engine, access.is_linked)?;
+            // The file stays complete by itself if it may be meant for etcd, or be opened by another name.
+            let has_log = !access.is_file && !access.is_linked;
+            let log = super::log::wal::WalLog::new(Arc::clone(fs), &engine, has_log);
             Ok((engine, Some(Arc::new(log))))
         }),
         #[cfg(feature = "lsm")]
-        EngineKind::Lsm => Some(|fs, path, read_only, _| {
+        EngineKind::Lsm => Some(|fs, path, access| {
             use varve_backend_lsm::{LsmEngine, LsmOptions};
             let options = LsmOptions {
-                read_only,
+                read_only: access.read_only,
                 lock_wait: LOCK_WAIT,
                 ..LsmOptions::default()
             };
@@ -187,15 +203,26 @@ fn opener(kind: EngineKind) -> Option<Opener> {
 }
 
 /// New checksums would make any corruption in the tree look intact. A file that was copied alone has none to lose.
+/// A hard link without them is not a copy: they and the log may be beside another name.
 #[cfg(feature = "btree")]
 fn reject_unusable_checksums(
     engine: &varve_backend_btree::BtreeEngine,
+    is_linked: bool,
 ) -> varve_backend::Result<()> {
     let Some(error) = engine.checksum_file_error() else {
         return Ok(());
     };
     match error.kind() {
-        ErrorKind::Io { source, .. } if source.kind() == io::ErrorKind::NotFound => Ok(()),
+        ErrorKind::Io { source, .. } if source.kind() == io::ErrorKind::NotFound => {
+            if !is_linked {
+                return Ok(());
+            }
+            Err(varve_backend::Error::invalid(format!(
+                "{} has other hard links, and its checksums and newest commits may be beside one of them; open that \
+                 name, or copy the file to go without them",
+                engine.path().display()
+            )))
+        }
         ErrorKind::Io { .. } => Err(error.clone()),
         _ => {
             let what =
@@ -306,7 +333,7 @@ impl Location {
         let file = staged.path().join(BTREE_FILE);
         match (view, opener(EngineKind::Lsm).filter(|_| self.is_lsm)) {
             (Some(view), Some(open)) => {
-                let (copy, _) = open(&self.fs, staged.path(), false, false)?;
+                let (copy, _) = open(&self.fs, staged.path(), Access::default())?;
                 varve_backend::copy(&view, &*copy, &mut drop)?;
                 copy.prepare_reopening();
             }

@@ -26,15 +26,24 @@ const TOMBSTONE_OVERHEAD_BYTES: u64 = 48;
 /// A row can waste its own size, up to a page.
 const PAGE_BYTES: u64 = 4096;
 
+/// The size of an LSM log, which can hold all of a smaller database.
+const LSM_FILE_BYTES: u64 = 64 << 20;
+
 /// An eighth of a small database, and 4 MiB plus 0.4% of a large one.
-fn margin_for(database_bytes: u64) -> u64 {
-    MIN_MARGIN_BYTES + (database_bytes / 8).min((4 << 20) + database_bytes / 256)
+///
+/// The LSM engine frees a file only after copying its live rows, for which its own reserve provides a tenth of the data.
+fn margin_for(database_bytes: u64, is_lsm: bool) -> u64 {
+    let file = database_bytes.min(if is_lsm { LSM_FILE_BYTES } else { 0 });
+    let deletions = (database_bytes / 8).min((4 << 20) + database_bytes / 256);
+    MIN_MARGIN_BYTES + deletions + file.saturating_sub(database_bytes / 10)
 }
 
 /// An upper estimate of the space that a commit needs in the engine.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Claim {
     bytes: u64,
+    /// The unused space in a B+tree's pages.
+    slack: u64,
     has_puts: bool,
 }
 
@@ -42,6 +51,7 @@ impl Claim {
     /// For a commit that adds no rows.
     pub(super) const NONE: Self = Self {
         bytes: 0,
+        slack: 0,
         has_puts: false,
     };
 
@@ -51,7 +61,8 @@ impl Claim {
         }
         let (rows, bytes) = (writes.len() as u64, writes.bytes() as u64);
         Self {
-            bytes: bytes + bytes.min(rows * PAGE_BYTES) + rows * PUT_OVERHEAD_BYTES,
+            bytes: bytes + rows * PUT_OVERHEAD_BYTES,
+            slack: bytes.min(rows * PAGE_BYTES),
             has_puts: true,
         }
     }
@@ -59,6 +70,7 @@ impl Claim {
     pub(super) fn for_deletes(keys: usize, key_bytes: usize) -> Self {
         Self {
             bytes: key_bytes as u64 + keys as u64 * TOMBSTONE_OVERHEAD_BYTES,
+            slack: 0,
             has_puts: false,
         }
     }
@@ -76,7 +88,9 @@ pub(super) struct Reserve(Mutex<Option<State>>);
 struct State {
     file: Box<dyn Allocation>,
     len: u64,
-    margin: u64,
+    is_lsm: bool,
+    /// The live data in the engine.
+    database_bytes: u64,
     /// False for a database that was opened on a full disk without a margin.
     has_had_margin: bool,
     /// The claim of each revision that the engine lacks, oldest first.
@@ -86,6 +100,12 @@ struct State {
 }
 
 impl State {
+    /// The length that leaves a full margin after the engine has committed `claimed` bytes. The engine may preallocate an
+    /// eighth more.
+    fn need(&self, claimed: u64) -> u64 {
+        claimed + claimed / 8 + margin_for(self.database_bytes + claimed, self.is_lsm)
+    }
+
     fn grow(&mut self, len: u64) -> Result<()> {
         if len > self.len {
             // A failed allocation can keep what it got.
@@ -93,7 +113,7 @@ impl State {
             self.file.grow(len).inspect_err(undo)?;
             self.len = len;
         }
-        self.has_had_margin |= self.len >= self.margin;
+        self.has_had_margin |= self.len >= self.need(0);
         Ok(())
     }
 
@@ -115,7 +135,7 @@ impl State {
     }
 
     fn trim(&mut self) {
-        self.shrink(self.margin + self.claimed + MIN_HEADROOM_BYTES);
+        self.shrink(self.need(self.claimed) + MIN_HEADROOM_BYTES);
     }
 
     fn drop_claims_up_to(&mut self, revision: u64) {
@@ -136,16 +156,17 @@ impl Reserve {
         if let Some((_, unused)) = state.claims.pop_back_if(|(of, _)| *of == revision) {
             state.claimed -= unused;
         }
-        let claimed = state.claimed + claim.bytes;
+        let bytes = claim.bytes + if state.is_lsm { 0 } else { claim.slack };
+        let claimed = state.claimed + bytes;
         if claim.has_puts {
-            state.ensure(claimed + state.margin)?;
+            state.ensure(state.need(claimed))?;
         } else if let Err(error) = state.ensure(claimed + COMPACTION_BYTES) {
             // Without a margin, the engine's own free space is the only way to delete anything.
             if state.has_had_margin || claimed > MIN_MARGIN_BYTES {
                 return Err(error);
             }
         }
-        state.claims.push_back((revision, claim.bytes));
+        state.claims.push_back((revision, bytes));
         state.claimed = claimed;
         Ok(())
     }
@@ -158,8 +179,8 @@ impl Reserve {
             return;
         };
         state.drop_claims_up_to(in_engine);
-        state.margin = margin_for(database_bytes);
-        let need = state.margin + state.claimed;
+        state.database_bytes = database_bytes;
+        let need = state.need(state.claimed);
         if state.len > 2 * need + MAX_SURPLUS_BYTES {
             state.trim();
         }
@@ -171,7 +192,7 @@ impl Reserve {
                 drop(state.grow(state.len + step));
             }
         }
-        state.has_had_margin |= state.len >= state.margin;
+        state.has_had_margin |= state.len >= state.need(0);
     }
 
     /// Gives all of the space to the engine. Returns whether there was any.
@@ -197,7 +218,7 @@ mod file {
     use varve_backend::Error;
     use varve_vfs::{File, Fs, OpenOptions};
 
-    use super::{Allocation, MIN_MARGIN_BYTES, Mutex, Reserve, Result, State, VecDeque};
+    use super::{Allocation, Mutex, Reserve, Result, State, VecDeque};
 
     struct ReserveFile(Box<dyn File>, PathBuf);
 
@@ -215,7 +236,7 @@ mod file {
 
     impl Reserve {
         /// Opens or creates the file. If a shortage prevents that, the database runs without one.
-        pub(in crate::db) fn open(fs: &dyn Fs, path: PathBuf) -> Result<Self> {
+        pub(in crate::db) fn open(fs: &dyn Fs, path: PathBuf, is_lsm: bool) -> Result<Self> {
             let opened = fs.open(&path, OpenOptions::create());
             let opened = opened.and_then(|file| Ok((file.len()?, file)));
             let (len, file) = match opened.map_err(|error| Error::io("open", &path, error)) {
@@ -225,7 +246,8 @@ mod file {
             let mut state = State {
                 file: Box::new(ReserveFile(file, path)),
                 len: 0,
-                margin: MIN_MARGIN_BYTES,
+                is_lsm,
+                database_bytes: 0,
                 has_had_margin: false,
                 claims: VecDeque::new(),
                 claimed: 0,

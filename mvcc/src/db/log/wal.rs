@@ -20,6 +20,9 @@ use varve_wal::{Appender, RecordKind, SegmentSalvage, Wal, WalOptions};
 use super::{Contents, Log, Operation, Record};
 use crate::db::lineage::{Lineage, random_id};
 
+#[cfg(test)]
+mod tests;
+
 // The WAL's metadata record is etcd's message with extra fields, which the dump tools skip. Field 15 has the version.
 const VERSION_1: &[u8] = b"\x7a\x0evarve-db-log 1";
 /// Ends with the tag of field 14, a `fixed64` with the log's ID.
@@ -44,8 +47,8 @@ pub(in crate::db) struct WalLog {
     /// Cleared only under the `writer` lock.
     is_open: AtomicBool,
     lineage: OnceLock<Lineage>,
-    /// In revision order.
-    queue: Mutex<VecDeque<Record>>,
+    /// In revision order, each with the revision that the engine must have before it is written.
+    queue: Mutex<VecDeque<(Record, i64)>>,
     /// Held during a sync. The next thread to get it writes everything that was queued meanwhile.
     writer: Mutex<Writer>,
     /// Separate from `writer`, so that a thread whose revision is synced does not wait for the next sync too.
@@ -110,9 +113,13 @@ impl WalLog {
     }
 
     fn append(&self, writer: &mut Writer, in_engine: i64) -> varve_wal::Result<()> {
-        let mut records = std::mem::take(&mut *self.queue.lock());
+        // After a purge, a record that follows a gap would look like a tree that has lost commits.
+        let mut queue = self.queue.lock();
+        let ready = queue.partition_point(|(_, unlogged)| *unlogged <= in_engine);
+        let mut records: Vec<_> = queue.drain(..ready).map(|(record, _)| record).collect();
+        drop(queue);
         records.retain(|record| record.revision > in_engine);
-        let Some(revision) = records.back().map(|record| record.revision) else {
+        let Some(revision) = records.last().map(|record| record.revision) else {
             return Ok(());
         };
         let appender = match &mut writer.appender {
@@ -267,19 +274,19 @@ impl Log for WalLog {
         self.lineage.get_or_init(|| lineage);
     }
 
-    fn push(&self, record: Record, in_engine: i64) {
+    fn push(&self, record: Record, unlogged: i64, in_engine: i64) {
         let mut queue = self.queue.lock();
         debug_assert!(
             queue
                 .back()
-                .is_none_or(|last| last.revision < record.revision)
+                .is_none_or(|(last, _)| last.revision < record.revision)
         );
         // A record that became durable through the engine was never taken by a sync.
         while queue
-            .pop_front_if(|old| old.revision <= in_engine)
+            .pop_front_if(|(old, _)| old.revision <= in_engine)
             .is_some()
         {}
-        queue.push_back(record);
+        queue.push_back((record, unlogged));
     }
 
     fn queued(&self) -> usize {

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
-use varve_mvcc::{Db, EngineKind};
+use varve_mvcc::{Db, EngineKind, Store};
 use varve_vfs::{Fs as _, OpenOptions, durable};
 
 use super::support::{Fixture, PATH};
@@ -124,16 +124,19 @@ fn an_engine_does_not_open_without_its_log() {
     let db = source.open();
     write_to_log(&source, &db);
     let fixture = source.crashed();
-    let open_engine = |read_only| {
+    let engine = || {
         let (path, options) = (format!("{PATH}/db"), BtreeOptions::default());
-        let engine = BtreeEngine::open_standalone(fixture.disk.shared(), path, options).unwrap();
-        Db::options()
-            .read_only(read_only)
-            .open_engine(Arc::new(engine))
+        Arc::new(BtreeEngine::open_standalone(fixture.disk.shared(), path, options).unwrap())
     };
-    for read_only in [true, false] {
-        let error = open_engine(read_only).unwrap_err().to_string();
-        assert!(error.contains("db.wal"), "{error}");
+    let open_engine = |read_only| Db::options().read_only(read_only).open_engine(engine());
+    let running = Store::open_engine(Arc::new(varve_backend::MemoryEngine::new())).unwrap();
+    for error in [
+        open_engine(true).unwrap_err(),
+        open_engine(false).unwrap_err(),
+        Store::open_engine(engine()).unwrap_err(),
+        running.restore(engine()).unwrap_err(),
+    ] {
+        assert!(error.to_string().contains("db.wal"), "{error}");
     }
     fixture.open().close().unwrap();
     assert!(open_engine(false).unwrap().contains_key("logged").unwrap());

@@ -1,4 +1,4 @@
-//! B+tree files that are reached through symbolic links.
+//! B+tree files that are reached through links.
 
 use std::os::unix::fs::symlink;
 use std::path::Path;
@@ -43,6 +43,31 @@ fn one_name_owns_the_log_and_the_checksums() {
     std::fs::remove_file(path("db.wal")).unwrap();
     std::fs::create_dir(path("db.wal")).unwrap();
     assert_rejected(dir.path(), "are one file");
+}
+
+#[test]
+fn a_hard_link_does_not_bypass_the_log() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name| dir.path().join(name);
+    Db::open(path("data")).unwrap().put("k", "v").unwrap();
+    std::fs::create_dir(path("linked")).unwrap();
+    std::fs::hard_link(path("data/db"), path("linked/db")).unwrap();
+    for name in ["linked", "linked/db"] {
+        assert_rejected(&path(name), "other hard links");
+        assert!(Db::options().read_only(true).open(path(name)).is_err());
+    }
+
+    // A linked directory has the checksums, but would lack a later log.
+    std::fs::hard_link(path("data/db.sums"), path("linked/db.sums")).unwrap();
+    let db = Db::open(path("data")).unwrap();
+    db.put("k", "newer").unwrap();
+    assert!(!path("data/db.wal").exists());
+    db.close().unwrap();
+    std::fs::copy(path("data/db"), path("copy")).unwrap();
+    for name in ["linked", "copy"] {
+        let db = Db::open(path(name)).unwrap();
+        assert_eq!(db.get("k").unwrap().unwrap(), "newer");
+    }
 }
 
 #[test]

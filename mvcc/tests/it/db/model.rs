@@ -16,10 +16,13 @@ use varve_mvcc::{
 
 use super::support::{Change, Fixture, PATH, change, queued_log_records, ready};
 
+mod bounds;
 mod faults;
 
 const SEEDS: u64 = 6;
 const STEPS: usize = 240;
+/// Disk and memory use are checked at this interval.
+const PHASE_STEPS: usize = 80;
 
 /// Value and deadline by key.
 type State = BTreeMap<Bytes, (Bytes, Option<u64>)>;
@@ -383,11 +386,21 @@ fn run_steps(engine: EngineKind, seed: u64, progress: &Sender<()>) -> usize {
     };
     let mut held: Option<(Snapshot, i64)> = None;
     let mut rollbacks = 0;
-    for _ in 0..STEPS {
+    for step in 0..STEPS {
         let now_ms = fixture.clock.now_ms();
         let mut logged = model.log.len();
         let mut draft = model.draft();
         match rng.u8(..136) {
+            _ if step % PHASE_STEPS == PHASE_STEPS / 2 => {
+                held = None;
+                bounds::overwrite(&db, rng, &mut model);
+                // The compaction would cancel a watcher that lags.
+                let events = watcher.by_ref().take(model.log.len() - logged);
+                let events: Vec<_> = events.map(|event| change(event.unwrap())).collect();
+                assert_eq!(events, model.log[logged..]);
+                logged = model.log.len();
+                bounds::check(&db, &fixture, &mut model);
+            }
             0..60 => {
                 if transaction(&db, rng, &mut draft, now_ms) {
                     model.commit(draft);

@@ -105,3 +105,18 @@ fn closing_completes_retention_and_saves_the_index() {
     open().close().unwrap();
     assert_eq!(hint(), before);
 }
+
+/// Otherwise its deletions could not be committed in parts on a full disk.
+#[test]
+fn retention_compacts_only_revisions_that_the_engine_has() {
+    let fixture = Fixture::new(EngineKind::Btree);
+    let options = fixture.options().durability(Durability::Batch);
+    let db = options.retain_revisions(0).open(PATH).unwrap();
+    let value = vec![7; 1 << 20];
+    while db.oldest_revision().unwrap() == 1 {
+        db.put("k", &value).unwrap();
+    }
+    let oldest = db.oldest_revision().unwrap();
+    let recovered = fixture.crashed().options().read_only(true).open(PATH);
+    assert!(recovered.unwrap().revision() >= oldest);
+}

@@ -2,12 +2,12 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use fastrand::Rng;
 use varve_backend::{Batch, Engine, Export, MemoryEngine, Reclaimed, Sizes, Snapshot};
-use varve_mvcc::{Db, Durability, EngineKind, ManualClock};
+use varve_mvcc::{Db, Durability, EngineKind, ManualClock, WriteBatch};
 use varve_testkit::wait_for;
 use varve_vfs::Fs as _;
 
@@ -17,6 +17,11 @@ use super::support::{ENGINES, Fixture, PATH, batch_of, texts};
 struct FullEngine {
     inner: MemoryEngine,
     is_full: AtomicBool,
+    /// `reclaim` ends the shortage.
+    has_free_pages: AtomicBool,
+    /// `reclaim` waits for it, once `reclaims` has counted the call.
+    reclaim_gate: parking_lot::Mutex<()>,
+    reclaims: AtomicU64,
 }
 
 impl Engine for FullEngine {
@@ -41,7 +46,16 @@ impl Engine for FullEngine {
     }
 
     fn reclaim(&self) -> varve_backend::Result<Reclaimed> {
+        self.reclaims.fetch_add(1, Ordering::SeqCst);
+        drop(self.reclaim_gate.lock());
+        if self.has_free_pages.swap(false, Ordering::SeqCst) {
+            self.is_full.store(false, Ordering::SeqCst);
+        }
         self.inner.reclaim()
+    }
+
+    fn reclaimable_bytes(&self) -> u64 {
+        u64::from(self.has_free_pages.load(Ordering::SeqCst)) << 30
     }
 }
 
@@ -163,7 +177,7 @@ fn fill_and_empty(engine: EngineKind) {
         let db = open();
         fixture.disk.limit_space(Some(5 << 20));
         let keys = fill(&db);
-        assert!(keys > 2000, "{engine}: {keys}");
+        assert!(keys > 1500, "{engine}: {keys}");
         db.close().unwrap();
         fixture.disk.limit_space(Some(fixture.disk.used_bytes()));
 
@@ -250,4 +264,130 @@ fn an_expiry_that_exceeds_the_reserve_proceeds_in_parts() {
     }
     assert!(db.revision() > 3);
     assert_eq!(db.snapshot_at(db.revision()).unwrap().range(..).count(), 0);
+}
+
+#[test]
+fn another_threads_flush_does_not_hide_a_rejected_batch() {
+    let fixture = Fixture::new(EngineKind::Btree);
+    let db = fixture.open();
+    fixture.disk.limit_space(Some(fixture.disk.used_bytes()));
+    for _ in 0..3 {
+        drop(db.write_async(batch_of("large", vec![7; 1 << 20])));
+    }
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            assert!(db.flush().unwrap_err().is_shortage());
+            db.flush().unwrap();
+        });
+    });
+    assert!(db.flush().unwrap_err().is_shortage());
+    db.flush().unwrap();
+}
+
+#[test]
+fn reclaiming_ends_a_stall() {
+    for is_automatic in [false, true] {
+        let engine = Arc::new(FullEngine::default());
+        let db = Db::options().open_engine(engine.clone()).unwrap();
+        engine.is_full.store(true, Ordering::SeqCst);
+        assert!(db.put("in-flight", "").unwrap_err().is_shortage());
+        engine.has_free_pages.store(true, Ordering::SeqCst);
+        if !is_automatic {
+            db.reclaim().unwrap();
+        }
+        wait_for("the stalled write", || db.get("in-flight").unwrap());
+    }
+}
+
+#[test]
+fn keys_expire_during_automatic_reclaiming() {
+    let (engine, clock) = (
+        Arc::new(FullEngine::default()),
+        Arc::new(ManualClock::new()),
+    );
+    let options = Db::options().clock(clock.clone());
+    engine.has_free_pages.store(true, Ordering::SeqCst);
+    let db;
+    let _gate = engine.reclaim_gate.lock();
+    db = options.open_engine(engine.clone()).unwrap();
+    db.put_with_ttl("session", "", Duration::from_millis(10))
+        .unwrap();
+    let mut watcher = db.watch("session").unwrap();
+    wait_for("reclaiming to start", || {
+        (engine.reclaims.load(Ordering::SeqCst) > 0).then_some(())
+    });
+    clock.advance_ms(10);
+    assert!(
+        watcher
+            .next_timeout(varve_testkit::TIMEOUT)
+            .unwrap()
+            .is_some()
+    );
+}
+
+/// Tombstones are as large as rows with long keys, and large values grow the database faster than its margin.
+#[test]
+fn a_full_database_can_be_emptied_whatever_its_rows() {
+    let shapes = [(500, 0, 2 << 20), (16, 100_000, 6 << 20)];
+    for (engine, (key_len, value_len, disk)) in
+        ENGINES.into_iter().flat_map(|e| shapes.map(|s| (e, s)))
+    {
+        let (fixture, rng) = (Fixture::new(engine), &mut Rng::with_seed(0));
+        let db = fixture
+            .options()
+            .durability(Durability::Batch)
+            .open(PATH)
+            .unwrap();
+        fixture.disk.limit_space(Some(disk));
+        let mut random =
+            |len| -> Vec<u8> { std::iter::repeat_with(|| rng.u8(..)).take(len).collect() };
+        while db.put(random(key_len), random(value_len)).is_ok() {}
+        db.flush().unwrap();
+        fixture.disk.limit_space(Some(fixture.disk.used_bytes()));
+
+        let keys: Vec<_> = db.range(..).unwrap().keys().collect();
+        // It keeps the first compaction from freeing anything.
+        let mut snapshot = Some(db.snapshot().unwrap());
+        for keys in keys.chunks(14) {
+            let delete = || {
+                let mut batch = WriteBatch::new();
+                keys.iter().for_each(|key| batch.delete(key));
+                db.write(batch)
+            };
+            if delete().is_err() {
+                drop(db.compact(db.revision()).and_then(|()| db.reclaim()));
+                drop(snapshot.take());
+                db.reclaim().unwrap();
+                delete().unwrap();
+            }
+        }
+        drop(snapshot);
+        db.compact(db.revision()).unwrap();
+        db.reclaim().unwrap();
+        db.put("large", random(200_000)).unwrap();
+        db.verify().unwrap();
+    }
+}
+
+#[test]
+fn overwrites_continue_on_a_full_disk_after_reclaiming() {
+    for engine in ENGINES {
+        let (fixture, rng) = (Fixture::new(engine), &mut Rng::with_seed(0));
+        let db = fixture
+            .options()
+            .durability(Durability::Batch)
+            .open(PATH)
+            .unwrap();
+        fixture.disk.limit_space(Some(8 << 20));
+        let mut value = [0; 10_000];
+        for n in 0..1000_u32 {
+            rng.fill(&mut value);
+            let put = || db.put((n % 250).to_be_bytes(), value);
+            if put().is_err() {
+                db.compact(db.revision()).unwrap();
+                db.reclaim().unwrap();
+                put().unwrap();
+            }
+        }
+    }
 }

@@ -11,7 +11,7 @@ use crate::db::support::{Fixture, PATH, batch_of};
 pub(super) const MAX_BATCHES: usize = 6;
 
 impl Model {
-    fn put(&mut self, key: Bytes, value: Bytes) {
+    pub(super) fn put(&mut self, key: Bytes, value: Bytes) {
         let mut draft = self.draft();
         draft.put(key, value, None);
         self.commit(draft);

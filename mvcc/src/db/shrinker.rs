@@ -1,0 +1,91 @@
+//! Returns the space that compactions have freed. Commits do that bit by bit, so this is for an idle or stalled database.
+//!
+//! Each attempt runs on an `mvcc-shrink` thread, because it can take long and must not delay expiry.
+
+use std::thread::{self, Scope, ScopedJoinHandle};
+
+use super::shared::Shared;
+use crate::error::Result;
+use crate::store::Store;
+
+/// Less free space is not worth another attempt to return it.
+const MIN_FREE_BYTES: u64 = 1 << 20;
+/// Attempts are at most 2^6 ticks apart.
+const MAX_BACKOFF_EXPONENT: u32 = 6;
+
+#[derive(Default)]
+pub(super) struct Shrinker<'scope> {
+    /// The compaction after which little enough space was free.
+    settled: Option<i64>,
+    /// The revision at the last tick.
+    revision: i64,
+    /// Consecutive attempts that left too much free space, as they do while a snapshot reads it.
+    attempts: u32,
+    ticks_to_skip: u32,
+    thread: Option<ScopedJoinHandle<'scope, bool>>,
+}
+
+impl<'scope> Shrinker<'scope> {
+    pub(super) fn is_pending(&self, store: &Store) -> bool {
+        self.settled != Some(store.compact_revision())
+    }
+
+    pub(super) fn tick(
+        &mut self,
+        shared: &'scope Shared,
+        scope: &'scope Scope<'scope, '_>,
+        is_stalled: bool,
+    ) -> Result<()> {
+        let store = shared.store()?;
+        let is_idle = std::mem::replace(&mut self.revision, store.revision()) == self.revision;
+        if let Some(thread) = self.thread.take_if(|thread| thread.is_finished())
+            && thread.join().is_ok_and(|has_succeeded| has_succeeded)
+            && !is_stalled
+        {
+            (self.attempts, self.ticks_to_skip) = (0, 0);
+        }
+        if self.thread.is_some() {
+            return Ok(());
+        }
+        self.ticks_to_skip = self.ticks_to_skip.saturating_sub(1);
+        if !is_stalled {
+            let compacted = store.compact_revision();
+            if !is_idle || !self.is_pending(&store) || !store.compaction_done(compacted) {
+                return Ok(());
+            }
+            if !is_wasteful(&store) {
+                (self.settled, self.attempts, self.ticks_to_skip) = (Some(compacted), 0, 0);
+                return Ok(());
+            }
+        }
+        if self.ticks_to_skip == 0 {
+            self.ticks_to_skip = 1 << self.attempts.min(MAX_BACKOFF_EXPONENT);
+            self.attempts = self.attempts.saturating_add(1);
+            let builder = thread::Builder::new().name("mvcc-shrink".into());
+            self.thread = builder.spawn_scoped(scope, || attempt(shared)).ok();
+        }
+        Ok(())
+    }
+}
+
+fn is_wasteful(store: &Store) -> bool {
+    let engine = store.backend().engine();
+    engine.reclaimable_bytes() > MIN_FREE_BYTES.max(engine.sizes().total_bytes / 4)
+}
+
+/// Returns whether little enough space is free afterwards.
+fn attempt(shared: &Shared) -> bool {
+    // The backend keeps a storage failure. After any other error, a later tick tries again.
+    shared.supervise(|| drop(shared.reclaim_space()));
+    shared.store().is_ok_and(|store| !is_wasteful(&store))
+}
+
+impl Shared {
+    /// Runs the engine's `reclaim`, which needs no commit of pending writes.
+    pub(super) fn reclaim_space(&self) -> Result<()> {
+        let reclaimed = self.store()?.backend().reclaim();
+        self.shortages.settle(0);
+        self.shortages.reserve.trim();
+        Ok(reclaimed.map(drop)?)
+    }
+}
