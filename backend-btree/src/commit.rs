@@ -8,6 +8,8 @@
 //! 1. Pages of the newest commit are never written to: a changed node always moves.
 //! 2. Every page is in exactly one place: reachable, free, pending, or one of this transaction's. Allocations and
 //!    releases are checked against [`LivePages`].
+//! 3. Each branch that a commit leaves has at least two children.
+use std::collections::BTreeSet;
 use std::io;
 
 use bytes::Bytes;
@@ -29,6 +31,7 @@ use crate::walk::each_run;
 mod apply;
 mod direct;
 mod merge;
+mod single_child;
 mod tail;
 
 /// What happens to one key of a tree.
@@ -72,6 +75,10 @@ pub(crate) struct Tx<'a> {
     pub(crate) page_limit: u64,
     pub(crate) written: Vec<Run>,
     pub(crate) freed: Vec<Run>,
+    /// Runs that this commit has written and then replaced.
+    superseded: Vec<Run>,
+    /// Written branches that still have to be merged.
+    single_child_pages: BTreeSet<u64>,
     pub(crate) slack: SlackChange,
 }
 
@@ -95,6 +102,8 @@ impl<'a> Tx<'a> {
             page_limit: u64::MAX,
             written: Vec::new(),
             freed: Vec::new(),
+            superseded: Vec::new(),
+            single_child_pages: BTreeSet::new(),
             slack: SlackChange::default(),
         }
     }
@@ -158,9 +167,10 @@ impl<'a> Tx<'a> {
         });
     }
 
-    /// Fails if a page is freed twice or was not in use, as happens if a corrupt tree refers to it.
-    pub(crate) fn check_freed(&mut self) -> Result<()> {
+    /// Completes `freed`. Fails if a page is freed twice or was not in use, as happens if a corrupt tree refers to it.
+    pub(crate) fn finish_freeing(&mut self) -> Result<()> {
         let Some(run) = self.live.find_invalid_free(&mut self.freed) else {
+            self.freed.append(&mut self.superseded);
             return Ok(());
         };
         Err(corrupt(
@@ -180,6 +190,7 @@ impl<'a> Tx<'a> {
             self.free.release_run(run);
         }
         let root = root?;
+        debug_assert!(self.single_child_pages.is_empty());
         self.out.flush()?;
         Ok(root)
     }
@@ -369,20 +380,24 @@ impl<'a> Tx<'a> {
             if let Items::Branch(children) = &content.items
                 && let [only] = &children[..]
             {
-                return Ok(only.page);
+                if !self.single_child_pages.contains(&only.page) {
+                    return Ok(only.page);
+                }
+                content = self.take_branch(only.page)?;
+                continue;
             }
             let appended = content.appended;
-            let mut children = self.write(content, fill)?;
-            if children.len() == 1 {
-                return Ok(children.remove(0).page);
-            }
-            content = Content::branch(children);
+            content = Content::branch(self.write(content, fill)?);
             content.appended = appended;
         }
     }
 
     /// Cuts a node and writes each piece to pages of its own.
-    fn write<'c>(&mut self, content: Content<'c>, fill: u8) -> Result<Vec<Child<'c>>> {
+    fn write<'c>(&mut self, mut content: Content<'c>, fill: u8) -> Result<Vec<Child<'c>>>
+    where
+        'a: 'c,
+    {
+        self.merge_single_child_branches(&mut content, fill)?;
         let page_size = self.pages.page_size;
         let pieces = content.cut(self.fill(fill));
         let mut children = Vec::with_capacity(pieces.len());
@@ -390,6 +405,9 @@ impl<'a> Tx<'a> {
             let page = self.allocate_node(&piece)?;
             self.out
                 .page(page, |buf| content.encode(&piece, buf, page, page_size))?;
+            if content.is_branch() && piece.range.len() == 1 {
+                self.single_child_pages.insert(page);
+            }
             let key = content.key(piece.range.start);
             let key = key.unwrap_or(Slice::Lent(&[]));
             children.push(Child { key, page });

@@ -61,6 +61,10 @@ impl<'e> Out<'e> {
         }
     }
 
+    pub(crate) fn file(&self) -> &Arc<dyn File> {
+        self.target.file
+    }
+
     /// Takes the page (or the run) that starts at `id`; `build` appends its bytes to the buffer.
     pub(crate) fn page(&mut self, id: u64, build: impl FnOnce(Vec<u8>) -> Vec<u8>) -> Result<()> {
         let offset = id * self.target.page_size;

@@ -88,7 +88,11 @@ impl<'a> Tx<'a> {
         is_thin(left) || is_thin(right)
     }
 
-    fn join<'c>(&self, mut left: Content<'c>, right: Content<'c>) -> Result<Content<'c>> {
+    pub(super) fn join<'c>(
+        &self,
+        mut left: Content<'c>,
+        right: Content<'c>,
+    ) -> Result<Content<'c>> {
         if left.append(right) {
             return Ok(left);
         }

@@ -185,7 +185,10 @@ impl<'a> Tx<'a> {
         content: Content<'c>,
         mut appended: Vec<Child<'c>>,
         fill: u8,
-    ) -> Result<Content<'c>> {
+    ) -> Result<Content<'c>>
+    where
+        'a: 'c,
+    {
         if appended.is_empty() {
             return Ok(content);
         }

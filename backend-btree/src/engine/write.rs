@@ -117,7 +117,7 @@ impl BtreeEngine {
         }
         writer.free_list.forget(&*self.fs);
         tx.freed.extend(writer.freelist_page);
-        let prepared = tx.check_freed().and_then(|()| {
+        let prepared = tx.finish_freeing().and_then(|()| {
             let freelist = tx.write_freelist()?;
             tx.out.sync(tx.high_water * self.page_size)?;
             let meta = Meta {

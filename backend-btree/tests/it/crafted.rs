@@ -6,6 +6,7 @@ use varve_backend_btree::{BtreeEngine, BtreeOptions, Element};
 use varve_vfs::{DynFs, OpenOptions, SimFs};
 
 use crate::common::{KEY, content, open, small_pages};
+use crate::single_child::assert_no_single_child;
 
 const PAGE: usize = 512;
 const OUTER: Bucket = Bucket::new("outer");
@@ -283,4 +284,22 @@ fn a_value_among_the_buckets_is_refused() {
     let mut batch = Batch::new();
     batch.put(KEY, "k".into(), Bytes::new());
     assert!(db.commit(&batch).unwrap_err().is_corruption());
+}
+
+#[test]
+fn reclaim_merges_a_stored_branch_with_a_single_child() {
+    let full = |id, key| leaf(id, &[(0, key, &[7; 400])]);
+    let fs = file(&[
+        leaf(2, &[(BUCKET_FLAG, b"key", &bucket_value(3, &[]))]),
+        branch(3, &[(b"a", 4)]),
+        branch(4, &[(b"a", 5), (b"b", 6)]),
+        full(5, b"a"),
+        full(6, b"b"),
+    ]);
+    let db = open(&fs, "/db".as_ref(), small_pages());
+    let rows = content(&db.btree_snapshot()).unwrap();
+    db.reclaim().unwrap();
+    assert_no_single_child(&db, "after reclaim");
+    assert!(db.check().is_sound());
+    assert_eq!(content(&db.btree_snapshot()).unwrap(), rows);
 }

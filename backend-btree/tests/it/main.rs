@@ -26,6 +26,7 @@ mod repack_faults;
 mod salvage;
 mod shape;
 mod sidecar;
+mod single_child;
 mod soak;
 mod space;
 mod write_behind;

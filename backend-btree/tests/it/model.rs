@@ -6,6 +6,7 @@ use varve_backend_btree::{BtreeOptions, FreelistType};
 use varve_vfs::SimFs;
 
 use crate::common::{KEY, LEASE, META, Numbers, content, open, real, revision, small_pages};
+use crate::single_child::assert_no_single_child;
 
 const BUCKETS: [Bucket; 3] = [KEY, LEASE, META];
 
@@ -56,6 +57,7 @@ fn run(seed: u64, commits: u64, options: &BtreeOptions) {
         let batch = random_batch(&mut numbers, &mut next_revision);
         db.commit(&batch).unwrap();
         model.commit(&batch).unwrap();
+        assert_no_single_child(db, &format!("round {round}"));
         if numbers.below(5) == 0 {
             held.push((db.snapshot().unwrap(), model.snapshot().unwrap()));
         }
