@@ -200,6 +200,10 @@ fn is_locking_unsupported(error: &std::io::Error) -> bool {
     )
 }
 
+/// A restored database is defragmented if that saves both this many bytes and this fraction of it.
+const MIN_RECLAIM_BYTES: u64 = 64 << 10;
+const RECLAIM_DIVISOR: u64 = 20;
+
 /// Makes the database that of the new cluster.
 fn adopt(
     fs: &DynFs,
@@ -219,6 +223,12 @@ fn adopt(
     };
     let engine = BtreeEngine::open(fs.clone(), path, options)?;
     replace_membership(&engine, initial, changes)?;
+    // A snapshot has the free and thin pages of its source, which would count against the new cluster's quota.
+    if engine.reclaimable_bytes()
+        > MIN_RECLAIM_BYTES.max(engine.sizes().total_bytes / RECLAIM_DIVISOR)
+    {
+        engine.reclaim()?;
+    }
     Ok(engine.close()?)
 }
 

@@ -157,3 +157,38 @@ fn a_concurrent_restore_fails_without_disturbing_the_first() {
     })
     .unwrap();
 }
+
+#[test]
+fn a_restore_defragments_a_thin_snapshot() {
+    let fs = disk();
+    let options = BtreeOptions {
+        move_pages_per_commit: 0,
+        ..BtreeOptions::default()
+    };
+    let backup = BtreeEngine::open(fs.shared(), "/backup", options).unwrap();
+    let row = |main| RowKey::put(Revision::new(main, 0)).encode();
+    let (mut puts, mut deletes) = (Batch::new(), Batch::new());
+    for main in 10..2010 {
+        puts.put(schema::KEY, row(main), vec![1; 500].into());
+        if main % 2 == 0 {
+            deletes.delete(schema::KEY, row(main));
+        }
+    }
+    backup.commit(&puts).unwrap();
+    backup.commit(&deletes).unwrap();
+    drop(backup);
+    restore(&fs, None).unwrap();
+
+    let fs = fs.crash_image(CrashRule::LoseUnsynced, 0);
+    let restored = BtreeEngine::open(fs.shared(), "/data/member/snap/db", BtreeOptions::default());
+    let restored = restored.unwrap();
+    assert!(restored.check().is_sound());
+    let snapshot = restored.snapshot().unwrap();
+    for main in 10..2010 {
+        let value = snapshot.get(schema::KEY, &row(main)).unwrap();
+        assert_eq!(value.is_some(), main % 2 == 1);
+    }
+    // Seven rows fill a page.
+    let bytes = restored.sizes().total_bytes;
+    assert!(bytes < 1000 / 7 * 4096 * 11 / 10, "{bytes}");
+}
