@@ -13,6 +13,10 @@ use varve_proto::prost::Message as _;
 
 /// Answers kept: etcd's number.
 const MAX_ENTRIES: usize = 2048;
+/// The limit for the size of all responses. Unlike in etcd, each token has its own copy of a response.
+const MAX_BYTES: usize = 256 << 20;
+/// A write to more ranges than this invalidates every range, because each one costs a scan of the cache.
+const MAX_RANGES: usize = 512;
 
 /// What an answer belongs to: the request, and whose rights it was read with.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -59,6 +63,8 @@ struct State {
     /// By when they were used last.
     order: BTreeMap<u64, CacheKey>,
     clock: u64,
+    /// The size of all responses.
+    bytes: usize,
     /// Writes so far: an answer that was on its way meanwhile may be older than them.
     writes: u64,
     compacted: i64,
@@ -121,6 +127,7 @@ impl Cache {
             key: request.key.clone(),
             end: request.range_end.clone(),
         });
+        state.bytes += answer.len();
         state.order.insert(used, question.clone());
         state.entries.insert(
             question,
@@ -130,21 +137,30 @@ impl Cache {
                 used,
             },
         );
-        if state.entries.len() > MAX_ENTRIES
+        while (state.entries.len() > MAX_ENTRIES || state.bytes > MAX_BYTES)
             && let Some((_, oldest)) = state.order.pop_first()
         {
-            state.entries.remove(&oldest);
+            state.remove(&oldest);
         }
     }
 
     /// Forgets what a write to this range may have changed. Called before the write is sent, and after it was answered.
     pub(super) fn invalidate(&self, key: &[u8], end: &[u8]) {
+        self.invalidate_ranges(&[(key, end)]);
+    }
+
+    /// The same for several ranges.
+    pub(super) fn invalidate_ranges(&self, ranges: &[(&[u8], &[u8])]) {
+        let is_written = |read: &Range| {
+            let overlaps = |written: &(&[u8], &[u8])| overlap((&read.key, &read.end), *written);
+            ranges.len() > MAX_RANGES || ranges.iter().any(overlaps)
+        };
         let mut state = self.0.lock();
         state.writes += 1;
-        let touched = state.entries.iter().filter(|(_, entry)| {
-            let range = entry.range.as_ref();
-            range.is_some_and(|range| overlap((&range.key, &range.end), (key, end)))
-        });
+        let touched = state
+            .entries
+            .iter()
+            .filter(|(_, entry)| entry.range.as_ref().is_some_and(is_written));
         let touched: Vec<CacheKey> = touched.map(|(question, _)| question.clone()).collect();
         for question in touched {
             state.remove(&question);
@@ -166,6 +182,7 @@ impl State {
     fn remove(&mut self, question: &CacheKey) {
         if let Some(entry) = self.entries.remove(question) {
             self.order.remove(&entry.used);
+            self.bytes -= entry.answer.len();
         }
     }
 }

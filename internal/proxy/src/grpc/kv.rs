@@ -173,7 +173,9 @@ impl Kv {
 
     async fn txn(&self, client: &Client, message: Bytes) -> Result<Bytes, Status> {
         let request: TxnRequest = decode(message.clone())?;
-        self.forget(&request);
+        let mut ranges = Vec::new();
+        touched(&request, &mut ranges);
+        self.cache.invalidate_ranges(&ranges);
         let answer = if self.passes_on() {
             forward(client, Method::Txn, &message).await
         } else {
@@ -185,7 +187,7 @@ impl Kv {
                 answer.encode_to_vec().into()
             })
         };
-        self.forget(&request);
+        self.cache.invalidate_ranges(&ranges);
         answer
     }
 
@@ -240,26 +242,6 @@ impl Kv {
         }
     }
 
-    /// Invalidates what a transaction may write, compare or read, so later reads are no older than what it saw.
-    fn forget(&self, request: &TxnRequest) {
-        for compare in &request.compare {
-            self.cache.invalidate(&compare.key, &compare.range_end);
-        }
-        for RequestOp { request } in request.success.iter().chain(&request.failure) {
-            match request {
-                Some(request_op::Request::RequestPut(put)) => self.cache.invalidate(&put.key, b""),
-                Some(request_op::Request::RequestDeleteRange(delete)) => {
-                    self.cache.invalidate(&delete.key, &delete.range_end);
-                }
-                Some(request_op::Request::RequestTxn(txn)) => self.forget(txn),
-                Some(request_op::Request::RequestRange(range)) => {
-                    self.cache.invalidate(&range.key, &range.range_end);
-                }
-                None => {}
-            }
-        }
-    }
-
     async fn compact(&self, client: &Client, message: Bytes) -> Result<Bytes, Status> {
         let request: CompactionRequest = decode(message.clone())?;
         let answer = forward(client, Method::Compact, &message).await?;
@@ -273,6 +255,26 @@ impl Kv {
             return Err(RpcError::EmptyKey.into());
         }
         Ok(())
+    }
+}
+
+/// Collects what a transaction may write, compare or read, so that later reads are no older than what it saw.
+fn touched<'r>(request: &'r TxnRequest, ranges: &mut Vec<(&'r [u8], &'r [u8])>) {
+    for compare in &request.compare {
+        ranges.push((&compare.key, &compare.range_end));
+    }
+    for RequestOp { request } in request.success.iter().chain(&request.failure) {
+        match request {
+            Some(request_op::Request::RequestPut(put)) => ranges.push((&put.key, b"")),
+            Some(request_op::Request::RequestDeleteRange(delete)) => {
+                ranges.push((&delete.key, &delete.range_end));
+            }
+            Some(request_op::Request::RequestTxn(txn)) => touched(txn, ranges),
+            Some(request_op::Request::RequestRange(range)) => {
+                ranges.push((&range.key, &range.range_end));
+            }
+            None => {}
+        }
     }
 }
 

@@ -191,6 +191,8 @@ impl Leasing {
     ) -> Result<(ResponseHeader, Response), Status> {
         let mut ranges = Vec::new();
         self.written(&request, &mut ranges);
+        ranges.sort_unstable();
+        ranges.dedup();
         let _reservation = Reservation::new(self, &ranges);
         // For each range, a revision at which no other proxy owned a key in it.
         let mut unowned_at = vec![0; ranges.len()];
@@ -237,9 +239,7 @@ impl Leasing {
                 return;
             }
         };
-        if !ranges.contains(&range) {
-            ranges.push(range);
-        }
+        ranges.push(range);
     }
 
     /// Asks other proxies to release their keys in these ranges, and returns whether they own any. Advances

@@ -177,3 +177,18 @@ fn what_one_proxy_owns_another_changes_only_with_its_knowledge() {
         block_on(check(&proxies));
     }
 }
+
+/// Work that is quadratic in the number of operations would not end before the test's deadline.
+#[test]
+fn an_oversized_transaction_is_rejected() {
+    let proxies = proxies(&[]);
+    let operation = |n: u32| RequestOp {
+        request: Some(request_op::Request::RequestPut(put(n.to_string(), ""))),
+    };
+    let txn = TxnRequest {
+        success: (0..100_000).map(operation).collect(),
+        ..TxnRequest::default()
+    };
+    let error = block_on(proxies.clients[0].txn(txn)).unwrap_err();
+    assert!(error.to_string().contains("larger than max"), "{error}");
+}

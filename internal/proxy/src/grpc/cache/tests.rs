@@ -4,7 +4,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use varve_proto::etcdserverpb::RangeRequest;
 
-use super::{Cache, CacheKey, Compacted, MAX_ENTRIES, overlap};
+use super::{Cache, CacheKey, Compacted, MAX_BYTES, MAX_ENTRIES, MAX_RANGES, overlap};
 
 fn range(key: &str, end: &str, revision: i64) -> RangeRequest {
     RangeRequest {
@@ -97,6 +97,30 @@ fn the_oldest_answer_goes_first() {
     assert_eq!(cache.len(), MAX_ENTRIES);
     assert!(get(&cache, &request(0)).unwrap().is_some());
     assert!(get(&cache, &request(1)).unwrap().is_none());
+}
+
+#[test]
+fn copies_for_many_tokens_stay_within_the_size_limit() {
+    let (cache, request) = (Cache::default(), range("a", "", 0));
+    let response = Bytes::from(vec![0; MAX_BYTES / 100]);
+    for _ in 0..2 {
+        for token in 0..200 {
+            let key = CacheKey::new(Some(&token.into()), &request);
+            cache.add(key, &request, response.clone(), cache.writes());
+        }
+        assert_eq!(cache.len(), 100);
+        cache.invalidate(b"a", b"");
+    }
+}
+
+#[test]
+fn a_write_to_very_many_ranges_invalidates_all_ranges() {
+    let (cache, request) = (Cache::default(), range("a", "", 0));
+    add(&cache, &request, "1");
+    for (ranges, left) in [(MAX_RANGES, 1), (MAX_RANGES + 1, 0)] {
+        cache.invalidate_ranges(&vec![(&b"b"[..], &b""[..]); ranges]);
+        assert_eq!(cache.len(), left);
+    }
 }
 
 /// The keys of one or two letters that a range has.

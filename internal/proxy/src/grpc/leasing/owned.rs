@@ -8,6 +8,9 @@ use varve_proto::etcdserverpb::{RangeRequest, RangeResponse};
 /// For so long a key is not taken again after somebody wanted to write it: etcd's number.
 const PAUSE: Duration = Duration::from_secs(2);
 
+/// The most tokens that are remembered for a key. Every login yields a new one.
+const MAX_READERS: usize = 1024;
+
 /// A lease, and how long it is known to live.
 #[derive(Clone, Copy, Debug)]
 struct Session {
@@ -99,8 +102,9 @@ impl Owned {
 
     /// Undoes one [`reserve`](Self::reserve).
     pub(super) fn unreserve(&mut self, ranges: &[(Bytes, Bytes)]) {
-        for range in ranges {
-            if let Some(at) = self.reserved.iter().position(|other| other == range) {
+        // In reverse order, each search usually ends at once.
+        for range in ranges.iter().rev().filter(|(_, end)| !end.is_empty()) {
+            if let Some(at) = self.reserved.iter().rposition(|other| other == range) {
                 self.reserved.swap_remove(at);
             }
         }
@@ -198,6 +202,9 @@ impl Owned {
             && !has_lease
         {
             key.answer = Some(answer.clone());
+            if key.readers.len() >= MAX_READERS {
+                key.readers.clear();
+            }
             key.readers.insert(reader);
         }
     }

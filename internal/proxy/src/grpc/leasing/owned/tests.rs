@@ -202,3 +202,15 @@ fn a_request_selects_as_at_a_server() {
         check(request, greatest.then_some("a"));
     }
 }
+
+#[test]
+fn the_tokens_of_past_logins_do_not_accumulate() {
+    let mut fixture = Fixture::new();
+    for login in 0..2 * MAX_READERS {
+        fixture.reader = login.to_string().into();
+        let step = fixture.read();
+        fixture.learn(&step, &answer("a", 0));
+        assert_eq!(fixture.read(), Step::Known(answer("a", 0)));
+    }
+    assert!(fixture.owned.keys[&fixture.key].readers.len() <= MAX_READERS);
+}
