@@ -1,20 +1,24 @@
 //! Detects leader loss for clients that require a leader (`hasleader`).
 //!
 //! These clients share a probe: a watch stream to the cluster, which a member ends when it loses its leader. The stream
-//! has no watchers, so it needs no credentials.
+//! has no watchers, so it needs no credentials. One member may be partitioned, so the probe then checks the others.
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
-use varve_client::{Client, Error};
+use varve_client::{Client, Code, Error, Method as Upstream};
+use varve_proto::etcdserverpb::RangeRequest;
+use varve_proto::prost::Message as _;
 use varve_rpc::{Method, RpcError};
 
 use super::upstream::upstream;
 
-/// Delay before the probe reconnects.
-const PAUSE: Duration = Duration::from_millis(100);
+/// Delay before a stream that requires a leader reconnects.
+pub(super) const PAUSE: Duration = Duration::from_millis(100);
+/// Timeout for finding a member that has a leader.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs a probe while any client requires a leader.
 #[derive(Debug)]
@@ -46,7 +50,7 @@ impl Leader {
         let (lost, is_lost) = watch::channel(false);
         let client = self.client.clone();
         let task = tokio::spawn(async move {
-            while !ends_without_leader(&client).await {
+            while !ends_without_leader(&client).await || finds_leader(&client).await {
                 tokio::time::sleep(PAUSE).await;
             }
             lost.send_replace(true);
@@ -81,5 +85,35 @@ async fn ends_without_leader(client: &Client) -> bool {
         let mut stream = client.exchange::<()>(upstream(Method::Watch)).await?;
         stream.next().await
     };
-    matches!(ended.await, Err(Error::Status(status)) if status.message == RpcError::NoLeader.text())
+    ended.await.is_err_and(|error| is_no_leader(&error))
+}
+
+/// Whether a member rejected a call or ended a stream because it has no leader.
+pub(super) fn is_no_leader(error: &Error) -> bool {
+    matches!(error, Error::Status(status) if status.message == RpcError::NoLeader.text())
+}
+
+/// Whether any member accepts a request that requires a leader. Members check that before permissions.
+async fn finds_leader(client: &Client) -> bool {
+    let request = RangeRequest {
+        key: "\0".into(),
+        serializable: true,
+        count_only: true,
+        ..RangeRequest::default()
+    };
+    let (method, request) = (
+        Upstream::once(Method::Range.path()),
+        request.encode_to_vec(),
+    );
+    let search = async {
+        // Two rounds, because other requests also advance the client's turn.
+        for _ in 0..2 * client.endpoints().len() {
+            let response = client.call(method, &request).await;
+            if !response.is_err_and(|error| error.code() == Some(Code::Unavailable)) {
+                return true;
+            }
+        }
+        false
+    };
+    tokio::time::timeout(SEARCH_TIMEOUT, search).await == Ok(true)
 }

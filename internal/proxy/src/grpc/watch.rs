@@ -55,6 +55,7 @@ pub(super) async fn serve(
         ranges: Arc::clone(ranges),
         client,
         token,
+        requires_leader: probe.is_some(),
         queue: Arc::clone(&queue),
         checking: JoinSet::new(),
         watchers: HashMap::new(),
@@ -88,6 +89,7 @@ struct Session {
     ranges: Arc<Ranges>,
     client: Client,
     token: Option<HeaderValue>,
+    requires_leader: bool,
     queue: Arc<Queue>,
     /// The permission check of the current create request, if any.
     checking: JoinSet<(WatchCreateRequest, Result<i64, Status>)>,
@@ -148,7 +150,7 @@ impl Session {
         }
         let id = self.next_id;
         self.next_id += 1;
-        let range = Range::new(create);
+        let range = Range::new(create, self.requires_leader);
         let receiver = Receiver::new(id, create, Arc::clone(&self.queue));
         let seat = self
             .ranges

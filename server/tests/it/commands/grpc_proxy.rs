@@ -1,4 +1,5 @@
 //! The gRPC proxy in front of a member.
+mod failover;
 mod restore;
 
 use std::time::Duration;

@@ -22,6 +22,7 @@ use varve_proto::etcdserverpb::{WatchCreateRequest, WatchResponse};
 use super::queue::Delivery;
 use super::receiver::{EventBatch, Receiver};
 use super::response::last_answer;
+use crate::grpc::leader::{self, is_no_leader};
 use crate::grpc::metrics::ProxyMetrics;
 use crate::grpc::namespace::Namespace;
 use crate::grpc::upstream::speaking_for;
@@ -31,13 +32,17 @@ use crate::grpc::upstream::speaking_for;
 pub(super) struct Range {
     key: Bytes,
     end: Bytes,
+    /// Such watchers have their own feeds, which leave a member that has no leader. Other feeds stay, because their
+    /// token may have expired.
+    requires_leader: bool,
 }
 
 impl Range {
-    pub(super) fn new(create: &WatchCreateRequest) -> Self {
+    pub(super) fn new(create: &WatchCreateRequest, requires_leader: bool) -> Self {
         Self {
             key: create.key.clone(),
             end: create.range_end.clone(),
+            requires_leader,
         }
     }
 }
@@ -343,6 +348,8 @@ impl Ranges {
                 let stays = match error {
                     // The second condition rules out repeating the request that failed.
                     Error::Compacted { revision } => next >= *revision && next > position,
+                    // The leader probe ends the clients' streams if no other member has a leader.
+                    _ if is_no_leader(error) => true,
                     _ => member.token.as_ref() != used,
                 };
                 if !stays {
@@ -394,7 +401,10 @@ async fn feed(
     (id, mut start, mut token): (u64, i64, Option<HeaderValue>),
 ) {
     loop {
-        let client = speaking_for(&ranges.client, token.clone());
+        let mut client = speaking_for(&ranges.client, token.clone());
+        if range.requires_leader {
+            client = client.requiring_leader();
+        }
         let (mut key, mut range_end) = (range.key.clone(), range.end.clone());
         ranges.namespace.enter(&mut key, &mut range_end);
         let request = WatchCreateRequest {
@@ -430,6 +440,9 @@ async fn feed(
         match ranges.failed(&range, id, &error, token.as_ref()) {
             Some(next) => (start, token) = next,
             None => return,
+        }
+        if is_no_leader(&error) {
+            tokio::time::sleep(leader::PAUSE).await;
         }
     }
 }
