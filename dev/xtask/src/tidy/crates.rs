@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::Breach;
 
 /// A crate's directory and the directories of those it may use. `None`: all of them.
-const EDGES: [(&str, Option<&[&str]>); 32] = [
+const EDGES: [(&str, Option<&[&str]>); 33] = [
     ("proto", Some(&[])),
     ("vfs", Some(&[])),
     ("wal", Some(&["proto", "vfs"])),
@@ -95,6 +95,7 @@ const EDGES: [(&str, Option<&[&str]>); 32] = [
     ("benches", None),
     ("bench-driver", Some(&["testkit"])),
     ("drill", Some(&["testkit"])),
+    ("powercut", Some(&["mvcc", "wal"])),
     ("sim", None),
     ("testkit", Some(&[])),
     ("xtask", None),
