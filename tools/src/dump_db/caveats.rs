@@ -1,4 +1,5 @@
 //! Finds out whether a member or an embedded database would know more than an offline read of its database shows.
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use anyhow::{Result, bail};
@@ -41,7 +42,22 @@ impl DbFile {
         {
             console.warn(&format_args!("keys and values are not verified: {error}"))?;
         }
+        if self.may_have_log_elsewhere() {
+            console.warn(&format_args!(
+                "{} has other hard links, and its newest commits may be in a log beside one of them",
+                self.path.display()
+            ))?;
+        }
         Ok(())
+    }
+
+    /// Whether this is a hard link to an embedded database, without the files that belong beside it.
+    fn may_have_log_elsewhere(&self) -> bool {
+        let session = || self.look(|tree| tree.get(schema::META, recover::META_SESSION.as_bytes()));
+        !self.is_lsm()
+            && self.path.metadata().is_ok_and(|file| file.nlink() > 1)
+            && !self.has_checksum_file()
+            && session().is_ok_and(|id| id.is_some())
     }
 
     /// Fails if a copy of the tree would drop commits that an embedded database recovers when it opens.
@@ -53,6 +69,11 @@ impl DbFile {
                 .any(|dir| dir.ends_with("member/corrupt"));
         let cause = match self.embedded_log() {
             Some(log) => format!("its newest commits may be in {}", log.display()),
+            None if !is_member && self.may_have_log_elsewhere() => bail!(
+                "failed to restore {}: it has other hard links, and its newest commits may be in a log beside one of \
+                 them; restore that name, or copy the file to go without them",
+                self.path.display()
+            ),
             None if !is_member && self.has_checksum_file() && self.has_lost_meta() => {
                 "a meta page is invalid".to_owned()
             }

@@ -167,6 +167,10 @@ fn the_log_of_an_embedded_database_is_never_dropped_silently() {
     );
     check(dir, RESTORE, 1, "open and close it");
     assert_eq!(salvage(dir, "data", &[]).0, 2);
+    fs::hard_link(dir.join("data/db"), dir.join("hard")).unwrap();
+    check(dir, "etcd-dump-db hash-kv hard", 0, "other hard links");
+    let restore = "varveutl snapshot restore hard --skip-hash-check --data-dir restored";
+    check(dir, restore, 1, "other hard links");
     flip_file(&dir.join("data").join(segment), value_offset);
     for reader in [READERS[0], "etcd-dump-db hash-kv data"] {
         check(dir, reader, 1, "failed to apply");

@@ -8,6 +8,9 @@ use varve_proto::etcdserverpb::AlarmMember;
 use varve_proto::leasepb::Lease;
 use varve_proto::mvccpb::KeyValue;
 
+/// The ID that ties an embedded database to its log.
+pub(in crate::dump_db) const META_SESSION: &str = "varveSession";
+
 /// A row of the `key` bucket.
 #[derive(Clone, Debug)]
 pub(crate) struct Row {
@@ -50,13 +53,13 @@ impl Row {
     }
 }
 
-/// Whether etcd could have written this record to this bucket.
+/// Whether etcd or `Db` could have written this record to this bucket.
 pub(crate) fn is_valid(bucket: Bucket, key: &[u8], value: &Bytes) -> bool {
     let name = std::str::from_utf8(key).unwrap_or_default();
     match bucket {
         schema::KEY => Row::decode(key, value.clone(), false).is_some(),
         schema::META => match name {
-            schema::META_CONSISTENT_INDEX | schema::META_TERM => value.len() == 8,
+            schema::META_CONSISTENT_INDEX | schema::META_TERM | META_SESSION => value.len() == 8,
             schema::META_SCHEDULED_COMPACT | schema::META_FINISHED_COMPACT => {
                 RowKey::decode(value).is_ok()
             }
