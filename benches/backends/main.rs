@@ -52,10 +52,10 @@ fn main() -> Result<()> {
         return asked.iter().try_for_each(|trial| trial.run(&setting));
     }
     if setting.extent != Extent::Tiny {
-        // Without a filter, `cargo bench` runs only the `db` benchmark, which also owns `--long`.
-        let has_filter = words.iter().any(|word| !word.starts_with('-'));
-        let has = |flag| words.iter().any(|word| word == flag);
-        if (has_filter || has("--list")) && !has("--long") {
+        // Without a filter, `cargo bench` runs only the `db` benchmark.
+        let is_asked = |word: &String| !word.starts_with('-') || word == "--list";
+        let is_for_db = |word: &String| word.starts_with("db/") || word == "--long";
+        if words.iter().any(is_asked) && !words.iter().any(is_for_db) {
             compare(&setting);
         } else {
             println!("To compare the storage engines, run `cargo bench -- backends`.");

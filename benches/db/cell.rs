@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use crate::cgroup::{self, Limit};
 use crate::client::Client;
 use crate::contenders;
-use crate::files::disk_bytes;
+use crate::files::{disk_bytes, evict};
 use crate::meter::{Timing, Usage, await_idle};
 use crate::model::Model;
 use crate::scenarios;
@@ -17,7 +17,7 @@ use crate::settings::{Mode, Settings};
 use crate::shared::database::{Commit, Database, Tuning};
 use crate::shared::figures::ratio;
 use crate::shared::process::anonymous_bytes;
-use crate::step::{Action, Cache, Metric, Outcome, Sample};
+use crate::step::{Action, Cache, Metric, Outcome, Sample, Step};
 
 /// Holds a child's [`Cell`] and cgroup, as JSON.
 const CELL_VARIABLE: &str = "VARVE_BENCH_CELL";
@@ -102,7 +102,7 @@ impl Cell {
             dir: &self.dir,
             seed: self.step as u64,
         };
-        let sample = session.measure(step.action, &open)?;
+        let sample = session.measure(step, &open)?;
         model.save(&model_path)?;
         Ok(sample)
     }
@@ -137,17 +137,13 @@ struct Session<'a> {
 }
 
 impl Session<'_> {
-    fn measure(
-        &self,
-        action: Action,
-        open: &dyn Fn() -> Result<Box<dyn Database>>,
-    ) -> Result<Sample> {
+    fn measure(&self, step: &Step, open: &dyn Fn() -> Result<Box<dyn Database>>) -> Result<Sample> {
         let get = |db: &dyn Database| {
             let model = self.model;
             Client::new(db, model, self.seed).get(model.id(model.shape.len / 2))
         };
         let (mut start, mut opened) = (Usage::now(), None);
-        let mut timing = match action {
+        let mut timing = match step.action {
             Action::Create => Timing::once(|| {
                 let db = open()?;
                 Client::new(&*db, self.model, self.seed).insert(1, 0, Commit::Durable)?;
@@ -162,10 +158,14 @@ impl Session<'_> {
             Action::Fresh(workload) | Action::Warm(workload) => {
                 let db = opened.insert(open()?);
                 let mut client = Client::new(&**db, self.model, self.seed);
-                if let Action::Warm(_) = action {
+                if let Action::Warm(_) = step.action {
                     client.scan_all()?;
                 }
                 self.settle(client.db)?;
+                if step.cache == Cache::Cold {
+                    // Opening may have read much of the data.
+                    evict(self.dir)?;
+                }
                 start = Usage::now();
                 let timing = workload(&mut client, self.settings.duration)?;
                 timing.then(Timing::once(|| client.flush().map(|()| 0))?)

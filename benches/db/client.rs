@@ -57,7 +57,7 @@ impl<'a> Client<'a> {
         let (model, generator) = (self.model, &mut self.generator);
         let is_ascending = matches!(
             model.shape.keys,
-            Keys::Integers | Keys::Series(1) | Keys::Table(Order::Sequential)
+            Keys::Integers | Keys::Series(1) | Keys::Table(Order::Sequential | Order::Presorted)
         );
         self.db.write(commit, &mut |writer| {
             for id in model.extend(inserts).map(|number| model.id(number)) {

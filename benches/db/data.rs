@@ -15,6 +15,8 @@ pub(crate) enum Order {
     Random,
     /// Inserts are random, and accesses favor a few keys.
     Zipfian,
+    /// Inserts ascend, which makes a large load quick, and accesses are random.
+    Presorted,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

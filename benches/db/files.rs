@@ -19,7 +19,7 @@ pub(crate) fn disk_bytes(path: &Path) -> u64 {
     }
 }
 
-/// Drops the files below `path` from the page cache. No process may have them mapped.
+/// Drops the files below `path` from the page cache. Pages that a process has accessed through a map stay.
 pub(crate) fn evict(path: &Path) -> Result<()> {
     if path.is_dir() {
         return fs::read_dir(path)?.try_for_each(|entry| evict(&entry?.path()));

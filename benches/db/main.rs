@@ -51,6 +51,7 @@ fn main() -> Result<()> {
         println!("The filter matches no row of the `db` benchmark; see `cargo bench -- --list`.");
         return Ok(());
     }
+    Settings::check_flags(&arguments)?;
     let wanted = contenders::wanted(&settings)?;
     if settings.mode != Mode::Tiny {
         peers::rebuild_if_missing(&wanted, &arguments)?;

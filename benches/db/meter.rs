@@ -10,7 +10,7 @@ use crate::shared::process;
 const STEADY_FACTOR: f64 = 1.5;
 /// The process is idle after an interval without I/O in which it used under a tenth of a core.
 const IDLE_INTERVAL: Duration = Duration::from_millis(30);
-const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The timing of a series of operations.
 #[derive(Clone, Copy, Debug, Default)]

@@ -110,7 +110,7 @@ impl Model {
 
     pub(crate) fn id(&self, number: u64) -> u64 {
         match self.shape.keys {
-            Keys::Integers | Keys::Table(Order::Sequential) => number,
+            Keys::Integers | Keys::Table(Order::Sequential | Order::Presorted) => number,
             Keys::Table(_) => permute(number, 2 * self.shape.len, 0),
             Keys::Series(series) => ((number % series) << TIME_BITS) | (number / series),
         }
@@ -120,7 +120,7 @@ impl Model {
         let (words, len) = match self.shape.keys {
             Keys::Integers => ([id, 0, 0], 8),
             Keys::Series(_) => ([id >> TIME_BITS, id % (1 << TIME_BITS), 0], 16),
-            Keys::Table(Order::Sequential) => ([id, mix(id), mix(!id)], 24),
+            Keys::Table(Order::Sequential | Order::Presorted) => ([id, mix(id), mix(!id)], 24),
             // Each ID owns an equal part of the key space, so keys are as incompressible as random ones.
             Keys::Table(_) => {
                 let (part, random) = (u64::MAX / (2 * self.shape.len), mix(id));

@@ -22,15 +22,22 @@ pub(crate) fn rebuild_if_missing(wanted: &[&Contender], arguments: &[String]) ->
         "varve-benches/light-peers"
     };
     println!("Building with {feature}. VARVE_BENCH_ENGINES=btree,lsm would skip this.");
-    // This program is TARGET/release/deps/NAME.
+    // This program is TARGET/PROFILE/deps/NAME.
     let program = std::env::current_exe()?;
-    let target = program.ancestors().nth(3);
+    let output_dir = program.ancestors().nth(2);
+    let dirs = output_dir.and_then(|dir| Some((dir.parent()?, dir.file_name()?.to_str()?)));
+    let (target, profile) = match dirs.context("failed to find Cargo's target directory")? {
+        (target, "release") => (target, "bench"),
+        (target, "debug") => (target, "dev"),
+        dirs => dirs,
+    };
     // From the root, dependencies keep the features of a plain `cargo bench`, so most are not built again.
     let output = Command::new(cargo)
         .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
         .args(["bench", "--no-run", "--bench", "db", "--features", feature])
-        .args(["--message-format=json-render-diagnostics", "--target-dir"])
-        .arg(target.context("failed to find Cargo's target directory")?)
+        .arg("--message-format=json-render-diagnostics")
+        .args(["--profile", profile, "--target-dir"])
+        .arg(target)
         .stderr(Stdio::inherit())
         .output()
         .context("failed to run Cargo")?;

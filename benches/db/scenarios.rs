@@ -139,7 +139,7 @@ pub(crate) fn all(settings: &Settings) -> Vec<Scenario> {
         ]),
         Scenario {
             tuning: Tuning { memory_limit: Some(limit), ..Tuning::default() },
-            ..scenario(Keys::Table(Order::Random), KIB_VALUES, if is_tiny { keys } else { 4 * limit / 1024 }, vec![
+            ..scenario(Keys::Table(Order::Presorted), KIB_VALUES, if is_tiny { keys } else { 4 * limit / 1024 }, vec![
                 setup("load", run::load_in_batches),
                 row("limit-get", format!("{beyond_memory}: get"), Fresh(run::get)).cache(Cache::Limited).show(&[Read]),
                 row("limit-put", format!("{beyond_memory}: buffered overwrite"), Fresh(run::put_buffered))

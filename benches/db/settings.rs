@@ -76,6 +76,16 @@ impl Settings {
         })
     }
 
+    /// Separate from `new`, because a run that selects no row gets the flags of the `backends` benchmark.
+    pub(crate) fn check_flags(arguments: &[String]) -> Result<()> {
+        let known = ["--bench", "--quick", "--long", "--nocapture"];
+        let mut flags = arguments.iter().filter(|word| word.starts_with('-'));
+        if let Some(flag) = flags.find(|flag| !known.contains(&flag.as_str())) {
+            bail!("unknown option {flag}; usage: cargo bench -- [--long] [--list] [db/NAME...]");
+        }
+        Ok(())
+    }
+
     pub(crate) fn selects(&self, row: &str) -> bool {
         let name = format!("db/{row}");
         self.filters.is_empty() || self.filters.iter().any(|filter| name.contains(filter))

@@ -30,11 +30,11 @@ pub(crate) fn open(dir: &Path, tuning: Tuning) -> Result<Box<dyn Database>> {
         options = options.with_l0_no_compression();
     }
     if let Some(limit) = tuning.memory_limit {
-        // This size does not count values, which take several times as much.
-        let memtable_bytes = usize::try_from(limit / 128)?;
-        options = options
-            .with_max_memtable_size(memtable_bytes)
-            .with_block_size(4096);
+        options = options.with_block_size(4096);
+        // The load runs without the limit. This size does not count values, which take several times as much.
+        if tuning.has_cold_reads {
+            options = options.with_max_memtable_size(usize::try_from(limit / 128)?);
+        }
     }
     let runtime = Runtime::new()?;
     let tree = runtime.block_on(TreeBuilder::with_options(options).build_async())?;
