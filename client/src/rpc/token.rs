@@ -1,10 +1,12 @@
 //! The token that servers give for a name and a password.
 use std::future::Future;
-use std::pin::pin;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use http::HeaderValue;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, timeout_at};
 
 use crate::rpc::status::Status;
 use crate::rpc::wire::Failure;
@@ -24,8 +26,61 @@ const HEAD_START: Duration = Duration::from_secs(1);
 pub(crate) struct Tokens {
     user: Secret<Option<(String, String)>>,
     known: watch::Sender<Known>,
-    /// Held during a login, for at most [`HEAD_START`].
-    asking: tokio::sync::Mutex<()>,
+    turns: Turns,
+}
+
+/// Spaces out logins. A turn expires by itself, because a caller that stops polling would never release an async mutex.
+#[derive(Debug, Default)]
+struct Turns {
+    /// When the current turn expires.
+    deadline: Mutex<Option<Instant>>,
+    released: Notify,
+}
+
+/// Lasts until it is dropped, or for [`HEAD_START`].
+struct Turn<'a> {
+    turns: &'a Turns,
+    deadline: Instant,
+}
+
+impl Turns {
+    fn lock(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.deadline.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn take(&self) -> Turn<'_> {
+        let mut is_next = false;
+        loop {
+            let deadline = {
+                let (mut current, now) = (self.lock(), Instant::now());
+                match *current {
+                    Some(deadline) if now < deadline && !is_next => deadline,
+                    _ => {
+                        // Discards the notification of a release that had no waiter.
+                        let _stale = self.released.notified().now_or_never();
+                        return Turn {
+                            turns: self,
+                            deadline: *current.insert(now + HEAD_START),
+                        };
+                    }
+                }
+            };
+            // A notified waiter proceeds even if a new caller was faster, so that it cannot starve.
+            is_next = timeout_at(deadline, self.released.notified()).await.is_ok();
+        }
+    }
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        let own = self
+            .turns
+            .lock()
+            .take_if(|current| *current == self.deadline);
+        if own.is_some() {
+            self.turns.released.notify_one();
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -41,7 +96,7 @@ impl Tokens {
         Self {
             user: user.into(),
             known: watch::Sender::new(Known::Nothing),
-            asking: tokio::sync::Mutex::new(()),
+            turns: Turns::default(),
         }
     }
 
@@ -58,15 +113,8 @@ impl Tokens {
             return Ok(None);
         };
         let log_in = async {
-            let turn = self.asking.lock().await;
-            let mut login = pin!(ask(user.clone()));
-            let early = tokio::time::timeout(HEAD_START, &mut login).await;
-            let mut token = if let Ok(token) = early {
-                token?
-            } else {
-                drop(turn);
-                login.await?
-            };
+            let _turn = self.turns.take().await;
+            let mut token = ask(user.clone()).await?;
             if let Some(token) = &mut token {
                 token.set_sensitive(true);
             }

@@ -234,3 +234,18 @@ fn a_denied_lease_does_not_starve_the_others(server: &Path) {
     });
 }
 test_each_server!(a_denied_lease_does_not_starve_the_others);
+
+#[test]
+fn a_request_that_is_no_longer_polled_blocks_no_login() {
+    with_cluster(&varve(), 1, &[], async |cluster: Cluster| {
+        let mut config = cluster.config();
+        config.user = Some(("user".to_owned(), "password".to_owned()));
+        let client = Client::new(&config).unwrap();
+        // One has begun to log in, and the other waits for that.
+        let mut parked = [Box::pin(client.get("a")), Box::pin(client.get("b"))];
+        for request in &mut parked {
+            let _first_poll = request.now_or_never();
+        }
+        client.get("c").await.unwrap();
+    });
+}

@@ -1,5 +1,6 @@
 use std::cell::Cell;
 
+use futures_util::FutureExt as _;
 use http::HeaderValue;
 
 use super::{INVALID_TOKEN, NO_USER, OLD_REVISION, Tokens};
@@ -70,4 +71,20 @@ async fn debug_hides_passwords_and_tokens() {
         shown.contains("alice") && !shown.contains("hunter2"),
         "{shown}"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn logins_take_turns_and_a_retry_starves_no_waiter() {
+    let tokens = Tokens::new(Some(("root".to_owned(), "x".to_owned())));
+    let hang = |_: (String, String)| std::future::pending();
+    let fail = async |_: (String, String)| Err(refusal("wrong password").into());
+    tokens.get(fail).await.unwrap_err();
+    let mut first = Box::pin(tokens.get(hang));
+    let mut waiter = Box::pin(tokens.get(fail));
+    assert!(first.as_mut().now_or_never().is_none());
+    assert!(waiter.as_mut().now_or_never().is_none());
+    drop(first);
+    let mut retry = Box::pin(tokens.get(hang));
+    assert!(retry.as_mut().now_or_never().is_none());
+    assert!(matches!(waiter.now_or_never(), Some(Err(_))));
 }
