@@ -13,6 +13,7 @@ use varve_proto::prost::Message;
 use crate::config::Config;
 use crate::error::Error;
 use crate::lease::{self, KeepAlive};
+use crate::lock_keys::{KeyLock, LockKeys};
 use crate::rpc::answers::Answers;
 use crate::rpc::calls::{self, Calls, Metadata, Method};
 use crate::rpc::status::{Code, Status};
@@ -31,6 +32,7 @@ const STALE_ANSWERS: usize = 100;
 pub struct Client {
     calls: Arc<Calls>,
     hubs: Arc<Hubs>,
+    lock_keys: Arc<LockKeys>,
     metadata: Metadata,
     scope: Scope,
     timeout: Option<Duration>,
@@ -53,6 +55,7 @@ impl Client {
         Ok(Self {
             calls: Arc::new(Calls::new(config)?),
             hubs: Arc::default(),
+            lock_keys: Arc::default(),
             metadata: Metadata::default(),
             scope: Scope::default(),
             timeout: config.request_timeout,
@@ -280,6 +283,12 @@ impl Client {
             drop(tokio::spawn(run));
         });
         KeepAlive::new(lease, hub)
+    }
+
+    /// The local mutex of a lock or election key, which all clones of this client share.
+    pub(crate) fn key_lock(&self, key: &[u8]) -> KeyLock {
+        let key = [&self.scope.namespace[..], key].concat();
+        self.lock_keys.get(key.into())
     }
 
     fn watch_hub(&self) -> mpsc::UnboundedSender<watch::Command> {

@@ -1,6 +1,8 @@
 //! Leases, and what keeps them alive.
 mod hub;
 
+use std::sync::Arc;
+
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use varve_proto::etcdserverpb::LeaseKeepAliveResponse;
@@ -15,6 +17,8 @@ pub(crate) use hub::{Beat, Keep, run};
 #[derive(Debug)]
 pub struct KeepAlive {
     beats: watch::Receiver<Beat>,
+    /// The lease is renewed while this exists, whoever else still receives `beats`.
+    _wanted: Arc<()>,
     /// The task that keeps leases ends with the last of these.
     _hub: mpsc::UnboundedSender<Keep>,
 }
@@ -22,13 +26,19 @@ pub struct KeepAlive {
 impl KeepAlive {
     pub(crate) fn new(lease: i64, hub: mpsc::UnboundedSender<Keep>) -> Self {
         let (sender, beats) = watch::channel(Beat::Waiting);
+        let wanted = Arc::new(());
         let keep = Keep {
             lease,
             beats: sender,
+            wanted: Arc::downgrade(&wanted),
         };
         // The task lives while there is a sender.
         drop(hub.send(keep));
-        Self { beats, _hub: hub }
+        Self {
+            beats,
+            _wanted: wanted,
+            _hub: hub,
+        }
     }
 
     /// Waits for the next keep-alive response, which arrives three times per TTL. The lease is renewed even if this
@@ -49,19 +59,26 @@ impl KeepAlive {
 
     /// Waits until the lease is revoked, has expired or may have expired.
     pub async fn ended(&self) {
+        self.end().await;
+    }
+
+    /// Like [`Self::ended`], but the future does not keep the lease alive.
+    pub(crate) fn end(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut beats = self.beats.clone();
-        loop {
-            let beat = beats.borrow_and_update().clone();
-            let changed = beats.changed();
-            let is_open = match beat {
-                Beat::Gone => return,
-                Beat::Waiting => changed.await.is_ok(),
-                Beat::Alive(_, until) => {
-                    matches!(tokio::time::timeout_at(until, changed).await, Ok(Ok(())))
+        async move {
+            loop {
+                let beat = beats.borrow_and_update().clone();
+                let changed = beats.changed();
+                let is_open = match beat {
+                    Beat::Gone => return,
+                    Beat::Waiting => changed.await.is_ok(),
+                    Beat::Alive(_, until) => {
+                        matches!(tokio::time::timeout_at(until, changed).await, Ok(Ok(())))
+                    }
+                };
+                if !is_open {
+                    return;
                 }
-            };
-            if !is_open {
-                return;
             }
         }
     }

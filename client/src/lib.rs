@@ -16,6 +16,7 @@ mod concurrency;
 mod config;
 mod error;
 mod lease;
+mod lock_keys;
 mod mirror;
 mod naming;
 mod requests;

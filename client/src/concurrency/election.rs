@@ -37,7 +37,7 @@ impl Election {
     ///
     /// # Errors
     /// [`Error::LeaseGone`] if the session ends, or [`Error::KeyLost`] if the candidate's key is deleted.
-    /// Like [`Mutex::lock`](crate::Mutex::lock), it can require a new session after the server was over its quota.
+    /// Like [`Mutex::lock`](crate::Mutex::lock), it can require a new lease after the server was over its quota.
     pub async fn campaign(&self, value: impl Into<Bytes>) -> Result<Leadership, Error> {
         let value = value.into();
         let entered = self.0.enter(value.clone()).await?;
@@ -161,7 +161,8 @@ impl Phase {
         Self::Wait {
             is_vacant,
             request: WatchCreateRequest {
-                start_revision: revision + 1,
+                // Older etcd versions accept a watch from the compaction revision, but omit a deletion at that revision.
+                start_revision: revision,
                 ..request
             },
             watcher: None,
@@ -226,13 +227,13 @@ impl Leaders {
             let Some(kv) = event.kv else {
                 continue;
             };
-            let is_vacant = matches!(
-                self.phase,
+            let is_vacant = match &self.phase {
+                // The state at the start revision is already known.
                 Phase::Wait {
-                    is_vacant: true,
-                    ..
-                }
-            );
+                    is_vacant, request, ..
+                } if kv.mod_revision > request.start_revision => *is_vacant,
+                _ => continue,
+            };
             match (is_put, is_vacant) {
                 (true, true) => {
                     // Later events of this answer may be of other candidates: his own are watched from here on.

@@ -29,7 +29,7 @@ impl Mutex {
     /// # Errors
     /// [`Error::LeaseGone`] if the session ends, or [`Error::KeyLost`] if the waiter's key is deleted.
     /// [`Code::FailedPrecondition`](crate::Code::FailedPrecondition) if an earlier unlock had an unknown outcome on
-    /// a server that was over its quota and rejected conditional deletes (etcd 3.5.1). Use a new session then.
+    /// a server that was over its quota and rejected conditional deletes (etcd 3.5.1). Use a new lease then.
     pub async fn lock(&self) -> Result<LockGuard, Error> {
         let mut entered = self.0.enter(Bytes::new()).await?;
         if !entered.is_first {

@@ -3,14 +3,15 @@
 //! # Invariants
 //! 1. A key that was put is deleted again, whatever becomes of the future that wanted it: it belongs to a [`Ticket`] from
 //!    before it is put. The put runs in its own task, which deletes the key again if the ticket is gone by then.
-//! 2. Within a session a key has one ticket at a time (`Session::key`): the end of one does not delete the key of the next.
+//! 2. Within a client a key has one ticket at a time (`KeyLock`): the end of one does not delete the key of the next.
 //! 3. A request that hangs at one member blocks neither the release of a key nor the next ticket.
-//! 4. A delayed delete cannot remove a later ticket's key: it is conditional, or the session has retired the key.
+//! 4. A delayed delete cannot remove a later ticket's key: it is conditional, or the key is retired.
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::runtime::Handle;
-use tokio::sync::oneshot;
+use tokio::sync::{OwnedMutexGuard, oneshot};
 use varve_proto::etcdserverpb::{
     Compare, PutRequest, RangeRequest, ResponseHeader, TxnRequest, TxnResponse, WatchCreateRequest,
     range_request::{SortOrder, SortTarget},
@@ -18,9 +19,10 @@ use varve_proto::etcdserverpb::{
 };
 use varve_proto::mvccpb::{KeyValue, event::EventType};
 
-use super::session::{KeyGuard, RetiredKeys, Session};
+use super::session::Session;
 use crate::client::Client;
 use crate::error::Error;
+use crate::lock_keys::{KeyLock, KeyState};
 use crate::requests::range::{delete, get, range_prefix};
 use crate::requests::txn::{Operation as _, created_at};
 use crate::rpc::calls::Method;
@@ -35,6 +37,8 @@ const FIRST_TIMEOUT: Duration = Duration::from_secs(2);
 const LONGEST_TIMEOUT: Duration = Duration::from_mins(1);
 const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 
+type KeyGuard = OwnedMutexGuard<KeyState>;
+
 /// A name that several want.
 #[derive(Clone, Debug)]
 pub(super) struct Queue {
@@ -43,6 +47,7 @@ pub(super) struct Queue {
     pub(super) prefix: Bytes,
     /// The session's own key.
     key: Bytes,
+    lock: KeyLock,
 }
 
 /// A key in the queue. Dropping it deletes the key.
@@ -59,7 +64,7 @@ pub(super) struct Ticket {
 /// The key stands in the store, or may do so.
 #[derive(Debug)]
 struct Place {
-    _sole: KeyGuard,
+    sole: KeyGuard,
     /// Deletes the key if the ticket is dropped outside a runtime.
     runtime: Handle,
 }
@@ -78,26 +83,28 @@ impl Queue {
         // Go prints a negative number with a sign, not in two's complement.
         let sign = if session.lease() < 0 { "-" } else { "" };
         let lease = format!("{sign}{:x}", session.lease().unsigned_abs());
+        let key = [&prefix, lease.as_bytes()].concat();
         Self {
             session: session.clone(),
-            key: [&prefix, lease.as_bytes()].concat().into(),
+            lock: session.client().key_lock(&key),
+            key: key.into(),
             prefix: prefix.into(),
         }
     }
 
-    /// Waits until no other ticket of this session has the key, then puts it.
+    /// Waits until no other ticket has the key, then puts it.
     pub(super) async fn enter(&self, value: Bytes) -> Result<Entered, Error> {
         let sole = tokio::select! {
             biased;
-            sole = self.session.key(&self.key).lock_owned() => sole,
+            sole = Arc::clone(&self.lock).lock_owned() => sole,
             () = self.session.ended() => return Err(Error::LeaseGone),
         };
         self.enter_as(sole, value).await
     }
 
-    /// Puts the key; `None` if another ticket of this session has it.
+    /// Puts the key; `None` if another ticket has it.
     pub(super) async fn try_enter(&self, value: Bytes) -> Result<Option<Entered>, Error> {
-        match self.session.key(&self.key).try_lock_owned() {
+        match Arc::clone(&self.lock).try_lock_owned() {
             Ok(sole) => self.enter_as(sole, value).await.map(Some),
             Err(_) => Ok(None),
         }
@@ -107,16 +114,16 @@ impl Queue {
         if self.session.is_ended() {
             return Err(Error::LeaseGone);
         }
-        if self.session.retired().contains(&self.key) {
+        if sole.is_retired {
             let key = String::from_utf8_lossy(&self.key);
             let text = format!(
-                "failed to reuse key {key}: an earlier delete of it may still be applied; create a new session"
+                "failed to reuse key {key}: an earlier delete of it may still be applied; use a new lease"
             );
             return Err(Status::new(Code::FailedPrecondition, text).into());
         }
         let ticket = Ticket {
             place: Some(Place {
-                _sole: sole,
+                sole,
                 runtime: Handle::current(),
             }),
             session: self.session.clone(),
@@ -142,15 +149,14 @@ impl Queue {
             failure: vec![get(self.key.clone()).operation(), self.first().operation()],
         };
         let (client, key) = (self.session.client().clone(), self.key.clone());
-        let (sole, is_ended) = (self.session.key(&key), self.session.end_check());
-        let retired = self.session.retired().clone();
+        let (lock, is_ended) = (Arc::clone(&self.lock), self.session.end_check());
         let (sender, response) = oneshot::channel();
         drop(tokio::spawn(async move {
             let response = client.scoped(REPEATABLE_TXN, request).await;
             if sender.send(response).is_err() {
                 // While this is held, the key belongs to no ticket.
-                let _sole = sole.lock().await;
-                clean_up(&client, &retired, &key, 0, is_ended).await;
+                let mut sole = lock.lock().await;
+                clean_up(&client, &mut sole, &key, 0, is_ended).await;
             }
         }));
         response
@@ -224,8 +230,9 @@ impl Ticket {
 
     /// Deletes the key.
     pub(super) async fn leave(mut self) -> Result<(), Error> {
-        let (client, retired) = (self.session.client(), self.session.retired());
-        remove(client, retired, &self.key, self.revision).await?;
+        if let Some(Place { sole, .. }) = &mut self.place {
+            remove(self.session.client(), sole, &self.key, self.revision).await?;
+        }
         self.place = None;
         Ok(())
     }
@@ -242,14 +249,14 @@ impl Ticket {
 
 impl Drop for Ticket {
     fn drop(&mut self) {
-        let Some(place) = self.place.take() else {
+        let Some(mut place) = self.place.take() else {
             return;
         };
         let runtime = Handle::try_current().unwrap_or_else(|_| place.runtime.clone());
         let (session, key, revision) = (self.session.clone(), self.key.clone(), self.revision);
         drop(runtime.spawn(async move {
-            let (client, retired) = (session.client(), session.retired());
-            clean_up(client, retired, &key, revision, || session.is_ended()).await;
+            let (client, state) = (session.client(), &mut *place.sole);
+            clean_up(client, state, &key, revision, || session.is_ended()).await;
             // Only now may the next ticket have the key.
             drop(place);
         }));
@@ -259,7 +266,7 @@ impl Drop for Ticket {
 /// Deletes a key if it was created at `revision`. The condition makes a delayed request harmless.
 async fn remove(
     client: &Client,
-    retired: &RetiredKeys,
+    state: &mut KeyState,
     key: &Bytes,
     revision: i64,
 ) -> Result<(), Error> {
@@ -273,7 +280,10 @@ async fn remove(
         Err(Error::Status(status)) if status.message == NO_SPACE => {
             let found = client.get(key.clone()).await?.kvs;
             if found.iter().any(|kv| kv.create_revision == revision) {
-                retired.delete(client, key).await?;
+                // The key stays retired if this or an earlier delete failed or was canceled.
+                let was_retired = std::mem::replace(&mut state.is_retired, true);
+                client.delete(key.clone()).await?;
+                state.is_retired = was_retired;
             }
             Ok(())
         }
@@ -284,7 +294,7 @@ async fn remove(
 /// Deletes an abandoned key, retrying until its session ends. `revision` is its create revision, or 0 if unknown.
 async fn clean_up(
     client: &Client,
-    retired: &RetiredKeys,
+    state: &mut KeyState,
     key: &Bytes,
     mut revision: i64,
     is_ended: impl Fn() -> bool,
@@ -299,7 +309,7 @@ async fn clean_up(
                     None => return Ok(()),
                 }
             }
-            remove(&client, retired, key, revision).await
+            remove(&client, state, key, revision).await
         };
         let Err(error) = attempt.await else {
             return;

@@ -1,10 +1,8 @@
 //! A process as the others see it: a lease that lives while the process does.
-use std::collections::{HashMap, HashSet};
-use std::sync::{Arc, MutexGuard, PoisonError, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use tokio::sync::{OwnedMutexGuard, watch};
+use tokio::sync::watch;
 use varve_proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest};
 
 use crate::client::Client;
@@ -40,36 +38,7 @@ struct Inner {
     lease: i64,
     ttl: Duration,
     /// `None` once the session is closed.
-    kept: watch::Sender<Option<Arc<KeepAlive>>>,
-    /// Keys of this session that are in use. Two users of one name have the same key: the second one waits here.
-    keys: std::sync::Mutex<HashMap<Bytes, Weak<tokio::sync::Mutex<()>>>>,
-    retired: RetiredKeys,
-}
-
-/// Keys for which an unconditional delete may still be applied. Their session must not put them again.
-#[derive(Clone, Debug, Default)]
-pub(super) struct RetiredKeys(Arc<std::sync::Mutex<HashSet<Bytes>>>);
-
-impl RetiredKeys {
-    fn lock(&self) -> MutexGuard<'_, HashSet<Bytes>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(super) fn contains(&self, key: &Bytes) -> bool {
-        self.lock().contains(key)
-    }
-
-    /// Deletes a key unconditionally. The caller holds its [`KeyGuard`].
-    ///
-    /// The key stays retired if this or an earlier delete failed or was canceled.
-    pub(super) async fn delete(&self, client: &Client, key: &Bytes) -> Result<(), Error> {
-        let is_only_delete = self.lock().insert(key.clone());
-        client.delete(key.clone()).await?;
-        if is_only_delete {
-            self.lock().remove(key);
-        }
-        Ok(())
-    }
+    kept: watch::Sender<Option<KeepAlive>>,
 }
 
 impl Session {
@@ -86,6 +55,9 @@ impl Session {
     }
 
     /// Creates a session from an existing lease.
+    ///
+    /// Sessions of one lease use the same lock and election keys. Within a client and its clones, they take turns like
+    /// users of one session. Separate clients cannot exclude each other with one lease.
     pub fn with_lease(client: &Client, lease: i64) -> Self {
         Self::start(client, lease, DEFAULT_TTL)
     }
@@ -95,9 +67,7 @@ impl Session {
             client: client.clone(),
             lease,
             ttl,
-            kept: watch::Sender::new(Some(Arc::new(client.keep_alive(lease)))),
-            keys: std::sync::Mutex::default(),
-            retired: RetiredKeys::default(),
+            kept: watch::Sender::new(Some(client.keep_alive(lease))),
         }))
     }
 
@@ -115,11 +85,11 @@ impl Session {
     /// locks.
     pub async fn ended(&self) {
         let mut closed = self.0.kept.subscribe();
-        let Some(kept) = closed.borrow().clone() else {
+        let Some(end) = closed.borrow().as_ref().map(KeepAlive::end) else {
             return;
         };
         tokio::select! {
-            () = kept.ended() => {}
+            () = end => {}
             _ = closed.changed() => {}
         }
     }
@@ -127,7 +97,7 @@ impl Session {
     /// Whether [`Self::ended`] would return at once.
     pub fn is_ended(&self) -> bool {
         let kept = self.0.kept.borrow();
-        kept.as_ref().is_none_or(|kept| kept.is_ended())
+        kept.as_ref().is_none_or(KeepAlive::is_ended)
     }
 
     /// Revokes the lease, which immediately deletes the session's locks, candidates and keys. If the session is
@@ -149,23 +119,4 @@ impl Session {
         let weak = Arc::downgrade(&self.0);
         move || weak.upgrade().is_none_or(|inner| Self(inner).is_ended())
     }
-
-    pub(super) fn retired(&self) -> &RetiredKeys {
-        &self.0.retired
-    }
-
-    /// Only the owner of this may use the key.
-    pub(super) fn key(&self, key: &Bytes) -> Arc<tokio::sync::Mutex<()>> {
-        let mut keys = self.0.keys.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(known) = keys.get(key).and_then(Weak::upgrade) {
-            return known;
-        }
-        keys.retain(|_, known| known.strong_count() > 0);
-        let new = Arc::default();
-        keys.insert(key.clone(), Arc::downgrade(&new));
-        new
-    }
 }
-
-/// Sole use of a key within its session.
-pub(super) type KeyGuard = OwnedMutexGuard<()>;

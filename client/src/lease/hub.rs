@@ -2,7 +2,7 @@
 //!
 //! Source of the times: etcd `client/v3/lease.go`.
 use std::collections::{HashMap, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::sync::{mpsc, watch};
@@ -32,15 +32,16 @@ pub(crate) enum Beat {
     Gone,
 }
 
-/// Somebody who wants a lease to live, as long as he listens.
+/// A request to renew a lease while `wanted` exists.
 #[derive(Debug)]
 pub(crate) struct Keep {
     pub(crate) lease: i64,
     pub(crate) beats: watch::Sender<Beat>,
+    pub(crate) wanted: Weak<()>,
 }
 
 struct Kept {
-    owners: Vec<watch::Sender<Beat>>,
+    owners: Vec<Keep>,
     /// When the last response arrived.
     last: Option<Instant>,
     /// When each pending request was sent. The server responds in order.
@@ -177,6 +178,10 @@ async fn serve(
 /// `wait` is how long the first response may take.
 fn add(leases: &mut HashMap<i64, Kept>, keep: Keep, wait: Duration) {
     let now = Instant::now();
+    // Earlier owners see their deadline pass before the next tick does. A new owner must not inherit it.
+    if leases.get(&keep.lease).is_some_and(|kept| kept.dead <= now) {
+        end(leases.remove(&keep.lease));
+    }
     let kept = leases.entry(keep.lease).or_insert_with(|| Kept {
         owners: Vec::new(),
         last: None,
@@ -190,7 +195,7 @@ fn add(leases: &mut HashMap<i64, Kept>, keep: Keep, wait: Duration) {
     if kept.asked.is_empty() {
         kept.due = kept.due.min(kept.last.map_or(now, |last| last + TICK));
     }
-    kept.owners.push(keep.beats);
+    kept.owners.push(keep);
 }
 
 /// Asks for every lease that is due.
@@ -230,7 +235,7 @@ fn hear(leases: &mut HashMap<i64, Kept>, answer: LeaseKeepAliveResponse) {
         kept.due = sent + (ttl / 3).saturating_sub(TICK / 2);
     }
     for owner in &kept.owners {
-        owner.send_replace(Beat::Alive(answer, kept.dead));
+        owner.beats.send_replace(Beat::Alive(answer, kept.dead));
     }
 }
 
@@ -238,10 +243,10 @@ fn hear(leases: &mut HashMap<i64, Kept>, answer: LeaseKeepAliveResponse) {
 fn bury(leases: &mut HashMap<i64, Kept>) {
     let now = Instant::now();
     leases.retain(|_, kept| {
-        kept.owners.retain(|owner| !owner.is_closed());
+        kept.owners.retain(|owner| owner.wanted.strong_count() > 0);
         if kept.dead <= now {
             for owner in &kept.owners {
-                owner.send_replace(Beat::Gone);
+                owner.beats.send_replace(Beat::Gone);
             }
         }
         now < kept.dead && !kept.owners.is_empty()
@@ -250,7 +255,7 @@ fn bury(leases: &mut HashMap<i64, Kept>) {
 
 fn end(kept: Option<Kept>) {
     for owner in kept.into_iter().flat_map(|kept| kept.owners) {
-        owner.send_replace(Beat::Gone);
+        owner.beats.send_replace(Beat::Gone);
     }
 }
 
@@ -269,12 +274,38 @@ impl Beat {
 mod tests {
     use super::*;
 
+    fn keep(beats: watch::Sender<Beat>) -> Keep {
+        Keep {
+            lease: 1,
+            beats,
+            wanted: Weak::new(),
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_new_owner_does_not_inherit_a_missed_deadline() {
+        let mut leases = HashMap::new();
+        let (beats, old) = watch::channel(Beat::Waiting);
+        add(&mut leases, keep(beats), SHORTEST_WAIT);
+        tokio::time::advance(SHORTEST_WAIT).await;
+        let (beats, new) = watch::channel(Beat::Waiting);
+        add(&mut leases, keep(beats), SHORTEST_WAIT);
+        let response = LeaseKeepAliveResponse {
+            header: None,
+            id: 1,
+            ttl: 60,
+        };
+        hear(&mut leases, response);
+        assert!(matches!(*old.borrow(), Beat::Gone));
+        assert!(matches!(*new.borrow(), Beat::Alive(..)));
+    }
+
     #[tokio::test(start_paused = true)]
     async fn a_new_owner_waits_for_a_new_response() {
         let mut leases = HashMap::new();
         for _ in 0..2 {
             let (beats, owner) = watch::channel(Beat::Waiting);
-            add(&mut leases, Keep { lease: 1, beats }, SHORTEST_WAIT);
+            add(&mut leases, keep(beats), SHORTEST_WAIT);
             assert!(matches!(*owner.borrow(), Beat::Waiting));
             assert!(leases[&1].due <= Instant::now() + TICK);
             leases.get_mut(&1).unwrap().asked.push_back(Instant::now());
@@ -292,7 +323,7 @@ mod tests {
     async fn slow_responses_leave_time_for_the_next_renewal() {
         let (beats, _owner) = watch::channel(Beat::Waiting);
         let mut leases = HashMap::new();
-        add(&mut leases, Keep { lease: 1, beats }, SHORTEST_WAIT);
+        add(&mut leases, keep(beats), SHORTEST_WAIT);
         let ttl = Duration::from_secs(3);
         let sent = [Instant::now(), Instant::now() + TICK];
         leases.get_mut(&1).unwrap().asked.extend(sent);

@@ -1,6 +1,7 @@
 //! Locks and elections among this client and Go's; `kills` has servers that die.
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
+use std::pin::pin;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -321,6 +322,12 @@ fn a_failed_close_lets_the_lease_expire() {
         let lease = session.lease();
         // This handle shares the session.
         let _mutex = Mutex::new(&session, "l");
+        // So does this future, which is never polled again.
+        let clone = session.clone();
+        let mut ended = pin!(clone.ended());
+        let _first_poll = ended.as_mut().now_or_never();
+        // Another lease keeps the stream open.
+        let _other = retry(|| Session::new(&client, 600)).await;
         client.set_endpoints(&urls[..1]).unwrap();
         session.close().await.unwrap_err();
         client.set_endpoints(&urls[1..]).unwrap();
@@ -386,3 +393,45 @@ fn a_resumed_candidate_never_leads_with_its_old_value(server: &Path) {
     });
 }
 test_each_server!(a_resumed_candidate_never_leads_with_its_old_value);
+
+fn sessions_of_one_lease_take_turns(server: &Path) {
+    with_cluster(server, 1, &[], async |cluster: Cluster| {
+        let client = cluster.client();
+        let session = Session::new(&client, 600).await.unwrap();
+        let mutex = |client, name| Mutex::new(&Session::with_lease(client, session.lease()), name);
+        // Each guard is released in the background, while the next session is already locking.
+        for _ in 0..10 {
+            let held = mutex(&client, "a/l").lock().await.unwrap();
+            client.put("work", "").await.unwrap();
+            let found = client.get(held.key().clone()).await.unwrap();
+            assert_eq!(found.count, 1, "the previous guard released this lock");
+        }
+        let _held = mutex(&client, "a/l").lock().await.unwrap();
+        let same = client.at(&cluster.urls()[0]).unwrap().in_namespace("a/");
+        assert!(mutex(&same, "l").try_lock().await.unwrap().is_none());
+        let other = client.clone().in_namespace("b/");
+        assert!(mutex(&other, "a/l").try_lock().await.unwrap().is_some());
+    });
+}
+test_each_server!(sessions_of_one_lease_take_turns);
+
+/// etcd 3.5.1 drops a deletion at the compaction revision, but accepts a watch from there.
+fn an_observer_notices_a_resignation_at_the_compaction_revision(server: &Path) {
+    with_cluster(server, 1, &[], async |cluster: Cluster| {
+        let client = cluster.client();
+        let session = Session::new(&client, 600).await.unwrap();
+        let election = Election::new(&session, "e");
+        let first = election.campaign("first").await.unwrap();
+        let mut leaders = election.observe();
+        assert_eq!(leaders.next().await.unwrap().kvs[0].value, "first");
+        let request = CompactionRequest {
+            revision: first.revision() + 1,
+            physical: true,
+        };
+        first.resign().await.unwrap();
+        client.compact(request).await.unwrap();
+        client.put("e/other", "second").await.unwrap();
+        assert_eq!(leaders.next().await.unwrap().kvs[0].value, "second");
+    });
+}
+test_each_server!(an_observer_notices_a_resignation_at_the_compaction_revision);

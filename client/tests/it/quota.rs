@@ -99,6 +99,9 @@ fn a_delayed_unlock_cannot_release_the_next_lock() {
         to_server.write_all(&delayed).await.unwrap();
         let error = next.map(drop).unwrap_err();
         assert_eq!(error.code(), Some(Code::FailedPrecondition), "{error}");
+        let resumed = Mutex::new(&Session::with_lease(&client, session.lease()), "l");
+        let error = resumed.lock().await.map(drop).unwrap_err();
+        assert_eq!(error.code(), Some(Code::FailedPrecondition), "{error}");
         drop(Mutex::new(&session, "other").lock().await.unwrap());
         let session = Session::new(&client, 600).await.unwrap();
         drop(Mutex::new(&session, "l").lock().await.unwrap());
