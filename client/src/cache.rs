@@ -5,7 +5,7 @@ mod writer;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -180,15 +180,17 @@ impl fmt::Debug for Callbacks {
 
 impl Callbacks {
     fn call(&self, changes: &[Change]) {
-        let all = self
-            .all
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone();
+        // Weak references let a subscription end between two changes.
+        let callbacks: Vec<_> = {
+            let all = self.all.lock().unwrap_or_else(PoisonError::into_inner);
+            all.iter()
+                .map(|(_, callback)| Arc::downgrade(callback))
+                .collect()
+        };
         for change in changes {
-            for (_, callback) in &all {
+            for callback in callbacks.iter().filter_map(Weak::upgrade) {
                 // A cache that ended with a callback would show old keys for ever.
-                if catch_unwind(AssertUnwindSafe(|| callback(change))).is_err() {
+                if catch_unwind(AssertUnwindSafe(move || callback(change))).is_err() {
                     tracing::error!("cache callback panicked");
                 }
             }

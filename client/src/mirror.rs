@@ -90,7 +90,7 @@ impl Mirror {
         let request = WatchCreateRequest {
             start_revision: match self.revision {
                 0 => 0,
-                revision => revision + 1,
+                revision => revision.saturating_add(1),
             },
             ..watch_prefix(self.prefix.clone())
         };

@@ -156,3 +156,25 @@ fn a_callback_may_own_another_subscription() {
         dropped.await.unwrap();
     });
 }
+
+#[test]
+fn a_dropped_subscription_misses_the_rest_of_a_transaction() {
+    with_cluster(&varve(), 1, &[], async |cluster: Cluster| {
+        let client = cluster.client();
+        let cache = Cache::new(&client, "c/").await.unwrap();
+        let (told, subscription) = listen(&cache);
+        let subscription = Mutex::new(Some(subscription));
+        let _dropper = cache.on_change(move |_| drop(subscription.lock().unwrap().take()));
+        let puts = ["c/a", "c/b"].map(|key| varve_client::put(key, "").operation());
+        let request = TxnRequest {
+            success: puts.into(),
+            ..TxnRequest::default()
+        };
+        let (all, _all) = listen(&cache);
+        client.txn(request).await.unwrap();
+        while all.lock().unwrap().len() < 2 {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        assert_eq!(told.lock().unwrap().len(), 1);
+    });
+}

@@ -245,3 +245,16 @@ fn read_committed_allows_more_reads_than_a_transaction_has_operations(server: &P
     });
 }
 test_each_server!(read_committed_allows_more_reads_than_a_transaction_has_operations);
+
+#[test]
+fn a_mirror_at_the_highest_revision_does_not_overflow() {
+    with_cluster(
+        &crate::cluster::varve(),
+        1,
+        &[],
+        async |cluster: Cluster| {
+            let mirror = Mirror::at(&cluster.client(), "m/", i64::MAX);
+            mirror.updates().await.unwrap();
+        },
+    );
+}
