@@ -40,7 +40,7 @@ const CASES: [(&str, &dyn Workload, Option<&str>); 10] = [
     ("server-btree", &Cluster("btree"), None),
     ("server-lsm", &Cluster("lsm"), None),
     ("control-wal", &Log, Some(FIRST_SEGMENT)),
-    ("control-db", &Store::Db(Btree), Some(FIRST_SEGMENT)),
+    ("control-db", &Store::Db(Lsm), Some(".log")),
     ("control-btree", &Store::Engine(Btree), Some("/db")),
 ];
 
