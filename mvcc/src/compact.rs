@@ -282,6 +282,8 @@ fn hash_some(
     view.visit(KEY, &range, Direction::Forward, &mut visit)?;
     let done = done?;
     if done {
+        // The step is repeated if its commit meets a shortage, and must not hash these rows again.
+        *next = range.end.unwrap_or_default();
         for row in dead {
             push_key(keys, row);
         }

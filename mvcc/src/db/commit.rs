@@ -238,7 +238,7 @@ impl Shared {
     /// Waits until `revision`, which was read under the write lock, is visible.
     pub(super) fn await_visible(&self, revision: i64) -> Result<()> {
         if self.visible() < revision {
-            match self.store() {
+            match self.store_while_closing() {
                 Ok(store) => {
                     let sync_to = self.pending_sync(revision);
                     self.expose(&store, &Applied { revision, sync_to })?;

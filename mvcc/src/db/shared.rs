@@ -146,8 +146,16 @@ impl Shared {
     }
 
     /// The store, which stays open while the guard exists.
+    ///
+    /// This fails as soon as closing begins. Waiting could deadlock, because wakers run while their thread has a guard.
     pub(super) fn store(&self) -> Result<MappedRwLockReadGuard<'_, Store>> {
-        RwLockReadGuard::try_map(self.store.read(), Option::as_ref).or(Err(Error::Closed))
+        let guard = self.store.try_read().ok_or(Error::Closed)?;
+        RwLockReadGuard::try_map(guard, Option::as_ref).or(Err(Error::Closed))
+    }
+
+    /// Like [`store`](Self::store), but succeeds while closing still waits for another operation.
+    pub(super) fn store_while_closing(&self) -> Result<MappedRwLockReadGuard<'_, Store>> {
+        RwLockReadGuard::try_map(self.store.read_recursive(), Option::as_ref).or(Err(Error::Closed))
     }
 
     /// Runs a thread's work, and fails the database if it panics.

@@ -19,7 +19,6 @@ use super::support::{Change, Fixture, PATH, change, queued_log_records, ready};
 mod bounds;
 mod faults;
 
-const SEEDS: u64 = 6;
 const STEPS: usize = 240;
 /// Disk and memory use are checked at this interval.
 const PHASE_STEPS: usize = 80;
@@ -27,6 +26,11 @@ const PHASE_STEPS: usize = 80;
 /// Value and deadline by key.
 type State = BTreeMap<Bytes, (Bytes, Option<u64>)>;
 type Bounds = (Bound<Bytes>, Bound<Bytes>);
+
+/// The number of seeds per engine. `VARVE_DB_SEEDS` raises it.
+fn seeds() -> u64 {
+    std::env::var("VARVE_DB_SEEDS").map_or(6, |text| text.parse().unwrap())
+}
 
 /// One of 155 keys, including those at the edges of prefixes.
 fn key(rng: &mut Rng) -> Bytes {
@@ -484,13 +488,13 @@ fn run_steps(engine: EngineKind, seed: u64, progress: &Sender<()>) -> usize {
 
 #[test]
 fn the_btree_engine_matches_the_model() {
-    let rollbacks: usize = (0..SEEDS).map(|seed| run(EngineKind::Btree, seed)).sum();
+    let rollbacks: usize = (0..seeds()).map(|seed| run(EngineKind::Btree, seed)).sum();
     assert!(rollbacks > 200, "only {rollbacks} rollbacks");
 }
 
 #[test]
 fn the_lsm_engine_matches_the_model() {
-    let rollbacks: usize = (SEEDS..2 * SEEDS)
+    let rollbacks: usize = (seeds()..2 * seeds())
         .map(|seed| run(EngineKind::Lsm, seed))
         .sum();
     assert!(rollbacks > 200, "only {rollbacks} rollbacks");

@@ -113,6 +113,47 @@ fn a_watchers_waker_can_write_while_a_batch_becomes_visible() {
     varve_testkit::wait_for("the waker's write", || db.get("from-waker").unwrap());
 }
 
+/// Reads until another thread has begun to close the database.
+struct ReadWhileClosing(Db, mpsc::Sender<()>);
+
+impl Wake for ReadWhileClosing {
+    fn wake(self: Arc<Self>) {
+        let this = Arc::clone(&self);
+        thread::spawn(move || {
+            this.0.close().unwrap();
+            this.1.send(())
+        });
+        while self.0.get("key").is_ok() {
+            thread::yield_now();
+        }
+    }
+}
+
+#[test]
+fn a_watchers_waker_can_read_while_another_thread_closes() {
+    let fixture = Fixture::new(EngineKind::Btree);
+    let db = fixture.open();
+    let events = std::pin::pin!(db.watch("key").unwrap().into_stream());
+    let (closed, has_closed) = mpsc::channel();
+    let waker = Waker::from(Arc::new(ReadWhileClosing(db.clone(), closed)));
+    // The write is in the store once the engine commits, and stays invisible while the disk is blocked.
+    let (gate, (began, has_begun)) = (Arc::new(RwLock::new(())), mpsc::channel());
+    let (resume, hook) = (gate.write(), Arc::clone(&gate));
+    fixture.disk.slow_down(Latency::default(), move |_| {
+        if thread::current().name() == Some("backend-commit") {
+            began.send(()).unwrap();
+        }
+        drop(hook.read());
+    });
+    let writer = thread::spawn(move || db.put("key", ""));
+    has_begun.recv().unwrap();
+    let polled = events.poll_next(&mut Context::from_waker(&waker));
+    assert!(polled.is_pending());
+    drop(resume);
+    has_closed.recv_timeout(varve_testkit::TIMEOUT).unwrap();
+    writer.join().unwrap().unwrap();
+}
+
 fn put_buffered(db: &Db, on_begin: impl FnOnce()) {
     let mut tx = db.begin().unwrap();
     on_begin();

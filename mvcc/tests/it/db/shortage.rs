@@ -102,6 +102,29 @@ fn a_stalled_database_rejects_writes_and_resumes_by_itself() {
 }
 
 #[test]
+fn a_stall_does_not_change_the_hash_of_a_compaction() {
+    use varve_backend::{Backend, BackendOptions};
+
+    use crate::support::{compact, finish_compaction, manual_options, put};
+
+    let hashes = |stalls: bool| {
+        let engine = Arc::new(FullEngine::default());
+        let backend = Backend::open(engine.clone(), BackendOptions::manual()).unwrap();
+        backend.tolerate_shortages(Arc::new(|_, _| false));
+        let store = varve_mvcc::Store::open(backend, manual_options()).unwrap();
+        put(&store, "key", "old");
+        compact(&store, put(&store, "key", "new"));
+        engine.is_full.store(stalls, Ordering::SeqCst);
+        while store.step_compaction().unwrap_or(false) {}
+        assert_eq!(store.compaction_hashes().is_empty(), stalls);
+        engine.is_full.store(false, Ordering::SeqCst);
+        finish_compaction(&store);
+        store.compaction_hashes()
+    };
+    assert_eq!(hashes(true), hashes(false));
+}
+
+#[test]
 fn writes_continue_without_descriptors_and_the_log_returns_afterwards() {
     let fixture = Fixture::new(EngineKind::Btree);
     let db = fixture.open();
