@@ -40,6 +40,7 @@ use crate::out::grown_len;
 use crate::page::Pages;
 use crate::read_ahead::ReadAhead;
 use crate::readers::{Registry, State};
+use crate::single_child::has_single_child;
 use crate::slack::{self, Slack};
 use crate::source::{MappedSource, PageSource, PreadSource};
 use crate::view::BtreeSnapshot;
@@ -88,6 +89,8 @@ struct Writer {
     free: FreeList,
     live: LivePages,
     density: Density,
+    /// Opening found a branch with a single child, and no commit has merged all of them yet.
+    needs_merging: bool,
     failure: Option<Error>,
     /// A freelist page the newest commit has on disk.
     freelist_page: Option<Run>,
@@ -153,14 +156,14 @@ impl BtreeEngine {
             )?,
             None => None,
         };
-        let (mut free, mut slack, mut freelist_page) = Default::default();
+        let (mut free, mut slack, mut freelist_page, mut needs_merging) = Default::default();
         let free_list = HintFile::new(&*fs, sidecar::beside(path, ".freelist"));
         if !options.read_only {
             let listed = sidecar::read(&fs, &*file, &options, &free_list, &meta, &pages);
             // Reading the pages of a recovered commit shows that this file has them.
             let is_recovered = meta.txid != stored_txid;
-            (free, slack, freelist_page) = match listed.filter(|_| !is_recovered) {
-                Some((free, slack)) => (free, slack, None),
+            (free, slack, freelist_page, needs_merging) = match listed.filter(|_| !is_recovered) {
+                Some((free, slack)) => (free, slack, None, false),
                 None => find_free_pages(&pages, &meta, options.freelist_type)?,
             };
             if let Some(token) = token.filter(|_| is_recovered) {
@@ -185,6 +188,7 @@ impl BtreeEngine {
             writer: Mutex::new(Writer {
                 live: LivePages::new(meta.high_water, free.runs()),
                 density: Density::new(slack),
+                needs_merging,
                 free,
                 failure: None,
                 freelist_page,
@@ -459,12 +463,13 @@ fn make_source(
 }
 
 /// Walks the tree: what it does not reach is free. A persisted list is not believed, but its own pages
-/// are in use until the next commit lets go of them. Also sums up the slack.
+/// are in use until the next commit lets go of them. Also sums up the slack, and returns whether a branch has a single
+/// child.
 fn find_free_pages(
     pages: &Pages,
     meta: &Meta,
     kind: FreelistType,
-) -> Result<(FreeList, Slack, Option<Run>)> {
+) -> Result<(FreeList, Slack, Option<Run>, bool)> {
     let mut seen = PageSet::new(meta.high_water);
     let list = match meta.freelist {
         NO_FREELIST => None,
@@ -473,13 +478,14 @@ fn find_free_pages(
     if let Some(run) = list {
         claim(pages, &mut seen, run)?;
     }
-    let mut slack = 0;
+    let (mut slack, mut needs_merging) = (0, false);
     each_run(pages, meta.root, &mut |run, node| {
         slack += slack::of_node(node, pages.page_size);
+        needs_merging |= has_single_child(node);
         claim(pages, &mut seen, run)
     })?;
     let free = FreeList::new(kind, seen.gaps().into_iter());
-    Ok((free, Slack::new(slack), list))
+    Ok((free, Slack::new(slack), list, needs_merging))
 }
 
 impl Drop for BtreeEngine {

@@ -37,6 +37,7 @@ mod rewrites;
 mod salvage;
 mod scan;
 mod search;
+mod single_child;
 mod slack;
 mod slice;
 mod snapshot;

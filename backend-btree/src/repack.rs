@@ -77,16 +77,6 @@ pub(crate) fn plan(
             budget -= 1;
             continue;
         };
-        let ancestors: Vec<u64> = path.iter().map(|(node, _)| node.id()).collect();
-        // Earlier releases could write a branch with a single child. Rewriting it merges it.
-        if let Some(depth) = path.iter().rposition(|(node, _)| node.count() == 1) {
-            rewrites.add(
-                &at.bucket,
-                &ancestors[..depth],
-                ancestors[depth],
-                Rewrite::Move,
-            );
-        }
         let are_branches = at.height > 0;
         let window = read_window(&state.pages, parent, *first, are_branches, budget)?;
         budget = budget.saturating_sub(window.pages.max(1));
@@ -96,6 +86,7 @@ pub(crate) fn plan(
         };
         let packed = dense_pages(window.element_lens.iter().copied(), are_branches, fill);
         if saves(window.pages, packed, limits.saving_divisor) {
+            let ancestors: Vec<u64> = path.iter().map(|(node, _)| node.id()).collect();
             for id in &window.ids {
                 rewrites.add(&at.bucket, &ancestors, *id, Rewrite::Repack);
             }

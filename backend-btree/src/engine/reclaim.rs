@@ -24,6 +24,7 @@ use crate::readers::State;
 use crate::relocate::{Drain, HOLE_DIVISOR, Planner};
 use crate::repack::{self, Limits, Position};
 use crate::rewrites::Rewrites;
+use crate::single_child;
 use crate::split::SAVING_DIVISOR;
 
 /// A step rewrites this fraction of the file, within the following bounds in pages.
@@ -82,6 +83,7 @@ impl BtreeEngine {
             reclaim.commit_meta(&mut *reclaim.lock()?, true)?;
         }
         reclaim.repack()?;
+        reclaim.merge_single_child_branches()?;
         reclaim.shrink()?;
         Ok(Reclaimed {
             bytes_before,
@@ -226,6 +228,16 @@ impl<'a> Reclaim<'a> {
             (step, rewrites) = plan(&state)?;
         }
         Ok((step, self.commit(&mut writer, &rewrites, self.page_limit)?))
+    }
+
+    fn merge_single_child_branches(&self) -> Result<()> {
+        let writer = &mut *self.lock()?;
+        if writer.needs_merging {
+            let mut rewrites = Rewrites::default();
+            single_child::plan(&self.engine.registry.newest(), &mut rewrites)?;
+            writer.needs_merging = !self.commit(writer, &rewrites, u64::MAX)?;
+        }
+        Ok(())
     }
 
     fn shrink(&mut self) -> Result<()> {

@@ -105,6 +105,8 @@ pub(super) fn put(engine: &BtreeEngine, writer: &mut Writer) -> Result<()> {
     let io = |op| move |e| Error::io(op, &engine.path, e);
     if !writer.free_list.is_due()
         || writer.freelist_page.is_some()
+        // Only a walk shows the next open that merging is needed.
+        || writer.needs_merging
         || !has_its_name(engine).map_err(io("stat"))?
     {
         return Ok(());

@@ -11,6 +11,7 @@ use crate::out::{Out, Target, is_storage_full};
 use crate::page::Pages;
 use crate::readers::State;
 use crate::rewrites::Rewrites;
+use crate::single_child;
 use crate::slack::SlackChange;
 
 /// What a commit writes.
@@ -35,7 +36,8 @@ pub(super) enum Outcome {
 }
 
 impl BtreeEngine {
-    /// Commits a batch, together with a bounded number of moved and repacked nodes.
+    /// Commits a batch, together with a bounded number of moved and repacked nodes. Also merges the branches with a single
+    /// child that opening has found.
     pub(super) fn commit_batch(&self, writer: &mut Writer, batch: &Batch) -> Result<()> {
         let state = self.registry.newest();
         let mut rewrites = self.pick_moves(&state, writer);
@@ -43,6 +45,11 @@ impl BtreeEngine {
         let pages = (writer.live.count(), writer.free.pending_pages());
         let density = &mut writer.density;
         let mut swept = density.sweep(&state, &self.options, pages, &mut rewrites);
+        let mut is_merging = writer.needs_merging;
+        if is_merging {
+            // Corruption must not fail a commit that does not need the page.
+            drop(single_child::plan(&state, &mut rewrites));
+        }
         loop {
             let request = Request {
                 batch,
@@ -58,10 +65,11 @@ impl BtreeEngine {
                 Outcome::Unchanged => {}
                 Outcome::NoSpace => {
                     // The batch alone may fit.
-                    (rewrites, swept) = (Rewrites::default(), 0);
+                    (rewrites, swept, is_merging) = (Rewrites::default(), 0, false);
                     continue;
                 }
             }
+            writer.needs_merging &= !is_merging;
             return Ok(());
         }
     }

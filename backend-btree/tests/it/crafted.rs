@@ -3,9 +3,9 @@ use bytes::Bytes;
 use varve_backend::bbolt::{BUCKET_FLAG, BucketHeader, META_LEN, Meta, NO_FREELIST, PageBuilder};
 use varve_backend::{Batch, Bucket, Direction, Engine, ErrorKind, KeyRange, Snapshot};
 use varve_backend_btree::{BtreeEngine, BtreeOptions, Element};
-use varve_vfs::{DynFs, OpenOptions, SimFs};
+use varve_vfs::{DynFs, Fault, OpenOptions, SimFs};
 
-use crate::common::{KEY, content, open, small_pages};
+use crate::common::{KEY, META, content, crash_images, open, small_pages};
 use crate::single_child::assert_no_single_child;
 
 const PAGE: usize = 512;
@@ -13,6 +13,10 @@ const OUTER: Bucket = Bucket::new("outer");
 
 /// A file of the given pages (2 and on) with its root at page 2.
 fn file(pages: &[Vec<u8>]) -> DynFs {
+    disk(pages).shared()
+}
+
+fn disk(pages: &[Vec<u8>]) -> SimFs {
     let high_water = 2 + pages.iter().map(|p| p.len() as u64 / 512).sum::<u64>();
     let mut bytes = vec![0; 2 * PAGE];
     for txid in [1, 2] {
@@ -30,11 +34,13 @@ fn file(pages: &[Vec<u8>]) -> DynFs {
     for page in pages {
         bytes.extend_from_slice(page);
     }
-    let fs = SimFs::new().shared();
-    fs.open("/db".as_ref(), OpenOptions::create())
+    let fs = SimFs::new();
+    fs.shared()
+        .open("/db".as_ref(), OpenOptions::create())
         .unwrap()
         .write_all_at(&bytes, 0)
         .unwrap();
+    fs.sync_everything();
     fs
 }
 
@@ -286,20 +292,73 @@ fn a_value_among_the_buckets_is_refused() {
     assert!(db.commit(&batch).unwrap_err().is_corruption());
 }
 
-#[test]
-fn reclaim_merges_a_stored_branch_with_a_single_child() {
+/// Has a branch with a single child at the root of the file, at the root of a bucket, and twice in a row inside of one.
+fn with_single_children() -> SimFs {
     let full = |id, key| leaf(id, &[(0, key, &[7; 400])]);
-    let fs = file(&[
-        leaf(2, &[(BUCKET_FLAG, b"key", &bucket_value(3, &[]))]),
-        branch(3, &[(b"a", 4)]),
-        branch(4, &[(b"a", 5), (b"b", 6)]),
-        full(5, b"a"),
-        full(6, b"b"),
-    ]);
+    disk(&[
+        branch(2, &[(b"key", 3)]),
+        leaf(3, &[(BUCKET_FLAG, b"key", &bucket_value(4, &[]))]),
+        branch(4, &[(b"a", 5)]),
+        branch(5, &[(b"a", 6), (b"b", 9)]),
+        branch(6, &[(b"a", 7)]),
+        branch(7, &[(b"a", 8)]),
+        full(8, b"a"),
+        branch(9, &[(b"b", 10), (b"d", 13)]),
+        branch(10, &[(b"b", 11), (b"c", 12)]),
+        full(11, b"b"),
+        full(12, b"c"),
+        branch(13, &[(b"d", 14)]),
+        full(14, b"d"),
+    ])
+}
+
+fn put_in_another_bucket(db: &BtreeEngine) -> varve_backend::Result<()> {
+    let mut batch = Batch::new();
+    batch.put(META, "k".into(), "v".into());
+    db.commit(&batch)
+}
+
+fn assert_merged(db: &BtreeEngine, what: &str) {
+    assert_no_single_child(db, what);
+    assert!(db.check().is_sound(), "{what}");
+    for key in [b"a", b"b", b"c", b"d"] {
+        let value = db.btree_snapshot().get(KEY, key).unwrap();
+        assert_eq!(value.as_deref(), Some(&[7; 400][..]), "{what}");
+    }
+}
+
+#[test]
+fn reclaim_merges_stored_branches_with_a_single_child() {
+    let fs = with_single_children().shared();
     let db = open(&fs, "/db".as_ref(), small_pages());
-    let rows = content(&db.btree_snapshot()).unwrap();
     db.reclaim().unwrap();
-    assert_no_single_child(&db, "after reclaim");
-    assert!(db.check().is_sound());
-    assert_eq!(content(&db.btree_snapshot()).unwrap(), rows);
+    assert_merged(&db, "after reclaim");
+}
+
+#[test]
+fn the_first_commit_with_space_merges_stored_branches_with_a_single_child() {
+    let options = BtreeOptions {
+        sidecars: true,
+        ..small_pages()
+    };
+    let run = |fs: &SimFs| {
+        let db = BtreeEngine::open_with_checksums(fs.shared(), "/db", options.clone())?;
+        put_in_another_bucket(&db).map(|()| db)
+    };
+    let healthy = with_single_children();
+    let first = healthy.op_count();
+    assert_merged(&run(&healthy).unwrap(), "without faults");
+    for op in first..healthy.op_count() {
+        let fs = with_single_children();
+        fs.fail_at(op, Fault::Crash);
+        drop(run(&fs));
+        for (image, how) in crash_images(&fs, 1) {
+            assert_merged(&run(&image).unwrap(), &format!("operation {op}, {how}"));
+        }
+
+        let fs = with_single_children();
+        fs.fail_at(op, Fault::Enospc);
+        drop(run(&fs));
+        assert_merged(&run(&fs).unwrap(), &format!("no space at operation {op}"));
+    }
 }
