@@ -172,14 +172,18 @@ impl Kv {
     }
 
     async fn txn(&self, client: &Client, message: Bytes) -> Result<Bytes, Status> {
-        let request: TxnRequest = decode(message.clone())?;
+        let request = decode::<TxnRequest>(message.clone());
         let mut ranges = Vec::new();
-        touched(&request, &mut ranges);
+        match &request {
+            Ok(request) => touched(request, &mut ranges),
+            // The cluster accepts deeper nesting than prost decodes. Such a transaction may write any key.
+            Err(_) => ranges.push((b"", b"\0")),
+        }
         self.cache.invalidate_ranges(&ranges);
         let answer = if self.passes_on() {
             forward(client, Method::Txn, &message).await
         } else {
-            let mut inner = request.clone();
+            let mut inner = request.clone()?;
             self.namespace.enter_txn(&mut inner);
             let answer = self.write_txn(client, inner).await;
             answer.map(|mut answer| {

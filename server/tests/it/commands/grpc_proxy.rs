@@ -1,5 +1,6 @@
 //! The gRPC proxy in front of a member.
 mod failover;
+mod forwarding;
 mod restore;
 
 use std::time::Duration;
