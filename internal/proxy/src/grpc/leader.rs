@@ -13,12 +13,13 @@ use varve_proto::etcdserverpb::RangeRequest;
 use varve_proto::prost::Message as _;
 use varve_rpc::{Method, RpcError};
 
-use super::upstream::upstream;
+use super::upstream::{broadcast, upstream};
 
 /// Delay before a stream that requires a leader reconnects.
 pub(super) const PAUSE: Duration = Duration::from_millis(100);
-/// Timeout for finding a member that has a leader.
-const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeouts for the rounds that look for a member with a leader. One round may miss a member, because other requests
+/// also advance the client's turn.
+const SEARCH_TIMEOUTS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(5)];
 
 /// Runs a probe while any client requires a leader.
 #[derive(Debug)]
@@ -105,15 +106,14 @@ async fn finds_leader(client: &Client) -> bool {
         Upstream::once(Method::Range.path()),
         request.encode_to_vec(),
     );
-    let search = async {
-        // Two rounds, because other requests also advance the client's turn.
-        for _ in 0..2 * client.endpoints().len() {
-            let response = client.call(method, &request).await;
-            if !response.is_err_and(|error| error.code() == Some(Code::Unavailable)) {
-                return true;
-            }
-        }
-        false
+    let attempt = || async {
+        let response = client.call(method, &request).await;
+        (!response.is_err_and(|error| error.code() == Some(Code::Unavailable))).then_some(())
     };
-    tokio::time::timeout(SEARCH_TIMEOUT, search).await == Ok(true)
+    for limit in SEARCH_TIMEOUTS {
+        if tokio::time::timeout(limit, broadcast(client, attempt)).await == Ok(Some(())) {
+            return true;
+        }
+    }
+    false
 }

@@ -1,11 +1,14 @@
 //! Lease keep-alives through the proxy.
 //!
-//! Clients that renew the same lease share a request to the cluster: `varve-client` sends at most two per second. That
-//! request may go to any member, so if it fails or is late, the renewal is sent to all members.
+//! Clients that renew the same lease with the same token share a renewal. It goes to the next member, and to all
+//! members if it fails or is late.
 use std::collections::HashMap;
-use std::task::Poll;
+use std::sync::Arc;
 use std::time::Duration;
 
+use http::HeaderValue;
+use parking_lot::Mutex;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use varve_client::{Client, Code};
@@ -13,23 +16,82 @@ use varve_proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use varve_rpc::{EncodedMessage, Method, RequestStream, ResponseSink, RpcError, Status, decode};
 
 use super::leader::{self, LeaderLost};
-use super::upstream::{refusal, upstream};
+use super::upstream::{broadcast, call, refusal, upstream};
 
 /// The most leases with a pending renewal on one stream. Further requests wait to be read.
 const MAX_PENDING: usize = 1024;
-/// Timeout for the shared request, which its rate limit can delay by a second.
-const SHARED_TIMEOUT: Duration = Duration::from_millis(1100);
-/// Timeout for a renewal that was sent to all members.
-const BROADCAST_TIMEOUT: Duration = Duration::from_secs(5);
-/// Delay before that renewal is sent again.
+/// Delay before a renewal goes to all members. Clients renew a lease of 2 s with less than a second to spare.
+const HEDGE_DELAY: Duration = Duration::from_millis(200);
+/// Timeouts for a renewal that was sent to all members. They double from the first to the last.
+const FIRST_TIMEOUT: Duration = Duration::from_secs(1);
+const LAST_TIMEOUT: Duration = Duration::from_secs(8);
+/// Delay between two renewals of a lease, and before a retry if all members failed.
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// The cluster's response to a renewal, or its rejection of the client's credentials.
 type Outcome = Result<LeaseKeepAliveResponse, Status>;
 
+/// A client's token and a lease ID.
+type Key = (Option<HeaderValue>, i64);
+
+/// The leases with a pending or recent renewal. Each has a task, which publishes the outcomes.
+#[derive(Debug, Default)]
+pub(super) struct Renewals(Mutex<HashMap<Key, watch::Sender<Option<Outcome>>>>);
+
+impl Renewals {
+    /// Returns the outcome of a lease's next renewal. `renew` is used if the lease has no task yet.
+    fn join<R, F>(self: &Arc<Self>, key: Key, renew: R) -> impl Future<Output = Outcome> + use<R, F>
+    where
+        R: Fn() -> F + Send + 'static,
+        F: Future<Output = Outcome> + Send + 'static,
+    {
+        let mut leases = self.0.lock();
+        let outcomes = leases.entry(key).or_insert_with_key(|key| {
+            let outcomes = watch::Sender::new(None);
+            let task = Arc::clone(self).run(key.clone(), outcomes.clone(), renew);
+            drop(tokio::spawn(task));
+            outcomes
+        });
+        let mut outcomes = outcomes.subscribe();
+        async move {
+            let changed = outcomes.changed().await.ok();
+            let outcome = changed.and_then(|()| outcomes.borrow().clone());
+            outcome.unwrap_or_else(|| Err(Status::internal("the renewal task has stopped")))
+        }
+    }
+
+    /// Renews a lease for as long as clients wait for it.
+    async fn run<F: Future<Output = Outcome>>(
+        self: Arc<Self>,
+        key: Key,
+        outcomes: watch::Sender<Option<Outcome>>,
+        renew: impl Fn() -> F,
+    ) {
+        while self.retain_if_awaited(&key) {
+            tokio::select! {
+                outcome = renew() => drop(outcomes.send_replace(Some(outcome))),
+                () = outcomes.closed() => {}
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// Removes a lease unless a client waits for it, and returns whether it stays.
+    fn retain_if_awaited(&self, key: &Key) -> bool {
+        let mut leases = self.0.lock();
+        let is_awaited = leases.get(key).is_some_and(|lease| !lease.is_closed());
+        if !is_awaited {
+            leases.remove(key);
+        }
+        is_awaited
+    }
+}
+
 /// Serves one stream until its client ends it.
 pub(super) async fn serve(
+    shared: &Arc<Renewals>,
     client: &Client,
+    token: Option<HeaderValue>,
     probe: Option<&LeaderLost>,
     mut requests: RequestStream,
     out: ResponseSink,
@@ -48,8 +110,9 @@ pub(super) async fn serve(
                     let count = pending.entry(id).or_default();
                     *count += 1;
                     if *count == 1 {
-                        let client = client.clone();
-                        renewals.spawn(async move { (id, renew(&client, id).await) });
+                        let client = client.clone().requiring_leader();
+                        let outcome = shared.join((token.clone(), id), move || renew(client.clone(), id));
+                        renewals.spawn(async move { (id, outcome.await) });
                     }
                 }
                 None => half_closed = true,
@@ -67,46 +130,33 @@ pub(super) async fn serve(
 }
 
 /// Renews a lease once, waiting for the cluster if necessary.
-async fn renew(client: &Client, id: i64) -> Outcome {
-    if let Ok(Ok(response)) = timeout(SHARED_TIMEOUT, client.keep_alive(id).next()).await {
-        return Ok(response);
-    }
-    loop {
-        if let Ok(Some(outcome)) = timeout(BROADCAST_TIMEOUT, broadcast(client, id)).await {
-            return outcome;
+async fn renew(client: Client, id: i64) -> Outcome {
+    let request = LeaseKeepAliveRequest { id };
+    let retries = async {
+        sleep(HEDGE_DELAY).await;
+        let mut limit = FIRST_TIMEOUT;
+        loop {
+            match timeout(limit, broadcast(&client, || attempt(&client, &request))).await {
+                Ok(Some(outcome)) => return outcome,
+                Ok(None) => sleep(PAUSE).await,
+                Err(_) => limit = LAST_TIMEOUT.min(limit * 2),
+            }
         }
-        sleep(PAUSE).await;
+    };
+    tokio::select! {
+        // This half-closes the stream, so that the member does not count it as a failed request.
+        Ok(response) = call(&client, Method::LeaseKeepAlive, &request) => Ok(response),
+        outcome = retries => outcome,
     }
-}
-
-/// Sends a renewal to every member and returns the first outcome, or `None` if all attempts fail.
-async fn broadcast(client: &Client, id: i64) -> Option<Outcome> {
-    // The client uses its endpoints in turn. Polling the attempts together gives them consecutive turns.
-    let attempts = (0..client.endpoints().len()).map(|_| Box::pin(attempt(client, id)));
-    let mut attempts: Vec<_> = attempts.collect();
-    std::future::poll_fn(|context| {
-        let mut first = None;
-        attempts.retain_mut(|attempt| {
-            let Poll::Ready(outcome) = attempt.as_mut().poll(context) else {
-                return true;
-            };
-            first = first.take().or(outcome);
-            false
-        });
-        if first.is_some() || attempts.is_empty() {
-            Poll::Ready(first)
-        } else {
-            Poll::Pending
-        }
-    })
-    .await
 }
 
 /// Sends a renewal to the next member. Returns `None` if another attempt may succeed.
-async fn attempt(client: &Client, id: i64) -> Option<Outcome> {
+///
+/// The stream stays open, because etcd's proxy does not respond on a half-closed one.
+async fn attempt(client: &Client, request: &LeaseKeepAliveRequest) -> Option<Outcome> {
     let response = async {
         let mut stream = client.exchange(upstream(Method::LeaseKeepAlive)).await?;
-        stream.send(&LeaseKeepAliveRequest { id });
+        stream.send(request);
         stream.next().await
     };
     match response.await {
@@ -116,5 +166,37 @@ async fn attempt(client: &Client, id: i64) -> Option<Outcome> {
             Some(Code::Unauthenticated | Code::PermissionDenied | Code::InvalidArgument)
         )
         .then(|| Err(refusal(error))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicI64, Ordering};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_clients_with_the_same_token_share_a_renewal() {
+        let (shared, sent) = (Arc::<Renewals>::default(), Arc::new(AtomicI64::new(0)));
+        let join = |token: u16| {
+            let sent = Arc::clone(&sent);
+            shared.join((Some(token.into()), 1), move || {
+                std::future::ready(Ok(LeaseKeepAliveResponse {
+                    ttl: sent.fetch_add(1, Ordering::Relaxed),
+                    ..LeaseKeepAliveResponse::default()
+                }))
+            })
+        };
+        let (first, same, other) = tokio::join!(join(1), join(1), join(2));
+        assert_eq!(first.as_ref().unwrap(), &same.unwrap());
+        assert_ne!(first.unwrap(), other.unwrap());
+        // A later client never gets an earlier response.
+        assert_eq!(join(1).await.unwrap().ttl, 2);
+
+        drop(shared.join((None, 2), std::future::pending));
+        while !shared.0.lock().is_empty() {
+            sleep(PAUSE / 10).await;
+        }
+        assert_eq!(sent.load(Ordering::Relaxed), 3);
     }
 }

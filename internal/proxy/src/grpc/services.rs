@@ -11,6 +11,7 @@ use varve_rpc::{Code, Method, Reply, RequestCtx, RequestStream, ResponseSink, Se
 
 use super::kv::{Kv, forward};
 use super::leader::Leader;
+use super::lease::Renewals;
 use super::members::Members;
 use super::namespace::Namespace;
 use super::options::Options;
@@ -21,6 +22,8 @@ use crate::grpc::metrics::ProxyMetrics;
 
 /// Pause between attempts to reach the cluster at start, and between checks for an outage.
 const PAUSE: Duration = Duration::from_secs(1);
+/// Timeout for reading the member list, so that a frozen member does not stop the updates.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// etcd's gRPC services, backed by a client of the cluster.
 #[derive(Debug)]
@@ -28,6 +31,7 @@ pub struct Proxy {
     client: Client,
     kv: Kv,
     ranges: Arc<Ranges>,
+    renewals: Arc<Renewals>,
     leader: Leader,
     members: Arc<Members>,
     namespace: Namespace,
@@ -51,6 +55,7 @@ impl Proxy {
                 namespace.clone(),
                 Arc::clone(&metrics),
             )),
+            renewals: Arc::default(),
             leader: Leader::new(client.clone()),
             members: Arc::new(Members::new(options, namespace.clone())),
             namespace,
@@ -150,7 +155,9 @@ impl Proxy {
         let probe = probe.as_deref();
         match ctx.method {
             Method::Watch => watch::serve(&self.ranges, client, token, probe, requests, out).await,
-            Method::LeaseKeepAlive => lease::serve(&client, probe, requests, out).await,
+            Method::LeaseKeepAlive => {
+                lease::serve(&self.renewals, &client, token, probe, requests, out).await
+            }
             Method::RangeStream => {
                 let text = "method RangeStream not implemented";
                 Err(Status::new(Code::Unimplemented, text))
@@ -270,6 +277,7 @@ impl Drop for Call<'_> {
 
 /// Uses the members as the cluster lists them, from now on.
 async fn follow_members(client: Client, every: Duration) {
+    let client = client.with_timeout(SYNC_TIMEOUT);
     loop {
         tokio::time::sleep(every).await;
         if let Err(error) = client.sync().await {

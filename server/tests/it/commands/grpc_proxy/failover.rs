@@ -89,3 +89,62 @@ fn leases_are_renewed_while_a_member_is_frozen() {
         }
     });
 }
+
+#[test]
+fn a_frozen_member_does_not_stop_endpoint_updates() {
+    let mut proxied = proxied(&["--endpoints-auto-sync-interval=100ms"]);
+    block_on(async { client(&proxied.address).get("a").await.unwrap() });
+    proxied.server.signal(Signal::STOP);
+    proxied.proxy.wait_for("failed to list cluster members");
+}
+
+/// How many calls of a method a member has started.
+fn started(server: &Server, method: &str) -> u64 {
+    let (metrics, label) = (server.get("/metrics").unwrap(), format!("\"{method}\""));
+    let mut lines = metrics.lines();
+    let line = lines.find(|l| l.starts_with("grpc_server_started_total") && l.contains(&label));
+    line.map_or(0, |line| line.rsplit(' ').next().unwrap().parse().unwrap())
+}
+
+#[test]
+fn a_frozen_member_does_not_hide_one_that_has_a_leader() {
+    let addresses = [own_address(), own_address()];
+    let flags = addresses
+        .each_ref()
+        .map(|address| format!("--endpoints=http://{address}:{CLIENT_PORT}"));
+    let proxied = proxied(&[&flags[0], &flags[1]]);
+    let [frozen, healthy] = addresses.map(|address| {
+        let member = Member {
+            data_dir: proxied.member.data_dir.with_file_name(address.to_string()),
+            address,
+            ..proxied.member.clone()
+        };
+        member.start()
+    });
+    block_on(async {
+        // Connect to all members, and stop when it is the first one's turn.
+        client(&healthy.url()).put("last", "x").await.unwrap();
+        let through = client(&proxied.address);
+        for _ in 0..3 {
+            while through.get("last").await.unwrap().count == 0 {}
+        }
+        let through = through.requiring_leader();
+        let method = Method::once("/etcdserverpb.Lease/LeaseKeepAlive");
+        let mut stream = through.exchange::<()>(method).await.unwrap();
+        let search = async {
+            while started(&proxied.server, "Watch") == 0 {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+            let reads = started(&healthy, "Range");
+            frozen.signal(Signal::STOP);
+            lose_quorum(&proxied.server).await;
+            while started(&healthy, "Range") == reads {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        tokio::select! {
+            ended = stream.next() => panic!("{ended:?}"),
+            () = search => {}
+        }
+    });
+}
