@@ -53,11 +53,20 @@ impl DbFile {
 
     /// Whether this is a hard link to an embedded database, without the files that belong beside it.
     fn may_have_log_elsewhere(&self) -> bool {
-        let session = || self.look(|tree| tree.get(schema::META, recover::META_SESSION.as_bytes()));
+        let has = |key: &str| {
+            let found = self.look(|tree| tree.get(schema::META, key.as_bytes()));
+            found.is_ok_and(|value| value.is_some())
+        };
+        // A snapshot was written without checksums, and older releases of `Db` store no session ID.
+        let lacks_checksums = || {
+            BtreeSalvage::open_with_checksums(&LookFs::shared(), &self.path)
+                .is_ok_and(|tree| tree.has_checksums().is_err())
+        };
         !self.is_lsm()
             && self.path.metadata().is_ok_and(|file| file.nlink() > 1)
             && !self.has_checksum_file()
-            && session().is_ok_and(|id| id.is_some())
+            && lacks_checksums()
+            && (has(recover::META_SESSION) || !has(schema::META_CONSISTENT_INDEX))
     }
 
     /// Fails if a copy of the tree would drop commits that an embedded database recovers when it opens.

@@ -145,6 +145,26 @@ fn an_embedded_database_with_a_lost_meta_page_is_not_restored() {
     check(dir, RESTORE, 0, "a meta page");
 }
 
+/// A server that was restored from an embedded database keeps its session ID, and so do its snapshots.
+#[test]
+fn a_hard_linked_snapshot_with_a_session_id_is_restored() {
+    use varve_backend::Engine as _;
+    use varve_backend_btree::{BtreeEngine, BtreeOptions};
+
+    let scratch = closed_db();
+    let dir = scratch.path();
+    let (real, options) = (varve_vfs::RealFs::shared(), BtreeOptions::default());
+    let engine = BtreeEngine::open_with_checksums(real, dir.join("data/db"), options).unwrap();
+    let (mut export, mut image, mut buffer) = (engine.export().unwrap(), Vec::new(), [0; 4096]);
+    while let len @ 1.. = export.read(&mut buffer).unwrap() {
+        image.extend(&buffer[..len]);
+    }
+    fs::write(dir.join("snapshot"), image).unwrap();
+    fs::hard_link(dir.join("snapshot"), dir.join("hard")).unwrap();
+    let restore = "varveutl snapshot restore hard --skip-hash-check --data-dir restored";
+    check(dir, restore, 0, "note: restored hard");
+}
+
 #[test]
 fn the_log_of_an_embedded_database_is_never_dropped_silently() {
     let scratch = tempfile::tempdir().unwrap();
