@@ -9,8 +9,10 @@ use bytes::Bytes;
 /// Only the holder of this mutex may use the key.
 pub(crate) type KeyLock = Arc<tokio::sync::Mutex<KeyState>>;
 
-#[derive(Debug, Default)]
+#[derive(Debug, Default, PartialEq)]
 pub(crate) struct KeyState {
+    /// The create revision of a key whose delete has an unknown outcome. The next user must not adopt that key.
+    pub(crate) deleting: Option<i64>,
     /// An unconditional delete may still be applied, so the key must not be put again.
     pub(crate) is_retired: bool,
 }
@@ -25,7 +27,10 @@ impl LockKeys {
         // Pruning only a full table, and leaving it half empty, takes amortized constant time.
         if keys.len() == keys.capacity() {
             keys.retain(|_, lock| {
-                Arc::strong_count(lock) > 1 || lock.try_lock().is_ok_and(|state| state.is_retired)
+                Arc::strong_count(lock) > 1
+                    || lock
+                        .try_lock()
+                        .is_ok_and(|state| *state != KeyState::default())
             });
             let in_use = keys.len();
             keys.reserve(in_use);
@@ -43,11 +48,14 @@ mod tests {
         let keys = LockKeys::default();
         let used = keys.get("used".into());
         keys.get("retired".into()).try_lock().unwrap().is_retired = true;
+        keys.get("deleting".into()).try_lock().unwrap().deleting = Some(7);
         for n in 0..1000 {
             keys.get(n.to_string().into());
         }
         assert!(keys.0.lock().unwrap().len() < 100);
         assert!(Arc::ptr_eq(&used, &keys.get("used".into())));
         assert!(keys.get("retired".into()).try_lock().unwrap().is_retired);
+        let deleting = keys.get("deleting".into());
+        assert_eq!(deleting.try_lock().unwrap().deleting, Some(7));
     }
 }

@@ -5,7 +5,8 @@
 //!    before it is put. The put runs in its own task, which deletes the key again if the ticket is gone by then.
 //! 2. Within a client a key has one ticket at a time (`KeyLock`): the end of one does not delete the key of the next.
 //! 3. A request that hangs at one member blocks neither the release of a key nor the next ticket.
-//! 4. A delayed delete cannot remove a later ticket's key: it is conditional, or the key is retired.
+//! 4. A delayed delete cannot remove a later ticket's key: it is conditional on a create revision that no later ticket
+//!    adopts, or the key is retired.
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -110,9 +111,12 @@ impl Queue {
         }
     }
 
-    async fn enter_as(&self, sole: KeyGuard, value: Bytes) -> Result<Entered, Error> {
+    async fn enter_as(&self, mut sole: KeyGuard, value: Bytes) -> Result<Entered, Error> {
         if self.session.is_ended() {
             return Err(Error::LeaseGone);
+        }
+        if let Some(revision) = sole.deleting {
+            remove(self.session.client(), &mut sole, &self.key, revision).await?;
         }
         if sole.is_retired {
             let key = String::from_utf8_lossy(&self.key);
@@ -275,7 +279,9 @@ async fn remove(
         success: vec![delete(key.clone()).operation()],
         failure: Vec::new(),
     };
+    state.deleting = Some(revision);
     match client.scoped::<TxnResponse>(REPEATABLE_TXN, request).await {
+        Ok(_) => {}
         // Over its quota, etcd 3.5.1 rejects every transaction, but accepts a plain delete.
         Err(Error::Status(status)) if status.message == NO_SPACE => {
             let found = client.get(key.clone()).await?.kvs;
@@ -285,10 +291,11 @@ async fn remove(
                 client.delete(key.clone()).await?;
                 state.is_retired = was_retired;
             }
-            Ok(())
         }
-        response => response.map(drop),
+        Err(error) => return Err(error),
     }
+    state.deleting = None;
+    Ok(())
 }
 
 /// Deletes an abandoned key, retrying until its session ends. `revision` is its create revision, or 0 if unknown.

@@ -14,6 +14,7 @@ use varve_client::{
 };
 
 use crate::cluster::{Cluster, retry, test_each_server, varve, with_cluster, with_processes};
+use crate::relay::Relay;
 
 /// A running `etcdctl`, which is killed when it is dropped.
 struct Etcdctl(Child);
@@ -414,6 +415,36 @@ fn sessions_of_one_lease_take_turns(server: &Path) {
     });
 }
 test_each_server!(sessions_of_one_lease_take_turns);
+
+fn a_delayed_unlock_of_an_ended_session_spares_the_next_lock(server: &Path) {
+    with_cluster(server, 1, &[], async |cluster: Cluster| {
+        let client = cluster.client();
+        let direct = client.at(&cluster.urls()[0]).unwrap();
+        let session = Session::new(&client, 600).await.unwrap();
+        let lease = session.lease();
+        client.keep_alive(lease).next().await.unwrap();
+        let held = Mutex::new(&session, "l").lock().await.unwrap();
+        let first = held.revision();
+
+        let relay = Relay::insert(&client).await;
+        // The session ends before it has a connection to revoke its lease.
+        assert!(session.close().now_or_never().is_none());
+        let mut delayed = tokio::select! {
+            delayed = relay.delay("Txn") => delayed,
+            result = held.unlock() => panic!("the unlock was not delayed: {result:?}"),
+        };
+
+        let resumed = Session::with_lease(&direct, lease);
+        let held = Mutex::new(&resumed, "l").lock().await.unwrap();
+        delayed.deliver().await;
+        // Lets the server apply it. The test also passes if it has not.
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        let found = direct.get(held.key().clone()).await.unwrap();
+        assert_eq!(found.count, 1, "the delayed unlock released this lock");
+        assert!(held.revision() > first);
+    });
+}
+test_each_server!(a_delayed_unlock_of_an_ended_session_spares_the_next_lock);
 
 /// etcd 3.5.1 drops a deletion at the compaction revision, but accepts a watch from there.
 fn an_observer_notices_a_resignation_at_the_compaction_revision(server: &Path) {

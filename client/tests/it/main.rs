@@ -16,5 +16,6 @@ mod examples;
 mod kills;
 mod lease;
 mod quota;
+mod relay;
 mod toolkit;
 mod watch;

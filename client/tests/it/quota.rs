@@ -2,15 +2,13 @@
 use std::path::Path;
 use std::time::Duration;
 
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::tcp::OwnedWriteHalf;
-use tokio::net::{TcpListener, TcpStream};
 use varve_client::proto::etcdserverpb::{
     AlarmRequest, AlarmType, CompactionRequest, DefragmentRequest, alarm_request::AlarmAction,
 };
 use varve_client::{Client, Code, Mutex, Session};
 
 use crate::cluster::{Cluster, test_each_server, with_cluster};
+use crate::relay::Relay;
 
 const QUOTA: &str = "--quota-backend-bytes=200000";
 
@@ -51,22 +49,6 @@ fn a_lock_is_released_over_the_quota(server: &Path) {
 }
 test_each_server!(a_lock_is_released_over_the_quota);
 
-/// Relays one connection up to its first `DeleteRange`. Returns the upstream socket and the withheld bytes.
-async fn relay_until_a_delete(listener: TcpListener, url: String) -> (OwnedWriteHalf, Vec<u8>) {
-    let (mut requests, mut responses) = listener.accept().await.unwrap().0.into_split();
-    let upstream = TcpStream::connect(url.trim_start_matches("http://")).await;
-    let (mut from_server, mut to_server) = upstream.unwrap().into_split();
-    tokio::spawn(async move { tokio::io::copy(&mut from_server, &mut responses).await });
-    loop {
-        let mut bytes = Vec::with_capacity(1 << 16);
-        assert_ne!(requests.read_buf(&mut bytes).await.unwrap(), 0);
-        if String::from_utf8_lossy(&bytes).contains("DeleteRange") {
-            return (to_server, bytes);
-        }
-        to_server.write_all(&bytes).await.unwrap();
-    }
-}
-
 /// Only etcd 3.5.1 makes the client fall back to an unconditional delete.
 #[test]
 #[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
@@ -81,11 +63,9 @@ fn a_delayed_unlock_cannot_release_the_next_lock() {
         let key = held.key().clone();
         exceed_the_quota(&direct).await;
 
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let relay = format!("http://{}", listener.local_addr().unwrap());
-        client.set_endpoints(&[relay]).unwrap();
-        let (mut to_server, delayed) = tokio::select! {
-            withheld = relay_until_a_delete(listener, cluster.urls().remove(0)) => withheld,
+        let relay = Relay::insert(&client).await;
+        let mut delayed = tokio::select! {
+            delayed = relay.delay("DeleteRange") => delayed,
             result = held.unlock() => panic!("the unlock sent no plain delete: {result:?}"),
         };
         client.set_endpoints(&cluster.urls()).unwrap();
@@ -96,7 +76,7 @@ fn a_delayed_unlock_cannot_release_the_next_lock() {
         recover(&direct).await;
 
         let next = mutex.lock().await;
-        to_server.write_all(&delayed).await.unwrap();
+        delayed.deliver().await;
         let error = next.map(drop).unwrap_err();
         assert_eq!(error.code(), Some(Code::FailedPrecondition), "{error}");
         let resumed = Mutex::new(&Session::with_lease(&client, session.lease()), "l");
