@@ -141,7 +141,11 @@ impl Client {
         self.calls.set_endpoints(endpoints)
     }
 
-    /// Replaces the endpoints with the client URLs of all started voters in the member list.
+    /// Replaces the endpoints with the client URLs of all started voters in the member list. If all current
+    /// endpoints use TLS, plaintext URLs are ignored.
+    ///
+    /// # Errors
+    /// The request failed, or no URL remains. The endpoints are then unchanged.
     pub async fn sync(&self) -> Result<(), Error> {
         let members = self
             .member_list(MemberListRequest { linearizable: true })
@@ -149,7 +153,7 @@ impl Client {
         let members = members.members.into_iter();
         let voters = members.filter(|member| !member.name.is_empty() && !member.is_learner);
         let urls: Vec<String> = voters.flat_map(|member| member.client_urls).collect();
-        self.set_endpoints(&urls)
+        self.calls.set_advertised_endpoints(&urls)
     }
 
     /// Calls any unary method with an encoded request, and returns the encoded response.

@@ -14,6 +14,7 @@ use varve_wire::hpack::Block;
 use crate::config::Config;
 use crate::error::Error;
 use crate::rpc::dial::Dialer;
+use crate::rpc::endpoint::Endpoint;
 use crate::rpc::http2::Incoming;
 use crate::rpc::links::{self, Links};
 use crate::rpc::status::{Code, Status};
@@ -125,6 +126,28 @@ impl Calls {
         Ok(())
     }
 
+    /// Like [`Self::set_endpoints`], but omits plaintext URLs if all current endpoints use TLS.
+    pub(crate) fn set_advertised_endpoints(&self, urls: &[String]) -> Result<(), Error> {
+        let mut endpoints = links::parse(urls)?;
+        let is_secure = |endpoint: &Endpoint| self.dialer.is_secure(endpoint);
+        if self
+            .links
+            .all()
+            .iter()
+            .all(|link| is_secure(&link.endpoint))
+        {
+            endpoints.retain(is_secure);
+        }
+        if endpoints.is_empty() {
+            return Err(Error::Endpoint {
+                endpoint: urls.join(","),
+                reason: "the client uses TLS, but no member advertises a TLS URL",
+            });
+        }
+        self.links.replace(endpoints, &self.dialer);
+        Ok(())
+    }
+
     /// Sends one message and returns the answer.
     pub(crate) async fn unary(
         &self,
@@ -132,28 +155,31 @@ impl Calls {
         frame: Bytes,
         metadata: &Metadata,
     ) -> Result<Bytes, Status> {
-        let (answer, mut rest) = self.first_answer(method, frame, metadata).await?;
-        let answer = answer
-            .ok_or_else(|| Status::new(Code::Internal, "the server sent no response message"))?;
-        // The trailers decide whether the call went well.
-        match rest.next().await {
-            Ok(None) => Ok(answer),
-            Ok(Some(_)) => Err(Status::new(
-                Code::Internal,
-                "the server sent multiple responses to a unary request",
-            )),
-            Err(failure) => Err(failure.status),
-        }
+        self.retry(method, frame, metadata, only_answer).await
     }
 
-    /// Sends one message; returns the first answer, if there is one, and the way to the others. Repeats the call by the
-    /// rules until that first answer is there.
+    /// Sends one message. Returns the first response, if there is one, and the stream of the others.
     pub(crate) async fn first_answer(
         &self,
         method: Method,
         frame: Bytes,
         metadata: &Metadata,
     ) -> Result<(Option<Bytes>, Incoming), Status> {
+        let first = |mut incoming: Incoming| async move { Ok((incoming.next().await?, incoming)) };
+        self.retry(method, frame, metadata, first).await
+    }
+
+    /// Repeats a call, as far as its method allows, until `receive` succeeds.
+    async fn retry<T, F>(
+        &self,
+        method: Method,
+        frame: Bytes,
+        metadata: &Metadata,
+        receive: impl Fn(Incoming) -> F,
+    ) -> Result<T, Status>
+    where
+        F: Future<Output = Result<T, Failure>>,
+    {
         if frame.len() > self.max_send_bytes {
             let (length, limit) = (frame.len(), self.max_send_bytes);
             let text = format!("trying to send message larger than max ({length} vs. {limit})");
@@ -165,10 +191,10 @@ impl Calls {
             let attempt = async {
                 token = self.token(metadata).await?;
                 let message = Some(frame.clone());
-                let mut incoming = self
+                let incoming = self
                     .open(method.path, message, token.as_ref(), metadata)
                     .await?;
-                Ok((incoming.next().await?, incoming))
+                receive(incoming).await
             };
             let outcome = attempt.await;
             self.note(&outcome);
@@ -299,6 +325,16 @@ impl Calls {
         let ends = message.is_some();
         connection.call(head, message, ends, self.max_receive_bytes)
     }
+}
+
+/// Reads a unary response and its trailers, which decide whether the call succeeded.
+async fn only_answer(mut incoming: Incoming) -> Result<Bytes, Failure> {
+    let text = match (incoming.next().await?, incoming.next().await?) {
+        (Some(answer), None) => return Ok(answer),
+        (Some(_), Some(_)) => "the server sent multiple responses to a unary request",
+        (None, _) => "the server sent no response message",
+    };
+    Err(Status::new(Code::Internal, text).into())
 }
 
 /// Waits a little before the next round over the endpoints.

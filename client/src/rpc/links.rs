@@ -72,7 +72,7 @@ impl Links {
         usable.or_else(|| links.get(from)).map(Arc::clone)
     }
 
-    /// Connects to the [next](Self::next) endpoint, or to another one if that is slow to accept.
+    /// Connects to the [next](Self::next) endpoint, or to another one if that fails or is slow to accept.
     pub(crate) async fn connection(
         &self,
         dialer: &Arc<Dialer>,
@@ -94,13 +94,16 @@ impl Links {
         let mut dials = FuturesUnordered::new();
         dials.push(dial(Arc::clone(&first), dialer));
         loop {
-            match tokio::time::timeout(HEAD_START, dials.next()).await {
-                Ok(Some(outcome)) if outcome.is_ok() || dials.is_empty() => return outcome,
-                _ => {
-                    if let Some(other) = others.find(|link| link.is_usable()) {
-                        dials.push(dial(Arc::clone(other), dialer));
-                    }
-                }
+            let failure = match tokio::time::timeout(HEAD_START, dials.next()).await {
+                Ok(Some(Ok(connected))) => return Ok(connected),
+                Ok(Some(Err(failure))) => Some(failure),
+                _ => None,
+            };
+            if let Some(other) = others.find(|link| link.is_usable()) {
+                dials.push(dial(Arc::clone(other), dialer));
+            }
+            if let Some(failure) = failure.filter(|_| dials.is_empty()) {
+                return Err(failure);
             }
         }
     }

@@ -234,3 +234,43 @@ fn a_client_outlives_the_runtime_of_its_first_watch_and_lease() {
         subscribe(&client).await;
     });
 }
+
+#[test]
+fn calls_without_retries_skip_an_endpoint_that_is_down() {
+    with_cluster(&varve(), 1, &[], async |cluster: Cluster| {
+        let dir = tempfile::tempdir().unwrap();
+        let mut config = cluster.config();
+        let missing = format!("unix://{}/missing", dir.path().display());
+        config.endpoints.push(missing);
+        let connecting = Client::new(&config).unwrap();
+        let streaming = Client::new(&config).unwrap();
+        // Each endpoint has its turn.
+        for _ in 0..2 {
+            connecting.connect().await.unwrap();
+            let mut exchange = streaming.exchange::<WatchResponse>(WATCH).await.unwrap();
+            exchange.send(&WatchRequest {
+                request_union: Some(RequestUnion::CreateRequest(watch_prefix("k"))),
+            });
+            assert!(exchange.next().await.unwrap().unwrap().created);
+        }
+    });
+}
+
+fn sync_never_downgrades_a_tls_client_to_plaintext(server: &Path) {
+    // No request follows the sync, so nothing connects to the advertised URLs.
+    let (plain, secure) = ("http://127.0.0.1:1", "https://127.0.0.1:2");
+    let both = format!("--advertise-client-urls={plain},{secure}");
+    with_processes(server, 1, &["--auto-tls", &both], async |cluster| {
+        let client = cluster.client();
+        client.sync().await.unwrap();
+        assert_eq!(client.endpoints(), [secure]);
+    });
+    let only_plain = format!("--advertise-client-urls={plain}");
+    with_processes(server, 1, &["--auto-tls", &only_plain], async |cluster| {
+        let client = cluster.client();
+        let error = client.sync().await.unwrap_err();
+        assert!(error.to_string().contains("TLS"), "{error}");
+        assert_eq!(client.endpoints(), cluster.urls());
+    });
+}
+test_each_server!(sync_never_downgrades_a_tls_client_to_plaintext);

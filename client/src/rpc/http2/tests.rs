@@ -1,5 +1,6 @@
 //! Calls of a server that does what each test says.
 use std::io::IoSlice;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -11,6 +12,7 @@ use varve_wire::{Event, Keepalive, Options, Reason, StreamId};
 use super::{Connection, Incoming};
 use crate::rpc::status::Code;
 use crate::rpc::wire::{Failure, wrap};
+use crate::{Client, Config, InProcess, Method};
 
 /// The server's side.
 struct Server {
@@ -314,4 +316,43 @@ async fn whoever_does_not_speak_http2_is_no_server() {
     let (near, far) = duplex(1000);
     drop(far);
     assert!(Connection::start(near, None).await.is_none());
+}
+
+/// A client whose first connection breaks between a response and its trailers.
+fn client_that_loses_trailers() -> Client {
+    let is_first = AtomicBool::new(true);
+    let connect = move || {
+        let (near, far) = duplex(1 << 20);
+        let mut server = Server {
+            io: far,
+            wire: varve_wire::Connection::new(Options::default()),
+            input: BytesMut::new(),
+        };
+        let is_first = is_first.swap(false, Ordering::Relaxed);
+        tokio::spawn(async move {
+            let (stream, _) = server.request().await;
+            if is_first {
+                server.wire.head(stream, &Block::response(200), false);
+                server.wire.data(stream, wrap(b"first"));
+                server.write().await;
+            } else {
+                server.answer(stream, b"second");
+                while server.next().await.is_some() {}
+            }
+        });
+        near
+    };
+    let config = Config {
+        in_process: Some(InProcess::new(connect)),
+        ..Config::new([InProcess::ENDPOINT])
+    };
+    Client::new(&config).unwrap()
+}
+
+#[tokio::test]
+async fn only_a_repeatable_call_is_retried_after_lost_trailers() {
+    let call = async |method| client_that_loses_trailers().call(method, b"x").await;
+    assert_eq!(call(Method::repeatable("/a")).await.unwrap(), "second");
+    let error = call(Method::once("/a")).await.unwrap_err();
+    assert_eq!(error.code(), Some(Code::Unavailable), "{error}");
 }
