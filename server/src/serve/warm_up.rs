@@ -70,5 +70,7 @@ fn files(database: &Database) -> io::Result<Vec<PathBuf>> {
         return Ok(vec![path]);
     }
     let names = database.fs.read_dir(&path)?;
-    Ok(names.into_iter().map(|name| path.join(name)).collect())
+    // The LSM engine's lock file holds only reserved space.
+    let data = names.into_iter().filter(|name| name != "lock");
+    Ok(data.map(|name| path.join(name)).collect())
 }
