@@ -93,7 +93,7 @@ const EDGES: [(&str, Option<&[&str]>); 33] = [
         ]),
     ),
     ("benches", None),
-    ("bench-driver", Some(&["testkit"])),
+    ("bench-driver", Some(&["mvcc", "testkit"])),
     ("drill", Some(&["testkit"])),
     ("powercut", Some(&["mvcc", "wal"])),
     ("sim", None),
