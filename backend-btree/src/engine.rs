@@ -49,6 +49,7 @@ use density::Density;
 
 mod checkpoint;
 mod density;
+mod embedded_log;
 mod integrity;
 mod reclaim;
 mod recovery;
@@ -67,6 +68,8 @@ pub struct BtreeEngine {
     file: Arc<dyn File>,
     fs: DynFs,
     path: PathBuf,
+    /// The working directory at the time of opening. Only the real file system has one.
+    working_dir: Option<PathBuf>,
     options: BtreeOptions,
     page_size: u64,
     registry: Arc<Registry>,
@@ -117,7 +120,7 @@ impl BtreeEngine {
     }
 
     fn open_as(fs: DynFs, path: &Path, options: BtreeOptions, mode: Mode) -> Result<Self> {
-        let fs = varve_vfs::anchor(&fs, path);
+        let (working_dir, fs) = (fs.working_dir(), varve_vfs::anchor(&fs, path));
         let mut opened = open(&fs, path, &options)?;
         let mut checksums = ChecksumFile::new(fs.clone(), sidecar::beside(path, ".sums"));
         let stored_txid = opened.meta.txid;
@@ -181,6 +184,7 @@ impl BtreeEngine {
             file,
             fs,
             path: path.to_path_buf(),
+            working_dir,
             options,
             page_size,
             registry: Registry::new(state),
@@ -415,7 +419,7 @@ impl Engine for BtreeEngine {
     }
 
     fn leftover_log(&self) -> Result<Option<PathBuf>> {
-        sidecar::find_log(self)
+        embedded_log::find(self)
     }
 
     fn prepare_reopening(&self) {

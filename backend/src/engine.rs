@@ -158,7 +158,8 @@ pub trait Engine: Send + Sync + Debug + 'static {
     }
 
     /// The write-ahead log that `varve-mvcc`'s `Db` has left beside this engine's files, if there is one. It may have
-    /// commits that the engine lacks. An engine that wraps another one must forward this call.
+    /// commits that the engine lacks. This fails if the log may be in a place that the engine cannot find. An engine that
+    /// wraps another one must forward this call.
     fn leftover_log(&self) -> Result<Option<PathBuf>> {
         Ok(None)
     }

@@ -13,13 +13,13 @@ use crate::open::{Opened, check_meta};
 
 /// The checksum token in the meta page that was opened.
 pub(super) fn read_token(opened: &Opened, path: &Path) -> Result<u64> {
-    let (mut token, page) = (
-        [0; 8],
-        opened.meta.slot() * u64::from(opened.meta.page_size),
-    );
-    let read = opened
-        .file
-        .read_exact_at(&mut token, page + META_LEN as u64);
+    token_of(&*opened.file, &opened.meta, path)
+}
+
+/// The checksum token that follows `meta` in its page, or 0.
+pub(super) fn token_of(file: &dyn File, meta: &Meta, path: &Path) -> Result<u64> {
+    let (mut token, page) = ([0; 8], meta.slot() * u64::from(meta.page_size));
+    let read = file.read_exact_at(&mut token, page + META_LEN as u64);
     read.map_err(|error| Error::io("read", path, error))?;
     Ok(u64::from_le_bytes(token))
 }

@@ -43,28 +43,6 @@ pub(super) fn beside(path: &Path, suffix: &str) -> PathBuf {
     PathBuf::from(name)
 }
 
-/// The log of an embedded database, beside the file or beside a name that it links to.
-pub(super) fn find_log(engine: &BtreeEngine) -> Result<Option<PathBuf>> {
-    /// Linux's limit.
-    const MAX_LINKS: usize = 40;
-    // Only the real file system has symbolic links.
-    let follow = |name: &PathBuf| {
-        let target = engine.fs.working_dir()?.join(name).read_link().ok()?;
-        Some(varve_vfs::parent_dir(name).join(target))
-    };
-    for name in std::iter::successors(Some(engine.path.clone()), follow).take(MAX_LINKS) {
-        let log = beside(&name, ".wal");
-        match engine.fs.metadata(&log) {
-            Ok(found) if found.is_dir => return Ok(Some(log)),
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                return Err(Error::io("stat", log, error));
-            }
-            _ => {}
-        }
-    }
-    Ok(None)
-}
-
 /// What a file beside this very tree is about.
 fn about(file: &dyn File, meta: &Meta, pages: &Pages) -> Result<Vec<u8>> {
     let identity = identity(file);

@@ -178,7 +178,9 @@ fn opener(kind: EngineKind) -> Option<Opener> {
                 ..BtreeOptions::default()
             };
             let engine = Arc::new(BtreeEngine::open_standalone(Arc::clone(fs), path, options)?);
-            reject_unusable_checksums(&engine, access.is_linked)?;
+            reject_unusable_checksums(&engine)?;
+            // This fails if the log may be beside another hard link.
+            engine.leftover_log()?;
             // The file stays complete by itself if it may be meant for etcd, or be opened by another name.
             let has_log = !access.is_file && !access.is_linked;
             let log = super::log::wal::WalLog::new(Arc::clone(fs), &engine, has_log);
@@ -203,26 +205,15 @@ fn opener(kind: EngineKind) -> Option<Opener> {
 }
 
 /// New checksums would make any corruption in the tree look intact. A file that was copied alone has none to lose.
-/// A hard link without them is not a copy: they and the log may be beside another name.
 #[cfg(feature = "btree")]
 fn reject_unusable_checksums(
     engine: &varve_backend_btree::BtreeEngine,
-    is_linked: bool,
 ) -> varve_backend::Result<()> {
     let Some(error) = engine.checksum_file_error() else {
         return Ok(());
     };
     match error.kind() {
-        ErrorKind::Io { source, .. } if source.kind() == io::ErrorKind::NotFound => {
-            if !is_linked {
-                return Ok(());
-            }
-            Err(varve_backend::Error::invalid(format!(
-                "{} has other hard links, and its checksums and newest commits may be beside one of them; open that \
-                 name, or copy the file to go without them",
-                engine.path().display()
-            )))
-        }
+        ErrorKind::Io { source, .. } if source.kind() == io::ErrorKind::NotFound => Ok(()),
         ErrorKind::Io { .. } => Err(error.clone()),
         _ => {
             let what =

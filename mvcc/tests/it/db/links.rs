@@ -1,14 +1,72 @@
 //! B+tree files that are reached through links.
 
 use std::os::unix::fs::symlink;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use varve_mvcc::Db;
+use varve_backend::{Batch, Engine as _};
+use varve_backend_btree::{BtreeEngine, BtreeOptions};
+use varve_mvcc::{Db, Store, schema};
+use varve_vfs::RealFs;
 
 #[track_caller]
 fn assert_rejected(path: &Path, reason: &str) {
     let error = Db::open(path).unwrap_err().to_string();
     assert!(error.contains(reason), "{error}");
+}
+
+#[track_caller]
+fn assert_engine_rejected(path: &Path, reason: &str) {
+    let engine = || {
+        let engine = BtreeEngine::open(RealFs::shared(), path, BtreeOptions::default());
+        Arc::new(engine.unwrap())
+    };
+    for error in [
+        Db::options().open_engine(engine()).unwrap_err(),
+        Store::open_engine(engine()).unwrap_err(),
+    ] {
+        assert!(error.to_string().contains(reason), "{error}");
+    }
+}
+
+#[test]
+fn an_engine_finds_the_log_through_a_relative_symbolic_link() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name| dir.path().join(name);
+    Db::open(path("data")).unwrap().put("k", "v").unwrap();
+    std::fs::create_dir(path("data/db.wal")).unwrap();
+    symlink("data/db", path("link")).unwrap();
+    let working_dir = std::env::current_dir().unwrap();
+    let root: PathBuf = working_dir.iter().skip(1).map(|_| "..").collect();
+    let relative = root.join(path("link").strip_prefix("/").unwrap());
+    assert_engine_rejected(&relative, "db.wal");
+}
+
+#[test]
+fn a_hard_link_to_a_servers_file_opens() {
+    for has_session in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let path = |name| dir.path().join(name);
+        if has_session {
+            Db::open(dir.path()).unwrap().put("k", "v").unwrap();
+        }
+        let open = |name| {
+            BtreeEngine::open_with_checksums(RealFs::shared(), path(name), BtreeOptions::default())
+        };
+        let mut batch = Batch::new();
+        batch.create_bucket(schema::META);
+        let key = schema::META_CONSISTENT_INDEX.into();
+        batch.put(schema::META, key, vec![1; 8].into());
+        open("db").unwrap().commit(&batch).unwrap();
+
+        std::fs::create_dir_all(path("member/snap")).unwrap();
+        for name in ["backup", "member/snap/db"] {
+            std::fs::hard_link(path("db"), path(name)).unwrap();
+        }
+        let backup = Db::options().read_only(true).open(path("backup"));
+        assert_eq!(backup.map(drop).is_err(), has_session);
+        Store::open_engine(Arc::new(open("member/snap/db").unwrap())).unwrap();
+    }
 }
 
 #[test]
@@ -56,6 +114,7 @@ fn a_hard_link_does_not_bypass_the_log() {
         assert_rejected(&path(name), "other hard links");
         assert!(Db::options().read_only(true).open(path(name)).is_err());
     }
+    assert_engine_rejected(&path("linked/db"), "other hard links");
 
     // A linked directory has the checksums, but would lack a later log.
     std::fs::hard_link(path("data/db.sums"), path("linked/db.sums")).unwrap();
