@@ -4,6 +4,7 @@
 //! serializable reads are cached until a write passes through. Other calls are forwarded unchanged, with the client's
 //! token.
 mod cache;
+mod fanout;
 mod http;
 mod kv;
 mod leader;

@@ -13,18 +13,19 @@ use varve_proto::etcdserverpb::RangeRequest;
 use varve_proto::prost::Message as _;
 use varve_rpc::{Method, RpcError};
 
-use super::upstream::{broadcast, upstream};
+use super::fanout::Fanout;
+use super::upstream::upstream;
 
 /// Delay before a stream that requires a leader reconnects.
 pub(super) const PAUSE: Duration = Duration::from_millis(100);
-/// Timeouts for the rounds that look for a member with a leader. One round may miss a member, because other requests
-/// also advance the client's turn.
-const SEARCH_TIMEOUTS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(5)];
+/// Timeout for finding a member that has a leader.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs a probe while any client requires a leader.
 #[derive(Debug)]
 pub(super) struct Leader {
     client: Client,
+    fanout: Arc<Fanout>,
     probe: Mutex<Weak<LeaderLost>>,
 }
 
@@ -36,9 +37,10 @@ pub(super) struct LeaderLost {
 }
 
 impl Leader {
-    pub(super) fn new(client: Client) -> Self {
+    pub(super) fn new(client: Client, fanout: Arc<Fanout>) -> Self {
         Self {
             client: client.requiring_leader(),
+            fanout,
             probe: Mutex::default(),
         }
     }
@@ -49,9 +51,9 @@ impl Leader {
             return probe;
         }
         let (lost, is_lost) = watch::channel(false);
-        let client = self.client.clone();
+        let (client, fanout) = (self.client.clone(), Arc::clone(&self.fanout));
         let task = tokio::spawn(async move {
-            while !ends_without_leader(&client).await || finds_leader(&client).await {
+            while !ends_without_leader(&client).await || finds_leader(&fanout).await {
                 tokio::time::sleep(PAUSE).await;
             }
             lost.send_replace(true);
@@ -95,25 +97,19 @@ pub(super) fn is_no_leader(error: &Error) -> bool {
 }
 
 /// Whether any member accepts a request that requires a leader. Members check that before permissions.
-async fn finds_leader(client: &Client) -> bool {
-    let request = RangeRequest {
-        key: "\0".into(),
-        serializable: true,
-        count_only: true,
-        ..RangeRequest::default()
-    };
-    let (method, request) = (
-        Upstream::once(Method::Range.path()),
-        request.encode_to_vec(),
-    );
-    let attempt = || async {
-        let response = client.call(method, &request).await;
+async fn finds_leader(fanout: &Fanout) -> bool {
+    let search = fanout.first(|member| async move {
+        let request = RangeRequest {
+            key: "\0".into(),
+            serializable: true,
+            count_only: true,
+            ..RangeRequest::default()
+        };
+        // The call itself would wait for a member that is down.
+        member.connect().await.ok()?;
+        let method = Upstream::once(Method::Range.path());
+        let response = member.call(method, &request.encode_to_vec()).await;
         (!response.is_err_and(|error| error.code() == Some(Code::Unavailable))).then_some(())
-    };
-    for limit in SEARCH_TIMEOUTS {
-        if tokio::time::timeout(limit, broadcast(client, attempt)).await == Ok(Some(())) {
-            return true;
-        }
-    }
-    false
+    });
+    tokio::time::timeout(SEARCH_TIMEOUT, search).await == Ok(Some(()))
 }

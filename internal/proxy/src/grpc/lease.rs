@@ -15,17 +15,18 @@ use varve_client::{Client, Code};
 use varve_proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use varve_rpc::{EncodedMessage, Method, RequestStream, ResponseSink, RpcError, Status, decode};
 
+use super::fanout::Fanout;
 use super::leader::{self, LeaderLost};
-use super::upstream::{broadcast, call, refusal, upstream};
+use super::upstream::{call, refusal, speaking_for, upstream};
 
 /// The most leases with a pending renewal on one stream. Further requests wait to be read.
 const MAX_PENDING: usize = 1024;
 /// Delay before a renewal goes to all members. Clients renew a lease of 2 s with less than a second to spare.
 const HEDGE_DELAY: Duration = Duration::from_millis(200);
-/// Timeouts for a renewal that was sent to all members. They double from the first to the last.
+/// Timeouts for the attempts on one member. They double from the first to the last.
 const FIRST_TIMEOUT: Duration = Duration::from_secs(1);
 const LAST_TIMEOUT: Duration = Duration::from_secs(8);
-/// Delay between two renewals of a lease, and before a retry if all members failed.
+/// Delay between two renewals of a lease, and before a retry on a member that failed.
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// The cluster's response to a renewal, or its rejection of the client's credentials.
@@ -90,6 +91,7 @@ impl Renewals {
 /// Serves one stream until its client ends it.
 pub(super) async fn serve(
     shared: &Arc<Renewals>,
+    fanout: &Arc<Fanout>,
     client: &Client,
     token: Option<HeaderValue>,
     probe: Option<&LeaderLost>,
@@ -110,8 +112,11 @@ pub(super) async fn serve(
                     let count = pending.entry(id).or_default();
                     *count += 1;
                     if *count == 1 {
+                        let key = (token.clone(), id);
+                        let (fanout, token) = (Arc::clone(fanout), token.clone());
                         let client = client.clone().requiring_leader();
-                        let outcome = shared.join((token.clone(), id), move || renew(client.clone(), id));
+                        let renew = move || renew(client.clone(), Arc::clone(&fanout), token.clone(), id);
+                        let outcome = shared.join(key, renew);
                         renewals.spawn(async move { (id, outcome.await) });
                     }
                 }
@@ -130,27 +135,42 @@ pub(super) async fn serve(
 }
 
 /// Renews a lease once, waiting for the cluster if necessary.
-async fn renew(client: Client, id: i64) -> Outcome {
+async fn renew(
+    client: Client,
+    fanout: Arc<Fanout>,
+    token: Option<HeaderValue>,
+    id: i64,
+) -> Outcome {
     let request = LeaseKeepAliveRequest { id };
-    let retries = async {
+    let hedge = async {
         sleep(HEDGE_DELAY).await;
-        let mut limit = FIRST_TIMEOUT;
-        loop {
-            match timeout(limit, broadcast(&client, || attempt(&client, &request))).await {
-                Ok(Some(outcome)) => return outcome,
-                Ok(None) => sleep(PAUSE).await,
-                Err(_) => limit = LAST_TIMEOUT.min(limit * 2),
-            }
-        }
+        let renewal = fanout.first(|member| {
+            let member = speaking_for(&member, token.clone());
+            async move { Some(renew_on(&member, id).await) }
+        });
+        let outcome = renewal.await;
+        outcome.unwrap_or_else(|| Err(Status::internal("the renewal task has stopped")))
     };
     tokio::select! {
         // This half-closes the stream, so that the member does not count it as a failed request.
         Ok(response) = call(&client, Method::LeaseKeepAlive, &request) => Ok(response),
-        outcome = retries => outcome,
+        outcome = hedge => outcome,
     }
 }
 
-/// Sends a renewal to the next member. Returns `None` if another attempt may succeed.
+/// Repeats a renewal on one member until it has an outcome. A frozen member does not delay the retries on the others.
+async fn renew_on(member: &Client, id: i64) -> Outcome {
+    let mut limit = FIRST_TIMEOUT;
+    loop {
+        match timeout(limit, attempt(member, &LeaseKeepAliveRequest { id })).await {
+            Ok(Some(outcome)) => return outcome,
+            Ok(None) => sleep(PAUSE).await,
+            Err(_) => limit = LAST_TIMEOUT.min(limit * 2),
+        }
+    }
+}
+
+/// Sends a renewal. Returns `None` if another attempt may succeed.
 ///
 /// The stream stays open, because etcd's proxy does not respond on a half-closed one.
 async fn attempt(client: &Client, request: &LeaseKeepAliveRequest) -> Option<Outcome> {

@@ -9,6 +9,7 @@ use varve_proto::json::{self, Escapes, Message as Schema};
 use varve_proto::prost::Message as _;
 use varve_rpc::{Code, Method, Reply, RequestCtx, RequestStream, ResponseSink, Services, Status};
 
+use super::fanout::Fanout;
 use super::kv::{Kv, forward};
 use super::leader::Leader;
 use super::lease::Renewals;
@@ -32,6 +33,7 @@ pub struct Proxy {
     kv: Kv,
     ranges: Arc<Ranges>,
     renewals: Arc<Renewals>,
+    fanout: Arc<Fanout>,
     leader: Leader,
     members: Arc<Members>,
     namespace: Namespace,
@@ -48,6 +50,7 @@ impl Proxy {
         let metrics = Arc::new(ProxyMetrics::new());
         let namespace = Namespace::new(&options.namespace);
         let is_ordered = options.serializable_ordering;
+        let fanout = Arc::new(Fanout::new(client.clone()));
         Self {
             kv: Kv::new(namespace.clone(), is_ordered, Arc::clone(&metrics)),
             ranges: Arc::new(Ranges::new(
@@ -56,7 +59,8 @@ impl Proxy {
                 Arc::clone(&metrics),
             )),
             renewals: Arc::default(),
-            leader: Leader::new(client.clone()),
+            leader: Leader::new(client.clone(), Arc::clone(&fanout)),
+            fanout,
             members: Arc::new(Members::new(options, namespace.clone())),
             namespace,
             metrics,
@@ -156,7 +160,8 @@ impl Proxy {
         match ctx.method {
             Method::Watch => watch::serve(&self.ranges, client, token, probe, requests, out).await,
             Method::LeaseKeepAlive => {
-                lease::serve(&self.renewals, &client, token, probe, requests, out).await
+                let (renewals, fanout) = (&self.renewals, &self.fanout);
+                lease::serve(renewals, fanout, &client, token, probe, requests, out).await
             }
             Method::RangeStream => {
                 let text = "method RangeStream not implemented";

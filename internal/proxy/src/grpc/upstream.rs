@@ -1,6 +1,4 @@
 //! Calls to the cluster in the name of a client of the proxy.
-use std::task::Poll;
-
 use bytes::Bytes;
 use http::HeaderValue;
 use varve_client::{Client, Error, Method as Upstream};
@@ -71,32 +69,6 @@ pub(super) async fn call<A: Message + Default>(
         .call(upstream(method), &request.encode_to_vec())
         .await;
     A::decode(answer.map_err(refusal)?).map_err(|error| Status::internal(error.to_string()))
-}
-
-/// Runs an attempt for every member, and returns the first outcome, or `None` if all attempts fail.
-pub(super) async fn broadcast<T, F: Future<Output = Option<T>>>(
-    client: &Client,
-    attempt: impl Fn() -> F,
-) -> Option<T> {
-    // The client uses its endpoints in turn. Polling the attempts together gives them consecutive turns.
-    let attempts = (0..client.endpoints().len()).map(|_| Box::pin(attempt()));
-    let mut attempts: Vec<_> = attempts.collect();
-    std::future::poll_fn(|context| {
-        let mut first = None;
-        attempts.retain_mut(|attempt| {
-            let Poll::Ready(outcome) = attempt.as_mut().poll(context) else {
-                return true;
-            };
-            first = first.take().or(outcome);
-            false
-        });
-        if first.is_some() || attempts.is_empty() {
-            Poll::Ready(first)
-        } else {
-            Poll::Pending
-        }
-    })
-    .await
 }
 
 /// An answer as it came.

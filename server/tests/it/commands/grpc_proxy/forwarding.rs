@@ -1,6 +1,9 @@
 //! Calls that a gRPC proxy forwards unchanged.
-use varve_client::proto::etcdserverpb::{RangeRequest, RequestOp, TxnRequest, request_op::Request};
+use varve_client::proto::etcdserverpb::{
+    LeaseGrantRequest, RangeRequest, RequestOp, TxnRequest, request_op::Request,
+};
 use varve_client::proto::prost::Message as _;
+use varve_client::proto::v3electionpb::LeaderRequest;
 use varve_client::{Method, put};
 
 use super::{block_on, client, proxied};
@@ -30,5 +33,25 @@ fn a_deeply_nested_transaction_is_applied_and_invalidates_the_cache() {
         let method = Method::once("/etcdserverpb.KV/Txn");
         through.call(method, &message).await.unwrap();
         assert_eq!(through.range(read).await.unwrap().count, 1);
+    });
+}
+
+#[test]
+fn leases_are_renewed_while_forwarded_calls_hold_all_streams() {
+    let mut proxied = proxied(&[]);
+    proxied.server.stop();
+    let limit = "--max-concurrent-streams=1".to_owned();
+    proxied.member.flags.push(limit);
+    let server = proxied.member.start();
+    block_on(async {
+        let through = client(&proxied.address);
+        let request = LeaseGrantRequest { ttl: 600, id: 1 };
+        through.lease_grant(request).await.unwrap();
+        client(&server.url()).put("e/1", "leader").await.unwrap();
+        let observe = Method::once("/v3electionpb.Election/Observe");
+        let request = LeaderRequest { name: "e".into() }.encode_to_vec();
+        let observer = through.call_for_many::<()>(observe, &request).await;
+        let _observer = observer.unwrap();
+        assert_eq!(through.keep_alive(1).next().await.unwrap().ttl, 600);
     });
 }
