@@ -1,6 +1,7 @@
 //! Calls that a gRPC proxy forwards unchanged.
 use varve_client::proto::etcdserverpb::{
-    LeaseGrantRequest, RangeRequest, RequestOp, TxnRequest, request_op::Request,
+    LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, RangeRequest, RequestOp,
+    TxnRequest, request_op::Request,
 };
 use varve_client::proto::prost::Message as _;
 use varve_client::proto::v3electionpb::LeaderRequest;
@@ -52,6 +53,11 @@ fn leases_are_renewed_while_forwarded_calls_hold_all_streams() {
         let request = LeaderRequest { name: "e".into() }.encode_to_vec();
         let observer = through.call_for_many::<()>(observe, &request).await;
         let _observer = observer.unwrap();
-        assert_eq!(through.keep_alive(1).next().await.unwrap().ttl, 600);
+
+        let method = Method::once("/etcdserverpb.Lease/LeaseKeepAlive");
+        let stream = through.exchange::<LeaseKeepAliveResponse>(method);
+        let mut stream = stream.await.unwrap();
+        stream.send(&LeaseKeepAliveRequest { id: 1 });
+        assert_eq!(stream.next().await.unwrap().unwrap().ttl, 600);
     });
 }
