@@ -22,12 +22,13 @@ use crate::secret::Secret;
 pub struct Config {
     /// The server addresses, in the syntax of [`Endpoint`](crate::Endpoint). Requests are balanced round-robin.
     pub endpoints: Vec<String>,
-    /// The TLS files. If `None`, `https` endpoints are verified against the system's CAs.
+    /// The TLS files. If `None`, `https` endpoints are verified against the system's CAs. Endpoints without a
+    /// scheme use TLS if this is set or the first endpoint is `https` or `unixs`.
     pub tls: Option<TlsFiles>,
     /// The server for the endpoint `in-process://`.
     pub in_process: Option<InProcess>,
     /// The user name and password. The client authenticates on the first request, and again when its token is
-    /// rejected.
+    /// rejected. As in etcd's client, it does not log in if either is empty.
     pub user: Option<(String, String)>,
     /// Connection timeout. Zero means 20 s.
     pub dial_timeout: Duration,

@@ -88,7 +88,7 @@ pub(crate) struct Calls {
 impl Calls {
     pub(crate) fn new(config: &Config) -> Result<Self, Error> {
         let endpoints = links::parse(&config.endpoints)?;
-        let dialer = Dialer::new(config, links::demand_tls(&endpoints))?;
+        let dialer = Dialer::new(config)?.for_endpoints(&endpoints);
         Ok(Self {
             links: Links::new(endpoints, &dialer),
             dialer: Arc::new(dialer),
@@ -103,9 +103,10 @@ impl Calls {
     /// The same way to one endpoint alone.
     pub(crate) fn only(&self, endpoint: &str) -> Result<Self, Error> {
         let endpoints = vec![endpoint.parse()?];
+        let dialer = self.dialer.for_endpoints(&endpoints);
         Ok(Self {
-            links: Links::new(endpoints, &self.dialer),
-            dialer: Arc::clone(&self.dialer),
+            links: Links::new(endpoints, &dialer),
+            dialer: Arc::new(dialer),
             tokens: Arc::clone(&self.tokens),
             unreachable: Arc::default(),
             ..*self

@@ -20,6 +20,14 @@ use crate::rpc::in_process::InProcess;
 const MIN_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// The default dial and keepalive timeout in grpc-go.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(20);
+const LOCALHOST: &str = "localhost";
+
+/// The name that etcd's client expects in a socket's certificate: the file name without a port.
+fn socket_host(path: &str) -> &str {
+    let file = path.rsplit_once('/').map_or(path, |(_, file)| file);
+    let host = file.rsplit_once(':').map_or(file, |(host, _)| host);
+    host.trim_matches(['[', ']'])
+}
 
 fn or_default(timeout: Duration) -> Duration {
     if timeout.is_zero() {
@@ -39,12 +47,13 @@ fn keepalive(config: &Config) -> Option<Keepalive> {
 }
 
 /// Makes connections the way the configuration says.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Dialer {
-    /// For endpoints that demand or allow TLS.
-    tls: Option<ClientTls>,
-    /// The same without certificates of our own, for `https` endpoints of a client without TLS settings.
-    system_tls: Option<ClientTls>,
+    /// Trusts the system's CAs if the client has no TLS settings.
+    tls: ClientTls,
+    has_tls_settings: bool,
+    /// Whether endpoints that do not specify it use TLS.
+    prefers_tls: bool,
     pub(super) timeout: Duration,
     keepalive: Option<Keepalive>,
     in_process: Option<InProcess>,
@@ -52,37 +61,36 @@ pub(crate) struct Dialer {
 
 impl Dialer {
     /// Reads the certificates.
-    pub(crate) fn new(config: &Config, demands_tls: bool) -> Result<Self, Error> {
-        let tls = |files: &TlsFiles| -> Result<ClientTls, Error> {
-            Ok(files.client()?.with_protocols(&["h2"]))
-        };
-        let system_tls = (config.tls.is_none() && demands_tls)
-            .then(|| tls(&TlsFiles::default()))
-            .transpose()?;
+    pub(crate) fn new(config: &Config) -> Result<Self, Error> {
+        let system = TlsFiles::default();
+        let files = config.tls.as_ref().unwrap_or(&system);
         Ok(Self {
-            tls: config.tls.as_ref().map(tls).transpose()?,
-            system_tls,
+            tls: files.client()?.with_protocols(&["h2"]),
+            has_tls_settings: config.tls.is_some(),
+            prefers_tls: config.tls.is_some(),
             timeout: or_default(config.dial_timeout),
             keepalive: keepalive(config),
             in_process: config.in_process.clone(),
         })
     }
 
-    /// The TLS that an endpoint wants.
-    fn tls_for(&self, endpoint: &Endpoint) -> io::Result<Option<&ClientTls>> {
-        match endpoint.security {
-            Security::Never => Ok(None),
-            Security::Optional => Ok(self.tls.as_ref()),
-            Security::Always => match self.tls.as_ref().or(self.system_tls.as_ref()) {
-                Some(tls) => Ok(Some(tls)),
-                None => Err(io::Error::other("TLS is not configured")),
-            },
+    /// Returns the dialer for a client that starts with `endpoints`. As in etcd's client, a first endpoint that
+    /// requires TLS makes TLS the default.
+    pub(crate) fn for_endpoints(&self, endpoints: &[Endpoint]) -> Self {
+        let first = endpoints.first().map(|first| first.security);
+        Self {
+            prefers_tls: self.has_tls_settings || first == Some(Security::Always),
+            ..self.clone()
         }
     }
 
-    /// Whether requests to this endpoint are sent as `https`.
+    /// Whether connections to this endpoint use TLS.
     pub(crate) fn is_secure(&self, endpoint: &Endpoint) -> bool {
-        matches!(self.tls_for(endpoint), Ok(Some(_)))
+        match endpoint.security {
+            Security::Never => false,
+            Security::Optional => self.prefers_tls,
+            Security::Always => true,
+        }
     }
 
     /// Connects, and waits for the server's first bytes.
@@ -95,7 +103,7 @@ impl Dialer {
     }
 
     async fn connect(&self, endpoint: &Endpoint) -> io::Result<Connection> {
-        let tls = self.tls_for(endpoint)?;
+        let tls = self.is_secure(endpoint).then_some(&self.tls);
         match &endpoint.place {
             Place::Tcp { host, port } => {
                 let stream = varve_rpc::connect_tcp((host.as_str(), *port), None).await?;
@@ -104,7 +112,14 @@ impl Dialer {
             }
             Place::Unix(path) => {
                 let stream = UnixStream::connect(path).await?;
-                self.secure(tls, "localhost", stream).await
+                let name = socket_host(path);
+                let named = self.secure(tls, name, stream).await;
+                if named.is_ok() || tls.is_none() || name == LOCALHOST {
+                    return named;
+                }
+                // A certificate for the local host is also valid for its sockets.
+                let stream = UnixStream::connect(path).await?;
+                self.secure(tls, LOCALHOST, stream).await.or(named)
             }
             Place::InProcess => match &self.in_process {
                 Some(server) => self.shake_hands(server.connect()).await,
@@ -157,7 +172,7 @@ mod tests {
                 keepalive_timeout: Duration::from_secs(timeout),
                 ..Config::new(["a:1"])
             };
-            let actual = Dialer::new(&config, false).unwrap().keepalive;
+            let actual = Dialer::new(&config).unwrap().keepalive;
             assert_eq!(
                 actual.map(|k| (k.interval.as_secs(), k.timeout.as_secs())),
                 expected

@@ -22,7 +22,7 @@ pub struct Endpoint {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Security {
     Never,
-    /// If the client is configured for it.
+    /// If the client has TLS settings, or its first endpoint requires TLS.
     Optional,
     Always,
 }

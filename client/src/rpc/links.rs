@@ -8,7 +8,7 @@ use futures_util::stream::FuturesUnordered;
 
 use crate::error::Error;
 use crate::rpc::dial::Dialer;
-use crate::rpc::endpoint::{Endpoint, Security};
+use crate::rpc::endpoint::Endpoint;
 use crate::rpc::http2::Connection;
 use crate::rpc::link::Link;
 use crate::rpc::status::Status;
@@ -30,11 +30,6 @@ pub(crate) fn parse(texts: &[String]) -> Result<Vec<Endpoint>, Error> {
         return Err(Error::NoEndpoint);
     }
     texts.iter().map(|text| text.parse()).collect()
-}
-
-/// Whether one of them can only be reached with TLS.
-pub(crate) fn demand_tls(endpoints: &[Endpoint]) -> bool {
-    endpoints.iter().any(|e| e.security == Security::Always)
 }
 
 impl Links {

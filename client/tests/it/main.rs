@@ -17,5 +17,6 @@ mod kills;
 mod lease;
 mod quota;
 mod relay;
+mod tls;
 mod toolkit;
 mod watch;

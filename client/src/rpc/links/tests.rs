@@ -18,7 +18,7 @@ fn endpoints_take_turns_and_one_that_cannot_be_reached_is_passed_over() {
         .enable_all()
         .build()
         .unwrap();
-    let dialer = Dialer::new(&Config::new(["a:1"]), false).unwrap();
+    let dialer = Dialer::new(&Config::new(["a:1"])).unwrap();
     // Nobody listens on the port of discard.
     let links = Links::new(
         endpoints(&["127.0.0.1:9", "127.0.0.2:9", "127.0.0.3:9"]),
@@ -52,7 +52,7 @@ fn no_endpoint_is_an_error() {
 async fn concurrent_calls_share_a_failed_dial() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let dialer = Dialer::new(&Config::new([&address]), false).unwrap();
+    let dialer = Dialer::new(&Config::new([&address])).unwrap();
     let link = Links::new(endpoints(&[&address]), &dialer).next().unwrap();
     let calls = futures_util::future::join_all((0..3).map(|_| link.connection(&dialer)));
     // A second dial would find the port closed, and fail with another message.
