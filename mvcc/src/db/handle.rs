@@ -5,7 +5,7 @@ use std::panic::{RefUnwindSafe, UnwindSafe};
 #[cfg(any(feature = "btree", feature = "lsm"))]
 use std::path::Path;
 use std::sync::Arc;
-use std::thread::JoinHandle;
+use std::thread::{Builder, JoinHandle};
 
 use parking_lot::Mutex;
 use varve_backend::{Engine, MemoryEngine};
@@ -52,6 +52,10 @@ struct Handle {
 
 impl Handle {
     fn close(&self) -> Result<()> {
+        if self.shared.subscriptions.is_waking_on_this_thread() {
+            let reason = "a watcher's waker cannot close the database, because closing waits for it; use another thread";
+            return Err(varve_backend::Error::invalid(reason).into());
+        }
         // Queued batches cannot get the write lock while this thread holds it, and another `close` may be waiting for them.
         if self.shared.has_transaction_on_this_thread() {
             self.shared.maintenance.stop();
@@ -69,6 +73,24 @@ impl Handle {
 
 impl Drop for Handle {
     fn drop(&mut self) {
+        if self.shared.subscriptions.is_waking_on_this_thread() {
+            let parts = (
+                Arc::clone(&self.shared),
+                Arc::clone(&self.writer),
+                Mutex::new(self.maintenance.get_mut().take()),
+            );
+            // The handle is built on the new thread, because a failed spawn would drop it on this one.
+            let close = move || {
+                let (shared, writer, maintenance) = parts;
+                drop(Self {
+                    shared,
+                    writer,
+                    maintenance,
+                });
+            };
+            drop(Builder::new().name("mvcc-close".into()).spawn(close));
+            return;
+        }
         // Callers that need the error use `Db::close`.
         drop(self.close());
     }
@@ -300,6 +322,9 @@ impl Db {
     /// locked until they are dropped. Closing again is a no-op.
     ///
     /// Dropping the last clone does the same, but cannot report an error.
+    ///
+    /// Closing waits for the operation that wakes a watcher, so this fails if the watcher's waker itself calls it. If that
+    /// waker drops the last clone, the database closes on a background thread.
     ///
     /// ```
     /// # use varve_mvcc::{Db, Error};

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Poll, Waker};
+use std::thread::{self, ThreadId};
 
 use parking_lot::Mutex;
 
@@ -19,13 +20,27 @@ use crate::watch::{WatchError, WatchOptions, WatchStream};
 const DRAIN_BYTES: usize = 64 << 10;
 
 /// The waker of a watcher that found no event.
-#[derive(Debug, Default)]
-struct WakerSlot(Mutex<Option<Waker>>);
+#[derive(Debug)]
+struct WakerSlot {
+    waker: Mutex<Option<Waker>>,
+    waking: Arc<WakingThreads>,
+}
+
+/// The threads that are running a waker of one of the database's watchers, once for each nested call.
+type WakingThreads = Mutex<Vec<ThreadId>>;
 
 impl WakerSlot {
     fn wake(&self) {
-        let waker = self.0.lock().take();
-        waker.into_iter().for_each(crate::panic::wake);
+        let Some(waker) = self.waker.lock().take() else {
+            return;
+        };
+        let thread = thread::current().id();
+        self.waking.lock().push(thread);
+        crate::panic::wake(waker);
+        let mut waking = self.waking.lock();
+        if let Some(at) = waking.iter().position(|other| *other == thread) {
+            waking.swap_remove(at);
+        }
     }
 }
 
@@ -38,6 +53,7 @@ pub(super) struct Subscriptions {
     all: Mutex<BTreeMap<u64, Arc<Mailbox>>>,
     /// Watchers whose next event is not visible yet.
     held_back: Mutex<Vec<Arc<WakerSlot>>>,
+    waking: Arc<WakingThreads>,
 }
 
 #[derive(Debug)]
@@ -84,6 +100,11 @@ impl State {
 impl Subscriptions {
     pub(super) fn visible(&self) -> i64 {
         self.visible.load(Ordering::Acquire)
+    }
+
+    /// Whether the caller is a watcher's waker. Closing would wait for the operation that has woken it.
+    pub(super) fn is_waking_on_this_thread(&self) -> bool {
+        self.waking.lock().contains(&thread::current().id())
     }
 
     /// Makes all revisions up to `revision` visible.
@@ -161,7 +182,10 @@ impl Subscription {
         } else if (1..store.compact_revision()).contains(&options.start_revision) {
             return Err(Error::Compacted);
         }
-        let waker = Arc::new(WakerSlot::default());
+        let waker = Arc::new(WakerSlot {
+            waker: Mutex::default(),
+            waking: Arc::clone(&registry.waking),
+        });
         let slot = Arc::clone(&waker);
         let stream = store.watch_stream(Arc::new(move || slot.wake()));
         let (watcher, _) = stream.watch(options).map_err(|error| {
@@ -193,7 +217,7 @@ impl Subscription {
         if let ready @ Poll::Ready(_) = self.try_next() {
             return ready;
         }
-        let replaced = self.mailbox.waker.0.lock().replace(waker());
+        let replaced = self.mailbox.waker.waker.lock().replace(waker());
         drop(replaced);
         // An event may have arrived before the waker was registered.
         self.try_next()

@@ -10,7 +10,7 @@ use parking_lot::{Mutex, RwLock};
 use varve_mvcc::{Db, Durability, EngineKind};
 use varve_vfs::Latency;
 
-use super::support::{ENGINES, Fixture, batch_of, queued_log_records};
+use super::support::{ENGINES, Fixture, PATH, batch_of, queued_log_records};
 
 struct BlockOnWake(Barrier);
 
@@ -152,6 +152,46 @@ fn a_watchers_waker_can_read_while_another_thread_closes() {
     drop(resume);
     has_closed.recv_timeout(varve_testkit::TIMEOUT).unwrap();
     writer.join().unwrap().unwrap();
+}
+
+/// Tries to close the database, and drops its clone.
+struct CloseOnWake {
+    db: Mutex<Option<Db>>,
+    outcome: mpsc::Sender<varve_mvcc::Result<()>>,
+}
+
+impl Wake for CloseOnWake {
+    fn wake(self: Arc<Self>) {
+        let db = self.db.lock().take().unwrap();
+        let closed = db.close();
+        drop(db);
+        self.outcome.send(closed).unwrap();
+    }
+}
+
+#[test]
+fn a_watchers_waker_cannot_deadlock_by_closing_or_dropping_the_database() {
+    let fixture = Fixture::new(EngineKind::Btree);
+    let db = fixture.open();
+    let (outcome, has_woken) = mpsc::channel();
+    let mut events = std::pin::pin!(db.watch("key").unwrap().into_stream());
+    let waker = Arc::new(CloseOnWake {
+        db: Mutex::default(),
+        outcome,
+    });
+    let wake = Waker::from(Arc::clone(&waker));
+    let mut context = Context::from_waker(&wake);
+    assert!(events.as_mut().poll_next(&mut context).is_pending());
+
+    // The waker waits for the lock until it has the last clone.
+    let mut last_clone = waker.db.lock();
+    drop(db.write_async(batch_of("key", "value")));
+    *last_clone = Some(db);
+    drop(last_clone);
+    let closed = has_woken.recv_timeout(varve_testkit::TIMEOUT).unwrap();
+    assert!(closed.unwrap_err().to_string().contains("waker"));
+    let db = varve_testkit::wait_for("closing", || fixture.options().open(PATH).ok());
+    assert_eq!(db.get("key").unwrap(), Some("value".into()));
 }
 
 fn put_buffered(db: &Db, on_begin: impl FnOnce()) {
