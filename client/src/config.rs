@@ -28,7 +28,7 @@ pub struct Config {
     /// The server for the endpoint `in-process://`.
     pub in_process: Option<InProcess>,
     /// The user name and password. The client authenticates on the first request, and again when its token is
-    /// rejected. As in etcd's client, it does not log in if either is empty.
+    /// rejected.
     pub user: Option<(String, String)>,
     /// Connection timeout. Zero means 20 s.
     pub dial_timeout: Duration,

@@ -93,7 +93,6 @@ enum Known {
 
 impl Tokens {
     pub(crate) fn new(user: Option<(String, String)>) -> Self {
-        let user = user.filter(|(name, password)| !name.is_empty() && !password.is_empty());
         Self {
             user: user.into(),
             known: watch::Sender::new(Known::Nothing),

@@ -36,7 +36,7 @@ pub(crate) struct Http {
 #[derive(Debug)]
 enum Login {
     Token(varve_client::Secret<String>),
-    /// Authentication is disabled.
+    /// Authentication is disabled, or there is no password.
     NotNeeded,
     /// The cluster did not respond, for example because it has no quorum.
     Unavailable(String),
@@ -64,9 +64,12 @@ impl Http {
     pub(crate) fn new(global: &Global) -> Result<Self, Failure> {
         let files = global.tls()?;
         let tls = files.clone().unwrap_or_else(TlsFiles::default).client();
+        let first = global.endpoints.first().map(|e| e.to_ascii_lowercase());
+        let starts_secure =
+            first.is_some_and(|e| e.starts_with("https:") || e.starts_with("unixs:"));
         Ok(Self {
             global: global.clone(),
-            prefers_tls: files.is_some(),
+            prefers_tls: files.is_some() || starts_secure,
             tls: tls.map_err(Failure::arguments)?,
             timeout: global.command_timeout,
             login: OnceCell::new(),
@@ -266,11 +269,12 @@ fn describe(status: Option<u16>, reason: String) -> String {
 /// Requests a token for `--user` from any of the endpoints.
 async fn log_in(global: &Global) -> Login {
     let prepared = global.config().and_then(|mut config| {
-        let user = config.user.take().unwrap_or_default();
+        let user = config.user.take();
         Ok((connect(&config)?.with_timeout(global.command_timeout), user))
     });
     let (client, (name, password)) = match prepared {
-        Ok(prepared) => prepared,
+        Ok((client, Some(user))) => (client, user),
+        Ok((_, None)) => return Login::NotNeeded,
         Err(failure) => return Login::Rejected(failure.message.unwrap_or_default()),
     };
     let request = AuthenticateRequest { name, password }.encode_to_vec();

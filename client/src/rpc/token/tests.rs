@@ -88,12 +88,3 @@ async fn logins_take_turns_and_a_retry_starves_no_waiter() {
     assert!(retry.as_mut().now_or_never().is_none());
     assert!(matches!(waiter.now_or_never(), Some(Err(_))));
 }
-
-#[test]
-fn an_empty_name_or_password_skips_the_login() {
-    for (name, password) in [("root", ""), ("", "x"), ("", "")] {
-        let tokens = Tokens::new(Some((name.to_owned(), password.to_owned())));
-        assert_eq!(get(&tokens, Some("t")), (None, false));
-        assert!(!tokens.renews(&refusal(NO_USER), None));
-    }
-}

@@ -270,10 +270,22 @@ pub(crate) fn credentials(
             (user, asked.map_err(|e| Failure::new(Exit::Error, e))?)
         }
     };
-    Ok(Some((name.to_owned(), password)))
+    // As in etcdctl, a client certificate then identifies the user.
+    let is_complete = !name.is_empty() && !password.is_empty();
+    Ok(is_complete.then(|| (name.to_owned(), password)))
 }
 
 /// A client of this configuration.
 pub(crate) fn connect(config: &Config) -> Result<Client, Failure> {
     Client::new(config).map_err(Failure::arguments)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn an_empty_name_or_password_skips_the_login() {
+        let login = |user| super::credentials(user, "", "").ok().unwrap();
+        assert_eq!([login("root:"), login(":x")], [None, None]);
+        assert_eq!(login("root:x"), Some(("root".into(), "x".into())));
+    }
 }
