@@ -111,7 +111,7 @@ impl<'a> Cursor<'a> {
             match direction {
                 Direction::Forward => parent.load_children((index + 1..).take(self.prefetched)),
                 Direction::Backward => {
-                    parent.load_children((0..*index).rev().take(self.prefetched))
+                    parent.load_children((0..*index).rev().take(self.prefetched));
                 }
             }
         }

@@ -374,7 +374,9 @@ fn a_full_database_can_be_emptied_whatever_its_rows() {
         for keys in keys.chunks(14) {
             let delete = || {
                 let mut batch = WriteBatch::new();
-                keys.iter().for_each(|key| batch.delete(key));
+                for key in keys {
+                    batch.delete(key);
+                }
                 db.write(batch)
             };
             if delete().is_err() {
