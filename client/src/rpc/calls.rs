@@ -15,7 +15,8 @@ use crate::config::Config;
 use crate::error::Error;
 use crate::rpc::dial::Dialer;
 use crate::rpc::endpoint::Endpoint;
-use crate::rpc::http2::Incoming;
+use crate::rpc::http2::{Connection, Incoming};
+use crate::rpc::link::Link;
 use crate::rpc::links::{self, Links};
 use crate::rpc::status::{Code, Status};
 use crate::rpc::token::Tokens;
@@ -78,6 +79,8 @@ pub(crate) struct Calls {
     links: Links,
     dialer: Arc<Dialer>,
     tokens: Arc<Tokens>,
+    /// The client that this one was derived from. Its endpoints can log in if these are learners.
+    origin: Option<Arc<Self>>,
     /// Why the last request could not be sent; `None` once one was.
     unreachable: Arc<Mutex<Option<Status>>>,
     wait_for_ready: bool,
@@ -93,6 +96,7 @@ impl Calls {
             links: Links::new(endpoints, &dialer),
             dialer: Arc::new(dialer),
             tokens: Arc::new(Tokens::new(config.user.clone())),
+            origin: None,
             unreachable: Arc::default(),
             wait_for_ready: config.wait_for_ready,
             max_send_bytes: config.max_send_bytes,
@@ -101,15 +105,16 @@ impl Calls {
     }
 
     /// The same way to one endpoint alone.
-    pub(crate) fn only(&self, endpoint: &str) -> Result<Self, Error> {
+    pub(crate) fn only(self: &Arc<Self>, endpoint: &str) -> Result<Self, Error> {
         let endpoints = vec![endpoint.parse()?];
         let dialer = self.dialer.for_endpoints(&endpoints);
         Ok(Self {
             links: Links::new(endpoints, &dialer),
             dialer: Arc::new(dialer),
             tokens: Arc::clone(&self.tokens),
+            origin: Some(Arc::clone(self.origin.as_ref().unwrap_or(self))),
             unreachable: Arc::default(),
-            ..*self
+            ..**self
         })
     }
 
@@ -284,13 +289,7 @@ impl Calls {
         (name, password): (String, String),
     ) -> Result<Option<HeaderValue>, Failure> {
         let request = AuthenticateRequest { name, password };
-        let message = Some(wire::encode(&request));
-        let path = "/etcdserverpb.Auth/Authenticate";
-        let answer = async {
-            let mut incoming = self.open(path, message, None, &Metadata::default()).await?;
-            incoming.next().await
-        };
-        match answer.await {
+        match self.authenticate(wire::encode(&request)).await {
             Ok(answer) => {
                 let answer = AuthenticateResponse::decode(answer.unwrap_or_default());
                 let token = answer.ok().and_then(|answer| answer.token.parse().ok());
@@ -305,6 +304,40 @@ impl Calls {
                 ..failure
             }),
         }
+    }
+
+    /// Sends a login. A learner rejects it, so the other endpoints are tried next, including those of the origin.
+    async fn authenticate(&self, request: Bytes) -> Result<Option<Bytes>, Failure> {
+        let send = |link: &Link, connection: &Connection| {
+            let head = Block::post("/etcdserverpb.Auth/Authenticate").and(&link.fields);
+            let call = connection.call(head, Some(request.clone()), true, self.max_receive_bytes);
+            async move { call?.next().await }
+        };
+        let (first, connection) = self.links.connection(&self.dialer).await?;
+        let mut outcome = send(&first, &connection).await;
+        if !matches!(&outcome, Err(failure) if failure.status.message == LEARNER) {
+            return outcome;
+        }
+        for calls in [Some(self), self.origin.as_deref()].into_iter().flatten() {
+            let links = calls.links.all();
+            for link in links.iter() {
+                if link.endpoint == first.endpoint || !link.is_usable() {
+                    continue;
+                }
+                let attempt = match link.connection(&calls.dialer).await {
+                    Ok(connection) => send(link, &connection).await,
+                    Err(failure) => Err(failure),
+                };
+                match attempt {
+                    Err(failure) if failure.status.message == LEARNER => {}
+                    Err(failure) if failure.status.code == Code::Unavailable => {
+                        outcome = Err(failure)
+                    }
+                    answer => return answer,
+                }
+            }
+        }
+        outcome
     }
 
     /// Begins a call of the endpoint whose turn it is, with the only message or without any yet.

@@ -249,3 +249,22 @@ fn a_request_that_is_no_longer_polled_blocks_no_login() {
         client.get("c").await.unwrap();
     });
 }
+
+fn a_login_passes_over_a_learner(server: &Path) {
+    with_processes(server, 1, &[], async |mut cluster: Cluster| {
+        let learner = cluster.add_learner().await;
+        let voter = cluster.urls().remove(0);
+        let client = |endpoints: [&String; 2]| {
+            let mut config = varve_client::Config::new(endpoints.map(String::as_str));
+            config.user = Some(("root".into(), "secret".into()));
+            Client::new(&config).unwrap()
+        };
+        // A learner rejects a login even if authentication is disabled.
+        let alone = client([&voter, &voter]).at(&learner).unwrap();
+        let request = varve_client::proto::etcdserverpb::StatusRequest {};
+        assert!(alone.status(request).await.unwrap().is_learner);
+        client([&voter, &learner]).connect().await.unwrap();
+        client([&learner, &voter]).connect().await.unwrap();
+    });
+}
+test_each_server!(a_login_passes_over_a_learner);

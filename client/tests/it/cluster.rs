@@ -219,6 +219,24 @@ impl Cluster {
         self.members[member] = Some(process.unwrap());
     }
 
+    /// Adds and starts a learner, and returns its client URL once it responds.
+    pub(crate) async fn add_learner(&mut self) -> String {
+        let (client, address) = (self.client(), loopback_address());
+        let request = varve_client::proto::etcdserverpb::MemberAddRequest {
+            peer_urls: vec![format!("http://{address}:{PEER_PORT}")],
+            is_learner: true,
+        };
+        client.member_add(request).await.unwrap();
+        self.addresses.push(address);
+        self.members.push(None);
+        self.flags.push("--initial-cluster-state=existing".into());
+        self.restart(self.members.len() - 1);
+        let url = self.urls().pop().unwrap();
+        let learner = client.at(&url).unwrap();
+        retry(|| learner.status(varve_client::proto::etcdserverpb::StatusRequest {})).await;
+        url
+    }
+
     /// Waits until the cluster accepts a write.
     async fn wait(&self) {
         let client = self.client().with_timeout(Duration::from_secs(2));
