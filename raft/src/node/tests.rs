@@ -432,5 +432,5 @@ fn a_second_vote_in_one_term_is_never_handed_out() {
     });
     let mut node = RawNode::new(config(), storage).unwrap();
     node.raft.vote = crate::ids::NodeId::new(3);
-    node.ready();
+    drop(node.ready());
 }
