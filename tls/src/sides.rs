@@ -16,7 +16,7 @@ use super::files::CertifiedFiles;
 use super::hello;
 use super::sessions::Sessions;
 use super::trust::TrustStore;
-use super::verifier::{ClientVerifier, RejectionSlot, ServerVerifier};
+use super::verifier::{ClientVerifier, RejectionSlot, ServerVerifier, SignerSlot};
 use super::x509::certificate::Certificate;
 
 /// TLS for connections that this member makes.
@@ -53,6 +53,33 @@ impl ClientTls {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
+        self.handshake(host, stream, SignerSlot::default()).await
+    }
+
+    /// Checks that the server holds a trusted certificate for `host`, even if it then rejects this client.
+    ///
+    /// With TLS 1.2, [`connect`](Self::connect) fails if the server requires a client certificate and gets none.
+    pub async fn verify_server<S>(&self, host: &str, stream: S) -> io::Result<()>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
+        let signer = SignerSlot::default();
+        let Err(error) = self.handshake(host, stream, Arc::clone(&signer)).await else {
+            return Ok(());
+        };
+        let chain = std::slice::from_ref(signer.get().ok_or(error)?);
+        self.allowed.check(chain).map_err(io::Error::other)
+    }
+
+    async fn handshake<S>(
+        &self,
+        host: &str,
+        stream: S,
+        signer: SignerSlot,
+    ) -> io::Result<client::TlsStream<S>>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
         let host = self.server_name.as_deref().unwrap_or(host);
         // Go also accepts names that are invalid in SNI. An IP address makes rustls omit SNI.
         let sni = ServerName::try_from(host.to_owned()).unwrap_or(Ipv4Addr::UNSPECIFIED.into());
@@ -61,6 +88,7 @@ impl ClientTls {
             roots: self.trust.as_deref().map(TrustStore::current),
             host: host.to_owned(),
             rejection: rejection.clone(),
+            signer,
         };
         let mut config = ClientConfig::clone(&self.config);
         config

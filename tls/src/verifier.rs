@@ -35,6 +35,9 @@ impl RejectionSlot {
     }
 }
 
+/// The certificate of a TLS 1.2 server that has proved its identity. The handshake may still fail after that.
+pub(super) type SignerSlot = Arc<OnceLock<CertificateDer<'static>>>;
+
 /// Verifies the server that we dial.
 #[derive(Debug)]
 pub(super) struct ServerVerifier {
@@ -42,6 +45,7 @@ pub(super) struct ServerVerifier {
     pub(super) roots: Option<Arc<Roots>>,
     pub(super) host: String,
     pub(super) rejection: RejectionSlot,
+    pub(super) signer: SignerSlot,
 }
 
 /// Verifies a client that connects to us.
@@ -95,8 +99,11 @@ impl ServerCertVerifier for ServerVerifier {
         leaf: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_signature(TlsVersion::V12, message, leaf, signed)
-            .map_err(|rejection| self.rejection.record(rejection))
+        let valid = verify_signature(TlsVersion::V12, message, leaf, signed)
+            .map_err(|rejection| self.rejection.record(rejection))?;
+        // rustls has verified the chain by now, and the signature covers this handshake's random values.
+        self.signer.get_or_init(|| leaf.clone().into_owned());
+        Ok(valid)
     }
 
     signature_methods!();

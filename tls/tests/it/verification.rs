@@ -3,7 +3,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, DnValue,
     ExtendedKeyUsagePurpose, IsCa, KeyIdMethod, RevokedCertParams, SanType, date_time_ymd,
 };
-use varve_tls::TlsFiles;
+use varve_tls::{TlsFiles, TlsVersion};
 
 use crate::pki::{Identity, handshake};
 
@@ -130,5 +130,35 @@ async fn every_crl_in_a_file_counts() {
             outcome.as_deref().unwrap_or("accepted").contains(expected),
             "{outcome:?}"
         );
+    }
+}
+
+#[tokio::test]
+async fn a_server_is_verified_although_it_requires_a_client_certificate() {
+    let (own, other) = (Identity::root("own"), Identity::root("other"));
+    for version in [TlsVersion::V12, TlsVersion::V13] {
+        let files = TlsFiles {
+            max_version: Some(version),
+            ..own.trusting(&own.pem)
+        };
+        let server = files.server(&[]).unwrap();
+        for (ca, host, name, is_verified) in [
+            (&own, "localhost", "own", true),
+            (&other, "localhost", "own", false),
+            (&own, "elsewhere", "own", false),
+            (&own, "localhost", "other", false),
+        ] {
+            let files = TlsFiles {
+                trusted_ca: Some(ca.path("cert")),
+                allowed_cns: vec![name.to_owned()],
+                ..TlsFiles::default()
+            };
+            let client = files.client().unwrap();
+            let (near, far) = tokio::io::duplex(1 << 16);
+            let (verified, accepted) =
+                tokio::join!(client.verify_server(host, near), server.accept(far, None));
+            assert_eq!(verified.is_ok(), is_verified, "{version:?}: {verified:?}");
+            accepted.map(drop).unwrap_err();
+        }
     }
 }

@@ -67,7 +67,7 @@ async fn validate(
     for name in [domain, &target.host] {
         let handshake = async {
             let stream = varve_rpc::connect_tcp(target.address(), None).await?;
-            tls.connect(name, stream).await.map(drop)
+            tls.verify_server(name, stream).await
         };
         last = match tokio::time::timeout(HANDSHAKE, handshake).await {
             Ok(Ok(())) => return Ok(()),

@@ -59,7 +59,8 @@ struct Member {
 }
 
 impl<S: MemberSource> Members<S> {
-    /// Loads the peer URLs that a previous run saved in `dir`. A member that fails is skipped for `failure_wait`.
+    /// Loads the peer URLs that a previous run saved in `dir`. A member that fails is skipped for `failure_wait`, or
+    /// until the next refresh.
     pub fn open(
         dir: &Path,
         source: S,
@@ -115,7 +116,7 @@ impl<S: MemberSource> Members<S> {
         }
     }
 
-    /// Reads the membership once. Keeps the known members if none responds.
+    /// Reads the membership once, and makes every member available again. Changes nothing if none responds.
     pub async fn refresh(&self) {
         let urls = self.peer_urls.lock().clone();
         let Some(ClusterUrls { peers, mut clients }) = self.source.fetch(&urls).await else {
@@ -127,18 +128,8 @@ impl<S: MemberSource> Members<S> {
         *self.peer_urls.lock() = peers;
         // This spreads proxies over the members.
         fastrand::shuffle(&mut clients);
-        let mut members = self.endpoints.lock();
-        let known = std::mem::take(&mut *members);
-        *members = clients
-            .into_iter()
-            .map(|url| {
-                let back = known
-                    .iter()
-                    .find(|member| member.url == url)
-                    .and_then(|m| m.back);
-                Member { url, back }
-            })
-            .collect();
+        let members = clients.into_iter().map(|url| Member { url, back: None });
+        *self.endpoints.lock() = members.collect();
     }
 
     fn remember(&self, peer_urls: &[String]) -> io::Result<()> {
@@ -173,5 +164,38 @@ impl<S: MemberSource> Members<S> {
         {
             member.back = Some(Instant::now() + self.failure_wait);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const URL: &str = "http://member:2379";
+
+    struct OneMember;
+
+    impl MemberSource for OneMember {
+        fn fetch(&self, _: &[String]) -> impl Future<Output = Option<ClusterUrls>> + Send {
+            std::future::ready(Some(ClusterUrls::new(Vec::new(), vec![URL.to_owned()])))
+        }
+    }
+
+    #[tokio::test]
+    async fn a_refresh_makes_a_failed_member_available_again() {
+        let members = Members {
+            source: OneMember,
+            // A refresh works without its cluster file.
+            path: "/dev/null/cluster".into(),
+            peer_urls: Mutex::default(),
+            endpoints: Mutex::default(),
+            failure_wait: Duration::from_hours(1),
+            refresh_interval: LONG,
+        };
+        members.refresh().await;
+        members.failed(URL);
+        assert!(members.available().is_empty());
+        members.refresh().await;
+        assert_eq!(members.available(), [URL]);
     }
 }

@@ -213,7 +213,12 @@ impl Start {
             format!("--auto-tls={}", self.auto_tls),
         ];
         let metrics = match self.metrics_addr.split_once("://") {
-            Some((scheme, address)) => format!("{scheme}://{}", bindable(address)?),
+            Some((scheme, rest)) => {
+                // etcd ignores the path, and serves HTTP for `tcp`.
+                let address = rest.split(['/', '?', '#']).next().unwrap_or_default();
+                let scheme = if scheme == "tcp" { "http" } else { scheme };
+                format!("{scheme}://{}", bindable(address)?)
+            }
             None => String::new(),
         };
         for (flag, value) in [

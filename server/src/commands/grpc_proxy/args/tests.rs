@@ -61,6 +61,19 @@ fn listeners_take_names_sockets_and_tls() {
 }
 
 #[test]
+fn the_metrics_address_may_have_a_path_or_the_tcp_scheme() {
+    for url in [
+        "http://127.0.0.1:5/",
+        "http://127.0.0.1:5/metrics",
+        "tcp://127.0.0.1:5",
+    ] {
+        let listening = start(&["--metrics-addr", url]).listening().unwrap();
+        let urls = listening.listen_metrics_urls;
+        assert_eq!(urls[0].to_string(), "http://127.0.0.1:5");
+    }
+}
+
+#[test]
 fn command_lines_follow_cobra_and_pflag() {
     let line = r#"--namespace start --endpoints="a:1",b:2 --debug=false start --endpoints c:3 --debug extra
         --resolver-prefix --x --resolver-ttl 1 --resolver-ttl 0x10 --max-send-bytes -1
