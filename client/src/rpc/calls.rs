@@ -318,20 +318,21 @@ impl Calls {
         if !matches!(&outcome, Err(failure) if failure.status.message == LEARNER) {
             return outcome;
         }
+        let mut tried = vec![first.endpoint.clone()];
         for calls in [Some(self), self.origin.as_deref()].into_iter().flatten() {
-            let links = calls.links.all();
-            for link in links.iter() {
-                if link.endpoint == first.endpoint || !link.is_usable() {
-                    continue;
-                }
-                let attempt = match link.connection(&calls.dialer).await {
-                    Ok(connection) => send(link, &connection).await,
-                    Err(failure) => Err(failure),
+            while let Some(others) = calls.links.without(&tried) {
+                let (link, connection) = match others.connection(&calls.dialer).await {
+                    Ok(connected) => connected,
+                    Err(failure) => {
+                        outcome = Err(failure);
+                        break;
+                    }
                 };
-                match attempt {
+                tried.push(link.endpoint.clone());
+                match send(&link, &connection).await {
                     Err(failure) if failure.status.message == LEARNER => {}
                     Err(failure) if failure.status.code == Code::Unavailable => {
-                        outcome = Err(failure)
+                        outcome = Err(failure);
                     }
                     answer => return answer,
                 }

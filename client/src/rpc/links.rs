@@ -36,8 +36,19 @@ impl Links {
     pub(crate) fn new(endpoints: Vec<Endpoint>, dialer: &Dialer) -> Self {
         let links = endpoints.into_iter();
         let links = links.map(|endpoint| Arc::new(Link::new(endpoint, dialer)));
+        Self::from_list(links.collect())
+    }
+
+    /// The other endpoints, sharing their connections with `self`, or `None` if there are none.
+    pub(crate) fn without(&self, excluded: &[Endpoint]) -> Option<Self> {
+        let mut links = self.all().to_vec();
+        links.retain(|link| !excluded.contains(&link.endpoint));
+        (!links.is_empty()).then(|| Self::from_list(links.into()))
+    }
+
+    fn from_list(list: Arc<[Arc<Link>]>) -> Self {
         Self {
-            list: RwLock::new(links.collect()),
+            list: RwLock::new(list),
             // Clients that start together do not all begin with the first endpoint.
             turn: AtomicUsize::new(fastrand::usize(..1 << 16)),
         }

@@ -254,13 +254,18 @@ fn a_login_passes_over_a_learner(server: &Path) {
     with_processes(server, 1, &[], async |mut cluster: Cluster| {
         let learner = cluster.add_learner().await;
         let voter = cluster.urls().remove(0);
+        // It accepts connections, but never responds.
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let frozen = listener.local_addr().unwrap().to_string();
         let client = |endpoints: [&String; 2]| {
             let mut config = varve_client::Config::new(endpoints.map(String::as_str));
+            config.dial_timeout = Duration::from_hours(1);
+            config.request_timeout = Some(Duration::from_mins(1));
             config.user = Some(("root".into(), "secret".into()));
             Client::new(&config).unwrap()
         };
         // A learner rejects a login even if authentication is disabled.
-        let alone = client([&voter, &voter]).at(&learner).unwrap();
+        let alone = client([&frozen, &voter]).at(&learner).unwrap();
         let request = varve_client::proto::etcdserverpb::StatusRequest {};
         assert!(alone.status(request).await.unwrap().is_learner);
         client([&voter, &learner]).connect().await.unwrap();
