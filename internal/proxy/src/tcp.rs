@@ -22,7 +22,7 @@ use varve_syntax::split_host_port;
 pub use discovery::discovered;
 use remotes::Remotes;
 
-/// How long a connection to a member may take.
+/// Timeout for connecting to a member, after its name is resolved.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay that etcd uses for `--retry-delay=0`.
 const ZERO_RETRY_DELAY: Duration = Duration::from_mins(5);
@@ -102,7 +102,10 @@ async fn pass(client: TcpStream, remotes: Arc<Remotes>, retry_delay: Duration) {
 }
 
 async fn dial(address: &str) -> std::io::Result<TcpStream> {
-    match tokio::time::timeout(DIAL_TIMEOUT, varve_rpc::connect_tcp(address, None)).await {
+    // The resolver has its own timeouts. By default, it waits 5 s for each name server that is down.
+    let addresses: Vec<_> = lookup_host(address).await?.collect();
+    let connecting = varve_rpc::connect_tcp(addresses.as_slice(), None);
+    match tokio::time::timeout(DIAL_TIMEOUT, connecting).await {
         Ok(connected) => connected,
         Err(_) => Err(std::io::ErrorKind::TimedOut.into()),
     }

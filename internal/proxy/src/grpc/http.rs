@@ -19,6 +19,8 @@ use super::services::Proxy;
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a watcher may take.
 const WATCH_TIMEOUT: Duration = Duration::from_secs(3);
+/// Timeout for connecting to a member. It includes the name lookup, which takes 5 s if a name server is down.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(20);
 /// Read to see whether the cluster answers; etcd's name.
 const KEY: &str = "a";
 
@@ -44,7 +46,7 @@ impl ProxyHttp {
             .any(|url| url.starts_with("https"));
         let dialing = Dialing {
             tls: tls.or_else(|| is_secure.then(TlsFiles::default)),
-            dial_timeout: Some(Duration::from_secs(5)),
+            dial_timeout: Some(DIAL_TIMEOUT),
             ..Dialing::default()
         };
         Ok(Self {

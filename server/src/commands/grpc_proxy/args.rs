@@ -15,6 +15,8 @@ use crate::launch::{common_name, list_item};
 const MAX_RECV_BYTES: i64 = i32::MAX as i64;
 /// The request size that gRPC servers accept by default.
 const MAX_REQUEST_BYTES: usize = 4 << 20;
+/// The connection timeout of grpc-go. It includes the name lookup, which takes 5 s if a name server is down.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The command.
 #[derive(clap::Parser, Debug)]
@@ -289,6 +291,7 @@ impl Start {
         let config = ClientConfig::new(endpoints);
         let config = ClientConfig {
             tls: self.tls(),
+            dial_timeout: DIAL_TIMEOUT,
             // Clients do not retry a failed write or a canceled watch, so their calls must outlast an outage.
             wait_for_ready: true,
             keepalive_time: Some(self.dial_keepalive_time).filter(|time| !time.is_zero()),

@@ -71,6 +71,16 @@ impl NameServer {
         std::fs::write(&self.resolv_conf, format!("{text}{line}\n")).unwrap();
     }
 
+    /// Lists a name server that never responds before this one. Each lookup then takes `seconds`, for as long as
+    /// the returned socket is open.
+    pub(super) fn add_silent_server(&self, seconds: u32) -> UdpSocket {
+        let address = own_address();
+        let rest = std::fs::read_to_string(&self.resolv_conf).unwrap();
+        let text = format!("options timeout:{seconds}\nnameserver {address}\n{rest}");
+        std::fs::write(&self.resolv_conf, text).unwrap();
+        UdpSocket::bind((address, 53)).unwrap()
+    }
+
     /// A command that runs `program` with this name server.
     pub(super) fn command(&self, program: &Path) -> Command {
         let mut command = Command::new("unshare");

@@ -1,5 +1,9 @@
 //! The gateway in front of a member that comes and goes.
-use crate::commands::{Process, block_on, client};
+use varve_client::{Client, Config};
+use varve_testkit::TIMEOUT;
+
+use crate::commands::dns::{self, NameServer};
+use crate::commands::{Process, ask, block_on, client};
 use crate::harness::{CLIENT_PORT, Member, own_address, scratch};
 
 #[test]
@@ -57,6 +61,41 @@ fn proxies_raise_their_file_descriptor_limit() {
             .find_map(|l| l.strip_prefix("Max open files"));
         assert_eq!(line.unwrap().split_whitespace().next(), Some("500"));
     }
+}
+
+#[test]
+#[ignore = "needs root, to create a mount namespace"]
+fn proxies_reach_a_member_while_the_first_name_server_is_down() {
+    let dir = scratch();
+    let member = Member::new(dir.path());
+    let _server = member.start();
+    let names = NameServer::start(dir.path(), vec![member.address], &[]).unwrap();
+    let _silent = names.add_silent_server(6);
+    let check = |command: &str, ready: &str| {
+        let (dir, address) = (scratch(), own_address());
+        let listen = format!("{address}:23790");
+        let mut program = names.command(&crate::harness::binary().path);
+        program
+            .args([command, "start"])
+            .arg(format!("--listen-addr={listen}"))
+            .arg(format!("--endpoints={}:{CLIENT_PORT}", dns::host(0)));
+        let mut proxy = Process::run(dir.path(), &mut program);
+        proxy.wait_for(ready);
+        // The gateway resolves the member's name before the client's handshake can finish.
+        let config = Config {
+            dial_timeout: TIMEOUT,
+            ..Config::new([listen])
+        };
+        let client = Client::new(&config).unwrap().with_timeout(TIMEOUT);
+        block_on(client.put("k", "v")).unwrap();
+        if command == "grpc-proxy" {
+            assert_eq!(ask(address, 23790, "GET", "/metrics", "").0, 200);
+        }
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(|| check("gateway", "ready to proxy"));
+        check("grpc-proxy", "started gRPC");
+    });
 }
 
 #[test]
