@@ -34,6 +34,8 @@ const JITTER: f64 = 0.1;
 const NOT_ENABLED: &str = "etcdserver: authentication is not enabled";
 /// A learner answers little; another member will answer.
 const LEARNER: &str = "etcdserver: rpc not supported for learner";
+/// A member without a leader rejects requests, and ends streams, that require one.
+pub(crate) const NO_LEADER: &str = "etcdserver: no leader";
 
 /// A gRPC method and its retry policy.
 #[derive(Clone, Copy, Debug)]
@@ -71,6 +73,18 @@ pub(crate) struct Metadata {
     pub(crate) token: Option<HeaderValue>,
     /// Servers refuse calls, and end streams, while they have no leader.
     pub(crate) requires_leader: bool,
+}
+
+impl Metadata {
+    /// The request headers, without a token.
+    fn head(&self, path: &'static str, link: &Link) -> Block {
+        let head = Block::post(path).and(&link.fields);
+        if self.requires_leader {
+            head.with("hasleader", "true")
+        } else {
+            head
+        }
+    }
 }
 
 /// The way to the servers.
@@ -281,15 +295,16 @@ impl Calls {
         if metadata.token.is_some() {
             return Ok(metadata.token.clone());
         }
-        self.tokens.get(|user| self.log_in(user)).await
+        self.tokens.get(|user| self.log_in(user, metadata)).await
     }
 
     async fn log_in(
         &self,
         (name, password): (String, String),
+        metadata: &Metadata,
     ) -> Result<Option<HeaderValue>, Failure> {
         let request = AuthenticateRequest { name, password };
-        match self.authenticate(wire::encode(&request)).await {
+        match self.authenticate(wire::encode(&request), metadata).await {
             Ok(answer) => {
                 let answer = AuthenticateResponse::decode(answer.unwrap_or_default());
                 let token = answer.ok().and_then(|answer| answer.token.parse().ok());
@@ -298,6 +313,8 @@ impl Calls {
                 Ok(Some(token.ok_or_else(unusable)?))
             }
             Err(failure) if failure.status.message == NOT_ENABLED => Ok(None),
+            // The member would have rejected the call itself in the same way.
+            Err(failure) if failure.status.message == NO_LEADER => Err(failure),
             // Whatever became of the login, the call itself was not sent.
             Err(failure) => Err(Failure {
                 unsent: failure.status.code == Code::Unavailable,
@@ -307,9 +324,13 @@ impl Calls {
     }
 
     /// Sends a login. A learner rejects it, so the other endpoints are tried next, including those of the origin.
-    async fn authenticate(&self, request: Bytes) -> Result<Option<Bytes>, Failure> {
+    async fn authenticate(
+        &self,
+        request: Bytes,
+        metadata: &Metadata,
+    ) -> Result<Option<Bytes>, Failure> {
         let send = |link: &Link, connection: &Connection| {
-            let head = Block::post("/etcdserverpb.Auth/Authenticate").and(&link.fields);
+            let head = metadata.head("/etcdserverpb.Auth/Authenticate", link);
             let call = connection.call(head, Some(request.clone()), true, self.max_receive_bytes);
             async move { call?.next().await }
         };
@@ -350,12 +371,9 @@ impl Calls {
         metadata: &Metadata,
     ) -> Result<Incoming, Failure> {
         let (link, connection) = self.links.connection(&self.dialer).await?;
-        let mut head = Block::post(path).and(&link.fields);
+        let mut head = metadata.head(path, &link);
         if let Some(token) = token {
             head = head.with("token", token);
-        }
-        if metadata.requires_leader {
-            head = head.with("hasleader", "true");
         }
         let ends = message.is_some();
         connection.call(head, message, ends, self.max_receive_bytes)

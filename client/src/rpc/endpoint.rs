@@ -95,6 +95,12 @@ impl FromStr for Endpoint {
             // etcd's client ignores user information in a URL.
             let authority = authority.rsplit('@').next().unwrap_or_default();
             let (host, port) = split(authority, port).map_err(wrong)?;
+            // A URL escapes the percent sign before an IPv6 zone (RFC 6874).
+            let host = if scheme.is_empty() {
+                host
+            } else {
+                host.replacen("%25", "%", 1)
+            };
             Place::Tcp { host, port }
         };
         Ok(Self {

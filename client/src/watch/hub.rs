@@ -27,7 +27,7 @@ use varve_proto::prost::Message as _;
 
 use super::place::Place;
 use crate::error::Error;
-use crate::rpc::calls::{Calls, Metadata};
+use crate::rpc::calls::{Calls, Metadata, NO_LEADER};
 use crate::rpc::status::{Code, Status};
 use crate::rpc::stream::Stream;
 
@@ -36,8 +36,6 @@ pub(super) const QUEUE: usize = 256;
 /// Pauses between attempts to make a stream.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
-/// The server lost its leader, and ends streams that want one.
-const NO_LEADER: &str = "etcdserver: no leader";
 /// etcd 3.4 and early 3.5 also reject a watch with this if its token is invalid.
 const DENIED: &str = "etcdserver: permission denied";
 
@@ -162,6 +160,10 @@ pub(crate) async fn run(
             LONGEST_PAUSE.min(pause * 2)
         };
         tokio::time::sleep(pause).await;
+        // While logins fail, no stream is served, so cancellations are only seen here.
+        while let Ok(command) = commands.try_recv() {
+            hub.obey(command, None);
+        }
     }
 }
 

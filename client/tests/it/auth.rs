@@ -9,7 +9,7 @@ use varve_client::proto::etcdserverpb::{
     AuthUserGrantRoleRequest, CompactionRequest, LeaseGrantRequest, PutRequest, WatchRequest,
     WatchResponse, watch_request::RequestUnion,
 };
-use varve_client::{Client, Code, Method, Mutex, Session, put, watch_prefix};
+use varve_client::{Client, Code, Config, InProcess, Method, Mutex, Session, put, watch_prefix};
 
 use crate::cluster::{Cluster, retry, test_each_server, varve, with_cluster, with_processes};
 
@@ -258,7 +258,7 @@ fn a_login_passes_over_a_learner(server: &Path) {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let frozen = listener.local_addr().unwrap().to_string();
         let client = |endpoints: [&String; 2]| {
-            let mut config = varve_client::Config::new(endpoints.map(String::as_str));
+            let mut config = Config::new(endpoints.map(String::as_str));
             config.dial_timeout = Duration::from_hours(1);
             config.request_timeout = Some(Duration::from_mins(1));
             config.user = Some(("root".into(), "secret".into()));
@@ -273,3 +273,49 @@ fn a_login_passes_over_a_learner(server: &Path) {
     });
 }
 test_each_server!(a_login_passes_over_a_learner);
+
+/// Otherwise the login waits for a leader, which can take longer than a lease's TTL.
+fn a_login_requires_a_leader_if_its_request_does(server: &Path) {
+    with_processes(server, 2, &[], async |mut cluster: Cluster| {
+        cluster.answers(0).await;
+        cluster.kill(1);
+        let mut config = cluster.config();
+        config.endpoints.truncate(1);
+        config.wait_for_ready = true;
+        let anonymous = Client::new(&config).unwrap().requiring_leader();
+        // The watch ends when the member has lost its leader.
+        if let Ok(mut watcher) = anonymous.watch(watch_prefix("w/")).await {
+            watcher.next().await.unwrap().unwrap_err();
+        }
+        config.user = Some(("root".into(), "secret".into()));
+        let client = Client::new(&config).unwrap().requiring_leader();
+        for error in [
+            client.connect().await.unwrap_err(),
+            client.put("a", "").await.unwrap_err(),
+            client.watch(watch_prefix("w/")).await.unwrap_err(),
+        ] {
+            assert_eq!(error.to_string(), "etcdserver: no leader");
+        }
+    });
+}
+test_each_server!(a_login_requires_a_leader_if_its_request_does);
+
+#[tokio::test]
+async fn a_canceled_watch_stops_retrying_its_login() {
+    let (sender, mut dials) = tokio::sync::mpsc::unbounded_channel();
+    let closed = InProcess::new(move || {
+        sender.send(()).unwrap();
+        tokio::io::duplex(1).0
+    });
+    let client = Client::new(&Config {
+        in_process: Some(closed),
+        user: Some(("root".into(), "secret".into())),
+        ..Config::new([InProcess::ENDPOINT])
+    })
+    .unwrap();
+    assert!(client.watch(watch_prefix("w/")).now_or_never().is_none());
+    drop(client);
+    // The channel closes when the watch task drops the connector.
+    dials.recv().await.unwrap();
+    assert_eq!(dials.recv().await, None);
+}

@@ -14,6 +14,8 @@ fn every_form_of_etcd_is_read() {
     check("http://a.b:1", "a.b:1", Security::Never);
     check("http://a.b/", "a.b:80", Security::Never);
     check("https://[::1]:2379", "[::1]:2379", Security::Always);
+    check("http://[fe80::1%25a]:1", "[fe80::1%a]:1", Security::Never);
+    check("[fe80::1%25]:1", "[fe80::1%25]:1", Security::Optional);
     check(":1", "localhost:1", Security::Optional);
     check("unix:a.sock", "a.sock", Security::Optional);
     check("HTTPS://u:p@a:1#x", "a:1", Security::Always);
