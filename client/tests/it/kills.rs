@@ -12,7 +12,7 @@ use varve_client::{
     Cache, Client, Election, LockGuard, Mutex, Operation as _, Session, delete, put, watch_prefix,
 };
 
-use crate::cluster::{self, Cluster, retry, test_each_server, with_processes};
+use crate::cluster::{self, Cluster, retry, with_processes};
 use crate::watch::until_end;
 
 /// The number of kills. It also scales the deadline of each test.
@@ -217,4 +217,18 @@ fn no_event_is_lost_or_doubled_and_no_lock_shared_while_members_are_killed(serve
         assert!(events > kills && visits > 0 && terms > 0 && reads > 0);
     });
 }
-test_each_server!(no_event_is_lost_or_doubled_and_no_lock_shared_while_members_are_killed);
+
+#[test]
+fn varve() {
+    no_event_is_lost_or_doubled_and_no_lock_shared_while_members_are_killed(&cluster::varve());
+}
+
+/// etcd 3.5.0 to 3.5.2 are left out, because a killed member can skip an entry and then serve a deleted lock key.
+#[test]
+#[ignore = "needs etcd 3.6 (VARVE_ETCD36), etcd 3.7 (VARVE_ETCD37)"]
+fn etcd() {
+    for name in ["VARVE_ETCD36", "VARVE_ETCD37"] {
+        let server = varve_testkit::required_path(name);
+        no_event_is_lost_or_doubled_and_no_lock_shared_while_members_are_killed(&server);
+    }
+}
