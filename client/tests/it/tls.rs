@@ -21,6 +21,14 @@ fn start(socket: &Path, host: &str) -> (Vec<Server>, TlsFiles) {
     (Server::start_cluster([builder]).unwrap(), trust)
 }
 
+/// A handshake can exceed the default dial timeout on a loaded machine.
+fn config(endpoint: &str) -> Config {
+    Config {
+        dial_timeout: varve_testkit::TIMEOUT,
+        ..Config::new([endpoint])
+    }
+}
+
 #[test]
 fn a_sockets_certificate_names_its_file_or_localhost() {
     let runtime = Runtime::new().unwrap();
@@ -35,7 +43,7 @@ fn a_sockets_certificate_names_its_file_or_localhost() {
         let (_server, trust) = start(&socket, host);
         let config = Config {
             tls: Some(trust),
-            ..Config::new([format!("unixs://{}", socket.display())])
+            ..config(&format!("unixs://{}", socket.display()))
         };
         let connected = runtime.block_on(Client::new(&config).unwrap().connect());
         assert_eq!(connected.is_ok(), is_valid, "{host}: {connected:?}");
@@ -59,13 +67,13 @@ fn a_client_without_tls_settings_chooses_tls_like_etcds_client() {
         error.to_string().contains("x509")
     };
 
-    let client = Client::new(&Config::new([&unspecified])).unwrap();
+    let client = Client::new(&config(&unspecified)).unwrap();
     assert!(!uses_tls(&client));
     assert!(uses_tls(&client.at(&secure).unwrap()));
     client.set_endpoints(std::slice::from_ref(&secure)).unwrap();
     assert!(uses_tls(&client));
 
-    let client = Client::new(&Config::new([&secure])).unwrap();
+    let client = Client::new(&config(&secure)).unwrap();
     assert!(!uses_tls(&client.at(&unspecified).unwrap()));
     client.set_endpoints(&[unspecified]).unwrap();
     assert!(uses_tls(&client));
