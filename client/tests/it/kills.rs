@@ -166,6 +166,11 @@ fn no_event_is_lost_or_doubled_and_no_lock_shared_while_members_are_killed(serve
             }
             seen
         });
+        // Each kill can stall every task for a request timeout, so let them make progress first.
+        let is_unused = |room: &Room| room.visits.load(Ordering::SeqCst) == 0;
+        while cache.get("w/0/both").is_none() || is_unused(&locked) || is_unused(&led) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
         for kill in 0..kills {
             let member = (kill * 2 + kill / 3) % 3;
             tokio::time::sleep(Duration::from_millis(100)).await;
