@@ -308,6 +308,10 @@ impl World<'_> {
             return Ok(());
         };
         let (has_ended, down) = (running.process.has_ended(), running.down);
+        let has_applied_removal = running.process.member().is_some_and(|member| {
+            let own = member.ids().1;
+            member.cluster().members().all(|peer| peer.id != own)
+        });
         let exit = self.with_peers(id, |peers| running.process.exit(peers))?;
         self.log(format_args!("{id} exits: {exit:?}"));
         match exit {
@@ -323,6 +327,16 @@ impl World<'_> {
                     slot.fs.repair();
                 }
                 self.start_after(id, 1);
+            }
+            // If the leader removed itself, no other member is known to have applied that yet.
+            Some(Exit::Failed(_))
+                if has_applied_removal
+                    && down.is_none()
+                    && self.reign(id).is_none()
+                    && self.slot(id).misread == Some(Misread::UntilRestart) =>
+            {
+                self.stop(id);
+                self.start_after(id, ROUND);
             }
             Some(Exit::Restart(error) | Exit::Failed(error))
                 if has_ended && down.is_none() || !self.slot(id).may_be_unreadable() =>
