@@ -17,7 +17,7 @@ pub(crate) use hub::{Beat, Keep, run};
 #[derive(Debug)]
 pub struct KeepAlive {
     beats: watch::Receiver<Beat>,
-    /// The lease is renewed while this exists, whoever else still receives `beats`.
+    /// Keep-alives are sent while this reference exists. Other receivers of `beats` do not keep the lease alive.
     _wanted: Arc<()>,
     /// The task that keeps leases ends with the last of these.
     _hub: mpsc::UnboundedSender<Keep>,

@@ -61,6 +61,7 @@ impl<'scope> Shrinker<'scope> {
         if self.ticks_to_skip == 0 {
             self.ticks_to_skip = 1 << self.attempts.min(MAX_BACKOFF_EXPONENT);
             self.attempts = self.attempts.saturating_add(1);
+            // A failed spawn counts as an attempt, so a later tick retries it.
             let builder = thread::Builder::new().name("mvcc-shrink".into());
             self.thread = builder.spawn_scoped(scope, || attempt(shared)).ok();
         }
