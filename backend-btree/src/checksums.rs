@@ -12,6 +12,7 @@ use groups::GroupCache;
 pub(crate) mod file;
 pub(crate) mod groups;
 mod meta_copy;
+mod stamp;
 #[cfg(test)]
 mod tests;
 

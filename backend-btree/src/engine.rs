@@ -178,7 +178,7 @@ impl BtreeEngine {
         }
         pages.generations = (mode == Mode::Standalone)
             .then(|| Generations::new(meta.txid, meta.high_water, free.runs()));
-        let state = State::new(meta, pages, free.free_pages());
+        let state = State::new(meta, pages, free.free_pages(), checksums.stamp());
         Ok(Self {
             checksum_file_error,
             file,

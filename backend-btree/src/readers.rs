@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use varve_backend::bbolt::Meta;
-use varve_backend::{Bucket, Result};
+use varve_backend::{Bucket, Result, Stamp};
 
 use crate::page::{Node, Pages};
 
@@ -22,6 +22,7 @@ pub(crate) struct State {
     pub(crate) pages: Pages,
     /// Pages below the high-water mark that are free for use.
     pub(crate) free_pages: u64,
+    pub(crate) stamp: Option<Stamp>,
     /// Names and root pages of buckets with a tree of their own, once somebody asked.
     roots: OnceLock<Vec<(Bytes, u64)>>,
     /// The same pages with deferred verification, if they have checksums.
@@ -32,7 +33,7 @@ pub(crate) struct State {
 const MAX_ROOTS: usize = 32;
 
 impl State {
-    pub(crate) fn new(meta: Meta, pages: Pages, free_pages: u64) -> Self {
+    pub(crate) fn new(meta: Meta, pages: Pages, free_pages: u64, stamp: Option<Stamp>) -> Self {
         Self {
             lookup_pages: pages.checksums.is_some().then(|| Pages {
                 defers_verification: true,
@@ -41,6 +42,7 @@ impl State {
             meta,
             pages,
             free_pages,
+            stamp,
             roots: OnceLock::new(),
         }
     }

@@ -10,8 +10,8 @@ use std::collections::HashSet;
 use std::path::Path;
 
 use bytes::Bytes;
-use varve_backend::Error;
 use varve_backend::bbolt::{BUCKET_LEN, BucketHeader, Meta};
+use varve_backend::{Error, Stamp};
 use varve_vfs::DynFs;
 
 use crate::page::MAX_DEPTH;
@@ -99,6 +99,11 @@ impl BtreeSalvage {
     /// Whether pages are compared with checksums. Fails if the file was written with checksums that are now unusable.
     pub fn has_checksums(&self) -> Result<bool, Error> {
         Ok(self.file.checksums.clone().transpose()?.is_some())
+    }
+
+    /// The stamp of the first commit in [`metas`](Self::metas), if the file [has checksums](Self::has_checksums).
+    pub fn stamp(&self) -> Option<Stamp> {
+        self.file.checksums.as_ref()?.as_ref().ok()?.1
     }
 
     /// The pages with a wrong checksum that the last complete [`read_bucket`](Self::read_bucket) depended on, each with

@@ -177,6 +177,10 @@ impl Snapshot for BtreeSnapshot {
         Ok(names)
     }
 
+    fn stamp(&self) -> Option<varve_backend::Stamp> {
+        self.state.stamp
+    }
+
     fn has_bucket(&self, bucket: Bucket) -> Result<bool> {
         Ok(self.root(bucket.as_bytes())?.is_some())
     }

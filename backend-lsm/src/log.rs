@@ -8,12 +8,12 @@
 //! stands behind the place where reading ends, that place is damaged, and nothing is cut off.
 use std::sync::Arc;
 
-use varve_backend::{Error, Result};
+use varve_backend::{Error, Result, Stamp};
 use varve_vfs::File;
 
 use crate::file::{Buf, DataFile};
 use crate::format::block::{ALIGN, Blocks, HEADER_LEN, Header, Kind, Place, verify};
-use crate::format::wire::{Reader, put_u32, put_u64};
+use crate::format::wire::{Reader, put_counted, put_u32, put_u64};
 
 #[cfg(test)]
 mod tests;
@@ -31,6 +31,8 @@ pub(crate) struct Head {
     pub(crate) previous: u64,
     /// How many commits that one has.
     pub(crate) previous_commits: u32,
+    /// The store's stamp when this log began.
+    pub(crate) stamp: Option<Stamp>,
 }
 
 impl Head {
@@ -46,7 +48,25 @@ impl Head {
         blocks.begin(Kind::Head, 0, FORMAT);
         put_u64(blocks.body(), self.previous);
         put_u32(blocks.body(), self.previous_commits);
+        if let Some(stamp) = self.stamp {
+            put_counted(blocks.body(), stamp.as_bytes());
+        }
     }
+
+    pub(crate) fn decode(body: &[u8]) -> Option<Self> {
+        let mut body = Reader::new(body);
+        Some(Self {
+            previous: body.u64()?,
+            previous_commits: body.u32()?,
+            stamp: body.counted().and_then(Stamp::new),
+        })
+    }
+}
+
+/// Ends a commit with its stamp, in a `buckets` block without items. Releases without stamps skip its body.
+pub(crate) fn put_stamp(blocks: &mut Blocks, stamp: Stamp) {
+    blocks.begin(Kind::Buckets, 0, 0);
+    put_counted(blocks.body(), stamp.as_bytes());
 }
 
 /// A block of a commit.
@@ -69,6 +89,14 @@ impl<'a> Record<'a> {
 
     pub(crate) fn body(&self) -> &[u8] {
         self.bytes.get(HEADER_LEN..).unwrap_or_default()
+    }
+
+    /// The stamp of the commit that ends with this block.
+    pub(crate) fn stamp(&self) -> Option<Stamp> {
+        let header = &self.header;
+        let is_stamp = header.is_last && header.kind == Kind::Buckets && header.count == 0;
+        let bytes = Reader::new(self.body()).counted().filter(|_| is_stamp);
+        bytes.and_then(Stamp::new)
     }
 }
 
@@ -143,23 +171,18 @@ impl<'a> Log<'a> {
             log.refuse_later(0)?;
             return Ok(None);
         };
-        let mut body = Reader::new(record.body());
         let head = match (record.header.kind, record.header.count) {
-            (Kind::Head, FORMAT) => body.u64().zip(body.u32()),
+            (Kind::Head, FORMAT) => Head::decode(record.body()),
             (Kind::Head, other) => {
                 return Err(file.corrupt(0, "format version", FORMAT, other));
             }
             _ => None,
         };
-        let Some((previous, previous_commits)) = head else {
+        let Some(head) = head else {
             return Err(file.corrupt(0, "first block", "a file header", "another"));
         };
         log.end = record.header.span();
         log.last = log.end;
-        let head = Head {
-            previous,
-            previous_commits,
-        };
         Ok(Some((log, head)))
     }
 

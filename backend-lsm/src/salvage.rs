@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use varve_backend::Error;
+use varve_backend::{Error, Stamp};
 use varve_vfs::DynFs;
 
 use crate::file::{corrupt, file_path, parse_name};
@@ -211,6 +211,16 @@ impl LsmSalvage {
     /// a bucket's contents, [`read_bucket`](Self::read_bucket) also reports a gap.
     pub fn errors(&self) -> &[Error] {
         &self.errors
+    }
+
+    /// The stamp of the last commit in the newest log, if that commit's end is intact and nothing follows it.
+    pub fn stamp(&self) -> Option<Stamp> {
+        let mut files = self.files.iter();
+        let (_, (newest, _)) =
+            files.rfind(|(number, (_, is_log))| *is_log && self.referenced.contains(number))?;
+        let (number, state) = (newest.data.number, &self.loaded.state);
+        let is_newest = number >= state.replay_from.max(state.clean_end.log);
+        newest.stamp().filter(|_| is_newest)
     }
 
     /// Each bucket's number and name. The name is `None` if its record is lost.

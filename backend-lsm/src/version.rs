@@ -4,13 +4,15 @@
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use varve_backend::Stamp;
 
 use crate::content::Content;
 
-/// Buckets by name.
+/// Buckets by name, and the stamp of their commit.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Buckets {
     all: Vec<(Bytes, Arc<Content>)>,
+    pub(crate) stamp: Option<Stamp>,
 }
 
 impl Buckets {

@@ -10,11 +10,11 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 
-use crate::Bucket;
 use crate::op::Op;
 use crate::ordered::OrderedMap;
 use crate::puts::Puts;
 use crate::run::{Packed, Runs};
+use crate::{Bucket, Stamp};
 
 #[cfg(test)]
 mod tests;
@@ -42,6 +42,7 @@ pub struct Batch {
     bytes: usize,
     /// An operation has a key or a value of an impossible length.
     unfit: bool,
+    stamp: Option<Stamp>,
 }
 
 #[derive(Debug)]
@@ -193,6 +194,16 @@ impl Batch {
         self.push(bucket, key, Op::Delete);
     }
 
+    /// Replaces the store's stamp in this commit.
+    pub fn set_stamp(&mut self, stamp: Stamp) {
+        self.stamp = Some(stamp);
+    }
+
+    /// The new stamp. Without one, the commit keeps the store's.
+    pub fn stamp(&self) -> Option<Stamp> {
+        self.stamp
+    }
+
     fn push(&mut self, bucket: Bucket, key: Bytes, op: Op) {
         let (key_len, added) = (key.len(), cost(op.value()));
         self.unfit |= !fits((&key, op.value()));
@@ -294,9 +305,9 @@ impl Batch {
 
     /// Whether committing this batch changes nothing.
     pub fn is_empty(&self) -> bool {
-        self.buckets
-            .iter()
-            .all(|b| !b.creates && !b.removes && b.ops.is_empty() && b.runs.is_empty())
+        let is_empty =
+            |b: &BucketOps| !b.creates && !b.removes && b.ops.is_empty() && b.runs.is_empty();
+        self.stamp.is_none() && self.buckets.iter().all(is_empty)
     }
 
     /// The total size of all keys and values in bytes.

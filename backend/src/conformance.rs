@@ -13,6 +13,7 @@ use bytes::Bytes;
 use crate::{Batch, Bucket, Direction, Engine, KeyRange, MemoryEngine, Snapshot};
 
 mod guarantees;
+mod stamps;
 
 /// The test fixture that connects an engine to the suite.
 pub trait TestBed {

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::{Batch, Bucket, Direction, ErrorKind, KeyRange, Locator, Result};
+use crate::{Batch, Bucket, Direction, ErrorKind, KeyRange, Locator, Result, Stamp};
 
 /// [`Engine::reclaim_with`] ends after this many steps even if each gains a little, because writers may keep freeing space.
 const MAX_RECLAIM_STEPS: usize = 1000;
@@ -188,6 +188,11 @@ pub trait Engine: Send + Sync + Debug + 'static {
 pub trait Snapshot: Send + Sync + Debug {
     /// Names of all buckets in byte order.
     fn buckets(&self) -> Result<Vec<Bytes>>;
+
+    /// The last [`Stamp`] that was committed up to this commit. The default, for engines that store none, is `None`.
+    fn stamp(&self) -> Option<Stamp> {
+        None
+    }
 
     /// Whether the bucket exists.
     fn has_bucket(&self, bucket: Bucket) -> Result<bool>;

@@ -23,6 +23,7 @@
 //! 13. **Reclaim.** Reclaiming space never changes the contents or grows the store.
 //! 14. **Checkpoint.** A checkpoint contains the state at one commit, no older than the call. It is independent of the store.
 //! 15. **Hints.** `hint` returns the last saved hint, an earlier one or none, but never an altered one.
+//! 16. **Stamps.** A snapshot has the last [`Stamp`] that was committed up to its commit. An engine may store none instead.
 #![forbid(unsafe_code)]
 #![warn(unnameable_types)]
 
@@ -43,6 +44,7 @@ mod ordered;
 mod puts;
 mod range;
 mod run;
+mod stamp;
 #[cfg(feature = "rpc-status")]
 mod status;
 mod write_behind;
@@ -62,6 +64,7 @@ pub use op::Op;
 pub use puts::Puts;
 pub use range::{Direction, KeyRange};
 pub use run::Run;
+pub use stamp::Stamp;
 pub use write_behind::{
     Backend, BackendOptions, CommitCounts, CommitStats, Guard, OnCommit, OnFailure, OnShortage,
     View, ViewScan,

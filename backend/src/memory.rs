@@ -15,14 +15,19 @@ use parking_lot::{Mutex, RwLock};
 
 use crate::{
     Batch, Bucket, Direction, Engine, Error, ErrorKind, Export, Hint, KeyRange, Op, Reclaimed,
-    Result, Scan, Sizes, Snapshot,
+    Result, Scan, Sizes, Snapshot, Stamp,
 };
 
 #[cfg(test)]
 mod tests;
 
 type Pairs = BTreeMap<Bytes, Bytes>;
-type Root = BTreeMap<Bytes, Arc<Pairs>>;
+
+#[derive(Clone, Debug, Default)]
+struct Root {
+    buckets: BTreeMap<Bytes, Arc<Pairs>>,
+    stamp: Option<Stamp>,
+}
 
 /// An in-memory engine built on `BTreeMap`, for tests and temporary data. It is the reference model
 /// for other engines.
@@ -94,15 +99,16 @@ impl Engine for MemoryEngine {
             return Ok(());
         }
         let mut root = Root::clone(&self.root.read());
+        root.stamp = batch.stamp().or(root.stamp);
         for bucket in batch.buckets() {
             let name = Bytes::from_static(bucket.as_bytes());
             if batch.removes(bucket) {
-                root.remove(&name);
+                root.buckets.remove(&name);
             }
             if batch.creates(bucket) {
-                root.entry(name.clone()).or_default();
+                root.buckets.entry(name.clone()).or_default();
             }
-            if let Some(pairs) = root.get_mut(&name) {
+            if let Some(pairs) = root.buckets.get_mut(&name) {
                 apply(Arc::make_mut(pairs), batch, bucket);
             }
         }
@@ -113,6 +119,7 @@ impl Engine for MemoryEngine {
     fn sizes(&self) -> Sizes {
         let root = Arc::clone(&self.root.read());
         let bytes: usize = root
+            .buckets
             .values()
             .flat_map(|pairs| pairs.iter())
             .map(|(k, v)| k.len() + v.len())
@@ -178,16 +185,21 @@ impl Drop for MemorySnapshot {
 
 impl Snapshot for MemorySnapshot {
     fn buckets(&self) -> Result<Vec<Bytes>> {
-        Ok(self.root.keys().cloned().collect())
+        Ok(self.root.buckets.keys().cloned().collect())
+    }
+
+    fn stamp(&self) -> Option<Stamp> {
+        self.root.stamp
     }
 
     fn has_bucket(&self, bucket: Bucket) -> Result<bool> {
-        Ok(self.root.contains_key(bucket.as_bytes()))
+        Ok(self.root.buckets.contains_key(bucket.as_bytes()))
     }
 
     fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Bytes>> {
         Ok(self
             .root
+            .buckets
             .get(bucket.as_bytes())
             .and_then(|pairs| pairs.get(key))
             .cloned())
@@ -199,7 +211,7 @@ impl Snapshot for MemorySnapshot {
         range: &KeyRange,
         direction: Direction,
     ) -> Result<Box<dyn Scan + '_>> {
-        let Some(pairs) = self.root.get(name).filter(|_| !range.is_empty()) else {
+        let Some(pairs) = self.root.buckets.get(name).filter(|_| !range.is_empty()) else {
             return Ok(Box::new(MemoryScan {
                 pairs: std::iter::empty(),
             }));

@@ -39,6 +39,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex, RwLock};
 
+use crate::stamp::DeferredStamp;
 use crate::{Engine, Error, ErrorKind, Export, Reclaimed, Result, ScrubPosition, Sizes, Snapshot};
 
 mod committer;
@@ -218,6 +219,8 @@ struct Writer {
     packed: usize,
     bytes: usize,
     tag: u64,
+    /// The open batch's stamp.
+    stamp: Option<DeferredStamp>,
     /// Highest tag that is part of a frozen batch.
     frozen_tag: u64,
     /// Batches frozen so far.
@@ -234,6 +237,7 @@ struct Frozen {
     packed: usize,
     bytes: usize,
     tag: u64,
+    stamp: Option<DeferredStamp>,
     generation: u64,
 }
 
@@ -420,13 +424,8 @@ impl Backend {
             return Err(ErrorKind::Closed.into());
         }
         *writer = Writer {
-            ops: 0,
-            packed: 0,
-            bytes: 0,
-            tag: 0,
-            frozen_tag: 0,
             generation: writer.generation + 1,
-            closed: false,
+            ..Writer::default()
         };
         queue.frozen.clear();
         queue.deadline = None;

@@ -69,6 +69,7 @@ pub use revision::{Revision, RowKey};
 pub use stats::Stats;
 pub use store::{Store, StoreExport};
 pub use usage::{RangeSize, StoredVersion};
+pub use varve_backend::Stamp;
 pub use watch::{
     ALL_WATCHERS, WatchError, WatchItem, WatchMonitor, WatchOptions, WatchStream, WatcherProgress,
 };

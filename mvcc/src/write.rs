@@ -11,7 +11,7 @@
 
 use bytes::Bytes;
 use parking_lot::MutexGuard;
-use varve_backend::{Bucket, Guard, Run};
+use varve_backend::{Bucket, Guard, Run, Stamp};
 
 use crate::compact::compactor::Job;
 use crate::compare::Comparison;
@@ -408,6 +408,16 @@ impl<'a> WriteTxn<'a> {
         schema::set_number(guard, schema::META_CONSISTENT_INDEX, index);
         schema::set_number(guard, schema::META_TERM, term);
         guard.set_tag(index);
+    }
+
+    /// Replaces the engine's [`Stamp`] in the same commit.
+    pub fn set_stamp(&mut self, stamp: Stamp) {
+        self.guard().set_stamp(stamp);
+    }
+
+    /// Like [`set_stamp`](Self::set_stamp), but `finish(seed, &payload)` runs only for the last stamp of each commit.
+    pub fn defer_stamp(&mut self, seed: Stamp, payload: Bytes, finish: fn(Stamp, &[u8]) -> Stamp) {
+        self.guard().defer_stamp(seed, payload, finish);
     }
 
     /// Writes to any bucket in the same commit. Keys must be 1 to 32,768 bytes long.

@@ -6,10 +6,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use varve_backend::bbolt::Meta;
-use varve_backend::{Error, ErrorKind, Result};
+use varve_backend::{Error, ErrorKind, Result, Stamp};
 use varve_vfs::{DynFs, File, OpenOptions, parent_dir};
 
 use super::meta_copy::MetaCopy;
+use super::stamp::{self, StampReader};
 use super::{RunChecksum, Table};
 use crate::freelist::Run;
 use crate::out::is_storage_full;
@@ -24,6 +25,14 @@ const SLACK_BYTES: u64 = 64 << 10;
 
 type Log = (Box<dyn File>, u64);
 
+/// What the log stores of a commit.
+#[derive(Clone, Copy)]
+pub(crate) struct Commit<'a> {
+    pub(crate) written: &'a [RunChecksum],
+    pub(crate) meta: &'a Meta,
+    pub(crate) stamp: Option<Stamp>,
+}
+
 #[derive(Debug)]
 pub(crate) struct ChecksumFile {
     fs: DynFs,
@@ -35,6 +44,8 @@ pub(crate) struct ChecksumFile {
     copies_meta: bool,
     /// The newest copy, which a rewrite keeps.
     meta_copy: Option<MetaCopy>,
+    /// The stamp of the newest stored commit, which a rewrite keeps too.
+    stamp: Option<Stamp>,
     /// The log lacks commits that were made on a full disk.
     is_obsolete: bool,
     /// [`Self::commit_if_space`] does not try to write.
@@ -50,6 +61,7 @@ impl ChecksumFile {
             token: 0,
             copies_meta: false,
             meta_copy: None,
+            stamp: None,
             is_obsolete: false,
             is_suspended: false,
         }
@@ -70,25 +82,44 @@ impl ChecksumFile {
             .map_err(|error| Error::io("open", &self.path, error))?;
         let bytes = read_all(&*file).map_err(|error| Error::io("read", &self.path, error))?;
         let table = Table::new(pages);
-        let mut rest = &bytes[..];
+        let (mut rest, mut stamp) = (&bytes[..], StampReader::default());
         loop {
+            let each = |entry| {
+                table.set(entry);
+                stamp.read(entry);
+            };
             let (record_token, next) =
-                read_record(rest, |entry| table.set(entry)).map_err(|found| {
-                    ErrorKind::Corrupt {
-                        path: self.path.clone(),
-                        offset: (bytes.len() - rest.len()) as u64,
-                        what: "checksum log",
-                        expected: "records up to the database's last commit".to_owned(),
-                        found: found.to_owned(),
-                    }
+                read_record(rest, each).map_err(|found| ErrorKind::Corrupt {
+                    path: self.path.clone(),
+                    offset: (bytes.len() - rest.len()) as u64,
+                    what: "checksum log",
+                    expected: "records up to the database's last commit".to_owned(),
+                    found: found.to_owned(),
                 })?;
             rest = next;
             if record_token == token {
                 break;
             }
+            if record_token != 0 {
+                // A commit without a stamp is from a release that did not keep it up to date.
+                stamp = StampReader::default();
+            }
         }
+        self.stamp = stamp.finish();
         self.log = Some((file, (bytes.len() - rest.len()) as u64));
         Ok(table)
+    }
+
+    /// The stamp of the commit that was loaded or stored last.
+    pub(crate) fn stamp(&self) -> Option<Stamp> {
+        self.stamp
+    }
+
+    /// Writes a new log for a copy of a commit, and returns the token for the copy's meta pages.
+    pub(crate) fn create(mut self, table: &Table, pages: u64, stamp: Stamp) -> Result<u64> {
+        self.stamp = Some(stamp);
+        self.rewrite(table, pages, None)?;
+        Ok(self.token)
     }
 
     /// Reads the file as the next opening would.
@@ -139,22 +170,20 @@ impl ChecksumFile {
     }
 
     /// Durably adds a commit and returns its token. `table` and `pages` describe the previous commit.
-    pub(crate) fn commit(
-        &mut self,
-        table: &Table,
-        pages: u64,
-        written: &[RunChecksum],
-        meta: &Meta,
-    ) -> Result<u64> {
+    pub(crate) fn commit(&mut self, table: &Table, pages: u64, commit: Commit<'_>) -> Result<u64> {
         let limit = 2 * pages * ENTRY_LEN as u64 + SLACK_BYTES;
         let (file, end) = match self.log.take() {
             Some((file, end)) if end <= limit => (file, end),
             old => self.rewrite(table, pages, old)?,
         };
-        let token = next_token(self.token, written.iter().copied());
-        let copy = self.copies_meta.then(|| MetaCopy::new(self.token, meta));
+        let stamped = stamp::entries(commit.stamp.as_ref());
+        let entries = commit.written.iter().copied().chain(stamped);
+        let token = next_token(self.token, entries.clone());
+        let copy = self
+            .copies_meta
+            .then(|| MetaCopy::new(self.token, commit.meta));
         let copied = copy.into_iter().flat_map(MetaCopy::entries);
-        let appended = append(&*file, end, token, written.iter().copied().chain(copied));
+        let appended = append(&*file, end, token, entries.chain(copied));
         match appended.map_err(|error| Error::io("write", &self.path, error)) {
             Ok(end) => self.log = Some((file, end)),
             Err(error) => {
@@ -165,7 +194,7 @@ impl ChecksumFile {
                 return Err(error);
             }
         }
-        (self.token, self.meta_copy) = (token, copy);
+        (self.token, self.meta_copy, self.stamp) = (token, copy, commit.stamp);
         (self.is_obsolete, self.is_suspended) = (false, false);
         Ok(token)
     }
@@ -176,13 +205,12 @@ impl ChecksumFile {
         &mut self,
         table: &Table,
         pages: u64,
-        written: &[RunChecksum],
-        meta: &Meta,
+        commit: Commit<'_>,
     ) -> Result<u64> {
         if self.is_suspended {
             return Ok(0);
         }
-        match self.commit(table, pages, written, meta) {
+        match self.commit(table, pages, commit) {
             Err(error) if is_storage_full(&error) => {
                 drop(self.fs.remove_file(&temporary(&self.path)));
                 (self.log, self.token, self.meta_copy) = (None, 0, None);
@@ -208,15 +236,16 @@ impl ChecksumFile {
             // The newest meta page does not refer to it, and the new log may need its space.
             drop(self.fs.remove_file(&self.path));
         }
+        let stamp = self.stamp;
+        let entries = || table.entries(pages).chain(stamp::entries(stamp.as_ref()));
         if self.token == 0 {
-            self.token = next_token(0, table.entries(pages));
+            self.token = next_token(0, entries());
         }
         let temporary = temporary(&self.path);
         let failed = |error| Error::io("rewrite", &self.path, error);
         let opened = self.fs.open(&temporary, OpenOptions::create_truncate());
         let written = opened.and_then(|file| {
-            let entries = table.entries(pages).chain(self.meta_entries());
-            let end = append(&*file, 0, self.token, entries)?;
+            let end = append(&*file, 0, self.token, entries().chain(self.meta_entries()))?;
             Ok((file, end))
         });
         let new = match written.map_err(failed) {

@@ -1,10 +1,10 @@
 //! Putting a commit on disk.
 use varve_backend::bbolt::{META_LEN, Meta, NO_FREELIST};
-use varve_backend::{Batch, Error, ErrorKind, Result};
+use varve_backend::{Batch, Error, ErrorKind, Result, Stamp};
 
 use super::{BtreeEngine, Writer};
 use crate::checksums::RunChecksum;
-use crate::checksums::file::ChecksumFile;
+use crate::checksums::file::{ChecksumFile, Commit};
 use crate::commit::Tx;
 use crate::freelist::Run;
 use crate::out::{Out, Target, is_storage_full};
@@ -89,6 +89,9 @@ impl BtreeEngine {
     /// One commit. The caller has released the pages that readers no longer need.
     pub(super) fn commit_with(&self, writer: &mut Writer, request: Request<'_>) -> Result<Outcome> {
         let state = self.registry.newest();
+        // Only the checksum file has room for it.
+        let stamp = request.batch.stamp().or(state.stamp);
+        let stamp = stamp.filter(|_| writer.checksums.is_some());
         let out = Out::new(
             self.target(),
             std::mem::take(&mut writer.buffer),
@@ -118,6 +121,7 @@ impl BtreeEngine {
         tx.lower_high_water();
         if !request.is_forced
             && tx.written.is_empty()
+            && stamp == state.stamp
             && root == state.meta.root
             && tx.high_water == state.meta.high_water
         {
@@ -137,7 +141,12 @@ impl BtreeEngine {
             };
             let written = tx.out.checksums.as_deref().unwrap_or_default();
             let (checksums, is_reclaim) = (writer.checksums.as_mut(), request.page_limit.is_some());
-            let token = store_checksums(&state, &meta, checksums, written, is_reclaim)?;
+            let commit = Commit {
+                written,
+                meta: &meta,
+                stamp,
+            };
+            let token = store_checksums(&state, checksums, commit, is_reclaim)?;
             Ok((meta, token))
         });
         let on_disk = match prepared {
@@ -156,7 +165,7 @@ impl BtreeEngine {
         let (meta, pages) = on_disk.inspect_err(|error| writer.failure = Some(error.clone()))?;
         writer.density.slack.apply(slack);
         writer.previous_high_water = state.meta.high_water;
-        self.publish(writer, meta, pages, &written, &freed);
+        self.publish(writer, meta, stamp, pages, &written, &freed);
         Ok(Outcome::Committed {
             slack,
             written_pages: written.iter().map(|run| run.len).sum(),
@@ -174,6 +183,7 @@ impl BtreeEngine {
         &self,
         writer: &mut Writer,
         meta: Meta,
+        stamp: Option<Stamp>,
         mut pages: Pages,
         written: &[Run],
         freed: &[Run],
@@ -194,7 +204,8 @@ impl BtreeEngine {
             .last()
             .copied()
             .filter(|_| meta.freelist != NO_FREELIST);
-        self.registry.publish(State::new(meta, pages, free_pages));
+        self.registry
+            .publish(State::new(meta, pages, free_pages, stamp));
     }
 
     /// Where pages are written to.
@@ -236,18 +247,17 @@ impl BtreeEngine {
     }
 }
 
-/// Makes the checksums of the `written` runs durable, unless `reclaim` finds no space for them. Returns their token, or 0.
+/// Makes a commit's checksums durable, unless `reclaim` finds no space for them. Returns their token, or 0.
 fn store_checksums(
     state: &State,
-    meta: &Meta,
     checksums: Option<&mut ChecksumFile>,
-    written: &[RunChecksum],
+    commit: Commit<'_>,
     is_reclaim: bool,
 ) -> Result<u64> {
     let pages = state.meta.high_water;
     match checksums.zip(state.pages.checksums.as_ref()) {
-        Some((file, table)) if is_reclaim => file.commit_if_space(table, pages, written, meta),
-        Some((file, table)) => file.commit(table, pages, written, meta),
+        Some((file, table)) if is_reclaim => file.commit_if_space(table, pages, commit),
+        Some((file, table)) => file.commit(table, pages, commit),
         None => Ok(0),
     }
 }

@@ -3,7 +3,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use varve_backend::bbolt::{BRANCH, HEADER_LEN, LEAF, META_LEN, Meta, PageHeader};
-use varve_backend::{Error, Result};
+use varve_backend::{Error, Result, Stamp};
 use varve_vfs::{DynFs, File, OpenOptions};
 
 use crate::checksums::Table;
@@ -25,7 +25,8 @@ pub(super) struct PageFile {
     /// Newest first.
     pub(super) metas: Vec<Meta>,
     pub(super) errors: Vec<Error>,
-    pub(super) checksums: Option<Result<Table>>,
+    /// With the stamp that is stored beside them.
+    pub(super) checksums: Option<Result<(Table, Option<Stamp>)>>,
 }
 
 impl PageFile {
@@ -59,17 +60,17 @@ impl PageFile {
     }
 
     /// Loads the checksums of the newest commit, if it was written with checksums.
-    pub(super) fn load_checksums(&self, fs: &DynFs) -> Option<Result<Table>> {
+    pub(super) fn load_checksums(&self, fs: &DynFs) -> Option<Result<(Table, Option<Stamp>)>> {
         let meta = self.metas.first()?;
         let token = self.read(self.offset(meta.slot()) + META_LEN as u64, 8);
         let token = u64::from_le_bytes(token.ok()?.try_into().ok()?);
         let mut log = ChecksumFile::new(fs.clone(), self.path.with_added_extension("sums"));
-        (token != 0).then(|| log.load(token, self.ids().end, true))
+        (token != 0).then(|| Ok((log.load(token, self.ids().end, true)?, log.stamp())))
     }
 
     /// Compares the node at `id` with its checksum, if there are checksums.
     pub(super) fn verify(&self, id: u64, overflow: u32) -> Result<()> {
-        let Some(Ok(table)) = &self.checksums else {
+        let Some(Ok((table, _))) = &self.checksums else {
             return Ok(());
         };
         let (mut hasher, mut at) = (crc32fast::Hasher::new(), self.offset(id));

@@ -29,4 +29,5 @@ mod sidecar;
 mod single_child;
 mod soak;
 mod space;
+mod stamps;
 mod write_behind;

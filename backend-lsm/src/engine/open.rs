@@ -94,10 +94,10 @@ pub(crate) fn open(
     };
     opening.list_unlisted(&present, &mut loaded.state)?;
     let files = opening.closed_files(&loaded.state)?;
-    let base = restore(&mut loaded, dir, &files, &opening.cache)?;
+    let mut base = restore(&mut loaded, dir, &files, &opening.cache)?;
     let state = &mut loaded.state;
     prefetch_indexes(&base);
-    let replayed = opening.replay(&present, &base, state)?;
+    let replayed = opening.replay(&present, &mut base, state)?;
     for file in files
         .values()
         .chain(replayed.logs.iter().map(|log| &log.data))
@@ -325,11 +325,11 @@ impl Opening<'_> {
         Ok(files)
     }
 
-    /// Applies the logs from the one that the manifest names.
+    /// Applies the logs from the one that the manifest names, whose header has the stamp of `base`.
     fn replay(
         &self,
         present: &BTreeMap<u64, bool>,
-        base: &Buckets,
+        base: &mut Buckets,
         state: &State,
     ) -> Result<Replayed> {
         let mut replay = Replay {
@@ -361,6 +361,7 @@ impl Opening<'_> {
                 // It was being created when the machine or the process stopped.
                 continue;
             };
+            replay.buckets.stamp = head.stamp;
             if let Some(before) = logs.last() {
                 self.check_row(before, number, head)?;
                 replay.buckets.iter_mut().for_each(Content::close);
@@ -369,6 +370,8 @@ impl Opening<'_> {
                     replay_from: number,
                     next_bucket: replay.next_bucket,
                 });
+            } else {
+                base.stamp = head.stamp;
             }
             replay.apply(&mut log, &opened.data)?;
             log.check_tail()?;

@@ -88,6 +88,7 @@ impl Replay<'_> {
     /// Applies all whole commits of a log.
     pub(crate) fn apply(&mut self, log: &mut Log<'_>, file: &Arc<DataFile>) -> Result<()> {
         while let Some(records) = log.next()? {
+            self.buckets.stamp = records.last().and_then(Record::stamp);
             for record in records {
                 if self.apply_record(&record, file)?.is_none() {
                     let expected = "changes to existing buckets";

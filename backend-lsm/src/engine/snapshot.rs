@@ -3,7 +3,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use varve_backend::{Bucket, Direction, KeyRange, Result, Scan, Snapshot};
+use varve_backend::{Bucket, Direction, KeyRange, Result, Scan, Snapshot, Stamp};
 
 use crate::content::Found;
 use crate::content::scan::{LsmScan, NoScan};
@@ -35,6 +35,10 @@ impl Snapshot for LsmSnapshot {
     fn buckets(&self) -> Result<Vec<Bytes>> {
         let names = self.version.buckets.iter().map(|(name, _)| name.clone());
         Ok(names.collect())
+    }
+
+    fn stamp(&self) -> Option<Stamp> {
+        self.version.buckets.stamp
     }
 
     fn has_bucket(&self, bucket: Bucket) -> Result<bool> {

@@ -47,8 +47,11 @@ impl Keeper {
         }
         // What the store commits after this is in a log that goes on. The copy begins an empty one.
         let capacity = store.options.segment_bytes;
-        let (head, number) = (Head::default(), self.replay_from);
-        let log = Appender::create(fs, staged, number, head, capacity, false)?;
+        let head = Head {
+            stamp: self.base.stamp,
+            ..Head::default()
+        };
+        let log = Appender::create(fs, staged, self.replay_from, head, capacity, false)?;
         let state = self.state(store, CleanEnd::default());
         let manifest = Manifest::create(fs, staged, &state, &self.base)?;
         Ok(Checkpoint {

@@ -8,14 +8,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use varve_backend::{Error, Result};
+use varve_backend::{Error, Result, Stamp};
 use varve_vfs::{DynFs, OpenOptions};
 
 use crate::file::DataFile;
 use crate::format::block::{ALIGN, HEADER_LEN, Header, Kind, Place, verify};
 use crate::format::packed::unpack;
 use crate::format::pairs::Pairs;
-use crate::format::wire::Reader;
 use crate::log::{FORMAT, Head, Record};
 
 /// Bytes read at a time while searching for a block.
@@ -162,12 +161,20 @@ impl ScannedFile {
                 .data
                 .corrupt(0, "format version", FORMAT, record.header.count));
         }
-        let mut body = Reader::new(record.body());
-        let fields = body.u64().zip(body.u32());
-        Ok(fields.map(|(previous, previous_commits)| Head {
-            previous,
-            previous_commits,
-        }))
+        Ok(Head::decode(record.body()))
+    }
+
+    /// The stamp at the end of a log, unless anything but an index follows it.
+    pub(super) fn stamp(&self) -> Option<Stamp> {
+        let is_index = |extent: &Extent| matches!(extent, Extent::Block(block) if block.header.kind == Kind::Index);
+        let Extent::Block(last) = self.extents.iter().rfind(|extent| !is_index(extent))? else {
+            return None;
+        };
+        let record = self.read(last).ok()?;
+        match last.header.kind {
+            Kind::Head => Head::decode(record.body())?.stamp,
+            _ => record.stamp(),
+        }
     }
 
     pub(super) fn malformed(&self, block: &Block) -> Error {

@@ -8,7 +8,6 @@ use super::blocks::{Block, Extent, ScannedFile};
 use crate::format::block::Kind;
 use crate::format::gone;
 use crate::format::wire::Reader;
-use crate::log::Head;
 use crate::manifest::Loaded;
 
 /// One step in reading a bucket's appended pairs.
@@ -34,7 +33,7 @@ pub(super) struct Replay {
     pub(super) overlays: BTreeMap<u32, BTreeMap<Bytes, Option<Bytes>>>,
     pub(super) steps: Vec<Step>,
     /// The previous log and its last complete commit.
-    previous: Option<Head>,
+    previous: Option<(u64, u32)>,
 }
 
 impl Replay {
@@ -59,14 +58,13 @@ impl Replay {
 
     /// Applies the next log, and returns the number of its last complete commit.
     pub(super) fn log(&mut self, file: &ScannedFile) -> Result<u32> {
-        match (file.head()?, self.previous) {
+        let head = file
+            .head()?
+            .map(|head| (head.previous, head.previous_commits));
+        match (head, self.previous) {
             (Some(head), Some(previous)) if head != previous => {
-                let describe = |head: Head| {
-                    format!(
-                        "commit {} of log {:x}",
-                        head.previous_commits, head.previous
-                    )
-                };
+                let describe =
+                    |(log, commit): (u64, u32)| format!("commit {commit} of log {log:x}");
                 let (expected, found) = (describe(head), describe(previous));
                 self.gap(file.data.corrupt(0, "preceding commit", expected, found));
             }
@@ -82,10 +80,7 @@ impl Replay {
                 self.gap(file.data.corrupt(last.offset, "commit", expected, found));
             }
         }
-        self.previous = Some(Head {
-            previous: file.data.number,
-            previous_commits: commits,
-        });
+        self.previous = Some((file.data.number, commits));
         Ok(commits)
     }
 

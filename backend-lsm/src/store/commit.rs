@@ -11,7 +11,7 @@
 //! Readers see nothing until the sync has returned. A commit that lacks space or descriptors is truncated from the log.
 //! After any other error it is unknown whether the commit is on disk; recovery keeps all of it or none.
 use bytes::Bytes;
-use varve_backend::{Batch, Bucket, Error, ErrorKind, Result};
+use varve_backend::{Batch, Bucket, Error, ErrorKind, Result, Stamp};
 use varve_vfs::SyncAhead;
 
 use crate::append::{Appender, max_len};
@@ -22,7 +22,7 @@ use crate::format::cells::CELL_BYTES;
 use crate::format::gone;
 use crate::format::pairs;
 use crate::format::wire::{put_counted, put_u32};
-use crate::log::Head;
+use crate::log::{Head, put_stamp};
 use crate::reserve::{Purpose, is_shortage};
 use crate::store::{Closed, Store, Writer};
 use crate::version::Buckets;
@@ -152,11 +152,19 @@ impl Writer {
                 write(parted, content, store, &mut out)?;
             }
         }
-        let Output { blocks, ahead, .. } = out;
-        if blocks.end() == log.end {
+        let Output {
+            mut blocks, ahead, ..
+        } = out;
+        let stamp = batch.stamp().or(next.stamp);
+        if blocks.end() == log.end && stamp == next.stamp {
             self.buffer = blocks.finish();
             return Ok(None);
         }
+        // Every commit repeats it, so one without it is from a release that did not keep it up to date.
+        if let Some(stamp) = stamp {
+            put_stamp(&mut blocks, stamp);
+        }
+        next.stamp = stamp;
         let offset = blocks.offset();
         Ok(Some(Prepared {
             buckets: next,
@@ -206,6 +214,7 @@ impl Writer {
         let head = Head {
             previous: log.number(),
             previous_commits: log.commits,
+            stamp: store.newest().buckets.stamp,
         };
         let options = &store.options;
         let capacity = options.segment_bytes.max(bytes + 4096);
@@ -244,9 +253,9 @@ fn most_bytes(batch: &Batch) -> u64 {
         names += 2 * bucket.as_bytes().len() + 32;
         buckets += 1;
     }
-    let pairs = batch.bytes() + 12 * batch.len() + names;
+    let pairs = batch.bytes() + 12 * batch.len() + names + Stamp::MAX_LEN;
     // Two blocks in a row hold more than one is meant to; a header and what fills up a block take less than 32.
-    let blocks = 2 * pairs / BLOCK_BYTES + 4 * buckets + 2;
+    let blocks = 2 * pairs / BLOCK_BYTES + 4 * buckets + 3;
     (pairs + 32 * blocks) as u64
 }
 

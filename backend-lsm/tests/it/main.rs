@@ -21,3 +21,4 @@ mod salvage;
 #[cfg(feature = "seeded-bugs")]
 mod seeded;
 mod shortage;
+mod stamps;

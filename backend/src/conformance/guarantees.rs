@@ -25,6 +25,7 @@ pub(super) const ALL: &[Guarantee] = &[
     ("13, reclaim", reclaim),
     ("14, checkpoint", checkpoint),
     ("15, hints", hints),
+    ("16, stamps", super::stamps::stamps),
 ];
 
 fn key(n: u64) -> Bytes {

@@ -129,6 +129,7 @@ impl Shared {
             packed: writer.packed,
             bytes: writer.bytes,
             tag: writer.tag,
+            stamp: writer.stamp.take(),
             generation: writer.generation,
         });
         writer.frozen_tag = writer.tag;
@@ -261,6 +262,9 @@ impl Shared {
         let mut batch = Batch::new();
         for frozen in &work {
             frozen.layer.append_to(&mut batch);
+        }
+        if let Some(stamp) = work.iter().rev().find_map(|frozen| frozen.stamp.as_ref()) {
+            batch.set_stamp(stamp.compute());
         }
         let engine = Arc::clone(&self.engine.read());
         let began = Instant::now();

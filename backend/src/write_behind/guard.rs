@@ -7,7 +7,8 @@ use bytes::Bytes;
 use parking_lot::MutexGuard;
 
 use super::{Published, Shared, View, Writer};
-use crate::{Bucket, Direction, ErrorKind, KeyRange, Op, Result, Run};
+use crate::stamp::DeferredStamp;
+use crate::{Bucket, Direction, ErrorKind, KeyRange, Op, Result, Run, Stamp};
 
 /// Exclusive write access to a [`Backend`](super::Backend). When the guard is ended or dropped, its
 /// operations become visible to new views atomically. They reach the engine in one commit.
@@ -152,6 +153,25 @@ impl<'a> Guard<'a> {
     /// writes are durable.
     pub fn set_tag(&mut self, tag: u64) {
         self.writer.tag = self.writer.tag.max(tag);
+    }
+
+    /// Replaces the store's [`Stamp`] in the commit that has this guard's writes. The open batch keeps only the latest one,
+    /// and counts it once towards the batch limit.
+    pub fn set_stamp(&mut self, stamp: Stamp) {
+        self.defer_stamp(stamp, Bytes::new(), |stamp, _| stamp);
+    }
+
+    /// Like [`set_stamp`](Self::set_stamp), for a stamp that is expensive to compute. The committer calls
+    /// `finish(seed, &payload)` only for the last one of each commit.
+    pub fn defer_stamp(&mut self, seed: Stamp, payload: Bytes, finish: fn(Stamp, &[u8]) -> Stamp) {
+        let stamp = DeferredStamp {
+            seed,
+            payload,
+            finish,
+        };
+        if self.writer.stamp.replace(stamp).is_none() {
+            self.count(Stamp::MAX_LEN);
+        }
     }
 
     /// Publishes the writes and releases the guard. Equivalent to dropping it.

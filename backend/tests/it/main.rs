@@ -12,4 +12,5 @@ mod log_engine;
 #[cfg(feature = "conformance")]
 mod redb_engine;
 mod retired;
+mod stamps;
 mod views;

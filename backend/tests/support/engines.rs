@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use varve_backend::conformance::{GUARANTEES, TestBed, run_all};
-use varve_backend::{Batch, Bucket, Direction, Engine, KeyRange, MemoryEngine, Snapshot};
+use varve_backend::{Batch, Bucket, Direction, Engine, KeyRange, MemoryEngine, Snapshot, Stamp};
 use varve_vfs::{CrashRule, DynFs, Fault, RealFs, SimFs};
 
 pub(crate) const KEY: Bucket = Bucket::new("key");
@@ -170,6 +170,53 @@ pub(crate) fn conforms_on_real_files(subject: &impl Subject) {
                 simulated: None,
                 root: dir.path().to_owned(),
             });
+        }
+    }
+}
+
+pub(crate) fn stamp(n: u64) -> Stamp {
+    Stamp::from_array(n.to_be_bytes())
+}
+
+pub(crate) fn stamp_of(engine: &dyn Engine) -> Option<Stamp> {
+    engine.snapshot().unwrap().stamp()
+}
+
+/// Commit number `n` of a series: it replaces most of the previous commit's rows, and has the stamp `n`.
+pub(crate) fn stamped(n: u64) -> Batch {
+    let mut batch = revisions(n * 10, n * 10 + 10, 200);
+    (n * 10 - 8..n * 10).for_each(|main| batch.delete(KEY, revision(main)));
+    batch.put(META, "n".into(), n.to_be_bytes().to_vec().into());
+    batch.set_stamp(stamp(n));
+    batch
+}
+
+/// Crashes at every operation of commits with and without stamps, and of a `reclaim`.
+pub(crate) fn stamps_survive_any_crash(subject: &impl Subject) {
+    let open = |fs: &SimFs| subject.open(&fs.shared(), "/db".as_ref());
+    for op in 0.. {
+        let fs = SimFs::new();
+        let engine = open(&fs);
+        fs.fail_at(fs.op_count() + op, Fault::Crash);
+        let outcome = (1..=6).try_for_each(|n| {
+            engine.commit(&stamped(n))?;
+            match n {
+                2 => engine.commit(&revisions(0, 1, 3000)),
+                5 => engine.reclaim().map(drop),
+                _ => Ok(()),
+            }
+        });
+        for (image, how) in crash_images(&fs, 1) {
+            let snapshot = open(&image).snapshot().unwrap();
+            let expected = snapshot
+                .get(META, b"n")
+                .unwrap()
+                .and_then(|n| Stamp::new(&n));
+            assert_eq!(snapshot.stamp(), expected, "operation {op}, {how}");
+        }
+        if outcome.is_ok() {
+            assert_eq!(stamp_of(&*engine), Some(stamp(6)));
+            return;
         }
     }
 }

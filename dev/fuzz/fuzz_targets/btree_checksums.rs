@@ -1,7 +1,7 @@
 //! Any bytes as the checksum file of an intact database: it reads correctly or reports corruption, and never panics.
 #![no_main]
 use libfuzzer_sys::fuzz_target;
-use varve_backend::{Batch, Bucket, Engine, ScrubPosition};
+use varve_backend::{Batch, Bucket, Engine, ScrubPosition, Stamp};
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
 // Provides the allocator.
 use varve_fuzz as _;
@@ -21,6 +21,8 @@ fuzz_target!(|data: &[u8]| {
     };
     let mut batch = Batch::new();
     batch.put(KEY, "k".into(), vec![7; 700].into());
+    let stamp = Stamp::from_array([9; 24]);
+    batch.set_stamp(stamp);
     open()
         .and_then(|engine| engine.commit(&batch))
         .expect("a fresh disk");
@@ -41,7 +43,10 @@ fuzz_target!(|data: &[u8]| {
 
     let value = open().and_then(|engine| {
         engine.scrub(ScrubPosition::default(), 1 << 20)?;
-        engine.snapshot()?.get(KEY, b"k")
+        let snapshot = engine.snapshot()?;
+        // A record with a valid CRC can forge any stamp.
+        assert!(data.len() % 2 == 1 || snapshot.stamp().is_none_or(|found| found == stamp));
+        snapshot.get(KEY, b"k")
     });
     match value {
         Ok(value) => assert_eq!(value.as_deref(), Some(&[7; 700][..])),
