@@ -20,6 +20,7 @@ mod flags;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 mod go_text;
+mod id;
 mod look_fs;
 mod table;
 mod utl;

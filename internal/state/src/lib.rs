@@ -20,6 +20,8 @@ pub mod data_dir;
 #[doc(hidden)]
 pub mod database;
 #[doc(hidden)]
+pub mod directory;
+#[doc(hidden)]
 pub mod dry_run_fs;
 mod engine_kind;
 mod error;

@@ -322,7 +322,11 @@ impl DbFile {
             mmap: false,
             ..BtreeOptions::default()
         };
-        let fs = LookFs::of_file(Arc::clone(&file), Progress::new(self.watched, file.len()?));
+        let fs = LookFs::of_file(
+            &self.path,
+            Arc::clone(&file),
+            Progress::new(self.watched, file.len()?),
+        );
         let engine = match BtreeEngine::open_with_checksums(fs, &self.path, options) {
             Ok(engine) => engine,
             Err(e) => return Ok((Err(e.into()), newest(&*file, None) != before)),

@@ -1,0 +1,7 @@
+//! The one reader of a data directory, for the server and the offline tools.
+pub mod evidence;
+pub mod layout;
+pub mod locate;
+pub mod read_only;
+pub mod replay;
+pub mod shell;

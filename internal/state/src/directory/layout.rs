@@ -1,0 +1,244 @@
+//! The name of every file in a data directory, and the checks that precede its use.
+//!
+//! Lower crates name the files inside the directories that they manage: WAL segments, Raft snapshots, an LSM store's
+//! files, and `member/archive` and `member/archive-origin`. `docs/formats/repair.md` describes the side files.
+use std::io;
+use std::path::{Path, PathBuf};
+
+use varve_vfs::{DynFs, OpenOptions};
+
+use crate::error::StartError;
+
+/// Permission bits of every directory.
+const DIR_MODE: u32 = 0o700;
+/// Written and removed to prove that a directory is writable.
+const TOUCH: &str = ".touch";
+
+// In the data directory.
+
+pub const MEMBER: &str = "member";
+/// A `member` directory that is being created.
+pub const STAGED: &str = "tmp.member";
+/// Self-signed certificates.
+pub const FIXTURES: &str = "fixtures";
+/// The state of a v2 proxy.
+pub const PROXY: &str = "proxy";
+
+// In `member`.
+
+pub const WAL: &str = "wal";
+pub const SNAP: &str = "snap";
+pub const REPAIR_JOURNAL: &str = "repair";
+/// Files that a repair moved aside.
+pub const QUARANTINE: &str = "corrupt";
+const IDENTITY: &str = "identity";
+const JOINED_VERSION: &str = "joined-version";
+const LOG_CHECK: &str = "log-check";
+const PROMOTION_RECEIPT: &str = "promotion";
+const TIMES: &str = "times";
+
+// In `member/snap`.
+
+/// The B+tree database, in etcd's format.
+pub const DB: &str = "db";
+/// Caches and checksums that belong to [`DB`].
+pub const DB_SIDECARS: [&str; 5] = [
+    "db.freelist",
+    "db.hint",
+    "db.hint.new",
+    "db.sums",
+    "db.sums.new",
+];
+/// The B+tree file that a conversion is writing.
+pub const CONVERTED_DB: &str = "db.tmp-converted";
+/// The LSM engine's numbered stores.
+pub const LSM: &str = "lsm";
+/// [`LSM`] after a conversion has replaced it.
+pub const REPLACED_LSM: &str = "tmp-lsm";
+/// A custom engine's stores are in a directory whose name is this prefix and the engine's name.
+pub const CUSTOM_ENGINE_PREFIX: &str = "engine-";
+/// Marks a database that is another member's unconfirmed copy.
+pub const COPIED_MARKER: &str = "db.copied";
+pub const INODES: &str = "db.inode";
+/// The directory in which a repair rebuilds a database.
+pub const REPAIR_SCRATCH: &str = "tmp.repair";
+/// The directory in which a restore replays entries.
+pub const REPLAY_SCRATCH: &str = "tmp.replay";
+
+/// The page checksums of the B+tree file `database`.
+pub fn checksums_of(database: &Path) -> PathBuf {
+    database.with_added_extension("sums")
+}
+
+/// A member's directories.
+#[derive(Clone, Debug)]
+pub struct DataDir {
+    pub root: PathBuf,
+    pub wal: PathBuf,
+    pub snap: PathBuf,
+}
+
+impl DataDir {
+    /// The paths below `root`; the WAL may be elsewhere.
+    pub fn new(root: &Path, wal_dir: Option<&Path>) -> Self {
+        let member = root.join(MEMBER);
+        Self {
+            root: root.to_owned(),
+            wal: wal_dir.map_or_else(|| member.join(WAL), Path::to_owned),
+            snap: member.join(SNAP),
+        }
+    }
+
+    /// The directory that holds all of the member's state.
+    pub fn member(&self) -> PathBuf {
+        self.root.join(MEMBER)
+    }
+
+    /// See [`STAGED`].
+    pub fn staged(&self) -> PathBuf {
+        self.root.join(STAGED)
+    }
+
+    /// See [`FIXTURES`].
+    pub fn fixtures(&self) -> PathBuf {
+        self.root.join(FIXTURES)
+    }
+
+    /// See [`PROXY`].
+    pub fn proxy(&self) -> PathBuf {
+        self.root.join(PROXY)
+    }
+
+    /// Where the WAL is without `--wal-dir`.
+    pub fn default_wal(&self) -> PathBuf {
+        self.member().join(WAL)
+    }
+
+    /// Records an unfinished repair.
+    pub fn repair_journal(&self) -> PathBuf {
+        self.member().join(REPAIR_JOURNAL)
+    }
+
+    /// See [`QUARANTINE`].
+    pub fn quarantine(&self) -> PathBuf {
+        self.member().join(QUARANTINE)
+    }
+
+    /// Holds the cluster ID and the member ID.
+    pub fn identity(&self) -> PathBuf {
+        self.member().join(IDENTITY)
+    }
+
+    /// Holds the version of the cluster that the member joined.
+    pub fn joined_version(&self) -> PathBuf {
+        self.member().join(JOINED_VERSION)
+    }
+
+    /// Records a pending comparison of the WAL with the leader's.
+    pub fn log_check(&self) -> PathBuf {
+        self.member().join(LOG_CHECK)
+    }
+
+    /// Holds the options and the report of the promotion that created the directory.
+    pub fn promotion_receipt(&self) -> PathBuf {
+        self.member().join(PROMOTION_RECEIPT)
+    }
+
+    /// Maps times to revisions.
+    pub fn times(&self) -> PathBuf {
+        self.member().join(TIMES)
+    }
+
+    /// See [`DB`].
+    pub fn db(&self) -> PathBuf {
+        self.snap.join(DB)
+    }
+
+    /// See [`COPIED_MARKER`].
+    pub fn copied_marker(&self) -> PathBuf {
+        self.snap.join(COPIED_MARKER)
+    }
+
+    /// See [`INODES`].
+    pub fn inodes(&self) -> PathBuf {
+        self.snap.join(INODES)
+    }
+
+    /// See [`REPAIR_SCRATCH`].
+    pub fn repair_scratch(&self) -> PathBuf {
+        self.snap.join(REPAIR_SCRATCH)
+    }
+
+    /// The path of the database received with the snapshot at `index`.
+    pub fn received_db(&self, index: u64) -> PathBuf {
+        self.snap.join(format!("{index:016x}.snap.db"))
+    }
+
+    /// Makes the directories and proves that they can be written.
+    ///
+    /// # Errors
+    /// The path is not a directory, belongs to something else, or cannot be written. Nothing of a
+    /// foreign directory is changed.
+    pub fn prepare(&self, fs: &DynFs) -> Result<(), StartError> {
+        self.identify(fs)?;
+        for dir in [&self.root, &self.member(), &self.snap] {
+            fs.create_dir_all(dir, DIR_MODE).map_err(unusable(dir))?;
+            warn_if_open(fs, dir);
+            touch(fs, dir)?;
+        }
+        // The names must be durable before anything in them is acknowledged. etcd leaves this out: on a
+        // file system that orders nothing, a power cut could take a new member's whole log with it.
+        for dir in [&self.root, &self.member(), &self.snap] {
+            let parent = varve_vfs::parent_dir(dir);
+            fs.sync_dir(&parent).map_err(unusable(&parent))?;
+        }
+        Ok(())
+    }
+
+    fn identify(&self, fs: &DynFs) -> Result<(), StartError> {
+        let metadata = match fs.metadata(&self.root) {
+            Ok(metadata) => metadata,
+            Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
+            Err(e) => return Err(unusable(&self.root)(e)),
+        };
+        if !metadata.is_dir {
+            return Err(StartError::NotADirectory {
+                path: self.root.clone(),
+            });
+        }
+        let names = fs.read_dir(&self.root).map_err(unusable(&self.root))?;
+        if names.iter().any(|n| n == PROXY) {
+            return Err(StartError::ProxyDir {
+                path: self.root.clone(),
+            });
+        }
+        let ours = [MEMBER, FIXTURES];
+        for name in names.iter().filter(|n| !ours.contains(&n.as_str())) {
+            tracing::warn!(filename = %name, data_dir = %self.root.display(),
+                "found an unexpected file in the data directory");
+        }
+        Ok(())
+    }
+}
+
+fn warn_if_open(fs: &DynFs, dir: &Path) {
+    if let Ok(metadata) = fs.metadata(dir)
+        && metadata.mode & 0o077 != 0
+    {
+        tracing::warn!(path = %dir.display(), mode = format_args!("{:o}", metadata.mode),
+            "the directory is accessible to other users; recommended mode is 700");
+    }
+}
+
+fn touch(fs: &DynFs, dir: &Path) -> Result<(), StartError> {
+    let path = dir.join(TOUCH);
+    fs.open(&path, OpenOptions::create_truncate())
+        .map_err(unusable(dir))?;
+    fs.remove_file(&path).map_err(unusable(dir))
+}
+
+/// Wraps an I/O error with the path that caused it.
+pub fn unusable(path: &Path) -> impl FnOnce(io::Error) -> StartError + use<> {
+    let path = path.to_owned();
+    move |source| StartError::DataDir { path, source }
+}

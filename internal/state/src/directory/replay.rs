@@ -1,0 +1,1 @@
+//! Replays a WAL without changing it.
