@@ -13,7 +13,7 @@ use varve_proto::walpb;
 use varve_raft::Storage as _;
 use varve_snap::Snapshotter;
 use varve_vfs::DynFs;
-use varve_wal::{Appender, Wal, WalOptions};
+use varve_wal::{Appender, Reader, Replay, Wal, WalOptions};
 
 use crate::error::{Error, Result};
 use crate::log_store::LogStore;
@@ -329,6 +329,43 @@ pub fn open_with_durable_state(
     options: WalOptions,
     is_durable: impl Fn(u64) -> bool,
 ) -> Result<Bootstrapped> {
+    open_with(
+        fs,
+        wal_dir,
+        snap_dir,
+        options,
+        &is_durable,
+        Reader::read_all,
+    )
+}
+
+/// Like [`open_with_durable_state`], but only conf changes keep their data. No node may start from the result.
+#[doc(hidden)]
+pub fn open_outline(
+    fs: &DynFs,
+    wal_dir: &Path,
+    snap_dir: &Path,
+    options: WalOptions,
+    is_durable: impl Fn(u64) -> bool,
+) -> Result<Bootstrapped> {
+    open_with(
+        fs,
+        wal_dir,
+        snap_dir,
+        options,
+        &is_durable,
+        Reader::read_outline,
+    )
+}
+
+fn open_with(
+    fs: &DynFs,
+    wal_dir: &Path,
+    snap_dir: &Path,
+    options: WalOptions,
+    is_durable: &dyn Fn(u64) -> bool,
+    read: fn(Reader) -> varve_wal::Result<(Replay, Appender)>,
+) -> Result<Bootstrapped> {
     let snapshotter = Snapshotter::new(fs.clone(), snap_dir);
     let known = Wal::valid_snapshot_entries(fs, wal_dir)?;
     let from_file = snapshotter.load_newest_valid(&known)?;
@@ -358,11 +395,12 @@ pub fn open_with_durable_state(
         term: metadata.term,
         conf_state: None,
     };
-    let (mut replay, appender) = match read_all(fs, wal_dir, &start, options) {
+    let read_all = || Wal::open(fs, wal_dir, &start, options).and_then(read);
+    let (mut replay, appender) = match read_all() {
         Err(error) if error.is_repairable() => {
             tracing::warn!(%error, "repairing torn write at the end of the WAL");
             Wal::repair(fs, wal_dir)?;
-            read_all(fs, wal_dir, &start, options)?
+            read_all()?
         }
         result => result?,
     };
@@ -421,15 +459,6 @@ pub fn open_with_durable_state(
         fs: fs.clone(),
         wal_dir: wal_dir.to_owned(),
     })
-}
-
-fn read_all(
-    fs: &DynFs,
-    dir: &Path,
-    start: &walpb::Snapshot,
-    options: WalOptions,
-) -> std::result::Result<(varve_wal::Replay, Appender), varve_wal::Error> {
-    Wal::open(fs, dir, start, options)?.read_all()
 }
 
 /// A log begins with the members of the cluster that it belongs to, one of which is its own.

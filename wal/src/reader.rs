@@ -52,8 +52,19 @@ impl Reader {
     /// - [`Error::UnexpectedEof`] for a torn tail. If [`Error::is_repairable`], call
     ///   [`Wal::repair`](crate::Wal::repair) once and reopen the WAL.
     pub fn read_all(self) -> Result<(Replay, Appender)> {
+        self.read(false)
+    }
+
+    /// Like [`read_all`](Self::read_all), but only conf changes keep their data, so memory does not grow with the requests.
+    #[doc(hidden)]
+    pub fn read_outline(self) -> Result<(Replay, Appender)> {
+        self.read(true)
+    }
+
+    fn read(self, drops_requests: bool) -> Result<(Replay, Appender)> {
         let mut records = Records::new(self.segments.clone())?;
         let mut accumulator = Accumulator::new(&self.start);
+        accumulator.drops_requests = drops_requests;
         while let Some(record) = records.next_located()? {
             accumulator.add(record, records.path())?;
         }

@@ -37,6 +37,8 @@ pub(crate) struct Accumulator {
     has_metadata: bool,
     /// Whether entries are kept, or only counted.
     keep: bool,
+    /// Whether kept entries lose their data, unless they are conf changes.
+    pub(crate) drops_requests: bool,
     count: usize,
     survivors: Survivors,
     /// Index of the last entry or snapshot recorded.
@@ -56,6 +58,7 @@ impl Accumulator {
     pub(crate) fn checking(start: &Snapshot) -> Self {
         Self {
             keep: false,
+            drops_requests: false,
             count: 0,
             survivors: Survivors::default(),
             start: start.clone(),
@@ -123,7 +126,7 @@ impl Accumulator {
     #[inline]
     fn entry(&mut self, record: Located, file: &Path) -> Result<()> {
         let (offset, block) = (record.frame.offset, record.block);
-        let entry = entry(record, file)?;
+        let mut entry = entry(record, file)?;
         self.last_index = entry.index;
         let after_start = entry.index.checked_sub(self.start.index);
         let Some(position) = after_start.and_then(|distance| distance.checked_sub(1)) else {
@@ -142,6 +145,10 @@ impl Accumulator {
                     if position < entries.len() {
                         entries.truncate(position);
                         self.survivors.cut_to(position);
+                    }
+                    if self.drops_requests {
+                        let change = entry.data.as_deref().filter(|_| entry.r#type != 0);
+                        entry.data = change.map(Bytes::copy_from_slice);
                     }
                     self.survivors.begin(block, entries);
                     entries.push(entry);

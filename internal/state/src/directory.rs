@@ -3,5 +3,6 @@ pub mod evidence;
 pub mod layout;
 pub mod locate;
 pub mod read_only;
+pub mod repair;
 pub mod replay;
 pub mod shell;

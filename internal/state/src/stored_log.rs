@@ -12,8 +12,8 @@ use varve_wal::{RecordKind, Wal, WalOptions};
 use crate::apply::conf_change::{has_listed, promoted};
 use crate::apply::reconcile::Records;
 use crate::apply::stored_cluster::Rows;
-use crate::data_dir::DataDir;
 use crate::database::{Database, consistent_index};
+use crate::directory::layout::DataDir;
 use crate::error::StartError;
 use crate::log_check::LogCheck;
 
@@ -36,6 +36,32 @@ pub fn open_wal(
     engine: &dyn Engine,
     options: WalOptions,
 ) -> Result<Bootstrapped, StartError> {
+    let is_durable = is_durable(dir, database, engine)?;
+    Ok(varve_raftnode::open_with_durable_state(
+        fs, &dir.wal, &dir.snap, options, is_durable,
+    )?)
+}
+
+/// Like [`open_wal`], but only conf changes keep their data.
+pub fn open_wal_outline(
+    fs: &DynFs,
+    dir: &DataDir,
+    database: &Database,
+    engine: &dyn Engine,
+    options: WalOptions,
+) -> Result<Bootstrapped, StartError> {
+    let is_durable = is_durable(dir, database, engine)?;
+    Ok(varve_raftnode::open_outline(
+        fs, &dir.wal, &dir.snap, options, is_durable,
+    )?)
+}
+
+/// Returns a test for whether the snapshot at an index needs no `.snap` file.
+fn is_durable<'a>(
+    dir: &'a DataDir,
+    database: &'a Database,
+    engine: &dyn Engine,
+) -> Result<impl Fn(u64) -> bool + use<'a>, StartError> {
     let self_contained_index = |engine: &dyn Engine| match engine
         .snapshot()?
         .get(schema::META, schema::META_STORAGE_VERSION.as_bytes())?
@@ -44,16 +70,13 @@ pub fn open_wal(
         None => Ok(0),
     };
     let durable_index = self_contained_index(engine)?;
-    let is_durable = |index| {
+    Ok(move |index| {
         index <= durable_index
             || database
                 .open_read_only(&dir.received_db(index))
                 .and_then(|received| self_contained_index(&received))
                 .is_ok_and(|received_index| index <= received_index)
-    };
-    Ok(varve_raftnode::open_with_durable_state(
-        fs, &dir.wal, &dir.snap, options, is_durable,
-    )?)
+    })
 }
 
 /// The v2 store of the Raft snapshot that the log starts from.
@@ -130,7 +153,11 @@ fn changes_up_to_snapshot(
                 }
                 terms.push(entry.term);
                 changes.truncate(changes.partition_point(|change| change.index < entry.index));
-                changes.extend(Some(entry).filter(is_conf_change));
+                if is_conf_change(&entry) {
+                    // The entry shares a large buffer with its neighbors.
+                    let data = entry.data.as_deref().map(bytes::Bytes::copy_from_slice);
+                    changes.push(Entry { data, ..entry });
+                }
                 if has(&terms, boot.snapshot_index, boot.snapshot_term()) {
                     return Ok(Some(changes));
                 }

@@ -47,6 +47,34 @@ impl Position {
         self.fingerprint != UNKNOWN
     }
 
+    /// This position, if its entry is a request with this data.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_request(self, data: &[u8]) -> Self {
+        let fingerprint = extend(UNKNOWN, self.term, self.index, data);
+        Self {
+            fingerprint,
+            ..self
+        }
+    }
+
+    /// The index, the term and the fingerprint.
+    #[doc(hidden)]
+    pub fn to_words(self) -> [u64; 3] {
+        [self.index, self.term, self.fingerprint]
+    }
+
+    /// The inverse of [`to_words`](Self::to_words), with an unknown revision.
+    #[doc(hidden)]
+    pub fn from_words([index, term, fingerprint]: [u64; 3]) -> Self {
+        Self {
+            index,
+            term,
+            revision: 0,
+            fingerprint,
+        }
+    }
+
     /// Derives the ID of a cluster restored to this position, so that members restored differently reject each other.
     pub fn cluster_id(self, configured_id: u64, revision_bump: i64) -> u64 {
         if SeededBug::ClusterIdIgnoresPoint.is_enabled() {
@@ -82,9 +110,16 @@ pub(crate) fn fingerprint(previous: u64, entries: &[Entry]) -> u64 {
         None => (previous, entries),
     };
     entries.iter().fold(previous, |previous, entry| {
-        let seed = hash([previous, entry.term, entry.index]);
-        xxh3_64_with_seed(entry.data.as_deref().unwrap_or_default(), seed).max(1)
+        let data = entry.data.as_deref().unwrap_or_default();
+        extend(previous, entry.term, entry.index, data)
     })
+}
+
+fn extend(previous: u64, term: u64, index: u64, data: &[u8]) -> u64 {
+    if SeededBug::IndexIdentifiesEntry.is_enabled() {
+        return index;
+    }
+    xxh3_64_with_seed(data, hash([previous, term, index])).max(1)
 }
 
 fn is_request(entry: &Entry) -> bool {

@@ -285,7 +285,7 @@ impl Applier {
         }
         let mut txn = self.parts.store.write();
         change(&mut txn);
-        txn.set_applied(entry.index, entry.term);
+        self.set_applied(&mut txn, entry);
         txn.end();
     }
 }

@@ -24,6 +24,7 @@ use super::waiters::Waiters;
 use crate::auth::AuthStore;
 use crate::compat_version::CompatVersion;
 use crate::database::Database;
+use crate::directory::evidence::fingerprint::{Fingerprint, Trail};
 use crate::seeded::Seeded;
 
 /// The stored state that an applier continues, and its connections to the rest of the member.
@@ -84,6 +85,7 @@ pub struct Applier {
     pub(super) index_apart: Cell<Option<(u64, u64)>>,
     pub(super) batches: Batches,
     pub(super) reinterpreted: Reinterpreted,
+    trail: Trail,
 }
 
 /// What the replay has found about entries that Varve 0.2 decided differently.
@@ -98,7 +100,12 @@ pub(super) struct Reinterpreted {
 impl Applier {
     /// Raft must start with the configuration of `membership`.
     pub fn new(parts: ApplierParts, membership: Membership, local: LocalOptions) -> Self {
+        // The caller has committed its own writes. A failed read only leaves the database without a fingerprint for a while.
+        let snapshot = parts.store.backend().engine().snapshot();
+        let stored = snapshot.ok().and_then(|found| Fingerprint::of(&*found));
+        let is_empty = (parts.durable_index, parts.store.revision()) == (0, 1);
         let mut applier = Self {
+            trail: Trail::new(stored, membership.cluster.cluster_id, is_empty),
             applied: parts.durable_index,
             parts,
             local,
@@ -175,6 +182,12 @@ impl Applier {
             .set_checkpoint_persist(self.local.persist_lease_checkpoints || by_version);
     }
 
+    /// Records the index, the term and the fingerprint of the entry that is being applied.
+    pub(super) fn set_applied(&self, txn: &mut WriteTxn<'_>, entry: &Entry) {
+        txn.set_applied(entry.index, entry.term);
+        self.trail.stamp(txn);
+    }
+
     /// Ends the write of an entry's effect, with its index in the same batch.
     pub(super) fn end_write(&self, mut write: WriteTxn<'_>, entry: &Entry) {
         if self.parts.seeded.puts_index_apart() {
@@ -182,7 +195,7 @@ impl Applier {
         } else {
             #[cfg(feature = "failpoints")]
             fail::fail_point!("commitBeforePreCommitHook");
-            write.set_applied(entry.index, entry.term);
+            self.set_applied(&mut write, entry);
             #[cfg(feature = "failpoints")]
             fail::fail_point!("commitAfterPreCommitHook");
         }
@@ -202,7 +215,7 @@ impl Applier {
     pub fn advance(&self, entry: &Entry) {
         if self.is_new(entry.index) {
             let mut txn = self.parts.store.write();
-            txn.set_applied(entry.index, entry.term);
+            self.set_applied(&mut txn, entry);
             txn.end();
         }
     }
@@ -222,6 +235,7 @@ impl StateMachine for Applier {
         self.batches.begin();
         for entry in entries {
             self.catch_up_index();
+            self.trail.reach(entry);
             self.entry(entry, raft)?;
             self.applied = self.applied.max(entry.index);
             self.parts.observer.reached(entry.index);
@@ -289,6 +303,7 @@ impl StateMachine for Applier {
 
     fn restore(&mut self, snapshot: &Snapshot, database: &Path) -> Result<(), Fatal> {
         self.parts.observer.restoring(true);
+        self.trail.restart();
         let outcome = self.restore_state(snapshot, database);
         self.parts.observer.restoring(false);
         outcome

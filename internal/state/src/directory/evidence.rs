@@ -1,1 +1,23 @@
-//! What the files of a data directory prove.
+//! What a member's files show, and whether they belong together (`docs/adr/0023-recovery.md`).
+//!
+//! Startup, `varve preflight`, `varveutl verify` and `varveutl repair` all act on one [`Examination`].
+mod examination;
+mod files;
+pub(crate) mod fingerprint;
+mod journal;
+mod local;
+mod pairing;
+mod stored;
+mod trial;
+mod wal_scan;
+
+pub use examination::Examination;
+pub(crate) use files::snapshot_files;
+pub use files::{Files, identify};
+pub use fingerprint::Fingerprint;
+pub use journal::{Damage, Image, Journal, Owner, Repaired};
+pub use local::{Db, Finding, Local, Log, Restore};
+pub use pairing::{Pairing, check_pairing};
+pub use stored::StoredState;
+pub(crate) use stored::{number, salvage};
+pub use wal_scan::{Depth, FIRST_TERM, LogScan, Origin, Overlap, follow};

@@ -1,0 +1,248 @@
+//! Reads what it can from a WAL, and compares logs by content.
+//!
+//! Clones and restores share IDs, indexes and terms, so the comparison uses the archive's fingerprints ([`Position`]).
+use std::path::Path;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use varve_archive::Position;
+use varve_proto::etcdserverpb::Metadata;
+use varve_proto::prost::Message as _;
+use varve_proto::raftpb::{ConfChange, ConfChangeType, Entry, EntryType, HardState};
+use varve_proto::walpb;
+use varve_raftnode::membership::Cluster;
+use varve_vfs::DynFs;
+use varve_wal::{Record, RecordKind, Wal};
+
+/// A restore writes its snapshot in this term. Every leader has a later one.
+pub const FIRST_TERM: u64 = 1;
+
+/// How much of a WAL to read and keep.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Depth {
+    /// Stops at the first entry that a leader wrote.
+    Beginning,
+    /// Keeps nothing about the entries.
+    Snapshots,
+    /// Keeps each entry's position, and the conf changes.
+    Fingerprints,
+    Entries,
+}
+
+/// The database to which a log's first entry was applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Origin {
+    Empty,
+    Restored,
+    /// The WAL no longer has the beginning of the log.
+    Unknown,
+}
+
+/// The readable part of a WAL.
+#[derive(Debug, Default)]
+pub struct LogScan {
+    pub metadata: Option<Metadata>,
+    pub hard_state: HardState,
+    /// The last consecutive run of entries that agrees with the snapshot records.
+    marks: Vec<Position>,
+    /// The same run, with [`Depth::Entries`].
+    pub entries: Vec<Entry>,
+    /// The conf changes in that run.
+    pub changes: Vec<Entry>,
+    /// The index of each snapshot record.
+    snapshots: Vec<u64>,
+    /// The index of the snapshot record that a restore wrote.
+    pub restored_at: Option<u64>,
+    /// Whether it has a snapshot without voters, which etcd writes if the database already had the initial members.
+    pub began_over_data: bool,
+    /// Whether it has an entry or a snapshot from an elected leader.
+    pub has_run: bool,
+}
+
+/// The result of [`LogScan::compare`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Overlap {
+    /// The logs are equal up to this index.
+    EqualTo(u64),
+    Different,
+    /// One of the logs lacks the entries.
+    None,
+}
+
+impl LogScan {
+    /// Reads up to the first corrupt record.
+    ///
+    /// # Errors
+    /// An I/O error, which says nothing about the WAL's contents.
+    pub fn read(fs: &DynFs, dir: &Path, depth: Depth) -> Result<Self, varve_wal::Error> {
+        let mut scan = Self::default();
+        let mut read = || {
+            for record in Wal::open_all_read_only(fs, dir)?.records()? {
+                scan.add(record?, depth);
+                if depth == Depth::Beginning && scan.has_run {
+                    break;
+                }
+            }
+            Ok(())
+        };
+        match read() {
+            Err(error @ (varve_wal::Error::Io { .. } | varve_wal::Error::IoAt { .. })) => {
+                Err(error)
+            }
+            _ => Ok(scan),
+        }
+    }
+
+    pub fn origin(&self) -> Origin {
+        if self.restored_at.is_some() {
+            Origin::Restored
+        } else if self.first_index() == Some(1) {
+            Origin::Empty
+        } else {
+            Origin::Unknown
+        }
+    }
+
+    pub fn first_index(&self) -> Option<u64> {
+        Some(self.marks.first()?.index)
+    }
+
+    /// The index of the last snapshot record that has taken effect, or 0.
+    pub fn last_snapshot(&self) -> u64 {
+        let records = self.snapshots.iter().copied();
+        let committed = records.filter(|index| *index <= self.hard_state.commit);
+        committed.max().unwrap_or_default()
+    }
+
+    pub fn last_index(&self) -> u64 {
+        let last = self.marks.last().map_or(0, |mark| mark.index);
+        last.max(self.hard_state.commit)
+    }
+
+    /// Whether it has all entries after index `from`, up to index `to`.
+    pub fn covers(&self, from: u64, to: u64) -> bool {
+        from >= to || self.position(from + 1).is_some() && self.position(to).is_some()
+    }
+
+    fn position(&self, index: u64) -> Option<usize> {
+        let offset = index.checked_sub(self.first_index()?)?;
+        usize::try_from(offset)
+            .ok()
+            .filter(|offset| *offset < self.marks.len())
+    }
+
+    pub fn at(&self, index: u64) -> Option<Position> {
+        Some(self.marks[self.position(index)?])
+    }
+
+    /// Compares this log with a position in another member's. Both must have committed its index.
+    pub fn compare(&self, theirs: Position) -> Overlap {
+        match self.at(theirs.index) {
+            Some(own) if own.term != theirs.term => Overlap::Different,
+            Some(own) if own.has_fingerprint() && theirs.has_fingerprint() => {
+                if own == theirs {
+                    Overlap::EqualTo(own.index)
+                } else {
+                    Overlap::Different
+                }
+            }
+            _ => Overlap::None,
+        }
+    }
+
+    /// The first index of each term, with that term.
+    pub fn terms(&self) -> Vec<(u64, u64)> {
+        let runs = self.marks.chunk_by(|a, b| a.term == b.term);
+        runs.map(|run| (run[0].index, run[0].term)).collect()
+    }
+
+    /// Whether a conf change after the index `applied` could allow a quorum without the voter `id`.
+    pub fn may_bypass(&self, id: u64, applied: u64) -> bool {
+        let mut pending = self.changes.iter().filter(|entry| entry.index > applied);
+        pending.any(|entry| {
+            let change = ConfChange::decode(entry.data.clone().unwrap_or_default()).ok();
+            let change = change.filter(|_| entry.r#type() == EntryType::EntryConfChange);
+            change.is_none_or(|change| match change.r#type() {
+                ConfChangeType::ConfChangeAddNode => true,
+                ConfChangeType::ConfChangeUpdateNode => false,
+                _ => change.node_id == id,
+            })
+        })
+    }
+
+    fn add(&mut self, record: Record, depth: Depth) -> Option<()> {
+        match record.kind {
+            RecordKind::Metadata => self.metadata = Metadata::decode(record.data).ok(),
+            RecordKind::State => self.hard_state = HardState::decode(record.data).ok()?,
+            RecordKind::Entry => {
+                let entry = Entry::decode(record.data).ok()?;
+                self.has_run |= entry.term > FIRST_TERM;
+                if depth == Depth::Snapshots {
+                    return None;
+                }
+                let previous = self.position(entry.index.saturating_sub(1));
+                self.truncate(previous.map_or(0, |previous| previous + 1));
+                if entry.r#type() != EntryType::EntryNormal {
+                    // The entry shares a large buffer with its neighbors.
+                    let data = entry.data.as_deref().map(Bytes::copy_from_slice);
+                    self.changes.push(Entry { data, ..entry });
+                }
+                let previous = self.marks.last().copied().unwrap_or_default();
+                self.marks
+                    .push(previous.after(std::slice::from_ref(&entry), 0));
+                self.entries
+                    .extend((depth == Depth::Entries).then_some(entry));
+            }
+            RecordKind::Snapshot => {
+                let snapshot = walpb::Snapshot::decode(record.data).ok()?;
+                self.snapshots.push(snapshot.index);
+                if snapshot.term == FIRST_TERM {
+                    self.restored_at = Some(snapshot.index);
+                }
+                self.has_run |= snapshot.term > FIRST_TERM;
+                let state = snapshot.conf_state.as_ref();
+                self.began_over_data |=
+                    snapshot.index > 0 && state.is_some_and(|state| state.voters.is_empty());
+                // A snapshot from the leader supersedes entries that were never committed.
+                let covered = self.marks.partition_point(|m| m.index <= snapshot.index);
+                if self.marks[..covered]
+                    .last()
+                    .is_some_and(|last| (last.index, last.term) != (snapshot.index, snapshot.term))
+                {
+                    self.truncate(0);
+                }
+            }
+            RecordKind::Crc => {}
+        }
+        Some(())
+    }
+
+    fn truncate(&mut self, len: usize) {
+        self.marks.truncate(len);
+        self.entries.truncate(len);
+        let last = self.marks.last().map_or(0, |mark| mark.index);
+        self.changes
+            .truncate(self.changes.partition_point(|change| change.index <= last));
+    }
+}
+
+/// Applies the conf changes after `indexes.start`, up to and including `indexes.end`. It ignores the learner limit,
+/// so the result is exact only for the initial members, and otherwise only good for finding peers.
+pub fn follow(mut members: Cluster, entries: &[Entry], indexes: std::ops::Range<u64>) -> Cluster {
+    members.max_learners = usize::MAX;
+    let changes = entries
+        .iter()
+        .filter(|entry| indexes.start < entry.index && entry.index <= indexes.end)
+        .filter(|entry| entry.r#type() == EntryType::EntryConfChange)
+        .filter_map(|entry| ConfChange::decode(entry.data.clone()?).ok());
+    for change in changes {
+        // The entry that added a removed member may have been purged.
+        if members.apply(&change).is_err()
+            && change.r#type() == ConfChangeType::ConfChangeRemoveNode
+        {
+            members.restore_removed(change.node_id);
+        }
+    }
+    members
+}

@@ -1,0 +1,224 @@
+//! Compares an unconfirmed database, from any source, with the intact rows of the one that it would replace.
+//!
+//! If they differ, nothing shows which one is wrong, and the copy would hide the difference from later comparisons.
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use bytes::Bytes;
+use varve_backend::{Bucket, Direction, Engine as _, KeyRange, Snapshot};
+use varve_mvcc::{RowKey, schema};
+use varve_proto::leasepb::Lease;
+use varve_proto::prost::Message as _;
+
+use super::replicated::replicated;
+use crate::database::Database;
+use crate::directory::evidence::{number, salvage};
+use crate::error::StartError;
+
+const AUTH_REVISION: &[u8] = b"authRevision";
+
+/// Describes the first row that should be the same in `old` and in the database at `file`, and is not.
+pub fn difference(old: &Database, file: &Path) -> Result<Option<String>, StartError> {
+    let (Some(path), Some(own)) = (old.current_path()?, unless_corrupt(old.inspect())?) else {
+        return Ok(None);
+    };
+    let other = old.open_read_only(file)?;
+    let (own, other) = (own.snapshot()?, other.snapshot()?);
+    let pair = Pair {
+        old,
+        path: &path,
+        own: &*own,
+        other: &*other,
+    };
+    let progress = pair.compare(schema::META, schema::META_CONSISTENT_INDEX.as_bytes())?;
+    if let Some(row) = pair.differing_key_row(progress)? {
+        let revision = revision(&row).unwrap_or_default();
+        return Ok(Some(format!("the write at revision {revision}")));
+    }
+    let auth = pair.compare(schema::AUTH, AUTH_REVISION)?;
+    // Only the database that has applied more can have the higher auth revision.
+    if progress.is_some() && auth.is_some_and(Ordering::is_ne) && auth != progress {
+        return Ok(Some("the auth revision".to_owned()));
+    }
+    // These rows change, so they are comparable only at the same version.
+    for (what, bucket, versions) in [
+        ("role", schema::AUTH_ROLES, auth),
+        ("user", schema::AUTH_USERS, auth),
+        ("lease", schema::LEASE, progress),
+    ] {
+        if versions == Some(Ordering::Equal)
+            && let Some(row) = pair.differing_row(bucket, |_| true, |_| true)?
+        {
+            return Ok(Some(match number(&row) {
+                Some(id) if bucket == schema::LEASE => format!("{what} {id:016x}"),
+                _ => format!("{what} {:?}", String::from_utf8_lossy(&row)),
+            }));
+        }
+    }
+    Ok(None)
+}
+
+/// Whether `old` has data that the database at `file` lacks, although that has applied the same entries. This also reads
+/// corrupt pages, so it trusts only rows that repeat their own key.
+pub(super) fn has_more(old: &Database, file: &Path) -> Result<bool, StartError> {
+    let Some(path) = old.current_path()? else {
+        return Ok(false);
+    };
+    let other = old.open_read_only(file)?;
+    let other = other.snapshot()?;
+    let compacted = other.get(schema::META, schema::META_SCHEDULED_COMPACT.as_bytes())?;
+    let newest = newest_revision(&*other)?.max(compacted.and_then(|row| revision(&row)));
+    let auth = other.get(schema::AUTH, AUTH_REVISION)?;
+    let auth = auth.as_ref().and_then(number).max(Some(1));
+    let mut has_more = false;
+    salvage(old, &path, schema::KEY, &mut |row, value| {
+        let repeated = varve_mvcc::Pair::decode(&value).map(|pair| pair.mod_revision);
+        has_more |= revision(&row) > newest && revision(&row) == repeated.ok();
+    });
+    salvage(old, &path, schema::AUTH, &mut |key, value| {
+        has_more |= key == AUTH_REVISION && number(&value) > auth;
+    });
+    salvage(old, &path, schema::LEASE, &mut |key, value| {
+        has_more |= Lease::decode(value).is_ok_and(|lease| key[..] == lease.id.to_be_bytes())
+            && matches!(other.get(schema::LEASE, &key), Ok(None));
+    });
+    Ok(has_more)
+}
+
+struct Pair<'a> {
+    old: &'a Database,
+    path: &'a Path,
+    own: &'a dyn Snapshot,
+    other: &'a dyn Snapshot,
+}
+
+impl Pair<'_> {
+    fn intact(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Bytes>, StartError> {
+        unless_corrupt(self.own.get(bucket, key).map_err(StartError::from))
+    }
+
+    /// How this database's counter compares with the other's, if it is intact.
+    fn compare(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Ordering>, StartError> {
+        let other = self.other.get(bucket, key)?.as_ref().and_then(number);
+        let own = self.intact(bucket, key)?.as_ref().and_then(number);
+        Ok(own.map(|own| Some(own).cmp(&other)))
+    }
+
+    /// A revision never changes, but may be compacted or not reached yet.
+    fn differing_key_row(&self, progress: Option<Ordering>) -> Result<Option<Bytes>, StartError> {
+        let is_as_far = progress.is_some_and(Ordering::is_le);
+        let scheduled = schema::META_SCHEDULED_COMPACT.as_bytes();
+        let at = |row: Option<Bytes>| row.and_then(|row| revision(&row));
+        let newest = newest_revision(self.other)?;
+        let compacted = at(self.other.get(schema::META, scheduled)?);
+        let finished = schema::META_FINISHED_COMPACT.as_bytes();
+        let finished = at(self.other.get(schema::META, finished)?);
+        let own_compacted = self.own.get(schema::META, scheduled).map(at);
+        let own_compacted = unless_corrupt(own_compacted.map(Some).map_err(StartError::from))?;
+        let own_newest = unless_corrupt(newest_revision(self.own))?;
+        let other_needs =
+            |row: &[u8]| compacted < revision(row) && (is_as_far || revision(row) <= newest);
+        // Releases of etcd differ in which tombstones a compaction keeps.
+        let own_needs = |row: &[u8]| {
+            own_compacted.is_some_and(|own| {
+                (progress.is_some_and(Ordering::is_ge) || revision(row) <= own_newest.max(own))
+                    && (own < revision(row) || own <= finished && is_put(row))
+            })
+        };
+        match (
+            self.differing_row(schema::KEY, other_needs, own_needs)?,
+            compacted,
+        ) {
+            (None, Some(compacted)) => self.missing_live_row(compacted),
+            (row, _) => Ok(row),
+        }
+    }
+
+    /// A row that the other database's compaction should have kept.
+    fn missing_live_row(&self, compacted: i64) -> Result<Option<Bytes>, StartError> {
+        let (mut last_rows, mut newest) = (BTreeMap::<Vec<u8>, Vec<u8>>::new(), None);
+        let is_whole = salvage(self.old, self.path, schema::KEY, &mut |row, value| {
+            newest = newest.max(revision(&row));
+            if revision(&row) <= Some(compacted)
+                && let Ok(pair) = varve_mvcc::Pair::decode(&value)
+                && !pair.key.is_empty()
+            {
+                let last = last_rows.entry(pair.key.to_vec()).or_default();
+                if last[..] < row[..] {
+                    *last = row.to_vec();
+                }
+            }
+        });
+        let finished = self.intact(schema::META, schema::META_FINISHED_COMPACT.as_bytes())?;
+        // Otherwise, a write that this database does not show may have replaced the row.
+        let knows_live_rows = finished.and_then(|row| revision(&row)) >= Some(compacted)
+            || is_whole && newest >= Some(compacted);
+        for row in last_rows.values().filter(|_| knows_live_rows) {
+            if is_put(row)
+                && self.other.get(schema::KEY, row)?.is_none()
+                && self.intact(schema::KEY, row)?.is_some()
+            {
+                return Ok(Some(Bytes::copy_from_slice(row)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The first row that differs, or that a database lacks although it needs it.
+    fn differing_row(
+        &self,
+        bucket: Bucket,
+        other_needs: impl Fn(&[u8]) -> bool,
+        own_needs: impl Fn(&[u8]) -> bool,
+    ) -> Result<Option<Bytes>, StartError> {
+        let mut rows = self
+            .other
+            .scan(bucket, &KeyRange::all(), Direction::Forward)?;
+        while let Some((key, _)) = rows.next()? {
+            let own = self.own.get(bucket, &key).map_err(StartError::from);
+            if unless_corrupt(own.map(Some))? == Some(None) && own_needs(&key) {
+                return Ok(Some(key));
+            }
+        }
+        let compare = |key: &[u8]| {
+            Ok(
+                match (self.intact(bucket, key)?, self.other.get(bucket, key)?) {
+                    (None, _) => false,
+                    (Some(_), None) => other_needs(key),
+                    (Some(own), Some(other)) => {
+                        replicated(bucket, own) != replicated(bucket, other)
+                    }
+                },
+            )
+        };
+        let mut result = Ok(None);
+        // A scan would end at the first corrupt page.
+        salvage(self.old, self.path, bucket, &mut |key, _| {
+            if matches!(result, Ok(None)) {
+                result = compare(&key).map(|differs: bool| differs.then_some(key));
+            }
+        });
+        result
+    }
+}
+
+fn newest_revision(snapshot: &dyn Snapshot) -> Result<Option<i64>, StartError> {
+    let mut rows = snapshot.scan(schema::KEY, &KeyRange::all(), Direction::Backward)?;
+    Ok(rows.next()?.and_then(|(row, _)| revision(&row)))
+}
+
+fn revision(row: &[u8]) -> Option<i64> {
+    RowKey::decode(row).ok().map(|row| row.revision.main)
+}
+
+fn is_put(row: &[u8]) -> bool {
+    RowKey::decode(row).is_ok_and(|key| !key.tombstone)
+}
+
+fn unless_corrupt<T>(result: Result<Option<T>, StartError>) -> Result<Option<T>, StartError> {
+    match result {
+        Err(error) if error.is_database_damage() => Ok(None),
+        result => result,
+    }
+}

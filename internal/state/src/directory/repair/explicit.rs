@@ -1,0 +1,208 @@
+//! `varveutl repair`: the repairs that rest on an operator's knowledge, because the files do not prove them.
+use super::difference::has_more;
+use super::rebuild::{Base, Failure};
+use crate::database::check_received;
+use crate::directory::evidence::{
+    Damage, Db, Depth, Examination, Files, Finding, Image, Journal, Log, Owner, Pairing,
+    StoredState, snapshot_files,
+};
+use crate::engine_kind::EngineKind;
+use crate::error::StartError;
+
+/// Where the member's data should come from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Source {
+    /// A replay of the WAL, at once.
+    Wal,
+    /// A peer or the archive, at the next start.
+    Peers,
+    /// The database file as it is, without its checksums.
+    Database,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Remedy {
+    /// The member can start.
+    Nothing,
+    /// Complete an interrupted repair.
+    Finish,
+    From(Source),
+    /// There is no repair, for this reason.
+    Impossible(String),
+}
+
+#[derive(Debug)]
+pub struct Proposal {
+    pub found: Examination,
+    pub problem: Option<String>,
+    pub remedy: Remedy,
+}
+
+const NOT_A_DATABASE: &str = "this command replaces only a database, and needs an intact WAL. Check --data-dir and \
+    --wal-dir. Otherwise start the member: it recovers, or prints the steps for this state";
+
+impl Files {
+    /// Reads the whole directory and plans its repair from `source`, or else from the safest one. Changes nothing.
+    pub fn propose(&self, source: Option<Source>) -> Result<Proposal, StartError> {
+        let (database, journal) = (self.database()?, Journal::read(&self.fs, &self.dir)?);
+        let stored = StoredState::read(&database, true)?;
+        let mut found = self.examine(database.clone(), stored, journal)?;
+        if found.pairing == Pairing::Foreign {
+            let alone = self.examine(database, StoredState::absent(), Journal::default())?;
+            (found.target, found.commit) = (alone.target, alone.commit);
+        }
+        let local = found.local;
+        let mut problem = local.problem().map(str::to_owned);
+        let mut is_unusable =
+            local.log == Log::Foreign || !matches!(local.database, Db::Empty | Db::Intact);
+        let mut advice = NOT_A_DATABASE;
+        let remedy = if found.journal.installing.is_some() || found.journal.abandoning {
+            problem = Some("a repair was interrupted".to_owned());
+            Remedy::Finish
+        } else {
+            match problem.is_none().then(|| self.trial_start(&found)) {
+                Some(Err(error @ StartError::DataDir { .. })) => return Err(error),
+                Some(Err(error)) => {
+                    is_unusable = !matches!(error, StartError::Unrecovered { .. })
+                        && (error.is_database_damage() || error.is_log_damage());
+                    advice = error.advice().unwrap_or("no repair of the files helps");
+                    problem = Some(error.to_string());
+                }
+                _ => {}
+            }
+            match problem {
+                None => Remedy::Nothing,
+                Some(_) if is_unusable => self.choose(&found, source)?,
+                Some(_) => Remedy::Impossible(advice.to_owned()),
+            }
+        };
+        Ok(Proposal {
+            found,
+            problem,
+            remedy,
+        })
+    }
+
+    fn choose(&self, found: &Examination, source: Option<Source>) -> Result<Remedy, StartError> {
+        let (local, members) = (found.local, found.members());
+        let has_peers = members.members().any(|m| Some(m.id) != found.member_id());
+        let files = snapshot_files(&self.fs, &self.dir)?;
+        let newest = files.iter().map(|file| file.index).fold(0, u64::max);
+        let source = match source {
+            Some(source) => source,
+            None if local.log == Log::Foreign => {
+                return Ok(Remedy::Impossible(
+                    "use the --wal-dir that this member last ran with. Only if this WAL is right and the database is \
+                     not, pass --from peers or --from wal"
+                        .to_owned(),
+                ));
+            }
+            None if has_peers => Source::Peers,
+            None => Source::Wal,
+        };
+        let objection = match source {
+            _ if !matches!(local.log, Log::Intact | Log::Foreign)
+                || matches!(local.finding, Finding::LostEntries | Finding::Replaced) =>
+            {
+                Some(NOT_A_DATABASE.to_owned())
+            }
+            Source::Database => match (&found.stored.corruption, found.database.kind) {
+                (Some(_), EngineKind::Btree) if local.log == Log::Intact => {
+                    check_received(&self.fs, &found.database.path())
+                        .err()
+                        .map(|_| "the database's pages are broken; use varveutl salvage".to_owned())
+                }
+                _ => Some("--from database needs a btree file that fails only its checksums".to_owned()),
+            },
+            _ if newest > found.scan.last_index()
+                && !self.fs.exists(&self.dir.received_db(newest)).unwrap_or(false) =>
+            {
+                Some(format!(
+                    "the WAL ends at index {}, but {} has a Raft snapshot at {newest}, so the WAL is stale. Use the \
+                     --wal-dir that this member last ran with. To give up the later writes, move the newer .snap files aside",
+                    found.scan.last_index(),
+                    self.dir.snap.display()
+                ))
+            }
+            Source::Wal => found.wal_objection().map(|reason| {
+                format!(
+                    "{reason}. If the member has peers or an archive, pass --from peers. Otherwise restore a backup, or \
+                     use varveutl salvage"
+                )
+            }),
+            Source::Peers => None,
+        };
+        Ok(objection.map_or(Remedy::From(source), Remedy::Impossible))
+    }
+
+    /// Carries out a proposal. It can be interrupted at any step, and then proposed again.
+    ///
+    /// # Errors
+    /// The member is running, a write fails, or the WAL's replay contradicts the database. The old files are kept.
+    pub fn carry_out(&self, proposal: Proposal) -> Result<(), StartError> {
+        let mut found = proposal.found;
+        let source = match proposal.remedy {
+            Remedy::Nothing => return Ok(()),
+            Remedy::Finish if self.resume()? => return Ok(()),
+            Remedy::Finish => {
+                let what =
+                    "the interrupted repair's files are no longer usable; repeat this command";
+                return Err(StartError::Other(what.to_owned()));
+            }
+            Remedy::Impossible(reason) => return Err(StartError::Other(reason)),
+            Remedy::From(source) => source,
+        };
+        let boot = self.lock_log()?;
+        if Owner::of(&self.scan(Depth::Fingerprints)?) != Owner::of(&found.scan) {
+            let what = "the WAL has changed meanwhile; stop the member first";
+            return Err(StartError::Other(what.to_owned()));
+        }
+        found.journal.attempts = 0;
+        match source {
+            Source::Database => self.drop_checksums(&mut found),
+            Source::Peers => self.save(&Journal {
+                pending: Some(Damage::Database),
+                cause: proposal.problem.unwrap_or_default(),
+                owner: Owner::of(&found.scan),
+                is_approved: true,
+                is_outvoted: false,
+                durable_index: 0,
+                ..found.journal
+            }),
+            Source::Wal => {
+                self.plan_quarantine(&found.database.files())?;
+                match self.rebuild_unproven(&found) {
+                    Ok(image) => self.install(&mut found, boot, &image),
+                    Err(failure) => {
+                        self.remove_scratch()?;
+                        let what =
+                            format!("failed to rebuild the database from the WAL: {failure}");
+                        Err(StartError::Other(what))
+                    }
+                }
+            }
+        }
+    }
+
+    fn rebuild_unproven(&self, found: &Examination) -> Result<Image, Failure> {
+        if found.pairing == Pairing::Foreign {
+            return self.replay(found, Base::Empty);
+        }
+        let advise = |reason: &dyn std::fmt::Display| {
+            let path = found.database.path();
+            format!(
+                "{reason}. To give up what only the database has, move {} aside and repeat this command",
+                path.display()
+            )
+        };
+        let image = self
+            .rebuild_from_wal(found)
+            .map_err(|failure| advise(&failure))?;
+        if found.stored.index == Some(image.index)
+            && has_more(&found.database, &self.image_path(&image))?
+        {
+            return Err(advise(&"the database has data from before the WAL's first entry").into());
+        }
+        Ok(image)
+    }
+}

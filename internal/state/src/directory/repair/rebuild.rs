@@ -1,0 +1,67 @@
+//! Builds a new database in the scratch directory by applying the WAL. The old one is not touched.
+use std::error::Error;
+
+use varve_archive::Chain;
+use varve_vfs::durable;
+
+use super::difference::difference;
+use crate::directory::evidence::{Depth, Examination, Files, Image};
+use crate::recovery::rebuild::Rebuild;
+
+/// Why a source is unusable.
+pub type Failure = Box<dyn Error + Send + Sync>;
+
+/// The state that the WAL's entries are applied to.
+#[derive(Debug)]
+pub enum Base<'a> {
+    Empty,
+    Peer(&'a Image),
+    Archive(&'a mut Chain),
+}
+
+impl Files {
+    /// Returns a database at the examination's target.
+    pub fn replay(&self, found: &Examination, base: Base<'_>) -> Result<Image, Failure> {
+        let (scratch, (index, members)) = (self.dir.repair_scratch(), &found.target);
+        let image = Image {
+            index: *index,
+            snapshot: None,
+        };
+        self.remove_scratch()?;
+        durable::create_dir_all(&*self.fs, &scratch, 0o700)?;
+        let chain = match base {
+            Base::Empty => None,
+            Base::Peer(received) => {
+                let (from, to) = (self.image_path(received), self.image_path(&image));
+                self.fs.rename(&from, &to)?;
+                None
+            }
+            Base::Archive(chain) => Some(chain),
+        };
+        let entries = self.scan(Depth::Entries)?.entries;
+        let rebuild = Rebuild {
+            fs: &self.fs,
+            dir: &scratch,
+            entries: &entries[..entries.partition_point(|entry| entry.index <= found.commit)],
+            index: *index,
+            // The target's membership shows which learners were accepted.
+            max_learners: usize::MAX,
+            lease_min_ttl_seconds: 0,
+        };
+        rebuild.run_to_members(chain, members)?;
+        self.fs.sync_dir(&scratch)?;
+        Ok(image)
+    }
+
+    /// Replays the whole WAL, and compares the result with the old database's intact rows.
+    pub fn rebuild_from_wal(&self, found: &Examination) -> Result<Image, Failure> {
+        let image = self.replay(found, Base::Empty)?;
+        match difference(&found.database, &self.image_path(&image))? {
+            None => Ok(image),
+            Some(what) => Err(format!(
+                "its replay differs from the intact part of the database in {what}"
+            )
+            .into()),
+        }
+    }
+}
