@@ -126,7 +126,10 @@ impl Stored {
             .chain(promoted(&changes))
             .chain([boot.node_id])
             .collect();
-        let records = membership_records((&database.fs, dir), &boot, rows, &v2, durable_index)?;
+        let mut records = membership_records((&database.fs, dir), &boot, rows, &v2, durable_index)?;
+        if boot.last_index().max(durable_index) == boot.snapshot_index {
+            records.forget_runs_before_restore();
+        }
         let is_forced = config.force_new_cluster && !boot.is_new;
         let conf_state = if is_forced {
             records.resolve_for_new_cluster()

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use varve_proto::raftpb::{ConfChange, ConfState, Entry, SnapshotMetadata};
-use varve_raftnode::membership::{Cluster, Member, MembershipChange};
+use varve_raftnode::membership::{Attributes, Cluster, Member, MembershipChange};
 use varve_v2store::Store as V2Store;
 
 use super::conf_change::{self, conf_state, describe, has_listed};
@@ -49,6 +49,8 @@ pub struct Records {
     /// The members that a conf change after the database's index names.
     changed_later: Vec<u64>,
     is_restore_snapshot: bool,
+    /// Whether the rows were changed in memory.
+    has_edited_rows: bool,
     /// Whether the snapshot's v2 store differs from its configuration. etcd 3.6 and Varve 0.2 misread the log after it.
     snapshot_is_mixed: bool,
 }
@@ -109,7 +111,24 @@ impl Records {
             snapshot_is_mixed: in_v2.members().next().is_some()
                 && conf_state(&in_v2) != conf_change::sorted(snapshot.conf_state.clone()),
             is_restore_snapshot: snapshot.term == FIRST_TERM,
+            has_edited_rows: false,
         })
+    }
+
+    /// Call this if no entry follows the snapshot. etcdctl 3.4 restores the members' client URLs, which peers take as
+    /// proof that a member has run in this cluster. This member's own are replaced when it publishes them.
+    pub fn forget_runs_before_restore(&mut self) {
+        let listed = &self.rows.cluster;
+        let stale: Vec<_> = (listed.members())
+            .filter(|member| member.id != listed.local_id && !member.client_urls.is_empty())
+            .filter(|_| self.is_restore_snapshot && self.rows.is_authoritative)
+            .map(|member| (member.id, member.name.clone()))
+            .collect();
+        for (id, name) in stale {
+            let client_urls = Vec::new();
+            (self.rows.cluster).set_attributes(id, Attributes { name, client_urls });
+            self.has_edited_rows = true;
+        }
     }
 
     pub fn agree(&self) -> bool {
@@ -283,6 +302,8 @@ impl Records {
                 corrected = describe(chosen),
                 "corrected the membership"
             );
+            corrections = self.rows.changes_to(&cluster);
+        } else if self.has_edited_rows {
             corrections = self.rows.changes_to(&cluster);
         } else if stored != logged && !logged.voters.is_empty() {
             tracing::warn!(

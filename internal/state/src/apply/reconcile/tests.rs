@@ -247,3 +247,23 @@ fn a_rejected_learner_can_share_its_id_with_a_voter() {
         assert!(records.unwrap().agree());
     }
 }
+
+#[test]
+fn a_restore_does_not_list_its_other_members_as_having_run() {
+    for (is_restore, started) in [(true, vec![1]), (false, vec![1, 2])] {
+        let mut records = records(true, &[1, 2], &[1, 2], &[1, 2]);
+        records.is_restore_snapshot = is_restore;
+        for id in [1, 2] {
+            records.rows.cluster.restore_member(Member {
+                client_urls: vec!["http://client".to_owned()],
+                ..member(id)
+            });
+        }
+        records.forget_runs_before_restore();
+        let membership = records.into_membership(&voters(&[1, 2]));
+        let listed = membership.cluster.members();
+        let listed = listed.filter(|member| !member.client_urls.is_empty());
+        assert_eq!(listed.map(|member| member.id).collect::<Vec<_>>(), started);
+        assert_eq!(membership.corrections.is_empty(), !is_restore);
+    }
+}
