@@ -210,6 +210,12 @@ impl Published {
         }
     }
 
+    /// The term of the last applied entry.
+    #[doc(hidden)]
+    pub fn applied_term(&self) -> u64 {
+        self.applied_term.load(Ordering::SeqCst)
+    }
+
     /// The applied index and its waiters.
     pub fn applied(&self) -> &AppliedIndex {
         &self.applied

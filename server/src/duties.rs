@@ -33,6 +33,7 @@ pub(crate) mod fork_check;
 pub(crate) mod lease_expiry;
 pub(crate) mod lease_keeper;
 pub(crate) mod limits_file;
+mod logs;
 pub(crate) mod nospace;
 pub(crate) mod promotion;
 pub(crate) mod publish;

@@ -24,6 +24,7 @@ pub(crate) mod reconfigure;
 pub(crate) mod remote;
 pub(crate) mod replace;
 mod reports;
+pub(crate) mod summary;
 pub(crate) mod times;
 mod v2;
 pub(crate) mod verdicts;

@@ -36,6 +36,12 @@ pub enum RecoveryBug {
     JoinForgotten,
     /// A leader sends a leadership transfer before its peer handlers can know of it.
     TransferPublishedLate,
+    /// Rule 2: a restored cluster exchanges Raft messages with a member from before the restore.
+    OldMemberAdmitted,
+    /// Rule 4: an outvoted member restarts although no repair is possible.
+    RestartWithoutDonor,
+    /// Rule 1: a start ignores the database's fingerprint, and accepts a WAL from another history.
+    FingerprintIgnored,
 }
 
 #[cfg(feature = "seeded-bugs")]

@@ -1,14 +1,12 @@
-//! The file `member/log-check`, which records whether the log may have forked under etcd or Varve 0.2.
+//! The file `member/log-check`, which records whether the log may have forked under etcd or Varve 0.2, and how it began.
 use serde::{Deserialize, Serialize};
 use varve_proto::raftpb::ConfState;
 use varve_raftnode::Bootstrapped;
 use varve_raftnode::membership::to_json;
 use varve_vfs::{DynFs, durable};
 
-use crate::data_dir::{DataDir, unusable};
+use crate::directory::layout::{DataDir, unusable};
 use crate::error::StartError;
-
-const FILE: &str = "member/log-check";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -23,23 +21,55 @@ pub enum LogCheck {
     ConfirmedTo(u64),
 }
 
-impl LogCheck {
+/// How a history began. It outlasts the WAL segment that shows it. The default means that this is unknown.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lineage {
+    /// A hash of the first request that was committed after the bootstrap or the restore.
+    pub id: Option<u64>,
+    pub is_restored: bool,
+}
+
+/// The member's ID, the state of the comparison, and the lineage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Record(
+    pub u64,
+    pub LogCheck,
+    #[serde(default, skip_serializing_if = "Option::is_none")] pub Option<Lineage>,
+);
+
+impl Record {
     pub fn read(fs: &DynFs, dir: &DataDir, boot: &Bootstrapped) -> Result<Self, StartError> {
-        let path = dir.root.join(FILE);
+        let (path, due) = (dir.log_check(), Self(boot.node_id, LogCheck::Due, None));
         if !fs.exists(&path).map_err(unusable(&path))? {
-            return Ok(Self::Due);
+            return Ok(due);
         }
         let json = fs.read(&path).map_err(unusable(&path))?;
-        Ok(match serde_json::from_slice::<(u64, Self)>(&json) {
-            Ok((_, Self::ConfirmedTo(index))) if index < boot.commit_index() => Self::Due,
-            Ok((member_id, state)) if member_id == boot.node_id => state,
-            _ => Self::Due,
+        Ok(match serde_json::from_slice::<Self>(&json) {
+            Ok(Self(_, LogCheck::ConfirmedTo(index), _)) if index < boot.commit_index() => due,
+            Ok(record) if record.0 == boot.node_id => record,
+            _ => due,
         })
     }
 
-    pub fn write(self, fs: &DynFs, dir: &DataDir, member_id: u64) -> Result<(), StartError> {
-        let (path, json) = (dir.root.join(FILE), to_json(&(member_id, self)));
+    pub fn write(self, fs: &DynFs, dir: &DataDir) -> Result<(), StartError> {
+        let (path, json) = (dir.log_check(), to_json(&self));
         durable::write_file(&**fs, &path, json.as_bytes(), 0o600).map_err(unusable(&path))
+    }
+
+    /// Without an ID, the WAL still shows the lineage, or nothing does.
+    pub fn set_lineage(&mut self, lineage: Lineage) {
+        self.2 = lineage.id.map(|_| lineage);
+    }
+}
+
+impl LogCheck {
+    pub fn read(fs: &DynFs, dir: &DataDir, boot: &Bootstrapped) -> Result<Self, StartError> {
+        Ok(Record::read(fs, dir, boot)?.1)
+    }
+
+    /// Also discards the lineage, which the member then derives or learns again.
+    pub fn write(self, fs: &DynFs, dir: &DataDir, member_id: u64) -> Result<(), StartError> {
+        Record(member_id, self, None).write(fs, dir)
     }
 
     pub fn is_confirmed(self) -> bool {

@@ -48,6 +48,12 @@ pub trait PeerHost: Send + Sync + 'static {
 
     /// Called when a peer reports that this member was removed.
     fn removed_from_cluster(&self);
+
+    /// The same, with the ID of the peer that reports it. The peer repeats its report at each connection attempt.
+    #[doc(hidden)]
+    fn removed_by(&self, _id: u64) {
+        self.removed_from_cluster();
+    }
 }
 
 /// Why an incoming message was rejected.

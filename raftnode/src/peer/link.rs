@@ -113,7 +113,7 @@ impl Link {
 
     pub(crate) fn removed_from_cluster(&self) {
         if let Some(host) = self.host.get() {
-            host.removed_from_cluster();
+            host.removed_by(self.id);
         }
     }
 }

@@ -68,6 +68,14 @@ impl Comparison {
         digests.find(|digest| self.votes_for(*digest) >= quorum)
     }
 
+    /// Whether the peer has another state than this member's, and would find it [confirmed](Self::standing).
+    pub(crate) fn is_donor(&self, id: u64) -> bool {
+        self.different().any(|(peer, digest)| {
+            let others = self.states().filter(|state| state.digest != digest);
+            peer == id && self.votes_for(digest) > others.count().max(1)
+        })
+    }
+
     /// Whether this member's database is a copy that now counts as its own.
     pub(crate) fn confirms_copy(&self) -> bool {
         // The only other voter may be the copy's source.

@@ -1,8 +1,15 @@
-//! Compares a log that another program wrote with the other voters' logs (`docs/adr/0022-one-membership.md`).
+//! Keeps a member away from peers that have its cluster ID but another history (`docs/adr/0022-one-membership.md`).
 //!
-//! Varve 0.2 and etcd 3.6 could run with too few voters and commit entries that the cluster never had. The directory
-//! can look intact, and Raft compares only indexes and terms. This module asks the peers, and [`gate`] decides.
+//! Raft compares only indexes and terms, and a directory can look intact in both of these cases:
+//!
+//! - A restore has left out a member. [`restores`] checks for that at every start.
+//! - Varve 0.2 or etcd 3.6 ran with too few voters, and committed entries that the cluster never had. This module compares
+//!   a log that another program wrote with the other voters' logs, and [`gate`] decides.
 mod gate;
+mod lineage;
+mod record;
+mod restores;
+mod screen;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,19 +21,18 @@ use parking_lot::Mutex;
 use varve_proto::raftpb::Message;
 use varve_raftnode::Bootstrapped;
 use varve_state::StartError;
-use varve_state::data_dir::DataDir;
-use varve_state::log_check::LogCheck;
+use varve_state::directory::evidence::{FIRST_TERM, LogScan, Overlap};
+use varve_state::directory::layout::DataDir;
+use varve_state::log_check::{LogCheck, Record};
 use varve_vfs::DynFs;
 
 use self::gate::{Gate, Outcome, Peer};
+use self::record::Recorder;
+use self::restores::RestoreCheck;
+use super::logs;
 use crate::member::core::Core;
-use crate::member::history::{Depth, FIRST_TERM, LogScan, Overlap};
 use crate::member::remote;
-use crate::peers::routes::{self, History, HistoryRequest};
-use crate::runtime::spawn_blocking;
 
-/// Covers a read of the peer's WAL.
-const TIMEOUT: Duration = Duration::from_secs(30);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL: Duration = Duration::from_millis(20);
 /// The pause before a peer is asked again.
@@ -43,9 +49,8 @@ pub(crate) struct ForkCheck {
     /// The commit index at the start.
     commit: u64,
     gate: Mutex<Gate>,
-    fs: DynFs,
-    dir: DataDir,
-    member_id: u64,
+    restores: RestoreCheck,
+    recorder: Arc<Recorder>,
 }
 
 impl ForkCheck {
@@ -56,8 +61,9 @@ impl ForkCheck {
         may_have_forked: bool,
         is_forced: bool,
     ) -> Result<Arc<Self>, StartError> {
-        let (recorded, commit) = (LogCheck::read(fs, dir, boot)?, boot.commit_index());
-        let state = match recorded {
+        let is_stamped = false;
+        let (recorded, commit) = (Record::read(fs, dir, boot)?, boot.commit_index());
+        let state = match recorded.1 {
             _ if is_forced || boot.term() <= FIRST_TERM || commit == 0 => LogCheck::Confirmed,
             LogCheck::ConfirmedTo(_) => LogCheck::Confirmed,
             _ if may_have_forked => LogCheck::Suspect,
@@ -70,26 +76,28 @@ impl ForkCheck {
             state == LogCheck::Suspect,
         );
         gate.set_voters(&boot.conf_state.voters);
-        let check = Self {
+        let recorder = Arc::new(Recorder::new(fs, dir, recorded));
+        let lineage = recorded.2.filter(|_| is_stamped);
+        let restores = RestoreCheck::new(Arc::clone(&recorder), boot, lineage, is_forced);
+        let change = |record: &mut Record| {
+            record.1 = state;
+            record.set_lineage(restores.lineage_at_start());
+        };
+        match state {
+            LogCheck::Suspect => recorder.try_update(change)?,
+            _ => recorder.update(change),
+        }
+        Ok(Arc::new(Self {
             is_done: state.is_confirmed().into(),
             commit,
             gate: Mutex::new(gate),
-            fs: fs.clone(),
-            dir: dir.clone(),
-            member_id: boot.node_id,
-        };
-        match state {
-            _ if state == recorded => {}
-            LogCheck::Suspect => state.write(fs, dir, boot.node_id)?,
-            _ => check.record(state),
-        }
-        Ok(Arc::new(check))
+            restores,
+            recorder,
+        }))
     }
 
     fn record(&self, state: LogCheck) {
-        if let Err(error) = state.write(&self.fs, &self.dir, self.member_id) {
-            tracing::warn!(%error, "failed to record the comparison of the log");
-        }
+        self.recorder.update(|record| record.1 = state);
     }
 
     pub(crate) fn stopped_at(&self, commit: u64) {
@@ -98,13 +106,35 @@ impl ForkCheck {
         }
     }
 
-    /// Whether Raft may receive `message`.
+    /// Whether Raft may receive `message` now. Otherwise [`run`](Self::run) may deliver it later.
     pub(crate) fn admits(&self, message: &Message) -> bool {
+        self.restores.screen(|screen| screen.admits(message)) && self.passes_gate(message)
+    }
+
+    /// Whether to believe the peer `id` that this member was removed.
+    pub(crate) fn trusts(&self, id: u64) -> bool {
+        self.restores.screen(|screen| screen.trusts(id))
+    }
+
+    fn passes_gate(&self, message: &Message) -> bool {
         self.is_done.load(Ordering::Relaxed) || self.gate.lock().admits(message)
     }
 
     /// Returns only if the member must stop.
     pub(crate) async fn run(&self, core: &Core) -> StartError {
+        let deliver = |message: Message| {
+            if self.passes_gate(&message) {
+                let _safe_to_drop = core.node().receive(message);
+            }
+        };
+        tokio::select! {
+            biased;
+            error = self.restores.run(core, &deliver) => error,
+            error = self.confirm(core) => error,
+        }
+    }
+
+    async fn confirm(&self, core: &Core) -> StartError {
         if !self.is_done.load(Ordering::Relaxed) {
             if let Err(error) = self.compare(core).await {
                 return error;
@@ -119,12 +149,7 @@ impl ForkCheck {
         if self.is_confirmed(core)? {
             return Ok(());
         }
-        let (fs, wal) = (self.fs.clone(), self.dir.wal.clone());
-        let scan = spawn_blocking(move || LogScan::read(&fs, &wal, Depth::Fingerprints));
-        let scan = scan
-            .await
-            .map_err(|error| StartError::Other(error.to_string()))?;
-        let scan = scan.map_err(varve_raftnode::Error::from)?;
+        let scan = logs::scan(&self.recorder.fs, &self.recorder.dir.wal).await?;
         let (mut watched, mut watches) = (Vec::new(), FuturesUnordered::new());
         while !self.is_confirmed(core)? {
             for id in self.gate.lock().peer_ids() {
@@ -215,15 +240,12 @@ impl ForkCheck {
         if remote::first(probes.collect::<Vec<_>>()).await.is_none() {
             return Some(failed);
         }
-        let body = HistoryRequest {
-            commit: self.commit,
-        };
-        let request = routes::request(routes::HISTORY, core.header().cluster_id, &body);
-        let history: History = match client.call_member(&voter, request, TIMEOUT).await {
-            Ok(Some(history)) => history,
-            Ok(None) => return Some(Peer::Etcd),
-            Err(_) => return Some(failed),
-        };
+        let history =
+            match logs::history(client, core.header().cluster_id, &voter, self.commit).await {
+                Ok(Some(history)) => history,
+                Ok(None) => return Some(Peer::Etcd),
+                Err(_) => return Some(failed),
+            };
         Some(
             match history
                 .anchor

@@ -1,8 +1,9 @@
 //! Finds corruption before a client does: reads the database back from the disk, then compares it with Varve peers'.
 //!
-//! Either finding fails the store, which stops this member and starts its repair. It never raises the CORRUPT alarm,
-//! because that would stop the whole cluster.
+//! Corruption fails the store, which stops this member and starts its repair. So does a difference from a quorum, if a
+//! repair is possible ([`donor`]). Neither raises the CORRUPT alarm, because that would stop the whole cluster.
 //! A serving learner also compares its keys with etcd voters ([`etcd`]).
+mod donor;
 mod etcd;
 mod results;
 
@@ -13,9 +14,10 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use varve_backend::ScrubPosition;
 
-use super::comparison::{compare, differences, other_voters};
+use super::comparison::{Comparison, compare, differences, other_voters};
 use crate::member::core::Core;
 use crate::runtime::{spawn_blocking, unix_ms};
+use crate::seeded::RecoveryBug;
 use results::{Method, Outcome, Results};
 
 const STEP_BYTES: u64 = 1 << 20;
@@ -29,13 +31,23 @@ const GRACE: Duration = Duration::from_mins(30);
 const READ_ATTEMPTS: u32 = 5;
 /// The wait before a read or a mismatch is tried again.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// The wait before a member restarts again for a repair that has failed.
+const RETRY_REPAIR_AFTER: Duration = Duration::from_hours(1);
 
-pub(crate) async fn run(core: Arc<Core>) {
-    let results = Results::new(&core);
-    tokio::join!(run_passes(&core, &results), etcd::run(&core, &results));
+const ADVICE: &str =
+    "find out which members have the right data (etcd-dump-db diff), and replace the others";
+
+pub(crate) fn run(core: Arc<Core>) -> impl Future<Output = ()> {
+    let delay = RETRY_REPAIR_AFTER * u32::from(donor::repair_has_failed(&core));
+    let restart_from = Instant::now() + delay;
+    async move {
+        let results = Results::new(&core);
+        let passes = run_passes(&core, &results, restart_from);
+        tokio::join!(passes, etcd::run(&core, &results));
+    }
 }
 
-async fn run_passes(core: &Arc<Core>, results: &Results<'_>) {
+async fn run_passes(core: &Arc<Core>, results: &Results<'_>, restart_from: Instant) {
     if core.config().scrub_rate == 0 {
         return;
     }
@@ -44,7 +56,7 @@ async fn run_passes(core: &Arc<Core>, results: &Results<'_>) {
     loop {
         sleep(pause).await;
         let began = Instant::now();
-        let result = pass(core, results).await;
+        let result = pass(core, results, restart_from).await;
         pause = (began.elapsed() * PAUSE_FACTOR).max(MIN_PAUSE);
         match result {
             Ok(()) => {
@@ -56,20 +68,39 @@ async fn run_passes(core: &Arc<Core>, results: &Results<'_>) {
     }
 }
 
-async fn pass(core: &Arc<Core>, results: &Results<'_>) -> Result<(), String> {
+async fn pass(
+    core: &Arc<Core>,
+    results: &Results<'_>,
+    restart_from: Instant,
+) -> Result<(), String> {
     let result = scrub(core).await;
     if outvoted(core, results).await.is_some() {
         sleep(RETRY_AFTER).await;
-        stop_if_outvoted(core, results).await;
+        stop_if_outvoted(core, results, restart_from).await;
     }
     result
 }
 
-async fn stop_if_outvoted(core: &Arc<Core>, results: &Results<'_>) {
-    let difference = outvoted(core, results).await;
-    if let Some(difference) = difference.filter(|_| core.config().auto_repair) {
-        core.is_outvoted.store(true, Ordering::SeqCst);
-        core.store().backend().report_damage(difference);
+async fn stop_if_outvoted(core: &Arc<Core>, results: &Results<'_>, restart_from: Instant) {
+    let Some((difference, compared)) = outvoted(core, results).await else {
+        return;
+    };
+    let donor = if Instant::now() < restart_from {
+        Err("the last restart did not repair it")
+    } else {
+        donor::confirm(core, &compared).await
+    };
+    match donor {
+        Err(reason) if !RecoveryBug::RestartWithoutDonor.is_enabled() => tracing::error!(
+            difference,
+            reason,
+            advice = ADVICE,
+            "this member's data differs from a quorum's and cannot be repaired; continuing"
+        ),
+        _ => {
+            core.is_outvoted.store(true, Ordering::SeqCst);
+            core.store().backend().report_damage(difference);
+        }
     }
 }
 
@@ -77,13 +108,13 @@ async fn stop_if_outvoted(core: &Arc<Core>, results: &Results<'_>) {
 #[cfg(feature = "stepped")]
 pub(crate) async fn pass_now(core: Arc<Core>) {
     // The store reports corruption itself.
-    drop(pass(&core, &Results::new(&core)).await);
+    drop(pass(&core, &Results::new(&core), Instant::now()).await);
 }
 
 /// Compares this member with its peers once, without a timer.
 #[cfg(feature = "stepped")]
 pub(crate) async fn compare_now(core: Arc<Core>) {
-    stop_if_outvoted(&core, &Results::new(&core)).await;
+    stop_if_outvoted(&core, &Results::new(&core), Instant::now()).await;
 }
 
 fn set_deadline(core: &Core, pause: Duration) {
@@ -115,7 +146,7 @@ async fn scrub(core: &Core) -> Result<(), String> {
 }
 
 /// Describes the difference if a quorum of voters agrees on a state other than this member's.
-async fn outvoted(core: &Arc<Core>, results: &Results<'_>) -> Option<String> {
+async fn outvoted(core: &Arc<Core>, results: &Results<'_>) -> Option<(String, Comparison)> {
     let compared = compare(core, None).await;
     for voter in other_voters(core, None) {
         let outcome = compared.as_ref().and_then(|compared| {
@@ -138,5 +169,6 @@ async fn outvoted(core: &Arc<Core>, results: &Results<'_>) -> Option<String> {
     if compared.confirms_copy() {
         core.confirm_database();
     }
-    compared.verdict(core.cluster().read().voters().count())
+    let voters = core.cluster().read().voters().count();
+    Some((compared.verdict(voters)?, compared))
 }

@@ -9,18 +9,15 @@ use futures_util::future::join_all;
 use varve_raftnode::membership::{Cluster, Member};
 use varve_state::StartError;
 use varve_state::apply::conf_change::has_listed;
+use varve_state::directory::evidence::{FIRST_TERM, Overlap};
 use varve_vfs::DynFs;
 
+use super::logs;
 use crate::member::core::Core;
-use crate::member::history::{Depth, FIRST_TERM, LogScan, Overlap};
 use crate::member::remote;
 use crate::peers::client::PeerClient;
-use crate::peers::routes::{self, History, HistoryRequest};
-use crate::runtime::spawn_blocking;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Covers a read of the peer's WAL.
-const TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_PAUSE: Duration = Duration::from_mins(1);
 
 const ADVICE: &str = "run `varveutl repair-members --data-dir DATA_DIR`, which shows both lists, and repeat it with \
@@ -88,19 +85,16 @@ impl UnlistedVoters {
         {
             return Some(false);
         }
-        let request = routes::request(routes::HISTORY, own.cluster_id, &HistoryRequest { commit });
-        let history: History = client.call_member(voter, request, TIMEOUT).await.ok()??;
+        let history = logs::history(client, own.cluster_id, voter, commit)
+            .await
+            .ok()??;
         if history.is_current {
             return Some(true);
         }
         // The entries of the first term follow from the flags.
         let anchor = history.anchor.filter(|anchor| anchor.term > FIRST_TERM)?;
-        let (fs, wal) = (self.fs.clone(), self.wal.clone());
-        let scan = spawn_blocking(move || LogScan::read(&fs, &wal, Depth::Fingerprints));
-        Some(matches!(
-            scan.await.ok()?.ok()?.compare(anchor),
-            Overlap::EqualTo(_)
-        ))
+        let scan = logs::scan(&self.fs, &self.wal).await.ok()?;
+        Some(matches!(scan.compare(anchor), Overlap::EqualTo(_)))
     }
 
     /// Repeats [`check`](Self::check), for voters that start later.

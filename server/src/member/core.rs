@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 use varve_backend::Export;
@@ -21,6 +22,7 @@ use varve_state::apply::waiters::Waiters;
 use varve_state::apply::{Alarms, ClusterView};
 use varve_state::auth::{AuthStore, Identity, TokenProvider};
 use varve_state::data_dir::DataDir;
+use varve_state::log_check::Lineage;
 use varve_state::propose::Context;
 use varve_state::{Seeded, StartError};
 use varve_vfs::DynFs;
@@ -108,6 +110,8 @@ pub(crate) struct Core {
     pub(crate) checkpoints: Checkpoints,
     /// Whether the store was failed because a quorum has other contents.
     pub(crate) is_outvoted: AtomicBool,
+    /// The lineage, and whether the member had run before this start. `None` until the fork check runs.
+    pub(crate) lineage: Mutex<Option<(Lineage, bool)>>,
     /// Passwords that may be hashed at once. Hashing is slow by design; requests keep the other cores.
     hashing: Arc<Semaphore>,
 }
@@ -141,6 +145,7 @@ impl Core {
             handover: Handover::default(),
             checkpoints: Checkpoints::default(),
             is_outvoted: AtomicBool::new(false),
+            lineage: Mutex::default(),
             hashing: Arc::new(Semaphore::new(hashing_threads())),
             parts,
         }

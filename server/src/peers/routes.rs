@@ -9,6 +9,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use varve_archive::Position;
 use varve_raftnode::membership::Member;
+pub(crate) use varve_state::directory::evidence::Origin;
+use varve_state::log_check::Lineage;
 
 use super::client::{PeerClient, PeerError};
 
@@ -22,6 +24,7 @@ pub(crate) const PROMOTE: &str = "/varve/promote";
 pub(crate) const REJOIN: &str = "/varve/rejoin";
 pub(crate) const SNAPSHOT: &str = "/varve/snapshot";
 pub(crate) const STATE: &str = "/varve/state";
+pub(crate) const SUMMARY: &str = "/varve/summary";
 pub(crate) const VERDICT: &str = "/varve/verdict";
 
 pub(crate) const CLUSTER_ID: &str = "x-etcd-cluster-id";
@@ -127,14 +130,27 @@ pub(crate) struct Starting {
     pub(crate) token: Option<u64>,
 }
 
-/// The database to which a log's first entry was applied.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Origin {
-    Empty,
-    Restored,
-    /// The WAL no longer has the beginning of the log.
-    Unknown,
+/// The body of [`SUMMARY`].
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct SummaryRequest {
+    pub(crate) checks_quorum: bool,
+}
+
+/// A member's history, as far as it knows that without reading its WAL.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Summary {
+    pub(crate) id: u64,
+    pub(crate) lineage: Lineage,
+    /// Whether it has had a leader since its bootstrap or its restore.
+    pub(crate) has_run: bool,
+    /// The members that it lists as having run.
+    pub(crate) started: Vec<u64>,
+    pub(crate) applied: u64,
+    pub(crate) applied_term: u64,
+    pub(crate) term: u64,
+    pub(crate) leader: u64,
+    /// Whether a quorum has just confirmed that it has applied all committed entries. This is checked only on request.
+    pub(crate) is_current: bool,
 }
 
 /// The body of [`HISTORY`].

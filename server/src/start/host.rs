@@ -110,4 +110,11 @@ impl PeerHost for MemberHost {
     fn removed_from_cluster(&self) {
         Ending::Removed.report(&self.ending);
     }
+
+    /// A restore brings back IDs that the old cluster had removed.
+    fn removed_by(&self, id: u64) {
+        if self.fork_check.trusts(id) {
+            self.removed_from_cluster();
+        }
+    }
 }

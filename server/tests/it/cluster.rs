@@ -24,7 +24,9 @@ mod load;
 mod lost_entries;
 mod membership;
 mod mixed;
+mod old_members;
 pub(crate) mod operator;
+mod outvoted;
 mod processes;
 mod promotion_auth;
 #[path = "../../../raftnode/tests/it/peer/proxy.rs"]

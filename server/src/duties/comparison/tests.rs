@@ -30,6 +30,23 @@ fn a_copy_does_not_help_its_source_to_outvote_a_member() {
 }
 
 #[test]
+fn a_donor_needs_a_second_database_that_is_not_a_copy() {
+    let (same, other, copy) = (Some((1, false)), Some((2, false)), Some((2, true)));
+    for (peers, donors) in [
+        (&[other][..], &[][..]),
+        (&[other, copy], &[]),
+        (&[other, None], &[]),
+        (&[other, other, same, same], &[]),
+        (&[other, other], &[1, 2]),
+        (&[same, other, other, copy], &[2, 3, 4]),
+    ] {
+        let compared = comparison(false, peers);
+        let found: Vec<_> = (1..5).filter(|id| compared.is_donor(*id)).collect();
+        assert_eq!(found, donors, "{peers:?}");
+    }
+}
+
+#[test]
 fn a_database_is_confirmed_only_by_agreement() {
     use Standing::{Confirmed, Disputed, Unconfirmed};
     let (same, copy, other) = (Some((1, false)), Some((1, true)), Some((2, false)));

@@ -24,7 +24,7 @@ use crate::member::history;
 use crate::member::replace::is_replacement;
 use crate::peers::routes::{
     self, History, HistoryRequest, LeasesRequest, LimitRequest, MemberRequest, RejoinRequest,
-    VerdictRequest,
+    SummaryRequest, VerdictRequest,
 };
 use crate::runtime::spawn_blocking;
 
@@ -83,6 +83,11 @@ impl PeerHttp {
             routes::STATE => {
                 let response = comparison::respond(&self.core, parse(request).await?).await;
                 to_json(&response.map_err(unavailable)?)
+            }
+            routes::SUMMARY => {
+                let SummaryRequest { checks_quorum } = parse(request).await?;
+                let summary = self.core.summary(checks_quorum).await;
+                to_json(&summary.ok_or_else(|| unavailable("the member is starting"))?)
             }
             routes::HASH => {
                 let HashRequest { revision } = parse(request).await?;

@@ -22,6 +22,10 @@ pub enum Episode {
     LoseEntries,
     /// A standby becomes a second cluster.
     Promotion,
+    /// A restore with the same token leaves out members, which return later.
+    OldMembers,
+    /// A voter has wrong values, beside a standby.
+    Outvote,
 }
 
 pub(super) fn draw(seed: u64) -> (Settings, Vec<Timed>, u64) {
@@ -44,6 +48,8 @@ pub(super) fn draw(seed: u64) -> (Settings, Vec<Timed>, u64) {
     let mut episodes: Vec<_> = (0..2 + seed % 2).map(episode).collect();
     episodes.extend(rng.chance(300).then_some(Episode::LoseEntries));
     episodes.extend(rng.chance(250).then_some(Episode::Promotion));
+    episodes.extend((seed % 7 == 3).then_some(Episode::OldMembers));
+    episodes.extend((seed % 14 == 5).then_some(Episode::Outvote));
     let timed = |episode| Timed {
         time: 0,
         action: Action::Recovery {

@@ -151,7 +151,7 @@ impl World<'_> {
                 member.host().report_snapshot(receiver, has_database);
             }
             if matches!(received, Some(Err(ReceiveError::Removed))) {
-                member.host().removed_from_cluster();
+                member.host().removed_by(receiver);
             }
         }
         self.settle(to)

@@ -6,7 +6,9 @@
 //! - Damage that the guide calls repairable needs no operator. After other damage, the guide's remedies work.
 mod damage;
 mod episodes;
+mod old_member;
 mod operator;
+mod outvote;
 mod promotion;
 
 use varve_server::stepped::{Reply, Response};
@@ -53,6 +55,8 @@ impl World<'_> {
             }
             Episode::LoseEntries => self.lose_entries(),
             Episode::Promotion => self.promote_standby(),
+            Episode::OldMembers => self.return_old_members(),
+            Episode::Outvote => self.outvote(),
         }
     }
 

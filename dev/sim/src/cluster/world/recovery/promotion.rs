@@ -60,7 +60,7 @@ impl World<'_> {
     }
 
     /// Returns the learner's ID once it has joined.
-    fn add_standby(&mut self) -> Result<u64, Violation> {
+    pub(super) fn add_standby(&mut self) -> Result<u64, Violation> {
         let standby = self.spare();
         self.wipe(standby);
         let inherited = (

@@ -1,0 +1,105 @@
+//! The proofs that two members with one cluster ID are on different sides of a restore.
+//!
+//! Two logs that both began empty are never separated here. One of them may be an accident, such as a bootstrap on
+//! unmounted volumes, and etcd then recovers from the other.
+use varve_state::directory::evidence::LogScan;
+use varve_state::log_check::Lineage;
+
+use crate::peers::routes::Summary;
+
+/// How a peer's history relates to this member's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Relation {
+    Same,
+    /// Nothing suggests a difference.
+    Unknown,
+    /// One member is ahead of a restored one. That is normal, unless the restored one turns out to have a quorum.
+    Doubtful,
+    Different,
+}
+
+/// The lineage of a WAL that is committed up to `commit`, or `None` unless it has every entry of its history.
+pub(super) fn derive(scan: &LogScan, commit: u64) -> Option<Lineage> {
+    let is_restored = scan.restored_at.is_some();
+    let id = match scan.first_index() {
+        None if !scan.has_run => None,
+        Some(first)
+            if first - 1 <= scan.restored_at.unwrap_or(0) && scan.covers(first - 1, commit) =>
+        {
+            let mut positions = (first..=commit).filter_map(|index| scan.at(index));
+            let request = positions.find(|position| position.has_fingerprint());
+            request.map(|position| position.cluster_id(0, 0))
+        }
+        _ => return None,
+    };
+    Some(Lineage { id, is_restored })
+}
+
+/// A peer's summary, and this member's from before the request and after the response.
+#[derive(Clone, Debug)]
+pub(super) struct Exchange {
+    pub(super) before: Summary,
+    pub(super) theirs: Summary,
+    pub(super) after: Summary,
+}
+
+impl Exchange {
+    /// Both members' summaries, each with an earlier one of the other member. Members only advance, so a proof that one
+    /// is behind the other needs this order.
+    fn pairs(&self) -> [(&Summary, &Summary); 2] {
+        [(&self.theirs, &self.before), (&self.after, &self.theirs)]
+    }
+
+    /// Returns `None` if the logs have to be compared. A match outweighs the lineages, because etcd mixes histories.
+    pub(super) fn relation(&self) -> Option<Relation> {
+        let (own, theirs) = (self.after.lineage, self.theirs.lineage);
+        if own.id.is_some() && own.id == theirs.id {
+            Some(Relation::Same)
+        } else if !own.is_restored && !theirs.is_restored {
+            Some(Relation::Unknown)
+        } else if self.after.has_run && self.theirs.has_run {
+            None
+        } else {
+            Some(self.without_overlap())
+        }
+    }
+
+    /// The relation if the logs have no entry in common.
+    pub(super) fn without_overlap(&self) -> Relation {
+        let pairs = self.pairs();
+        if pairs.iter().any(|(one, other)| excludes(one, other)) {
+            Relation::Different
+        } else if pairs.iter().any(|(one, other)| is_outrun(one, other)) {
+            Relation::Doubtful
+        } else {
+            Relation::Unknown
+        }
+    }
+
+    /// Whether this member takes the peer's lineage if their logs match. The order makes all members settle on one.
+    pub(super) fn prefers_theirs(&self) -> bool {
+        let is_lower = |theirs| self.after.lineage.id.is_none_or(|own| theirs < own);
+        self.theirs.lineage.id.is_some_and(is_lower)
+    }
+}
+
+/// Whether `one` was restored, and `other` cannot belong to its history.
+fn excludes(one: &Summary, other: &Summary) -> bool {
+    let began_otherwise = other.lineage.id.is_some_and(|id| {
+        let own = one.lineage.id;
+        own.map_or(!other.lineage.is_restored, |own| own != id)
+    });
+    let knows_earlier_run = !one.has_run && other.started.contains(&one.id);
+    one.lineage.is_restored && (began_otherwise || knows_earlier_run)
+        || one.is_current && is_outrun(one, other)
+}
+
+/// Whether `one` was restored, and a member of unknown lineage has committed something that `one` lacks.
+fn is_outrun(one: &Summary, other: &Summary) -> bool {
+    one.lineage.is_restored
+        && other.lineage == Lineage::default()
+        && (other.applied > one.applied || other.applied_term > one.term)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,388 @@
+//! Keeps the members from before a restore apart from the restored ones (`docs/adr/0022-one-membership.md`).
+//!
+//! Every process asks each peer for its lineage before Raft hears that peer. Of two processes, the one that started later
+//! is therefore protected, and it never responds to the other.
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+use varve_proto::raftpb::Message;
+use varve_raftnode::Bootstrapped;
+use varve_raftnode::membership::Member;
+use varve_state::StartError;
+use varve_state::directory::evidence::{Depth, FIRST_TERM, LogScan, Overlap};
+use varve_state::log_check::Lineage;
+
+use super::lineage::{Exchange, Relation, derive};
+use super::record::Recorder;
+use super::screen::Screen;
+use crate::duties::logs;
+use crate::member::core::Core;
+use crate::member::summary::started;
+use crate::peers::routes::{self, Summary, SummaryRequest};
+use crate::runtime::spawn_blocking;
+use crate::seeded::RecoveryBug;
+
+/// The election timeouts for which a restored or forced member holds an undecided peer. They cover an election.
+const PATIENCE: u32 = 5;
+const MIN_TIMEOUT: Duration = Duration::from_secs(1);
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(3);
+/// The pause between two requests doubles up to this, while the member has a leader and does not ignore the peer.
+const MAX_PAUSE: Duration = Duration::from_mins(1);
+/// A comparison of the logs is followed by a pause of this many times its duration, up to `MAX_REST`.
+const REST_FACTOR: u32 = 10;
+const MAX_REST: Duration = Duration::from_secs(10);
+
+const ADVICE: &str = "no data has been changed. If this member was left out of a restore, remove it (etcdctl member \
+    remove), add it again (etcdctl member add), move its data directory aside, and start it with \
+    --initial-cluster-state=existing. If it has the data that you want, stop all members, and restore its snapshot on \
+    each with a new --initial-cluster-token";
+const PEER_ADVICE: &str = "stop the member that was left out of the restore. Then restore the same snapshot on it, or \
+    replace it. Restore with a new --initial-cluster-token to prevent this";
+
+/// Delivers a released message to Raft.
+pub(super) type Deliver<'a> = &'a (dyn Fn(Message) + Sync);
+
+#[derive(Debug)]
+pub(super) struct RestoreCheck {
+    screen: Mutex<Screen>,
+    /// Wakes all tasks of [`run`](Self::run).
+    news: watch::Sender<()>,
+    recorder: Arc<Recorder>,
+    /// The lineage at the start, and whether the member had run.
+    at_start: (Lineage, bool),
+    /// Whether the WAL has the whole history so far, but no committed request.
+    awaits_request: bool,
+    is_forced: bool,
+}
+
+impl RestoreCheck {
+    /// `recorded` is the lineage in `member/log-check`, if that is known to describe these files.
+    pub(super) fn new(
+        recorder: Arc<Recorder>,
+        boot: &Bootstrapped,
+        recorded: Option<Lineage>,
+        is_forced: bool,
+    ) -> Self {
+        let read = |depth| LogScan::read(&recorder.fs, &recorder.dir.wal, depth).ok();
+        let beginning = read(Depth::Beginning).unwrap_or_default();
+        let has_run = beginning.has_run || boot.term() > FIRST_TERM;
+        let lineage = recorded.or_else(|| {
+            derive(&beginning, 0)?;
+            derive(&read(Depth::Fingerprints)?, boot.commit_index())
+        });
+        let awaits_request = lineage.is_some_and(|lineage| lineage.id.is_none());
+        let lineage = lineage.unwrap_or_default();
+        let members = (boot.conf_state.voters.iter()).chain(&boot.conf_state.learners);
+        let former = members.copied().filter(|_| has_run).collect();
+        Self {
+            screen: Mutex::new(Screen::new(former, lineage.is_restored || is_forced)),
+            news: watch::Sender::new(()),
+            recorder,
+            at_start: (lineage, has_run),
+            awaits_request,
+            is_forced,
+        }
+    }
+
+    pub(super) fn lineage_at_start(&self) -> Lineage {
+        self.at_start.0
+    }
+
+    pub(super) fn screen<T>(&self, use_screen: impl FnOnce(&mut Screen) -> T) -> T {
+        let mut screen = self.screen.lock();
+        let (result, has_news) = (use_screen(&mut screen), screen.take_news());
+        drop(screen);
+        if has_news {
+            self.news.send_replace(());
+        }
+        result
+    }
+
+    /// Returns only if the member must stop.
+    pub(super) async fn run(&self, core: &Core, deliver: Deliver<'_>) -> StartError {
+        *core.lineage.lock() = Some(self.at_start);
+        let mut news = self.news.subscribe();
+        let (mut watched, mut watches) = (BTreeSet::new(), FuturesUnordered::new());
+        let mut upkeep = std::pin::pin!(self.keep_lineage(core));
+        loop {
+            if let Some(error) = self.refusal(core) {
+                return error;
+            }
+            let mut ids = self.screen(|screen| screen.waiting().clone());
+            ids.extend(core.other_members().iter().map(|member| member.id));
+            for id in ids.into_iter().filter(|id| watched.insert(*id)) {
+                watches.push(self.watch(core, id, deliver));
+            }
+            tokio::select! {
+                biased;
+                Some(id) = watches.next() => {
+                    watched.remove(&id);
+                }
+                () = &mut upkeep => {}
+                _ = news.changed() => {}
+                // The membership may have changed.
+                () = sleep(core.config().election_timeout) => {}
+            }
+        }
+    }
+
+    fn refusal(&self, core: &Core) -> Option<StartError> {
+        let mut others: Vec<_> = core.cluster().read().voters().map(|m| m.id).collect();
+        let quorum = others.len() / 2 + 1;
+        self.screen(|screen| others.retain(|id| screen.relation(*id) == Some(Relation::Different)));
+        if others.len() < quorum {
+            return None;
+        }
+        let others: Vec<_> = others.iter().map(|id| format!("{id:x}")).collect();
+        let reason = format!(
+            "a restore has separated this member from a quorum ({}): they have the same cluster ID, but another history",
+            others.join(", ")
+        );
+        Some(StartError::unrecovered(None, reason, ADVICE))
+    }
+
+    /// Derives the lineage from the first request, and forgets it at a foreign snapshot. Never returns.
+    async fn keep_lineage(&self, core: &Core) {
+        let mut news = self.news.subscribe();
+        let (mut awaits_request, mut read_at) = (self.awaits_request, 0);
+        loop {
+            let commit = core.node().published().durable().get();
+            if self.screen(|screen| std::mem::take(&mut screen.took_foreign_snapshot)) {
+                awaits_request = false;
+                self.set_lineage(core, Lineage::default()).await;
+            } else if !awaits_request {
+                drop(news.changed().await);
+            } else if commit > read_at {
+                read_at = commit;
+                let scan = logs::scan(&self.recorder.fs, &self.recorder.dir.wal).await;
+                let derived = scan.ok().and_then(|scan| derive(&scan, commit));
+                awaits_request = derived.is_some_and(|lineage| lineage.id.is_none());
+                if let Some(lineage) = derived.filter(|_| !awaits_request) {
+                    self.set_lineage(core, lineage).await;
+                }
+            } else {
+                sleep(core.config().heartbeat_interval).await;
+            }
+        }
+    }
+
+    async fn set_lineage(&self, core: &Core, lineage: Lineage) {
+        let known = (lineage, true);
+        if core.lineage.lock().replace(known) == Some(known) {
+            return;
+        }
+        self.screen(|screen| screen.holds_all = lineage.is_restored || self.is_forced);
+        self.news.send_replace(());
+        let recorder = Arc::clone(&self.recorder);
+        let write = move || recorder.update(|record| record.set_lineage(lineage));
+        drop(spawn_blocking(write).await);
+    }
+
+    /// Keeps a peer's relation up to date. Returns its ID once it is neither listed nor waiting.
+    async fn watch(&self, core: &Core, id: u64, deliver: Deliver<'_>) -> u64 {
+        let (mut news, mut leader) = (self.news.subscribe(), core.leader_watch());
+        let election_timeout = core.config().election_timeout;
+        let (mut pause, mut waiting_since) = (election_timeout / 2, None);
+        let is_waiting = || self.screen(|screen| screen.waiting().contains(&id));
+        loop {
+            news.mark_unchanged();
+            leader.mark_unchanged();
+            waiting_since = is_waiting().then(|| waiting_since.unwrap_or_else(Instant::now));
+            let member = core.cluster().read().member(id).cloned();
+            let (relation, rest) = match member {
+                _ if is_bypassed() => (Relation::Unknown, Duration::ZERO),
+                Some(member) => self.examine(core, &member, deliver).await,
+                None if waiting_since.is_some() => {
+                    (self.examine_unlisted(core, id).await, Duration::ZERO)
+                }
+                None => return id,
+            };
+            self.settle(id, relation, deliver);
+            // A peer that sends Raft messages must not cost the quorum for lack of proof.
+            if is_waiting() && waiting_since.is_some_and(|at| at.elapsed() >= self.patience(core)) {
+                self.settle(id, Relation::Unknown, deliver);
+            }
+            if is_waiting() {
+                sleep(core.config().heartbeat_interval / 4).await;
+                continue;
+            }
+            sleep(rest).await;
+            let is_ignored = self.screen(|screen| screen.relation(id)) == Some(Relation::Different);
+            pause = if is_ignored || !core.has_leader() {
+                election_timeout / 2
+            } else {
+                (pause * 2).min(MAX_PAUSE)
+            };
+            tokio::select! {
+                biased;
+                _ = news.changed() => pause = election_timeout / 2,
+                Ok(()) = leader.changed() => {}
+                () = sleep(pause) => {}
+            }
+        }
+    }
+
+    fn patience(&self, core: &Core) -> Duration {
+        let holds_all = self.screen(|screen| screen.holds_all);
+        core.config().election_timeout * PATIENCE * u32::from(holds_all)
+    }
+
+    fn settle(&self, id: u64, relation: Relation, deliver: Deliver<'_>) {
+        let (before, released) =
+            self.screen(|screen| (screen.relation(id), screen.update(id, relation)));
+        if relation == Relation::Different && before != Some(relation) {
+            tracing::error!(
+                peer_id = %format_args!("{id:x}"),
+                advice = PEER_ADVICE,
+                "ignoring a peer that has this cluster's ID, but another history"
+            );
+        }
+        for message in released {
+            if self.screen(|screen| screen.admits(&message)) {
+                deliver(message);
+            }
+        }
+    }
+
+    /// A member with a quorum knows the current membership, whatever program the sender runs.
+    async fn examine_unlisted(&self, core: &Core, id: u64) -> Relation {
+        let is_current = core.has_leader() && core.has_quorum().await;
+        let cluster = core.cluster().read();
+        if is_current && cluster.member(id).is_none() && !cluster.is_removed(id) {
+            Relation::Different
+        } else {
+            Relation::Doubtful
+        }
+    }
+
+    /// Returns the relation, which is doubtful if the peer does not respond, and the time until the next examination.
+    async fn examine(
+        &self,
+        core: &Core,
+        peer: &Member,
+        deliver: Deliver<'_>,
+    ) -> (Relation, Duration) {
+        let exchange = match exchange(core, peer, false).await {
+            Ok(exchange) => exchange,
+            Err(relation) => return (relation, Duration::ZERO),
+        };
+        let (found, leader) = (exchange.relation(), exchange.theirs.leader);
+        let is_unlisted = leader != 0 && core.cluster().read().member(leader).is_none();
+        if found == Some(Relation::Same) && is_unlisted {
+            // It was added while this member was down.
+            self.settle(leader, Relation::Same, deliver);
+        }
+        if let Some(relation) = found {
+            self.settle(peer.id, relation, deliver);
+        }
+        let before = self.screen(|screen| screen.relation(peer.id));
+        let is_admitted = before.is_some_and(|before| before != Relation::Different);
+        let may_adopt = exchange.prefers_theirs() && is_admitted && core.has_leader();
+        let relation = match found {
+            Some(Relation::Doubtful) => {
+                return (self.await_quorum(core, peer).await, Duration::ZERO);
+            }
+            _ if may_adopt => found,
+            Some(relation) => return (relation, Duration::ZERO),
+            None if is_admitted && core.has_leader() && exchange.theirs.lineage.id.is_none() => {
+                return (Relation::Doubtful, Duration::ZERO);
+            }
+            None => None,
+        };
+        let began = Instant::now();
+        let overlap = logs::compare(core, peer).await.map(|(overlap, _)| overlap);
+        let rest = (began.elapsed() * REST_FACTOR).min(MAX_REST);
+        let relation = match (overlap, relation) {
+            (Some(Overlap::EqualTo(_)), _) => {
+                if exchange.prefers_theirs() {
+                    self.set_lineage(core, exchange.theirs.lineage).await;
+                }
+                Relation::Same
+            }
+            (_, Some(relation)) => relation,
+            (None, _) => Relation::Doubtful,
+            (Some(Overlap::Different), _) => Relation::Different,
+            (Some(Overlap::None), _) => match exchange.without_overlap() {
+                Relation::Doubtful => self.await_quorum(core, peer).await,
+                relation => relation,
+            },
+        };
+        (relation, rest)
+    }
+
+    /// Gives the restored side of a doubtful pair the time to elect a leader.
+    async fn await_quorum(&self, core: &Core, peer: &Member) -> Relation {
+        let deadline = Instant::now() + self.patience(core);
+        loop {
+            let relation = match exchange(core, peer, true).await {
+                Ok(exchange) => exchange.without_overlap(),
+                Err(relation) => relation,
+            };
+            if relation != Relation::Doubtful {
+                return relation;
+            }
+            if Instant::now() >= deadline {
+                let before = self.screen(|screen| screen.relation(peer.id));
+                return before.unwrap_or(Relation::Unknown);
+            }
+            sleep(core.config().heartbeat_interval).await;
+        }
+    }
+}
+
+/// The error is the relation to a peer that has no summary.
+async fn exchange(core: &Core, peer: &Member, checks_quorum: bool) -> Result<Exchange, Relation> {
+    let before = core.summary(false).await.ok_or(Relation::Doubtful)?;
+    let (client, cluster_id) = (core.peer_client(), core.header().cluster_id);
+    let request = routes::request(
+        routes::SUMMARY,
+        cluster_id,
+        &SummaryRequest { checks_quorum },
+    );
+    let timeout =
+        core.config().election_timeout.max(MIN_TIMEOUT) + QUORUM_TIMEOUT * u32::from(checks_quorum);
+    let theirs = client.call_member(peer, request, timeout).await;
+    let theirs = match theirs.map_err(|_| Relation::Doubtful)? {
+        Some(theirs) => theirs,
+        // Varve 0.2 reports only its log.
+        None if before.lineage.is_restored => {
+            let history = logs::history(client, cluster_id, peer, 0).await;
+            let history = history.map_err(|_| Relation::Doubtful)?;
+            let history = history.ok_or(Relation::Unknown)?;
+            let is_restored = history.origin == routes::Origin::Restored;
+            Summary {
+                id: peer.id,
+                lineage: Lineage {
+                    id: None,
+                    is_restored,
+                },
+                has_run: true,
+                applied: history.committed,
+                // Its list can be from before a restore by etcdctl 3.4.
+                started: started(history.members.iter().filter(|_| !is_restored)),
+                ..Summary::default()
+            }
+        }
+        None => return Err(Relation::Unknown),
+    };
+    let after = core
+        .summary(checks_quorum)
+        .await
+        .ok_or(Relation::Doubtful)?;
+    Ok(Exchange {
+        before,
+        theirs,
+        after,
+    })
+}
+
+/// This check would hide the seeded bug in the one at startup.
+fn is_bypassed() -> bool {
+    RecoveryBug::OldMemberAdmitted.is_enabled() || RecoveryBug::RestoreBesideCluster.is_enabled()
+}

@@ -1,0 +1,100 @@
+//! Holds a peer's Raft messages until its history is known, and drops those of another history.
+//!
+//! To Raft, a held message is one that the network has delayed.
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use varve_proto::prost::Message as _;
+use varve_proto::raftpb::{Message, MessageType};
+
+use super::lineage::Relation;
+
+/// Raft repeats the messages that exceed these limits.
+const MAX_HELD: usize = 256;
+const MAX_HELD_MESSAGE_BYTES: usize = 256 << 10;
+/// A message can name any sender. Further ones are not screened.
+const MAX_SENDERS: usize = 256;
+
+#[derive(Debug, Default)]
+pub(super) struct Screen {
+    /// The members that an earlier run knew. A restore may have replaced them since.
+    former: BTreeSet<u64>,
+    /// Whether an operator began this history, so that any sender may be left over from the one before.
+    pub(super) holds_all: bool,
+    /// Whether a snapshot of unproven lineage has been admitted.
+    pub(super) took_foreign_snapshot: bool,
+    /// Never [`Relation::Doubtful`].
+    relations: BTreeMap<u64, Relation>,
+    waiting: BTreeSet<u64>,
+    held: VecDeque<Message>,
+    has_news: bool,
+}
+
+impl Screen {
+    pub(super) fn new(former: BTreeSet<u64>, holds_all: bool) -> Self {
+        Self {
+            former,
+            holds_all,
+            ..Self::default()
+        }
+    }
+
+    /// Whether to act on what the peer sends. If that is undecided, the peer is [`waiting`](Self::waiting).
+    pub(super) fn trusts(&mut self, id: u64) -> bool {
+        if let Some(relation) = self.relation(id) {
+            return relation != Relation::Different;
+        }
+        let has_room = self.relations.len() + self.waiting.len() < MAX_SENDERS;
+        if self.former.contains(&id) || self.holds_all && has_room {
+            self.has_news |= self.waiting.insert(id);
+        }
+        !self.waiting.contains(&id)
+    }
+
+    pub(super) fn admits(&mut self, message: &Message) -> bool {
+        if self.trusts(message.from) {
+            if message.r#type() == MessageType::MsgSnap
+                && self.relation(message.from) != Some(Relation::Same)
+            {
+                (self.took_foreign_snapshot, self.has_news) = (true, true);
+            }
+            return true;
+        }
+        if self.waiting.contains(&message.from) && message.encoded_len() <= MAX_HELD_MESSAGE_BYTES {
+            if self.held.len() == MAX_HELD {
+                self.held.pop_front();
+            }
+            self.held.push_back(message.clone());
+        }
+        false
+    }
+
+    /// Returns the peer's held messages, which the caller offers again. A doubt changes nothing.
+    pub(super) fn update(&mut self, id: u64, relation: Relation) -> VecDeque<Message> {
+        if relation == Relation::Doubtful {
+            return VecDeque::new();
+        }
+        let before = self.relations.insert(id, relation);
+        self.has_news |= relation == Relation::Different && before != Some(relation);
+        self.waiting.remove(&id);
+        let (released, kept) = self.held.drain(..).partition(|message| message.from == id);
+        self.held = kept;
+        released
+    }
+
+    pub(super) fn relation(&self, id: u64) -> Option<Relation> {
+        self.relations.get(&id).copied()
+    }
+
+    /// The peers that have sent something and are undecided.
+    pub(super) fn waiting(&self) -> &BTreeSet<u64> {
+        &self.waiting
+    }
+
+    /// Whether a peer has begun to wait, has turned out to differ or has sent a foreign snapshot since the last call.
+    pub(super) fn take_news(&mut self) -> bool {
+        std::mem::take(&mut self.has_news)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,270 @@
+//! A restore with the same token leaves out a member, which returns later.
+use std::path::{Path, PathBuf};
+
+use serde_json::Value;
+use varve_testkit::Signal;
+
+use super::group::{Group, wait_for};
+use super::operator::{copy_dir, restore, save, value, wait_logged, wipe};
+use super::repair::{VALUE, cluster, utl};
+use crate::harness::binary;
+
+const ALL: [usize; 3] = [0, 1, 2];
+const IGNORED: &str = "ignoring a peer that has this cluster's ID";
+const STOPPED: &str = "a restore has separated this member from a quorum";
+const FLAGS: [&str; 4] = [
+    "--backend=btree",
+    "--snapshot-count=10",
+    "--snapshot-catchup-entries=1",
+    "--strict-reconfig-check=false",
+];
+
+fn record(group: &Group, seat: usize) -> PathBuf {
+    group.seats[seat].data_dir.join("member/log-check")
+}
+
+/// The member's `member/log-check`, once that has a lineage.
+fn with_lineage(group: &Group, seat: usize) -> Value {
+    wait_for("the lineage", || {
+        let json = std::fs::read(record(group, seat)).ok()?;
+        let record: Value = serde_json::from_slice(&json).ok()?;
+        record.get(2).is_some().then_some(record)
+    })
+}
+
+fn write_many(group: &Group, value: &str) {
+    for _ in 0..25 {
+        group.ctl_at_last(&[0], &["put", "account", value]);
+    }
+}
+
+fn lead(group: &Group, seat: usize) {
+    group.ctl_at_last(&ALL, &["move-leader", &group.id(seat, seat)]);
+}
+
+/// Takes a backup. Then gives the log a later term and more entries than a restored one will have, with member 2 leading.
+fn outgrow_backup(group: &Group) -> PathBuf {
+    let backup = save(group);
+    ALL.into_iter().for_each(|seat| lead(group, seat));
+    write_many(group, "mistake");
+    group.equal_hashes();
+    backup
+}
+
+/// Restores members 0 and 1, and writes to them.
+fn restore_quorum(group: &mut Group, backup: &Path) {
+    for seat in [0, 1] {
+        restore(group, seat, backup);
+    }
+    for seat in [0, 1] {
+        group.start(seat, &ALL, "new");
+    }
+    group.ctl_at_last(&[0], &["put", "since", "restore"]);
+}
+
+/// Adds a member again, under a new ID.
+fn replace(group: &mut Group, seat: usize) {
+    let via = (seat + 1) % 3;
+    let id = group.id(via, seat);
+    wipe(group, seat);
+    group.ctl_at_last(&[via], &["member", "remove", &id]);
+    let (name, url) = (group.seats[seat].name.clone(), group.seats[seat].peer_url());
+    group.ctl_at_last(&[via], &["member", "add", &name, "--peer-urls", &url]);
+    group.start(seat, &ALL, "existing");
+    group.wait_healthy(seat);
+}
+
+/// Restarts member 2 so far behind that its WAL then begins at a snapshot, like one whose first segments were purged.
+fn catch_up_by_snapshot(group: &mut Group) {
+    group.seats[2].kill();
+    write_many(group, "mistake");
+    group.restart(2);
+    wait_logged(group, 2, "applied snapshot");
+}
+
+fn assert_stops(group: &mut Group, seat: usize) {
+    assert!(!group.seats[seat].wait_end().success());
+    let output = group.seats[seat].output();
+    assert!(output.contains(STOPPED) && output.contains("member add"));
+    std::fs::write(group.seats[seat].log(), "").unwrap();
+}
+
+fn assert_is_refused(group: &mut Group) {
+    assert_stops(group, 2);
+    assert_eq!(value(group, 0, "account"), VALUE);
+    assert_eq!(value(group, 1, "since"), "restore");
+}
+
+#[test]
+fn an_old_member_that_boots_later_stops_until_it_is_restored_too() {
+    let mut group = cluster(3, &FLAGS);
+    let backup = outgrow_backup(&group);
+    group.seats[2].kill();
+    restore_quorum(&mut group, &backup);
+    group.wait_healthy(1);
+    let members = group.ctl(&[0], &["member", "list"]);
+    group.seats[2].flags = vec!["--auto-rejoin".into(), "--pre-vote=false".into()];
+    for _ in 0..2 {
+        group.start(2, &ALL, "new");
+        assert_is_refused(&mut group);
+    }
+    assert_eq!(group.ctl(&[0], &["member", "list"]), members);
+    restore(&mut group, 2, &backup);
+    group.restart(2);
+    assert_eq!(value(&group, 2, "since"), "restore");
+}
+
+#[test]
+fn an_old_leader_that_never_stopped_stops() {
+    let mut group = cluster(3, &FLAGS);
+    let backup = outgrow_backup(&group);
+    group.seats[2].signal(Signal::STOP);
+    restore_quorum(&mut group, &backup);
+    group.seats[2].signal(Signal::CONT);
+    assert_is_refused(&mut group);
+}
+
+/// The logs have no entry in common, and both histories began with the same backup.
+#[test]
+fn a_member_of_an_earlier_restore_gives_a_restored_one_no_quorum() {
+    let mut group = cluster(3, &FLAGS);
+    let backup = save(&group);
+    ALL.into_iter()
+        .for_each(|seat| restore(&mut group, seat, &backup));
+    group.start_all();
+    catch_up_by_snapshot(&mut group);
+    with_lineage(&group, 2);
+    group.seats[2].stop();
+    restore_quorum(&mut group, &backup);
+    group.seats[0].kill();
+    group.seats[1].kill();
+    for seat in [2, 0] {
+        group.start(seat, &ALL, "new");
+    }
+    wait_logged(&group, 0, IGNORED);
+    wait_logged(&group, 2, IGNORED);
+    group.start(1, &ALL, "new");
+    assert_is_refused(&mut group);
+}
+
+#[test]
+fn a_restored_quorum_refuses_an_old_member_without_a_lineage() {
+    let mut group = cluster(3, &FLAGS);
+    let backup = save(&group);
+    catch_up_by_snapshot(&mut group);
+    group.seats[2].stop();
+    std::fs::remove_file(record(&group, 2)).unwrap();
+    restore_quorum(&mut group, &backup);
+    group.start(2, &ALL, "new");
+    assert_is_refused(&mut group);
+}
+
+#[test]
+fn an_old_majority_does_not_overwrite_a_restored_member() {
+    let mut group = cluster(3, &FLAGS);
+    let backup = outgrow_backup(&group);
+    group.seats[1].kill();
+    group.seats[2].kill();
+    restore(&mut group, 0, &backup);
+    std::fs::write(group.seats[0].log(), "").unwrap();
+    group.start(0, &ALL, "new");
+    wait_logged(&group, 0, "became pre-candidate");
+    for seat in [1, 2] {
+        group.start(seat, &ALL, "new");
+    }
+    assert_stops(&mut group, 0);
+    for seat in [1, 2] {
+        restore(&mut group, seat, &backup);
+    }
+    group.start_all();
+    assert_eq!(value(&group, 0, "account"), VALUE);
+}
+
+#[test]
+fn an_old_member_does_not_expel_a_restored_one_that_it_had_removed() {
+    let mut group = cluster(3, &FLAGS);
+    let backup = outgrow_backup(&group);
+    replace(&mut group, 0);
+    group.equal_hashes();
+    group.seats[2].stop();
+    restore_quorum(&mut group, &backup);
+    group.start(2, &ALL, "new");
+    wait_logged(&group, 0, IGNORED);
+    group.ctl_at_last(&[0], &["put", "account", "still here"]);
+    assert!(!group.seats[0].has_ended());
+}
+
+/// The restored member has the IDs of the cluster's founder, and does not list the others.
+#[test]
+fn the_members_that_a_restore_dropped_do_not_overwrite_its_only_voter() {
+    let mut group = cluster(1, &FLAGS);
+    for members in [&ALL[..2], &ALL] {
+        let seat = group.add_seat(binary());
+        let (name, url) = (group.seats[seat].name.clone(), group.seats[seat].peer_url());
+        group.ctl_at_last(&[0], &["member", "add", &name, "--peer-urls", &url]);
+        group.start(seat, members, "existing");
+        group.wait_healthy(seat);
+    }
+    let backup = outgrow_backup(&group);
+    wipe(&mut group, 0);
+    let (cluster, url) = (group.initial_cluster(&[0]), group.seats[0].peer_url());
+    let identity = [
+        "snapshot",
+        "restore",
+        backup.to_str().unwrap(),
+        "--initial-cluster-token=tkn",
+        "--name=m0",
+        &format!("--initial-cluster={cluster}"),
+        &format!("--initial-advertise-peer-urls={url}"),
+    ];
+    assert!(utl(&identity, &group.seats[0].data_dir));
+    group.restart(0);
+    wait_logged(&group, 0, IGNORED);
+    assert_eq!(value(&group, 0, "account"), VALUE);
+}
+
+/// etcd can move a directory to another history, and leaves `member/log-check` as it is.
+#[test]
+fn a_stale_lineage_does_not_split_a_restored_cluster() {
+    let mut group = cluster(3, &FLAGS);
+    let backup = save(&group);
+    ALL.into_iter()
+        .for_each(|seat| restore(&mut group, seat, &backup));
+    group.start_all();
+    let stop_with_stale_lineage = |group: &mut Group| {
+        let mut stale = with_lineage(group, 2);
+        group.seats[2].kill();
+        stale[2]["id"] = u64::MAX.into();
+        std::fs::write(record(group, 2), stale.to_string()).unwrap();
+    };
+    // A matching entry outweighs it.
+    group.ctl(&[2], &["defrag"]);
+    stop_with_stale_lineage(&mut group);
+    group.restart(2);
+    let lineage = with_lineage(&group, 0)[2].clone();
+    wait_for("the cluster's lineage", || {
+        (with_lineage(&group, 2)[2] == lineage).then_some(())
+    });
+    // Without an entry in common, the missing stamp shows that another program has run.
+    group.seats[1].kill();
+    group.seats[2].stop();
+    let (dir, copy) = (
+        group.seats[2].data_dir.clone(),
+        group.dir.path().join("copy"),
+    );
+    copy_dir(&dir, &copy);
+    group.restart(2);
+    write_many(&group, "later");
+    group.restart(1);
+    wait_logged(&group, 1, "applied snapshot");
+    with_lineage(&group, 1);
+    group.seats[1].stop();
+    group.seats[0].kill();
+    wipe(&mut group, 2);
+    std::fs::rename(&copy, &dir).unwrap();
+    stop_with_stale_lineage(&mut group);
+    std::fs::remove_file(dir.join("member/snap/db.sums")).unwrap();
+    group.start(1, &ALL, "new");
+    group.restart(2);
+    assert_eq!(value(&group, 2, "account"), "later");
+}

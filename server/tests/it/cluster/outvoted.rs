@@ -1,0 +1,59 @@
+//! A member that differs from a quorum restarts only if it can then be repaired.
+use super::group::{Group, wait_for};
+use super::operator::{alter, restore, save, value, wait_logged};
+use super::repair::{VALUE, cluster};
+use crate::harness::binary;
+
+const FORGED: &str = "balance=9000";
+
+/// Restarts a member with a wrong value under valid checksums.
+fn forge(group: &mut Group, seat: usize) {
+    group.seats[seat].stop();
+    let database = group.seats[seat].data_dir.join("member/snap/db");
+    alter(&database, VALUE, FORGED);
+    std::fs::remove_file(database.with_extension("sums")).unwrap();
+    std::fs::write(group.seats[seat].log(), "").unwrap();
+    group.restart(seat);
+}
+
+fn assert_alerts(group: &Group, seat: usize, reason: &str) {
+    wait_logged(group, seat, reason);
+    wait_for("the alert", || {
+        let metrics = group.seats[seat].metrics()?;
+        metrics.contains("varve_hash_mismatch 1").then_some(())
+    });
+}
+
+fn starts(group: &Group, seat: usize) -> usize {
+    let output = group.seats[seat].output();
+    output.matches("starting an etcd server").count()
+}
+
+#[test]
+fn a_standby_that_differs_from_the_only_voter_keeps_running() {
+    let mut group = cluster(1, &["--backend=btree", "--serve-as-learner"]);
+    let standby = group.add_seat(binary());
+    let url = group.seats[standby].peer_url();
+    group.ctl_at_last(
+        &[0],
+        &["member", "add", "m1", "--learner", "--peer-urls", &url],
+    );
+    group.start(standby, &[0, standby], "existing");
+    group.wait_healthy(standby);
+    forge(&mut group, 0);
+    assert_alerts(&group, standby, "no second member confirms");
+    assert_eq!(value(&group, standby, "account"), VALUE);
+    assert_eq!(starts(&group, standby), 1);
+}
+
+#[test]
+fn a_restored_member_that_differs_from_a_quorum_keeps_running() {
+    let mut group = cluster(3, &["--backend=btree"]);
+    let backup = save(&group);
+    (0..3).for_each(|seat| restore(&mut group, seat, &backup));
+    group.start_all();
+    forge(&mut group, 2);
+    assert_alerts(&group, 2, "may have the only copy");
+    assert_eq!(value(&group, 2, "account"), FORGED);
+    assert_eq!(starts(&group, 2), 1);
+}
