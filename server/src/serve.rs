@@ -156,7 +156,6 @@ impl Bound {
             audit.close();
         }
         let stopped = running.stop();
-        repair.note_database();
         if outcome
             .as_ref()
             .is_err_and(|error| repair.record(error, ended))

@@ -160,19 +160,9 @@ pub(crate) fn start<'a>(
     let network = HttpNetwork::new(&repair, client, runtime, meanwhile);
     Archiving::prepare(config)?;
     repair.resume()?;
-    // A member that may rejoin consults the archive only after it has asked its cluster.
-    let asks_first = config.auto_rejoin && config.initial_cluster.len() > 1;
-    let restore = || lost::restore_if_empty(config, &repair.fs, &repair.dir, &repair.options);
     let mut startup = Startup::default();
     loop {
-        if !asks_first {
-            restore()?;
-        }
-        lost::reject_unfinished_restore(&repair.fs, &repair.dir)?;
         let recovered = network.recover(&repair, &mut startup, is_stopped)?;
-        if asks_first && recovered.first.is_none() {
-            restore()?;
-        }
         match start_once(
             &repair,
             (&network, runtime),

@@ -4,17 +4,15 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use varve_backend::{Bucket, Direction, KeyRange};
 use varve_mvcc::{ReadView, Store, schema};
-use varve_proto::authpb::{Permission, Role, User};
-use varve_proto::leasepb::Lease;
 use varve_proto::prost::Message as _;
 use varve_proto::raftpb::ConfState;
 use varve_raftnode::membership::Cluster;
 use varve_state::apply::ClusterView;
+use varve_state::directory::repair::replicated;
 
 use crate::peers::routes::Digest;
 
@@ -24,8 +22,6 @@ pub(crate) const REACH_TIMEOUT: Duration = Duration::from_secs(3);
 const PIN_LIFETIME: Duration = Duration::from_secs(10);
 /// Each member requests one pin at a time.
 const MAX_PINS: usize = 64;
-/// A member raises shorter TTLs to a minimum that follows from its election timeout, and is at most this.
-const HIGHEST_MINIMUM_TTL: i64 = 75;
 
 /// The state after one entry.
 pub(crate) struct Pinned {
@@ -86,31 +82,6 @@ impl Pinned {
             hash = crc32c::crc32c_append(hash, &replicated(bucket, value));
         }
         Ok(hash)
-    }
-}
-
-/// The part of a row's value that all members must agree on, or the whole value if it does not decode.
-pub(crate) fn replicated(bucket: Bucket, value: Bytes) -> Bytes {
-    if bucket == schema::AUTH_USERS
-        && let Ok(mut user) = User::decode(&value[..])
-    {
-        // etcd 3.4 hashes a password on each member, with a random salt.
-        user.password.clear();
-        user.encode_to_vec().into()
-    } else if bucket == schema::AUTH_ROLES
-        && let Ok(mut role) = Role::decode(&value[..])
-    {
-        // The order of equal keys depends on the Go release that etcd was built with.
-        role.key_permission
-            .sort_by_cached_key(Permission::encode_to_vec);
-        role.encode_to_vec().into()
-    } else if bucket == schema::LEASE
-        && let Ok(lease) = Lease::decode(&value[..])
-    {
-        // Whether checkpoints are stored depends on a member's flags.
-        Bytes::copy_from_slice(&lease.ttl.max(HIGHEST_MINIMUM_TTL).to_be_bytes())
-    } else {
-        value
     }
 }
 

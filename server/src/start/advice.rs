@@ -207,10 +207,18 @@ pub(super) const FINISH_RESTORE: &str = concat!(
      --initial-cluster-token keeps restored members apart from old ones. To keep the running cluster's data instead, ",
     replace!()
 );
-pub(super) const RESTORE_DIFFERS: &str = concat!(
-    "keep the data directory, and compare it with a peer's (etcd-dump-db diff). If the other members have the right data, ",
-    replace!(),
-    ". Only if they were meant to be restored and were not, repeat the restore on all members, which discards their writes"
+pub(super) const FINISH_STAGED: &str =
+    "run the restore again, or delete DATA_DIR/tmp.member to start empty";
+pub(super) const UNPAIRED: &str = concat!(
+    if_unmounted!(),
+    "Check that --data-dir and --wal-dir are the ones that it last ran with. If the database is lost, run: varveutl repair \
+     --data-dir DATA_DIR --wal-dir WAL_DIR. That shows a plan, and changes nothing without --apply"
+);
+pub(super) const FOREIGN_LOG: &str = concat!(
+    if_unmounted!(),
+    "Use the --wal-dir that it has had since it was created, restored or promoted. If the WAL is right and the database is not, \
+     run: varveutl repair --data-dir DATA_DIR --wal-dir WAL_DIR. If the other members have a quorum, you can also ",
+    replace!()
 );
 pub(super) const OTHER_TOKEN: &str = concat!(
     "if this member belongs to the running cluster, start it with that cluster's --initial-cluster-token. If it starts a \

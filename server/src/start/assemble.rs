@@ -87,7 +87,7 @@ impl Parts {
         let (fs, dir, client) = (&repair.fs, &repair.dir, &network.client);
         let mut config = repair.config.clone();
         config.force_new_cluster = repair.forces_new_cluster()?;
-        config.initial_cluster_is_new &= !repair.has_joined()?;
+        config.initial_cluster_is_new &= !repair.journal()?.has_joined;
         let database = repair.database()?;
         config.engine = Some(database.kind);
         let opened = bootstrap::open(&Opening {

@@ -8,23 +8,25 @@ use std::sync::Arc;
 use varve_backend::Engine;
 use varve_backend_btree::FreelistType;
 use varve_mvcc::{Store, schema};
-use varve_proto::raftpb::Snapshot;
+use varve_proto::raftpb::{EntryType, Snapshot};
 use varve_raftnode::Bootstrapped;
 use varve_raftnode::membership::{Cluster, Member};
 use varve_state::StartError;
 use varve_state::apply::conf_change::conf_state;
 use varve_state::apply::stored_cluster;
-use varve_state::data_dir::DataDir;
 use varve_state::database::Database;
 use varve_state::database::EngineOptions;
+use varve_state::directory::evidence::{
+    Depth, FIRST_TERM, Fingerprint, LogScan, Origin, Pairing, follow,
+};
+use varve_state::directory::layout::DataDir;
 use varve_state::stored_log::open_wal;
 use varve_v2store::Store as V2Store;
 use varve_vfs::DynFs;
 use varve_wal::WalOptions;
 
 use crate::config::{Config, FreelistKind};
-use crate::member::history::{Depth, FIRST_TERM, LogScan, follow};
-use crate::peers::routes::Origin;
+use crate::seeded::RecoveryBug;
 use crate::start::join::FirstStart;
 pub(crate) use varve_state::database::consistent_index;
 pub(super) use varve_state::stored_log::{applied_term, v2_store};
@@ -37,6 +39,8 @@ pub(crate) struct Opened {
     pub(crate) boot: Bootstrapped,
     /// Whom a joining member learnt of from the cluster it joins; empty otherwise.
     pub(crate) remotes: Vec<Member>,
+    /// Whether the database has a fingerprint, so that no other program and no peer wrote it last.
+    pub(crate) is_stamped: bool,
 }
 
 /// What a data directory is opened with.
@@ -69,9 +73,13 @@ pub(super) fn open_with(
         fs, dir, database, ..
     } = *opening;
     let has_wal = varve_raftnode::has_wal(fs, &dir.wal)?;
+    let mut fingerprint = Fingerprint::of(&*engine.snapshot()?);
+    let mut is_stamped = fingerprint.is_some();
+    fingerprint.take_if(|_| RecoveryBug::FingerprintIgnored.is_enabled());
     let (boot, remotes) = if has_wal {
         let mut boot = open_wal(fs, dir, database, &*engine, opening.wal)?;
-        recover_restore_snapshot(opening, &*engine, &mut boot)?;
+        Pairing::check((fs, dir), &*engine, fingerprint, &boot)?;
+        recover_restore_snapshot(opening, &mut boot)?;
         database.check_unused_file(&*engine, recoverable_index(opening, &*engine, &boot)?)?;
         (finish_first_start(boot, opening)?, Vec::new())
     } else {
@@ -83,6 +91,7 @@ pub(super) fn open_with(
         Some(recovered) => {
             drop(engine);
             database.discard_replaced();
+            is_stamped = false;
             recovered
         }
         None => engine,
@@ -93,6 +102,7 @@ pub(super) fn open_with(
         engine,
         boot,
         remotes,
+        is_stamped,
     })
 }
 
@@ -101,7 +111,6 @@ pub(super) fn open_with(
 /// The restored keys are not in the WAL. Any database that replays it from index 1, here or on a new member, would lack them.
 fn recover_restore_snapshot(
     opening: &Opening<'_>,
-    engine: &dyn Engine,
     boot: &mut Bootstrapped,
 ) -> Result<(), StartError> {
     let scan = |depth| {
@@ -110,14 +119,8 @@ fn recover_restore_snapshot(
     if boot.snapshot_index > 0 || scan(Depth::Beginning)?.origin() != Origin::Restored {
         return Ok(());
     }
-    if consistent_index(engine)? == 0 {
-        return Err(StartError::DatabaseBehind {
-            path: opening.database.path(),
-            what: "the database is empty, but the WAL continues a restored database".to_owned(),
-        });
-    }
     // The snapshot held only the initial members, which the entries of the first term add.
-    let entries = scan(Depth::Entries)?.entries;
+    let entries = scan(Depth::Fingerprints)?.changes;
     let initial = entries.iter().take_while(|entry| entry.term == FIRST_TERM);
     let Some(index) = initial.last().map(|entry| entry.index) else {
         return Ok(());
@@ -171,13 +174,25 @@ pub(super) fn force_new_cluster(
     boot: &mut Bootstrapped,
     config: &Config,
 ) -> Result<(), StartError> {
+    let urls = &config.initial_advertise_peer_urls;
+    let mut peer_urls: Vec<_> = urls.iter().map(ToString::to_string).collect();
+    // A v2 backup has a new member ID, and lists the old member. Adding this one under the same URL would be rejected.
+    let listed = Cluster::from_v2(&v2_store(boot)?, 0, 0).unwrap_or_else(|_| Cluster::new(0, 0));
+    let changes = boot.entries_where(|entry| entry.r#type() == EntryType::EntryConfChange);
+    let listed = follow(listed, &changes, 0..boot.last_index());
+    let is_taken = |url: &String| listed.members().any(|m| m.peer_urls.contains(url));
+    if listed.member(boot.node_id).is_none() && peer_urls.iter().any(is_taken) {
+        // etcd always uses the first of these.
+        let mut spare = (2380..u16::MAX).map(|port| format!("http://localhost:{port}"));
+        peer_urls = Vec::from_iter(spare.find(|url| !is_taken(url)));
+        tracing::warn!(
+            peer_url = peer_urls.join(","),
+            "a former member has this member's peer URL, so it is listed under another; correct that with `varvectl member update`"
+        );
+    }
     let own = Member {
         id: boot.node_id,
-        peer_urls: config
-            .initial_advertise_peer_urls
-            .iter()
-            .map(ToString::to_string)
-            .collect(),
+        peer_urls,
         name: config.name.clone(),
         ..Member::default()
     };

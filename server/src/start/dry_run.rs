@@ -11,9 +11,9 @@ use varve_raftnode::membership::Cluster;
 use varve_state::Seeded;
 use varve_state::StartError;
 use varve_state::apply::stored_cluster;
-use varve_state::data_dir::{DataDir, unusable};
 use varve_state::database::{Database, EngineOptions};
-use varve_state::dry_run_fs::DryRunFs;
+use varve_state::directory::layout::{DataDir, unusable};
+use varve_state::directory::read_only::ReadOnlyFs;
 use varve_vfs::{OpenOptions, RealFs};
 
 use super::bootstrap::{self, Opening};
@@ -47,11 +47,7 @@ pub(crate) struct DryRun {
 pub(crate) fn run(config: &mut Config, dir: &DataDir) -> Result<DryRun, StartError> {
     // The member writes the WAL, then the database, then a snapshot. Reading in the reverse order
     // gives a state that a crash could have left.
-    let fs =
-        DryRunFs::shared(RealFs::shared(), &dir.snap).map_err(|source| StartError::DataDir {
-            path: dir.snap.clone(),
-            source,
-        })?;
+    let fs = ReadOnlyFs::dry_run(RealFs::shared(), &dir.snap).map_err(unusable(&dir.snap))?;
     dir.prepare(&fs)?;
     let mut database = Database::find(&fs, &dir.snap, config.engine, engine_options(config))?;
     database.options = EngineOptions::default();
@@ -134,8 +130,7 @@ pub(crate) fn recovery(
     offline: bool,
 ) -> Result<Option<String>, StartError> {
     let mut repair = Repair::new(config, &Storage::default());
-    repair.fs =
-        DryRunFs::shared(repair.fs, &repair.dir.snap).map_err(unusable(&repair.dir.snap))?;
+    repair.files = repair.dry_run()?;
     // The dry run has already been repeated.
     let failures = if failure.is_some() { 2 } else { 0 };
     let Some(mut case) = repair.examine(failure, failures)? else {
@@ -218,6 +213,9 @@ fn without_keys(engine: &dyn Engine) -> Result<Arc<dyn Engine>, StartError> {
         while let Some((key, value)) = rows.next()? {
             batch.put(bucket, key, value);
         }
+    }
+    if let Some(stamp) = snapshot.stamp() {
+        batch.set_stamp(stamp);
     }
     let copy = MemoryEngine::new();
     copy.commit(&batch)?;

@@ -1,19 +1,12 @@
-//! Decides how a member with an archive and an empty data directory starts.
-//!
-//! | Situation | Result |
-//! |---|---|
-//! | It joins an existing cluster | Starts, and gets its data from the leader |
-//! | The archive is empty or provably not this member's | Starts empty |
-//! | It is the only member, and the archive has one complete, current history of it | Restores that history |
-//! | Anything else | Exits with instructions |
+//! Finds an empty member's data in its archive, and restores it.
 use std::time::{Duration, Instant};
 
 use varve_archive::{Archive, ArchiveError, Ownership, Repository, Target, Writer, format_time};
-use varve_state::StartError;
-use varve_state::data_dir::DataDir;
-use varve_state::data_dir::STAGED;
-use varve_state::database::{Database, EngineOptions, consistent_index};
-use varve_state::{Identity, MemberPlace, ReplayError, RestoreOptions, restore_archive};
+use varve_state::database::Database;
+use varve_state::directory::evidence::Files;
+use varve_state::{
+    Identity, MemberPlace, ReplayError, RestoreOptions, StartError, restore_archive,
+};
 use varve_vfs::DynFs;
 
 use crate::config::{Config, EngineKind};
@@ -29,147 +22,151 @@ const REJOIN: &str = "If this member's volume is not mounted, mount it. If the c
                       member, add it again (etcdctl member add), and start it with --initial-cluster-state=existing. If it \
                       has lost its quorum but has an intact member, start that one with --force-new-cluster.";
 
-/// Restores the data directory if it is empty and the archive is this member's.
-pub(super) fn restore_if_empty(
-    config: &Config,
-    fs: &DynFs,
-    dir: &DataDir,
-    engines: &EngineOptions,
-) -> Result<(), StartError> {
-    let Some(url) = config.archive.as_ref().map(|archive| &archive.url) else {
-        return Ok(());
-    };
-    if !config.initial_cluster_is_new || varve_raftnode::has_wal(fs, &dir.wal)? {
-        return Ok(());
-    }
-    // The database may be newer than the archive. Recovery reports the missing WAL.
-    if applied_index(fs, dir, engines).is_ok_and(|index| index > 0) {
-        return Ok(());
-    }
-    let refuse = |cause: &dyn std::fmt::Display, advice: &str| {
-        StartError::Other(format!(
-            "the data directory is empty, and automatic restore from the archive failed: {cause}. {advice} To start a \
-             new, empty cluster instead, use another --archive URL"
-        ))
-    };
-    // With discovery, the IDs are not known yet.
-    let identity = Identity::new(
-        &config.name,
-        &config.initial_cluster,
-        &config.initial_cluster_token,
-    );
-    let identity = identity.ok().filter(|_| config.discovery.is_none());
-    let member_id = identity.as_ref().map_or(0, Identity::member_id);
-    let member = Writer::new(0, member_id, &config.name, &config.initial_cluster_token);
-    let (archive, ownership) = inspect(config, url, &member).map_err(|error| {
-        refuse(&error, "Restart the member once the archive is readable; for a new archive, create its directory first.")
-    })?;
-    let (history, identity) = match (ownership, identity) {
-        (Ownership::Unrelated, _) => {
+/// What an archive has for a member.
+#[derive(Debug)]
+pub(super) struct Timelines {
+    url: String,
+    archive: Archive,
+    ownership: Ownership,
+    /// With discovery, the IDs are not known yet.
+    identity: Option<Identity>,
+}
+
+impl Timelines {
+    /// Call this only for a member with an archive.
+    pub(super) fn read(config: &Config) -> Result<Self, StartError> {
+        let url = config
+            .archive
+            .as_ref()
+            .map(|archive| archive.url.clone())
+            .unwrap_or_default();
+        let (name, token) = (&config.name, &config.initial_cluster_token);
+        let identity = Identity::new(name, &config.initial_cluster, token).ok();
+        let identity = identity.filter(|_| config.discovery.is_none());
+        let member = Writer::new(
+            0,
+            identity.as_ref().map_or(0, Identity::member_id),
+            name,
+            token,
+        );
+        let (archive, ownership) = inspect(config, &url, &member).map_err(|error| {
+            refuse(&error, "Restart the member once the archive is readable; for a new archive, create its directory first.")
+        })?;
+        if matches!(ownership, Ownership::Unrelated) {
             tracing::info!(
                 archive = url,
                 "the archive has no data for this member; starting empty"
             );
-            return Ok(());
         }
-        (Ownership::Own(history), Some(identity)) if config.initial_cluster.len() == 1 => {
-            (history, identity)
-        }
-        _ => {
-            let mut histories = archive.histories();
-            histories.retain(|history| history.superseded_by.is_none());
-            let described: Vec<_> = histories.iter().map(ToString::to_string).collect();
-            let cause = format!(
-                "the archive may hold this member's data ({})",
-                described.join("; ")
-            );
-            let (choice, name) = match &histories[..] {
-                [only] => ("", only.name.as_str()),
-                _ => ("choose one of these timelines as NAME and ", "NAME"),
-            };
-            let command = command(config, url, &["--timeline", name]);
-            return Err(refuse(
-                &cause,
-                &format!("{REJOIN} Otherwise, {choice}run: {command}."),
-            ));
-        }
-    };
-    for path in [&dir.snap, &dir.wal, &dir.root.join("member")] {
-        let cause = match remove_if_empty(fs, path) {
-            Ok(true) => continue,
-            Ok(false) => format!(
-                "there is no WAL, but {} contains other files",
-                path.display()
-            ),
-            // It may be a mount point.
-            Err(error) => format!("failed to remove {}: {error}", path.display()),
-        };
-        let advice = format!(
-            "If a volume is not mounted, mount it. Otherwise, move any files away and restart, or restore into other \
-             directories and move the result here: {}.",
-            command(config, url, &["--timeline", &history])
-        );
-        return Err(refuse(&cause, &advice));
-    }
-
-    tracing::info!(
-        archive = url,
-        timeline = history,
-        "restoring the data directory from the archive"
-    );
-    let place = MemberPlace::new(dir.root.clone(), config.wal_dir.as_deref());
-    let mut options = RestoreOptions::default();
-    options.revision_bump = Some(REVISION_BUMP);
-    options.only_if_alone = true;
-    let mut reached_index = 0;
-    let recovered = archive
-        .plan(Target::Latest, Some(&history))
-        .map_err(ReplayError::from)
-        .and_then(|mut chain| {
-            let result = restore_archive(fs, &mut chain, &place, &identity, options, &mut |_| ());
-            reached_index = chain.position().index;
-            result
+        Ok(Self {
+            url,
+            archive,
+            ownership,
+            identity,
         })
-        .map_err(|error| {
-            refuse(
-                &error,
-                &advice(config, url, &history, reached_index, &error),
-            )
-        })?;
-    if let Some(engine) = config.engine.filter(|engine| *engine != EngineKind::Btree) {
-        let database = Database::find(fs, &dir.snap, None, engines.clone())?;
-        database.convert(engine, &mut |_| ())?;
     }
-    for warning in &recovered.warnings {
-        tracing::warn!("{warning}");
+
+    pub(super) fn are_unrelated(&self) -> bool {
+        matches!(self.ownership, Ownership::Unrelated)
     }
-    tracing::warn!(
-        archive = url,
-        timeline = history,
-        revision = recovered.position.revision,
-        raised_by = REVISION_BUMP,
-        archived_until = format_time(recovered.time_ms),
-        "restored the empty data directory from the archive; writes after the last archived revision are lost"
-    );
-    Ok(())
+
+    /// The one current timeline that this member wrote, and the member's IDs.
+    pub(super) fn own(&self) -> Option<(&str, &Identity)> {
+        match &self.ownership {
+            Ownership::Own(history) => Some((history, self.identity.as_ref()?)),
+            _ => None,
+        }
+    }
+
+    /// The error of a member that must neither start empty nor restore by itself.
+    pub(super) fn refusal(&self, config: &Config) -> StartError {
+        let mut histories = self.archive.histories();
+        histories.retain(|history| history.superseded_by.is_none());
+        let described: Vec<_> = histories.iter().map(ToString::to_string).collect();
+        let cause = format!(
+            "the archive may hold this member's data ({})",
+            described.join("; ")
+        );
+        let (choice, name) = match &histories[..] {
+            [only] => ("", only.name.as_str()),
+            _ => ("choose one of these timelines as NAME and ", "NAME"),
+        };
+        let command = command(config, &self.url, &["--timeline", name]);
+        refuse(
+            &cause,
+            &format!("{REJOIN} Otherwise, {choice}run: {command}."),
+        )
+    }
+
+    /// Restores the member's own timeline into its empty directory.
+    pub(super) fn restore(&self, config: &Config, files: &Files) -> Result<(), StartError> {
+        let (Files { fs, dir, .. }, url) = (files, self.url.as_str());
+        let (history, identity) = self.own().ok_or_else(|| self.refusal(config))?;
+        for path in [&dir.snap, &dir.wal, &dir.member()] {
+            let cause = match remove_if_empty(fs, path) {
+                Ok(true) => continue,
+                Ok(false) => format!(
+                    "there is no WAL, but {} contains other files",
+                    path.display()
+                ),
+                // It may be a mount point.
+                Err(error) => format!("failed to remove {}: {error}", path.display()),
+            };
+            let advice = format!(
+                "If a volume is not mounted, mount it. Otherwise, move any files away and restart, or restore into other \
+             directories and move the result here: {}.",
+                command(config, url, &["--timeline", history])
+            );
+            return Err(refuse(&cause, &advice));
+        }
+
+        tracing::info!(
+            archive = url,
+            timeline = history,
+            "restoring the data directory from the archive"
+        );
+        let place = MemberPlace::new(dir.root.clone(), config.wal_dir.as_deref());
+        let mut options = RestoreOptions::default();
+        options.revision_bump = Some(REVISION_BUMP);
+        options.only_if_alone = true;
+        let mut reached_index = 0;
+        let recovered = self
+            .archive
+            .plan(Target::Latest, Some(history))
+            .map_err(ReplayError::from)
+            .and_then(|mut chain| {
+                let result =
+                    restore_archive(fs, &mut chain, &place, identity, options, &mut |_| ());
+                reached_index = chain.position().index;
+                result
+            })
+            .map_err(|error| {
+                refuse(&error, &advice(config, url, history, reached_index, &error))
+            })?;
+        if let Some(engine) = config.engine.filter(|engine| *engine != EngineKind::Btree) {
+            let database = Database::find(fs, &dir.snap, None, files.options.clone())?;
+            database.convert(engine, &mut |_| ())?;
+        }
+        for warning in &recovered.warnings {
+            tracing::warn!("{warning}");
+        }
+        tracing::warn!(
+            archive = url,
+            timeline = history,
+            revision = recovered.position.revision,
+            raised_by = REVISION_BUMP,
+            archived_until = format_time(recovered.time_ms),
+            "restored the empty data directory from the archive; writes after the last archived revision are lost"
+        );
+        Ok(())
+    }
 }
 
-fn applied_index(fs: &DynFs, dir: &DataDir, engines: &EngineOptions) -> Result<u64, StartError> {
-    let engine = Database::find(fs, &dir.snap, None, engines.clone())?.inspect()?;
-    engine.map_or(Ok(0), |engine| consistent_index(&*engine))
-}
-
-/// Keeps a member from starting empty in the target directory of a running or interrupted restore.
-pub(super) fn reject_unfinished_restore(fs: &DynFs, dir: &DataDir) -> Result<(), StartError> {
-    let staged = dir.root.join(STAGED);
-    // An unusable data directory is reported when it is opened.
-    if fs.exists(&staged).unwrap_or(false) && !varve_raftnode::has_wal(fs, &dir.wal)? {
-        return Err(StartError::Other(format!(
-            "a restore into this data directory has not finished: run it again, or delete {} to start empty",
-            staged.display()
-        )));
-    }
-    Ok(())
+fn refuse(cause: &dyn std::fmt::Display, advice: &str) -> StartError {
+    StartError::Other(format!(
+        "the data directory is empty, and automatic restore from the archive failed: {cause}. {advice} To start a \
+         new, empty cluster instead, use another --archive URL"
+    ))
 }
 
 /// Lists the archive, repeatedly if a heartbeat could show that a history belongs to other members.

@@ -6,7 +6,7 @@ use varve_archive::unix_ms;
 use varve_backend::{BackendOptions, CommitStats};
 use varve_mvcc::{Publish, StoreOptions};
 use varve_raftnode::{Bootstrapped, NodeConfig, PeerConfig, PeerTimings};
-use varve_state::data_dir::DataDir;
+use varve_state::directory::layout::DataDir;
 use varve_tls::ClientTls;
 use varve_vfs::DynFs;
 

@@ -1,41 +1,28 @@
-//! Automatic recovery at startup (`docs/adr/0019-fault-tolerance.md`).
+//! Automatic recovery at startup (`docs/adr/0023-recovery.md`).
 //!
 //! It has three steps, which the server, `varve preflight` and the simulator share:
 //!
-//! 1. Collect evidence without writing: `case` and `stored` from the files, `survey` from the peers.
+//! 1. Collect evidence without writing: the `case` from the files, and the `survey` from the peers.
 //! 2. `decide` on a plan.
-//! 3. `execute` it. The `journal` records each irreversible step first, so that the next start can finish it.
+//! 3. `execute` it with the steps in [`varve_state::directory::repair`].
 //!
-//! A running member only records what it found. The next start verifies that finding before it acts on it.
+//! A running member only records its `findings`. The next start verifies them before it acts.
 mod case;
-mod cross_check;
 mod decide;
-mod donor_check;
 mod evidence;
 mod execute;
 mod explain;
-mod grants;
-mod identity;
-mod image;
-mod install;
-mod journal;
+mod findings;
 mod network;
-mod partner;
-mod quarantine;
-mod restored_wal;
 mod sources;
 mod startup;
-mod stored;
 pub(crate) mod survey;
-mod wal_owner;
 
 use varve_state::StartError;
-use varve_state::data_dir::DataDir;
-use varve_state::database::{Database, EngineOptions};
-use varve_vfs::DynFs;
-use varve_wal::WalOptions;
+use varve_state::directory::evidence::{Files, Journal};
+use varve_state::directory::layout::DataDir;
 
-pub(crate) use self::execute::Ended;
+pub(crate) use self::findings::Ended;
 pub(crate) use self::network::HttpNetwork;
 #[cfg(feature = "stepped")]
 pub(crate) use self::network::Wait;
@@ -43,49 +30,59 @@ pub(crate) use self::startup::Startup;
 use super::Storage;
 use super::bootstrap::{engine_options, wal_options};
 use super::unsynced::unsynced;
-use crate::config::{Config, EngineKind};
+use crate::config::Config;
+use crate::member::history::token_hash;
 
-/// A member's data directory, and how to open it.
+/// A member's files and flags.
 pub(crate) struct Repair<'a> {
     pub(crate) config: &'a Config,
-    pub(crate) fs: DynFs,
-    pub(crate) dir: DataDir,
-    pub(crate) options: EngineOptions,
-    pub(crate) wal: WalOptions,
+    pub(crate) files: Files,
+}
+
+impl std::ops::Deref for Repair<'_> {
+    type Target = Files;
+
+    fn deref(&self) -> &Files {
+        &self.files
+    }
 }
 
 impl<'a> Repair<'a> {
     pub(crate) fn new(config: &'a Config, storage: &Storage) -> Self {
         let mut options = engine_options(config);
         options.custom.clone_from(&storage.custom_engine);
-        Self {
-            config,
+        let files = Files {
             fs: if config.unsafe_no_fsync {
                 unsynced(storage.fs.clone())
             } else {
                 storage.fs.clone()
             },
             dir: DataDir::new(&config.data_dir, config.wal_dir.as_deref()),
+            engine: config.engine,
             options,
             wal: wal_options(config),
-        }
-    }
-
-    /// The member's database. If a repair has moved it away, the new one uses the same engine.
-    pub(crate) fn database(&self) -> Result<Database, StartError> {
-        let find = |engine| Database::find(&self.fs, &self.dir.snap, engine, self.options.clone());
-        let found = find(self.config.engine)?;
-        if self.config.engine.is_none()
-            && self.journal()?.uses_lsm
-            && !self.fs.exists(&found.path()).unwrap_or(true)
-        {
-            return find(Some(EngineKind::Lsm));
-        }
-        Ok(found)
+        };
+        Self { config, files }
     }
 
     pub(crate) fn own_urls(&self) -> Vec<String> {
         let urls = &self.config.initial_advertise_peer_urls;
         urls.iter().map(ToString::to_string).collect()
+    }
+
+    fn token_hash(&self) -> u64 {
+        token_hash(&self.config.initial_cluster_token)
+    }
+
+    /// The journal, without what it knows about a cluster with another token.
+    pub(crate) fn journal(&self) -> Result<Journal, StartError> {
+        let mut journal = Journal::read(&self.fs, &self.dir)?;
+        if journal
+            .token
+            .is_some_and(|token| token != self.token_hash())
+        {
+            (journal.cluster_id, journal.peer_urls) = Default::default();
+        }
+        Ok(journal)
     }
 }

@@ -11,8 +11,9 @@ use varve_raftnode::membership::Cluster;
 use varve_raftnode::{StateMachine, Stepper, Transport};
 use varve_rpc::Budget;
 use varve_state::apply::conf_change::learner_count;
-use varve_state::data_dir::DataDir;
 use varve_state::database::EngineOptions;
+use varve_state::directory::evidence::Files;
+use varve_state::directory::layout::DataDir;
 use varve_state::{Seeded, StartError};
 use varve_vfs::DynFs;
 use varve_wal::WalOptions;
@@ -250,13 +251,14 @@ pub(super) fn repair<'a>(fs: &DynFs, settings: &Settings, config: &'a Config) ->
         },
         custom: None,
     };
-    Repair {
-        config,
+    let files = Files {
+        engine: config.engine,
         fs: fs.clone(),
         dir: DataDir::new(Path::new(DATA_DIR), config.wal_dir.as_deref()),
         options,
         wal: small_wal_options(settings, config),
-    }
+    };
+    Repair { config, files }
 }
 
 fn small_wal_options(settings: &Settings, config: &Config) -> WalOptions {

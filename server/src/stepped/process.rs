@@ -244,6 +244,16 @@ impl Process {
         Ok((member, archiver))
     }
 
+    /// Runs `varveutl repair --apply` on its directory, before its start.
+    ///
+    /// # Errors
+    /// The command would fail.
+    #[doc(hidden)]
+    pub fn repair(&self, fs: &DynFs) -> Result<(), StartError> {
+        let files = repair(fs, &self.settings, &self.config).files;
+        files.carry_out(files.propose(None)?)
+    }
+
     /// What it tells its peers until it runs.
     pub fn announcement(&self) -> Announcement {
         Announcement(self.early)
@@ -325,7 +335,6 @@ impl Process {
         });
         drop(self.archiver);
         let closed = member.close();
-        repair.note_database();
         Some(match (outcome, closed) {
             (Some(Err(error)), _) if repair.record(&error, ended) => Exit::Restart(error),
             (Some(Err(error)), _) => Exit::Failed(error),

@@ -7,7 +7,7 @@ use tracing::field::Field;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 use varve_state::StartError;
-use varve_state::data_dir::DataDir;
+use varve_state::directory::layout::DataDir;
 use varve_vfs::RealFs;
 
 use super::releases;

@@ -1,9 +1,9 @@
-//! The decision: a pure function from evidence to a plan. ADR 19 has the rules that it follows.
+//! The decision: a pure function from evidence to a plan. ADR 23 has the rules that it follows.
 use std::time::Duration;
 
-use super::evidence::{
-    Db, Evidence, Finding, Listing, Log, Match, Peer, Restore, Running, Seen, Source,
-};
+use varve_state::directory::evidence::{Db, Finding, Log, Restore};
+
+use super::evidence::{Archived, Evidence, Listing, Match, Peer, Running, Seen, Source};
 use crate::peers::routes::Standing;
 use crate::seeded::RecoveryBug;
 
@@ -19,7 +19,7 @@ pub(crate) enum Plan {
     Start,
     /// Start without the saved index, so that every row is read.
     Reindex,
-    /// Start with a swapped database file, and compute its checksums again.
+    /// Start with an edited database file, and compute its checksums again.
     Adopt,
     /// Start with an empty log, and get the restored database from the leader.
     Join(usize),
@@ -27,6 +27,10 @@ pub(crate) enum Plan {
     Fetch(usize),
     /// Move a restored WAL to `--wal-dir`, and examine the files again.
     MoveLog,
+    /// Find out what the archive has, and decide again.
+    ReadArchive,
+    /// Restore the empty directory from the archive, and examine the files again.
+    RestoreArchive,
     /// Replace the database with a peer's.
     Copy(usize),
     Rebuild(Source),
@@ -41,6 +45,8 @@ pub(crate) enum Plan {
 pub(crate) enum Reason {
     /// The database is unusable, and there is no proven source or repair is off.
     Database,
+    /// The database is missing or outdated, or the WAL is another one's. A volume may only be unmounted.
+    Unpaired,
     /// The WAL is unusable, and a rejoin is off or impossible.
     Log,
     /// The member has no data, and its cluster is not known to be new.
@@ -53,17 +59,30 @@ pub(crate) enum Reason {
     RestoreBesideCluster,
     /// The database was restored, but the WAL was not.
     RestoreBesideLog,
-    /// A quorum has other contents than the restored database.
-    RestoreOutvoted,
+    RestoreUnfinished,
+    /// The member has no data, and the archive may have it.
+    Archive,
+    /// The other of two voters contradicts this member's database.
+    PartnerDiffers,
+    /// A forced cluster would lack writes that the replaced database has.
+    CatchingUp,
+    /// Repeated repairs have not made the member ready.
+    Exhausted,
 }
 
 pub(crate) fn decide(evidence: &Evidence) -> Plan {
     let (flags, local) = (evidence.flags, evidence.local);
     let is_intact = local.database == Db::Intact;
-    match (local.log, local.finding) {
+    let plan = match (local.log, local.finding) {
+        _ if local.has_no_data() => evidence.with_archive(),
+        _ if local.restore == Restore::Unfinished => Plan::Stop(Reason::RestoreUnfinished),
         (Log::BeforeRestore, _) => Plan::Stop(Reason::RestoreBesideLog),
         (Log::Misplaced, _) => Plan::MoveLog,
-        (Log::Missing, _) if local.database == Db::Empty => evidence.without_data(),
+        (Log::Foreign, _) => Plan::Stop(Reason::Unpaired),
+        _ if matches!(local.database, Db::Missing | Db::Behind) => Plan::Stop(Reason::Unpaired),
+        _ if flags.force_new_cluster && evidence.progress.is_catching_up => {
+            Plan::Stop(Reason::CatchingUp)
+        }
         // The only voter, or one that is about to be, continues from its database.
         (Log::Shortened, _)
             if is_intact && (flags.force_new_cluster || evidence.peers.is_empty()) =>
@@ -76,7 +95,15 @@ pub(crate) fn decide(evidence: &Evidence) -> Plan {
         (Log::Intact, Finding::LostEntries) => evidence.after_lost_entries(),
         (Log::Intact, Finding::Replaced) => evidence.without_log(),
         (Log::Intact, _) => evidence.with_log(),
+    };
+    let is_repair = matches!(
+        plan,
+        Plan::Copy(_) | Plan::Fetch(_) | Plan::Rebuild(_) | Plan::Rejoin(_)
+    );
+    if is_repair && evidence.progress.is_exhausted {
+        return Plan::Stop(Reason::Exhausted);
     }
+    plan
 }
 
 impl Evidence {
@@ -114,6 +141,21 @@ impl Evidence {
             Plan::Wait
         } else {
             plan
+        }
+    }
+
+    /// A member that may rejoin consults the archive only if its cluster lets it start.
+    fn with_archive(&self) -> Plan {
+        let is_unfinished = self.local.restore == Restore::Unfinished;
+        let plan = self.without_data();
+        let asks_first = self.flags.auto_rejoin && !self.peers.is_empty() && !is_unfinished;
+        match self.progress.archive {
+            _ if asks_first && plan != Plan::Start => plan,
+            Archived::Unread => Plan::ReadArchive,
+            Archived::Own if self.peers.is_empty() => Plan::RestoreArchive,
+            Archived::Own | Archived::Unclear => Plan::Stop(Reason::Archive),
+            Archived::Nothing if is_unfinished => Plan::Stop(Reason::RestoreUnfinished),
+            Archived::Nothing => plan,
         }
     }
 
@@ -162,7 +204,8 @@ impl Evidence {
                 return Plan::Wait;
             }
             // etcd would be running on that peer's data, and would reject this start.
-            if self.seen != Seen::Nothing && !flags.auto_rejoin && !self.has_running_peer() {
+            if self.progress.seen != Seen::Nothing && !flags.auto_rejoin && !self.has_running_peer()
+            {
                 return self.wait_or(PEER_WAIT, Plan::Stop(Reason::NoData));
             }
         }
@@ -184,7 +227,7 @@ impl Evidence {
             return self.wait_or(REJOIN_WAIT, Plan::Stop(Reason::NoData));
         }
         // The last peer with data has lost it during the wait. etcd would have exited while that peer ran.
-        if flags.founds_cluster && self.seen == Seen::OwnRun {
+        if flags.founds_cluster && self.progress.seen == Seen::OwnRun {
             return Plan::Stop(Reason::NoData);
         }
         Plan::Start
@@ -206,6 +249,9 @@ impl Evidence {
             || self.local.log == Log::Missing && !self.flags.founds_cluster;
         if etcd_starts && self.local.is_one_of_two && self.flags.auto_repair {
             let may_improve = match self.partner() {
+                Some((_, peer)) if peer.standing == Some(Standing::Disputed) => {
+                    return Plan::Stop(Reason::PartnerDiffers);
+                }
                 Some((at, peer)) if self.may_fetch_from(peer) => return Plan::Fetch(at),
                 Some((_, peer)) => peer.has_failed,
                 None => self.awaits_peer(),
@@ -309,7 +355,7 @@ impl Evidence {
 
     fn with_log(&self) -> Plan {
         let local = self.local;
-        let is_unusable = matches!(local.database, Db::Corrupt | Db::Swapped)
+        let is_unusable = matches!(local.database, Db::Corrupt | Db::Edited)
             || local.finding == Finding::StartFails;
         if !is_unusable {
             return match local.finding {
@@ -318,7 +364,8 @@ impl Evidence {
                 _ => Plan::Start,
             };
         }
-        let without_source = if local.database == Db::Swapped {
+        // Adopting is final, so it does not follow a failure that can pass.
+        let without_source = if local.database == Db::Edited && !self.progress.has_disk_error {
             Plan::Adopt
         } else {
             Plan::Stop(Reason::Database)
@@ -329,7 +376,7 @@ impl Evidence {
         if let Some(peer) = self.find(|peer| self.is_confirmed_donor(peer)) {
             return Plan::Copy(peer);
         }
-        if let Some(source) = local.source.filter(|_| local.knows_extent) {
+        if let Some(source) = self.progress.source.filter(|_| local.knows_extent) {
             return Plan::Rebuild(source);
         }
         let may_improve = |peer: Running| {
@@ -355,15 +402,9 @@ impl Evidence {
 
     /// The database passes its checksums, so only a confirmed copy is better.
     fn after_outvote(&self) -> Plan {
-        if self.flags.force_new_cluster {
+        // The other members may be the ones that were not restored.
+        if self.flags.force_new_cluster || self.local.restore != Restore::None {
             return Plan::Start;
-        }
-        if self.local.restore != Restore::None {
-            return if self.any(|peer| peer.is_current) {
-                Plan::Stop(Reason::RestoreOutvoted)
-            } else {
-                Plan::Start
-            };
         }
         match self.find(|peer| self.is_confirmed_donor(peer)) {
             Some(peer) => Plan::Copy(peer),

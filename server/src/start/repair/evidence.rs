@@ -1,6 +1,8 @@
 //! Everything that the decision depends on, reduced to values that a test can enumerate.
 use std::time::Duration;
 
+use varve_state::directory::evidence::Local;
+
 use crate::peers::routes::Standing;
 
 #[derive(Clone, Debug)]
@@ -9,7 +11,7 @@ pub(crate) struct Evidence {
     pub(crate) local: Local,
     /// The other members that this member's files list, or else its flags.
     pub(crate) peers: Vec<Peer>,
-    pub(crate) seen: Seen,
+    pub(crate) progress: Progress,
     /// How long this start has been waiting for them.
     pub(crate) waited: Duration,
 }
@@ -33,67 +35,31 @@ pub(crate) struct Flags {
     pub(crate) founds_cluster: bool,
 }
 
+/// What this start, and the ones before it, have tried and learned.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Local {
-    pub(crate) finding: Finding,
-    pub(crate) log: Log,
-    pub(crate) database: Db,
-    pub(crate) restore: Restore,
-    /// Whether it is known how far the database had come. If not, it could have entries that the WAL has lost.
-    pub(crate) knows_extent: bool,
-    /// Whether the database is intact and lists two voters.
-    pub(crate) is_one_of_two: bool,
-    /// The next source for a rebuild that has not failed yet.
+pub(crate) struct Progress {
+    /// The next proven source for a rebuild that has not failed yet.
     pub(crate) source: Option<Source>,
+    pub(crate) archive: Archived,
+    pub(crate) seen: Seen,
+    /// Whether the member was repaired too often without becoming ready.
+    pub(crate) is_exhausted: bool,
+    /// Whether the database is the other voter's, and still older than the one that it replaced.
+    pub(crate) is_catching_up: bool,
+    /// Whether a source has failed only because of the disk.
+    pub(crate) has_disk_error: bool,
 }
 
-/// Why the files are examined. It is a suspicion, which the other evidence has to confirm.
+/// What the archive has for a member that founds its cluster and has no WAL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Finding {
-    None,
-    /// The last run, or one attempt to start, read corrupt data.
-    Corruption,
-    /// The start has failed again without the saved index.
-    StartFails,
-    /// A quorum agreed on other contents.
-    Outvoted,
-    /// A leader had this member's acknowledgement of entries that the WAL lacks.
-    LostEntries,
-    /// The cluster has replaced this member with a new ID.
-    Replaced,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Log {
-    /// There is no WAL, or nothing was ever written to it.
-    Missing,
-    Corrupt,
-    /// The database has applied entries that it lacks.
-    Shortened,
-    /// The database was just restored, and the WAL is from before that.
-    BeforeRestore,
-    /// The database was just restored, and its WAL is in `member/wal` instead of `--wal-dir`.
-    Misplaced,
-    Intact,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Db {
-    /// It is missing, or has applied no entry.
-    Empty,
-    Intact,
-    Corrupt,
-    /// Another file has taken its place, and does not match the old file's checksums.
-    Swapped,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Restore {
-    /// The files show no restore.
-    None,
-    /// The member was restored and has not had a leader since.
-    Fresh,
-    Earlier,
+pub(crate) enum Archived {
+    /// There is no archive, or it provably has nothing of this member.
+    Nothing,
+    Unread,
+    /// One current timeline that this member wrote.
+    Own,
+    /// It may have this member's data, or reading or restoring it has failed.
+    Unclear,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -127,7 +93,7 @@ pub(crate) struct Running {
     pub(crate) is_restored: bool,
     /// Whether it has a quorum and all committed entries.
     pub(crate) is_current: bool,
-    /// Whether its log reaches the index of [`Finding::LostEntries`]. If this member's WAL is unusable, whether it is
+    /// Whether its log reaches the index of the lost entries. If this member's WAL is unusable, whether it is
     /// one of two voters and has the last entry of this member's database.
     pub(crate) has_lost_entries: bool,
     /// Whether it and this member are the only voters. It is then in every quorum, so it has every committed entry and

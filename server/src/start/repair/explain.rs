@@ -3,11 +3,12 @@ use std::time::Duration;
 
 use rustix::io::Errno;
 use varve_state::StartError;
+use varve_state::directory::evidence::{Db, Log, Restore};
 
 use super::Repair;
 use super::case::Case;
 use super::decide::{Plan, Reason, decide};
-use super::evidence::{Db, Evidence, Listing, Log, Match, Peer, Restore, Source};
+use super::evidence::{Evidence, Listing, Match, Peer, Source};
 use super::survey::{Network, Response, Survey};
 use crate::peers::routes::{Early, Standing};
 use crate::start::advice;
@@ -16,42 +17,33 @@ const FIRST_LOG_AFTER: Duration = Duration::from_secs(1);
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 impl Case {
-    pub(super) fn refusal(&mut self, reason: Reason, survey: &Survey) -> StartError {
-        let (why, advice) = self.explain(reason, survey);
-        StartError::unrecovered(self.cause.take(), why, advice)
-    }
-
-    /// A missing database is rebuilt without a comparison, which lets an operator supply the proof.
-    pub(super) fn override_advice(&self) -> String {
-        format!(
-            "if you know that the WAL is complete and that the member was not started from a backup, move {} aside to \
-             rebuild it",
-            self.database.path().display()
-        )
-    }
-
-    pub(super) fn exhausted(&mut self) -> StartError {
-        let why = "the member was repaired repeatedly without becoming ready".to_owned();
-        StartError::unrecovered(self.cause.take(), why, advice::CHECK_DISK)
+    pub(super) fn log_begin(&mut self) {
+        if !std::mem::replace(&mut self.has_begun, true)
+            && let Some(error) = &self.cause
+        {
+            tracing::error!(%error, "the data directory is damaged; starting a repair");
+        }
     }
 
     fn explain(&self, reason: Reason, survey: &Survey) -> (String, &'static str) {
+        let (found, local) = (&self.found, self.found.local);
+        let problem = local.problem().unwrap_or_default();
         let is_alone = self.peers.is_empty();
         let is_forced = self.flags.force_new_cluster;
         let partner = survey.evidence.partner().map(|(at, _)| survey.reached(at));
         let by_quorum = |advice| match partner.map(|partner| &partner.history) {
             Some(_) if reason == Reason::OtherHistory => advice::OTHER_HISTORY_OF_TWO,
             Some(Some(history))
-                if history.last_index < self.acknowledged
-                    || self.local.is_one_of_two
-                        && !history.reaches(self.target.0, self.applied_term) =>
+                if history.last_index < found.acknowledged()
+                    || local.is_one_of_two
+                        && !history.reaches(found.target.0, found.stored.term) =>
             {
                 advice::PARTNER_DIFFERS
             }
             Some(Some(_)) => advice::ONE_OF_TWO,
             Some(None) => advice::ONE_OF_TWO_BESIDE_ETCD,
             None if matches!(reason, Reason::Log | Reason::Database)
-                && survey.quorum_lacks(self.acknowledged) =>
+                && survey.quorum_lacks(found.acknowledged()) =>
             {
                 advice::QUORUM_IS_BEHIND
             }
@@ -62,10 +54,10 @@ impl Case {
             || survey
                 .evidence
                 .any(|peer| peer.standing == Some(Standing::Disputed));
-        let is_fresh = self.local.restore == Restore::Fresh;
+        let is_fresh = local.restore == Restore::Fresh;
         let (what, advice) = match reason {
             Reason::Database => (
-                match (self.flags.auto_repair, self.local.knows_extent) {
+                match (self.flags.auto_repair, local.knows_extent) {
                     (false, _) => "--auto-repair is off",
                     (true, true) => "no source for the database",
                     (true, false) => {
@@ -82,11 +74,7 @@ impl Case {
                 },
             ),
             Reason::Log => (
-                match self.local.log {
-                    Log::Shortened => "the WAL ends before entries that the member has applied",
-                    Log::Missing => "the member has a database, but no WAL",
-                    _ => "the member cannot start from this WAL",
-                },
+                problem,
                 match (is_fresh, is_alone) {
                     (true, _) => advice::RESTORE_AGAIN,
                     (_, true) => advice::SOLE_LOG,
@@ -128,23 +116,38 @@ impl Case {
                     advice::STOP_OLD_MEMBERS
                 },
             ),
-            Reason::RestoreBesideLog => (
-                "the database was restored from a snapshot, but the WAL is from before the restore",
-                advice::CLEAR_WAL,
+            Reason::RestoreBesideLog => (problem, advice::CLEAR_WAL),
+            Reason::RestoreUnfinished => (problem, advice::FINISH_STAGED),
+            Reason::Unpaired if local.log == Log::Foreign => (problem, advice::FOREIGN_LOG),
+            Reason::Unpaired if is_fresh || local.log == Log::Missing => {
+                (problem, advice::RESTORE_AGAIN)
+            }
+            Reason::Unpaired => (problem, advice::UNPAIRED),
+            Reason::PartnerDiffers => (problem, advice::PARTNER_DIFFERS),
+            Reason::Archive => ("the data directory is empty", advice::NO_DATA),
+            Reason::CatchingUp => (
+                "failed to force a new cluster: a repair has not caught up with the database that it replaced",
+                advice::FINISH_CATCH_UP,
             ),
-            Reason::RestoreOutvoted => (
-                "this member was restored from a snapshot, and a quorum has other data",
-                advice::RESTORE_DIFFERS,
+            Reason::Exhausted => (
+                "the member was repaired repeatedly without becoming ready",
+                advice::CHECK_DISK,
             ),
         };
-        let details = self.details(survey);
-        let mut text = if details.is_empty() || reason == Reason::RestoreBesideLog {
+        let details = match reason {
+            Reason::Unpaired | Reason::RestoreBesideLog | Reason::RestoreUnfinished => {
+                let [database, wal] = found.describe();
+                format!("database: {database}; WAL: {wal}")
+            }
+            _ => self.details(survey),
+        };
+        let mut text = if details.is_empty() {
             what.to_owned()
         } else {
             format!("{what} ({details})")
         };
-        if reason == Reason::Database && self.flags.auto_repair && self.local.source.is_some() {
-            text = format!("{text}; {}", self.override_advice());
+        if reason == Reason::Database && !found.is_wal_proven() && found.wal_objection().is_none() {
+            text += "; the WAL may have all the data: see varveutl repair --data-dir DATA_DIR --wal-dir WAL_DIR --from wal";
         }
         if self.source_failed_with(Errno::NOSPC) {
             text += "; first free disk space for a second copy of the database, and restart";
@@ -154,19 +157,14 @@ impl Case {
 
     /// Whether the database is intact and ahead of the WAL, and lists this member as the only voter.
     fn can_continue_alone(&self) -> bool {
-        let voters = self.target.1.voters().map(|voter| voter.id);
-        (self.local.log, self.local.database) == (Log::Shortened, Db::Intact)
-            && voters.eq(self.member_id())
+        let voters = self.found.target.1.voters().map(|voter| voter.id);
+        (self.found.local.log, self.found.local.database) == (Log::Shortened, Db::Intact)
+            && voters.eq(self.found.member_id())
     }
 
-    /// Whether a source failed only because of the disk, or needs an operator's confirmation.
-    pub(super) fn may_still_have_source(&self) -> bool {
-        let mut disk_errors = [Errno::NOSPC, Errno::DQUOT, Errno::IO].into_iter();
-        disk_errors.any(|errno| self.source_failed_with(errno))
-            || self
-                .source_failures
-                .iter()
-                .any(|failure| failure.contains(super::grants::AMBIGUOUS))
+    pub(super) fn has_disk_error(&self) -> bool {
+        let mut errors = [Errno::NOSPC, Errno::DQUOT, Errno::IO].into_iter();
+        errors.any(|errno| self.source_failed_with(errno))
     }
 
     fn source_failed_with(&self, errno: Errno) -> bool {
@@ -235,6 +233,16 @@ fn describe(peer: Peer, response: &Response) -> Option<&str> {
 }
 
 impl Repair<'_> {
+    pub(super) fn refusal(&self, case: &mut Case, reason: Reason, survey: &Survey) -> StartError {
+        if let Some(archive) = case.archive.take().filter(|_| reason == Reason::Archive) {
+            return archive.map_or_else(|error| error, |found| found.refusal(self.config));
+        }
+        let (why, advice) = case.explain(reason, survey);
+        // The cause of an unpaired database only repeats the reason.
+        let cause = case.cause.take().filter(|_| reason != Reason::Unpaired);
+        StartError::unrecovered(cause, why, advice)
+    }
+
     /// What a start would do once it has stopped waiting, or `None` for an ordinary start. Changes nothing.
     ///
     /// # Errors
@@ -254,6 +262,9 @@ impl Repair<'_> {
             Plan::Adopt => {
                 "use the replaced database file as it is, and compute its checksums again"
                     .to_owned()
+            }
+            Plan::ReadArchive | Plan::RestoreArchive => {
+                "look for this member's data in the archive".to_owned()
             }
             Plan::MoveLog => "move the restored WAL from member/wal to --wal-dir".to_owned(),
             Plan::Join(peer) => format!(
@@ -278,7 +289,7 @@ impl Repair<'_> {
                 "have {} replace this member with a new ID, and move its files aside",
                 url(peer)
             ),
-            Plan::Stop(reason) => return Err(case.refusal(reason, &survey)),
+            Plan::Stop(reason) => return Err(self.refusal(case, reason, &survey)),
         }))
     }
 }

@@ -1,11 +1,13 @@
 //! One start of a process: recover, try to open the files, and recover again if that finds damage.
+use std::path::Path;
 use std::time::Duration;
 
 use varve_state::StartError;
 
 use super::Repair;
 use super::case::Case;
-use super::execute::{Ended, Recovered};
+use super::execute::Recovered;
+use super::findings::Ended;
 use super::survey::Network;
 
 /// Attempts to open the same files. The second one rebuilds the key index, and the third follows a refuted finding.
@@ -40,7 +42,11 @@ impl Startup {
                     self.failures = 0;
                     repair.resume()?;
                 }
-                repair.dir.prepare(&repair.fs)?;
+                // An empty mount point stays empty until there is a plan. A foreign directory is rejected at once.
+                let exists = |path: &Path| repair.fs.exists(path).unwrap_or(true);
+                if exists(&repair.dir.snap) || exists(&repair.dir.proxy()) {
+                    repair.dir.prepare(&repair.fs)?;
+                }
                 match repair.examine(self.cause.take(), self.failures)? {
                     Some(case) => case,
                     None => return Ok(Some(Recovered::default())),

@@ -3,11 +3,11 @@ use std::time::Duration;
 
 use varve_proto::raftpb::Snapshot;
 use varve_raftnode::membership::{Member, cluster_id};
+use varve_state::directory::evidence::{Db, Finding, Log, Overlap, Restore};
 
 use super::Repair;
 use super::case::Case;
-use super::evidence::{Db, Evidence, Finding, Listing, Log, Match, Peer, Running, Seen};
-use crate::member::history::Overlap;
+use super::evidence::{Evidence, Listing, Match, Peer, Progress, Running, Seen};
 use crate::member::replace::{is_replacement, placeholder};
 use crate::peers::routes::{Early, History, Origin, RejoinRequest, RejoinResponse, Standing};
 use crate::seeded::RecoveryBug;
@@ -73,6 +73,13 @@ pub(crate) struct Reached {
     pub(crate) history: Option<History>,
 }
 
+impl Reached {
+    /// Call this only for a peer that lists this member.
+    pub(super) fn listed_id(&self) -> u64 {
+        self.listed.as_ref().expect("the peer lists this member").id
+    }
+}
+
 /// One round of responses, in the order of [`Evidence::peers`].
 #[derive(Debug)]
 pub(crate) struct Survey {
@@ -122,24 +129,28 @@ impl Survey {
 impl Repair<'_> {
     pub(super) fn survey(&self, case: &Case, network: &dyn Network, waited: Duration) -> Survey {
         network.announce(case.early(self.token_hash()));
-        let local = case.local;
+        let local = case.found.local;
         let is_irrelevant = case.flags.force_new_cluster
-            || matches!(local.log, Log::BeforeRestore | Log::Misplaced)
-            || case.has_no_data() && !case.flags.auto_rejoin && !case.flags.founds_cluster;
+            || matches!(
+                local.log,
+                Log::BeforeRestore | Log::Misplaced | Log::Foreign
+            )
+            || matches!(local.database, Db::Missing | Db::Behind)
+            || local.has_no_data() && !case.flags.auto_rejoin && !case.flags.founds_cluster;
         let network = if is_irrelevant { &Offline } else { network };
-        let responses = network.ask(&case.peers, case.commit);
+        let responses = network.ask(&case.peers, case.found.commit);
         let classify = |response| self.classify(case, response);
         let mut peers: Vec<Peer> = responses.iter().map(classify).collect();
 
         // A confirmation makes the peers read their whole databases.
         let may_copy = case.flags.auto_repair
             && local.log == Log::Intact
-            && (matches!(local.database, Db::Corrupt | Db::Swapped)
+            && (matches!(local.database, Db::Corrupt | Db::Edited)
                 || matches!(local.finding, Finding::StartFails | Finding::Outvoted));
         let mut failures = Vec::new();
         for pair in peers.iter_mut().zip(&responses).filter(|_| may_copy) {
             if let ((Peer::Running(peer), Response::Running(reached)), Some(id)) =
-                (pair, case.member_id())
+                (pair, case.found.member_id())
                 && matches!(peer.log, Match::Same | Match::Behind)
             {
                 match network.confirm(reached, id) {
@@ -157,12 +168,15 @@ impl Repair<'_> {
             (_, Response::Early(early)) if early.has_run_with(self.token_hash()) => Seen::PeerData,
             _ => Seen::Nothing,
         });
-        let seen = seen.fold(case.seen, Seen::max);
+        let seen = seen.fold(case.progress.seen, Seen::max);
         let evidence = Evidence {
             flags: case.flags,
             local,
             peers,
-            seen,
+            progress: Progress {
+                seen,
+                ..case.progress
+            },
             waited,
         };
         Survey {
@@ -174,14 +188,18 @@ impl Repair<'_> {
     }
 
     fn classify(&self, case: &Case, response: &Response) -> Peer {
-        let lost_index = case.journal.lost_index.max(case.scan.last_index() + 1);
+        let lost_index = case
+            .found
+            .journal
+            .lost_index
+            .max(case.found.scan.last_index() + 1);
         let reached = match response {
             Response::Failed(_) | Response::Early(Early::Unknown | Early::HasRun(_)) => {
                 return Peer::Silent;
             }
             Response::Early(Early::NoData) => return Peer::Empty,
             Response::Early(Early::HasLog(starting)) => {
-                return match case.cluster_id() {
+                return match case.found.cluster_id() {
                     Some(id) if id != starting.cluster_id => Peer::Foreign,
                     _ => Peer::Starting {
                         is_restored: starting.origin == Origin::Restored,
@@ -192,7 +210,7 @@ impl Repair<'_> {
             Response::Running(reached) => reached,
         };
         if !self.is_own_cluster(case, reached) {
-            return if self.listing(case, reached).has_run() && case.cluster_id().is_none() {
+            return if self.listing(case, reached).has_run() && case.found.cluster_id().is_none() {
                 Peer::OtherToken
             } else {
                 Peer::Foreign
@@ -204,9 +222,9 @@ impl Repair<'_> {
             listing: self.listing(case, reached),
             is_restored: history.is_some_and(|history| history.origin == Origin::Restored),
             is_current: history.is_some_and(|history| history.is_current),
-            has_lost_entries: history.is_some_and(|history| match case.local.log {
+            has_lost_entries: history.is_some_and(|history| match case.found.local.log {
                 Log::Intact => history.last_index >= lost_index,
-                _ => history.reaches(case.target.0, case.applied_term),
+                _ => history.reaches(case.found.target.0, case.found.stored.term),
             }),
             is_partner: case.is_partner(reached),
             standing: None,
@@ -216,7 +234,7 @@ impl Repair<'_> {
 
     /// Without a WAL, the token has to show it. The peer runs with the same one, or has an ID that is derived from it.
     fn is_own_cluster(&self, case: &Case, peer: &Reached) -> bool {
-        if let Some(id) = case.cluster_id() {
+        if let Some(id) = case.found.cluster_id() {
             return id == peer.cluster_id;
         }
         let config = self.config;
@@ -247,10 +265,15 @@ impl Repair<'_> {
     }
 
     fn listing(&self, case: &Case, peer: &Reached) -> Listing {
-        let own_id = case.member_id();
+        let own_id = case.found.member_id();
         let under_own_id = peer.members.iter().find(|m| Some(m.id) == own_id);
         let placeholder = placeholder(&self.own_urls());
         let is_staged = |member: &Member| member.peer_urls.contains(&placeholder);
+        // etcdctl 3.4 keeps the old client URLs in a restore, and a restored etcd member lists them.
+        let own_row = own_id.and_then(|id| case.found.target.1.member(id));
+        let may_be_inherited = peer.history.is_none()
+            && case.found.local.restore == Restore::Fresh
+            && own_row.is_some_and(|own| !own.client_urls.is_empty());
         match under_own_id.or(peer.listed.as_ref()) {
             None if peer.members.iter().any(is_staged) => Listing::Replacement,
             None => Listing::Absent,
@@ -258,7 +281,7 @@ impl Repair<'_> {
                 Listing::Replacement
             }
             Some(member) if own_id.is_some_and(|id| id != member.id) => Listing::Other,
-            Some(member) if member.client_urls.is_empty() => Listing::Unstarted,
+            Some(member) if member.client_urls.is_empty() || may_be_inherited => Listing::Unstarted,
             Some(_) => Listing::Started,
         }
     }
@@ -271,7 +294,7 @@ impl Case {
         let Some(history) = &peer.history else {
             return true;
         };
-        let stored = &self.target.1;
+        let stored = &self.found.target.1;
         if stored.members().next().is_none() {
             return history.origin == Origin::Empty
                 || !history.is_current
@@ -292,29 +315,35 @@ impl Case {
             // etcd does not report a pending conf change. Beside it, a member starts only where etcd would.
             None => voters().count() == 2 && voters().any(|m| m.peer_urls.contains(&peer.url)),
         };
-        let own_id = self.scan.metadata.as_ref().map(|metadata| metadata.node_id);
+        let own_id = self
+            .found
+            .scan
+            .metadata
+            .as_ref()
+            .map(|metadata| metadata.node_id);
         let is_own = |own: &Member| !own.is_learner && own_id.is_none_or(|id| id == own.id);
         // A rejoin in progress will add a third voter.
         let is_rejoining = |member: &Member| member.is_learner && is_replacement(member.id);
         // A database that is ahead of the WAL may come from a cluster that was forced in between.
-        let is_ahead = self.local.database == Db::Intact && self.local.log != Log::Intact;
+        let is_ahead =
+            self.found.local.database == Db::Intact && self.found.local.log != Log::Intact;
         (is_one_of_two || RecoveryBug::AnyPeerIsPartner.is_enabled())
             && peer.listed.as_ref().is_some_and(is_own)
             && !peer.members.iter().any(is_rejoining)
-            && (!is_ahead || voters().all(|voter| self.target.1.member(voter.id).is_some()))
+            && (!is_ahead || voters().all(|voter| self.found.target.1.member(voter.id).is_some()))
     }
 
     pub(super) fn compare(&self, history: &History) -> Match {
         // One log can be applied to different databases: a restored member accepts the old leader's entries.
-        let origins = [self.scan.origin(), history.origin];
+        let origins = [self.found.scan.origin(), history.origin];
         if origins.contains(&Origin::Restored) && origins.contains(&Origin::Empty) {
             return Match::Different;
         }
-        let has_everything = history.committed >= self.acknowledged;
-        let overlap = history.anchor.map(|anchor| self.scan.compare(anchor));
+        let has_everything = history.committed >= self.found.acknowledged();
+        let overlap = history.anchor.map(|anchor| self.found.scan.compare(anchor));
         match overlap.unwrap_or(Overlap::None) {
             Overlap::Different => Match::Different,
-            Overlap::EqualTo(index) if index >= self.commit && has_everything => Match::Same,
+            Overlap::EqualTo(index) if index >= self.found.commit && has_everything => Match::Same,
             Overlap::EqualTo(_) => Match::Behind,
             Overlap::None
                 if has_everything

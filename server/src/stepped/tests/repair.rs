@@ -6,7 +6,9 @@ use std::sync::mpsc;
 use varve_proto::etcdserverpb::{CompactionRequest, PutRequest};
 use varve_proto::raftpb::Snapshot;
 use varve_snap::Snapshotter;
-use varve_vfs::{CrashRule, Fault, SimFs};
+use varve_state::directory::evidence::{Depth, Files, Fingerprint, Journal, Repaired};
+use varve_state::directory::repair::{Remedy, Source};
+use varve_vfs::{CrashRule, Fault, Fs as _, SimFs, durable};
 
 use super::{look, open, settle};
 use crate::config::EngineKind;
@@ -144,4 +146,137 @@ fn an_older_database_is_the_last_resort_and_must_match_the_wal() {
         let result = Member::repair_database(&fs, &member.settings, &mut progress, snapshot);
         assert!(!result.unwrap() && !progress.is_installing());
     }
+}
+
+impl Stopped {
+    fn files(&self, fs: &SimFs) -> Files {
+        let config = crate::stepped::open::config(&self.settings).unwrap();
+        crate::stepped::open::repair(&fs.shared(), &self.settings, &config).files
+    }
+}
+
+#[test]
+fn an_explicit_repair_is_completed_after_any_crash() {
+    for (engine, is_missing) in [
+        (EngineKind::Btree, true),
+        (EngineKind::Btree, false),
+        (EngineKind::Lsm, true),
+    ] {
+        let member = Stopped::new(engine);
+        let repair = |fs: &SimFs| {
+            let files = member.files(fs);
+            files.carry_out(files.propose(Some(Source::Wal))?)
+        };
+        for op in 0.. {
+            let mut fs = member.disk_with(None);
+            let dir = member.files(&fs).dir;
+            if is_missing {
+                fs.remove_dir_all(&dir.snap).unwrap();
+            } else {
+                durable::write_file(&fs, &dir.db(), &[0xa5; 8192], 0o600).unwrap();
+            }
+            fs.sync_everything();
+            let proposal = member.files(&fs).propose(None).unwrap();
+            assert_eq!(proposal.remedy, Remedy::From(Source::Wal));
+            fs.fail_at(fs.op_count() + op, Fault::Crash);
+            let result = member.files(&fs).carry_out(proposal);
+            let has_crashed = fs.is_crashed();
+            if has_crashed {
+                let rule = CrashRule::ALL[usize::try_from(op).unwrap() % CrashRule::ALL.len()];
+                fs = fs.crash_image(rule, op);
+                repair(&fs).unwrap();
+            } else {
+                result.unwrap();
+                fs.heal();
+            }
+            assert_eq!(
+                member.files(&fs).propose(None).unwrap().remedy,
+                Remedy::Nothing,
+                "operation {op}"
+            );
+            let sets = fs.read_dir(&dir.quarantine()).unwrap();
+            let is_kept = |set: &String| {
+                fs.exists(&dir.quarantine().join(set).join("db"))
+                    .unwrap_or(false)
+            };
+            assert!(is_missing || sets.iter().any(is_kept), "operation {op}");
+            assert_eq!(
+                look(&open(&fs, &member.settings)),
+                member.state,
+                "operation {op}"
+            );
+            if !has_crashed {
+                assert!(op > 10, "{op}");
+                break;
+            }
+        }
+    }
+}
+
+/// The last entry is a request, or the empty entry of a new leader.
+#[test]
+fn every_commit_records_the_last_applied_entry() {
+    for engine in [EngineKind::Btree, EngineKind::Lsm] {
+        let member = Stopped::new(engine);
+        let fs = member.disk_with(None);
+        for puts in [0, 0, 3, 0] {
+            let mut running = open(&fs, &member.settings);
+            write(&mut running, 1..1 + puts);
+            let (cluster_id, applied) = (running.ids().0, running.node().status().applied);
+            running.close().unwrap();
+            let files = member.files(&fs);
+            let engine = files.database().unwrap().inspect().unwrap().unwrap();
+            let expected = Fingerprint {
+                position: files
+                    .scan(Depth::Fingerprints)
+                    .unwrap()
+                    .at(applied)
+                    .unwrap(),
+                cluster_id,
+                is_from_empty: true,
+            };
+            assert!(expected.position.has_fingerprint());
+            assert_eq!(
+                Fingerprint::of(&*engine.snapshot().unwrap()),
+                Some(expected)
+            );
+        }
+    }
+}
+
+#[test]
+fn an_examination_keeps_no_request() {
+    let member = Stopped::new(EngineKind::Btree);
+    let fs = member.disk_with(None);
+    let files = member.files(&fs);
+    assert!(files.propose(None).unwrap().found.scan.entries.is_empty());
+    // Without the `.snap` files, the log is read from its beginning.
+    fs.remove_dir_all(&files.dir.snap).unwrap();
+    fs.create_dir_all(&files.dir.snap, 0o700).unwrap();
+    let boot = varve_raftnode::open_outline(
+        &files.fs,
+        &files.dir.wal,
+        &files.dir.snap,
+        files.wal,
+        |_| false,
+    )
+    .unwrap();
+    let kept = boot.entries_where(|entry| entry.data.is_some());
+    assert!(boot.last_index() > 20 && kept.len() == 1, "{kept:?}");
+}
+
+#[test]
+fn the_journal_of_varve_0_2_is_read() {
+    let member = Stopped::new(EngineKind::Btree);
+    let fs = member.disk_with(None);
+    let dir = member.files(&fs).dir;
+    let json = br#"{"pending":"database","cause":"x","owner":{"member_id":1,"cluster_id":2,"last_index":3},
+        "installing":{"index":7,"snapshot":null},"completed":"repair_from_wal","attempts":2,"peer_urls":[],"token":null}"#;
+    durable::write_file(&fs, &dir.repair_journal(), json, 0o600).unwrap();
+    let journal = Journal::read(&fs.shared(), &dir).unwrap();
+    assert_eq!(
+        (journal.completed, journal.attempts),
+        (Some(Repaired::Wal), 2)
+    );
+    assert_eq!(journal.installing.unwrap().index, 7);
 }

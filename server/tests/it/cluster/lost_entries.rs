@@ -185,7 +185,7 @@ fn an_intact_database_is_not_exchanged_for_a_forged_one() {
     std::fs::remove_file(database.with_extension("sums")).unwrap();
     start_beside_follower(&mut group, "new");
     assert!(!group.seats[1].wait_end().success());
-    wait_logged(&group, 1, "other contents at the same revision");
+    wait_logged(&group, 1, "differs from the intact part of this member");
 }
 
 #[test]

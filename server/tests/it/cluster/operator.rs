@@ -5,6 +5,7 @@ use std::process::Command;
 
 use super::group::{Group, wait_for};
 use super::membership::peer_json;
+use super::repair::explicit::assert_repair;
 use super::repair::{
     VALUE, assert_serves_the_value, cluster, failed_start, flip, stop_and_corrupt, utl,
 };
@@ -207,6 +208,8 @@ fn a_database_file_that_an_operator_swapped_in_gets_new_checksums() {
     let edited = group.dir.path().join("edited");
     std::fs::copy(database(&group, 0), &edited).unwrap();
     alter(&edited, VALUE, "balance=2000");
+    // File timestamps advance only at a kernel tick.
+    std::thread::sleep(std::time::Duration::from_millis(50));
     std::fs::rename(&edited, database(&group, 0)).unwrap();
     group.restart(0);
     assert_eq!(value(&group, 0, "account"), "balance=2000");
@@ -247,6 +250,8 @@ fn a_restored_member_that_lost_its_database_gets_the_restored_keys_back() {
     group.start_all();
     group.seats[2].stop();
     std::fs::remove_dir_all(group.seats[2].data_dir.join("member/snap")).unwrap();
+    assert!(failed_start(&mut group, 2).contains("the database is missing"));
+    assert_repair(&group, 2, &["--apply"], 0, "Done");
     group.restart(2);
     assert_eq!(value(&group, 2, "account"), VALUE);
 }

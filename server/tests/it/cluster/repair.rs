@@ -1,4 +1,6 @@
 //! A member with a corrupt database rebuilds it and keeps its ID.
+pub(super) mod explicit;
+
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -109,7 +111,7 @@ fn stopped_with_many_keys() -> (Group, PathBuf, Vec<u8>) {
 }
 
 #[test]
-fn the_wal_is_a_source_only_if_some_keys_can_be_compared_with_it() {
+fn a_proven_wal_is_a_source_although_no_key_is_readable() {
     let is_branch = |page: &[u8]| page[8] == 1;
     let has_keys = |page: &[u8]| page.windows(6).any(|window| window == b"filler");
     for spares_leaves in [true, false] {
@@ -121,13 +123,6 @@ fn the_wal_is_a_source_only_if_some_keys_can_be_compared_with_it() {
             }
         }
         std::fs::write(&path, bytes).unwrap();
-        if !spares_leaves {
-            let output = failed_start(&mut group, 0);
-            let advice = format!("move {} aside", path.display());
-            assert!(output.contains("too little of the database"), "{output}");
-            assert!(output.contains(&advice), "{output}");
-            std::fs::rename(&path, group.dir.path().join("aside")).unwrap();
-        }
         group.restart(0);
         assert_serves_the_value(&group, 0);
     }
@@ -299,29 +294,6 @@ fn a_rebuild_from_the_wal_must_reproduce_the_roles() {
     assert!(flip(&database) > 0);
     let output = failed_start(&mut group, 0);
     assert!(output.contains("part of the database in role"), "{output}");
-}
-
-#[test]
-fn ambiguous_grants_are_not_replayed() {
-    let mut group = cluster(1, &["--backend=btree"]);
-    group.ctl(&[0], &["role", "add", "r"]);
-    for end in ["b", "c", "d", "e", "f", "g", "h", "c"] {
-        group.ctl(&[0], &["role", "grant-permission", "r", "read", "a", end]);
-    }
-    group.ctl(&[0], &["put", "later", &"x".repeat(1500)]);
-    stop_and_corrupt(&mut group, 0);
-    let output = failed_start(&mut group, 0);
-    assert!(output.contains("apply differently"), "{output}");
-
-    // A copy of the corrupt file is not adopted either, and the advice works.
-    let database = group.seats[0].data_dir.join("member/snap/db");
-    let copy = group.dir.path().join("copy");
-    std::fs::copy(&database, &copy).unwrap();
-    std::fs::rename(&copy, &database).unwrap();
-    assert!(failed_start(&mut group, 0).contains("apply differently"));
-    std::fs::rename(&database, &copy).unwrap();
-    group.restart(0);
-    assert_serves_the_value(&group, 0);
 }
 
 fn add_role_row(database: &Path) {

@@ -3,6 +3,7 @@ use std::path::{Path, PathBuf};
 
 use super::group::{Group, etcd_37};
 use super::operator::{preflight, restore, save, value, wait_logged, wipe};
+use super::repair::explicit::assert_repair;
 use super::repair::{VALUE, cluster, failed_start, flip, stop_and_corrupt};
 
 /// A member with `--wal-dir`, restored without that flag after `restores - 1` earlier restores. Returns the directory.
@@ -137,7 +138,20 @@ fn empty_member() -> Group {
 }
 
 const NO_SNAPSHOT: &str = "--snapshot-count=1000";
-const OTHER_DATA: &str = "data from before the WAL's first entry";
+const FOREIGN: &str = "the WAL does not belong to the database";
+const BEFORE_RESTORE: &str = "the WAL is from before the restore";
+
+fn assert_wal_is_no_source(group: &mut Group) {
+    let output = failed_start(group, 0);
+    assert!(output.contains("no source for the database"), "{output}");
+    assert_repair(
+        group,
+        0,
+        &["--apply"],
+        1,
+        "To give up what only the database has",
+    );
+}
 
 #[test]
 #[ignore = "needs etcd 3.7 (VARVE_ETCD37)"]
@@ -146,8 +160,7 @@ fn a_wal_that_etcd_began_over_existing_keys_is_not_a_source() {
     let backup = save(&group);
     let_etcd_begin_a_wal(&mut group, &backup, NO_SNAPSHOT, &[&["put", "later", "x"]]);
     stop_and_corrupt(&mut group, 0);
-    let output = failed_start(&mut group, 0);
-    assert!(output.contains(OTHER_DATA), "{output}");
+    assert_wal_is_no_source(&mut group);
 }
 
 #[test]
@@ -160,8 +173,7 @@ fn a_wal_that_etcd_began_over_existing_users_or_leases_is_not_a_source() {
         let put = ["put", "account", VALUE];
         let_etcd_begin_a_wal(&mut group, &backup, NO_SNAPSHOT, &[&put]);
         stop_and_corrupt(&mut group, 0);
-        let output = failed_start(&mut group, 0);
-        assert!(output.contains(OTHER_DATA), "{output}");
+        assert_wal_is_no_source(&mut group);
     }
 }
 
@@ -175,8 +187,7 @@ fn a_wal_that_overwrites_the_backups_only_key_is_not_a_source() {
     let puts = [&["put", "account", VALUE][..], &["put", "account", "last"]];
     let_etcd_begin_a_wal(&mut group, &backup, NO_SNAPSHOT, &puts);
     stop_and_corrupt(&mut group, 0);
-    let output = failed_start(&mut group, 0);
-    assert!(output.contains(OTHER_DATA), "{output}");
+    assert_wal_is_no_source(&mut group);
 }
 
 #[test]
@@ -190,7 +201,8 @@ fn a_snapshot_without_voters_starts_and_disqualifies_its_wal() {
     group.seats[0].stop();
     std::fs::remove_file(group.seats[0].data_dir.join("member/snap/db")).unwrap();
     let output = failed_start(&mut group, 0);
-    assert!(output.contains("no source for the database"), "{output}");
+    assert!(output.contains("the database is missing"), "{output}");
+    assert_repair(&group, 0, &["--apply"], 1, "continues a restored database");
 }
 
 /// Before storage version 3.6, the database does not stand in for a missing `.snap` file.
@@ -274,12 +286,12 @@ fn the_old_wal_is_never_replayed_onto_a_promoted_database() {
     std::fs::rename(&database, &aside).unwrap();
     group.seats[0].flags = flags(&new);
     let output = failed_start(&mut group, 0);
-    assert!(output.contains("repeat `varveutl promote`"), "{output}");
+    assert!(output.contains("the database is missing"), "{output}");
     std::fs::rename(&aside, &database).unwrap();
-    for expected in ["old", VALUE] {
+    for (expected, refusal) in [("old", BEFORE_RESTORE), (VALUE, FOREIGN)] {
         group.seats[0].flags = flags(&old);
         let output = failed_start(&mut group, 0);
-        assert!(output.contains("directory belongs to cluster"), "{output}");
+        assert!(output.contains(refusal), "{output}");
         group.seats[0].flags = flags(&new);
         group.restart(0);
         assert_eq!(value(&group, 0, "account"), expected);
@@ -317,7 +329,11 @@ fn rejects_the_wal_with_any_database(group: &mut Group) {
             None => std::fs::rename(&database, &aside).unwrap(),
         }
         let output = failed_start(group, 0);
-        assert!(output.contains("directory belongs to cluster"), "{output}");
+        let refusals = ["no source for the database", "the database is missing"];
+        assert!(
+            refusals.iter().any(|text| output.contains(text)),
+            "{output}"
+        );
         assert!(std::fs::read(&database).ok() == content);
     }
     std::fs::rename(aside, &database).unwrap();
@@ -351,25 +367,27 @@ fn a_restored_member_rejects_the_old_clusters_wal_at_every_start() {
 
         group.seats[0].flags = old;
         let output = failed_start(&mut group, 0);
-        assert!(output.contains("directory belongs to cluster"), "{output}");
+        assert!(output.contains(FOREIGN), "{output}");
         rejects_the_wal_with_any_database(&mut group);
 
-        // A database that lists the WAL's member overrules a stale record.
-        std::fs::write(group.seats[0].data_dir.join("member/identity"), "[1,1]").unwrap();
+        // The record that Varve 0.2 kept is ignored, and removed.
+        let record = group.seats[0].data_dir.join("member/identity");
+        std::fs::write(&record, "[1,1]").unwrap();
         group.seats[0].flags = new;
         group.restart(0);
+        assert!(!record.exists());
         assert_eq!(value(&group, 0, "account"), VALUE);
     }
 }
 
 #[test]
-fn snapshot_files_reveal_an_old_wal_that_the_cluster_id_check_accepts() {
+fn an_old_wal_with_the_same_ids_is_rejected() {
     for (case, old_flag) in [
         ("same IDs", "--snapshot-count=15"),
         ("recreated", "--snapshot-count=15"),
         ("restored twice", "--snapshot-count=15"),
-        ("only etcd has run", "--initial-cluster-token=old"),
-        ("resized", "--snapshot-count=10000"),
+        ("only etcd has run", "--snapshot-count=15"),
+        ("no snapshot", "--snapshot-count=10000"),
     ] {
         let mut group = Group::new(vec![crate::harness::binary()]).unwrap();
         let [old, new] = ["old-wal", "new-wal"].map(|name| {
@@ -396,18 +414,15 @@ fn snapshot_files_reveal_an_old_wal_that_the_cluster_id_check_accepts() {
         group.start_all();
         group.ctl(&[0], &["put", "account", VALUE]);
         group.seats[0].stop();
-        let record = group.seats[0].data_dir.join("member/identity");
-        let [_, member]: [u64; 2] =
-            serde_json::from_slice(&std::fs::read(&record).unwrap()).unwrap();
-        match case {
-            "only etcd has run" => std::fs::remove_file(record).unwrap(),
-            "resized" => std::fs::write(record, format!("[1,{member}]")).unwrap(),
-            _ => {}
+        let mut refusal = FOREIGN;
+        if case == "only etcd has run" {
+            std::fs::remove_file(group.seats[0].data_dir.join("member/snap/db.sums")).unwrap();
+            refusal = "the database is older than the WAL's last snapshot";
         }
 
         group.seats[0].flags = old;
         let output = failed_start(&mut group, 0);
-        assert!(output.contains("from another history"), "{case}: {output}");
+        assert!(output.contains(refusal), "{case}: {output}");
         group.seats[0].flags = new;
         group.restart(0);
         assert_eq!(value(&group, 0, "account"), VALUE);

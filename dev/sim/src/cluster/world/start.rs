@@ -102,7 +102,7 @@ impl World<'_> {
         Ok(())
     }
 
-    fn create(&mut self, id: u64) -> Result<Box<Running>, Violation> {
+    pub(super) fn create(&mut self, id: u64) -> Result<Box<Running>, Violation> {
         if self.slot(id).standing == Standing::Joining {
             self.prepare_joiner(id)?;
         }

@@ -1,4 +1,6 @@
 //! Examines a data directory. Nothing here writes to it, or keeps the payloads of its entries.
+use std::path::PathBuf;
+
 use varve_proto::raftpb::Snapshot;
 use varve_raftnode::Bootstrapped;
 use varve_raftnode::membership::{Cluster, Member};
@@ -23,6 +25,7 @@ pub struct Examination {
     pub database: Database,
     pub stored: StoredState,
     pub scan: LogScan,
+    wal_dir: PathBuf,
     /// Why the WAL does not open.
     pub log_error: Option<StartError>,
     /// The highest index that is known to be committed, and that the WAL has.
@@ -59,6 +62,43 @@ impl Examination {
         self.pairing == Pairing::Proven
             && self.stored.fingerprint.is_some_and(|f| f.is_from_empty)
             && self.scan.covers(0, self.target.0)
+    }
+
+    /// The state of the database and of the WAL, for an operator.
+    pub fn describe(&self) -> [String; 2] {
+        let (stored, scan) = (&self.stored, &self.scan);
+        let database = match (stored.index, stored.fingerprint) {
+            (None, _) => "has an unreadable index".to_owned(),
+            (Some(0), _) => "has applied no entry".to_owned(),
+            (Some(index), Some(found)) if found.cluster_id != 0 => {
+                format!("is at index {index} of cluster {:x}", found.cluster_id)
+            }
+            (Some(index), _) => format!("is at index {index}"),
+        };
+        let wal = scan.metadata.as_ref().map_or("has no records".to_owned(), |wal| {
+            format!(
+                "is member {:x} of cluster {:x}, ends at index {}, and has its last snapshot at {}",
+                wal.node_id,
+                wal.cluster_id,
+                scan.last_index(),
+                scan.last_snapshot()
+            )
+        });
+        [
+            (self.database.path(), database),
+            (self.wal_dir.clone(), wal),
+        ]
+        .map(|(path, state)| format!("{} {state}", path.display()))
+    }
+
+    /// What ties the database to the WAL, for an operator.
+    pub fn proof(&self) -> &'static str {
+        match (self.pairing, self.stored.fingerprint) {
+            (Pairing::Proven, _) => "the WAL has the last entry that the database applied",
+            (Pairing::Foreign, _) => "the database was applied from another log",
+            (_, Some(_)) => "none, because the WAL lacks the last entry that the database applied",
+            (_, None) => "none, because the database has no fingerprint",
+        }
     }
 
     /// Why replaying the WAL cannot reproduce the database.
@@ -179,6 +219,7 @@ impl Files {
             database,
             stored,
             scan,
+            wal_dir: self.dir.wal.clone(),
             log_error,
             target,
         })

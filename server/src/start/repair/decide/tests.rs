@@ -1,8 +1,19 @@
-//! The rules of ADR 19, checked for every combination of local evidence with one peer, and for a sample with more.
+//! The rules of ADR 23, checked for every combination of local evidence with one peer, and for a sample with more.
+use varve_state::directory::evidence::Local;
+
 use super::*;
-use crate::start::repair::evidence::{Flags, Local};
+use crate::start::repair::evidence::{Flags, Progress};
 
 const BOOLS: [bool; 2] = [false, true];
+const UNTRIED: Progress = Progress {
+    source: None,
+    archive: Archived::Nothing,
+    seen: Seen::Nothing,
+    is_exhausted: false,
+    is_catching_up: false,
+    has_disk_error: false,
+};
+const SOURCES: [Option<Source>; 3] = [None, Some(Source::Wal), Some(Source::Archive)];
 
 /// Takes digits off a number, so that counting enumerates all combinations.
 struct Digits(usize);
@@ -45,22 +56,81 @@ fn members() -> Vec<(Flags, Local)> {
                 Log::Missing,
                 Log::Corrupt,
                 Log::Shortened,
+                Log::Foreign,
                 Log::BeforeRestore,
                 Log::Misplaced,
                 Log::Intact,
             ]),
-            database: d.pick(&[Db::Empty, Db::Intact, Db::Corrupt, Db::Swapped]),
-            restore: d.pick(&[Restore::None, Restore::Fresh, Restore::Earlier]),
+            database: d.pick(&[
+                Db::Empty,
+                Db::Missing,
+                Db::Behind,
+                Db::Intact,
+                Db::Corrupt,
+                Db::Edited,
+            ]),
+            restore: d.pick(&[
+                Restore::None,
+                Restore::Unfinished,
+                Restore::Fresh,
+                Restore::Earlier,
+            ]),
             knows_extent: d.pick(&BOOLS),
             is_one_of_two: d.pick(&BOOLS),
-            source: d.pick(&[None, Some(Source::Wal), Some(Source::Archive)]),
         };
         (flags, local)
     });
     members.retain(|(_, local)| {
-        !local.is_one_of_two || local.database == Db::Intact && local.knows_extent
+        (!local.is_one_of_two || local.database == Db::Intact && local.knows_extent)
+            && (local.restore != Restore::Unfinished || local.log == Log::Missing)
     });
     members
+}
+
+fn progresses() -> Vec<Progress> {
+    all(|d| Progress {
+        source: d.pick(&SOURCES),
+        archive: d.pick(&[
+            Archived::Nothing,
+            Archived::Unread,
+            Archived::Own,
+            Archived::Unclear,
+        ]),
+        seen: d.pick(&[Seen::Nothing, Seen::PeerData, Seen::OwnRun]),
+        is_exhausted: d.pick(&BOOLS),
+        is_catching_up: d.pick(&BOOLS),
+        has_disk_error: d.pick(&BOOLS),
+    })
+}
+
+/// The verdict on a plan where the files or the archive decide, whatever the peers say.
+fn local_verdict(e: &Evidence, plan: Plan) -> Option<bool> {
+    let (local, archive) = (e.local, e.progress.archive);
+    let (is_stop, is_unfinished) = (
+        matches!(plan, Plan::Stop(_)),
+        local.restore == Restore::Unfinished,
+    );
+    if local.has_no_data() {
+        return match plan {
+            Plan::ReadArchive => Some(archive == Archived::Unread),
+            Plan::RestoreArchive => Some(archive == Archived::Own && e.peers.is_empty()),
+            Plan::Stop(Reason::Archive) => {
+                Some(matches!(archive, Archived::Own | Archived::Unclear))
+            }
+            // A member does not start empty while its data may be elsewhere.
+            Plan::Start if archive != Archived::Nothing => Some(false),
+            _ => is_unfinished.then_some(is_stop),
+        };
+    }
+    match (local.log, local.database) {
+        (Log::Misplaced, _) => Some(plan == Plan::MoveLog),
+        // The right volume may yet be mounted, so nothing is written.
+        (Log::BeforeRestore | Log::Foreign, _) | (_, Db::Missing | Db::Behind) => Some(is_stop),
+        _ if is_unfinished || e.flags.force_new_cluster && e.progress.is_catching_up => {
+            Some(is_stop)
+        }
+        _ => None,
+    }
 }
 
 fn peers() -> Vec<Peer> {
@@ -119,13 +189,27 @@ fn follows_the_rules(e: &Evidence, plan: Plan) -> bool {
         Peer::Running(peer) => peer,
         other => panic!("{plan:?} names {other:?}"),
     };
-    let has_no_data = (local.log, local.database) == (Log::Missing, Db::Empty);
+    let has_no_data = local.has_no_data();
     let is_unusable =
-        matches!(local.database, Db::Corrupt | Db::Swapped) || local.finding == Finding::StartFails;
-    match local.log {
-        Log::BeforeRestore => return matches!(plan, Plan::Stop(_)),
-        Log::Misplaced => return plan == Plan::MoveLog,
-        _ => {}
+        matches!(local.database, Db::Corrupt | Db::Edited) || local.finding == Finding::StartFails;
+    // `varveutl verify` fails wherever the files alone prevent a start.
+    if matches!(plan, Plan::Stop(_))
+        && local.problem().is_none()
+        && !e.has_running_peer()
+        && !e.progress.is_catching_up
+    {
+        return false;
+    }
+    if let Some(verdict) = local_verdict(e, plan) {
+        return verdict;
+    }
+    if e.progress.is_exhausted
+        && matches!(
+            plan,
+            Plan::Copy(_) | Plan::Fetch(_) | Plan::Rebuild(_) | Plan::Rejoin(_)
+        )
+    {
+        return false;
     }
     // The only voter continues from its database.
     let has_log = local.log == Log::Intact
@@ -162,9 +246,9 @@ fn follows_the_rules(e: &Evidence, plan: Plan) -> bool {
         && flags.founds_cluster
         && !flags.force_new_cluster
         && if flags.auto_rejoin {
-            e.seen == Seen::OwnRun && !e.any(|peer| peer.is_current)
+            e.progress.seen == Seen::OwnRun && !e.any(|peer| peer.is_current)
         } else {
-            e.seen != Seen::Nothing && !e.has_running_peer()
+            e.progress.seen != Seen::Nothing && !e.has_running_peer()
         }
     {
         return false;
@@ -190,7 +274,7 @@ fn follows_the_rules(e: &Evidence, plan: Plan) -> bool {
                 && has_log
                 && is_unusable
                 && local.knows_extent
-                && local.source == Some(source)
+                && e.progress.source == Some(source)
         }
         Plan::Rejoin(at) => {
             let peer = running(at);
@@ -222,8 +306,8 @@ fn follows_the_rules(e: &Evidence, plan: Plan) -> bool {
                 && !peer.has_failed
                 && (may_replace || has_no_data && flags.auto_rejoin && !flags.founds_cluster)
         }
-        Plan::MoveLog => false,
-        Plan::Adopt => has_log && local.database == Db::Swapped,
+        Plan::MoveLog | Plan::ReadArchive | Plan::RestoreArchive => false,
+        Plan::Adopt => has_log && local.database == Db::Edited && !e.progress.has_disk_error,
         Plan::Start if has_no_data && flags.auto_rejoin && !flags.force_new_cluster => {
             let has_run = |peer: &Peer| match peer {
                 Peer::Running(peer) => {
@@ -238,15 +322,14 @@ fn follows_the_rules(e: &Evidence, plan: Plan) -> bool {
         }
         Plan::Start | Plan::Reindex => has_no_data || has_log && !is_unusable,
         Plan::Wait => e.waited < REJOIN_WAIT && !flags.force_new_cluster,
+        Plan::Stop(Reason::Exhausted) => e.progress.is_exhausted,
         // Where etcd starts and nothing is known to be wrong, so does Varve.
         Plan::Stop(_) if has_no_data => {
-            flags.auto_rejoin || e.seen != Seen::Nothing && !e.has_running_peer()
+            flags.auto_rejoin || e.progress.seen != Seen::Nothing && !e.has_running_peer()
         }
         Plan::Stop(_) => {
-            let is_suspect = matches!(
-                local.finding,
-                Finding::Outvoted | Finding::LostEntries | Finding::Replaced
-            ) || local.restore == Restore::Fresh;
+            let is_suspect = matches!(local.finding, Finding::LostEntries | Finding::Replaced)
+                || local.restore == Restore::Fresh;
             !has_log
                 || is_unusable
                 || is_suspect
@@ -269,26 +352,40 @@ fn check(evidence: &mut Evidence) {
 
 #[test]
 fn every_plan_follows_the_rules() {
-    let peers = peers();
+    let (peers, progresses) = (peers(), progresses());
     let mut rng = fastrand::Rng::with_seed(1);
     for (flags, local) in members() {
         let mut evidence = Evidence {
             flags,
             local,
             peers: Vec::new(),
-            seen: Seen::Nothing,
+            progress: UNTRIED,
             waited: Duration::ZERO,
         };
-        check(&mut evidence);
-        for peer in &peers {
-            evidence.peers.clear();
-            evidence.peers.push(*peer);
+        for progress in &progresses {
+            evidence.progress = *progress;
             check(&mut evidence);
         }
-        for _ in 0..100 {
+        // A source matters only for an unusable database, and no peer matters where the files decide.
+        let is_unusable = matches!(local.database, Db::Corrupt | Db::Edited)
+            || local.finding == Finding::StartFails;
+        let sources = match local_verdict(&evidence, Plan::Wait) {
+            Some(_) => &[],
+            None if is_unusable => &SOURCES[..],
+            None => &SOURCES[..1],
+        };
+        for &source in sources {
+            evidence.progress = Progress { source, ..UNTRIED };
+            for peer in &peers {
+                evidence.peers.clear();
+                evidence.peers.push(*peer);
+                check(&mut evidence);
+            }
+        }
+        for _ in 0..300 {
             // The last few are the peers that are not running.
             let from = rng.choice([0, peers.len() - 8]).unwrap();
-            evidence.seen = [Seen::Nothing, Seen::PeerData, Seen::OwnRun][rng.usize(..3)];
+            evidence.progress = progresses[rng.usize(..progresses.len())];
             evidence.peers.truncate(rng.usize(1..4));
             evidence
                 .peers
@@ -350,10 +447,12 @@ fn damage_is_repaired_when_a_healthy_peer_proves_the_history() {
                 restore: Restore::None,
                 knows_extent: true,
                 is_one_of_two: false,
-                source: Some(Source::Wal),
             },
             peers: vec![Peer::Silent, peer],
-            seen: Seen::Nothing,
+            progress: Progress {
+                source: Some(Source::Wal),
+                ..UNTRIED
+            },
             waited: Duration::ZERO,
         };
         assert_eq!(decide(&evidence), expected, "{evidence:#?}");

@@ -19,6 +19,12 @@ fn files(disk: &SimFs, path: &Path) -> Vec<PathBuf> {
     }
 }
 
+/// Every file on the disk, with its bytes.
+pub(super) fn contents(disk: &SimFs) -> Vec<(PathBuf, Option<Vec<u8>>)> {
+    let read = |path: PathBuf| (path.clone(), disk.read(&path).ok());
+    files(disk, "/".as_ref()).into_iter().map(read).collect()
+}
+
 /// The offset of the last byte of each occurrence of `text` under `dir`.
 fn find(disk: &SimFs, dir: &Path, text: &str) -> Vec<(PathBuf, u64)> {
     let mut found = Vec::new();

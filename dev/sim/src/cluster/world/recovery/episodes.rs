@@ -1,4 +1,6 @@
 //! The episodes, except a promotion.
+mod volumes;
+
 use varve_server::EngineKind;
 use varve_vfs::{CrashRule, SimFs};
 
@@ -89,7 +91,7 @@ impl World<'_> {
         );
         let victims = self.pick_members(count);
         let (first, are_all) = (victims[0], count >= size);
-        let mut drawn = Vec::new();
+        let (mut drawn, mut deleted) = (Vec::new(), Vec::new());
         for (id, old_disk) in victims
             .iter()
             .filter_map(|id| old_disks.iter().find(|(of, _)| of == id))
@@ -110,6 +112,7 @@ impl World<'_> {
                 self.inflict(*id, kind, old_disk)?;
             }
             drawn.extend_from_slice(kinds);
+            deleted.extend(matches!(kinds, [DeleteDatabase | DeleteFile]).then_some(*id));
         }
         // A member that is down when the others compare their data.
         if drawn.contains(&Forge) && self.rng.chance(600) {
@@ -125,6 +128,14 @@ impl World<'_> {
         if drawn == [Wipe] && self.rng.chance(600) {
             self.wipe(first);
             self.disturb(10)?;
+        }
+
+        // Only the operator knows that a missing database is lost.
+        if !deleted.is_empty() {
+            self.end_faults();
+        }
+        for id in deleted {
+            self.repair_explicitly(id)?;
         }
 
         let is_only = |kinds: &[Damage]| drawn.iter().all(|kind| kinds.contains(kind));
@@ -237,6 +248,9 @@ impl World<'_> {
 
     /// Members start on their empty mount points, one after another. The volumes return before the server's hold ends.
     pub(super) fn mount_late(&mut self) -> Checked {
+        if self.plan.settings.wal_dir.is_some() && self.rng.chance(800) {
+            return self.mount_data_late();
+        }
         if !self.plan.settings.auto_rejoin {
             return Ok(());
         }
@@ -409,6 +423,9 @@ impl World<'_> {
         }
         self.await_health(&[clone])?;
         self.serve(10)?;
+        if self.rng.chance(500) {
+            self.start_with_wal_of(id, clone)?;
+        }
         self.stop(clone);
         self.slot_mut(clone).standing = Standing::Gone;
         self.restore_health(false)
