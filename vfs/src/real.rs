@@ -158,6 +158,11 @@ impl File for RealFile {
     }
 }
 
+fn is_read_only(dir: &fs::File) -> bool {
+    use rustix::fs::{StatVfsMountFlags, fstatvfs};
+    fstatvfs(dir).is_ok_and(|found| found.f_flag.contains(StatVfsMountFlags::RDONLY))
+}
+
 impl Fs for RealFs {
     fn working_dir(&self) -> Option<std::path::PathBuf> {
         // If it was deleted, relative paths stay as they are.
@@ -212,7 +217,14 @@ impl Fs for RealFs {
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         match fs::File::open(path) {
-            Ok(dir) => os::sync_all(&dir),
+            Ok(dir) => match os::sync_all(&dir) {
+                // A file system that is never writable, such as squashfs, has no fsync, but can hold a writable mount
+                // point. EROFS stays an error, because a disk that failed is remounted read-only.
+                Err(error) if error.kind() == io::ErrorKind::InvalidInput && is_read_only(&dir) => {
+                    Ok(())
+                }
+                synced => synced,
+            },
             // A directory that can be entered but not listed cannot be opened either.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied && path.is_dir() => {
                 // Unless it is writable, this process has not changed it.

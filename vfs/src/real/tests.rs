@@ -119,3 +119,12 @@ fn a_durable_write_replaces_the_file_and_leaves_no_temporary() {
     assert_eq!(RealFs.read_dir(dir.path()).unwrap(), ["state"]);
     assert_eq!(RealFs.metadata(&path).unwrap().mode, 0o640);
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_directory_without_fsync_syncs_only_on_a_read_only_mount() {
+    let mounts = fs::read_to_string("/proc/self/mounts").unwrap();
+    let proc = mounts.lines().rfind(|line| line.contains(" /proc proc "));
+    let is_read_only = proc.unwrap().contains(" proc ro");
+    assert_eq!(RealFs.sync_dir("/proc".as_ref()).is_ok(), is_read_only);
+}
