@@ -1,6 +1,7 @@
 //! Returns the space that compactions have freed. Commits do that bit by bit, so this is for an idle or stalled database.
 //!
 //! Each attempt runs on an `mvcc-shrink` thread, because it can take long and must not delay expiry.
+//! If no thread can be started, it runs on the maintenance thread, so that a full disk is still freed.
 
 use std::thread::{self, Scope, ScopedJoinHandle};
 
@@ -61,12 +62,24 @@ impl<'scope> Shrinker<'scope> {
         if self.ticks_to_skip == 0 {
             self.ticks_to_skip = 1 << self.attempts.min(MAX_BACKOFF_EXPONENT);
             self.attempts = self.attempts.saturating_add(1);
-            // A failed spawn counts as an attempt, so a later tick retries it.
             let builder = thread::Builder::new().name("mvcc-shrink".into());
-            self.thread = builder.spawn_scoped(scope, || attempt(shared)).ok();
+            self.thread = spawn_or_run(builder, scope, || attempt(shared));
         }
         Ok(())
     }
+}
+
+/// Returns `None` if `work` had to run on the caller's thread.
+fn spawn_or_run<'scope, T: Send + 'scope>(
+    builder: thread::Builder,
+    scope: &'scope Scope<'scope, '_>,
+    work: impl FnOnce() -> T + Copy + Send + 'scope,
+) -> Option<ScopedJoinHandle<'scope, T>> {
+    let thread = builder.spawn_scoped(scope, work).ok();
+    if thread.is_none() {
+        work();
+    }
+    thread
 }
 
 fn is_wasteful(store: &Store) -> bool {
@@ -88,5 +101,22 @@ impl Shared {
         self.shortages.settle(0);
         self.shortages.reserve.trim();
         Ok(reclaimed.map(drop)?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+    use super::*;
+
+    #[test]
+    fn an_attempt_runs_even_if_no_thread_can_be_started() {
+        let has_run = AtomicBool::new(false);
+        let impossible = thread::Builder::new().stack_size(1 << 60);
+        thread::scope(|scope| {
+            assert!(spawn_or_run(impossible, scope, || has_run.store(true, Relaxed)).is_none());
+        });
+        assert!(has_run.load(Relaxed));
     }
 }
