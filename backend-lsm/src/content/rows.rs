@@ -2,6 +2,7 @@
 //!
 //! With them, a lookup reads only the row that it returns, and nothing for a missing key. The row is verified on every
 //! read, because the kernel may reload a mapped page at any time.
+use crate::format::cells::Spot;
 
 /// A row's key length, key and value within its cell.
 #[derive(Clone, Copy, Debug)]
@@ -11,6 +12,13 @@ pub(crate) struct Row {
     pub(crate) checksum: u32,
 }
 
+/// A block's offset and first row within its cell.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BlockStart {
+    pub(crate) offset: u16,
+    pub(crate) row: u16,
+}
+
 #[derive(Debug)]
 pub(crate) struct CellRows {
     pub(crate) first_key: Box<[u8]>,
@@ -18,6 +26,8 @@ pub(crate) struct CellRows {
     pub(crate) fingerprints: Box<[u16]>,
     /// Empty if the cell is compressed, or too large for a [`Row`].
     pub(crate) rows: Box<[Row]>,
+    /// The blocks of a cell without `rows`.
+    pub(crate) blocks: Box<[BlockStart]>,
 }
 
 impl CellRows {
@@ -32,11 +42,29 @@ impl CellRows {
             .filter_map(move |(at, found)| (*found == wanted).then_some(at))
     }
 
+    /// The part of `cell` that has the row at position `at`.
+    pub(crate) fn block_of(&self, cell: Spot, at: usize) -> Spot {
+        let (earlier, later) = self.blocks.split_at(
+            self.blocks
+                .partition_point(|block| usize::from(block.row) <= at),
+        );
+        let (start, row) = earlier
+            .last()
+            .map_or((0, 0), |block| (block.offset, block.row));
+        let end = later.first().map_or(cell.len, |block| block.offset.into());
+        Spot {
+            offset: cell.offset + u64::from(start),
+            len: end.saturating_sub(start.into()),
+            ordinal: cell.ordinal.saturating_add(row.into()),
+        }
+    }
+
     pub(crate) fn bytes(&self) -> usize {
         size_of::<Self>()
             + self.first_key.len()
             + size_of_val(&*self.fingerprints)
             + size_of_val(&*self.rows)
+            + size_of_val(&*self.blocks)
     }
 }
 

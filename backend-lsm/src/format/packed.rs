@@ -11,6 +11,7 @@
 use std::cell::RefCell;
 use std::collections::{HashMap, VecDeque};
 use std::fmt;
+use std::hash::{BuildHasherDefault, Hasher};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -113,9 +114,30 @@ struct Entry {
     asked_for: bool,
 }
 
+/// Hashes a file number and an offset. The engine chooses both, so collisions need no keyed hash.
+#[derive(Default)]
+struct PlaceHasher(u64);
+
+impl Hasher for PlaceHasher {
+    fn write(&mut self, bytes: &[u8]) {
+        for byte in bytes {
+            self.write_u64((*byte).into());
+        }
+    }
+
+    fn write_u64(&mut self, word: u64) {
+        self.0 = (self.0.rotate_left(29) ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    }
+
+    fn finish(&self) -> u64 {
+        // The table indexes by the low bits, which the multiplication does not mix.
+        self.0 ^ (self.0 >> 32)
+    }
+}
+
 #[derive(Debug, Default)]
 struct Entries {
-    by_place: HashMap<(u64, u64), Entry>,
+    by_place: HashMap<(u64, u64), Entry, BuildHasherDefault<PlaceHasher>>,
     order: VecDeque<(u64, u64)>,
     bytes: usize,
 }

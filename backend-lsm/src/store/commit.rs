@@ -30,6 +30,9 @@ use crate::version::Buckets;
 /// The body size of a block of records.
 const BLOCK_BYTES: usize = CELL_BYTES - HEADER_LEN;
 
+/// The most that a stamp's block takes, with its length and padding.
+const STAMP_BYTES: u64 = (HEADER_LEN + Stamp::MAX_LEN + 8) as u64;
+
 /// Blocks of a large commit that are written together, so that it needs no memory of its own size.
 const WRITE_BYTES: usize = 256 << 10;
 /// From so many bytes on a commit is synced beside its writing.
@@ -130,7 +133,8 @@ impl Writer {
 
     /// Puts a commit together; `None` if it changes nothing.
     pub(crate) fn prepare(&mut self, store: &Store, batch: &Batch) -> Result<Option<Prepared>> {
-        self.make_room(store, most_bytes(batch))?;
+        let stamp = batch.stamp().or(store.newest().buckets.stamp);
+        self.make_room(store, most_bytes(batch) + stamp.map_or(0, |_| STAMP_BYTES))?;
         let Some(log) = &self.log else {
             return Ok(None);
         };
@@ -155,7 +159,6 @@ impl Writer {
         let Output {
             mut blocks, ahead, ..
         } = out;
-        let stamp = batch.stamp().or(next.stamp);
         if blocks.end() == log.end && stamp == next.stamp {
             self.buffer = blocks.finish();
             return Ok(None);
@@ -253,9 +256,9 @@ fn most_bytes(batch: &Batch) -> u64 {
         names += 2 * bucket.as_bytes().len() + 32;
         buckets += 1;
     }
-    let pairs = batch.bytes() + 12 * batch.len() + names + Stamp::MAX_LEN;
+    let pairs = batch.bytes() + 12 * batch.len() + names;
     // Two blocks in a row hold more than one is meant to; a header and what fills up a block take less than 32.
-    let blocks = 2 * pairs / BLOCK_BYTES + 4 * buckets + 3;
+    let blocks = 2 * pairs / BLOCK_BYTES + 4 * buckets + 2;
     (pairs + 32 * blocks) as u64
 }
 

@@ -44,7 +44,7 @@ fn batch(from: u64, to: u64, len: usize) -> Batch {
 }
 
 /// Files of a store that has every structure: closed and open logs, a sorted file with compressed blocks, marks of dead
-/// pairs, pairs in memory.
+/// pairs, pairs in memory, stamps.
 fn sample() -> &'static Vec<(String, Vec<u8>)> {
     static FILES: OnceLock<Vec<(String, Vec<u8>)>> = OnceLock::new();
     FILES.get_or_init(|| {
@@ -55,6 +55,9 @@ fn sample() -> &'static Vec<(String, Vec<u8>)> {
             for lease in 0..8u64 {
                 let key = format!("{:02}", (lease * 7 + n * 3) % 40);
                 batch.put(LEASE, key.into(), vec![3; 60].into());
+            }
+            if n == 4 {
+                batch.set_stamp(varve_backend::Stamp::from_array([9; 24]));
             }
             db.commit(&batch).expect("a healthy disk");
         }
@@ -150,6 +153,7 @@ fn salvage(fs: &SimFs) {
     let Ok(db) = LsmSalvage::open(&fs.shared(), DB.as_ref()) else {
         return;
     };
+    std::hint::black_box(db.stamp());
     let proceed = Ok::<(), std::convert::Infallible>(());
     for (id, _) in db.buckets() {
         let Ok(()) = db.read_bucket(id, &mut |_| proceed);

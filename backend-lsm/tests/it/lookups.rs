@@ -32,6 +32,9 @@ fn a_lookup_decompresses_only_a_few_rows() {
     let file = std::path::Path::new("/db").join(&db.segments()[0].name);
     disk.spoil(&file, 80).unwrap();
     assert_eq!(failures(), 3);
+    // The lookups in later blocks of its cell do not read its header either.
+    disk.spoil(&file, 48).unwrap();
+    assert_eq!(failures(), 3);
 }
 
 #[test]

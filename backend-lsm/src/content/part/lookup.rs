@@ -7,7 +7,7 @@ use varve_backend::Result;
 use super::search::CellSearch;
 use super::{Block, Group, Part};
 use crate::content::row_cache::CachedRows;
-use crate::content::rows::{CellRows, Row, fingerprint};
+use crate::content::rows::{BlockStart, CellRows, Row, fingerprint};
 use crate::file::{Buf, DataFile};
 use crate::format::block::HEADER_LEN;
 use crate::format::cells::Spot;
@@ -216,7 +216,9 @@ impl Part {
         let spot = self.index.get()?.spot(cell)?;
         let ordinal = spot.ordinal.checked_add(u32::try_from(at).ok()?)?;
         let Some(row) = rows.rows.get(at) else {
-            return self.read_from_block(cell, spot, ordinal, key).map(Some);
+            return self
+                .read_from_block(cell, rows.block_of(spot, at), ordinal, key)
+                .map(Some);
         };
         let offset = spot.offset + u64::from(row.start);
         let bytes = self.file.read(offset, row.len.into()).ok()?;
@@ -289,8 +291,14 @@ impl Part {
     #[inline(never)]
     fn summarize(&self, spot: Spot, pattern: Pattern) -> Option<CellRows> {
         let (mut first_key, mut fingerprints, mut rows) = (None, Vec::new(), Vec::new());
+        let mut blocks = Vec::new();
         self.visit_blocks(spot, pattern, |block| {
             let pairs = block.pairs()?;
+            if let Ok(offset) = u16::try_from(block.offset - spot.offset)
+                && let Ok(row) = u16::try_from(fingerprints.len())
+            {
+                blocks.push(BlockStart { offset, row });
+            }
             let body_start = usize::try_from(block.offset - spot.offset).ok()? + HEADER_LEN;
             fingerprints.reserve_exact(pairs.len());
             rows.reserve_exact(pairs.len());
@@ -314,11 +322,14 @@ impl Part {
         })?;
         if rows.len() < fingerprints.len() {
             rows.clear();
+        } else {
+            blocks.clear();
         }
         Some(CellRows {
             first_key: first_key?,
             fingerprints: fingerprints.into(),
             rows: rows.into(),
+            blocks: blocks.into(),
         })
     }
 }

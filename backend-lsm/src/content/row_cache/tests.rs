@@ -8,6 +8,7 @@ fn rows(count: usize) -> CellRows {
         first_key: Box::default(),
         fingerprints: vec![0; count].into(),
         rows: Box::default(),
+        blocks: Box::default(),
     }
 }
 
