@@ -1,10 +1,11 @@
 //! Page checksums, which bbolt's format has no room for.
 //!
-//! The table in memory has the CRC-32 of each run of pages at its first page, and zero at its other pages. `file` stores
-//! it next to the database. An entry changes only while its page is free, so readers of any commit can share the table.
-//! Lookups use the finer checksums in `groups`, which exist only in memory.
+//! The table in memory has the CRC-32 of each run of pages at its first page, and a `prefix` or zero at its other pages.
+//! `file` stores it next to the database. An entry changes only while its page is free, so readers of any commit can share
+//! the table. Lookups use the finer checksums in `groups`, which exist only in memory.
+use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 
 use crate::freelist::Run;
 use groups::GroupCache;
@@ -12,6 +13,7 @@ use groups::GroupCache;
 pub(crate) mod file;
 pub(crate) mod groups;
 mod meta_copy;
+pub(crate) mod prefix;
 mod stamp;
 #[cfg(test)]
 mod tests;
@@ -21,12 +23,14 @@ pub(crate) fn checksum(bytes: &[u8]) -> u32 {
     crc32fast::hash(bytes).max(1)
 }
 
-/// A run of pages and its checksum.
+/// A run of pages and its checksum. Entries for runs of no pages hold prefixes and other fields.
 pub(crate) type RunChecksum = (Run, u32);
 
 #[derive(Clone)]
 pub(crate) struct Table {
     runs: Arc<[AtomicU32]>,
+    /// One bit per page, which is set if its slot holds a prefix.
+    prefixes: Arc<[AtomicU64]>,
     groups: Arc<GroupCache>,
 }
 
@@ -42,6 +46,7 @@ impl Table {
     pub(crate) fn new(pages: u64) -> Self {
         Self {
             runs: (0..pages).map(|_| AtomicU32::new(0)).collect(),
+            prefixes: (0..pages.div_ceil(64)).map(|_| AtomicU64::new(0)).collect(),
             groups: Arc::new(GroupCache::new()),
         }
     }
@@ -51,9 +56,14 @@ impl Table {
         if pages <= self.runs.len() as u64 {
             return self.clone();
         }
+        let pages = pages + pages / 4;
+        let bits = |page| self.prefix_bits(page).map_or(0, |bits| bits.load(Relaxed));
         Self {
-            runs: (0..pages + pages / 4)
+            runs: (0..pages)
                 .map(|page| AtomicU32::new(self.get(page)))
+                .collect(),
+            prefixes: (0..pages.div_ceil(64))
+                .map(|word| AtomicU64::new(bits(word * 64)))
                 .collect(),
             groups: Arc::clone(&self.groups),
         }
@@ -67,13 +77,56 @@ impl Table {
         self.slot(page).map_or(0, |slot| slot.load(Relaxed))
     }
 
-    /// Pages past the end of the table are ignored.
+    fn prefix_bits(&self, page: u64) -> Option<&AtomicU64> {
+        self.prefixes.get(usize::try_from(page / 64).ok()?)
+    }
+
+    fn prefix(&self, page: u64) -> Option<u32> {
+        let is_prefix = self.prefix_bits(page)?.load(Relaxed) >> (page % 64) & 1 == 1;
+        is_prefix.then(|| self.get(page))
+    }
+
+    /// Whether a run starts at `page`, or did before it was freed.
+    pub(crate) fn starts_run(&self, page: u64) -> bool {
+        self.get(page) != 0 && self.prefix(page).is_none()
+    }
+
+    /// Pages past the end of the table are ignored. Only one thread may call this at a time.
     pub(crate) fn set(&self, (run, checksum): RunChecksum) {
-        let slots =
-            (run.start..run.start.saturating_add(run.len)).map_while(|page| self.slot(page));
-        for (position, slot) in slots.enumerate() {
-            slot.store(if position == 0 { checksum } else { 0 }, Relaxed);
+        let end = run.start.saturating_add(run.len);
+        for page in run.start..end.min(self.runs.len() as u64) {
+            self.store(page, if page == run.start { checksum } else { 0 }, false);
         }
+        for (page, prefix) in prefix::decode((run, checksum)) {
+            self.store(page, prefix, true);
+        }
+    }
+
+    fn store(&self, page: u64, value: u32, is_prefix: bool) {
+        if let Some((slot, bits)) = self.slot(page).zip(self.prefix_bits(page)) {
+            let others = bits.load(Relaxed) & !(1 << (page % 64));
+            bits.store(others | u64::from(is_prefix) << (page % 64), Relaxed);
+            slot.store(value, Relaxed);
+        }
+    }
+
+    /// Whether `bytes` are known to be the intact `pages` of `run`. False if their prefixes are missing.
+    pub(crate) fn pages_match(&self, run: Run, pages: Range<u64>, bytes: &[u8]) -> bool {
+        let before = if pages.start == run.start {
+            Some(0)
+        } else {
+            self.prefix(pages.start)
+        };
+        let after = if pages.end == run.end() {
+            Some(self.get(run.start))
+        } else {
+            self.prefix(pages.end)
+        };
+        before.zip(after).is_some_and(|(before, after)| {
+            let mut crc = crc32fast::Hasher::new_with_initial(before);
+            crc.update(bytes);
+            crc.finalize() == after
+        })
     }
 
     /// Ties a group's checksum to the current contents of `page`. The multiplication keeps the two CRCs, which are
@@ -101,8 +154,20 @@ impl Table {
     }
 
     fn entries(&self, pages: u64) -> impl Iterator<Item = RunChecksum> {
-        (0..pages)
-            .map(|start| (Run { start, len: 1 }, self.get(start)))
-            .filter(|(_, checksum)| *checksum != 0)
+        let mut pages = 0..pages;
+        std::iter::from_fn(move || {
+            loop {
+                let start = pages.next()?;
+                if self.starts_run(start) {
+                    return Some((Run { start, len: 1 }, self.get(start)));
+                }
+                let second = self.prefix(start + 1);
+                let entry = |first| prefix::entry(start, first, second.unwrap_or(0));
+                if let Some(entry) = self.prefix(start).and_then(entry) {
+                    pages.start += u64::from(second.is_some());
+                    return Some(entry);
+                }
+            }
+        })
     }
 }

@@ -15,8 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use varve_backend::{Error, ErrorKind, Result};
 use varve_vfs::{File, SyncAhead};
 
-use crate::checksums::{RunChecksum, checksum};
-use crate::freelist::Run;
+use crate::checksums::{RunChecksum, prefix};
 
 /// Bytes written at a time: enough that the call itself costs little, and no more, because for larger
 /// writes Linux takes large folios into its page cache, which are memory that nobody used lately. In a
@@ -75,14 +74,8 @@ impl<'e> Out<'e> {
         let start = self.buf.len();
         self.buf = build(std::mem::take(&mut self.buf));
         if let Some(checksums) = &mut self.checksums {
-            let bytes = &self.buf[start..];
-            checksums.push((
-                Run {
-                    start: id,
-                    len: bytes.len() as u64 / self.target.page_size,
-                },
-                checksum(bytes),
-            ));
+            let page_size = usize::try_from(self.target.page_size).unwrap_or(usize::MAX);
+            prefix::push_run(id, &self.buf[start..], page_size, checksums);
         }
         let whole = self.buf.len() - self.buf.len() % WRITE_BYTES;
         self.write(whole)

@@ -18,12 +18,13 @@ use varve_backend::bbolt::{
 };
 use varve_backend::{Error, ErrorKind, Result};
 
-use crate::checksums::groups::GROUPS;
 use crate::checksums::{Table, checksum};
 use crate::generations::Generations;
 use crate::read_ahead::BATCH_PAGES;
 use crate::slice::Slice;
 use crate::source::{PageBuf, PageSource};
+
+mod verify;
 
 /// No tree of a sound file is this deep: branches have at least two children.
 pub(crate) const MAX_DEPTH: usize = 64;
@@ -85,6 +86,8 @@ pub(crate) struct Node<'a> {
     /// Offset of `page` in the file.
     offset: u64,
     header: PageHeader,
+    /// Whether its overflow pages are mapped, and were not requested from disk.
+    is_lazy: bool,
 }
 
 /// One pair of a leaf, as ranges of the page.
@@ -206,16 +209,26 @@ impl Pages {
 
     /// A leaf or branch page.
     pub(crate) fn node(&self, id: u64) -> Result<Node<'_>> {
+        self.read_node(id, false)
+    }
+
+    /// A node of which the caller needs one element. With deferred verification, the other elements' pages are not read.
+    pub(crate) fn node_for_one_key(&self, id: u64) -> Result<Node<'_>> {
+        self.read_node(id, self.defers_verification)
+    }
+
+    fn read_node(&self, id: u64, may_be_lazy: bool) -> Result<Node<'_>> {
         let (header, first) = self.checked_header(id)?;
         let offset = self.offset(id);
-        let page = if header.overflow == 0 {
-            first
+        let (page, is_lazy) = if header.overflow == 0 {
+            (first, false)
         } else {
-            let pages = usize::try_from(header.overflow)
-                .unwrap_or(usize::MAX)
-                .saturating_add(1);
-            self.source
-                .read(offset, pages.saturating_mul(self.page_size))?
+            let overflow = usize::try_from(header.overflow).unwrap_or(usize::MAX);
+            let len = overflow.saturating_add(1).saturating_mul(self.page_size);
+            match self.source.mapped(offset, len) {
+                Some(bytes) if may_be_lazy && header.count > 1 => (PageBuf::Borrowed(bytes), true),
+                _ => (self.source.read(offset, len)?, false),
+            }
         };
         if !self.defers_verification {
             self.verify(id, &page)?;
@@ -228,6 +241,7 @@ impl Pages {
             end,
             offset,
             header,
+            is_lazy,
         };
         node.check_elements()?;
         if node.is_branch() && node.count() == 0 {
@@ -357,72 +371,15 @@ impl<'a> Node<'a> {
             .ok_or_else(|| self.bad_element(index))
     }
 
-    /// Verifies a leaf element's flags, key and value, or a branch element's child pointer, unless the node was verified
-    /// when it was read. Calling it after reading the element also catches a bit that flips in between.
+    /// Requests a long range of a lazy node from disk at once, instead of by one page fault after another.
     #[inline]
-    pub(crate) fn verify_element(&self, index: usize) -> Result<()> {
-        let Some(table) = self.pages.deferred_checksums() else {
-            return Ok(());
-        };
-        // A group would be no smaller than the node.
-        if self.count() == 1 {
-            return self.pages.verify(self.id(), &self.page);
+    pub(crate) fn load(&self, range: &Range<usize>) {
+        if self.is_lazy
+            && let Ok(start) = u64::try_from(range.start)
+        {
+            // The node is mapped, so this cannot fail.
+            drop(self.pages.source.read(self.offset + start, range.len()));
         }
-        let group = index >> self.group_shift();
-        match self.group_checksum(group) {
-            Some(checksum) if table.group_matches(self.id(), group, checksum) => Ok(()),
-            _ => self.verify_and_cache_groups(table),
-        }
-    }
-
-    #[inline(never)]
-    fn verify_and_cache_groups(&self, table: &Table) -> Result<()> {
-        // In the opposite order, a bit that flipped between the two steps would be cached as valid.
-        let checksums: [_; GROUPS] = std::array::from_fn(|group| self.group_checksum(group));
-        self.pages.verify(self.id(), &self.page)?;
-        for (group, checksum) in checksums.into_iter().enumerate() {
-            if let Some(checksum) = checksum {
-                table.cache_group(self.id(), group, checksum);
-            }
-        }
-        Ok(())
-    }
-
-    /// The end of the elements that are verified together with this one.
-    pub(crate) fn group_end(&self, index: usize) -> usize {
-        ((index >> self.group_shift()) + 1) << self.group_shift()
-    }
-
-    /// The base 2 logarithm of the number of elements per group.
-    #[inline]
-    fn group_shift(&self) -> u32 {
-        self.count()
-            .div_ceil(GROUPS)
-            .next_power_of_two()
-            .trailing_zeros()
-    }
-
-    /// The CRC of the node's type and count, a group's element headers and, in a leaf, the group's keys and values.
-    /// `None` if the group is empty or out of bounds.
-    fn group_checksum(&self, group: usize) -> Option<u32> {
-        let shift = self.group_shift();
-        let indices = group << shift..self.count().min((group + 1) << shift);
-        let elements = self
-            .elements()
-            .get(indices.clone())
-            .filter(|elements| !elements.is_empty())?;
-        let seed = (u32::from(self.header.flags) << 16) | u32::from(self.header.count);
-        let mut crc = crc32fast::Hasher::new_with_initial(seed);
-        crc.update(elements.as_flattened());
-        if !self.is_branch() {
-            let (mut start, mut end) = (usize::MAX, 0);
-            for index in indices {
-                let entry = self.leaf_entry(index)?;
-                (start, end) = (start.min(entry.key.start), end.max(entry.value.end));
-            }
-            crc.update(self.page.get(start..end)?);
-        }
-        Some(crc.finalize())
     }
 
     /// Asks for the pair of a leaf that is looked at next, if its value is large: for its beginning and for
@@ -548,6 +505,7 @@ impl<'a> Node<'a> {
             end: entry.value.end,
             offset: self.offset,
             header: inline,
+            is_lazy: false,
         };
         node.check_elements()?;
         Ok(node)

@@ -25,8 +25,8 @@ pub(crate) struct State {
     pub(crate) stamp: Option<Stamp>,
     /// Names and root pages of buckets with a tree of their own, once somebody asked.
     roots: OnceLock<Vec<(Bytes, u64)>>,
-    /// The same pages with deferred verification, if they have checksums.
-    lookup_pages: Option<Pages>,
+    /// The same pages with deferred verification.
+    lookup_pages: Pages,
 }
 
 /// Buckets remembered by name; a file with more of them is read without.
@@ -35,10 +35,10 @@ const MAX_ROOTS: usize = 32;
 impl State {
     pub(crate) fn new(meta: Meta, pages: Pages, free_pages: u64, stamp: Option<Stamp>) -> Self {
         Self {
-            lookup_pages: pages.checksums.is_some().then(|| Pages {
+            lookup_pages: Pages {
                 defers_verification: true,
                 ..pages.clone()
-            }),
+            },
             meta,
             pages,
             free_pages,
@@ -66,11 +66,12 @@ impl State {
         bucket: Bucket,
         mut search: impl FnMut(&'a Pages, Node<'a>) -> Result<Option<T>>,
     ) -> Result<Option<T>> {
-        if let Some(pages) = &self.lookup_pages
-            && let Some(root) = self.root_page(bucket.as_bytes())
-            && let Ok(Some(found)) = pages.node(root).and_then(|root| search(pages, root))
-        {
-            return Ok(Some(found));
+        if let Some(root) = self.root_page(bucket.as_bytes()) {
+            let pages = &self.lookup_pages;
+            let found = pages.node(root).and_then(|root| search(pages, root));
+            if pages.checksums.is_none() || matches!(found, Ok(Some(_))) {
+                return found;
+            }
         }
         match self.bucket(bucket.as_bytes())? {
             Some(root) => search(&self.pages, root),

@@ -161,7 +161,7 @@ impl Pages {
             let (index, child) = self.pick_child(&node, wanted, &mut between)?;
             self.preload_checksums(child);
             node.verify_element(index)?;
-            node = self.node(child)?;
+            node = self.node_for_one_key(child)?;
         }
         Err(node.corrupt(0, "tree depth", format!("at most {MAX_DEPTH}"), "more"))
     }
@@ -215,9 +215,15 @@ impl Pages {
         for way in &*ways {
             self.preload_checksums(way.page);
         }
+        // For a range, whole nodes take fewer requests, and later keys probably need them.
+        let is_one_key = matches!(&ways[..], [way] if way.keys.len() == 1);
         let mut below = Vec::new();
         for way in ways.drain(..) {
-            let node = self.node(way.page)?;
+            let node = if is_one_key {
+                self.node_for_one_key(way.page)?
+            } else {
+                self.node(way.page)?
+            };
             self.search_node(&node, way.keys, way.between, &mut below, found, depth)?;
         }
         self.search_pages(&mut below, found, depth + 1)
@@ -309,6 +315,7 @@ impl Node<'_> {
             };
             let entry = self.leaf(index)?;
             if !verified.contains(&index) {
+                self.load(&entry.value);
                 self.verify_element(index)?;
                 verified = index..self.group_end(index);
             }

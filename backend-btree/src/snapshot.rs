@@ -33,6 +33,7 @@ fn read_value<'a, T>(
     read: impl FnOnce(&Node<'a>, LeafEntry) -> T,
 ) -> Result<Option<T>> {
     let entry = leaf.leaf(index)?;
+    leaf.load(&entry.value);
     let value = (!entry.is_bucket()).then(|| read(leaf, entry));
     leaf.verify_element(index)?;
     Ok(value)

@@ -7,7 +7,7 @@ use varve_vfs::{DynFs, read_uncached};
 
 use super::{BtreeEngine, Mode};
 use crate::checksums::file::ChecksumFile;
-use crate::checksums::{Table, checksum};
+use crate::checksums::{Table, prefix};
 use crate::options::BtreeOptions;
 use crate::page::{Pages, corrupt};
 use crate::walk::{PageSet, claim, each_run};
@@ -88,7 +88,7 @@ impl BtreeEngine {
                     .any(|run| (run.start..run.end()).contains(&page))
         };
         let runs: Vec<u64> = (first..end)
-            .filter(|page| table.get(*page) != 0 && !is_free(*page))
+            .filter(|page| table.starts_run(*page) && !is_free(*page))
             .collect();
         drop(writer);
 
@@ -101,7 +101,7 @@ impl BtreeEngine {
                 // A corrupt header must not cause a huge read.
                 let len = 1
                     + (page + 1..=page + overflow)
-                        .take_while(|next| *next < pages.high_water && table.get(*next) == 0)
+                        .take_while(|next| *next < pages.high_water && !table.starts_run(*next))
                         .count();
                 match bytes.get(..len * pages.page_size) {
                     Some(run) => pages.verify(page, run)?,
@@ -153,9 +153,11 @@ pub(super) fn attach_checksums(
 fn compute_checksums(pages: &Pages, root: u64) -> Result<Table> {
     let table = Table::new(pages.high_water);
     let mut seen = PageSet::new(pages.high_water);
+    let mut entries = Vec::new();
     each_run(pages, root, &mut |run, node| {
         claim(pages, &mut seen, run)?;
-        table.set((run, checksum(node.page())));
+        prefix::push_run(run.start, node.page(), pages.page_size, &mut entries);
+        entries.drain(..).for_each(|entry| table.set(entry));
         Ok(())
     })?;
     Ok(table)

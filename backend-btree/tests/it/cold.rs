@@ -38,7 +38,7 @@ fn cold(path: &Path, read_only: bool, work: impl FnOnce(&BtreeEngine)) -> (u64, 
         ..BtreeOptions::default()
     };
     let before = counters();
-    work(&BtreeEngine::open(real(), path, options).unwrap());
+    work(&BtreeEngine::open_with_checksums(real(), path, options).unwrap());
     let after = counters();
     assert!(after.1 > before.1, "{} is not on a disk", path.display());
     (after.0 - before.0, after.1 - before.1)
@@ -47,7 +47,7 @@ fn cold(path: &Path, read_only: bool, work: impl FnOnce(&BtreeEngine)) -> (u64, 
 fn create(batch: &Batch) -> (tempfile::TempDir, std::path::PathBuf) {
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let path = dir.path().join("db");
-    BtreeEngine::open_file(&path)
+    BtreeEngine::open_with_checksums(real(), &path, BtreeOptions::default())
         .unwrap()
         .commit(batch)
         .unwrap();
@@ -103,6 +103,24 @@ fn gets_read_little_and_scans_read_ahead() {
     ] {
         println!("{name}: {faults} major faults");
         assert!(faults < PAGES / 4, "{name}: {faults} major faults");
+    }
+}
+
+#[test]
+#[ignore = "needs a target directory on a disk"]
+fn a_get_reads_only_its_own_pages_of_a_shared_node() {
+    for len in [2048, 4096, 8192] {
+        let (_dir, path) = create(&revisions(0, 2000, len));
+        let (_, bytes) = cold(&path, true, |db| {
+            for n in 0..200 {
+                let key = revision(n * 7919 % 2000);
+                assert!(db.btree_snapshot().get(KEY, &key).unwrap().is_some());
+            }
+        });
+        assert!(
+            bytes / 200 < len as u64 + (8 << 10),
+            "{bytes} bytes for 200 gets of {len}"
+        );
     }
 }
 

@@ -156,6 +156,58 @@ fn a_flip_in_any_byte_of_a_leaf_is_never_served() {
 }
 
 #[test]
+fn a_first_lookup_verifies_only_the_pages_of_its_row() {
+    // The checksums come from a commit's record, or are computed from the tree and stored by a rewrite of the log.
+    for is_computed in [false, true] {
+        let (
+            Fixture {
+                db,
+                file,
+                _dir: dir,
+            },
+            rows,
+        ) = (Fixture::new(), rows(0..60, 0, 540));
+        let path = dir.path().join("db");
+        let mut batch = Batch::new();
+        for (key, value) in &rows {
+            batch.put(KEY, key.clone(), value.clone());
+        }
+        db.commit(&batch).unwrap();
+        drop(db);
+        if is_computed {
+            std::fs::remove_file(dir.path().join("db.sums")).unwrap();
+            let db = BtreeEngine::open_with_checksums(real(), &path, small_pages()).unwrap();
+            db.mirror_meta().unwrap();
+        }
+        let image = std::fs::read(&path).unwrap();
+        let (leaf, _) = leaf_with(&image, &rows[&revision(1)]);
+        assert!(leaf.len() >= 5 * PAGE);
+        for (at, n) in leaf.clone().step_by(5).zip((0..4).cycle()) {
+            let (key, value) = (revision(n), &rows[&revision(n)]);
+            let start = leaf.start + leaf_with(&image[..leaf.end], value).1 - key.len();
+            let pages = start / PAGE..=(start + key.len() + value.len() - 1) / PAGE;
+            let is_needed = at < leaf.start + PAGE || pages.contains(&(at / PAGE));
+            file.write_all_at(&[image[at] ^ 1], at as u64).unwrap();
+            let options = BtreeOptions {
+                read_only: true,
+                ..small_pages()
+            };
+            let db = BtreeEngine::open_with_checksums(real(), &path, options).unwrap();
+            let failures = if at % 2 == 0 {
+                check(db.btree_snapshot().get(KEY, &key), &Some(value.clone()))
+            } else {
+                check(
+                    db.btree_snapshot().get_many(KEY, &[&key]),
+                    &vec![Some(value.clone())],
+                )
+            };
+            assert_eq!(failures, usize::from(is_needed), "byte {at}, row {n}");
+            file.write_all_at(&image[at..=at], at as u64).unwrap();
+        }
+    }
+}
+
+#[test]
 fn a_flip_in_a_leaf_with_several_rows_per_checksum_is_never_served() {
     let fixture = Fixture::new();
     let rows: Rows = (0..60)

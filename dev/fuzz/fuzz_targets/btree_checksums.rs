@@ -21,6 +21,8 @@ fuzz_target!(|data: &[u8]| {
     };
     let mut batch = Batch::new();
     batch.put(KEY, "k".into(), vec![7; 700].into());
+    // A second row in the node gives it prefix checksums.
+    batch.put(KEY, "l".into(), vec![8; 700].into());
     let stamp = Stamp::from_array([9; 24]);
     batch.set_stamp(stamp);
     open()

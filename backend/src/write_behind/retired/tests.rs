@@ -22,6 +22,7 @@ fn batch(generation: u64, ops: usize, bytes: usize) -> Frozen {
         packed: 0,
         bytes,
         tag: 0,
+        stamp: None,
         generation,
     }
 }
