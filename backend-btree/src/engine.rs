@@ -21,7 +21,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use varve_backend::bbolt::{META_LEN, Meta, NO_FREELIST};
+use varve_backend::bbolt::{ELEMENT_LEN, META_LEN, Meta, NO_FREELIST};
 use varve_backend::{
     Batch, Checkpoint, Engine, Error, ErrorKind, Export, Hint, Reclaimed, Result, ScrubPosition,
     Sizes, Snapshot,
@@ -390,6 +390,15 @@ impl Engine for BtreeEngine {
         let live_pages = writer.live.count();
         let unused = total.max(len.saturating_sub(room)) - (2 + live_pages) * self.page_size;
         unused.saturating_add(writer.density.slack.removable(live_pages))
+    }
+
+    fn bytes_copied_by_delete(&self, row_bytes: usize) -> usize {
+        let page_size = usize::try_from(self.page_size).unwrap_or(usize::MAX);
+        let len = row_bytes.min(varve_backend::MAX_VALUE_LEN) + ELEMENT_LEN;
+        match slack::dense_node(page_size, len) {
+            (1, _) => 0,
+            (_, bytes) => bytes,
+        }
     }
 
     fn trim(&self) -> bool {

@@ -13,8 +13,14 @@ pub(crate) fn estimate(page_size: usize, count: usize, size: usize) -> u64 {
     let Some(average) = size.saturating_sub(HEADER_LEN).checked_div(count) else {
         return 0;
     };
-    let len = average.max(ELEMENT_LEN);
-    let (dense_count, dense_bytes) = match (page_size - HEADER_LEN) / len {
+    let (dense_count, dense_bytes) = dense_node(page_size, average.max(ELEMENT_LEN));
+    let needed = count * dense_bytes / dense_count;
+    size.next_multiple_of(page_size).saturating_sub(needed) as u64
+}
+
+/// The number of elements of `len` bytes in a dense node, and the size of its pages.
+pub(crate) fn dense_node(page_size: usize, len: usize) -> (usize, usize) {
+    match (page_size - HEADER_LEN) / len {
         per_page @ 5.. => (per_page, page_size),
         _ => {
             let fill = Fill {
@@ -24,9 +30,7 @@ pub(crate) fn estimate(page_size: usize, count: usize, size: usize) -> u64 {
             let piece = Plan::dense(fill).first(0, std::iter::repeat(len));
             (piece.range.len(), piece.size.next_multiple_of(page_size))
         }
-    };
-    let needed = count * dense_bytes / dense_count;
-    size.next_multiple_of(page_size).saturating_sub(needed) as u64
+    }
 }
 
 /// [`estimate`] for a stored node. Reads only its last element header, because elements are stored back to back.

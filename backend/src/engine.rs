@@ -120,6 +120,13 @@ pub trait Engine: Send + Sync + Debug + 'static {
         sizes.total_bytes.saturating_sub(sizes.in_use_bytes)
     }
 
+    /// An estimate of the bytes that a commit copies to delete one row among others that have `row_bytes` of key and
+    /// value each. The copies need space until the commit ends, so a caller may spread its deletions over several commits. The
+    /// default, for engines that delete without copying, is 0.
+    fn bytes_copied_by_delete(&self, _row_bytes: usize) -> usize {
+        0
+    }
+
     /// Returns a bounded amount of space that commits have freed to the file system, and whether there is more.
     ///
     /// [`Backend`](crate::Backend) calls it between commits until it returns `false`. The default does nothing.

@@ -20,6 +20,7 @@ use parking_lot::MutexGuard;
 use varve_backend::{Direction, KeyRange, Run as KeyRun};
 
 pub(crate) mod compactor;
+mod copies;
 mod dead;
 pub(crate) mod pacer;
 
@@ -31,6 +32,7 @@ use crate::panic::on_panic;
 use crate::revision::{Revision, RowKey};
 use crate::schema::{self, KEY, META_FINISHED_COMPACT};
 use compactor::{Phase, RowsPhase, Run};
+use copies::{Copies, Counter};
 use dead::{DeadRows, SortedRows};
 
 /// Rows a hashing step reads for every row it may delete.
@@ -98,6 +100,7 @@ fn try_step(core: &Core) -> Result<Stepped> {
                 run.phase = Phase::Rows(RowsPhase {
                     dead,
                     deleted: 0,
+                    copies: Copies::default(),
                     hashing: run
                         .job
                         .is_hashed
@@ -191,6 +194,7 @@ impl RowsPhase {
         let start = Instant::now();
         let limit = core.options.compaction_batch_limit.max(1);
         let mut keys = KeyRun::default();
+        let mut copies = self.copies.counter(&core.backend);
         let done = match &mut self.hashing {
             None => {
                 for row in self.dead.by_ref().take(limit) {
@@ -198,9 +202,15 @@ impl RowsPhase {
                 }
                 self.dead.peek().is_none()
             }
-            Some((next, hasher)) => {
-                hash_some(core, at, limit, &mut self.dead, &mut keys, next, hasher)?
-            }
+            Some(hashing) => hash_some(
+                core,
+                at,
+                limit,
+                &mut self.dead,
+                &mut keys,
+                hashing,
+                &mut copies,
+            )?,
         };
         let took = start.elapsed();
         let deleted = keys.len();
@@ -219,6 +229,8 @@ impl RowsPhase {
             guard.end();
             #[cfg(feature = "failpoints")]
             fail::fail_point!("compactAfterSetFinishedCompact");
+        } else {
+            copies.finish(&core.backend);
         }
         self.deleted += deleted;
         Counters::add(&core.counters.compacted_rows, deleted as u64);
@@ -231,16 +243,16 @@ fn push_key(keys: &mut KeyRun, row: RowKey) {
     keys.push(row.to_array().as_ref(), &[]);
 }
 
-/// Hashes rows from `next` on, until `limit` of them die or many were read. Moves the rows that the scan passes from
-/// `dead` to `keys`. Returns whether the scan has passed `at`.
+/// Hashes rows from `next` on, until `limit` of them die, many were read or `copies` is full. Moves the rows that the scan
+/// passes from `dead` to `keys`. Returns whether the scan has passed `at`.
 fn hash_some(
     core: &Core,
     at: i64,
     limit: usize,
     dead: &mut SortedRows,
     keys: &mut KeyRun,
-    next: &mut Bytes,
-    hasher: &mut CompactionHasher,
+    (next, hasher): &mut (Bytes, CompactionHasher),
+    copies: &mut Counter<'_>,
 ) -> Result<bool> {
     let range = KeyRange {
         start: next.clone(),
@@ -252,7 +264,11 @@ fn hash_some(
     let (mut reads, mut bytes) = (0, 0);
     let mut done = Ok(true);
     let mut visit = |key: &[u8], value: &[u8]| {
-        if keys.len() >= limit || reads == max_reads || bytes >= MAX_HASHED_BYTES {
+        if keys.len() >= limit
+            || reads == max_reads
+            || bytes >= MAX_HASHED_BYTES
+            || copies.is_full()
+        {
             *next = Bytes::copy_from_slice(key);
             done = Ok(false);
             return false;
@@ -272,6 +288,7 @@ fn hash_some(
             dies = passed == row;
         }
         hasher.add(row, key, value, dies);
+        copies.add(key.len() + value.len(), dies);
         reads += 1;
         bytes += value.len();
         true

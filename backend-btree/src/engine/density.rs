@@ -10,7 +10,7 @@ use crate::slack::{Slack, SlackChange};
 
 /// A sweep starts when the removable slack exceeds this fraction of the live pages, and deletions have added the second
 /// fraction since the last sweep.
-const START_DIVISOR: u64 = 5;
+const START_DIVISOR: u64 = 6;
 const RESTART_DIVISOR: u64 = 16;
 /// Less slack than this many pages is ignored.
 const MIN_SLACK_PAGES: u64 = 16;
@@ -21,6 +21,10 @@ const SWEEP_RATE: u64 = 8;
 /// The limit per commit, in addition to `move_pages_per_commit`: a fraction of the live pages, and a number of pages.
 const MAX_SWEEP_DIVISOR: u64 = 32;
 const MAX_SWEEP_PAGES: u64 = 4096;
+/// The copies of a step need free pages, so in a small file `move_pages_per_commit` is limited to this fraction of the live
+/// pages. A shorter window than the minimum could not save a page.
+const SMALL_SWEEP_DIVISOR: u64 = 16;
+const MIN_SWEEP_PAGES: u64 = 8;
 /// A sweep pauses while readers pin this fraction of the live pages, because its copies would grow the file.
 const PINNED_DIVISOR: u64 = 8;
 /// `reclaim` skips repacking until commits have written this fraction of the live pages. Each adds at most a page of slack.
@@ -65,8 +69,9 @@ impl Density {
             .min(live_pages / MAX_SWEEP_DIVISOR)
             .min(MAX_SWEEP_PAGES);
         self.backlog -= extra * page_size;
+        let base = (live_pages / SMALL_SWEEP_DIVISOR).max(MIN_SWEEP_PAGES);
         let limits = Limits {
-            pages: extra.saturating_add(options.move_pages_per_commit as u64),
+            pages: extra + base.min(options.move_pages_per_commit as u64),
             saving_divisor: SWEEP_SAVING_DIVISOR,
         };
         let from = self.sweep.take().unwrap_or_default();

@@ -6,6 +6,7 @@ use std::fmt;
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 
+use super::copies::Copies;
 use super::dead::{DeadRows, SortedRows};
 use crate::hash::{CompactionHasher, REMEMBERED};
 
@@ -69,6 +70,8 @@ pub(super) struct RowsPhase {
     pub(super) deleted: usize,
     /// The first row not yet hashed, and the hash so far; `None` when nothing is hashed.
     pub(super) hashing: Option<(Bytes, CompactionHasher)>,
+    /// Counted only while hashing, which reads the rows anyway.
+    pub(super) copies: Copies,
 }
 
 impl Compactor {

@@ -7,6 +7,7 @@
 mod bad_input;
 mod closed;
 mod compaction_hashes;
+mod compaction_space;
 mod compaction_waits;
 mod crash;
 mod damage;

@@ -1,0 +1,75 @@
+//! Limits the rows that one commit of a compaction makes the engine copy.
+//!
+//! A copy-on-write engine copies a node to delete a row from it, and can reuse the old node only after the commit. One
+//! commit of scattered deletions could therefore double the store. Adjacent deletions copy little, and need no limit.
+
+use std::sync::Arc;
+
+use varve_backend::bbolt::ELEMENT_LEN;
+use varve_backend::{Backend, Engine};
+
+/// A commit may copy this fraction of the store, which also bounds the extra commits of one compaction.
+const STORE_DIVISOR: u64 = 24;
+/// A commit has about this many bytes of overhead, so smaller ones would not save space.
+const MIN_BYTES: u64 = 16 << 10;
+
+/// An estimate of the bytes that the uncommitted deletions copy.
+#[derive(Default)]
+pub(super) struct Copies {
+    bytes: u64,
+    /// The size of the surviving rows since the last dead one.
+    surviving: usize,
+    /// The backend's number of commits when the count began.
+    commits: u64,
+}
+
+/// Counts the rows of one step, in key order.
+pub(super) struct Counter<'a> {
+    copies: &'a mut Copies,
+    engine: Arc<dyn Engine>,
+    /// Set once a deletion copies anything.
+    limit: Option<u64>,
+}
+
+impl Copies {
+    pub(super) fn counter(&mut self, backend: &Backend) -> Counter<'_> {
+        // In a large store, the backend's own commits are frequent enough.
+        let commits = backend.commit_stats().commits;
+        if std::mem::replace(&mut self.commits, commits) != commits {
+            self.bytes = 0;
+        }
+        Counter {
+            copies: self,
+            engine: backend.engine(),
+            limit: None,
+        }
+    }
+}
+
+impl Counter<'_> {
+    pub(super) fn add(&mut self, row_bytes: usize, dies: bool) {
+        let copies = &mut *self.copies;
+        if !dies {
+            copies.surviving += row_bytes + ELEMENT_LEN;
+        } else if copies.surviving > 0 {
+            let node = self.engine.bytes_copied_by_delete(row_bytes);
+            copies.bytes += std::mem::take(&mut copies.surviving).min(node) as u64;
+            if node > 0 && self.limit.is_none() {
+                self.limit = Some(MIN_BYTES.max(self.engine.sizes().in_use_bytes / STORE_DIVISOR));
+            }
+        }
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.limit.is_some_and(|limit| self.copies.bytes >= limit)
+    }
+
+    /// Commits the deletions if they have reached the limit.
+    pub(super) fn finish(self, backend: &Backend) {
+        if self.is_full() {
+            self.copies.bytes = 0;
+            // This commit only saves space. The one that ends the compaction reports any failure.
+            drop(backend.force_commit());
+        }
+    }
+}
