@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use rustix::io::Errno;
+use varve_archive::Position;
 use varve_backend::{Batch, Direction, Engine, KeyRange, Snapshot};
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_mvcc::{Revision, RowKey, schema};
@@ -22,8 +23,8 @@ use varve_v2store::{Store as V2Store, Time};
 use varve_vfs::{DynFs, File, LockKind, OpenOptions, durable};
 use varve_wal::WalOptions;
 
-use crate::data_dir::{STAGED, unusable};
 use crate::database::Database;
+use crate::directory::layout::{DB, MEMBER, SNAP, STAGED, WAL, unusable};
 use crate::error::StartError;
 use crate::initial_cluster::InitialCluster;
 
@@ -62,7 +63,7 @@ pub struct MemberPlace {
 impl MemberPlace {
     /// The log may stand elsewhere.
     pub fn new(data_dir: PathBuf, wal_dir: Option<&Path>) -> Self {
-        let below = data_dir.join("member/wal");
+        let below = data_dir.join(MEMBER).join(WAL);
         let wal_dir = wal_dir.filter(|dir| *dir != below).map(Path::to_owned);
         Self { data_dir, wal_dir }
     }
@@ -143,18 +144,18 @@ pub(super) fn create_with<T, E: From<StartError>>(
     fill: impl FnOnce(&Path, &Path) -> Result<(InitialState, T), E>,
 ) -> Result<T, E> {
     let _lock = lock(fs, &place.data_dir)?;
-    let member = place.data_dir.join("member");
+    let member = place.data_dir.join(MEMBER);
     let stage = |dir: &Path| durable::stage_dir(&**fs, dir, DIR_MODE).map_err(unusable(dir));
     let staged = stage(&member)?;
     let staged_wal = match &place.wal_dir {
-        None => staged.join("wal"),
+        None => staged.join(WAL),
         Some(wal) => stage(wal)?,
     };
     let made = (|| {
-        let snap = staged.join("snap");
+        let snap = staged.join(SNAP);
         fs.create_dir_all(&snap, DIR_MODE)
             .map_err(unusable(&snap))?;
-        let database = snap.join("db");
+        let database = snap.join(DB);
         let (initial, output) = fill(&staged, &database)?;
         adopt(fs, &database, &initial, changes)?;
         fs.sync_dir(&snap).map_err(unusable(&snap))?;
@@ -329,6 +330,14 @@ impl Identity {
 
     pub(super) fn cluster_id(&self) -> u64 {
         cluster_id(self.member_ids())
+    }
+
+    /// The ID of a cluster that is restored to `position`. Members that were restored differently reject each other.
+    pub(super) fn cluster_id_at(&self, position: Position, revision_bump: Option<i64>) -> u64 {
+        match self.members.len() {
+            1 => self.cluster_id(),
+            _ => position.cluster_id(self.cluster_id(), revision_bump.unwrap_or(0)),
+        }
     }
 
     fn conf_state(&self) -> ConfState {

@@ -8,7 +8,7 @@ use varve_vfs::{DynFs, RealFs};
 use self::outcome::{Reached, Recovered, ReplayError};
 use self::replay::{Replayed, replay};
 use super::new_cluster::{Changes, Identity, InitialState, MemberPlace, create_with};
-use crate::data_dir::unusable;
+use crate::directory::layout::{DB, REPLAY_SCRATCH, unusable};
 
 pub(crate) mod outcome;
 pub(crate) mod rebuild;
@@ -93,12 +93,12 @@ pub fn restore_archive(
         ..Changes::default()
     };
     create_with(fs, place, changes, |member_dir, database| {
-        let scratch = database.with_file_name("tmp.replay");
+        let scratch = database.with_file_name(REPLAY_SCRATCH);
         fs.create_dir_all(&scratch, 0o700)
             .map_err(unusable(&scratch))?;
         let replayed = replay(fs, &scratch, chain, false, progress)?;
         check_membership(chain, &replayed, identity, options)?;
-        fs.rename(&scratch.join("db"), database)
+        fs.rename(&scratch.join(DB), database)
             .and_then(|()| fs.remove_dir_all(&scratch))
             .map_err(unusable(&scratch))?;
 
@@ -107,10 +107,7 @@ pub fn restore_archive(
         } = replayed;
         let position = recovered.position;
         chain.origin(position).save(fs, member_dir)?;
-        let cluster_id = match identity.member_ids().len() {
-            1 => identity.cluster_id(),
-            _ => position.cluster_id(identity.cluster_id(), options.revision_bump.unwrap_or(0)),
-        };
+        let cluster_id = identity.cluster_id_at(position, options.revision_bump);
         if options.reject_repeated_restore && identity.member_ids().len() > 1 {
             chain.check_identity_is_new(cluster_id, identity.own_id)?;
         }

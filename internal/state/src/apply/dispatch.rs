@@ -66,12 +66,19 @@ impl Applier {
     }
 
     /// The release whose rules apply where etcd's releases differ. `None` until the cluster version is decided.
-    fn cluster_release(&self) -> Option<CompatVersion> {
+    pub(crate) fn cluster_release(&self) -> Option<CompatVersion> {
         self.parts
             .cluster
             .read()
             .version()
             .and_then(compat::release)
+    }
+
+    /// Applies `asked` in place of the entry's request. Only for offline replays: the entry gets no fingerprint.
+    pub(crate) fn apply_request(&mut self, entry: &Entry, asked: Asked) -> Result<(), Fatal> {
+        self.internal(entry, asked)?;
+        self.applied = self.applied.max(entry.index);
+        Ok(())
     }
 
     fn internal(&mut self, entry: &Entry, asked: Asked) -> Result<(), Fatal> {

@@ -4,7 +4,7 @@
 //! without bound, strings that are not UTF-8, unknown fields of any kind. All of it must be read here.
 use bytes::Bytes;
 use varve_proto::etcdserverpb::{InternalRaftRequest, PutRequest, RequestHeader};
-use varve_proto::raftpb::Entry;
+use varve_proto::raftpb::{Entry, EntryType};
 use varve_proto::wire::{self, Fields, Shape};
 use varve_v2store::{Malformed, Request as V2Request};
 
@@ -88,16 +88,16 @@ const fn messages(messages: &'static [(u32, &'static Shape)]) -> Shape {
 }
 
 /// A request of the v3 log.
-#[derive(Debug)]
-pub(super) struct Asked {
+#[derive(Clone, Debug)]
+pub(crate) struct Asked {
     /// Who asked, and who waits.
-    pub(super) header: RequestHeader,
-    pub(super) request: Request,
+    pub(crate) header: RequestHeader,
+    pub(crate) request: Request,
 }
 
 /// What is asked for. What most entries hold is told apart: the message for all requests takes kilobytes.
-#[derive(Debug)]
-pub(super) enum Request {
+#[derive(Clone, Debug)]
+pub(crate) enum Request {
     Put(PutRequest),
     Txn(FlatTxn),
     /// Neither a put nor a transaction; the header was taken out.
@@ -110,6 +110,22 @@ pub(super) fn v3(data: &Bytes) -> Result<Asked, Unreadable> {
         return Ok(asked);
     }
     v3_with(data, Mistyped::Reject)
+}
+
+/// The v3 request that the state machine would run for `entry`, if any.
+pub(crate) fn v3_in(entry: &Entry) -> Option<Asked> {
+    let data = normal_data(entry)?;
+    let lenient = || header(data).and_then(|_| v3_with(data, Mistyped::Skip).ok());
+    let asked = v3(data).ok().or_else(lenient)?;
+    (!matches!(&asked.request, Request::Other(other) if other.v2.is_some())).then_some(asked)
+}
+
+pub(super) fn normal_data(entry: &Entry) -> Option<&Bytes> {
+    let is_normal = entry.r#type() == EntryType::EntryNormal;
+    entry
+        .data
+        .as_ref()
+        .filter(|data| is_normal && !data.is_empty())
 }
 
 /// The header of a v3 entry, even if its request is malformed. A v2 entry has none.

@@ -26,7 +26,8 @@ pub use flat::{FlatTxn, Level, Op};
 /// What both a snapshot and a write transaction can read.
 pub(crate) trait Reader {
     fn range(&self, options: &RangeOptions) -> varve_mvcc::Result<RangeResult>;
-    fn compare(&self, key: &[u8], end: &[u8], comparison: &Comparison) -> bool;
+    /// `None` if the key index cannot decide it.
+    fn compare(&self, key: &[u8], end: &[u8], comparison: &Comparison) -> Option<bool>;
     fn revision(&self) -> i64;
     fn compact_revision(&self) -> i64;
 }
@@ -35,8 +36,8 @@ impl Reader for ReadView {
     fn range(&self, options: &RangeOptions) -> varve_mvcc::Result<RangeResult> {
         self.range(options)
     }
-    fn compare(&self, key: &[u8], end: &[u8], comparison: &Comparison) -> bool {
-        self.compare(key, end, comparison)
+    fn compare(&self, key: &[u8], end: &[u8], comparison: &Comparison) -> Option<bool> {
+        Some(self.compare(key, end, comparison))
     }
     fn revision(&self) -> i64 {
         self.revision()
@@ -50,8 +51,8 @@ impl Reader for WriteTxn<'_> {
     fn range(&self, options: &RangeOptions) -> varve_mvcc::Result<RangeResult> {
         self.range(options)
     }
-    fn compare(&self, key: &[u8], end: &[u8], comparison: &Comparison) -> bool {
-        self.compare(key, end, comparison)
+    fn compare(&self, key: &[u8], end: &[u8], comparison: &Comparison) -> Option<bool> {
+        Some(self.compare(key, end, comparison))
     }
     fn revision(&self) -> i64 {
         self.revision()
@@ -105,6 +106,22 @@ pub fn eval_read_only(request: &FlatTxn, view: &ReadView) -> Result<TxnApplied, 
         succeeded: path.succeeded(0),
         responses,
     })
+}
+
+/// The result of the comparisons of each transaction that would run, and the operations, both in order.
+pub(crate) fn chosen(
+    reader: &impl Reader,
+    request: &FlatTxn,
+) -> Result<(Vec<bool>, Vec<Op>), ApplyError> {
+    let path = Path::choose(reader, request)?;
+    let operations: Vec<_> = path.steps().cloned().collect();
+    let nested = operations.iter().filter_map(|op| match op {
+        Op::Txn(place) => Some(*place),
+        _ => None,
+    });
+    let places = [0].into_iter().chain(nested);
+    let branches = places.map(|place| path.succeeded(place)).collect();
+    Ok((branches, operations))
 }
 
 impl<'a> Path<'a> {
@@ -202,7 +219,18 @@ fn holds(reader: &impl Reader, compare: &Compare) -> Result<bool, ApplyError> {
         }
     };
     let comparison = Comparison::new(field, accepts, number);
-    Ok(reader.compare(&compare.key, &compare.range_end, &comparison))
+    if let Some(holds) = reader.compare(&compare.key, &compare.range_end, &comparison) {
+        return Ok(holds);
+    }
+    let holds = all_pairs(reader, compare, |kv| {
+        let found = match compare.target() {
+            CompareTarget::Version => kv.version,
+            CompareTarget::Create => kv.create_revision,
+            _ => kv.mod_revision,
+        };
+        accepts(found.cmp(&number))
+    })?;
+    Ok(holds.unwrap_or_else(|| accepts(0.cmp(&number))))
 }
 
 /// Whether `test` passes for every pair in a comparison's range, or `None` if there is none. Reads a page at a time.

@@ -1,14 +1,13 @@
 //! Requests of the v2 API in the log: what they do to the store.
 //!
 //! Source: etcd 3.4 `etcdserver/apply_v2.go`.
-use bytes::Bytes;
-use varve_proto::raftpb::{Entry, EntryType};
+use varve_proto::raftpb::Entry;
 use varve_raftnode::membership::Attributes;
 use varve_raftnode::{Bootstrapped, Fatal};
 use varve_v2store::{Request, Store, Time};
 
 use super::compat::{Minor, minor};
-use super::entry;
+use super::entry::{self, normal_data};
 use super::outcome::Applied;
 use super::state::Applier;
 use super::v2_store::has_user_data;
@@ -97,16 +96,8 @@ pub fn highest_version_after(log: &Bootstrapped, applied: u64) -> Option<Minor> 
     entries.iter().filter_map(version).max()
 }
 
-fn normal_data(entry: &Entry) -> Option<&Bytes> {
-    let is_normal = entry.r#type() == EntryType::EntryNormal;
-    entry
-        .data
-        .as_ref()
-        .filter(|data| is_normal && !data.is_empty())
-}
-
 /// The v2 request that `entry` holds, if any.
-fn request_in(entry: &Entry) -> Option<Request> {
+pub(crate) fn request_in(entry: &Entry) -> Option<Request> {
     let data = normal_data(entry)?;
     match entry::v3(data).map(|asked| asked.request) {
         Ok(entry::Request::Other(request)) if request.v2.is_some() => entry::v2_inside(data).ok(),

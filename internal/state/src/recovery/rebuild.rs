@@ -3,13 +3,14 @@ use std::path::{Path, PathBuf};
 
 use varve_archive::{Chain, Position};
 use varve_proto::raftpb::Entry;
-use varve_raftnode::StateMachine as _;
 use varve_raftnode::membership::Cluster;
 use varve_vfs::DynFs;
 
 use super::outcome::ReplayError;
-use super::replay::{NoRaft, apply_chain, open};
+use super::replay::{apply_chain, open};
 use crate::apply::conf_change::{Verdicts, conf_state, has_listed, learner_count, promoted};
+use crate::directory::layout::DB;
+use crate::directory::replay::offline::apply_entry;
 use crate::error::StartError;
 
 /// The input of a rebuild.
@@ -52,7 +53,7 @@ impl Rebuild<'_> {
         chain: Option<&mut Chain>,
         members: Option<&Cluster>,
     ) -> Result<PathBuf, ReplayError> {
-        let path = self.dir.join("db");
+        let path = self.dir.join(DB);
         let failed = |index, error: &str| ReplayError::Entry {
             index,
             error: error.into(),
@@ -78,11 +79,10 @@ impl Rebuild<'_> {
             open(self.fs, self.dir, None, manual)?
         };
         applier.parts.verdicts = self.verdicts(members);
-        for entry in self.entries.chunks(1) {
-            let index = entry[0].index;
+        for entry in self.entries {
+            let index = entry.index;
             if index == applier.applied + 1 && index <= self.index {
-                applier
-                    .apply(entry, &mut NoRaft)
+                apply_entry(&mut applier, entry)
                     .map_err(|error| ReplayError::Entry { index, error })?;
                 let store = &applier.parts.store;
                 while manual && store.step_compaction().map_err(StartError::from)? {}

@@ -1,34 +1,22 @@
 //! Applies archived entries to a base snapshot with the server's state machine, without Raft or a network.
 use std::path::Path;
-use std::sync::Arc;
-use std::time::{Duration, SystemTime};
 
-use parking_lot::RwLock;
 use varve_archive::{ArchiveError, Base, Chain, Checkpoint, Target};
 use varve_backend::{Backend, BackendOptions};
-use varve_mvcc::{Publish, Store, StoreOptions};
-use varve_proto::raftpb::{ConfChangeV2, ConfState};
+use varve_mvcc::Store;
 use varve_raftnode::membership::Cluster;
-use varve_raftnode::{Fatal, Reconfigure, StateMachine as _};
 use varve_v2store::Store as V2Store;
 use varve_vfs::DynFs;
 
 use super::outcome::{Recovered, ReplayError};
-use crate::apply::conf_change::{Verdicts, learner_count};
-use crate::apply::reconcile::Membership;
-use crate::apply::stored_cluster::{self, Rows};
-use crate::apply::stored_versions::Storage;
+use crate::apply::Applier;
+use crate::apply::conf_change::learner_count;
 use crate::apply::v2_store::has_user_data;
-use crate::apply::{Alarms, Applier, ApplierParts, LocalOptions};
-use crate::auth::AuthStore;
-use crate::compat_version::CompatVersion;
-use crate::database::{Database, EngineOptions, consistent_index, init_auth_revision};
+use crate::database::{Database, EngineOptions, consistent_index};
+use crate::directory::layout::DB;
+pub(crate) use crate::directory::replay::offline::{NoRaft, offline_applier};
+use crate::directory::replay::offline::{applier_without_log, apply_entry, open_store};
 use crate::error::StartError;
-use crate::seeded::Seeded;
-
-/// The server's defaults. A replay issues no usable tokens, and any cost gives a valid password hash.
-const TOKEN_TTL: Duration = Duration::from_mins(5);
-const BCRYPT_COST: u32 = 10;
 
 /// The result of a replay, apart from the database.
 pub(super) struct Replayed {
@@ -48,15 +36,6 @@ struct ExtraState<'a> {
     v2: &'a serde_json::value::RawValue,
 }
 
-/// The Raft configuration does not matter, because the restored cluster gets a new one.
-pub(crate) struct NoRaft;
-
-impl Reconfigure for NoRaft {
-    fn apply_conf_change(&mut self, _: u64, _: ConfChangeV2) -> Result<ConfState, Fatal> {
-        Ok(ConfState::default())
-    }
-}
-
 /// Creates `dir/db` with the state at the chain's target.
 pub(super) fn replay(
     fs: &DynFs,
@@ -65,7 +44,7 @@ pub(super) fn replay(
     check_hashes: bool,
     progress: &mut dyn FnMut(u64),
 ) -> Result<Replayed, ReplayError> {
-    let mut base = chain.fetch_base(fs, &dir.join("db"), progress)?;
+    let mut base = chain.fetch_base(fs, &dir.join(DB), progress)?;
     let mut applier = open(fs, dir, Some(&base), false)?;
     if !check_hashes {
         base.checkpoints.clear();
@@ -131,12 +110,10 @@ pub(super) fn apply_chain(
         progress(chain.replayed_bytes() - bytes);
         recovered.time_ms = frame.time_ms;
         for entry in frame.entries.chunks(1) {
-            applier
-                .apply(entry, &mut NoRaft)
-                .map_err(|error| ReplayError::Entry {
-                    index: entry[0].index,
-                    error,
-                })?;
+            apply_entry(applier, &entry[0]).map_err(|error| ReplayError::Entry {
+                index: entry[0].index,
+                error,
+            })?;
             recovered.position = recovered.position.after(entry, store.revision());
             recovered.entries += 1;
             compare_hashes(&store, &mut base.checkpoints, &mut recovered)?;
@@ -214,79 +191,27 @@ pub(super) fn open(
     let database = Database::find(fs, dir, None, EngineOptions::for_quota(0))?;
     let engine = database.open()?;
     let durable_index = consistent_index(&*engine)?;
-    let options = StoreOptions {
-        publish: Publish::WhenRead,
-        manual,
-        ..StoreOptions::default()
-    };
     let backend = BackendOptions {
         manual,
         ..BackendOptions::default()
     };
-    let store = Store::open(Backend::open(engine, backend)?, options)?;
-    init_auth_revision(&store)?;
+    let store = open_store(Backend::open(engine, backend)?, manual)?;
     if base.is_some_and(|base| {
         (durable_index, store.revision()) != (base.position.index, base.position.revision)
     }) {
         return Err(invalid(&"its index or revision does not match its name"));
     }
-    let mut v2 = V2Store::new();
     let extra: Option<ExtraState<'_>> = base
         .and_then(|base| base.extra.as_deref())
         .map(serde_json::from_str)
         .transpose()
         .map_err(|error| invalid(&error))?;
-    match &extra {
-        Some(extra) => v2
-            .recover(extra.v2.get().as_bytes())
-            .map_err(|error| invalid(&error))?,
-        None => stored_cluster::read(&store, 0, 0)?
-            .complete_v2(&mut v2)
-            .map_err(|error| invalid(&error))?,
-    }
+    let v2 = extra.as_ref().map(|extra| {
+        let mut v2 = V2Store::new();
+        v2.recover(extra.v2.get().as_bytes()).map(|()| v2)
+    });
+    let v2 = v2.transpose().map_err(|error| invalid(&error))?;
     let max_learners = extra.map_or(usize::MAX, |extra| extra.max_learners);
     let verdicts = move |_, _, cluster: &Cluster| learner_count(cluster) < max_learners;
-    let membership = Membership::without_log(Rows::of_store(&store, 0, 0)?, &v2)
-        .map_err(|error| invalid(&error))?;
-    offline_applier(
-        store,
-        database,
-        v2,
-        durable_index,
-        membership,
-        Box::new(verdicts),
-    )
-}
-
-/// The server's state machine on a store that contains the entries up to `durable_index`.
-pub(crate) fn offline_applier(
-    store: Store,
-    database: Database,
-    v2: V2Store,
-    durable_index: u64,
-    membership: Membership,
-    verdicts: Box<dyn Verdicts>,
-) -> Result<Applier, StartError> {
-    let view = store.backend().view();
-    let parts = ApplierParts {
-        alarms: Alarms::load(&view)?,
-        auth: AuthStore::load(&view, TOKEN_TTL, BCRYPT_COST)?,
-        store,
-        cluster: Arc::new(RwLock::new(membership.cluster.clone())),
-        v2: Arc::new(RwLock::new(v2)),
-        storage: Storage::Settled,
-        waiters: Arc::default(),
-        observer: Box::new(()),
-        verdicts,
-        durable_index,
-        database,
-        seeded: Seeded::default(),
-    };
-    let local = LocalOptions {
-        clock: Arc::new(|| SystemTime::now().into()),
-        compat: CompatVersion::ALL.into_iter().max().unwrap_or_default(),
-        persist_lease_checkpoints: false,
-        quota_bytes: None,
-    };
-    Ok(Applier::new(parts, membership, local))
+    applier_without_log(store, database, v2, durable_index, Box::new(verdicts))
 }

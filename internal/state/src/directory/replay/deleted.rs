@@ -1,0 +1,335 @@
+//! Recovers the value that each deleted key had last.
+//!
+//! Where an entry's changes are known, they give the value. Elsewhere, every put and deletion in a request counts as
+//! possible. Of the puts that compare a key with the same revision, only the first can have succeeded, which picks the
+//! right value for clients like Kubernetes.
+use std::ops::Range;
+
+use aws_lc_rs::digest::{SHA256, digest};
+use bytes::Bytes;
+use varve_backend::{Backend, Bucket, Direction, KeyRange};
+use varve_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use varve_proto::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest};
+use varve_proto::prost::Message as _;
+use varve_proto::raftpb::Entry;
+
+use super::analysis::Analysis;
+use super::error::Error;
+use super::log::Log;
+use super::outcome::{Change, Status};
+use super::request::{as_txn, deletes, revoked_lease};
+use super::scratch::Scratch;
+use crate::apply::Op;
+use crate::apply::entry::v3_in;
+use crate::error::StartError;
+
+/// The keys that may exist.
+const LIVE: Bucket = Bucket::new("live");
+/// The lease ID and row key of each leased key in [`LIVE`].
+const LEASED: Bucket = Bucket::new("leased");
+const DELETED: Bucket = Bucket::new("deleted");
+
+/// A longer key is cut to this length and followed by its digest.
+const MAX_ROW_KEY_BYTES: usize = 1024;
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Deleted {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub value: Bytes,
+    #[prost(int64, tag = "3")]
+    pub lease: i64,
+    /// Whether the key was certainly deleted, and had this value then.
+    #[prost(bool, tag = "4")]
+    pub is_confirmed: bool,
+    /// `None` if the value comes from a database.
+    #[prost(uint64, optional, tag = "5")]
+    pub put_index: Option<u64>,
+    #[prost(uint64, tag = "6")]
+    pub delete_index: u64,
+    #[prost(int64, optional, tag = "7")]
+    pub delete_revision: Option<i64>,
+    /// Whether the key exists after the last committed entry, if that is known.
+    #[prost(bool, optional, tag = "8")]
+    pub exists: Option<bool>,
+    /// A put that requires this or a lower modification revision must fail.
+    #[prost(int64, tag = "9")]
+    stale_revision: i64,
+    /// Whether the deletion may have failed.
+    #[prost(bool, tag = "10")]
+    may_exist: bool,
+}
+
+/// Calls `visit` in key order for each key with `prefix` that an entry in `indexes` deleted, unless it has the same value
+/// again. `analysis` must have the values of `prefix`.
+pub fn deleted_keys<E: From<Error>>(
+    log: &Log,
+    scratch: &Scratch,
+    analysis: &mut Analysis,
+    (prefix, indexes): (&[u8], Range<u64>),
+    mut visit: impl FnMut(Deleted) -> Result<(), E>,
+) -> Result<(), E> {
+    let table = Table {
+        backend: scratch.backend()?,
+        log,
+        prefix,
+        indexes,
+    };
+    table.fill(analysis)?;
+    let sees_all = table.indexes.end > log.outline.last_index();
+    let last_state = analysis.last_state.as_ref().map(varve_mvcc::Store::read);
+    let view = table.backend.view();
+    let rows = view.scan(DELETED, &KeyRange::all(), Direction::Forward);
+    let mut rows = rows.map_err(Error::from)?;
+    while let Some((_, row)) = rows.next().map_err(Error::from)? {
+        let mut deleted = decode(row)?;
+        if let Some(state) = &last_state {
+            let current = state.get(&deleted.key).map_err(Error::from)?;
+            deleted.exists = Some(current.is_some());
+            if current.is_some_and(|pair| pair.value == deleted.value) {
+                continue;
+            }
+        }
+        let is_gone = deleted.exists == Some(false)
+            && sees_all
+            && log.outline.reach(deleted.delete_index) >= log.commit();
+        deleted.is_confirmed &= !deleted.may_exist || is_gone;
+        visit(deleted)?;
+    }
+    Ok(())
+}
+
+struct Table<'a> {
+    backend: Backend,
+    log: &'a Log,
+    prefix: &'a [u8],
+    indexes: Range<u64>,
+}
+
+impl Table<'_> {
+    fn fill(&self, analysis: &mut Analysis) -> Result<(), Error> {
+        let mut guard = self.backend.begin();
+        for bucket in [LIVE, LEASED, DELETED] {
+            guard.create_bucket(bucket);
+        }
+        guard.end();
+        for logged in self.log.entries() {
+            let logged = logged?;
+            let index = logged.entry.index;
+            if index >= self.indexes.end {
+                continue;
+            }
+            let outcome = (analysis.outcomes).of(self.log, &logged, |it| self.change(index, it))?;
+            match outcome.status() {
+                _ if outcome.revision.is_some() => {}
+                Status::Overwritten | Status::Rejected => {}
+                status => self.request(&logged.entry, status == Status::Applied)?,
+            }
+        }
+        self.backend
+            .failure()
+            .map_or(Ok(()), |error| Err(error.into()))
+    }
+
+    fn get(&self, row: &[u8]) -> Result<Option<Deleted>, Error> {
+        self.backend.view().get(LIVE, row)?.map(decode).transpose()
+    }
+
+    fn put(&self, live: &Deleted) {
+        let (mut guard, row) = (self.backend.begin(), row_key(&live.key));
+        if live.lease != 0 {
+            let leased = [&live.lease.to_be_bytes()[..], &row].concat();
+            guard.put(LEASED, leased.into(), Bytes::new());
+        }
+        guard.put(LIVE, row, live.encode_to_vec().into());
+        guard.end();
+    }
+
+    fn delete(&self, mut live: Deleted, index: u64, is_certain: bool) {
+        let (mut guard, row) = (self.backend.begin(), row_key(&live.key));
+        (live.delete_index, live.may_exist) = (index, !is_certain);
+        let value = Bytes::from(live.encode_to_vec());
+        if is_certain {
+            guard.delete(LIVE, row.clone());
+        } else {
+            guard.put(LIVE, row.clone(), value.clone());
+        }
+        if self.indexes.contains(&index) {
+            guard.put(DELETED, row, value);
+        }
+        guard.end();
+    }
+
+    fn change(&self, index: u64, change: Change) -> Result<(), Error> {
+        let Some(value) = change.value else {
+            return Ok(());
+        };
+        let mut known = Deleted {
+            key: change.key,
+            value,
+            lease: change.lease,
+            is_confirmed: true,
+            put_index: Some(index),
+            stale_revision: change.revision - 1,
+            ..Deleted::default()
+        };
+        if change.is_delete {
+            let live = self.get(&row_key(&known.key))?;
+            known.put_index = live.and_then(|it| it.put_index.filter(|_| it.value == known.value));
+            known.delete_revision = Some(change.revision);
+            self.delete(known, index, true);
+        } else {
+            self.put(&known);
+        }
+        Ok(())
+    }
+
+    /// Takes an entry whose changes are unknown. `is_certain` means that its success branch ran.
+    fn request(&self, entry: &Entry, is_certain: bool) -> Result<(), Error> {
+        let (Some(asked), index) = (v3_in(entry), entry.index) else {
+            return Ok(());
+        };
+        if let Some(lease) = revoked_lease(&asked.request) {
+            return self.revoke(lease, index);
+        }
+        let txn = as_txn(&asked.request);
+        for level in txn.iter().flat_map(|txn| txn.levels()) {
+            let failure = level.failure.iter().filter(|_| !is_certain);
+            let failure = failure.map(|op| (op, &[][..]));
+            for (op, guards) in
+                failure.chain(level.success.iter().map(|op| (op, &level.compare[..])))
+            {
+                match op {
+                    Op::Put(put) => self.request_put(put, guards, index, is_certain)?,
+                    Op::DeleteRange(delete) => {
+                        self.request_delete(delete, guards, index, is_certain)?
+                    }
+                    _ => {}
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn request_put(
+        &self,
+        put: &PutRequest,
+        guards: &[Compare],
+        index: u64,
+        is_certain: bool,
+    ) -> Result<(), Error> {
+        if put.key.is_empty() || !put.key.starts_with(self.prefix) {
+            return Ok(());
+        }
+        let (live, required) = (
+            self.get(&row_key(&put.key))?,
+            required_revision(guards, &put.key),
+        );
+        let must_fail = live.as_ref().is_some_and(|live| match required {
+            Some(0) => !live.may_exist && self.is_continuous(live, index),
+            Some(revision) => revision <= live.stale_revision,
+            None => false,
+        });
+        if must_fail || put.ignore_value && live.is_none() {
+            return Ok(());
+        }
+        let live = live.unwrap_or_default();
+        self.put(&Deleted {
+            key: put.key.clone(),
+            value: if put.ignore_value {
+                live.value
+            } else {
+                put.value.clone()
+            },
+            lease: if put.ignore_lease {
+                live.lease
+            } else {
+                put.lease
+            },
+            is_confirmed: is_certain,
+            put_index: Some(index),
+            stale_revision: live.stale_revision.max(required.unwrap_or(0)),
+            ..Deleted::default()
+        });
+        Ok(())
+    }
+
+    fn request_delete(
+        &self,
+        delete: &DeleteRangeRequest,
+        guards: &[Compare],
+        index: u64,
+        is_certain: bool,
+    ) -> Result<(), Error> {
+        let (start, end) = (&delete.key, &delete.range_end);
+        let range = match &end[..] {
+            [] => KeyRange::single(row_key(start)),
+            _ => KeyRange {
+                start: start.slice(..start.len().min(MAX_ROW_KEY_BYTES)),
+                end: (end[..] != [0] && end.len() <= MAX_ROW_KEY_BYTES).then(|| end.clone()),
+            },
+        };
+        let view = self.backend.view();
+        let mut rows = view.scan(LIVE, &range, Direction::Forward)?;
+        while let Some((_, row)) = rows.next()? {
+            let mut live = decode(row)?;
+            if deletes(delete, &live.key) {
+                let required = required_revision(guards, &live.key);
+                // A later put with this revision fails whether or not the deletion did.
+                live.stale_revision = live.stale_revision.max(required.unwrap_or(0));
+                live.is_confirmed &= self.is_continuous(&live, index);
+                self.delete(live, index, is_certain);
+            }
+        }
+        Ok(())
+    }
+
+    fn revoke(&self, lease: i64, index: u64) -> Result<(), Error> {
+        let (view, id) = (self.backend.view(), lease.to_be_bytes());
+        let range = KeyRange::from(Bytes::copy_from_slice(&id));
+        let mut rows = view.scan(LEASED, &range, Direction::Forward)?;
+        while let Some((key, _)) = rows.next()?
+            && let Some(row) = key.strip_prefix(&id)
+        {
+            if let Some(mut live) = self.get(row)?.filter(|live| live.lease == lease) {
+                live.is_confirmed &= self.is_continuous(&live, index);
+                self.delete(live, index, false);
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the WAL has every entry from the key's last put to `index`.
+    fn is_continuous(&self, live: &Deleted, index: u64) -> bool {
+        (live.put_index).is_some_and(|put| self.log.outline.reach(put) >= index)
+    }
+}
+
+/// The modification revision that `guards` require of `key`. It is 0 if the key must not exist.
+fn required_revision(guards: &[Compare], key: &[u8]) -> Option<i64> {
+    let on_key = guards.iter().filter(|guard| {
+        guard.key == key && guard.range_end.is_empty() && guard.result() == CompareResult::Equal
+    });
+    on_key
+        .into_iter()
+        .find_map(|guard| match (guard.target(), &guard.target_union) {
+            (CompareTarget::Mod, Some(TargetUnion::ModRevision(revision))) => Some(*revision),
+            (CompareTarget::Create, Some(TargetUnion::CreateRevision(0)))
+            | (CompareTarget::Version, Some(TargetUnion::Version(0))) => Some(0),
+            _ => None,
+        })
+}
+
+fn row_key(key: &Bytes) -> Bytes {
+    match key.split_at_checked(MAX_ROW_KEY_BYTES) {
+        Some((head, [_, ..])) => [head, digest(&SHA256, key).as_ref()].concat().into(),
+        // A slice would keep its block of the WAL in memory.
+        _ => Bytes::copy_from_slice(key),
+    }
+}
+
+fn decode(row: Bytes) -> Result<Deleted, Error> {
+    let corrupt = |error| StartError::Other(format!("failed to read a temporary file: {error}"));
+    Ok(Deleted::decode(row).map_err(corrupt)?)
+}

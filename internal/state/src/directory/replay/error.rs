@@ -1,0 +1,40 @@
+//! Why a replay has no result.
+use varve_raftnode::Fatal;
+
+use crate::error::StartError;
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// A WAL or a database that was passed in is unreadable.
+    #[error("{0}")]
+    Input(String),
+    /// Temporary or restored data could not be written or read back.
+    #[error(transparent)]
+    Storage(#[from] StartError),
+    #[error("failed to apply entry {index}: {error}")]
+    Entry { index: u64, error: Fatal },
+    /// A database does not contain what the entries must have written.
+    #[error("{database} contradicts the WAL: {what}")]
+    Contradiction {
+        database: &'static str,
+        what: String,
+    },
+    /// The result would rest on an assumption that the operator has not accepted.
+    #[error("{0}")]
+    Unproven(String),
+    /// The WAL lacks entries that are needed.
+    #[error("{0}")]
+    Unreachable(String),
+}
+
+impl From<varve_backend::Error> for Error {
+    fn from(error: varve_backend::Error) -> Self {
+        Self::Storage(error.into())
+    }
+}
+
+impl From<varve_mvcc::Error> for Error {
+    fn from(error: varve_mvcc::Error) -> Self {
+        Self::Storage(error.into())
+    }
+}

@@ -1,0 +1,114 @@
+//! The server's state machine without Raft or a network. Every offline replay runs on it.
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use parking_lot::RwLock;
+use varve_backend::Backend;
+use varve_mvcc::{Publish, Store, StoreOptions};
+use varve_proto::raftpb::{ConfChangeV2, ConfState, Entry};
+use varve_raftnode::{Fatal, Reconfigure, StateMachine as _};
+use varve_v2store::Store as V2Store;
+
+use crate::apply::conf_change::Verdicts;
+use crate::apply::reconcile::Membership;
+use crate::apply::stored_cluster::{self, Rows};
+use crate::apply::stored_versions::Storage;
+use crate::apply::{Alarms, Applier, ApplierParts, LocalOptions};
+use crate::auth::AuthStore;
+use crate::compat_version::CompatVersion;
+use crate::database::{Database, init_auth_revision};
+use crate::error::StartError;
+use crate::seeded::Seeded;
+
+/// The server's defaults. A replay issues no usable tokens, and any cost gives a valid password hash.
+const TOKEN_TTL: Duration = Duration::from_mins(5);
+const BCRYPT_COST: u32 = 10;
+
+/// An offline replay has no Raft configuration.
+pub(crate) struct NoRaft;
+
+impl Reconfigure for NoRaft {
+    fn apply_conf_change(&mut self, _: u64, _: ConfChangeV2) -> Result<ConfState, Fatal> {
+        Ok(ConfState::default())
+    }
+}
+
+pub(crate) fn apply_entry(applier: &mut Applier, entry: &Entry) -> Result<(), Fatal> {
+    applier.apply(std::slice::from_ref(entry), &mut NoRaft)
+}
+
+/// With `manual`, the store has no thread, and the caller runs its compactions, which record no hashes.
+pub(crate) fn open_store(backend: Backend, manual: bool) -> Result<Store, StartError> {
+    let options = StoreOptions {
+        publish: Publish::WhenRead,
+        manual,
+        compaction_hash: !manual,
+        ..StoreOptions::default()
+    };
+    let store = Store::open(backend, options)?;
+    init_auth_revision(&store)?;
+    Ok(store)
+}
+
+/// The state machine on a store that contains the entries up to `durable_index`, and has no Raft snapshot. Without
+/// `v2`, the v2 store has only the database's members.
+pub(crate) fn applier_without_log(
+    store: Store,
+    database: Database,
+    v2: Option<V2Store>,
+    durable_index: u64,
+    verdicts: Box<dyn Verdicts>,
+) -> Result<Applier, StartError> {
+    let invalid = |error: &dyn std::fmt::Display| {
+        StartError::Other(format!("invalid base snapshot: {error}"))
+    };
+    let v2 = match v2 {
+        Some(v2) => v2,
+        None => {
+            let mut v2 = V2Store::new();
+            let completed = stored_cluster::read(&store, 0, 0)?.complete_v2(&mut v2);
+            completed.map_err(|error| invalid(&error))?;
+            v2
+        }
+    };
+    let membership = Membership::without_log(Rows::of_store(&store, 0, 0)?, &v2)
+        .map_err(|error| invalid(&error))?;
+    offline_applier(store, database, v2, durable_index, membership, verdicts)
+}
+
+/// The state machine on a store that contains the entries up to `durable_index`.
+pub(crate) fn offline_applier(
+    store: Store,
+    database: Database,
+    v2: V2Store,
+    durable_index: u64,
+    membership: Membership,
+    verdicts: Box<dyn Verdicts>,
+) -> Result<Applier, StartError> {
+    let view = store.backend().view();
+    let parts = ApplierParts {
+        alarms: Alarms::load(&view)?,
+        auth: load_auth(&store)?,
+        store,
+        cluster: Arc::new(RwLock::new(membership.cluster.clone())),
+        v2: Arc::new(RwLock::new(v2)),
+        storage: Storage::Settled,
+        waiters: Arc::default(),
+        observer: Box::new(()),
+        verdicts,
+        durable_index,
+        database,
+        seeded: Seeded::default(),
+    };
+    let local = LocalOptions {
+        clock: Arc::new(|| SystemTime::now().into()),
+        compat: CompatVersion::ALL.into_iter().max().unwrap_or_default(),
+        persist_lease_checkpoints: false,
+        quota_bytes: None,
+    };
+    Ok(Applier::new(parts, membership, local))
+}
+
+pub(super) fn load_auth(store: &Store) -> Result<AuthStore, StartError> {
+    AuthStore::load(&store.backend().view(), TOKEN_TTL, BCRYPT_COST)
+}

@@ -1,0 +1,240 @@
+//! A private copy of a database, as a base for a replay or as evidence against one.
+use std::fmt;
+
+use bytes::Bytes;
+use varve_backend::{Backend, Batch, Direction, Engine, KeyRange, Snapshot, View};
+use varve_mvcc::{Pair, Revision, RowKey, schema};
+use varve_raftnode::Fatal;
+
+use super::error::Error;
+use super::scratch::Scratch;
+use crate::apply::compat::minor;
+
+/// The rows of one read. A running member must not commit during it.
+const CHUNK_BYTES: usize = 1 << 20;
+const COPY_ATTEMPTS: u32 = 3;
+
+/// A database that a running member may be writing.
+pub trait Source {
+    /// Calls `read` with one commit, repeatedly if the member commits meanwhile.
+    fn look(
+        &self,
+        read: &mut dyn FnMut(&dyn Snapshot) -> varve_backend::Result<()>,
+    ) -> Result<(), Fatal>;
+}
+
+impl<E: Engine + ?Sized> Source for std::sync::Arc<E> {
+    fn look(
+        &self,
+        read: &mut dyn FnMut(&dyn Snapshot) -> varve_backend::Result<()>,
+    ) -> Result<(), Fatal> {
+        Ok(read(&*self.snapshot()?)?)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// A snapshot that the user passed, which may be from another history.
+    Backup,
+    /// The database in the WAL's own data directory.
+    Member,
+}
+
+impl Role {
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Backup => "the snapshot",
+            Self::Member => "the member's database",
+        }
+    }
+}
+
+#[derive(Debug)]
+pub struct Stored {
+    pub(super) backend: Backend,
+    pub role: Role,
+    /// The last applied entry.
+    pub index: u64,
+    /// Its term, or 0 at etcd 3.4, which does not record one.
+    pub term: u64,
+    pub revision: i64,
+    /// The scheduled compaction revision, or -1.
+    pub(super) compacted: i64,
+}
+
+impl fmt::Display for Stored {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (name, index, revision) = (self.role.name(), self.index, self.revision);
+        write!(f, "{name} (index {index}, revision {revision})")
+    }
+}
+
+impl Stored {
+    pub fn copy(source: &dyn Source, role: Role, scratch: &Scratch) -> Result<Self, Error> {
+        let unreadable = |cause: &dyn fmt::Display| {
+            Error::Input(format!("failed to read {}: {cause}", role.name()))
+        };
+        for _ in 0..COPY_ATTEMPTS {
+            let backend = scratch.backend()?;
+            let engine = backend.engine();
+            let mut copy = Progress::default();
+            loop {
+                let mut next = None;
+                let looked = source.look(&mut |snapshot| {
+                    next = copy.next_chunk(snapshot)?;
+                    Ok(())
+                });
+                looked.map_err(|error| unreadable(&error))?;
+                let Some((batch, progress)) = next else { break };
+                engine.commit(&batch)?;
+                if progress.is_complete {
+                    backend.swap_engine(engine)?;
+                    return Self::new(backend, role).map_err(|error| unreadable(&error));
+                }
+                copy = progress;
+            }
+        }
+        Err(unreadable(&"a running member keeps compacting it"))
+    }
+
+    pub(super) fn new(backend: Backend, role: Role) -> Result<Self, Error> {
+        let view = backend.view();
+        let compacted = schema::scheduled_compaction(&view)?
+            .max(schema::finished_compaction(&view)?)
+            .unwrap_or(-1);
+        // After a rollback, etcd 3.4 leaves the term of a newer release in place.
+        let version = view.get(schema::CLUSTER, b"clusterVersion")?;
+        let is_34 = version.is_some_and(|it| minor(&String::from_utf8_lossy(&it)) == Some((3, 4)));
+        Ok(Self {
+            role,
+            index: schema::consistent_index(&view)?.unwrap_or(0),
+            term: schema::term(&view)?.filter(|_| !is_34).unwrap_or(0),
+            revision: revision_before(&view, i64::MAX)?.max(compacted),
+            compacted,
+            backend,
+        })
+    }
+
+    /// Another copy, which a replay may change.
+    pub(super) fn duplicate(&self, scratch: &Scratch) -> Result<Self, Error> {
+        Self::copy(&self.backend.engine(), self.role, scratch)
+    }
+
+    /// etcd 3.4 saves its index only when keys change, so later entries may have changed leases, alarms and the
+    /// compaction revision.
+    pub(super) const fn may_be_ahead_of_index(&self) -> bool {
+        self.term == 0 && self.index > 0
+    }
+
+    pub(super) fn contradiction(&self, what: String) -> Error {
+        let database = self.role.name();
+        Error::Contradiction { database, what }
+    }
+}
+
+/// A copy that spans many commits of its source.
+///
+/// The first chunk has all small buckets and the newest rows. Older rows never change, and are copied in descending
+/// order. A compaction in progress deletes in ascending order, so no copied put can lose its tombstone.
+#[derive(Default)]
+struct Progress {
+    /// The oldest row so far.
+    end: Option<Bytes>,
+    compaction: Option<Bytes>,
+    is_complete: bool,
+}
+
+impl Progress {
+    /// Returns `None` if a new compaction has started.
+    fn next_chunk(&self, snapshot: &dyn Snapshot) -> varve_backend::Result<Option<(Batch, Self)>> {
+        let mut batch = Batch::new();
+        let compaction = snapshot.get(schema::META, schema::META_SCHEDULED_COMPACT.as_bytes())?;
+        if self.end.is_none() {
+            for bucket in schema::ALL_BUCKETS {
+                batch.create_bucket(bucket);
+                let mut rows = snapshot.scan(bucket, &KeyRange::all(), Direction::Forward)?;
+                while bucket != schema::KEY
+                    && let Some((key, value)) = rows.next()?
+                {
+                    batch.put(bucket, key, value);
+                }
+            }
+        } else if compaction != self.compaction {
+            return Ok(None);
+        }
+        let (start, mut end) = (Bytes::new(), self.end.clone());
+        let range = KeyRange {
+            start,
+            end: end.clone(),
+        };
+        let mut rows = snapshot.scan(schema::KEY, &range, Direction::Backward)?;
+        let mut bytes = 0;
+        while bytes < CHUNK_BYTES
+            && let Some((key, value)) = rows.next()?
+        {
+            bytes += key.len() + value.len();
+            end = Some(key.clone());
+            batch.put(schema::KEY, key, value);
+        }
+        let progress = Self {
+            end,
+            compaction,
+            is_complete: bytes < CHUNK_BYTES,
+        };
+        Ok(Some((batch, progress)))
+    }
+}
+
+/// One change of a key.
+#[derive(Debug)]
+pub(super) struct Row {
+    pub(super) key: RowKey,
+    /// A tombstone has only the key.
+    pub(super) pair: Pair,
+}
+
+fn first_row(revision: i64) -> Bytes {
+    RowKey::put(Revision::new(revision, 0)).encode()
+}
+
+/// The rows of the revisions from `first` to `last`.
+pub(super) fn rows(
+    view: &View,
+    first: i64,
+    last: i64,
+) -> Result<impl Iterator<Item = Result<Row, Error>>, Error> {
+    let range = KeyRange {
+        start: first_row(first),
+        end: Some(first_row(last.saturating_add(1))),
+    };
+    let mut scan = view.scan(schema::KEY, &range, Direction::Forward)?;
+    let rows = std::iter::from_fn(move || scan.next().transpose());
+    Ok(rows.map(|row| {
+        let (key, value) = row?;
+        Ok(Row {
+            key: RowKey::decode(&key)?,
+            pair: Pair::decode(&value)?,
+        })
+    }))
+}
+
+/// The pair that `view` has under a row's key.
+pub(super) fn pair_at(view: &View, key: RowKey) -> Result<Option<Pair>, Error> {
+    let value = view.get(schema::KEY, &key.encode())?;
+    Ok(value.as_ref().map(Pair::decode).transpose()?)
+}
+
+/// The newest revision below `revision` that has rows, or 1, the revision of an empty store.
+pub(super) fn revision_before(view: &View, revision: i64) -> Result<i64, Error> {
+    let range = KeyRange {
+        start: Bytes::new(),
+        end: Some(first_row(revision)),
+    };
+    match view
+        .scan(schema::KEY, &range, Direction::Backward)?
+        .next()?
+    {
+        Some((key, _)) => Ok(RowKey::decode(&key)?.revision.main),
+        None => Ok(1),
+    }
+}
