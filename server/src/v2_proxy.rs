@@ -16,6 +16,7 @@ use varve_raftnode::PeerTimings;
 use varve_rpc::fetch::{Dialing, Fetcher};
 use varve_rpc::{ConnOptions, Endpoint};
 use varve_state::StartError;
+use varve_state::directory::layout::{self, DataDir};
 use varve_tls::TlsFiles;
 use varve_vfs::RealFs;
 
@@ -33,13 +34,12 @@ use crate::start::discovery;
 /// Whether the flags ask for it, or the data directory is that of a proxy.
 pub(crate) fn is_proxy(config: &Config) -> bool {
     let has = |name| config.data_dir.join(name).is_dir();
-    if !has("member") {
-        return config.http_proxy.mode != ProxyMode::Off || has("proxy");
+    if !has(layout::MEMBER) {
+        return config.http_proxy.mode != ProxyMode::Off || has(layout::PROXY);
     }
     // A member that fell back to a proxy leaves an empty database behind, but never a WAL.
-    let default_wal = config.data_dir.join("member/wal");
-    let wal = config.wal_dir.as_ref().unwrap_or(&default_wal);
-    has("proxy") && matches!(varve_raftnode::has_wal(&RealFs::shared(), wal), Ok(false))
+    let wal = DataDir::new(&config.data_dir, config.wal_dir.as_deref()).wal;
+    has(layout::PROXY) && matches!(varve_raftnode::has_wal(&RealFs::shared(), &wal), Ok(false))
 }
 
 /// Runs the proxy until a signal stops it.
@@ -114,7 +114,7 @@ impl MemberSource for PeerSource {
 async fn open_members(config: &Config) -> Result<Members<PeerSource>, StartError> {
     let tls = Some(peer_tls(config).client()?);
     let client = varve_raftnode::PeerClient::new(tls, PeerTimings::new(config.election_timeout));
-    let (dir, proxy) = (config.data_dir.join("proxy"), &config.http_proxy);
+    let (dir, proxy) = (config.data_dir.join(layout::PROXY), &config.http_proxy);
     let members = Members::open(
         &dir,
         PeerSource(PeerClient::new(client)),

@@ -8,7 +8,7 @@
 //! `page` and `pages` what bbolt's do. The pages are read by `varve-backend-btree`.
 use std::path::Path;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 
 use crate::console::Console;
 
@@ -18,6 +18,7 @@ mod caveats;
 mod check;
 mod decode;
 mod diff;
+mod digest;
 mod embedded;
 mod file;
 #[cfg(feature = "fuzzing")]
@@ -32,13 +33,15 @@ mod scan;
 mod size;
 mod store;
 mod summary;
+mod verdict;
 
 pub use args::Cli;
-pub(crate) use file::DbFile;
+pub(crate) use digest::Digest;
+pub(crate) use file::{DbFile, InUse};
 pub(crate) use hash::hash_kv;
 pub(crate) use keyspace::Latest;
-pub(crate) use store::newest_store;
 pub(crate) use summary::Summary;
+pub(crate) use verdict::Verdict;
 
 use args::Command;
 
@@ -71,21 +74,15 @@ pub fn run(cli: &Cli, console: &mut Console<'_>) -> Result<bool> {
             get::history(db, args, out)
         }),
         Command::Size(args) => read(cli, &args.path, console, |db, out| size::run(db, args, out)),
-        Command::Diff(args) => {
-            ensure!(
-                cli.wal_dir.is_none(),
-                "diff reads two databases, so it does not accept --wal-dir"
-            );
-            read(cli, &args.first, console, |first, out| {
-                read(cli, &args.second, out, |second, out| {
-                    diff::run([first, second], args, out)
-                })
-            })
-        }
-        Command::Hash { path } => read(cli, path, console, hash::all),
-        Command::HashKv { path, rev } => {
-            read(cli, path, console, |db, out| hash::kv(db, *rev, out))
-        }
+        Command::Diff(args) => diff::run(cli, args, console),
+        Command::Hash { path } => read(cli, path, console, |db, out| {
+            hash::all(db, out)?;
+            db.check_unless_in_use(out).map(|()| true)
+        }),
+        Command::HashKv { path, rev } => read(cli, path, console, |db, out| {
+            hash::kv(db, *rev, out)?;
+            db.check_unless_in_use(out).map(|()| true)
+        }),
         Command::Info { path, json } => {
             let db = open_pages(path)?;
             db.warn_of_caveats(cli.wal_dir.as_deref(), console)?;

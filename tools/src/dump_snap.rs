@@ -1,20 +1,19 @@
-//! `etcd-dump-snap`: what stands in raft snapshots and in databases received from a leader.
+//! `etcd-dump-snap`: prints and verifies Raft snapshots, databases received from a leader, and saved snapshots.
 //!
-//! Read-only: nothing is locked, written or renamed (a start sets broken files aside; this does not), so a
-//! live member's directory may be looked at. Files are read by `varve-snap`; this module takes their
-//! content apart and prints it.
+//! Nothing is locked, written or renamed, so the member may be running.
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value as Json, json};
 use varve_proto::walpb;
-use varve_vfs::DynFs;
+use varve_state::directory::layout::{DB, LSM, RECEIVED_DB_SUFFIX};
+use varve_state::directory::locate::{Kind, Located, locate};
+use varve_state::directory::read_only::ReadOnlyFs;
 use varve_wal::Wal;
 
-use crate::console::Console;
-use crate::dump_db::{DbFile, Summary};
-use crate::look_fs::LookFs;
+use crate::console::{Console, is_broken_pipe};
+use crate::dump_db::{DbFile, InUse, Summary, Verdict};
 
 mod args;
 #[cfg(feature = "fuzzing")]
@@ -26,90 +25,122 @@ pub use args::Cli;
 
 use snapshot::Snapshot;
 
-const SNAP: &str = ".snap";
-/// How long to read a database that changes again.
-const DATABASE_PATIENCE: Duration = Duration::from_secs(10);
+const SNAP_SUFFIX: &str = ".snap";
+/// How long to retry the read of a database that a running member changes.
+const TIMEOUT: Duration = Duration::from_secs(10);
 
-const DB: &str = ".snap.db";
-
-/// One file, looked at.
+/// One file's contents.
 #[derive(Debug)]
 enum Report {
     Snapshot(Box<Snapshot>),
     Database(Box<Summary>),
 }
 
-/// Does what the command line asks; false when a file is damaged.
+/// Runs the command line. Returns false if a path is corrupt or unreadable, or if `--verify` finds nothing in it.
 ///
-/// Errors: a path leads nowhere, or the system refuses to read.
+/// # Errors
+/// The output cannot be written.
 pub fn run(cli: &Cli, console: &mut Console<'_>) -> Result<bool> {
-    let fs = LookFs::shared();
-    let mut sound = true;
-    let mut count = 0;
+    let mut is_good = true;
     for path in &cli.paths {
-        let (files, known) = find(&fs, path, cli.wal_dir.as_deref())?;
-        for file in files {
-            let report = Report::of(&fs, &file, known.as_deref(), console.is_watched())?;
-            count += 1;
-            sound &= report.show(cli, &file, console)?;
+        is_good &= or_complain(show_path(cli, path, console), console)?;
+    }
+    Ok(is_good)
+}
+
+/// One unreadable file does not keep the others from being shown.
+fn or_complain(outcome: Result<bool>, console: &mut Console<'_>) -> Result<bool> {
+    match outcome {
+        Err(error) if !is_broken_pipe(&error) => {
+            console.complain(&format_args!("{error:#}"))?;
+            Ok(false)
+        }
+        outcome => outcome,
+    }
+}
+
+fn show_path(cli: &Cli, path: &Path, console: &mut Console<'_>) -> Result<bool> {
+    let found = locate(path)?;
+    // A WAL that is missing or corrupt is for `etcd-dump-wal` to report.
+    let wal = cli.wal_dir.as_ref().or(found.wal.as_ref());
+    let known = wal.and_then(|wal| Wal::valid_snapshot_entries(&ReadOnlyFs::real(), wal).ok());
+    let (mut is_good, mut count) = (true, 0);
+    for file in files(&found)? {
+        let report = Report::of(&file, known.as_deref(), console);
+        let shown = report.and_then(|(report, file)| report.show(cli, &file, console));
+        is_good &= or_complain(shown, console)?;
+        count += 1;
+    }
+    // A restore of a member's directory uses its database.
+    let has_database = match found.kind {
+        Kind::DataDir | Kind::MemberDir | Kind::WalDir => found.snap.is_some(),
+        Kind::SnapDir => [DB, LSM].iter().any(|name| path.join(name).exists()),
+        _ => false,
+    };
+    if cli.verify && has_database {
+        match Report::of_database(path, console) {
+            Err(error) if error.is::<InUse>() => {
+                console.warn(&format_args!("the database was not checked: {error}"))?;
+            }
+            report => {
+                let (report, file) = report?;
+                is_good &= report.show(cli, &file, console)?;
+                count += 1;
+            }
         }
     }
     if count == 0 {
+        let path = path.display();
+        ensure!(
+            !cli.verify,
+            "no snapshots found in {path}, so nothing was checked"
+        );
         console.note(&"no snapshots found")?;
     }
-    Ok(sound)
+    Ok(is_good)
 }
 
-/// The files a path stands for, oldest first, and the snapshots its log knows.
-fn find(
-    fs: &DynFs,
-    path: &Path,
-    wal_dir: Option<&Path>,
-) -> Result<(Vec<PathBuf>, Option<Vec<walpb::Snapshot>>)> {
-    let meta = fs
-        .metadata(path)
-        .with_context(|| format!("failed to access {}", path.display()))?;
-    let below = path.join("member/snap");
-    let (dir, default_wal) = match meta.is_dir && fs.exists(&below)? {
-        true => (below, path.join("member/wal")),
-        false if meta.is_dir => (path.to_path_buf(), path.with_file_name("wal")),
-        false => {
-            let wal = varve_vfs::parent_dir(path).with_file_name("wal");
-            (path.to_path_buf(), wal)
-        }
+/// The files that a path stands for, oldest first.
+fn files(found: &Located) -> Result<Vec<PathBuf>> {
+    let dir = match (found.kind, &found.snap) {
+        (Kind::DataDir | Kind::MemberDir | Kind::SnapDir | Kind::WalDir, Some(snap)) => snap,
+        (Kind::OtherDir, _) => &found.path,
+        _ => return Ok(vec![found.path.clone()]),
     };
-    let wal = wal_dir.map_or(default_wal, Path::to_path_buf);
-    // A log that is missing or damaged is no concern of this tool.
-    let known = Wal::valid_snapshot_entries(fs, &wal).ok();
-    if !fs.metadata(&dir)?.is_dir {
-        return Ok((vec![dir], known));
-    }
-    let names = fs.read_dir(&dir)?;
-    let files = names
-        .iter()
-        .filter(|name| name.ends_with(SNAP) || name.ends_with(DB));
-    Ok((files.map(|name| dir.join(name)).collect(), known))
+    let names = ReadOnlyFs::real().read_dir(dir);
+    let mut names = names.with_context(|| format!("failed to list {}", dir.display()))?;
+    names.retain(|name| name.ends_with(SNAP_SUFFIX) || name.ends_with(RECEIVED_DB_SUFFIX));
+    Ok(names.iter().map(|name| dir.join(name)).collect())
 }
 
 impl Report {
+    /// Returns the report and the file that it describes.
     fn of(
-        fs: &DynFs,
         file: &Path,
         known: Option<&[walpb::Snapshot]>,
-        watched: bool,
-    ) -> Result<Self> {
+        console: &mut Console<'_>,
+    ) -> Result<(Self, PathBuf)> {
+        let found = locate(file)?;
         let name = file.to_string_lossy();
-        if name.ends_with(DB) {
-            // Nobody changes what was received; a moment's patience covers a path that says otherwise.
-            let database = DbFile::locate(file, DATABASE_PATIENCE, watched)?;
-            return Ok(Self::Database(Box::new(Summary::read(&database)?)));
+        let is_named_snapshot = name.ends_with(SNAP_SUFFIX) || name.ends_with(".broken");
+        match found.kind {
+            Kind::Database | Kind::LsmStore => return Self::of_database(file, console),
+            Kind::RaftSnapshot => {}
+            Kind::Empty | Kind::Unknown if is_named_snapshot => {}
+            _ => return Err(found.unexpected("a snapshot").into()),
         }
-        if name.ends_with(SNAP) || name.ends_with(".broken") {
-            return Snapshot::read(fs, file, known)
-                .map(Box::new)
-                .map(Self::Snapshot);
-        }
-        bail!("{name} is neither a {SNAP} nor a {DB} file");
+        let snapshot = Snapshot::read(&ReadOnlyFs::real(), file, known)?;
+        Ok((Self::Snapshot(Box::new(snapshot)), file.to_owned()))
+    }
+
+    fn of_database(path: &Path, console: &mut Console<'_>) -> Result<(Self, PathBuf)> {
+        let file = DbFile::locate(path, TIMEOUT, console.is_watched())?;
+        let verdict = Verdict::of(&file)?;
+        let summary = Summary::read(&file, Some(&verdict))?;
+        file.warn_of_caveats(None, console)?;
+        verdict.warn_of_origin(console)?;
+        verdict.warn_of_faults(console)?;
+        Ok((Self::Database(Box::new(summary)), file.path))
     }
 
     /// Prints the file; false when it is damaged.

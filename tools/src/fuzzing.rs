@@ -6,6 +6,7 @@ use crate::{ctl, dump_db, dump_snap, dump_wal};
 /// Shows `data` as what `kind` says: a record of a log, an entry, a snapshot file, a v2 store, a pair of a
 /// database. Panics only when a decoder does, or gives what is no line or no JSON.
 pub fn show(kind: u8, data: &[u8]) {
+    let _kind = varve_state::directory::locate::identify(data);
     let which = usize::from(kind / 8);
     match kind % 8 {
         0 => dump_wal::fuzzing::record(which, data),

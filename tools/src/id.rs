@@ -48,18 +48,24 @@ impl Serialize for Id {
 
 /// etcd's JSON for a Raft configuration, with a `_hex` sibling for each list of member IDs.
 pub(crate) fn conf_state_json(state: &ConfState) -> Json {
-    let mut object = varve_raftnode::membership::conf_state_json(state);
-    for (name, ids) in [
-        ("voters_hex", &state.voters),
-        ("learners_hex", &state.learners),
-        ("voters_outgoing_hex", &state.voters_outgoing),
-        ("learners_next_hex", &state.learners_next),
-    ] {
+    with_hex_lists(varve_raftnode::membership::conf_state_json(state))
+}
+
+/// Adds those siblings to a Raft configuration that is already JSON.
+pub(crate) fn with_hex_lists(mut state: Json) -> Json {
+    for name in ["voters", "learners", "voters_outgoing", "learners_next"] {
+        let ids = list(&state[name]);
         if !ids.is_empty() {
-            object[name] = ids.iter().map(|id| json!(Id(*id))).collect();
+            state[format!("{name}_hex")] = json!(ids);
         }
     }
-    object
+    state
+}
+
+/// The IDs in a JSON list of numbers.
+pub(crate) fn list(numbers: &Json) -> Vec<Id> {
+    let numbers = numbers.as_array().into_iter().flatten();
+    numbers.filter_map(Json::as_u64).map(Id).collect()
 }
 
 #[cfg(test)]

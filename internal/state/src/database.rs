@@ -7,15 +7,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use varve_backend::{Engine, copy};
+use varve_backend::{Batch, Engine, Snapshot, copy};
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_backend_lsm::LsmOptions;
 use varve_mvcc::{Store, schema};
 use varve_vfs::{DynFs, parent_dir};
 
+use crate::directory::layout::{
+    CUSTOM_ENGINE_PREFIX, DB, DB_SIDECARS, LSM, checksums_of, unusable,
+};
 use crate::engine_kind::EngineKind;
 use crate::error::StartError;
-pub use custom::{CustomEngine, DIR_PREFIX as CUSTOM_DIR_PREFIX};
+pub use custom::CustomEngine;
 use generations::Generations;
 
 pub mod conversion;
@@ -28,25 +31,6 @@ const LOCK_WAIT: Duration = Duration::from_secs(2);
 
 /// Least address space that a database is mapped into.
 const MIN_MAP_BYTES: u64 = 10 << 30;
-
-/// etcd's database file, in its directory.
-const FILE: &str = "db";
-/// The stores of the other engine.
-const STORES: &str = "lsm";
-
-/// The files that belong to `db`.
-const SIDECARS: [&str; 5] = [
-    "db.freelist",
-    "db.hint",
-    "db.hint.new",
-    "db.sums",
-    "db.sums.new",
-];
-
-/// The B+tree file that a conversion is writing.
-const NEW_FILE: &str = "db.tmp-converted";
-/// The LSM directory after a conversion has replaced it.
-const OLD_STORES: &str = "tmp-lsm";
 
 /// The member's database.
 #[derive(Clone, Debug)]
@@ -110,7 +94,7 @@ impl Database {
             } else {
                 EngineKind::Lsm
             })
-        } else if exists(fs, &dir.join(FILE))? {
+        } else if exists(fs, &dir.join(DB))? {
             Some(EngineKind::Btree)
         } else {
             None
@@ -163,14 +147,16 @@ impl Database {
     /// Where it stands: a file or a directory.
     pub fn path(&self) -> PathBuf {
         match self.kind {
-            EngineKind::Btree => self.dir.join(FILE),
+            EngineKind::Btree => self.dir.join(DB),
             EngineKind::Lsm | EngineKind::Custom => self.stores().dir,
         }
     }
 
     /// The paths of everything that belongs to it, whether or not they exist. The database itself comes last.
     pub fn files(&self) -> Vec<PathBuf> {
-        let sidecars = SIDECARS.iter().filter(|_| self.kind == EngineKind::Btree);
+        let sidecars = DB_SIDECARS
+            .iter()
+            .filter(|_| self.kind == EngineKind::Btree);
         sidecars
             .map(|name| self.dir.join(name))
             .chain([self.path()])
@@ -233,11 +219,11 @@ impl Database {
         };
         if self.kind == EngineKind::Btree {
             // Only an image that was rebuilt locally has checksums. If a crash leaves them behind, opening recomputes them.
-            let checksums = image.with_added_extension("sums");
+            let checksums = checksums_of(image);
             let has_checksums = exists(&self.fs, &checksums)?;
             self.fs.rename(image, &self.path()).map_err(io)?;
             if has_checksums {
-                let target = self.path().with_added_extension("sums");
+                let target = checksums_of(&self.path());
                 self.fs.rename(&checksums, &target).map_err(io)?;
             }
             self.fs.sync_dir(&self.dir).map_err(io)?;
@@ -246,7 +232,7 @@ impl Database {
         let received = self.open_read_only(image)?;
         let engine = self.stores().replace(|new| {
             let snapshot = received.snapshot()?;
-            Ok(copy(&*snapshot, new, &mut |_| ())?)
+            copy_with_stamp(&*snapshot, new, self.kind, &mut |_| ())
         })?;
         drop(received);
         self.fs.remove_file(image).map_err(io)?;
@@ -294,12 +280,29 @@ impl Database {
     }
 }
 
+/// Copies a database into `new`, an engine of the given kind. Only an LSM store also gets the stamp: a custom engine has
+/// none, and a B+tree keeps it with checksums that a conversion does not write.
+fn copy_with_stamp(
+    snapshot: &dyn Snapshot,
+    new: &dyn Engine,
+    kind: EngineKind,
+    progress: &mut dyn FnMut(u64),
+) -> Result<(), StartError> {
+    copy(snapshot, new, progress)?;
+    if let Some(stamp) = snapshot.stamp().filter(|_| kind == EngineKind::Lsm) {
+        let mut batch = Batch::new();
+        batch.set_stamp(stamp);
+        new.commit(&batch)?;
+    }
+    Ok(())
+}
+
 fn stores(fs: &DynFs, dir: &Path, options: &EngineOptions) -> Generations {
     Generations {
         fs: fs.clone(),
         dir: match &options.custom {
-            Some(custom) => dir.join(format!("{CUSTOM_DIR_PREFIX}{}", custom.name())),
-            None => dir.join(STORES),
+            Some(custom) => dir.join(format!("{CUSTOM_ENGINE_PREFIX}{}", custom.name())),
+            None => dir.join(LSM),
         },
         lsm: options.lsm.clone(),
         custom: options.custom.clone(),
@@ -315,13 +318,13 @@ fn reject_other_engines(fs: &DynFs, dir: &Path, options: &EngineOptions) -> Resu
     if !exists(fs, dir)? {
         return Ok(());
     }
-    for entry in fs.read_dir(dir).map_err(crate::data_dir::unusable(dir))? {
-        let (engine, advice) = match entry.strip_prefix(CUSTOM_DIR_PREFIX) {
+    for entry in fs.read_dir(dir).map_err(unusable(dir))? {
+        let (engine, advice) = match entry.strip_prefix(CUSTOM_ENGINE_PREFIX) {
             Some(name) => (
                 name,
                 "open it with a program that registers this engine through ServerBuilder::custom_engine",
             ),
-            None if entry == STORES => (
+            None if entry == LSM => (
                 "lsm",
                 "to use a custom engine, first run: varve convert --to btree DATA_DIR",
             ),

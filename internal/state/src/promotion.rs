@@ -19,8 +19,8 @@ use self::replay::replay;
 use self::report::{Promoted, Recency};
 use self::source::Source;
 use crate::apply::v2_store::has_user_data;
-use crate::data_dir::{DataDir, STAGED, unusable};
 use crate::database::Database;
+use crate::directory::layout::{DataDir, PROMOTION_RECEIPT, SNAP, STAGED, unusable};
 use crate::error::StartError;
 use crate::initial_cluster::InitialCluster;
 use crate::new_cluster::{Changes, Identity, InitialState, MemberPlace, create_with};
@@ -28,9 +28,6 @@ use crate::new_cluster::{Changes, Identity, InitialState, MemberPlace, create_wi
 mod replay;
 pub(crate) mod report;
 mod source;
-
-/// The file in the new `member` directory that lets a repeated command recognize its own result.
-const RECEIPT: &str = "promotion";
 
 /// The options of [`Standby::promote`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,7 +74,7 @@ impl Promoted {
     /// The file that records a promotion into `data_dir`.
     #[doc(hidden)]
     pub fn receipt_path(data_dir: &Path) -> PathBuf {
-        data_dir.join("member").join(RECEIPT)
+        DataDir::new(data_dir, None).promotion_receipt()
     }
 
     /// The promotion that created `data_dir`, if any.
@@ -162,7 +159,7 @@ impl Standby {
         };
         create_with(fs, &place, changes, |member_dir, _| {
             let database = Database {
-                dir: member_dir.join("snap"),
+                dir: member_dir.join(SNAP),
                 ..source.database.clone()
             };
             let engine = database.open()?;
@@ -185,7 +182,7 @@ impl Standby {
                 revision: promoted.source.revision,
                 v2: Some(replayed.v2).filter(has_user_data),
             };
-            let (path, options) = (member_dir.join(RECEIPT), options.clone());
+            let (path, options) = (member_dir.join(PROMOTION_RECEIPT), options.clone());
             let receipt = Receipt { options, promoted };
             durable::write_file(&**fs, &path, to_json(&receipt).as_bytes(), 0o600)
                 .map_err(unusable(&path))?;

@@ -9,9 +9,9 @@ use varve_wal::WalOptions;
 
 use crate::apply::conf_change::conf_state;
 use crate::apply::stored_cluster::Rows;
-use crate::data_dir::{DataDir, unusable};
 use crate::database::{Database, EngineOptions, consistent_index};
-use crate::dry_run_fs::DryRunFs;
+use crate::directory::layout::{DataDir, unusable};
+use crate::directory::read_only::ReadOnlyFs;
 use crate::error::StartError;
 use crate::log_check::{LogCheck, allows_fork};
 use crate::stored_log::{applied_term, membership_records, open_wal, v2_store};
@@ -55,7 +55,7 @@ pub fn repair_members(
             &"there is no WAL; if the member runs with --wal-dir, pass it here too",
         ));
     }
-    let dry_run = DryRunFs::shared(fs.clone(), &dir.snap).map_err(unusable(&dir.snap))?;
+    let dry_run = ReadOnlyFs::dry_run(fs.clone(), &dir.snap).map_err(unusable(&dir.snap))?;
     let options = WalOptions {
         prefill: false,
         inline_pipeline: true,

@@ -8,10 +8,10 @@ use std::time::Duration;
 use clap::Parser;
 use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
 use varve_state::StartError;
-use varve_state::data_dir::DataDir;
 use varve_state::database::Database;
 use varve_state::database::EngineOptions;
 use varve_state::database::conversion::ConversionStep;
+use varve_state::directory::layout::DataDir;
 use varve_vfs::RealFs;
 
 use crate::config::EngineKind;

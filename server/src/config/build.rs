@@ -8,6 +8,7 @@ use varve_settings::flags::Flags;
 use varve_settings::{ConfigError, ProxyMode, Warning};
 use varve_state::CompatVersion;
 use varve_state::InitialCluster;
+use varve_state::directory::layout::DataDir;
 use varve_syntax::Url;
 use varve_telemetry::logging::{LogLevel, LogOutput, LogRotation};
 use varve_vfs::RealFs;
@@ -315,7 +316,7 @@ fn invalid(text: impl Into<String>) -> ConfigError {
 }
 
 fn has_wal(data_dir: &Path, wal_dir: Option<&Path>) -> bool {
-    let dir = wal_dir.map_or_else(|| data_dir.join("member/wal"), Path::to_owned);
+    let dir = DataDir::new(data_dir, wal_dir).wal;
     varve_raftnode::has_wal(&RealFs::shared(), &dir).unwrap_or(false)
 }
 

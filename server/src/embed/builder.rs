@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use varve_backend::Engine;
 use varve_state::StartError;
-use varve_state::data_dir::DataDir;
 use varve_state::database::{CustomEngine, Database};
+use varve_state::directory::layout::DataDir;
 
 use super::bound::BoundServer;
 use super::server::Server;

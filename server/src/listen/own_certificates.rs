@@ -1,11 +1,8 @@
 //! `--auto-tls` and `--peer-auto-tls`: certificates that the member makes for its listeners, kept in the data directory.
+use varve_state::directory::layout::FIXTURES;
 use varve_tls::{TlsError, TlsFiles, self_signed};
 
 use crate::config::{Config, Url};
-
-/// Where in the data directory.
-const CLIENT: &str = "fixtures/client";
-const PEER: &str = "fixtures/peer";
 
 /// Fills in what the flags ask for and no file was named for.
 pub(crate) fn complete(config: &mut Config) -> Result<(), TlsError> {
@@ -16,7 +13,7 @@ pub(crate) fn complete(config: &mut Config) -> Result<(), TlsError> {
         ]
         .concat();
         let files = self_signed(
-            &config.data_dir.join(CLIENT),
+            &config.data_dir.join(FIXTURES).join("client"),
             &hosts(&urls),
             config.self_signed_cert_validity,
         )?;
@@ -24,7 +21,7 @@ pub(crate) fn complete(config: &mut Config) -> Result<(), TlsError> {
     }
     if config.peer_auto_tls && config.peer_tls.is_none() {
         let files = self_signed(
-            &config.data_dir.join(PEER),
+            &config.data_dir.join(FIXTURES).join("peer"),
             &hosts(&config.listen_peer_urls),
             config.self_signed_cert_validity,
         )?;

@@ -4,13 +4,12 @@ use std::io;
 use std::path::Path;
 
 use varve_state::database::check_received;
+use varve_state::directory::layout::COPIED_MARKER;
 use varve_vfs::{DynFs, durable, parent_dir};
-
-const FILE: &str = "db.copied";
 
 /// Call this before the copy becomes the database.
 pub(crate) fn mark(fs: &DynFs, snap_dir: &Path) -> io::Result<()> {
-    durable::write_file(&**fs, &snap_dir.join(FILE), &[], 0o600)
+    durable::write_file(&**fs, &snap_dir.join(COPIED_MARKER), &[], 0o600)
 }
 
 /// Verifies a database that the leader has sent to `path`, and marks it.
@@ -20,10 +19,10 @@ pub(crate) fn accept(fs: &DynFs, path: &Path) -> Result<(), String> {
 }
 
 pub(crate) fn is_marked(fs: &DynFs, snap_dir: &Path) -> bool {
-    fs.exists(&snap_dir.join(FILE)).unwrap_or(true)
+    fs.exists(&snap_dir.join(COPIED_MARKER)).unwrap_or(true)
 }
 
 /// A failure leaves the mark for the next comparison.
 pub(crate) fn confirm(fs: &DynFs, snap_dir: &Path) {
-    drop(fs.remove_file(&snap_dir.join(FILE)));
+    drop(fs.remove_file(&snap_dir.join(COPIED_MARKER)));
 }

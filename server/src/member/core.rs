@@ -21,7 +21,7 @@ use varve_state::apply::v2_store::V2View;
 use varve_state::apply::waiters::Waiters;
 use varve_state::apply::{Alarms, ClusterView};
 use varve_state::auth::{AuthStore, Identity, TokenProvider};
-use varve_state::data_dir::DataDir;
+use varve_state::directory::layout::DataDir;
 use varve_state::log_check::Lineage;
 use varve_state::propose::Context;
 use varve_state::{Seeded, StartError};

@@ -25,8 +25,8 @@ use varve_state::apply::{
     Alarms, Applier, ApplierParts, ClusterView, LocalOptions, has_v2_keys_after,
 };
 use varve_state::auth::AuthStore;
-use varve_state::data_dir::DataDir;
 use varve_state::database::Database;
+use varve_state::directory::layout::DataDir;
 use varve_state::stored_log::membership_records;
 use varve_v2store::Store as V2Store;
 

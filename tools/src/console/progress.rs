@@ -3,6 +3,9 @@ use std::io::IsTerminal as _;
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use parking_lot::Mutex;
+use varve_state::directory::read_only::ReadOnlyFs;
+use varve_vfs::RealFs;
 
 /// Work shorter than this shows no bar.
 const PATIENCE: Duration = Duration::from_millis(500);
@@ -38,6 +41,12 @@ impl Progress {
     /// A bar for who watches standard error, if somebody does.
     pub(crate) fn on_terminal(total_bytes: u64) -> Self {
         Self::new(std::io::stderr().is_terminal(), total_bytes)
+    }
+
+    /// The real file system, whose reads advance this bar.
+    pub(crate) fn of_reads(self) -> ReadOnlyFs {
+        let progress = Mutex::new(self);
+        ReadOnlyFs::new(RealFs::shared()).on_read(move |bytes| progress.lock().advance(bytes))
     }
 
     /// More has been read.

@@ -20,12 +20,13 @@ Examples:
   etcd-dump-db get --prefix /var/lib/etcd /registry/pods/
   etcd-dump-db history /var/lib/etcd /my/key
   etcd-dump-db size --depth 2 snapshot.db         # space by key prefix
-  etcd-dump-db diff yesterday.db /var/lib/etcd
+  etcd-dump-db diff --keys-only yesterday.db /var/lib/etcd
+  etcd-dump-db diff member-a.etcd member-b.etcd   # also finds where the WALs fork
 
-PATH is a data directory, a snapshot directory, or a db, .snap.db or saved snapshot file.
+PATH is a data directory or a directory in it, a database file or a saved snapshot.
 Files are not modified or locked, so the member may be running.
 Exit codes: 0 success, 1 corrupt or unreadable data, 2 usage error.
-`get` and `history` also exit with 1 if no key matches, and `diff` if the databases differ.";
+`get` and `history` also exit with 1 if no key matches, and `diff` if its inputs differ.";
 
 /// Inspect the database of an etcd or Varve member.
 #[derive(Debug, Parser)]
@@ -78,7 +79,7 @@ pub(super) enum Command {
     History(Keys),
     /// Show the space used by each key prefix, largest first
     Size(Size),
-    /// List the keys that differ between two databases
+    /// Compare the keys, auth, leases, membership, alarms and WALs of two members or snapshots
     Diff(Diff),
     /// Compute the hash of all buckets, like etcd's Hash RPC
     Hash {
@@ -209,22 +210,32 @@ pub(super) struct Size {
 /// The flags of `diff`.
 #[derive(Args, Debug)]
 pub(super) struct Diff {
-    /// First data directory or database file
+    /// First data directory, database file, WAL directory or WAL segment
     pub(super) first: PathBuf,
-    /// Second data directory or database file
+    /// Second data directory, database file, WAL directory or WAL segment
     pub(super) second: PathBuf,
+    /// Compare only keys
+    #[arg(long)]
+    keys_only: bool,
     /// Compare only keys with this prefix
     #[arg(long)]
     pub(super) prefix: Option<OsString>,
-    /// Revision at which to compare both databases (0 is the latest of each)
+    /// Compare only keys, at this revision of both databases (0 is the latest of each)
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(i64).range(0..))]
     pub(super) rev: i64,
-    /// Ignore revisions, versions and leases
+    /// Compare only keys and values, not revisions, versions or leases
     #[arg(long)]
     pub(super) values_only: bool,
-    /// Print one JSON object per differing key
+    /// Print one JSON object per difference
     #[arg(long)]
     pub(super) json: bool,
+}
+
+impl Diff {
+    /// The other state has neither prefixes nor revisions.
+    pub(super) fn is_keys_only(&self) -> bool {
+        self.keys_only || self.prefix.is_some() || self.rev != 0 || self.values_only
+    }
 }
 
 fn separator(text: &str) -> Result<u8, &'static str> {

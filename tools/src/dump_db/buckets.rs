@@ -14,7 +14,7 @@ use crate::dump_wal::bytes_value;
 /// Prints the names of all buckets.
 pub(super) fn list(file: &DbFile, json: bool, console: &mut Console<'_>) -> Result<bool> {
     if json {
-        let summary = Summary::read(file)?;
+        let summary = Summary::read(file, None)?;
         for bucket in &summary.buckets {
             writeln!(console.out, "{}", bucket.json())?;
         }
@@ -51,6 +51,11 @@ pub(super) fn iterate(file: &DbFile, args: &Iterate, console: &mut Console<'_>) 
             {
                 Some(decoded) => object = decoded,
                 None => object["value"] = bytes_value(&value),
+            }
+            let is_alarm = args.decode && bucket == varve_mvcc::schema::ALARM.as_bytes();
+            if let Some((alarm, member)) = is_alarm.then(|| decode::alarm(&key)).flatten() {
+                object["alarm"] = json!(alarm);
+                object["member_id"] = json!(member);
             }
             writeln!(console.out, "{object}")?;
         } else {

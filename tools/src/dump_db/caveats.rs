@@ -5,12 +5,14 @@ use std::path::Path;
 use anyhow::{Result, bail};
 use varve_backend_btree::BtreeSalvage;
 use varve_mvcc::schema;
+use varve_state::directory::layout::{MEMBER, QUARANTINE};
+use varve_state::directory::read_only::ReadOnlyFs;
+use varve_state::directory::shell;
 
 use super::file::DbFile;
 use super::recover::{self, plural};
 use crate::console::Console;
 use crate::dump_wal::Unapplied;
-use crate::look_fs::LookFs;
 
 impl DbFile {
     /// Warns of each reason why the contents may be outdated or unverified.
@@ -26,7 +28,7 @@ impl DbFile {
             ))?;
         }
         self.warn_of_checksums(console)?;
-        match self.unapplied_writes(wal_dir, console) {
+        match self.unapplied_writes(wal_dir) {
             Some(warning) => console.warn(&warning),
             None => Ok(()),
         }
@@ -36,7 +38,7 @@ impl DbFile {
     pub(crate) fn warn_of_checksums(&self, console: &mut Console<'_>) -> Result<()> {
         let before = self.fingerprint();
         if !self.is_lsm()
-            && let Ok(tree) = BtreeSalvage::open_with_checksums(&LookFs::shared(), &self.path)
+            && let Ok(tree) = BtreeSalvage::open_with_checksums(&ReadOnlyFs::real(), &self.path)
             && let Err(error) = tree.has_checksums()
             && self.fingerprint() == before
         {
@@ -59,7 +61,7 @@ impl DbFile {
         };
         // A snapshot was written without checksums, and older releases of `Db` store no session ID.
         let lacks_checksums = || {
-            BtreeSalvage::open_with_checksums(&LookFs::shared(), &self.path)
+            BtreeSalvage::open_with_checksums(&ReadOnlyFs::real(), &self.path)
                 .is_ok_and(|tree| tree.has_checksums().is_err())
         };
         !self.is_lsm()
@@ -71,11 +73,9 @@ impl DbFile {
 
     /// Fails if a copy of the tree would drop commits that an embedded database recovers when it opens.
     pub(crate) fn check_is_restorable(&self) -> Result<()> {
-        let is_member = self.data_dir().is_some()
-            || self
-                .path
-                .ancestors()
-                .any(|dir| dir.ends_with("member/corrupt"));
+        let quarantine = Path::new(MEMBER).join(QUARANTINE);
+        let is_member = self.member_wal().is_some()
+            || self.path.ancestors().any(|dir| dir.ends_with(&quarantine));
         let cause = match self.embedded_log() {
             Some(log) => format!("its newest commits may be in {}", log.display()),
             None if !is_member && self.may_have_log_elsewhere() => bail!(
@@ -96,22 +96,21 @@ impl DbFile {
     }
 
     /// A member acknowledges a write before its database commits it, so only the WAL has the newest writes.
-    fn unapplied_writes(&self, wal_dir: Option<&Path>, console: &Console<'_>) -> Option<String> {
+    fn unapplied_writes(&self, wal_dir: Option<&Path>) -> Option<String> {
         let is_current = self.is_lsm() || self.path.extension().is_none();
-        let own = || Some(self.data_dir().filter(|_| is_current)?.join("member/wal"));
-        let dir = wal_dir.map(Path::to_owned).or_else(own)?;
+        let dir = wal_dir.or_else(|| self.member_wal().filter(|_| is_current))?;
         let key = schema::META_CONSISTENT_INDEX.as_bytes();
         let applied = match self.look(|snapshot| snapshot.get(schema::META, key)) {
             Ok(index) => index
                 .and_then(|index| index[..].try_into().ok())
                 .map(u64::from_be_bytes),
-            Err(_) => recover::consistent_index(self, console),
+            Err(_) => recover::consistent_index(self),
         };
         let applied = applied.unwrap_or(0);
-        if Unapplied::is_empty(&dir, applied).unwrap_or(false) {
+        if Unapplied::is_empty(dir, applied).unwrap_or(false) {
             return None;
         }
-        let cause = match Unapplied::read(&dir, applied) {
+        let cause = match Unapplied::read(dir, applied) {
             Err(error) => format!("{error:#}; check with `etcd-dump-db info --wal-dir DIR`"),
             Ok(wal) => match wal.requests.first() {
                 _ if wal.compacted > applied => format!(
@@ -121,7 +120,7 @@ impl DbFile {
                 Some(first) => format!(
                     "the WAL is {} ahead; list them with `etcd-dump-wal --skip-corrupt --start-index {first} --wal-dir {}`",
                     plural(wal.requests.len(), "request"),
-                    dir.display()
+                    shell::path(dir)
                 ),
                 None => format!("the WAL is incomplete: {}", wal.gap?),
             },

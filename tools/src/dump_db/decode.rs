@@ -5,12 +5,14 @@ use prost::Message as _;
 use serde_json::{Value as Json, json};
 use varve_mvcc::{RowKey, schema};
 use varve_proto::authpb::{Permission, Role, User, permission};
+use varve_proto::etcdserverpb::{AlarmMember, AlarmType};
 use varve_proto::leasepb::Lease;
 use varve_proto::mvccpb::KeyValue;
 
 use crate::dump_wal::bytes_value;
 use crate::go_text::Signed;
 use crate::go_text::{go_quoted, octal_quoted};
+use crate::id::Id;
 
 /// A pair as etcd's tool shows it without decoding.
 pub(super) fn plain(key: &[u8], value: &[u8]) -> String {
@@ -67,10 +69,10 @@ pub(super) fn json(bucket: &[u8], key: &[u8], value: &[u8]) -> Option<Json> {
             object["create_revision"] = json!(kv.create_revision);
             object["mod_revision"] = json!(kv.mod_revision);
             object["version"] = json!(kv.version);
-            object["lease"] = json!(format!("{:x}", kv.lease));
+            object["lease"] = json!(Id::from(kv.lease));
         }
         Content::Lease(id, lease) => {
-            object["lease"] = json!(format!("{id:x}"));
+            object["lease"] = json!(Id::from(id));
             object["ttl"] = json!(lease.ttl);
             object["remaining_ttl"] = json!(lease.remaining_ttl);
         }
@@ -99,6 +101,13 @@ pub(super) fn json(bucket: &[u8], key: &[u8], value: &[u8]) -> Option<Json> {
         }
     }
     Some(object)
+}
+
+/// The type of an alarm and its member, from a key of the `alarm` bucket.
+pub(super) fn alarm(key: &[u8]) -> Option<(&'static str, Id)> {
+    let alarm = AlarmMember::decode(key).ok()?;
+    let name = AlarmType::try_from(alarm.alarm).ok()?.as_str_name();
+    Some((name, Id(alarm.member_id)))
 }
 
 /// What a pair says.

@@ -9,18 +9,23 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use varve_backend::bbolt::{META_LEN, Meta, MetaFault};
 use varve_backend::{Direction, KeyRange, Snapshot};
 use varve_backend_btree::{BtreeEngine, BtreeOptions, BtreeSnapshot};
 use varve_backend_lsm::LsmEngine;
-use varve_vfs::{File, OpenOptions, parent_dir};
+use varve_state::EngineKind;
+use varve_state::database::{Database, EngineOptions};
+use varve_state::directory::layout::{self, checksums_of};
+use varve_state::directory::locate::{Kind, Located, locate};
+use varve_state::directory::read_only::ReadOnlyFs;
+use varve_vfs::{File, OpenOptions};
 
+use super::digest::Digest;
 use super::embedded::{self, Replayed, warn_of_log};
-use super::store::{Store, newest_store};
+use super::store::Store;
 use crate::console::Progress;
-use crate::look_fs::LookFs;
 
 /// How often an invalid meta page is read again: it may have been seen half written.
 const META_ATTEMPTS: usize = 3;
@@ -29,9 +34,9 @@ const META_ATTEMPTS: usize = 3;
 #[derive(Debug)]
 pub(crate) struct DbFile {
     pub(crate) path: PathBuf,
-    /// The path before a symbolic link was resolved.
-    given: PathBuf,
-    timeout: Duration,
+    /// The path that the user gave, and the member that it belongs to.
+    pub(crate) given: Located,
+    pub(super) timeout: Duration,
     /// Whether somebody watches a terminal for progress.
     watched: bool,
     /// None for a file.
@@ -39,6 +44,18 @@ pub(crate) struct DbFile {
     /// Set if an embedded database's log is applied.
     log: Option<RefCell<Log>>,
 }
+
+/// A running member kept changing the database during a read.
+#[derive(Debug)]
+pub(crate) struct InUse(String);
+
+impl std::fmt::Display for InUse {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for InUse {}
 
 /// An embedded database with its log applied.
 #[derive(Debug, Default)]
@@ -87,7 +104,7 @@ impl Reading<'_> {
 }
 
 impl DbFile {
-    /// Finds the database of a data directory or snapshot directory; a file is one itself.
+    /// Finds the database that `path` is, or that of the member whose directory it is.
     pub(crate) fn locate(path: &Path, timeout: Duration, watched: bool) -> Result<Self> {
         let file = Self::find(path, timeout, watched)?;
         warn_of_log(
@@ -120,20 +137,24 @@ impl DbFile {
         }
     }
 
-    /// The data directory that holds `member/snap/FILE` or `member/snap/lsm/STORE`.
-    pub(crate) fn data_dir(&self) -> Option<PathBuf> {
-        let above = |path: &Path| {
-            let mut dirs = path.ancestors().take(3);
-            Some(parent_dir(
-                dirs.find(|dir| dir.ends_with("member/snap"))?.parent()?,
-            ))
-        };
-        // `member` or the file may be a symbolic link, so the given path is tried first.
-        above(&self.given).or_else(|| above(&self.path.canonicalize().ok()?))
+    /// The default WAL directory of the member that the database belongs to. Without a data directory around it, only
+    /// an existing WAL shows that it is a member's.
+    pub(crate) fn member_wal(&self) -> Option<&Path> {
+        let wal = self.given.wal.as_deref();
+        wal.filter(|wal| self.given.data_dir.is_some() || wal.is_dir())
     }
 
     pub(super) fn has_checksum_file(&self) -> bool {
-        self.path.with_added_extension("sums").exists()
+        checksums_of(&self.path).exists()
+    }
+
+    /// Verifies the digest of a saved snapshot.
+    pub(super) fn digest(&self) -> Result<Digest> {
+        if self.is_lsm() {
+            return Ok(Digest::Absent);
+        }
+        let file = self.open()?;
+        Digest::verify(&*file, &mut Progress::new(self.watched, file.len()?))
     }
 
     /// Whether exactly one of the meta pages is invalid.
@@ -167,46 +188,29 @@ impl DbFile {
     }
 
     fn find(path: &Path, timeout: Duration, watched: bool) -> Result<Self> {
-        if let Some(found) = newest_store(path)? {
-            return Ok(Self {
-                path: found.clone(),
-                given: found.clone(),
-                timeout,
-                watched,
-                store: Some(Store::new(found, timeout, watched)),
-                log: None,
-            });
-        }
-        let places = [
-            path.join("member/snap/db"),
-            path.join("db"),
-            path.to_path_buf(),
-        ];
-        let meta = |path: &Path| std::fs::metadata(path);
-        let given = meta(path).with_context(|| format!("failed to access {}", path.display()))?;
-        let found = places.into_iter().find(|place| match meta(place) {
-            Ok(meta) => meta.is_file(),
-            Err(_) => false,
-        });
-        match found {
-            Some(path) => Ok(Self {
-                path: varve_mvcc::Db::beside_sidecars(&path)?,
-                given: path,
-                timeout,
-                watched,
-                store: None,
-                log: None,
-            }),
-            None if given.is_dir() => {
-                let below = path.join("member/snap/db");
-                bail!(
-                    "no database found in {}: {} does not exist",
-                    path.display(),
-                    below.display()
-                )
+        let given = locate(path)?;
+        let (path, is_lsm) = match (given.kind, &given.snap) {
+            // The engine reports what is wrong with a file whose first pages are destroyed.
+            (Kind::Database | Kind::Empty | Kind::Unknown, _) => (path.to_owned(), false),
+            (Kind::LsmStore, _) => (given.lsm_store()?, true),
+            (Kind::DataDir | Kind::MemberDir | Kind::SnapDir | Kind::WalDir, Some(snap)) => {
+                find_in(path, snap)?
             }
-            None => bail!("{} is not a file", path.display()),
-        }
+            (Kind::OtherDir, _) => bail!("no database found in {}", path.display()),
+            _ => return Err(given.unexpected("a database").into()),
+        };
+        Ok(Self {
+            store: is_lsm.then(|| Store::new(path.clone(), timeout, watched)),
+            path: if is_lsm {
+                path
+            } else {
+                varve_mvcc::Db::beside_sidecars(&path)?
+            },
+            given,
+            timeout,
+            watched,
+            log: None,
+        })
     }
 
     /// The engine, of a store of the engine `lsm`. It shows one commit for good.
@@ -256,6 +260,15 @@ impl DbFile {
     /// longer than the timeout.
     pub(crate) fn consistent<T>(
         &self,
+        read: impl FnMut(&Reading<'_>) -> varve_backend::Result<T>,
+    ) -> Result<T> {
+        self.consistent_within(self.timeout, read)
+    }
+
+    /// Like [`consistent`](Self::consistent), and fails with [`InUse`] after `timeout`.
+    pub(super) fn consistent_within<T>(
+        &self,
+        timeout: Duration,
         mut read: impl FnMut(&Reading<'_>) -> varve_backend::Result<T>,
     ) -> Result<T> {
         if self.store.is_some() {
@@ -272,12 +285,12 @@ impl DbFile {
                 return outcome;
             }
             changes += 1;
-            if !self.timeout.is_zero() && started.elapsed() >= self.timeout {
-                bail!(
+            if !timeout.is_zero() && started.elapsed() >= timeout {
+                bail!(InUse(format!(
                     "{} changed during the read ({changes} times in {:.1} s); increase --timeout, or use a snapshot or a copy of the file",
                     self.path.display(),
                     started.elapsed().as_secs_f64(),
-                );
+                )));
             }
         }
     }
@@ -322,11 +335,8 @@ impl DbFile {
             mmap: false,
             ..BtreeOptions::default()
         };
-        let fs = LookFs::of_file(
-            &self.path,
-            Arc::clone(&file),
-            Progress::new(self.watched, file.len()?),
-        );
+        let fs = Progress::new(self.watched, file.len()?).of_reads();
+        let fs = fs.with_open_file(&self.path, Arc::clone(&file)).shared();
         let engine = match BtreeEngine::open_with_checksums(fs, &self.path, options) {
             Ok(engine) => engine,
             Err(e) => return Ok((Err(e.into()), newest(&*file, None) != before)),
@@ -345,10 +355,36 @@ impl DbFile {
 
     /// The file as it is now under its name.
     pub(super) fn open(&self) -> Result<Arc<dyn File>> {
-        let file = LookFs::shared().open(&self.path, OpenOptions::read_only());
+        let file = ReadOnlyFs::real().open(&self.path, OpenOptions::read_only());
         let file = file.with_context(|| format!("failed to open {}", self.path.display()))?;
         Ok(file.into())
     }
+}
+
+/// The database that a member would open in its snapshot directory, and whether it is an LSM store.
+fn find_in(given: &Path, snap: &Path) -> Result<(PathBuf, bool)> {
+    let database = Database::find(&ReadOnlyFs::real(), snap, None, EngineOptions::default())?;
+    let file = snap.join(layout::DB);
+    if database.kind == EngineKind::Lsm
+        && let Some(store) = database.current_path()?
+    {
+        // etcd ignores an LSM store and writes its own `db`, so either one may hold the newer data.
+        let opened = ReadOnlyFs::real().open(&file, OpenOptions::read_only());
+        ensure!(
+            !opened.is_ok_and(|file| meta(&*file, 0).is_ok()),
+            "found two databases, {} and {}; compare them by running `etcd-dump-db info` on each path",
+            store.display(),
+            file.display()
+        );
+        return Ok((store, true));
+    }
+    ensure!(
+        file.is_file(),
+        "no database found in {}: {} does not exist",
+        given.display(),
+        file.display()
+    );
+    Ok((file, false))
 }
 
 /// Both meta pages.

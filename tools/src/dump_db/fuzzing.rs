@@ -18,6 +18,7 @@ pub(crate) fn pair(bucket: usize, key: &[u8], value: &[u8]) {
     for bucket in schema::ALL_BUCKETS {
         let _is_valid = super::recover::is_valid(bucket, key, &value.to_vec().into());
     }
+    super::diff::records::fuzz(key, value);
     let enveloped = [b"k8s\0".as_slice(), value].concat();
     for value in [value, enveloped.as_slice()] {
         let text = varve_console::decode_kubernetes(value).unwrap_or_default();

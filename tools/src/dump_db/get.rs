@@ -61,7 +61,7 @@ fn detached(row: &Row) -> (RowKey, Bytes) {
 
 pub(super) fn get(db: &DbFile, args: &Get, console: &mut Console<'_>) -> Result<bool> {
     let selector = Selector::new(&args.keys)?;
-    let (latest, recovered) = recover::fold(db, console, |latest: &mut Latest<_>, row| {
+    let (latest, recovered) = recover::fold(db, |latest: &mut Latest<_>, row| {
         if selector.matches(&row) && (args.rev == 0 || row.key.revision.main <= args.rev) {
             latest.add(&row, || detached(&row));
         }
@@ -106,7 +106,7 @@ pub(super) fn get(db: &DbFile, args: &Get, console: &mut Console<'_>) -> Result<
 
 pub(super) fn history(db: &DbFile, args: &Keys, console: &mut Console<'_>) -> Result<bool> {
     let selector = Selector::new(args)?;
-    let (rows, recovered) = recover::fold(db, console, |rows: &mut BTreeMap<_, _>, row| {
+    let (rows, recovered) = recover::fold(db, |rows: &mut BTreeMap<_, _>, row| {
         if selector.matches(&row) {
             rows.extend([detached(&row)]);
         }

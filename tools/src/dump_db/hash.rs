@@ -17,14 +17,14 @@ use super::rows::Rows;
 use crate::console::Console;
 
 /// Prints the hash of all buckets.
-pub(super) fn all(file: &DbFile, console: &mut Console<'_>) -> Result<bool> {
+pub(super) fn all(file: &DbFile, console: &mut Console<'_>) -> Result<()> {
     let hash = file.look(|snapshot| Ok(varve_mvcc::hash_snapshot(snapshot)))??;
     writeln!(
         console.out,
         "db path: {}\nHash: {hash}",
         file.path.display()
     )?;
-    Ok(true)
+    Ok(())
 }
 
 fn append(hash: u32, key: &[u8], value: &[u8]) -> u32 {
@@ -44,7 +44,7 @@ pub(crate) struct HashKv {
 }
 
 /// Prints the hash of the key space at a revision; 0 is the newest.
-pub(super) fn kv(file: &DbFile, revision: i64, console: &mut Console<'_>) -> Result<bool> {
+pub(super) fn kv(file: &DbFile, revision: i64, console: &mut Console<'_>) -> Result<()> {
     let HashKv {
         hash,
         at,
@@ -56,7 +56,7 @@ pub(super) fn kv(file: &DbFile, revision: i64, console: &mut Console<'_>) -> Res
         "db path: {}\nHash: {hash}\nhash revision: {at}\ncompact revision: {compacted}\nrevision: {current}",
         file.path.display()
     )?;
-    Ok(true)
+    Ok(())
 }
 
 /// Returns the hash of the key space at a revision; 0 is the newest.

@@ -114,16 +114,12 @@ impl Recovered {
 }
 
 /// Folds the rows of the `key` bucket, and starts over if a running member interferes.
-pub(super) fn fold<T: Default>(
-    db: &DbFile,
-    console: &Console<'_>,
-    add: impl Fn(&mut T, Row),
-) -> Result<(T, Recovered)> {
+pub(super) fn fold<T: Default>(db: &DbFile, add: impl Fn(&mut T, Row)) -> Result<(T, Recovered)> {
     let started = Instant::now();
     loop {
         let before = db.fingerprint();
         let mut state = T::default();
-        let outcome = read(db, Scope::Keys, console, &mut |row| {
+        let outcome = read(db, Scope::Keys, &mut |row| {
             add(&mut state, row);
             Ok(())
         });
@@ -141,11 +137,10 @@ pub(super) fn fold<T: Default>(
 pub(crate) fn read(
     db: &DbFile,
     scope: Scope,
-    console: &Console<'_>,
     visit: &mut dyn FnMut(Row) -> Result<()>,
 ) -> Result<Recovered> {
     let mut losses = Vec::new();
-    let mut source = Source::open(db, console, &mut losses)?;
+    let mut source = Source::open(db, &mut losses)?;
     losses.retain(|loss| scope == Scope::All || loss.kind != LossKind::UnknownBucket);
     let mut recovered = Recovered {
         is_checksummed: source.is_checksummed,
@@ -172,9 +167,9 @@ pub(crate) fn read(
 }
 
 /// Reads only the consistent index of a corrupt database.
-pub(super) fn consistent_index(db: &DbFile, console: &Console<'_>) -> Option<u64> {
+pub(super) fn consistent_index(db: &DbFile) -> Option<u64> {
     let mut recovered = Recovered::default();
-    let mut source = Source::open(db, console, &mut Vec::new()).ok()?;
+    let mut source = Source::open(db, &mut Vec::new()).ok()?;
     read_records(&mut source, schema::META, &mut recovered).ok()?;
     recovered.consistent_index()
 }

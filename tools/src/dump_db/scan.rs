@@ -10,12 +10,12 @@ use varve_backend::bbolt::{
 use varve_backend_btree::BtreeSalvage;
 use varve_mvcc::{RowKey, schema};
 use varve_proto::mvccpb::KeyValue;
+use varve_state::directory::read_only::ReadOnlyFs;
 use varve_vfs::File;
 
 use super::decode::row_text;
 use super::file::{DbFile, metas};
 use crate::console::Console;
-use crate::look_fs::LookFs;
 
 mod lsm;
 
@@ -67,7 +67,7 @@ pub(super) fn run(db: &DbFile, start: i64, console: &mut Console<'_>) -> Result<
 /// Reports the live pages of the `key` bucket that have a wrong checksum, and returns whether there was none.
 fn report_mismatches(db: &DbFile, console: &mut Console<'_>) -> Result<bool> {
     let before = db.fingerprint();
-    let tree = BtreeSalvage::open_with_checksums(&LookFs::shared(), &db.path).ok();
+    let tree = BtreeSalvage::open_with_checksums(&ReadOnlyFs::real(), &db.path).ok();
     let Some(mut tree) = tree.filter(|tree| tree.has_checksums().unwrap_or(false)) else {
         return Ok(true);
     };

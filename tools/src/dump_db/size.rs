@@ -31,7 +31,7 @@ struct Tally {
 
 pub(super) fn run(db: &DbFile, args: &Size, console: &mut Console<'_>) -> Result<bool> {
     let prefix = args.prefix.as_deref().unwrap_or_default().as_bytes();
-    let (mut tally, recovered) = recover::fold(db, console, |tally: &mut Tally, row| {
+    let (mut tally, recovered) = recover::fold(db, |tally: &mut Tally, row| {
         if row.kv.key.starts_with(prefix) && !row.is_placeholder() {
             let bytes = row.kv.key.len() + row.kv.value.len();
             tally.latest.add(&row, || bytes);

@@ -3,87 +3,18 @@
 //! What was opened stays readable though a running member removes files, and shows one commit for good. Only opening
 //! can meet a member that changes which files there are; then it is done again.
 use std::cell::OnceCell;
-use std::io::Read as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
-use varve_backend::bbolt::{META_LEN, Meta};
 use varve_backend::{Engine as _, Snapshot};
 use varve_backend_lsm::{LsmEngine, LsmOptions};
-use varve_state::database::CUSTOM_DIR_PREFIX;
 
 use crate::console::Progress;
-use crate::look_fs::LookFs;
 
 /// Between two attempts to open a store that changes.
 const PAUSE: Duration = Duration::from_millis(20);
-
-/// The store that counts in a data directory, a snapshot directory or a directory of stores: the one with the greatest
-/// number. A store itself is one, too.
-pub(crate) fn newest_store(path: &Path) -> Result<Option<PathBuf>> {
-    if path.join("manifest").is_file() {
-        return Ok(Some(path.to_owned()));
-    }
-    reject_custom_engine(path)?;
-    for below in ["member/snap/lsm", "lsm", ""] {
-        let dir = path.join(below);
-        let Ok(names) = dir.read_dir() else { continue };
-        let mut newest = None;
-        for name in names {
-            let name = name.with_context(|| format!("failed to list {}", dir.display()))?;
-            let name = name.file_name();
-            let is_number = |name: &str| {
-                name.len() == 16 && name.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'))
-            };
-            if name.to_str().is_some_and(is_number) {
-                newest = newest.max(Some(name));
-            }
-        }
-        if let Some(name) = newest {
-            let store = dir.join(name);
-            if !below.is_empty() {
-                reject_second_database(&store, &dir.with_file_name("db"))?;
-            }
-            return Ok(Some(store));
-        }
-    }
-    Ok(None)
-}
-
-/// A `db` file next to a custom engine's directory would be stale, so it must not be read in its place.
-fn reject_custom_engine(path: &Path) -> Result<()> {
-    let dirs = [path.join("member/snap"), path.to_owned()];
-    let entries = dirs.iter().filter_map(|dir| dir.read_dir().ok()).flatten();
-    for entry in entries.flatten().filter(|entry| entry.path().is_dir()) {
-        if let Some(engine) = entry
-            .file_name()
-            .to_string_lossy()
-            .strip_prefix(CUSTOM_DIR_PREFIX)
-        {
-            anyhow::bail!(
-                "{}: the database uses the {} engine, which this tool cannot read; use a snapshot instead",
-                entry.path().display(),
-                engine.escape_debug()
-            );
-        }
-    }
-    Ok(())
-}
-
-/// etcd ignores an LSM store and writes its own `db`, so either one may hold the newer data.
-fn reject_second_database(store: &Path, db: &Path) -> Result<()> {
-    let mut page = [0; META_LEN];
-    let read = std::fs::File::open(db).and_then(|mut file| file.read_exact(&mut page));
-    anyhow::ensure!(
-        read.is_err() || Meta::decode(&page).is_err(),
-        "found two databases, {} and {}; compare them by running `etcd-dump-db info` on each path",
-        store.display(),
-        db.display()
-    );
-    Ok(())
-}
 
 /// A store, opened when something is asked of it.
 #[derive(Debug)]
@@ -147,7 +78,7 @@ impl Store {
                 background: false,
                 ..LsmOptions::default()
             };
-            let fs = LookFs::watched(Progress::new(self.watched, total));
+            let fs = Progress::new(self.watched, total).of_reads().shared();
             let error = match LsmEngine::open(fs, &self.dir, options) {
                 Ok(engine) => return Ok(engine),
                 Err(error) => error,

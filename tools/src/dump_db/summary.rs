@@ -13,9 +13,11 @@ use varve_mvcc::{RowKey, schema};
 
 use super::file::{DbFile, Reading};
 use super::store::Sizes;
+use super::verdict::Verdict;
 use crate::console::Console;
 use crate::dump_wal::bytes_value;
 use crate::go_text::{go_quoted, printable};
+use crate::id;
 
 /// Key of bucket `cluster`.
 const CLUSTER_VERSION: &[u8] = b"clusterVersion";
@@ -62,7 +64,7 @@ struct Rows {
 
 /// Prints a summary.
 pub(super) fn run(file: &DbFile, json: bool, console: &mut Console<'_>) -> Result<bool> {
-    let summary = Summary::read(file)?;
+    let summary = Summary::read(file, Verdict::unless_in_use(file)?.as_ref())?;
     if json {
         writeln!(console.out, "{}", summary.json())?;
     } else {
@@ -76,10 +78,10 @@ pub(super) fn run(file: &DbFile, json: bool, console: &mut Console<'_>) -> Resul
 }
 
 impl Summary {
-    /// Reads all of a database.
+    /// Reads all of a database. The verdict adds the flaws that only a full check finds.
     ///
     /// Errors: the system's. Damage is in the summary.
-    pub(crate) fn read(file: &DbFile) -> Result<Self> {
+    pub(crate) fn read(file: &DbFile, verdict: Option<&Verdict>) -> Result<Self> {
         let read = match &file.store {
             Some(store) => store.sizes().and_then(|sizes| {
                 let mut summary = file.look(|snapshot| Self::collect(|it| it.add(snapshot)))?;
@@ -98,6 +100,9 @@ impl Summary {
                 _ => return Err(e),
             },
         };
+        if summary.flaw.is_none() {
+            summary.flaw = verdict.and_then(Verdict::error).map(str::to_owned);
+        }
         summary.path.clone_from(&file.path);
         summary.file_bytes = match &summary.sizes {
             Some(sizes) => sizes.total_bytes,
@@ -241,6 +246,13 @@ impl Summary {
                 writeln!(console.out, "  {name:<11} {text}")?;
             }
         }
+        for name in ["voters", "learners"] {
+            let ids = id::list(&self.conf_state().unwrap_or_default()[name]);
+            if !ids.is_empty() {
+                let ids: Vec<_> = ids.iter().map(ToString::to_string).collect();
+                writeln!(console.out, "  {name:<11} {}", ids.join(" "))?;
+            }
+        }
         console.heading(&format!(
             "  {:<20} {:>10} {:>14} {:>14}",
             "bucket", "keys", "key bytes", "value bytes"
@@ -256,11 +268,13 @@ impl Summary {
         Ok(())
     }
 
+    fn conf_state(&self) -> Option<Json> {
+        serde_json::from_slice(self.conf_state.as_ref()?).ok()
+    }
+
     /// The same as an object.
     pub(crate) fn json(&self) -> Json {
         let text = |text: &Option<Bytes>| text.as_ref().map(|text| bytes_value(text));
-        let conf_state = self.conf_state.as_ref();
-        let conf_state = conf_state.and_then(|state| serde_json::from_slice::<Json>(state).ok());
         json!({
             "kind": "database",
             "file": self.path.display().to_string(),
@@ -280,7 +294,7 @@ impl Summary {
             "finished_compaction": self.finished_compaction,
             "storage_version": text(&self.storage_version),
             "cluster_version": text(&self.cluster_version),
-            "conf_state": conf_state,
+            "conf_state": self.conf_state().map(id::with_hex_lists),
             "buckets": self.buckets.iter().map(BucketSummary::json).collect::<Vec<_>>(),
             "ok": self.flaw.is_none(),
             "flaw": self.flaw,

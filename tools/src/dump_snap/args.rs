@@ -11,7 +11,7 @@ Examples:
   etcd-dump-snap /var/lib/etcd                  # all snapshots of a member
   etcd-dump-snap --v2-store 0000000000000002-0000000000000037.snap
   etcd-dump-snap --json /var/lib/etcd | jq .members
-  etcd-dump-snap --verify /backup/member/snap   # check for corruption
+  etcd-dump-snap --verify /backup/*.db           # would a restore accept them?
 
 Files are not modified or locked, so the member may be running.
 Exit codes: 0 success, 1 corrupt or unreadable data, 2 usage error.";
@@ -20,7 +20,7 @@ Exit codes: 0 success, 1 corrupt or unreadable data, 2 usage error.";
 #[derive(Debug, Parser)]
 #[command(name = "etcd-dump-snap", version, after_help = EXAMPLES)]
 pub struct Cli {
-    /// Data directories, snapshot directories, or .snap and .snap.db files
+    /// Data directories or directories in them, Raft snapshots, databases or saved snapshots
     #[arg(value_name = "PATH", required = true)]
     pub(super) paths: Vec<PathBuf>,
 
@@ -36,7 +36,8 @@ pub struct Cli {
     #[arg(long)]
     pub(super) json: bool,
 
-    /// Print a one-line integrity result per file; exit with 1 if any is corrupt
+    /// Print a one-line integrity result per file, including a directory's database; exit with 1 if any is
+    /// corrupt or a path has none
     #[arg(long, conflicts_with = "v2_store")]
     pub(super) verify: bool,
 }

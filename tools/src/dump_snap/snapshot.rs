@@ -6,12 +6,12 @@ use bytes::Bytes;
 use prost::Message as _;
 use serde_json::{Value as Json, json};
 use varve_proto::{raftpb, snappb, walpb};
-use varve_raftnode::membership::conf_state_json;
 use varve_snap::{SnapName, decode};
 use varve_vfs::DynFs;
 
 use super::store::Store;
 use crate::console::Console;
+use crate::id::conf_state_json;
 
 /// What was found in the file.
 #[derive(Debug)]

@@ -21,9 +21,12 @@ pub(crate) fn int(text: &str) -> Result<i64, String> {
         .map_err(|error| number_error("ParseInt", text, &error))
 }
 
-/// The id of a lease, in hexadecimal digits.
+/// A lease ID in hexadecimal. The dump tools print a negative one as its two's complement.
 pub(crate) fn lease_id(text: &str) -> Result<i64, String> {
-    i64::from_str_radix(text, 16).map_err(|error| number_error("ParseInt", text, &error))
+    i64::from_str_radix(text, 16).or_else(|error| {
+        let id = member_id(text).map(u64::cast_signed);
+        id.map_err(|_| number_error("ParseInt", text, &error))
+    })
 }
 
 /// The id of a member, in hexadecimal digits.

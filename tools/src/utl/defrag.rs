@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 use varve_syntax::human_bytes;
 use varve_vfs::RealFs;
 
-use super::database;
+use super::database::Target;
 use crate::console::Console;
 
 /// Shortens the database of a member that does not run.
@@ -16,7 +16,7 @@ pub(super) fn run(data_dir: &Path, timeout: Duration, console: &mut Console<'_>)
         format!("Failed to defragment etcd data[{dir}]")
     };
     let reclaim = || -> Result<_> {
-        let engine = database::open(&RealFs::shared(), data_dir, timeout)?;
+        let engine = Target::locate(data_dir)?.open(&RealFs::shared(), timeout)?;
         let reclaimed = engine.reclaim()?;
         engine.prepare_reopening();
         Ok(reclaimed)

@@ -41,5 +41,7 @@ pub(super) fn run(
             found.compacted.into(),
         ),
     ];
-    print::row(columns, format, console)
+    print::row(columns, format, console)?;
+    console.out.flush()?;
+    file.check_unless_in_use(console)
 }

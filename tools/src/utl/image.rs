@@ -1,122 +1,112 @@
-//! A snapshot on its way into a data directory.
+//! Copies a snapshot into a new data directory, and rejects one that the checking commands reject.
+use std::io;
+use std::panic::resume_unwind;
 use std::path::Path;
+use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
-use sha2::{Digest as _, Sha256};
-use varve_backend::{Engine as _, Export};
-use varve_backend_btree::{BtreeEngine, BtreeOptions};
+use anyhow::{Context as _, Result, bail, ensure};
+use varve_backend::Engine as _;
+use varve_state::directory::{layout, shell};
 use varve_vfs::{DynFs, File, OpenOptions};
 
-use crate::console::Progress;
-use crate::dump_db::DbFile;
-use crate::dump_wal::hex;
-use crate::look_fs::LookFs;
+use crate::console::{Console, Progress};
+use crate::dump_db::{DbFile, Digest, Verdict};
 
-/// A saved snapshot ends in a digest; the database before it has a length that is a multiple of this.
-const SECTOR_BYTES: u64 = 512;
-const DIGEST_BYTES: u64 = 32;
-/// Copied at a time.
 const BLOCK_BYTES: usize = 1 << 20;
+/// How long a running member may keep its database from being checked.
+const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Copies the snapshot `from` to `to`, durably but for the name, and leaves out the digest at its end.
+/// Copies the snapshot `from` to `to` without its digest. Syncs the file, but not its directory.
 ///
 /// # Errors
-/// The digest is missing or wrong, and `trusted` does not say that it may be; a trusted file is no sound database.
+/// The database is corrupt, or its digest is missing or wrong and `skip_digest` is not set.
 pub(super) fn copy_file(
     fs: &DynFs,
     from: &Path,
     to: &Path,
-    trusted: bool,
+    skip_digest: bool,
     progress: &mut Progress,
 ) -> Result<()> {
     let source = fs.open(from, OpenOptions::read_only());
     let source = source.with_context(|| format!("failed to open {}", from.display()))?;
-    let len = source.len()?;
-    let digest_bytes = match len % SECTOR_BYTES {
-        DIGEST_BYTES => DIGEST_BYTES,
-        _ if trusted => 0,
-        _ => bail!("snapshot missing hash but --skip-hash-check=false"),
-    };
-    let end = len - digest_bytes;
-    let (mut hasher, mut at) = (Sha256::new(), 0);
-    copy(fs, to, &mut |block| {
-        let wanted = usize::try_from(end - at).unwrap_or(usize::MAX);
-        let wanted = wanted.min(block.len());
-        source.read_exact_at(&mut block[..wanted], at)?;
-        if !trusted {
-            hasher.update(&block[..wanted]);
-        }
-        at += wanted as u64;
-        progress.advance(wanted as u64);
-        Ok(wanted)
-    })?;
-    if trusted {
-        return check(fs, from, to);
-    }
-    let mut stored = [0; 32];
-    source.read_exact_at(&mut stored, end)?;
-    let found = hasher.finalize();
-    if found[..] != stored {
-        let (path, stored, found) = (from.display(), hex(&stored), hex(&found));
-        bail!("{path} is corrupt: expected sha256 {stored}, got {found}");
-    }
-    Ok(())
-}
-
-/// Writes the database of another member's directory to `to`, durably but for the name.
-pub(super) fn export(fs: &DynFs, from: &DbFile, to: &Path, progress: &mut Progress) -> Result<()> {
-    let engine = from.lsm()?.context("only LSM databases can be exported")?;
-    let mut image: Box<dyn Export> = engine.export()?;
-    copy(fs, to, &mut |block| {
-        let read = image.read(block)?;
-        progress.advance(read as u64);
-        Ok(read)
+    ensure!(
+        skip_digest || Digest::is_in_file_of(source.len()?),
+        "snapshot missing hash but --skip-hash-check=false"
+    );
+    let mut target = Target::create(fs, to)?;
+    let digest = Digest::copy(&*source, progress, &mut |block| target.append(block))?;
+    // The check runs while the disk writes the copy.
+    std::thread::scope(|scope| {
+        let syncing = scope.spawn(|| target.file.sync_data());
+        let checked = check_copy(fs, from, to, digest, skip_digest);
+        let synced = syncing.join().unwrap_or_else(|panic| resume_unwind(panic));
+        synced.with_context(|| format!("failed to sync {}", to.display()))?;
+        checked
     })
 }
 
-/// Has `next` fill blocks, until it has nothing more.
-fn copy(fs: &DynFs, to: &Path, next: &mut dyn FnMut(&mut [u8]) -> Result<usize>) -> Result<()> {
-    let target: Box<dyn File> = fs
-        .open(to, OpenOptions::create_new().with_mode(0o600))
-        .with_context(|| format!("failed to create {}", to.display()))?;
-    let (mut block, mut at) = (vec![0; BLOCK_BYTES], 0);
-    loop {
-        let read = next(&mut block)?;
-        if read == 0 {
-            break;
+fn check_copy(fs: &DynFs, from: &Path, to: &Path, digest: Digest, skip_digest: bool) -> Result<()> {
+    let check_file = |path| check(&DbFile::locate(path, TIMEOUT, false)?, from);
+    match digest {
+        Digest::Good => check_file(from),
+        Digest::Mismatch { stored, found } if !skip_digest => {
+            let path = from.display();
+            bail!("{path} is corrupt: expected sha256 {stored}, got {found}")
         }
-        let written = target.write_all_at(&block[..read], at);
-        written.with_context(|| format!("failed to write {}", to.display()))?;
-        at += read as u64;
+        // Only the source has page checksums, and only the copy shows whether a running member changed the source.
+        _ => {
+            if fs.exists(&layout::checksums_of(from)).unwrap_or(false) {
+                check_file(from)?;
+            }
+            check_file(to)
+        }
     }
-    target.sync_data()?;
-    Ok(())
 }
 
-/// Nobody vouches for the file: it is read whole before a member is made of it.
-fn check(fs: &DynFs, from: &Path, copied: &Path) -> Result<()> {
-    let options = BtreeOptions {
-        read_only: true,
-        ..BtreeOptions::default()
-    };
-    let damaged = || format!("{} is corrupt", from.display());
-    // A member's own database has checksums next to it, which the copy lacks.
-    let has_checksums = fs
-        .exists(&from.with_added_extension("sums"))
-        .unwrap_or(false);
-    let path = if has_checksums { from } else { copied };
-    let engine = BtreeEngine::open_with_checksums(
-        if has_checksums {
-            LookFs::shared()
-        } else {
-            fs.clone()
-        },
-        path,
-        options,
-    )
-    .with_context(damaged)?;
-    match engine.check().errors.into_iter().next() {
-        Some(error) => Err(error).with_context(damaged),
-        None => Ok(()),
+/// Writes an LSM database to `to` as a B+tree file. Syncs the file, but not its directory.
+pub(super) fn export(fs: &DynFs, from: &DbFile, to: &Path, progress: &mut Progress) -> Result<()> {
+    check(from, &from.path)?;
+    let engine = from.lsm()?.context("only LSM databases can be exported")?;
+    let (mut image, mut target) = (engine.export()?, Target::create(fs, to)?);
+    let mut block = vec![0; BLOCK_BYTES];
+    while let read @ 1.. = image.read(&mut block)? {
+        target.append(&block[..read])?;
+        progress.advance(read as u64);
+    }
+    Ok(target.file.sync_data()?)
+}
+
+/// Checks `database`, which is `source` or its copy.
+fn check(database: &DbFile, source: &Path) -> Result<()> {
+    let verdict = Verdict::without_digest(database)?;
+    if let Some(error) = verdict.error() {
+        bail!(
+            "{} is corrupt: {error}. Use another backup, or recover what is readable with `varveutl salvage {} \
+             --output FILE`",
+            source.display(),
+            shell::path(source)
+        );
+    }
+    verdict.warn_of_faults(&mut Console::new(&mut io::sink(), &mut io::stderr()))
+}
+
+struct Target<'a> {
+    path: &'a Path,
+    file: Box<dyn File>,
+    len: u64,
+}
+
+impl<'a> Target<'a> {
+    fn create(fs: &DynFs, path: &'a Path) -> Result<Self> {
+        let file = fs.open(path, OpenOptions::create_new().with_mode(0o600));
+        let file = file.with_context(|| format!("failed to create {}", path.display()))?;
+        Ok(Self { path, file, len: 0 })
+    }
+
+    fn append(&mut self, block: &[u8]) -> Result<()> {
+        let written = self.file.write_all_at(block, self.len);
+        written.with_context(|| format!("failed to write {}", self.path.display()))?;
+        self.len += block.len() as u64;
+        Ok(())
     }
 }

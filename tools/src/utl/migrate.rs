@@ -21,7 +21,7 @@ use varve_vfs::{DynFs, RealFs};
 use varve_wal::Wal;
 
 use super::args::Migrate;
-use super::database;
+use super::database::Target;
 use super::exit::bad_arguments;
 use crate::console::Console;
 
@@ -62,7 +62,7 @@ pub(super) fn run(args: &Migrate, timeout: Duration, console: &mut Console<'_>) 
     let target = target(&args.target_version)?;
     let done = migrate(
         &RealFs::shared(),
-        &args.data_dir,
+        &Target::locate(&args.data_dir)?,
         target,
         args.force,
         timeout,
@@ -89,17 +89,17 @@ fn target(text: &str) -> Result<Version> {
 /// Returns what was done, for the operator.
 fn migrate(
     fs: &DynFs,
-    data_dir: &Path,
+    database: &Target,
     target: Version,
     force: bool,
     timeout: Duration,
 ) -> Result<String> {
-    let engine = database::open(fs, data_dir, timeout)?;
+    let engine = database.open(fs, timeout)?;
     let current = recorded(&*engine.snapshot()?)?;
     if current == target {
         return Ok(format!("storage version up-to-date: {current}"));
     }
-    let allowed = check(fs, data_dir, current, target);
+    let allowed = check(fs, &database.wal, current, target);
     let mut batch = Batch::new();
     let key = Bytes::from_static(schema::META_STORAGE_VERSION.as_bytes());
     if target < FIRST_RECORDED {
@@ -140,7 +140,7 @@ fn recorded(snapshot: &dyn Snapshot) -> Result<Version> {
 }
 
 /// Whether a member of the target release can go on with the directory.
-fn check(fs: &DynFs, data_dir: &Path, current: Version, target: Version) -> Result<()> {
+fn check(fs: &DynFs, wal: &Path, current: Version, target: Version) -> Result<()> {
     if target.0 != current.0 {
         bail!("changing major storage version is not supported");
     }
@@ -151,7 +151,7 @@ fn check(fs: &DynFs, data_dir: &Path, current: Version, target: Version) -> Resu
     if target > current {
         return Ok(());
     }
-    let required = required_by_log(fs, data_dir)?;
+    let required = required_by_log(fs, wal)?;
     if target < required {
         bail!(
             "cannot downgrade storage, WAL contains newer entries, as the target version ({target}) is lower than \
@@ -162,12 +162,11 @@ fn check(fs: &DynFs, data_dir: &Path, current: Version, target: Version) -> Resu
 }
 
 /// The oldest release that understands the log behind the newest raft snapshot.
-fn required_by_log(fs: &DynFs, data_dir: &Path) -> Result<Version> {
-    let wal = data_dir.join("member/wal");
-    let known = Wal::valid_snapshot_entries(fs, &wal).context("failed to read wal")?;
+fn required_by_log(fs: &DynFs, wal: &Path) -> Result<Version> {
+    let known = Wal::valid_snapshot_entries(fs, wal).context("failed to read wal")?;
     // etcd 3.8 writes no `.snap` files, so the WAL records decide where to start.
     let start = known.last().cloned().unwrap_or_default();
-    let log = Wal::open_read_only(fs, &wal, &start).context("failed to open wal")?;
+    let log = Wal::open_read_only(fs, wal, &start).context("failed to open wal")?;
     let mut required = Version(3, 0);
     for entry in log.read_all().context("failed to read wal")?.entries {
         if let Some(data) = &entry.data

@@ -6,6 +6,8 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use clap::Args;
 use serde_json::json;
 use varve_archive::format_time;
+use varve_state::directory::layout::DataDir;
+use varve_state::directory::locate::locate;
 use varve_state::{PromoteOptions, Promoted, Recency, Standby, StartError};
 use varve_vfs::RealFs;
 
@@ -62,10 +64,11 @@ pub(super) fn run(
         .peer_urls
         .clone_from(&args.initial_advertise_peer_urls);
     (options.revision_bump, options.committed_only) = (args.bump_revision, args.committed_only);
-    let wal_dir = args
-        .source_wal_dir
-        .clone()
-        .unwrap_or_else(|| args.source.join("member/wal"));
+    let source = DataDir::new(
+        locate(&args.source)?.require_data_dir()?,
+        args.source_wal_dir.as_deref(),
+    );
+    let wal_dir = &source.wal;
     let lock_wait = if timeout.is_zero() {
         Duration::MAX
     } else {
@@ -73,20 +76,15 @@ pub(super) fn run(
     };
     let failed = |error| with_advice(&args.source, &error);
 
-    let standby = Standby::open(&RealFs::shared(), &args.source, Some(&wal_dir), lock_wait)
-        .map_err(failed)?;
-    let modified = last_modified(&wal_dir)
+    let standby =
+        Standby::open(&RealFs::shared(), &source.root, Some(wal_dir), lock_wait).map_err(failed)?;
+    let modified = last_modified(wal_dir)
         .with_context(|| format!("failed to read the timestamps in {}", wal_dir.display()))?;
     let (recency, promoted) = if let Some(output) = args.data_dir.as_ref().filter(|_| !args.dry_run)
     {
         check_separate(
             output,
-            [
-                &args.source,
-                &args.source.join("member"),
-                &args.source.join("member/snap"),
-                &wal_dir,
-            ],
+            [&source.root, &source.member(), &source.snap, wal_dir],
         )?;
         let mut nonce = [0; 8];
         aws_lc_rs::rand::fill(&mut nonce)

@@ -38,7 +38,7 @@ pub(super) fn run(
             "salvage supports only the simple and json output formats",
         ));
     }
-    let input = Input::locate(&args.input, args.wal_dir.as_deref())?;
+    let input = Input::locate(&args.input, args.wal_dir.as_deref(), console.is_watched())?;
     input.check_is_outside(&args.output)?;
     Output::check_is_unused(&args.output)?;
     let _lock = input.lock(timeout)?;
@@ -46,7 +46,7 @@ pub(super) fn run(
     let mut output = Output::create(&args.output)?;
 
     let mut leases = Latest::default();
-    let recovered = recover::read(&input.db, Scope::All, console, &mut |row| {
+    let recovered = recover::read(&input.db, Scope::All, &mut |row| {
         leases.add(&row, || row.kv.lease);
         output.put(schema::KEY, row.key.encode(), &row.stored)
     })?;

@@ -1,9 +1,9 @@
-//! `snapshot status`: what a snapshot holds, after a look at every page of it.
+//! `snapshot status`: checks a snapshot as a restore would, and prints what it holds.
 use std::collections::HashSet;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use prost::Message as _;
 use varve_backend::{Direction, Engine as _, KeyRange, Snapshot};
@@ -13,7 +13,7 @@ use varve_syntax::human_bytes;
 
 use super::print::{self, Column, Format};
 use crate::console::Console;
-use crate::dump_db::DbFile;
+use crate::dump_db::{DbFile, Verdict};
 
 /// What a database holds.
 #[derive(Debug, Default)]
@@ -37,6 +37,9 @@ pub(super) fn run(
 ) -> Result<()> {
     let file = DbFile::locate(path, timeout, console.is_watched())?;
     file.warn_of_caveats(None, console)?;
+    let verdict = Verdict::of(&file)?;
+    verdict.require_restorable(console)?;
+    verdict.warn_of_origin(console)?;
     let status = read(&file)?;
     let columns = vec![
         Column {
@@ -79,32 +82,10 @@ pub(super) fn run(
 }
 
 fn read(file: &DbFile) -> Result<Status> {
-    let (faults, status) = if let Some(engine) = file.lsm()? {
-        let faults = engine.check().errors;
-        let status = if faults.is_empty() {
-            Status::of(&*engine.snapshot()?, engine.sizes().total_bytes)?
-        } else {
-            Ok(Status::default())
-        };
-        (faults, status)
-    } else {
-        file.consistent(|reading| {
-            let faults = reading.engine.check().errors;
-            let status = if faults.is_empty() {
-                Status::of(&reading.snapshot, reading.used_bytes())?
-            } else {
-                Ok(Status::default())
-            };
-            Ok((faults, status))
-        })?
-    };
-    if !faults.is_empty() {
-        let found = faults.len();
-        let list: Vec<_> = faults.iter().map(ToString::to_string).collect();
-        let list = list.join("\n");
-        bail!("snapshot file integrity check failed. {found} errors found.\n{list}");
+    match file.lsm()? {
+        Some(engine) => Status::of(&*engine.snapshot()?, engine.sizes().total_bytes)?,
+        None => file.consistent(|reading| Status::of(&reading.snapshot, reading.used_bytes()))?,
     }
-    status
 }
 
 impl Status {

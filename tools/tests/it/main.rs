@@ -3,6 +3,7 @@
 
 mod against_etcd;
 mod archive;
+mod backup_checks;
 mod bad_sector;
 mod bench;
 mod bench_kubernetes;
@@ -10,6 +11,7 @@ mod certs;
 mod command_lines;
 mod ctl;
 mod diagnosis;
+mod diff_members;
 mod dump_db;
 mod dump_keys;
 mod dump_snap;

@@ -18,6 +18,7 @@ use varve_state::{
 use varve_vfs::{CrashRule, Fault, Fs as _, OpenOptions, SimFs, durable};
 use varve_wal::{Wal, WalOptions};
 
+use crate::member_fixture::put_entry;
 use crate::tool::{run_in, state_of};
 use crate::undo::Operator;
 
@@ -299,6 +300,16 @@ fn a_received_database_that_was_not_installed_is_used() {
     }
 }
 
+/// Replaces the requests in the WAL with others of the same terms and indexes.
+fn continue_as_a_clone(disk: &SimFs) {
+    let start = varve_proto::walpb::Snapshot::default();
+    let log = Wal::open(&disk.shared(), WAL.as_ref(), &start, wal_options());
+    let (_, mut appender) = log.unwrap().read_all().unwrap();
+    let entries: Vec<_> = (2..=10).map(|index| put_entry(2, index, 1)).collect();
+    appender.save(None, &entries, true).unwrap();
+    appender.close().unwrap();
+}
+
 #[test]
 fn files_that_cannot_be_trusted_are_refused() {
     let journal =
@@ -337,9 +348,10 @@ fn files_that_cannot_be_trusted_are_refused() {
         "database is missing",
     );
     refused(
-        &journal(r#"{"installing":{"index":9}}"#),
+        &journal(r#"{"installing":{"index":9,"snapshot":null}}"#),
         "repair was interrupted",
     );
+    refused(&continue_as_a_clone, "does not belong to the database");
     refused(&journal(r#"{"abandoning":true}"#), "rejoin");
     refused(
         &journal(r#"{"pending":"database","is_outvoted":true}"#),
@@ -394,7 +406,7 @@ fn the_command_protects_its_source_and_never_reuses_an_id() {
         for output in ["old", "old/a/b", "link/new", "."] {
             fails(&format!("old --data-dir {output}"), "overlaps the source");
         }
-        fails("missing --dry-run", "missing/member/snap");
+        fails("missing --dry-run", "failed to access missing");
         fails(
             "old --data-dir new --bump-revision 0",
             "invalid revision bump",

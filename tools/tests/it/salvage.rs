@@ -239,7 +239,7 @@ fn operator_mistakes_change_nothing() {
         member.close();
         let before = state_of(&dir.join("data"));
         fails("absent", "out.db", "failed to access absent");
-        fails("data/member/wal", "out.db", "no database found");
+        fails(".", "out.db", "no database found");
         fails("taken.db", "out.db", "expected a bbolt database");
         fails("data", "taken.db", "already exists");
         fails("data", "alias.db", "already exists");

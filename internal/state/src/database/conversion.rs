@@ -5,12 +5,13 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use varve_backend::{Engine, copy};
+use varve_backend::Engine;
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_mvcc::hash_snapshot;
 
 use super::leftovers::{remove, unusable};
-use super::{Database, FILE, NEW_FILE, OLD_STORES};
+use super::{Database, copy_with_stamp};
+use crate::directory::layout::{CONVERTED_DB, DB, REPLACED_LSM};
 use crate::engine_kind::EngineKind;
 use crate::error::StartError;
 
@@ -60,7 +61,7 @@ impl Database {
         }
         let mut fill = |new: &dyn Engine| -> Result<(), StartError> {
             let mut copied = |bytes| observe(ConversionStep::Copying { bytes });
-            Ok(copy(&*old.snapshot()?, new, &mut copied)?)
+            copy_with_stamp(&*old.snapshot()?, new, to, &mut copied)
         };
         let written = match to {
             EngineKind::Lsm | EngineKind::Custom => self.stores().write_new(fill),
@@ -100,14 +101,14 @@ impl Database {
             EngineKind::Lsm | EngineKind::Custom => {
                 let _locked = self.stores().install_new()?;
                 // Unlink the file while it is still locked: it is known to equal the copy only until then.
-                self.remove_names(&[FILE])?;
+                self.remove_names(&[DB])?;
                 drop(old);
                 self.remove_sidecars()?;
             }
             EngineKind::Btree => {
                 self.install_file()?;
                 drop(old);
-                self.remove_names(&[OLD_STORES])?;
+                self.remove_names(&[REPLACED_LSM])?;
             }
         }
         Ok(outcome)
@@ -156,8 +157,8 @@ impl Database {
     /// The new file takes its place, and then the stores lose theirs: as long as they have it, they count.
     fn install_file(&self) -> Result<(), StartError> {
         let steps = [
-            (self.new_file(), self.dir.join(FILE)),
-            (self.stores().dir, self.dir.join(OLD_STORES)),
+            (self.new_file(), self.dir.join(DB)),
+            (self.stores().dir, self.dir.join(REPLACED_LSM)),
         ];
         for (from, to) in &steps {
             let renamed = self.fs.rename(from, to);
@@ -169,6 +170,6 @@ impl Database {
     }
 
     fn new_file(&self) -> PathBuf {
-        self.dir.join(NEW_FILE)
+        self.dir.join(CONVERTED_DB)
     }
 }

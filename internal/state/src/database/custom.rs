@@ -6,11 +6,8 @@ use std::sync::Arc;
 use varve_backend::Engine;
 use varve_vfs::DynFs;
 
-use crate::data_dir::unusable;
+use crate::directory::layout::unusable;
 use crate::error::StartError;
-
-/// A custom engine's stores are in `member/snap/engine-NAME`.
-pub const DIR_PREFIX: &str = "engine-";
 
 type Open = dyn Fn(&Path) -> varve_backend::Result<Arc<dyn Engine>> + Send + Sync;
 

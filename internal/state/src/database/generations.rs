@@ -194,7 +194,7 @@ fn name(number: u64) -> String {
     format!("{number:016x}")
 }
 
-fn number(name: &str) -> Option<u64> {
+pub(crate) fn number(name: &str) -> Option<u64> {
     let number = u64::from_str_radix(name, 16).ok()?;
     (self::name(number) == name).then_some(number)
 }

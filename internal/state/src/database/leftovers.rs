@@ -10,7 +10,8 @@ use varve_backend::{Direction, Engine, ErrorKind, KeyRange};
 use varve_mvcc::{hash_snapshot, schema};
 use varve_vfs::DynFs;
 
-use super::{Database, FILE, NEW_FILE, OLD_STORES, consistent_index, exists};
+use super::{Database, consistent_index, exists};
+use crate::directory::layout::{CONVERTED_DB, DB, DB_SIDECARS, REPLACED_LSM};
 use crate::engine_kind::EngineKind;
 use crate::error::StartError;
 
@@ -31,8 +32,8 @@ impl Database {
         };
         self.remove_temporary_files()?;
         // Without a populated database, the replaced one may be the only copy.
-        if exists(&self.fs, &self.dir.join(OLD_STORES))? && !is_empty(&*engine)? {
-            self.remove_names(&[OLD_STORES])?;
+        if exists(&self.fs, &self.dir.join(REPLACED_LSM))? && !is_empty(&*engine)? {
+            self.remove_names(&[REPLACED_LSM])?;
         }
         Ok(engine)
     }
@@ -62,7 +63,7 @@ impl Database {
         active: &dyn Engine,
         recoverable_index: u64,
     ) -> Result<(), StartError> {
-        let path = self.dir.join(FILE);
+        let path = self.dir.join(DB);
         if self.kind == EngineKind::Btree || !exists(&self.fs, &path)? {
             return Ok(());
         }
@@ -91,14 +92,14 @@ impl Database {
             }
         };
         if !is_empty(active)? {
-            removed |= self.remove_names(&[OLD_STORES])?;
+            removed |= self.remove_names(&[REPLACED_LSM])?;
         }
-        Ok(self.remove_names(&[NEW_FILE])? || removed)
+        Ok(self.remove_names(&[CONVERTED_DB])? || removed)
     }
 
     /// Removes a `db` file next to the LSM database `active` if it is empty or an exact copy, and fails otherwise.
     pub(super) fn remove_redundant_file(&self, active: &dyn Engine) -> Result<bool, StartError> {
-        let path = self.dir.join(FILE);
+        let path = self.dir.join(DB);
         if self.kind == EngineKind::Btree || !exists(&self.fs, &path)? {
             return Ok(false);
         }
@@ -115,12 +116,12 @@ impl Database {
         if !is_copy && !is_empty(&file)? {
             return Err(self.conflict(file_index, lsm_index));
         }
-        self.remove_names(&[FILE])
+        self.remove_names(&[DB])
     }
 
     /// Removes the caches that belong to the `db` file.
     pub(super) fn remove_sidecars(&self) -> Result<bool, StartError> {
-        self.remove_names(&super::SIDECARS)
+        self.remove_names(&DB_SIDECARS)
     }
 
     /// Durably removes entries of the database directory and returns whether any existed.
@@ -140,7 +141,7 @@ impl Database {
         let (keep, discard) = if file_index > lsm_index {
             ("db", self.path())
         } else {
-            (engine, self.dir.join(FILE))
+            (engine, self.dir.join(DB))
         };
         StartError::Mismatch {
             path: self.dir.clone(),

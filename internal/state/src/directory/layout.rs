@@ -34,7 +34,7 @@ pub const QUARANTINE: &str = "corrupt";
 const IDENTITY: &str = "identity";
 const JOINED_VERSION: &str = "joined-version";
 const LOG_CHECK: &str = "log-check";
-const PROMOTION_RECEIPT: &str = "promotion";
+pub const PROMOTION_RECEIPT: &str = "promotion";
 const TIMES: &str = "times";
 
 // In `member/snap`.
@@ -49,6 +49,8 @@ pub const DB_SIDECARS: [&str; 5] = [
     "db.sums",
     "db.sums.new",
 ];
+/// Ends the name of a database that was received from the leader.
+pub const RECEIVED_DB_SUFFIX: &str = ".snap.db";
 /// The B+tree file that a conversion is writing.
 pub const CONVERTED_DB: &str = "db.tmp-converted";
 /// The LSM engine's numbered stores.
@@ -171,7 +173,7 @@ impl DataDir {
 
     /// The path of the database received with the snapshot at `index`.
     pub fn received_db(&self, index: u64) -> PathBuf {
-        self.snap.join(format!("{index:016x}.snap.db"))
+        self.snap.join(format!("{index:016x}{RECEIVED_DB_SUFFIX}"))
     }
 
     /// Makes the directories and proves that they can be written.

@@ -10,8 +10,9 @@ use std::path::{Path, PathBuf};
 use varve_snap::SnapName;
 use varve_wal::SegmentName;
 
-use super::layout::{CUSTOM_ENGINE_PREFIX, DB, LSM, MEMBER, SNAP, WAL};
+use super::layout::{CUSTOM_ENGINE_PREFIX, DB, LSM, MEMBER, RECEIVED_DB_SUFFIX, SNAP, WAL};
 use super::shell;
+use crate::database::generations::number as store_number;
 
 mod content;
 
@@ -77,6 +78,28 @@ impl Located {
         self.data_dir = is_named(member, MEMBER).then(|| parent(member));
         self.wal = Some(member.join(WAL));
         self.snap = Some(member.join(SNAP));
+    }
+
+    /// The data directory that the path is or lies in, for a tool that needs all of a member's files.
+    pub fn require_data_dir(&self) -> io::Result<&Path> {
+        match (&self.data_dir, self.kind) {
+            (Some(dir), _) => Ok(dir),
+            (None, Kind::MemberDir) => Err(io::Error::other(format!(
+                "{} is a renamed member directory; move it to DIR/{MEMBER}, and pass DIR",
+                self.path.display()
+            ))),
+            (None, _) => Err(self.unexpected("a data directory")),
+        }
+    }
+
+    /// The store that an [`LsmStore`](Kind::LsmStore) path is, or the current one of those that it holds.
+    pub fn lsm_store(&self) -> io::Result<PathBuf> {
+        if self.path.join(MANIFEST).is_file() {
+            return Ok(self.path.clone());
+        }
+        let names = names_in(&self.path)?.into_iter();
+        let newest = names.filter(|name| store_number(name).is_some()).max();
+        Ok(self.path.join(newest.ok_or(io::ErrorKind::NotFound)?))
     }
 
     /// The error for a tool that needs `wanted`, such as "a WAL". It says what the path is, and what to run.
@@ -167,7 +190,7 @@ fn kind_by_name(name: &str) -> Option<Kind> {
     } else if SnapName::parse(name).is_some() {
         Some(Kind::RaftSnapshot)
     } else {
-        (name == DB || name.ends_with(".snap.db")).then_some(Kind::Database)
+        (name == DB || name.ends_with(RECEIVED_DB_SUFFIX)).then_some(Kind::Database)
     }
 }
 
@@ -184,7 +207,7 @@ fn kind_of_directory(dir: &Path) -> io::Result<Kind> {
         Kind::WalDir
     } else if is_member(dir) {
         Kind::MemberDir
-    } else if names.iter().any(|n| dir.join(n).join(MANIFEST).is_file()) && is_lsm(dir, &names) {
+    } else if holds_stores(dir, &names) {
         Kind::LsmStore
     } else if is_named(dir, WAL) && is_member(&parent(dir)) {
         Kind::WalDir
@@ -213,10 +236,9 @@ fn holds_snapshots(dir: &Path, names: &[String]) -> bool {
     })
 }
 
-/// Whether `dir` holds numbered stores.
-fn is_lsm(dir: &Path, names: &[String]) -> bool {
-    let is_number = |name: &String| name.len() == 16 && name.bytes().all(|b| b.is_ascii_hexdigit());
-    is_named(dir, LSM) || names.iter().any(is_number)
+fn holds_stores(dir: &Path, names: &[String]) -> bool {
+    let is_store = |name: &String| store_number(name).is_some() && dir.join(name).is_dir();
+    names.iter().any(is_store)
 }
 
 /// Every timeline of an archive has a heartbeat.

@@ -7,7 +7,8 @@ use std::path::Path;
 pub fn word(word: &[u8]) -> String {
     let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"/._-:,".contains(byte);
     let text = std::str::from_utf8(word).ok();
-    match text.filter(|text| !text.contains(char::is_control)) {
+    let is_printable = |c: char| "'\"\\".contains(c) || c.escape_debug().len() == 1;
+    match text.filter(|text| text.chars().all(is_printable)) {
         Some(text) if !word.is_empty() && word.iter().all(is_plain) => text.to_owned(),
         Some(text) => format!("'{}'", text.replace('\'', r"'\''")),
         None => {

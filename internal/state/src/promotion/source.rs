@@ -2,7 +2,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde_json::Value;
 use varve_backend::{Engine, ErrorKind};
 use varve_proto::raftpb::{Entry, Snapshot};
 use varve_proto::walpb;
@@ -10,9 +9,10 @@ use varve_raftnode::Error as LogError;
 use varve_vfs::DynFs;
 use varve_wal::{SegmentSalvage, Wal, WalOptions};
 
-use crate::data_dir::{DataDir, unusable};
 use crate::database::{Database, EngineOptions, consistent_index};
-use crate::dry_run_fs::DryRunFs;
+use crate::directory::evidence::{Journal, check_pairing};
+use crate::directory::layout::{DataDir, unusable};
+use crate::directory::read_only::ReadOnlyFs;
 use crate::engine_kind::EngineKind;
 use crate::error::StartError;
 use crate::stored_log::{applied_term, open_wal};
@@ -53,7 +53,7 @@ impl Source {
             )));
         }
 
-        let dry_run = DryRunFs::shared(fs.clone(), &dir.snap).map_err(unusable(&dir.snap))?;
+        let dry_run = ReadOnlyFs::dry_run(fs.clone(), &dir.snap).map_err(unusable(&dir.snap))?;
         let options = WalOptions {
             prefill: false,
             inline_pipeline: true,
@@ -61,6 +61,7 @@ impl Source {
         };
         let mut log = open_wal(&dry_run, dir, &database, &*own, options)?;
         let engine = newest_database(&dry_run, dir, &database, &own, log.snapshot_index)?;
+        check_pairing(&dry_run, dir, &*engine, &log)?;
         let applied = (
             consistent_index(&*engine)?.max(log.snapshot_index),
             applied_term(&*engine)?.max(log.snapshot_term()),
@@ -155,20 +156,11 @@ fn newest_database(
         check(&received)?;
         return Ok(Arc::new(database.open_read_only(&received)?));
     }
-    let mut needed = snapshot_index;
-    if index == 0 {
-        // The keys of a restore are not in the WAL, even if it starts at index 1.
-        let records = Wal::valid_snapshot_entries(dry_run, &dir.wal).map_err(LogError::from)?;
-        needed = records
-            .iter()
-            .map(|record| record.index)
-            .fold(needed, u64::max);
-    }
-    if index < needed {
+    if index < snapshot_index {
         return Err(StartError::DatabaseBehind {
             path: database.path(),
             what: format!(
-                "the database is at raft index {index}, but the WAL continues a snapshot at {needed}"
+                "the database is at raft index {index}, but the WAL continues a snapshot at {snapshot_index}"
             ),
         });
     }
@@ -180,31 +172,15 @@ fn newest_database(
 
 /// Fails if the server's repair journal shows that intact files cannot be trusted. Otherwise it may return a warning.
 fn check_repair_journal(fs: &DynFs, dir: &DataDir) -> Result<Option<String>, StartError> {
-    let path = dir.root.join("member/repair");
-    if !fs.exists(&path).map_err(unusable(&path))? {
-        return Ok(None);
+    let (journal, path) = (Journal::read(fs, dir)?, dir.repair_journal());
+    if journal.is_corrupt {
+        let path = path.display();
+        return Ok(Some(format!("ignored the corrupt repair journal {path}")));
     }
-    let Ok(journal) = serde_json::from_slice::<Value>(&fs.read(&path).map_err(unusable(&path))?)
-    else {
-        return Ok(Some(format!(
-            "ignored the corrupt repair journal {}",
-            path.display()
-        )));
-    };
-    let what = if !journal["installing"].is_null() {
-        "a repair was interrupted; start the member, which completes it without its peers, then stop it and retry"
-    } else if journal["abandoning"] == true {
-        "the member was moving its files aside to rejoin its cluster; promote another member"
-    } else if journal["pending"] == "database" && journal["is_outvoted"] == true {
-        "a quorum had different data than this member; promote another member, or delete this file to accept the data"
-    } else {
-        let has_finding = !journal["pending"].is_null();
-        return Ok(
-            has_finding.then(|| format!("the member's last run ended with {}", journal["cause"]))
-        );
-    };
-    Err(StartError::Mismatch {
-        path,
-        what: what.to_owned(),
-    })
+    if let Some(what) = journal.objection() {
+        let what = what.to_owned();
+        return Err(StartError::Mismatch { path, what });
+    }
+    let finding = journal.pending.map(|_| &journal.cause);
+    Ok(finding.map(|cause| format!("the member's last run ended with {cause:?}")))
 }

@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use futures_util::future::join_all;
 use varve_raftnode::membership::{Cluster, Member, member_id};
 use varve_state::apply::compat::minor;
-use varve_state::data_dir::DataDir;
+use varve_state::directory::layout::DataDir;
 
 use super::configuration::{is_unix, listen_urls};
 use super::connect::{self, TIMEOUT};

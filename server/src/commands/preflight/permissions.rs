@@ -5,7 +5,7 @@ use std::path::Path;
 
 use rustix::fs::{Access, AtFlags, CWD, accessat, statvfs};
 use rustix::process::geteuid;
-use varve_state::data_dir::DataDir;
+use varve_state::directory::layout::DataDir;
 use varve_vfs::parent_dir;
 
 use super::configuration::{is_unix, listen_urls};

@@ -7,13 +7,11 @@ use varve_backend::Bucket;
 use varve_backend_btree::BtreeSalvage;
 use varve_backend_lsm::LsmSalvage;
 use varve_mvcc::schema;
+use varve_state::directory::read_only::ReadOnlyFs;
 
 use super::loss::{Loss, LossKind};
 use super::records::is_valid;
-use crate::console::Console;
-use crate::dump_db::check::digest;
 use crate::dump_db::file::DbFile;
-use crate::look_fs::LookFs;
 
 /// Records sampled to identify a bucket whose name is lost.
 const SAMPLED_RECORDS: usize = 64;
@@ -45,8 +43,8 @@ pub(super) struct Source {
 }
 
 impl Source {
-    pub(super) fn open(db: &DbFile, console: &Console<'_>, losses: &mut Vec<Loss>) -> Result<Self> {
-        let fs = LookFs::shared();
+    pub(super) fn open(db: &DbFile, losses: &mut Vec<Loss>) -> Result<Self> {
+        let fs = ReadOnlyFs::real();
         let failed = |error| anyhow!("failed to read the database: {error}");
         let file_loss = |error: &varve_backend::Error| Loss::new(LossKind::File, error);
         let (engine, stored, is_checksummed) = if db.store.is_some() {
@@ -64,7 +62,7 @@ impl Source {
             let mut btree = BtreeSalvage::open_with_checksums(&fs, &db.path).map_err(failed)?;
             losses.extend(btree.errors().iter().map(file_loss));
             let stored = btree_buckets(&mut btree, losses);
-            let digest = digest(&*db.open()?, console).unwrap_or(Some(false));
+            let digest = db.digest().map_or(Some(false), |digest| digest.matches());
             if digest == Some(false) {
                 let path = db.path.display();
                 let message = format!("{path}: SHA-256 mismatch; any key or value may be corrupt");

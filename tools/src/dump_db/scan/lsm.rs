@@ -7,11 +7,11 @@ use prost::Message as _;
 use varve_backend_lsm::LsmSalvage;
 use varve_mvcc::RowKey;
 use varve_proto::mvccpb::KeyValue;
+use varve_state::directory::read_only::ReadOnlyFs;
 
 use crate::console::Console;
 use crate::dump_db::decode::row_text;
 use crate::dump_db::file::DbFile;
-use crate::look_fs::LookFs;
 
 /// Prints the rows from revision `start` on. Returns false if the store is corrupt.
 pub(super) fn run(db: &DbFile, start: i64, console: &mut Console<'_>) -> Result<bool> {
@@ -45,7 +45,7 @@ fn open(db: &DbFile) -> Result<(LsmSalvage, BTreeSet<String>)> {
     let started = Instant::now();
     loop {
         let before = db.fingerprint();
-        let opened = LsmSalvage::open(&LookFs::shared(), &db.path).map(|store| {
+        let opened = LsmSalvage::open(&ReadOnlyFs::real(), &db.path).map(|store| {
             let errors = errors(&store);
             (store, errors)
         });

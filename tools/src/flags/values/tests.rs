@@ -2,6 +2,7 @@ use super::*;
 
 #[test]
 fn what_is_wrong_with_a_number_is_said_as_go_says_it() {
+    assert_eq!(lease_id("fffffffffffffffe"), lease_id("-2"));
     assert_eq!(lease_id("694da2a38f42300e"), Ok(0x694d_a2a3_8f42_300e));
     assert_eq!(
         lease_id("zz").unwrap_err(),

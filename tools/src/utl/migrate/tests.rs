@@ -9,7 +9,13 @@ use varve_wal::WalOptions;
 
 use super::*;
 
-const DIR: &str = "/data";
+fn database() -> Target {
+    Target {
+        path: "/data/member/snap/db".into(),
+        is_lsm: false,
+        wal: "/data/member/wal".into(),
+    }
+}
 
 /// A data directory whose database records a storage version, and whose log needs a release.
 fn disk(version: Option<&str>, log_needs: Option<&str>) -> SimFs {
@@ -62,7 +68,7 @@ fn run(fs: &SimFs, to: &str, force: bool) -> Result<String> {
     let target = target(to)?;
     migrate(
         &fs.shared(),
-        DIR.as_ref(),
+        &database(),
         target,
         force,
         Duration::from_secs(1),
@@ -70,7 +76,9 @@ fn run(fs: &SimFs, to: &str, force: bool) -> Result<String> {
 }
 
 fn version(fs: &SimFs) -> Version {
-    let engine = database::open(&fs.shared(), DIR.as_ref(), Duration::from_secs(1)).unwrap();
+    let engine = database()
+        .open(&fs.shared(), Duration::from_secs(1))
+        .unwrap();
     recorded(&*engine.snapshot().unwrap()).unwrap()
 }
 

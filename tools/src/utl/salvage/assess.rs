@@ -5,6 +5,7 @@ use prost::Message as _;
 use varve_backend::Bucket;
 use varve_mvcc::schema;
 use varve_proto::authpb::User;
+use varve_state::directory::shell;
 
 use super::input::Input;
 use crate::dump_db::Latest;
@@ -115,8 +116,9 @@ impl<'a> Assessment<'a> {
     fn check_wal(&mut self, input: &Input) {
         if let Some(log) = input.db.embedded_log() {
             let message = format!(
-                "the newest commits may be in {0}; list them with `etcd-dump-wal --skip-corrupt --wal-dir {0}`",
-                log.display()
+                "the newest commits may be in {}; list them with `etcd-dump-wal --skip-corrupt --wal-dir {}`",
+                log.display(),
+                shell::path(&log)
             );
             self.recovered.uncertain_before = END;
             let loss = Loss::new(LossKind::Bucket(schema::KEY), message);
@@ -157,7 +159,7 @@ impl<'a> Assessment<'a> {
                 "the database {verb} applied {} in WAL entries {first} to {last}; list them with \
                  `etcd-dump-wal --skip-corrupt --start-index {first} --wal-dir {}`",
                 plural(wal.requests.len(), "request"),
-                dir.display()
+                shell::path(dir)
             );
             lose(first, last, message);
         }

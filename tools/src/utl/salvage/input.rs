@@ -20,23 +20,23 @@ pub(super) struct Input {
 }
 
 impl Input {
-    pub(super) fn locate(path: &Path, wal_dir: Option<&Path>) -> Result<Self> {
-        let db = DbFile::locate(path, Duration::ZERO, false)?;
+    pub(super) fn locate(path: &Path, wal_dir: Option<&Path>, watched: bool) -> Result<Self> {
+        let db = DbFile::locate(path, Duration::ZERO, watched)?;
         let canonical = |path: &Path| {
             let canonical = path.canonicalize();
             canonical.with_context(|| format!("failed to access {}", path.display()))
         };
         let mut protected = vec![canonical(path)?, canonical(&db.path)?];
         protected.extend(wal_dir.map(canonical).transpose()?);
-        let data_dir = db.data_dir();
-        let wal_dir = wal_dir.map(Path::to_owned);
-        let wal_dir = wal_dir.or_else(|| data_dir.as_ref().map(|dir| dir.join("member/wal")));
-        if let Some(dir) = data_dir {
-            let parts = [".", "member", "member/snap", "member/wal"];
+        let wal_dir = wal_dir.or(db.member_wal()).map(Path::to_owned);
+        if db.member_wal().is_some() {
+            let given = &db.given;
+            let member = given.snap.as_deref().map(parent_dir);
+            let dirs = [&given.data_dir, &member, &given.snap, &given.wal];
             protected.extend(
-                parts
-                    .iter()
-                    .filter_map(|part| dir.join(part).canonicalize().ok()),
+                dirs.into_iter()
+                    .flatten()
+                    .flat_map(|dir| dir.canonicalize()),
             );
         }
         Ok(Self {

@@ -136,3 +136,16 @@ fn a_full_disk_keeps_the_old_database_and_its_space() {
         assert_eq!(hash_snapshot(&*engine.snapshot().unwrap()).unwrap(), hash);
     }
 }
+
+#[test]
+fn lsm_copy_keeps_the_stamp() {
+    let (fs, _) = disk(EngineKind::Btree);
+    let stamp = varve_backend::Stamp::from_array([7; 8]);
+    let mut batch = Batch::new();
+    batch.set_stamp(stamp);
+    find(&fs).unwrap().open().unwrap().commit(&batch).unwrap();
+    let converted = find(&fs).unwrap().convert(EngineKind::Lsm, &mut |_| ());
+    converted.unwrap();
+    let engine = find(&fs).unwrap().open().unwrap();
+    assert_eq!(engine.snapshot().unwrap().stamp(), Some(stamp));
+}

@@ -5,6 +5,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use sha2::{Digest as _, Sha256};
+use varve_state::directory::layout::DataDir;
 
 use crate::ctl::failure::{Exit, Failure, io_words};
 use crate::ctl::output::tell;
@@ -78,7 +79,10 @@ fn check_destination(path: &Path) -> Result<(), Failure> {
     };
     let cause = if !metadata.is_file() {
         "it is not a regular file"
-    } else if path.canonicalize()?.ends_with("member/snap/db") {
+    } else if path
+        .canonicalize()?
+        .ends_with(DataDir::new(Path::new(""), None).db())
+    {
         "it is a member's database"
     } else {
         return Ok(());

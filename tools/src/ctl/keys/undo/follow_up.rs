@@ -1,12 +1,12 @@
 //! Builds the shell command that applies a preview.
 use std::ffi::OsStr;
-use std::fmt::Write as _;
 use std::os::unix::ffi::OsStrExt as _;
+
+use varve_state::directory::shell;
 
 use super::args::UndoArgs;
 use crate::ctl::line::environment::variable;
 use crate::ctl::line::global::Global;
-use crate::go_text::printable;
 
 const DEFAULT_ENDPOINT: &str = "127.0.0.1:2379";
 
@@ -118,7 +118,7 @@ struct Line(String);
 impl Line {
     fn word(&mut self, word: &[u8]) {
         self.0.push(' ');
-        self.0.push_str(&shell_quoted(word));
+        self.0.push_str(&shell::word(word));
     }
 
     fn switch(&mut self, name: &str, is_set: bool) {
@@ -133,38 +133,5 @@ impl Line {
             self.switch(name, true);
             self.word(value.as_ref().as_bytes());
         }
-    }
-}
-
-/// Quotes a word. Unprintable bytes need `$'...'`, which bash and zsh support.
-fn shell_quoted(word: &[u8]) -> String {
-    let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"/._-:,".contains(byte);
-    match printable(word).filter(|text| !text.contains(char::is_control)) {
-        Some(text) if !word.is_empty() && word.iter().all(is_plain) => text.to_owned(),
-        Some(text) => format!("'{}'", text.replace('\'', r"'\''")),
-        None => {
-            let mut text = "$'".to_owned();
-            for byte in word {
-                if is_plain(byte) {
-                    text.push(char::from(*byte));
-                } else {
-                    let _infallible = write!(text, "\\{byte:03o}");
-                }
-            }
-            text + "'"
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn words_are_quoted_for_the_shell() {
-        assert_eq!(shell_quoted(b"/a/b-1"), "/a/b-1");
-        assert_eq!(shell_quoted(b""), "''");
-        assert_eq!(shell_quoted(b"it's $(x)"), r"'it'\''s $(x)'");
-        assert_eq!(shell_quoted(b"a\n\xff'1"), r"$'a\012\377\0471'");
     }
 }

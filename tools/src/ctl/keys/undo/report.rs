@@ -12,6 +12,7 @@ use varve_diagnosis::reports::key_text;
 use crate::ctl::failure::{Exit, Failure};
 use crate::ctl::output::say;
 use crate::go_text::{Signed, go_quoted};
+use crate::id::Id;
 
 /// What is being restored.
 #[derive(Debug, Serialize)]
@@ -186,6 +187,7 @@ fn step_json(step: &Step) -> Value {
         "old_value_bytes": step.old.as_ref().map(|pair| pair.value.len()),
         "current_mod_revision": step.current.as_ref().map(|pair| pair.mod_revision),
         "lease": step.lease,
+        "lease_hex": Id::from(step.lease),
         "written_revision": step.revision,
     })
 }

@@ -1,0 +1,90 @@
+//! The SHA-256 digest that `snapshot save` appends to a database.
+use anyhow::Result;
+use sha2::{Digest as _, Sha256};
+use varve_vfs::File;
+
+use crate::console::Progress;
+use crate::dump_wal::hex;
+
+/// A database's length is a multiple of this.
+const SECTOR_BYTES: u64 = 512;
+const DIGEST_BYTES: u64 = 32;
+const BLOCK_BYTES: usize = 1 << 20;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Digest {
+    /// The file has the length of a plain database.
+    Absent,
+    /// The file has the length of neither a database nor a snapshot.
+    Incomplete {
+        file_bytes: u64,
+    },
+    Good,
+    Mismatch {
+        stored: String,
+        found: String,
+    },
+}
+
+impl Digest {
+    pub(crate) fn is_in_file_of(file_bytes: u64) -> bool {
+        file_bytes % SECTOR_BYTES == DIGEST_BYTES
+    }
+
+    /// Reads the file only if it has a digest.
+    pub(super) fn verify(file: &dyn File, progress: &mut Progress) -> Result<Self> {
+        match file.len()? {
+            len if Self::is_in_file_of(len) => Self::copy(file, progress, &mut |_| Ok(())),
+            len => Ok(Self::missing(len)),
+        }
+    }
+
+    /// Passes the file without its digest to `write`, and verifies those same bytes.
+    pub(crate) fn copy(
+        file: &dyn File,
+        progress: &mut Progress,
+        write: &mut dyn FnMut(&[u8]) -> Result<()>,
+    ) -> Result<Self> {
+        let len = file.len()?;
+        let mut hasher = Self::is_in_file_of(len).then(Sha256::new);
+        let end = len - hasher.as_ref().map_or(0, |_| DIGEST_BYTES);
+        let mut buffer = vec![0; BLOCK_BYTES];
+        for at in (0..end).step_by(BLOCK_BYTES) {
+            let left = usize::try_from(end - at).unwrap_or(usize::MAX);
+            let block = &mut buffer[..left.min(BLOCK_BYTES)];
+            file.read_exact_at(block, at)?;
+            if let Some(hasher) = &mut hasher {
+                hasher.update(&*block);
+            }
+            write(block)?;
+            progress.advance(block.len() as u64);
+        }
+        let Some(hasher) = hasher else {
+            return Ok(Self::missing(len));
+        };
+        let mut stored = [0; 32];
+        file.read_exact_at(&mut stored, end)?;
+        let (stored, found) = (hex(&stored), hex(&hasher.finalize()));
+        if stored == found {
+            return Ok(Self::Good);
+        }
+        Ok(Self::Mismatch { stored, found })
+    }
+
+    fn missing(file_bytes: u64) -> Self {
+        if file_bytes.is_multiple_of(SECTOR_BYTES) {
+            Self::Absent
+        } else {
+            Self::Incomplete { file_bytes }
+        }
+    }
+
+    /// Whether the digest matches; `None` if there is none.
+    pub(super) fn matches(&self) -> Option<bool> {
+        match self {
+            Self::Good => Some(true),
+            Self::Mismatch { .. } => Some(false),
+            Self::Absent | Self::Incomplete { .. } => None,
+        }
+    }
+}

@@ -1,0 +1,265 @@
+//! Decides whether a database is a good backup. A restore and every checking command use this one verdict.
+//!
+//! It covers the pages and trees, both meta pages, the rows of the `key` bucket and a snapshot's digest. Only that
+//! digest or the page checksums in `db.sums` reveal a flipped bit inside a value.
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use varve_backend::Engine as _;
+use varve_backend::Snapshot;
+use varve_mvcc::schema;
+use varve_state::directory::layout;
+
+use super::digest::Digest;
+use super::file::{DbFile, InUse, Reading};
+use crate::console::Console;
+
+mod rows;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Severity {
+    /// A restore rejects the database.
+    Fatal,
+    /// A restore succeeds with a warning.
+    Suspect,
+    /// Redundant data is corrupt. [`DbFile::warn_of_caveats`] gives the warning.
+    Redundant,
+}
+
+type Fault = (Severity, String);
+
+/// What was checked.
+#[derive(Debug, Default)]
+pub(super) struct Counts {
+    pub(super) buckets: u64,
+    pub(super) keys: u64,
+    /// The obsolete entries of an LSM store. The remaining fields describe a B+tree.
+    pub(super) dead_keys: u64,
+    pub(super) txid: u64,
+    pub(super) page_bytes: u64,
+    pub(super) used_pages: u64,
+    pub(super) free_pages: u64,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Verdict {
+    pub(super) counts: Counts,
+    /// Whether the digest matches; `None` if there is none.
+    pub(super) digest_matches: Option<bool>,
+    faults: Vec<Fault>,
+    /// Reasons why an intact file may not be the backup that the user expects.
+    warnings: Vec<String>,
+}
+
+impl Verdict {
+    /// Reads the whole database.
+    ///
+    /// # Errors
+    /// An I/O error, or [`InUse`]. Corruption is part of the verdict.
+    pub(crate) fn of(file: &DbFile) -> Result<Self> {
+        Self::new(file, &file.digest()?, file.timeout)
+    }
+
+    /// Like [`of`](Self::of), but returns `None` if a running member commits during the first attempt.
+    pub(crate) fn unless_in_use(file: &DbFile) -> Result<Option<Self>> {
+        match Self::new(file, &file.digest()?, Duration::from_nanos(1)) {
+            Err(error) if error.is::<InUse>() => Ok(None),
+            verdict => verdict.map(Some),
+        }
+    }
+
+    /// Like [`of`](Self::of), for a caller that has verified the digest or was told to skip it.
+    pub(crate) fn without_digest(file: &DbFile) -> Result<Self> {
+        let mut verdict = Self::new(file, &Digest::Absent, file.timeout)?;
+        verdict.warnings.clear();
+        Ok(verdict)
+    }
+
+    fn new(file: &DbFile, digest: &Digest, timeout: Duration) -> Result<Self> {
+        let checked = if file.is_lsm() {
+            Self::of_store(file)
+        } else {
+            file.consistent_within(timeout, |reading| Self::of_tree(file, reading))
+        };
+        let mut verdict = match checked {
+            Ok(verdict) => verdict,
+            Err(error) => match error.downcast_ref::<varve_backend::Error>() {
+                Some(flaw) if flaw.is_corruption() => {
+                    let mut verdict = Self::default();
+                    verdict.add(Severity::Fatal, [flaw]);
+                    verdict
+                }
+                _ => return Err(error),
+            },
+        };
+        verdict.add_digest(file, digest);
+        Ok(verdict)
+    }
+
+    fn of_tree(file: &DbFile, reading: &Reading<'_>) -> varve_backend::Result<Self> {
+        let report = reading.engine.check();
+        let mut verdict = Self::default();
+        verdict.counts = Counts {
+            buckets: report.buckets,
+            keys: report.keys,
+            dead_keys: 0,
+            txid: reading.snapshot.txid(),
+            page_bytes: reading.engine.page_size(),
+            used_pages: report.used_pages,
+            free_pages: report.free_pages,
+        };
+        verdict.add(Severity::Fatal, &report.errors);
+        verdict.add(Severity::Redundant, meta_faults(file, reading));
+        // A copy of the database without its checksum file is not corrupt.
+        if file.has_checksum_file() {
+            verdict.add(Severity::Redundant, reading.engine.checksum_file_error());
+        }
+        // In a corrupt tree, the rows would only repeat what is known.
+        if report.is_sound() {
+            verdict.faults.extend(rows::in_tree(&file.path, reading)?);
+            verdict.add_schema(file, &reading.snapshot)?;
+        }
+        Ok(verdict)
+    }
+
+    fn of_store(file: &DbFile) -> Result<Self> {
+        let Some(engine) = file.lsm()? else {
+            bail!("{} is not an LSM database", file.path.display());
+        };
+        let report = engine.check();
+        let mut verdict = Self::default();
+        verdict.counts = Counts {
+            buckets: report.buckets,
+            keys: report.pairs,
+            dead_keys: report.dead_pairs,
+            ..Counts::default()
+        };
+        verdict.add(Severity::Fatal, &report.errors);
+        if report.errors.is_empty() {
+            let snapshot = engine.snapshot()?;
+            verdict.faults.extend(rows::in_any(&file.path, &*snapshot)?);
+            verdict.add_schema(file, &*snapshot)?;
+        }
+        Ok(verdict)
+    }
+
+    fn add(&mut self, severity: Severity, faults: impl IntoIterator<Item = impl ToString>) {
+        let faults = faults.into_iter();
+        self.faults
+            .extend(faults.map(|fault| (severity, fault.to_string())));
+    }
+
+    /// Other programs use bbolt too.
+    fn add_schema(&mut self, file: &DbFile, snapshot: &dyn Snapshot) -> varve_backend::Result<()> {
+        if !snapshot.has_bucket(schema::KEY)? && !snapshot.has_bucket(schema::META)? {
+            let path = file.path.display();
+            self.warnings.push(format!(
+                "{path} has no etcd data; a restore would create an empty cluster"
+            ));
+        }
+        Ok(())
+    }
+
+    fn add_digest(&mut self, file: &DbFile, digest: &Digest) {
+        self.digest_matches = digest.matches();
+        let path = file.path.display();
+        let name = file.path.file_name().unwrap_or_default().to_string_lossy();
+        // A member that was started on a copied snapshot leaves the digest in place. Its database is restored with
+        // `--skip-hash-check`.
+        let is_in_member = name == layout::DB && file.member_wal().is_some();
+        match digest {
+            Digest::Mismatch { stored, found } => {
+                let severity = if is_in_member {
+                    Severity::Suspect
+                } else {
+                    Severity::Fatal
+                };
+                let fault =
+                    format!("{path}: SHA-256 checksum mismatch: expected {stored}, got {found}");
+                self.add(severity, [fault]);
+            }
+            Digest::Incomplete { file_bytes } if !is_in_member => {
+                let fault = format!(
+                    "{path}: neither a database nor a snapshot has {file_bytes} bytes; the file was truncated or extended"
+                );
+                self.add(Severity::Fatal, [fault]);
+            }
+            Digest::Absent => {
+                let has_members_name =
+                    name == layout::DB || name.ends_with(layout::RECEIVED_DB_SUFFIX);
+                if !has_members_name
+                    && !file.is_lsm()
+                    && !file.has_checksum_file()
+                    && self.error().is_none()
+                {
+                    self.warnings.push(format!(
+                        "{path} has no SHA-256 digest, so its values are not verified; it is a copy of a member's \
+                         database or a truncated snapshot, and a restore requires --skip-hash-check"
+                    ));
+                }
+            }
+            Digest::Good | Digest::Incomplete { .. } => {}
+        }
+    }
+
+    fn with_severity(&self, severity: Severity) -> impl Iterator<Item = &str> {
+        let faults = self.faults.iter().filter(move |fault| fault.0 == severity);
+        faults.map(|fault| fault.1.as_str())
+    }
+
+    /// Every fault, including those that a restore tolerates.
+    pub(super) fn faults(&self) -> Vec<&str> {
+        self.faults.iter().map(|fault| fault.1.as_str()).collect()
+    }
+
+    /// The first fault that prevents a restore.
+    pub(crate) fn error(&self) -> Option<&str> {
+        self.with_severity(Severity::Fatal).next()
+    }
+
+    /// Warns if the file is intact, but may not be a backup.
+    pub(crate) fn warn_of_origin(&self, console: &mut Console<'_>) -> Result<()> {
+        self.warnings.iter().try_for_each(|it| console.warn(it))
+    }
+
+    /// Warns of the faults that a restore tolerates.
+    pub(crate) fn warn_of_faults(&self, console: &mut Console<'_>) -> Result<()> {
+        self.with_severity(Severity::Suspect)
+            .try_for_each(|it| console.warn(&it))
+    }
+
+    /// Fails if a restore would, with etcdutl's message, and warns of the other faults.
+    pub(crate) fn require_restorable(&self, console: &mut Console<'_>) -> Result<()> {
+        self.warn_of_faults(console)?;
+        let errors: Vec<_> = self.with_severity(Severity::Fatal).collect();
+        if !errors.is_empty() {
+            let (found, list) = (errors.len(), errors.join("\n"));
+            bail!("snapshot file integrity check failed. {found} errors found.\n{list}");
+        }
+        Ok(())
+    }
+}
+
+impl DbFile {
+    /// Fails if a restore would. A hash reads only part of a file, and must also work on a busy member's.
+    pub(crate) fn check_unless_in_use(&self, console: &mut Console<'_>) -> Result<()> {
+        Verdict::unless_in_use(self)?.map_or(Ok(()), |verdict| verdict.require_restorable(console))
+    }
+}
+
+/// A member alternates between its meta pages, so an invalid one may be the result of a crash.
+fn meta_faults(file: &DbFile, reading: &Reading<'_>) -> Vec<String> {
+    let metas = (0..).zip(reading.metas());
+    let faults = metas.filter_map(|(page, meta): (u64, _)| {
+        let fault = meta.err()?;
+        Some(format!(
+            "{}: {} of meta page {page} at offset {}: expected {}, found {}",
+            file.path.display(),
+            fault.what,
+            page * reading.engine.page_size() + fault.offset,
+            fault.expected,
+            fault.found,
+        ))
+    });
+    faults.collect()
+}

@@ -1,0 +1,278 @@
+//! Every checking command agrees with a restore, and every tool accepts the paths that people pass.
+use std::fs;
+use std::path::Path;
+
+use serde_json::Value as Json;
+use sha2::{Digest as _, Sha256};
+use varve_proto::raftpb::{ConfState, Snapshot, SnapshotMetadata};
+use varve_snap::Snapshotter;
+use varve_vfs::RealFs;
+
+use crate::member_fixture::{KINDS, Kind, Member, flip};
+use crate::tool::{Run, run_in};
+
+const CHECKS: [&str; 7] = [
+    "varveutl snapshot status",
+    "varveutl hashkv",
+    "etcd-dump-snap --verify",
+    "etcd-dump-db check",
+    "etcd-dump-db info",
+    "etcd-dump-db hash",
+    "etcd-dump-db hash-kv",
+];
+const PAGE_BYTES: usize = 4096;
+
+fn run(dir: &Path, command: &str, path: &str) -> Run {
+    let words: Vec<_> = command.split(' ').chain([path]).collect();
+    run_in(dir, words[0], &words[1..])
+}
+
+/// The member `data`, and its snapshot `backup`.
+fn member(kind: Kind) -> tempfile::TempDir {
+    let scratch = tempfile::tempdir().unwrap();
+    let mut member = Member::create(&scratch.path().join("data"), kind);
+    for n in 0..12 {
+        member.put(
+            format!("key{n}"),
+            format!("{:>900}", format!("balance={n};")),
+        );
+    }
+    member.save(&scratch.path().join("backup"));
+    member.close();
+    scratch
+}
+
+/// Requires the same result from a restore with `flags` and from every check, and returns it.
+#[track_caller]
+fn is_good(dir: &Path, path: &str, flags: &str, case: &str) -> bool {
+    let restore = format!("varveutl snapshot restore --data-dir=new{flags}");
+    let restored = run(dir, &restore, path);
+    assert_eq!(dir.join("new/member").exists(), restored.code == Some(0));
+    drop(fs::remove_dir_all(dir.join("new")));
+    for check in CHECKS {
+        let checked = run(dir, check, path);
+        assert_eq!(
+            checked.code, restored.code,
+            "{case}: {check}: {checked:?} {restored:?}"
+        );
+        assert!(checked.code == Some(0) || !checked.err.is_empty());
+    }
+    restored.code == Some(0)
+}
+
+fn offset_of(bytes: &[u8], needle: &[u8]) -> usize {
+    let mut windows = bytes.windows(needle.len());
+    windows.position(|window| window == needle).unwrap()
+}
+
+fn flipped(bytes: &[u8], at: usize) -> Vec<u8> {
+    let mut bytes = bytes.to_vec();
+    bytes[at] ^= 4;
+    bytes
+}
+
+fn with_digest(database: &[u8]) -> Vec<u8> {
+    [database, &Sha256::digest(database)[..]].concat()
+}
+
+#[test]
+fn checks_and_restore_reject_the_same_snapshots() {
+    let scratch = member(Kind::Lsm);
+    let dir = scratch.path();
+    let intact = fs::read(dir.join("backup")).unwrap();
+    assert!(is_good(dir, "backup", "", "intact"));
+
+    let (len, database) = (intact.len(), &intact[..intact.len() - 32]);
+    let value = offset_of(&intact, b"balance=5;");
+    let mut variants = Vec::new();
+    for kept in [
+        0,
+        32,
+        100,
+        PAGE_BYTES,
+        len - PAGE_BYTES - 32,
+        len - PAGE_BYTES,
+        len - 33,
+        len - 1,
+    ] {
+        variants.push((format!("{kept} bytes"), intact[..kept].to_vec()));
+    }
+    for at in [16, 40, PAGE_BYTES + 40, 3000, value, len - 33, len - 1] {
+        variants.push((format!("flip at {at}"), flipped(&intact, at)));
+    }
+    variants.push(("a newline".into(), [&intact[..], b"\n"].concat()));
+    variants.push(("zeros".into(), vec![0; len]));
+    // A member computes the digest of whatever its disk returns.
+    let page_type = value / PAGE_BYTES * PAGE_BYTES + 8;
+    let record_tag = offset_of(&intact, b"\n\x04key5");
+    for at in [page_type, record_tag] {
+        variants.push((
+            format!("saved flip at {at}"),
+            with_digest(&flipped(database, at)),
+        ));
+    }
+    for (case, bytes) in variants {
+        fs::write(dir.join("backup"), bytes).unwrap();
+        assert!(!is_good(dir, "backup", "", &case), "{case}");
+    }
+}
+
+#[test]
+fn database_without_digest_is_checked_as_with_skip_hash_check() {
+    let scratch = member(Kind::Lsm);
+    let dir = scratch.path();
+    let mut database = fs::read(dir.join("backup")).unwrap();
+    database.truncate(database.len() - 32);
+    for name in ["backup", "db"] {
+        fs::write(dir.join(name), &database).unwrap();
+        assert!(is_good(dir, name, " --skip-hash-check", name));
+    }
+    for check in [CHECKS[0], CHECKS[2], CHECKS[3]] {
+        assert!(
+            run(dir, check, "backup")
+                .err
+                .contains("requires --skip-hash-check")
+        );
+        assert_eq!(run(dir, check, "db").err, "");
+    }
+    fs::write(
+        dir.join("db"),
+        flipped(&database, offset_of(&database, b"\n\x04key5")),
+    )
+    .unwrap();
+    assert!(!is_good(dir, "db", " --skip-hash-check", "invalid row"));
+}
+
+#[test]
+fn checks_and_restore_agree_on_directories() {
+    let scratch = member(Kind::Lsm);
+    let dir = scratch.path();
+    assert!(is_good(dir, "data", "", "intact"));
+    flip(&dir.join("data"), b"balance=5;", 0);
+    assert!(!is_good(dir, "data", "", "flipped"));
+    fs::remove_dir_all(dir.join("data/member/snap/lsm")).unwrap();
+    assert!(!is_good(dir, "data", "", "no database"));
+    fs::create_dir(dir.join("empty")).unwrap();
+    assert!(!is_good(dir, "empty", "", "empty"));
+}
+
+#[test]
+fn member_started_on_a_copied_snapshot_has_a_status() {
+    let scratch = member(Kind::Btree);
+    let dir = scratch.path();
+    let snapshot = fs::read(dir.join("backup")).unwrap();
+    fs::write(
+        dir.join("data/member/snap/db"),
+        flipped(&snapshot, snapshot.len() - 1),
+    )
+    .unwrap();
+    let Run { code, err, .. } = run(dir, CHECKS[0], "data/member/snap/db");
+    assert_eq!(code, Some(0), "{err}");
+    assert!(
+        err.contains("warning: ") && err.contains("SHA-256"),
+        "{err}"
+    );
+}
+
+fn save_raft_snapshot(dir: &Path) -> std::path::PathBuf {
+    let metadata = SnapshotMetadata {
+        conf_state: ConfState {
+            voters: vec![u64::MAX - 1],
+            ..ConfState::default()
+        },
+        index: 7,
+        term: 1,
+    };
+    let snapshotter = Snapshotter::new(RealFs::shared(), dir.join("data/member/snap"));
+    let snapshot = Snapshot {
+        data: None,
+        metadata,
+    };
+    snapshotter.save(&snapshot).unwrap()
+}
+
+#[test]
+fn every_directory_of_a_member_is_accepted() {
+    for kind in KINDS {
+        let scratch = member(kind);
+        let dir = scratch.path();
+        fs::write(save_raft_snapshot(dir), b"corrupt").unwrap();
+        let hash = run(dir, "varveutl hashkv", "backup").out;
+        let accepts = |path: &str| {
+            assert_eq!(run(dir, "varveutl hashkv", path).out, hash, "{path}");
+            assert_eq!(run(dir, "varveutl defrag --data-dir", path).code, Some(0));
+            let Run { code, out, .. } = run(dir, "etcd-dump-snap --verify", path);
+            assert_eq!(code, Some(1), "{path}");
+            assert!(
+                out.starts_with("DAMAGED: ") && out.contains("\nOK: "),
+                "{out}"
+            );
+        };
+        for path in [
+            "data",
+            "data/member",
+            "data/member/wal",
+            "data/member/snap/",
+        ] {
+            accepts(path);
+        }
+        fs::rename(dir.join("data/member"), dir.join("copy")).unwrap();
+        accepts("copy");
+        assert!(
+            run(dir, "varveutl promote --dry-run", "copy")
+                .err
+                .contains("DIR/member")
+        );
+        assert!(
+            run(dir, "varveutl defrag --data-dir", "backup")
+                .err
+                .contains("restore a snapshot")
+        );
+    }
+}
+
+#[test]
+fn files_are_identified_by_content() {
+    let scratch = member(Kind::Btree);
+    let dir = scratch.path();
+    let backup = fs::read(dir.join("backup")).unwrap();
+    fs::write(dir.join("backup.snap"), &backup).unwrap();
+    assert!(is_good(dir, "backup.snap", "", "named .snap"));
+
+    fs::rename(save_raft_snapshot(dir), dir.join("raft.db")).unwrap();
+    let shown = run(dir, "etcd-dump-snap --json", "raft.db").out;
+    let shown: Json = serde_json::from_str(&shown).unwrap();
+    assert_eq!(shown["conf_state"]["voters_hex"][0], "fffffffffffffffe");
+    assert!(
+        run(dir, CHECKS[0], "raft.db")
+            .err
+            .contains("Run: etcd-dump-snap raft.db")
+    );
+
+    let segment = dir.join("data/member/wal/0000000000000000-0000000000000000.wal");
+    fs::copy(segment, dir.join("log.db")).unwrap();
+    fs::write(
+        dir.join("it's.db"),
+        zstd::encode_all(&backup[..], 1).unwrap(),
+    )
+    .unwrap();
+    let mut tar = tar::Builder::new(Vec::new());
+    tar.append_path_with_name(dir.join("backup"), "db").unwrap();
+    fs::write(dir.join("tar.db"), tar.into_inner().unwrap()).unwrap();
+    for (path, advice) in [
+        ("log.db", "run: etcd-dump-wal log.db"),
+        ("it's.db", r"zstd -dc < 'it'\''s.db' > 'it'\''s'"),
+        ("tar.db", "mkdir tar && tar -xf tar.db -C tar"),
+    ] {
+        let others = [
+            "varveutl snapshot restore",
+            "varveutl salvage -o out",
+            "varveutl promote --dry-run",
+        ];
+        for command in [CHECKS[0], CHECKS[2], CHECKS[3]].into_iter().chain(others) {
+            let Run { code, out, err } = run(dir, command, path);
+            assert_eq!((code, &*out), (Some(1), ""), "{command} {path}");
+            assert!(err.contains(advice), "{command}: {err}");
+        }
+    }
+}
