@@ -55,13 +55,13 @@ pub(crate) struct ForkCheck {
 
 impl ForkCheck {
     /// Call this before a correction of the membership is written, which removes the reason for `may_have_forked`.
+    /// `is_stamped` shows that no other program and no repair has written the database since the last run.
     pub(crate) fn new(
         (fs, dir): (&DynFs, &DataDir),
-        boot: &Bootstrapped,
+        (boot, is_stamped): (&Bootstrapped, bool),
         may_have_forked: bool,
         is_forced: bool,
     ) -> Result<Arc<Self>, StartError> {
-        let is_stamped = false;
         let (recorded, commit) = (Record::read(fs, dir, boot)?, boot.commit_index());
         let state = match recorded.1 {
             _ if is_forced || boot.term() <= FIRST_TERM || commit == 0 => LogCheck::Confirmed,

@@ -18,18 +18,12 @@ use crate::member::times::{Sample, Times};
 use crate::runtime::{spawn_blocking, unix_ms};
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Relative to the data directory.
-const NAME: &str = "member/times";
 
 /// Loads the samples and returns the background task. Call it before serving clients, so that a sample precedes every
 /// audit record.
 pub(crate) fn run(core: Arc<Core>) -> impl Future<Output = ()> {
     let revision = core.store().revision();
-    let stored = read(
-        &**core.files().0,
-        &core.config().data_dir.join(NAME),
-        revision,
-    );
+    let stored = read(&**core.files().0, &core.files().1.times(), revision);
     let is_usable = stored.as_ref().inspect_err(|error| warn(error)).is_ok();
     core.times().load(stored.unwrap_or_default());
     let now_ms = unix_ms();
@@ -60,11 +54,7 @@ async fn sample(core: Arc<Core>, mut has_file: bool) {
         let (core, open) = (Arc::clone(&core), file.take());
         let stored = spawn_blocking(move || match open {
             Some(open) => append(open, sample.as_slice()),
-            None => rewrite(
-                &**core.files().0,
-                &core.config().data_dir.join(NAME),
-                core.times(),
-            ),
+            None => rewrite(&**core.files().0, &core.files().1.times(), core.times()),
         });
         // The task fails only when the runtime shuts down.
         let Ok(stored) = stored.await else { return };
@@ -82,7 +72,7 @@ async fn catch_up(core: &Core) -> Result<(), Status> {
 }
 
 fn warn(error: &io::Error) {
-    tracing::warn!(%error, "failed to write {NAME}; revision timestamps are kept in memory only");
+    tracing::warn!(%error, "failed to write member/times; revision timestamps are kept in memory only");
 }
 
 /// The file and its length.

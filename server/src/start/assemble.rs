@@ -108,6 +108,7 @@ impl Parts {
         let mut backend = backend_options(&config, &metrics, &store_failure);
         let mut options = store_options(&config, &metrics);
         tune(&mut backend, &mut options);
+        let is_stamped = opened.is_stamped;
         let stored = Stored::open(opened, (&config, dir, &database), backend, options)?;
         if let Some(threshold) = config.bootstrap_defrag_bytes {
             give_back_unused(&stored.store, threshold)?;
@@ -120,7 +121,7 @@ impl Parts {
         )?;
         let fork_check = ForkCheck::new(
             (fs, dir),
-            &stored.boot,
+            (&stored.boot, is_stamped),
             membership.may_have_forked,
             config.force_new_cluster,
         )?;

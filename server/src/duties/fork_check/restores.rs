@@ -30,6 +30,8 @@ use crate::seeded::RecoveryBug;
 
 /// The election timeouts for which a restored or forced member holds an undecided peer. They cover an election.
 const PATIENCE: u32 = 5;
+/// The heartbeat intervals after which a waiting peer is asked again. Other members then stop holding it.
+const OVERDUE: u32 = 2;
 const MIN_TIMEOUT: Duration = Duration::from_secs(1);
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(3);
 /// The pause between two requests doubles up to this, while the member has a leader and does not ignore the peer.
@@ -114,7 +116,7 @@ impl RestoreCheck {
             if let Some(error) = self.refusal(core) {
                 return error;
             }
-            let mut ids = self.screen(|screen| screen.waiting().clone());
+            let mut ids = self.screen(|screen| screen.waiting());
             ids.extend(core.other_members().iter().map(|member| member.id));
             for id in ids.into_iter().filter(|id| watched.insert(*id)) {
                 watches.push(self.watch(core, id, deliver));
@@ -188,8 +190,9 @@ impl RestoreCheck {
     async fn watch(&self, core: &Core, id: u64, deliver: Deliver<'_>) -> u64 {
         let (mut news, mut leader) = (self.news.subscribe(), core.leader_watch());
         let election_timeout = core.config().election_timeout;
-        let (mut pause, mut waiting_since) = (election_timeout / 2, None);
-        let is_waiting = || self.screen(|screen| screen.waiting().contains(&id));
+        let (mut pause, mut waiting_since, mut heard_at) =
+            (election_timeout / 2, None, Instant::now());
+        let is_waiting = || self.screen(|screen| screen.is_waiting(id));
         loop {
             news.mark_unchanged();
             leader.mark_unchanged();
@@ -204,9 +207,17 @@ impl RestoreCheck {
                 None => return id,
             };
             self.settle(id, relation, deliver);
-            // A peer that sends Raft messages must not cost the quorum for lack of proof.
-            if is_waiting() && waiting_since.is_some_and(|at| at.elapsed() >= self.patience(core)) {
-                self.settle(id, Relation::Unknown, deliver);
+            if let Some(since) = waiting_since.filter(|_| is_waiting()) {
+                let patience = self.patience(core);
+                if patience.is_zero() || self.screen(|screen| screen.retry(id)) {
+                    heard_at = Instant::now();
+                    // A peer that sends Raft messages must not cost the quorum for lack of proof.
+                    if since.elapsed() >= patience {
+                        self.settle(id, Relation::Unknown, deliver);
+                    }
+                } else if heard_at.elapsed() >= patience {
+                    self.screen(|screen| screen.stop_waiting(id));
+                }
             }
             if is_waiting() {
                 sleep(core.config().heartbeat_interval / 4).await;
@@ -226,6 +237,14 @@ impl RestoreCheck {
                 () = sleep(pause) => {}
             }
         }
+    }
+
+    async fn until_overdue(&self, core: &Core, id: u64) {
+        let mut news = self.news.subscribe();
+        while !self.screen(|screen| screen.is_waiting(id)) {
+            drop(news.changed().await);
+        }
+        sleep(core.config().heartbeat_interval * OVERDUE).await;
     }
 
     fn patience(&self, core: &Core) -> Duration {
@@ -268,7 +287,20 @@ impl RestoreCheck {
         peer: &Member,
         deliver: Deliver<'_>,
     ) -> (Relation, Duration) {
-        let exchange = match exchange(core, peer, false).await {
+        let again = async {
+            self.until_overdue(core, peer.id).await;
+            if self.patience(core).is_zero() {
+                self.settle(peer.id, Relation::Unknown, deliver);
+            }
+            exchange(core, peer, false).await
+        };
+        // A request from before the peer became reachable may only time out.
+        let exchange = tokio::select! {
+            biased;
+            exchange = exchange(core, peer, false) => exchange,
+            exchange = again => exchange,
+        };
+        let exchange = match exchange {
             Ok(exchange) => exchange,
             Err(relation) => return (relation, Duration::ZERO),
         };
@@ -322,7 +354,7 @@ impl RestoreCheck {
         loop {
             let relation = match exchange(core, peer, true).await {
                 Ok(exchange) => exchange.without_overlap(),
-                Err(relation) => relation,
+                Err(relation) => return relation,
             };
             if relation != Relation::Doubtful {
                 return relation;

@@ -24,7 +24,8 @@ pub(super) struct Screen {
     pub(super) took_foreign_snapshot: bool,
     /// Never [`Relation::Doubtful`].
     relations: BTreeMap<u64, Relation>,
-    waiting: BTreeSet<u64>,
+    /// The undecided peers that have sent something, and whether they have since the last [`retry`](Self::retry).
+    waiting: BTreeMap<u64, bool>,
     held: VecDeque<Message>,
     has_news: bool,
 }
@@ -45,9 +46,9 @@ impl Screen {
         }
         let has_room = self.relations.len() + self.waiting.len() < MAX_SENDERS;
         if self.former.contains(&id) || self.holds_all && has_room {
-            self.has_news |= self.waiting.insert(id);
+            self.has_news |= self.waiting.insert(id, true).is_none();
         }
-        !self.waiting.contains(&id)
+        !self.is_waiting(id)
     }
 
     pub(super) fn admits(&mut self, message: &Message) -> bool {
@@ -59,7 +60,7 @@ impl Screen {
             }
             return true;
         }
-        if self.waiting.contains(&message.from) && message.encoded_len() <= MAX_HELD_MESSAGE_BYTES {
+        if self.is_waiting(message.from) && message.encoded_len() <= MAX_HELD_MESSAGE_BYTES {
             if self.held.len() == MAX_HELD {
                 self.held.pop_front();
             }
@@ -85,9 +86,24 @@ impl Screen {
         self.relations.get(&id).copied()
     }
 
+    /// Discards the peer's messages after it has failed to respond, because the next response may be another process's.
+    /// Returns whether it has sent any since the last call.
+    pub(super) fn retry(&mut self, id: u64) -> bool {
+        self.held.retain(|message| message.from != id);
+        self.waiting.get_mut(&id).is_some_and(std::mem::take)
+    }
+
+    pub(super) fn stop_waiting(&mut self, id: u64) {
+        self.waiting.remove(&id);
+    }
+
+    pub(super) fn is_waiting(&self, id: u64) -> bool {
+        self.waiting.contains_key(&id)
+    }
+
     /// The peers that have sent something and are undecided.
-    pub(super) fn waiting(&self) -> &BTreeSet<u64> {
-        &self.waiting
+    pub(super) fn waiting(&self) -> BTreeSet<u64> {
+        self.waiting.keys().copied().collect()
     }
 
     /// Whether a peer has begun to wait, has turned out to differ or has sent a foreign snapshot since the last call.

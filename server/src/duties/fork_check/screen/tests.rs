@@ -21,7 +21,16 @@ fn messages_wait_for_a_verdict_and_are_released_in_order() {
         [message(2, 1), message(2, 2)]
     );
     assert!(screen.admits(&message(2, 3)));
-    assert_eq!(*screen.waiting(), [3].into());
+    assert_eq!(screen.waiting(), [3].into());
+}
+
+#[test]
+fn the_messages_of_a_peer_that_did_not_respond_are_never_released() {
+    let mut screen = Screen::new(BTreeSet::new(), true);
+    screen.admits(&message(2, 1));
+    assert!(screen.retry(2) && !screen.retry(2));
+    screen.admits(&message(2, 2));
+    assert_eq!(screen.update(2, Relation::Same), [message(2, 2)]);
 }
 
 #[test]

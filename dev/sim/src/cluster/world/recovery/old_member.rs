@@ -19,6 +19,16 @@ impl World<'_> {
                 self.restore_health(false)?;
             }
         }
+        // An old member without a lineage can pass for one that lags.
+        let all_know = |world: &mut Self| {
+            world
+                .founders()
+                .all(|id| world.knows_lineage(id))
+                .then_some(())
+        };
+        if self.run_until(30 * TICK, all_know)?.is_none() {
+            return Ok(());
+        }
         let mut old: Vec<_> = self.founders().collect();
         old.rotate_left(usize::try_from(self.rng.below(size)).unwrap_or(0));
         let any = self.rng.between(1, size - 1);
@@ -31,8 +41,7 @@ impl World<'_> {
             if self.rng.chance(600) {
                 self.stop(id);
             }
-            let slot = self.slot_mut(id);
-            (slot.is_isolated, slot.is_touched) = (true, true);
+            self.slot_mut(id).is_isolated = true;
         }
         for &id in &restored {
             self.restore(id, &restore, true)?;
@@ -72,11 +81,9 @@ impl World<'_> {
             }
             self.reconnect(old)?;
             self.serve(5)?;
-            // Without its lineage, an old member is recognized only by a restored quorum.
-            let has_proof = old.iter().all(|id| self.knows_lineage(*id));
             for &id in restored {
                 self.start(id)?;
-                self.serve(if has_proof { 30 } else { 0 })?;
+                self.serve(40)?;
             }
         } else {
             self.reconnect(old)?;

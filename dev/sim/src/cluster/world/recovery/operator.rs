@@ -274,6 +274,10 @@ impl World<'_> {
 
     pub(super) fn begin_restore(&mut self) -> Restore {
         self.stats.restores += 1;
+        // A member exits once a quorum has been restored without it.
+        for id in self.founders() {
+            self.slot_mut(id).is_touched = true;
+        }
         let (parent, revision) = self
             .recovery
             .backup
