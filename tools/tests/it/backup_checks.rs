@@ -8,8 +8,9 @@ use varve_proto::raftpb::{ConfState, Snapshot, SnapshotMetadata};
 use varve_snap::Snapshotter;
 use varve_vfs::RealFs;
 
-use crate::member_fixture::{KINDS, Kind, Member, flip};
+use crate::member_fixture::{KINDS, Kind, Member, flip, salvage};
 use crate::tool::{Run, run_in};
+use crate::undo::Operator;
 
 const CHECKS: [&str; 7] = [
     "varveutl snapshot status",
@@ -275,4 +276,19 @@ fn files_are_identified_by_content() {
             assert!(err.contains(advice), "{command}: {err}");
         }
     }
+}
+
+#[test]
+fn salvage_is_not_confirmed_by_a_clones_wal() {
+    let scratch = tempfile::tempdir().unwrap();
+    let dir = scratch.path();
+    for name in ["data", "clone"] {
+        let server = varve_server::Server::builder().data_dir(dir.join(name));
+        let server = server.start().unwrap();
+        Operator::of(&server).put(varve_client::put("key", name));
+        server.shutdown().unwrap();
+    }
+    let (code, report) = salvage(dir, "data", &["--wal-dir=clone/member/wal"]);
+    assert_eq!(code, 3, "{report}");
+    assert!(report.to_string().contains("does not belong"), "{report}");
 }

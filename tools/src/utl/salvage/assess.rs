@@ -1,10 +1,13 @@
 //! Works out what a salvage lost, and what that means for the keys, leases and users that it kept.
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use prost::Message as _;
 use varve_backend::Bucket;
 use varve_mvcc::schema;
 use varve_proto::authpb::User;
+use varve_state::directory::evidence::{Depth, Fingerprint, LogScan, Overlap};
+use varve_state::directory::read_only::ReadOnlyFs;
 use varve_state::directory::shell;
 
 use super::input::Input;
@@ -128,6 +131,13 @@ impl<'a> Assessment<'a> {
             let doubt = "without a WAL, the newest writes may be missing; specify --wal-dir";
             return self.doubts.push(doubt.to_owned());
         };
+        if is_foreign(input, dir) {
+            return self.doubts.push(format!(
+                "the WAL in {} does not belong to the database, so the newest writes may be missing; specify the \
+                 right one with --wal-dir",
+                dir.display()
+            ));
+        }
         let applied = self.recovered.consistent_index().unwrap_or(0);
         let wal = match Unapplied::read(dir, applied) {
             Ok(wal) => wal,
@@ -249,4 +259,16 @@ impl<'a> Assessment<'a> {
             );
         }
     }
+}
+
+/// Whether the database's fingerprint proves that it was applied from another log than the one in `wal_dir`.
+fn is_foreign(input: &Input, wal_dir: &Path) -> bool {
+    let Ok(Some(found)) = input.db.look(|snapshot| Ok(Fingerprint::of(snapshot))) else {
+        return false;
+    };
+    LogScan::read(&ReadOnlyFs::real(), wal_dir, Depth::Fingerprints).is_ok_and(|scan| {
+        let cluster_id = scan.metadata.as_ref().map_or(0, |wal| wal.cluster_id);
+        scan.compare(found.position) == Overlap::Different
+            || (cluster_id != 0 && ![0, cluster_id].contains(&found.cluster_id))
+    })
 }
