@@ -59,7 +59,7 @@ pub(crate) fn archiver(
     let local = Local::new(
         writer,
         fs.clone(),
-        dir.root.join("member"),
+        dir.member(),
         dir.wal,
         nonces[0],
     );

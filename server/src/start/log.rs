@@ -2,6 +2,7 @@
 use std::fmt::Display;
 
 use varve_mvcc::CompactionStep;
+use varve_state::directory::layout::MEMBER;
 use varve_syntax::{format_duration, human_bytes};
 
 use crate::config::{Access, AutoCompaction, Config};
@@ -9,7 +10,7 @@ use crate::config::{Access, AutoCompaction, Config};
 /// Logs the settings after defaults and the data directory have been applied. Fields are listed one by one, so that
 /// tokens, passwords and URLs with credentials stay out.
 pub(super) fn configuration(c: &Config, member_initialized: bool) {
-    let member_dir = c.data_dir.join("member");
+    let member_dir = c.data_dir.join(MEMBER);
     let wal_dir = c.wal_dir.as_ref().map(|dir| dir.display().to_string());
     let wal_dir = wal_dir.unwrap_or_default();
     let (mode, retention) = match c.auto_compaction {

@@ -20,8 +20,6 @@ use crate::peers::client::PeerClient;
 const UNDECIDED: Minor = (3, 0);
 /// The last release that recorded no term beside the index.
 const WITHOUT_TERM: Minor = (3, 4);
-/// Holds a member's ID and the version of the cluster when it joined, or null if no peer reported one.
-const JOINED_FILE: &str = "member/joined-version";
 
 /// The version of the cluster that this member joined.
 enum Joined {
@@ -108,7 +106,7 @@ fn joined_version(
     ask: &dyn Fn() -> Option<Minor>,
 ) -> Result<Joined, StartError> {
     let (fs, boot) = (&opened.fs, &opened.boot);
-    let (id, path) = (boot.node_id, opened.dir.root.join(JOINED_FILE));
+    let (id, path) = (boot.node_id, opened.dir.joined_version());
     let snapshot = opened.engine.snapshot()?;
     let own_row = snapshot.get(schema::MEMBERS, format!("{id:x}").as_bytes())?;
     if own_row.is_some() {

@@ -94,7 +94,9 @@ fn a_restored_directory_is_what_etcdutl_makes() {
             assert_eq!(log(&ours), log(theirs), "{name} {kind}");
         }
         let sound = varveutl(scratch.path(), &["verify", "--data-dir=new"]);
-        assert_eq!(sound.code, Some(0), "{name} {kind}: {sound:?}");
+        // No supported release starts from a 3.8 database.
+        let code = i32::from(name.contains("3.8"));
+        assert_eq!(sound.code, Some(code), "{name} {kind}: {sound:?}");
     });
 }
 

@@ -3,6 +3,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, ToSocketAddrs as _, UdpSocket};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
+use varve_state::directory::layout::FIXTURES;
 use varve_tls::{TlsError, TlsFiles, read_certificates, validate_crl};
 
 use super::configuration::is_unix;
@@ -28,7 +29,7 @@ pub(super) async fn check(config: &Config, topology: &Topology, report: &mut Rep
         }
     }
     for (is_auto, side) in [(config.auto_tls, "client"), (config.peer_auto_tls, "peer")] {
-        let dir = config.data_dir.join("fixtures").join(side);
+        let dir = config.data_dir.join(FIXTURES).join(side);
         let files = TlsFiles {
             cert: dir.join("cert.pem"),
             key: dir.join("key.pem"),

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use rustix::fs::{Access, AtFlags, CWD, accessat, statvfs};
 use rustix::process::geteuid;
-use varve_state::directory::layout::DataDir;
+use varve_state::directory::layout::{DB, DataDir};
 use varve_vfs::parent_dir;
 
 use super::configuration::{is_unix, listen_urls};
@@ -18,7 +18,7 @@ const MIN_FREE_BYTES: u64 = 128 << 20;
 pub(super) fn check(config: &Config, report: &mut Report) {
     let uid = geteuid().as_raw();
     let dir = DataDir::new(&config.data_dir, config.wal_dir.as_deref());
-    let mut paths = vec![dir.root.clone(), dir.root.join("member")];
+    let mut paths = vec![dir.root.clone(), dir.member()];
     for parent in [&dir.wal, &dir.snap] {
         paths.push(parent.clone());
         // A directory that cannot be listed is reported below.
@@ -29,7 +29,7 @@ pub(super) fn check(config: &Config, report: &mut Report) {
             .flatten()
             .map(|entry| entry.path());
         paths.extend(
-            files.filter(|path| path.ends_with("db") || path.extension() == Some("wal".as_ref())),
+            files.filter(|path| path.ends_with(DB) || path.extension() == Some("wal".as_ref())),
         );
         if let Ok(space) = statvfs(parent)
             && space.f_bavail.saturating_mul(space.f_frsize) < MIN_FREE_BYTES

@@ -3,6 +3,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use varve_state::StartError;
+use varve_state::directory::layout::unusable;
 
 use super::Repair;
 use super::case::Case;
@@ -46,6 +47,12 @@ impl Startup {
                 let exists = |path: &Path| repair.fs.exists(path).unwrap_or(true);
                 if exists(&repair.dir.snap) || exists(&repair.dir.proxy()) {
                     repair.dir.prepare(&repair.fs)?;
+                } else {
+                    let root = &repair.dir.root;
+                    repair
+                        .fs
+                        .create_dir_all(root, 0o700)
+                        .map_err(unusable(root))?;
                 }
                 match repair.examine(self.cause.take(), self.failures)? {
                     Some(case) => case,

@@ -152,6 +152,7 @@ impl Files {
             Remedy::Impossible(reason) => return Err(StartError::Other(reason)),
             Remedy::From(source) => source,
         };
+        self.dir.prepare(&self.fs)?;
         let boot = self.lock_log()?;
         if Owner::of(&self.scan(Depth::Fingerprints)?) != Owner::of(&found.scan) {
             let what = "the WAL has changed meanwhile; stop the member first";
@@ -195,14 +196,19 @@ impl Files {
                 path.display()
             )
         };
+        // The target is an earlier index if the database's membership is unreadable.
+        let index = found.stored.index.unwrap_or_default().max(found.target.0);
+        let image = self.replay_to(found, Base::Empty, index)?;
         let image = self
-            .rebuild_from_wal(found)
+            .compare(found, image)
             .map_err(|failure| advise(&failure))?;
-        if found.stored.index == Some(image.index)
-            && has_more(&found.database, &self.image_path(&image))?
+        if found.stored.index == Some(index) && has_more(&found.database, &self.image_path(&image))?
         {
             return Err(advise(&"the database has data from before the WAL's first entry").into());
         }
-        Ok(image)
+        if index == found.target.0 {
+            return Ok(image);
+        }
+        self.replay(found, Base::Empty)
     }
 }

@@ -22,9 +22,19 @@ pub enum Base<'a> {
 impl Files {
     /// Returns a database at the examination's target.
     pub fn replay(&self, found: &Examination, base: Base<'_>) -> Result<Image, Failure> {
-        let (scratch, (index, members)) = (self.dir.repair_scratch(), &found.target);
+        self.replay_to(found, base, found.target.0)
+    }
+
+    /// The membership is known only at the target, so a database at another index is good only for a comparison.
+    pub(super) fn replay_to(
+        &self,
+        found: &Examination,
+        base: Base<'_>,
+        index: u64,
+    ) -> Result<Image, Failure> {
+        let scratch = self.dir.repair_scratch();
         let image = Image {
-            index: *index,
+            index,
             snapshot: None,
         };
         self.remove_scratch()?;
@@ -42,20 +52,28 @@ impl Files {
         let rebuild = Rebuild {
             fs: &self.fs,
             dir: &scratch,
-            entries: &entries[..entries.partition_point(|entry| entry.index <= found.commit)],
-            index: *index,
+            entries: &entries
+                [..entries.partition_point(|entry| entry.index <= found.commit.max(index))],
+            index,
             // The target's membership shows which learners were accepted.
             max_learners: usize::MAX,
             lease_min_ttl_seconds: 0,
         };
-        rebuild.run_to_members(chain, members)?;
+        if index == found.target.0 {
+            rebuild.run_to_members(chain, &found.target.1)?;
+        } else {
+            rebuild.run(chain)?;
+        }
         self.fs.sync_dir(&scratch)?;
         Ok(image)
     }
 
     /// Replays the whole WAL, and compares the result with the old database's intact rows.
     pub fn rebuild_from_wal(&self, found: &Examination) -> Result<Image, Failure> {
-        let image = self.replay(found, Base::Empty)?;
+        self.compare(found, self.replay(found, Base::Empty)?)
+    }
+
+    pub(super) fn compare(&self, found: &Examination, image: Image) -> Result<Image, Failure> {
         match difference(&found.database, &self.image_path(&image))? {
             None => Ok(image),
             Some(what) => Err(format!(
