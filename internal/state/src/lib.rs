@@ -16,13 +16,9 @@ pub mod auth;
 mod auth_config;
 mod compat_version;
 #[doc(hidden)]
-pub mod data_dir;
-#[doc(hidden)]
 pub mod database;
 #[doc(hidden)]
 pub mod directory;
-#[doc(hidden)]
-pub mod dry_run_fs;
 mod engine_kind;
 mod error;
 mod initial_cluster;

@@ -61,9 +61,8 @@ pub const REPLACED_LSM: &str = "tmp-lsm";
 pub const CUSTOM_ENGINE_PREFIX: &str = "engine-";
 /// Marks a database that is another member's unconfirmed copy.
 pub const COPIED_MARKER: &str = "db.copied";
-pub const INODES: &str = "db.inode";
-/// The directory in which a repair rebuilds a database.
-pub const REPAIR_SCRATCH: &str = "tmp.repair";
+const INODES: &str = "db.inode";
+const REPAIR_SCRATCH: &str = "tmp.repair";
 /// The directory in which a restore replays entries.
 pub const REPLAY_SCRATCH: &str = "tmp.replay";
 
@@ -101,11 +100,6 @@ impl DataDir {
         self.root.join(STAGED)
     }
 
-    /// See [`FIXTURES`].
-    pub fn fixtures(&self) -> PathBuf {
-        self.root.join(FIXTURES)
-    }
-
     /// See [`PROXY`].
     pub fn proxy(&self) -> PathBuf {
         self.root.join(PROXY)
@@ -126,7 +120,7 @@ impl DataDir {
         self.member().join(QUARANTINE)
     }
 
-    /// Holds the cluster ID and the member ID.
+    /// Left by release 0.2, and deleted at startup.
     pub fn identity(&self) -> PathBuf {
         self.member().join(IDENTITY)
     }
@@ -156,17 +150,12 @@ impl DataDir {
         self.snap.join(DB)
     }
 
-    /// See [`COPIED_MARKER`].
-    pub fn copied_marker(&self) -> PathBuf {
-        self.snap.join(COPIED_MARKER)
-    }
-
-    /// See [`INODES`].
+    /// Left by release 0.2, and deleted at startup.
     pub fn inodes(&self) -> PathBuf {
         self.snap.join(INODES)
     }
 
-    /// See [`REPAIR_SCRATCH`].
+    /// The directory in which a repair rebuilds a database.
     pub fn repair_scratch(&self) -> PathBuf {
         self.snap.join(REPAIR_SCRATCH)
     }

@@ -1,2 +1,0 @@
-//! The former path of [`crate::directory::layout`].
-pub use crate::directory::layout::{DataDir, STAGED, unusable};
