@@ -10,6 +10,14 @@ use varve_testkit::Signal;
 use crate::finding::Symptom;
 
 const PANIC: &str = "panicked at";
+const ABOUT_FILES: [&str; 6] = [
+    "the database is missing or empty",
+    "the database is older than",
+    "does not belong to the database",
+    "no source for the database",
+    "the WAL ends before entries",
+    "has a database, but no WAL",
+];
 
 /// Returns the `error` and `advice` fields of the last fatal record in `log`.
 pub(crate) fn fatal_message(log: &str) -> Option<String> {
@@ -62,7 +70,7 @@ pub(crate) fn stop_symptom(status: ExitStatus, log: &str) -> Option<Symptom> {
     }
 }
 
-#[derive(Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Advice {
     /// Paths from "move PATH aside".
     pub(crate) move_aside: Vec<PathBuf>,
@@ -78,6 +86,10 @@ pub(crate) struct Advice {
     /// The message recommends `snapshot restore` without naming a file.
     pub(crate) backup: bool,
     pub(crate) salvage: bool,
+    /// The message recommends `varveutl repair`, which is not among the `commands`.
+    pub(crate) repair: bool,
+    /// The member's own files prevent its start, whatever its peers have.
+    pub(crate) blames_files: bool,
     /// The first of several timelines, from which the operator has to choose the `NAME` in a command.
     pub(crate) timeline: Option<String>,
     /// Complete `varve` and `varveutl` commands, in order. They can contain placeholders such as `DATA_DIR`.
@@ -95,6 +107,7 @@ impl Advice {
             awaits_quorum: message.contains("The other members have no quorum")
                 || message.contains("has already been bootstrapped"),
             salvage: message.contains("varveutl salvage"),
+            blames_files: ABOUT_FILES.iter().any(|text| message.contains(text)),
             timeline: message
                 .split_once("this member's data (")
                 .filter(|_| message.contains("--timeline NAME"))
@@ -112,6 +125,9 @@ impl Advice {
                             .filter(|word| is_path(word));
                         advice.move_aside.extend(paths.map(PathBuf::from));
                     }
+                }
+                "varveutl" if rest.get(1).is_some_and(|word| bare(word) == "repair") => {
+                    advice.repair = true;
                 }
                 "varve" | "varveutl" => {
                     let command = command(rest);
@@ -230,5 +246,8 @@ mod tests {
         );
         assert_eq!(advice.move_aside, [PathBuf::from("/d/db")]);
         assert!(advice.backup && advice.commands.is_empty());
+        let advice =
+            Advice::parse("no source for the database. Run `varveutl repair --data-dir /d`");
+        assert!(advice.repair && advice.blames_files && advice.commands.is_empty());
     }
 }

@@ -40,8 +40,9 @@ impl Disk {
             Layout::Plain => {}
             Layout::DataMount => mounts.push(data.clone()),
             Layout::DatabaseMount => mounts.push(snap.clone()),
-            Layout::WalMount => {
+            Layout::WalMount | Layout::SplitMounts => {
                 mounts.push(root.join("wal"));
+                mounts.extend((layout == Layout::SplitMounts).then(|| data.clone()));
                 // etcd creates its WAL directory by renaming another, which cannot replace a mount point.
                 wal = root.join(if for_etcd { "wal/wal" } else { "wal" });
             }

@@ -5,6 +5,8 @@ mod damage;
 mod malformed;
 mod membership;
 mod observe;
+mod offline;
+mod old_member;
 mod operator;
 mod process;
 mod recover;
@@ -100,6 +102,8 @@ struct World {
     snapshots: BTreeMap<usize, (PathBuf, Extent)>,
     /// The writes that had an intact copy at the last check. `None` if the operator has changed files since.
     copies: Option<BTreeMap<HistoryId, Writes>>,
+    /// The member that returns from before a restore. The server must tell the two histories apart.
+    left_out: Option<Name>,
     skipped: BTreeSet<(usize, usize)>,
     /// The number of actions so far in the current step.
     actions: usize,
@@ -133,6 +137,7 @@ fn run_steps(plan: &Plan, programs: &Programs, dir: &Path) -> Result<Outcome> {
         vacated: Vec::new(),
         snapshots: BTreeMap::new(),
         copies: None,
+        left_out: None,
         skipped: BTreeSet::new(),
         actions: 0,
         counter: 0,
@@ -281,6 +286,11 @@ impl World {
                 bump_revision,
                 tool,
             } => self.restore(members, pace, new_token, (tool, bump_revision)),
+            Step::RestoreWithout {
+                member,
+                absence,
+                tool,
+            } => self.restore_without(member, absence, tool),
             Step::Recreate { ref members, pace } => self.recreate(members, pace),
             Step::Twin { of, ref members } => self.twin(of, members),
             Step::Force {

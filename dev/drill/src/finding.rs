@@ -41,6 +41,10 @@ pub(crate) enum Symptom {
     ResponseDiffers,
     /// Two servers hold different data after the same requests.
     StateDiffers,
+    /// A member that a restore left out runs beside the restored cluster.
+    OldMemberRuns,
+    /// `varveutl verify` rejects intact files, or accepts files that the server rejects.
+    VerifyDisagrees,
 }
 
 impl Symptom {

@@ -197,6 +197,8 @@ pub(crate) enum Layout {
     DataMount,
     WalMount,
     DatabaseMount,
+    /// Both `--wal-dir` and `--data-dir`. A late mount affects the latter.
+    SplitMounts,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -287,6 +289,12 @@ pub(crate) enum Step {
         new_token: bool,
         bump_revision: bool,
         #[serde(default)]
+        tool: Tool,
+    },
+    /// Restores the other members with the same token. `member` then returns with its old data, and is replaced.
+    RestoreWithout {
+        member: Name,
+        absence: Absence,
         tool: Tool,
     },
     /// Starts an empty cluster with a new token on the same addresses.
@@ -396,6 +404,16 @@ pub(crate) enum Pace {
     RestEmpty,
 }
 
+/// How a member misses a restore.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Absence {
+    Off,
+    /// It is off, and boots while the restored members are down.
+    BootsFirst,
+    /// It never stops, as in a partition.
+    Frozen,
+}
+
 /// What happens to the other members when one is started with `--force-new-cluster`.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Others {
@@ -496,6 +514,7 @@ impl Step {
             | Self::Remove { member }
             | Self::Move { member, .. }
             | Self::Respell { member }
+            | Self::RestoreWithout { member, .. }
             | Self::Force { member, .. }
             | Self::Backup { member, .. }
             | Self::Rollback { member, .. } => vec![*member],

@@ -67,7 +67,7 @@ impl World {
     }
 
     /// Gives members new directories that belong to a new history with the same addresses.
-    fn rebuild(
+    pub(super) fn rebuild(
         &mut self,
         names: &[Name],
         pace: Pace,

@@ -47,7 +47,10 @@ impl World {
         if member.config.force && !member.disk.files(File::Wal).is_empty() {
             self.begin_forced_history(name);
         }
-        self.note_shared_identities(name);
+        if self.left_out.is_none() {
+            self.note_shared_identities(name);
+        }
+        self.verify_intact(name);
         if self.copies.is_none() {
             self.copies = Some(self.intact_copies());
         }
@@ -271,6 +274,7 @@ impl World {
                 let symptom = advice::exit_symptom(status, &output);
                 member.last_exit = Some((status, output));
                 self.report_exit(name, status, symptom);
+                self.verify_refused(name, &message);
                 self.forget_process(name, false);
                 self.log(format_args!("   {name} exited ({status}): {message}"));
             }

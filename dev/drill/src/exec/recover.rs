@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 
 use super::observe::PROBE;
+use super::offline::Repair;
 use super::{DEADLINE, LONG_WAIT, REQUEST, SHORT_DEADLINE, STARTS, World};
 use crate::advice::{Advice, fatal_message, waiting_message};
 use crate::finding::{Case, Symptom};
@@ -77,6 +78,13 @@ impl World {
                 .all(|name| self.members[name].running.is_some())
             {
                 break;
+            }
+        }
+        for &name in &names {
+            let advice = Advice::parse(&self.message(name).unwrap_or_default());
+            // A corrupt database must heal by itself while there is a source.
+            if self.members[&name].contents.harm.database_lost {
+                self.repair(name, &advice)?;
             }
         }
         if !forged.is_empty() {
@@ -218,8 +226,8 @@ impl World {
         self.expect_no_hang(serving, others.copied().collect(), DEADLINE)
     }
 
-    /// Without an intact quorum, a cluster that stays down is a finding in a listed case. The operator may move files
-    /// aside first.
+    /// Without an intact quorum, a cluster that stays down is a finding in a listed case. The operator may repair
+    /// members or move files aside first.
     fn expect_any_service(&mut self, voters: &[Name]) -> Result<()> {
         let serving = self.await_outcomes(voters, SHORT_DEADLINE)?;
         if self.has_failed() {
@@ -231,7 +239,8 @@ impl World {
         let mut has_moved = false;
         for &name in voters {
             let advice = Advice::parse(&self.message(name).unwrap_or_default());
-            has_moved |= self.move_aside(name, &advice.move_aside)?;
+            has_moved |= self.repair(name, &advice)? == Repair::Applied
+                || self.move_aside(name, &advice.move_aside)?;
         }
         if has_moved && !self.await_outcomes(voters, DEADLINE)?.is_empty() || self.has_failed() {
             return Ok(());

@@ -8,6 +8,7 @@ use std::time::Instant;
 use anyhow::Result;
 
 use super::observe::PROBE;
+use super::offline::Repair;
 use super::{DEADLINE, SHORT_DEADLINE, STARTS, Skip, World, require};
 use crate::advice::Advice;
 use crate::files;
@@ -137,6 +138,16 @@ impl World {
     /// [`Skip`] if the drill cannot apply the remedy.
     fn follow(&mut self, name: Name, advice: &Advice) -> Result<Option<(String, Name)>> {
         let peers = self.voters_of(self.members[&name].history());
+        let advice = &match self.repair(name, advice)? {
+            Repair::Applied if !self.await_outcomes(&[name], DEADLINE)?.is_empty() => {
+                return Ok(Some((format!("ran varveutl repair on {name}"), name)));
+            }
+            Repair::Applied => Advice::parse(&self.message(name).unwrap_or_default()),
+            repair => Advice {
+                backup: advice.backup || repair == Repair::NeedsBackup,
+                ..advice.clone()
+            },
+        };
         let is_only_step = !advice.replace && !advice.force && advice.commands.is_empty();
         if is_only_step
             && self.move_aside(name, &advice.move_aside)?

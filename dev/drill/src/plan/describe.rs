@@ -3,8 +3,8 @@
 use std::fmt::{self, Display, Formatter};
 
 use super::{
-    Copying, File, Harm, Layout, Name, Origin, Others, Pace, Part, Plan, Settings, Shutdown, Step,
-    Tool,
+    Absence, Copying, File, Harm, Layout, Name, Origin, Others, Pace, Part, Plan, Settings,
+    Shutdown, Step, Tool,
 };
 
 impl Display for Plan {
@@ -63,6 +63,10 @@ impl Display for Settings {
             (
                 self.layout == Layout::DatabaseMount,
                 "member/snap is a mount point",
+            ),
+            (
+                self.layout == Layout::SplitMounts,
+                "--data-dir and --wal-dir are mount points",
             ),
             (self.lsm, "--backend=lsm"),
             (self.auto_rejoin, "--auto-rejoin"),
@@ -177,6 +181,18 @@ impl Display for Step {
                 if *new_token { "a new" } else { "the same" },
                 when(bump_revision, " and --bump-revision"),
                 list(members)
+            ),
+            Self::RestoreWithout {
+                member,
+                absence,
+                tool,
+            } => format!(
+                "Restore the other members{tool} with the same token while {member} {}, and then replace it",
+                match absence {
+                    Absence::Off => "is off, start it with its old data",
+                    Absence::BootsFirst => "is off, stop them, start it before them",
+                    Absence::Frozen => "is frozen, resume it",
+                }
             ),
             Self::Recreate { members, pace } => format!(
                 "Restart {} with empty directories and a new token{pace}",

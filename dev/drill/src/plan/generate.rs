@@ -3,10 +3,12 @@
 //! This is swarm testing: a seed enables only a few kinds of action, so that those occur repeatedly and in
 //! combination. Steps also prefer the member that the previous step touched.
 
+mod faults;
+
 use fastrand::Rng;
 
 use super::{
-    Aging, Copying, File, Harm, Layout, NEWEST, Name, Origin, Others, Pace, Part, Plan, Settings,
+    Absence, Aging, Copying, Layout, NEWEST, Name, Origin, Others, Pace, Part, Plan, Settings,
     Shutdown, Step, Tool,
 };
 use crate::flags::Flags;
@@ -14,7 +16,7 @@ use crate::flags::Flags;
 type Draw = fn(&mut Generator);
 
 /// Each kind of action, with the percentage of seeds that enable it.
-const KINDS: [(u8, Draw); 19] = [
+const KINDS: [(u8, Draw); 20] = [
     (12, Generator::age),
     (12, Generator::stop),
     (8, Generator::freeze),
@@ -24,6 +26,7 @@ const KINDS: [(u8, Draw); 19] = [
     (8, Generator::remove),
     (8, Generator::readdress),
     (25, Generator::restore),
+    (10, Generator::restore_without),
     (10, Generator::recreate),
     (5, Generator::twin),
     (30, Generator::force),
@@ -37,7 +40,7 @@ const KINDS: [(u8, Draw); 19] = [
 ];
 
 /// The same for the seeds that have only planned maintenance. No listed case can hide a failure there.
-const MAINTENANCE: [(u8, Draw); 9] = [
+const MAINTENANCE: [(u8, Draw); 10] = [
     (70, Generator::rolling_restart),
     (60, Generator::restart),
     (50, Generator::add),
@@ -47,6 +50,7 @@ const MAINTENANCE: [(u8, Draw); 9] = [
     (15, Generator::swap),
     (30, Generator::age),
     (20, Generator::restore_all),
+    (20, Generator::restore_without),
 ];
 
 /// No more clusters or members are added beyond this number of members.
@@ -85,6 +89,9 @@ pub(crate) fn generate(seed: u64) -> Plan {
     }
     if settings.version.is_some() && generator.chance(50) {
         generator.restore_all();
+    }
+    if has_faults && settings.layout == Layout::SplitMounts && generator.chance(60) {
+        generator.mount_data_late();
     }
     if has_faults {
         generator.actions(&KINDS, 3);
@@ -138,7 +145,7 @@ impl Generator {
     }
 
     fn settings(&mut self, has_faults: bool) -> Settings {
-        use Layout::{DataMount, DatabaseMount, Plain, WalMount};
+        use Layout::{DataMount, DatabaseMount, Plain, SplitMounts, WalMount};
         let size = self.pick(&[1, 1, 1, 3, 3, 3, 3, 3, 3, 5]);
         let is_old = self.chance(if has_faults { 12 } else { 45 });
         Settings {
@@ -149,7 +156,14 @@ impl Generator {
                 1..=3 => Origin::Restored,
                 _ => Origin::New,
             },
-            layout: self.pick(&[Plain, Plain, DataMount, WalMount, DatabaseMount]),
+            layout: self.pick(&[
+                Plain,
+                Plain,
+                DataMount,
+                WalMount,
+                DatabaseMount,
+                SplitMounts,
+            ]),
             leader: self.below(size),
             lsm: self.chance(25),
             auto_rejoin: self.chance(if has_faults { 55 } else { 10 }),
@@ -438,7 +452,16 @@ impl Generator {
         self.push_restore(members, Pace::AtOnce, new_token);
     }
 
-    fn push_restore(&mut self, members: Vec<Name>, pace: Pace, new_token: bool) {
+    fn restore_without(&mut self) {
+        let step = Step::RestoreWithout {
+            member: self.member(),
+            absence: self.pick(&[Absence::Off, Absence::BootsFirst, Absence::Frozen]),
+            tool: self.tool(),
+        };
+        self.steps.push(step);
+    }
+
+    fn tool(&mut self) -> Tool {
         use Tool::{Etcdctl34, Etcdctl35, Etcdutl35, Etcdutl37, Own, Previous};
         let contemporary = match self.version {
             Some(4) => Etcdctl34,
@@ -446,7 +469,11 @@ impl Generator {
             _ => Own,
         };
         let any = self.pick(&[Own, Previous, Etcdutl37, Etcdutl35, Etcdctl35, Etcdctl34]);
-        let tool = self.pick(&[contemporary, any]);
+        self.pick(&[contemporary, any])
+    }
+
+    fn push_restore(&mut self, members: Vec<Name>, pace: Pace, new_token: bool) {
+        let tool = self.tool();
         let bump_revision = self.chance(30) && tool.can_bump_revision();
         self.steps.push(Step::Restore {
             members,
@@ -501,91 +528,6 @@ impl Generator {
             keep_flag: self.chance(40),
         };
         self.clusters.push(names);
-        self.steps.push(step);
-    }
-
-    fn wipe(&mut self) {
-        let step = Step::Wipe {
-            members: self.members(0),
-            part: self.part(),
-            running: self.chance(20),
-        };
-        self.steps.push(step);
-    }
-
-    fn rollback(&mut self) {
-        let (member, how) = (self.member(), self.copying());
-        if self.chance(50) {
-            self.steps.push(Step::Backup { member, how });
-            self.pending.push(Step::Rollback { member, how });
-        } else {
-            self.steps.push(Step::Rollback { member, how });
-        }
-    }
-
-    fn clear_faults_later(&mut self) -> Vec<Name> {
-        let members = self.members(10);
-        self.pending.push(Step::ClearFaults {
-            members: members.clone(),
-        });
-        members
-    }
-
-    fn mount_late(&mut self) {
-        let (members, all_volumes) = (self.clear_faults_later(), self.chance(60));
-        self.steps.push(Step::MountLate {
-            members,
-            all_volumes,
-        });
-    }
-
-    fn restrict_disk(&mut self) {
-        let members = self.clear_faults_later();
-        let step = if self.chance(50) {
-            Step::Fill { members }
-        } else {
-            Step::ReadOnly { members }
-        };
-        self.steps.push(step);
-    }
-
-    fn damage(&mut self) {
-        let stop = self.pick(&[
-            None,
-            None,
-            Some(Shutdown::Term),
-            Some(Shutdown::Term),
-            Some(Shutdown::Kill),
-        ]);
-        let mut harms = Vec::new();
-        for member in self.members(10) {
-            for _ in 0..self.pick(&[1, 2]) {
-                harms.push((member, self.harm(stop.is_some())));
-            }
-        }
-        self.steps.push(Step::Damage { harms, stop });
-    }
-
-    fn harm(&mut self, is_stopped: bool) -> Harm {
-        use File::{Auxiliary, Database, Snapshot, Wal};
-        let file = self.pick(&[Database, Database, Wal, Wal, Snapshot, Auxiliary]);
-        let percent = self.rng.u8(..100);
-        match self.below(10) {
-            0 | 1 if is_stopped => Harm::ForgeValue(percent),
-            2..=4 if is_stopped => Harm::CutWal(percent),
-            6 => Harm::FlipBit(file, percent),
-            5 => Harm::Truncate(file, percent),
-            _ => Harm::FlipValue(percent),
-        }
-    }
-
-    fn io_errors(&mut self) {
-        let step = Step::IoErrors {
-            members: self.members(50),
-            part: self.part(),
-            writes: self.chance(40),
-            long: self.chance(50),
-        };
         self.steps.push(step);
     }
 }
