@@ -97,7 +97,7 @@ impl MemberPlace {
 pub struct Changes {
     /// Raises the newest revision by this much and calls everything up to there compacted.
     pub revision_bump: Option<i64>,
-    /// Address space to map the database into.
+    /// Address space to map the database into. With 0, it is not mapped.
     pub map_bytes: u64,
 }
 
@@ -220,6 +220,8 @@ fn adopt(
     }
     let options = BtreeOptions {
         initial_map_bytes: changes.map_bytes,
+        // Opening reads every page once, and mapped pages would stay in the process's memory.
+        mmap: changes.map_bytes > 0,
         ..BtreeOptions::default()
     };
     let engine = BtreeEngine::open(fs.clone(), path, options)?;

@@ -5,10 +5,9 @@
 use std::sync::Arc;
 
 use varve_backend::{Backend, BackendOptions, Engine};
-use varve_mvcc::{Publish, Store, StoreOptions};
+use varve_mvcc::Store;
 use varve_proto::etcdserverpb::AlarmType;
 use varve_proto::raftpb::Entry;
-use varve_raftnode::StateMachine as _;
 use varve_raftnode::membership::{Cluster, Member};
 use varve_v2store::Store as V2Store;
 
@@ -20,10 +19,9 @@ use crate::apply::conf_change::{learner_count, promoted};
 use crate::apply::downgrade::Downgrade;
 use crate::apply::reconcile::Records;
 use crate::apply::stored_cluster::{self, Rows};
-use crate::database::init_auth_revision;
+use crate::directory::replay::offline::{apply_entry, offline_applier, open_store};
 use crate::error::StartError;
 use crate::new_cluster::FIRST_TERM;
-use crate::recovery::replay::{NoRaft, offline_applier};
 
 pub(super) struct Replayed {
     pub(super) store: Store,
@@ -40,13 +38,7 @@ pub(super) fn replay(
     backend: BackendOptions,
     committed_only: bool,
 ) -> Result<Replayed, StartError> {
-    let options = StoreOptions {
-        publish: Publish::WhenRead,
-        manual: true,
-        ..StoreOptions::default()
-    };
-    let store = Store::open(Backend::open(engine, backend)?, options)?;
-    init_auth_revision(&store)?;
+    let store = open_store(Backend::open(engine, backend)?, true)?;
     let v2 = initial_v2(source, &store)?;
     let count_to = |index| source.entries.partition_point(|entry| entry.index <= index);
     let (committed, tail) = source.entries.split_at(count_to(source.commit));
@@ -169,9 +161,9 @@ fn check_files_match(
 }
 
 fn apply(applier: &mut Applier, entries: &[Entry]) -> Result<(), StartError> {
-    entries.chunks(1).try_for_each(|entry| {
-        applier.apply(entry, &mut NoRaft).map_err(|error| {
-            StartError::Other(format!("failed to apply entry {}: {error}", entry[0].index))
+    entries.iter().try_for_each(|entry| {
+        apply_entry(applier, entry).map_err(|error| {
+            StartError::Other(format!("failed to apply entry {}: {error}", entry.index))
         })
     })
 }

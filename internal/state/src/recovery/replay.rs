@@ -14,7 +14,6 @@ use crate::apply::conf_change::learner_count;
 use crate::apply::v2_store::has_user_data;
 use crate::database::{Database, EngineOptions, consistent_index};
 use crate::directory::layout::DB;
-pub(crate) use crate::directory::replay::offline::{NoRaft, offline_applier};
 use crate::directory::replay::offline::{applier_without_log, apply_entry, open_store};
 use crate::error::StartError;
 

@@ -29,6 +29,8 @@ pub struct Analysis {
     pub notes: Vec<String>,
     /// The keys after the last committed entry, if they are known.
     pub(super) last_state: Option<Store>,
+    /// The index of that state. A database can be ahead of the WAL.
+    pub(super) last_index: u64,
 }
 
 /// What the replays have established.
@@ -55,6 +57,7 @@ impl Inputs<'_> {
             outcomes: recorder.finish()?,
             notes: findings.notes,
             last_state: findings.last_state,
+            last_index: findings.done,
         })
     }
 

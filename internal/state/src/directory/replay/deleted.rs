@@ -93,7 +93,7 @@ pub fn deleted_keys<E: From<Error>>(
         }
         let is_gone = deleted.exists == Some(false)
             && sees_all
-            && log.outline.reach(deleted.delete_index) >= log.commit();
+            && log.outline.reach(deleted.delete_index) >= analysis.last_index;
         deleted.is_confirmed &= !deleted.may_exist || is_gone;
         visit(deleted)?;
     }
@@ -308,17 +308,15 @@ impl Table<'_> {
 
 /// The modification revision that `guards` require of `key`. It is 0 if the key must not exist.
 fn required_revision(guards: &[Compare], key: &[u8]) -> Option<i64> {
-    let on_key = guards.iter().filter(|guard| {
+    let mut on_key = guards.iter().filter(|guard| {
         guard.key == key && guard.range_end.is_empty() && guard.result() == CompareResult::Equal
     });
-    on_key
-        .into_iter()
-        .find_map(|guard| match (guard.target(), &guard.target_union) {
-            (CompareTarget::Mod, Some(TargetUnion::ModRevision(revision))) => Some(*revision),
-            (CompareTarget::Create, Some(TargetUnion::CreateRevision(0)))
-            | (CompareTarget::Version, Some(TargetUnion::Version(0))) => Some(0),
-            _ => None,
-        })
+    on_key.find_map(|guard| match (guard.target(), &guard.target_union) {
+        (CompareTarget::Mod, Some(TargetUnion::ModRevision(revision))) => Some(*revision),
+        (CompareTarget::Create, Some(TargetUnion::CreateRevision(0)))
+        | (CompareTarget::Version, Some(TargetUnion::Version(0))) => Some(0),
+        _ => None,
+    })
 }
 
 fn row_key(key: &Bytes) -> Bytes {

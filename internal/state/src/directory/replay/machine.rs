@@ -192,6 +192,7 @@ impl Machine {
                 || conf_change::learner_count(&self.applier.parts.cluster.read()) == 0;
         }
         let id = v2.as_ref().map(|v2| v2.id).or(change.map(|it| it.id));
+        let v2_index = self.applier.parts.v2.read().index();
         let response = self.respond(id.unwrap_or(0), |applier| apply_entry(applier, entry))?;
         let is_write = v2.is_some_and(|v2| v2.method != "QGET" && v2.method != "SYNC");
         self.has_v2_writes |= is_write && matches!(response, Ok(Applied::V2(_)));
@@ -213,6 +214,11 @@ impl Machine {
                     ..Change::default()
                 });
                 Outcome::new(Status::Applied)
+            }
+            // A SYNC does not report the keys that it expires.
+            Ok(Applied::V2(_)) if self.applier.parts.v2.read().index() > v2_index => {
+                step.outcome = Outcome::new(Status::Applied);
+                return Ok(step);
             }
             Ok(_) => Outcome::new(Status::Applied),
             Err(error) => Outcome::rejected(Some(error.message())),

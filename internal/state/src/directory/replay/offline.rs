@@ -25,7 +25,7 @@ const TOKEN_TTL: Duration = Duration::from_mins(5);
 const BCRYPT_COST: u32 = 10;
 
 /// An offline replay has no Raft configuration.
-pub(crate) struct NoRaft;
+struct NoRaft;
 
 impl Reconfigure for NoRaft {
     fn apply_conf_change(&mut self, _: u64, _: ConfChangeV2) -> Result<ConfState, Fatal> {

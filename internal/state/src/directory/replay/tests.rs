@@ -468,3 +468,26 @@ fn the_key_index_does_not_grow_with_the_history() {
     let (short, long) = (index_bytes(4000), index_bytes(40_000));
     assert!(long <= short * 2, "{short} {long}");
 }
+
+#[test]
+fn a_v2_expiry_is_not_reported_as_no_change() {
+    /// Keys that expire before the year 2000 are permanent.
+    const NOW: i64 = 1 << 60;
+    let requests = [("PUT", 0), ("SYNC", 5), ("SYNC", 15), ("DELETE", 0)];
+    let entry = |(index, (method, time)): (u64, (&str, i64))| {
+        let request = varve_v2store::Request {
+            id: index,
+            method: method.into(),
+            path: "/1/k".into(),
+            expiration: NOW + 10,
+            time: NOW + time,
+            ..varve_v2store::Request::default()
+        };
+        Entry {
+            data: Some(request.encode().into()),
+            ..puts(1, index..=index).remove(0)
+        }
+    };
+    let all: Vec<_> = (1..).zip(requests).map(entry).collect();
+    assert_eq!(Disk::with(&all).summary(None), "1 1 A R");
+}
