@@ -5,19 +5,24 @@
 //! the filters are ours. Where the log is damaged, everything before the damage is shown, then where and
 //! why it stops. `--skip-corrupt` continues instead, and reports each gap.
 //!
-//! The log is read by `varve-wal`; this module chooses, decodes and prints.
-use anyhow::Result;
+//! The log is read by `varve-wal`, and replayed by `varve-state` for `--outcomes` and `--deleted`. This module
+//! selects, decodes and prints.
+use anyhow::{Result, ensure};
 
 mod args;
 mod decoder;
+mod deleted;
 mod filter;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
 mod json;
 mod list;
+mod listing;
 mod log;
+mod outcome;
 mod place;
 mod raw;
+mod replay;
 mod request;
 mod schema;
 mod start;
@@ -31,17 +36,24 @@ mod verify;
 
 pub use args::Cli;
 pub(crate) use json::{bytes_value, hex};
+pub(crate) use log::scan;
+pub(crate) use place::Place;
+pub(crate) use replay::ReplayFlags;
 pub(crate) use unapplied::Unapplied;
 
 use crate::console::Console;
 use args::Mode;
-use place::{Place, file_name};
+use place::file_name;
 
 /// Does what the command line asks; false when the log is damaged.
 ///
 /// Errors: the command line makes no sense, or the system refuses to read.
 pub fn run(cli: &Cli, console: &mut Console<'_>) -> Result<bool> {
-    let place = Place::find(cli)?;
+    let place = Place::find(&cli.paths, cli.wal_dir.as_deref())?;
+    ensure!(
+        cli.start_snap.is_none() || place.snap.is_some(),
+        "--start-snap requires a data directory; use --start-index with segments or a WAL directory"
+    );
     for note in &place.notes {
         console.note(note)?;
     }
@@ -49,6 +61,7 @@ pub fn run(cli: &Cli, console: &mut Console<'_>) -> Result<bool> {
         Mode::Raw => raw::run(cli, &place, console),
         Mode::Stat => stat::run(cli, &place, console),
         Mode::Verify => verify::run(cli, &place, console),
+        Mode::Deleted => deleted::run(cli, &place, console),
         Mode::List => list::run(cli, &place, console),
         Mode::Json => json::run(cli, &place, console),
     }

@@ -27,8 +27,10 @@ mod migrate;
 mod print;
 mod promote;
 mod recovery;
+mod repair;
 mod repair_members;
 mod restore;
+mod roll_forward;
 mod salvage;
 mod status;
 mod verify;
@@ -43,7 +45,7 @@ pub(crate) fn command_line() -> clap::Command {
 /// Runs the process's command line.
 ///
 /// Exit codes are etcdutl's: 1 when something could not be done or the command line cannot be read, 4 for an output
-/// format that there is not, 128 for arguments that make no sense. `salvage` also uses 2 and 3.
+/// format that there is not, 128 for arguments that make no sense. `salvage` also uses 2 and 3, and `repair` 2.
 pub fn main() -> ExitCode {
     match flags::parse(Syntax::Etcdctl, std::env::args_os()) {
         Ok(cli) => execute(&cli).into(),
@@ -81,6 +83,7 @@ fn run(cli: &Cli, console: &mut Console<'_>) -> anyhow::Result<u8> {
         Command::Defrag { data_dir } => defrag::run(data_dir, cli.timeout, console),
         Command::Migrate(args) => migrate::run(args, cli.timeout, console),
         Command::Verify { data_dir, wal_dir } => verify::run(data_dir, wal_dir.as_deref(), console),
+        Command::Repair(args) => return repair::run(args, console),
         Command::RepairMembers(args) => repair_members::run(args, cli.timeout, console),
         Command::Salvage(args) => return salvage::run(args, format()?, cli.timeout, console),
         Command::Version => args::version(console),

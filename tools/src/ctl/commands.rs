@@ -31,6 +31,7 @@ use super::keys::lease::Lease;
 use super::keys::mirror::MakeMirror;
 use super::keys::put::Put;
 use super::keys::txn::Txn;
+use super::keys::undelete::Undelete;
 use super::keys::undo::Undo;
 use super::keys::watch::Watch;
 use super::line::global::{Global, Release};
@@ -75,6 +76,11 @@ pub(crate) enum Command {
     History(History),
     /// Restore a key or prefix to an earlier revision or time.
     Undo(Undo),
+    /// Put back keys that `etcd-dump-wal --deleted` has recovered.
+    ///
+    /// Skips keys that exist again, unconfirmed values, and keys whose lease is gone, unless a flag
+    /// includes them. Each key is written separately, so the command can be repeated.
+    Undelete(Undelete),
     /// Compact the key history up to a revision.
     Compaction(Compaction),
     /// Grant, inspect, renew and revoke leases.
@@ -187,6 +193,7 @@ impl Command {
             Self::Check(check) => check.run(context).await,
             Self::History(history) => history.run(context).await.map_err(Failure::explained),
             Self::Undo(undo) => undo.run(context).await.map_err(Failure::explained),
+            Self::Undelete(undelete) => undelete.run(context).await.map_err(Failure::explained),
             Self::MakeMirror(mirror) => mirror.run(context).await,
             Self::Doctor(doctor) => doctor.run(context).await,
             Self::Top(top) => top.run(context).await.map_err(Failure::explained),

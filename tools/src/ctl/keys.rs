@@ -10,6 +10,7 @@ mod members;
 pub(crate) mod mirror;
 pub(crate) mod put;
 pub(crate) mod txn;
+pub(crate) mod undelete;
 pub(crate) mod undo;
 pub(crate) mod watch;
 pub(crate) mod words;

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::Parser;
 
+use super::replay::ReplayFlags;
 use crate::flags::{self, Syntax};
 
 const EXAMPLES: &str = "\
@@ -11,6 +12,9 @@ Examples:
   etcd-dump-wal /var/lib/etcd                           # entries after the latest snapshot
   etcd-dump-wal --start-index 1 --entry-type IRRPut /var/lib/etcd
   etcd-dump-wal --key-prefix /registry/pods/ --json /var/lib/etcd | jq .request
+  etcd-dump-wal --outcomes /var/lib/etcd                # what each entry did
+  etcd-dump-wal --outcomes --base backup.db /var/lib/etcd
+  etcd-dump-wal --deleted --key-prefix /app/ /var/lib/etcd > deleted.jsonl
   etcd-dump-wal --request-type lease_grant,lease_revoke /var/lib/etcd
   etcd-dump-wal --stat /var/lib/etcd                    # usage by request type
   etcd-dump-wal --verify --wal-dir /backup/member/wal   # check for corruption
@@ -25,16 +29,16 @@ Exit codes: 0 success, 1 corrupt or unreadable data, 2 usage error.";
 #[derive(Debug, Parser)]
 #[command(name = "etcd-dump-wal", version, after_help = EXAMPLES)]
 pub struct Cli {
-    /// Data directory of the member, or a single .wal file (required unless --wal-dir is set)
+    /// Data directory of the member, its member or WAL directory, or WAL segments (required unless --wal-dir is set)
     #[arg(value_name = "DATA_DIR", required_unless_present = "wal_dir")]
-    pub(super) data_dir: Option<PathBuf>,
+    pub(super) paths: Vec<PathBuf>,
 
     /// WAL directory [default: member/wal in the data directory]
     #[arg(long, value_name = "DIR")]
-    wal_dir: Option<PathBuf>,
+    pub(super) wal_dir: Option<PathBuf>,
 
     /// First index to show, inclusive (exclusive in etcd-dump-logs 3.5 and 3.6) [default: the index
-    /// after the latest snapshot]
+    /// after the latest snapshot; with --key-prefix, --outcomes or --deleted, the WAL's first]
     #[arg(long, value_name = "INDEX")]
     pub(super) start_index: Option<u64>,
 
@@ -47,7 +51,7 @@ pub struct Cli {
         long,
         value_name = "FILE",
         conflicts_with = "start_index",
-        requires = "data_dir"
+        requires = "paths"
     )]
     pub(super) start_snap: Option<String>,
 
@@ -62,9 +66,27 @@ pub struct Cli {
     #[arg(long, value_name = "TYPES", value_delimiter = ',')]
     pub(super) request_type: Vec<String>,
 
-    /// Show only requests that affect keys with this prefix
+    /// Show only requests that affect keys with this prefix, including lease revocations and v2 requests
     #[arg(long, value_name = "PREFIX")]
     pub(super) key_prefix: Option<String>,
+
+    /// Show what each entry did: applied (with its revision, branch and changed keys), rejected,
+    /// uncommitted, overwritten or unknown. Hides passwords and tokens
+    #[arg(long, group = "replay", conflicts_with_all = ["raw", "stat", "verify"])]
+    pub(super) outcomes: bool,
+
+    /// Print the last value of each deleted key, as JSON lines for `varvectl undelete`. --start-index
+    /// and --end-index select the deletions
+    #[arg(long, group = "replay", conflicts_with_all = ["raw", "stat", "verify", "stream_decoder",
+        "decode", "members", "entry_type", "request_type"])]
+    deleted: bool,
+
+    /// Snapshot to replay from, if the WAL no longer starts at the cluster's creation
+    #[arg(long, value_name = "SNAPSHOT", requires = "replay")]
+    pub(super) base: Option<PathBuf>,
+
+    #[command(flatten)]
+    pub(super) replay_flags: ReplayFlags,
 
     /// External decoder that reads one hex-encoded entry per line and writes STATUS|TEXT lines
     #[arg(long, value_name = "COMMAND", conflicts_with = "json")]
@@ -104,6 +126,7 @@ pub struct Cli {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mode {
     List,
+    Deleted,
     Json,
     Raw,
     Stat,
@@ -118,17 +141,13 @@ impl Cli {
         flags::parse(Syntax::Flag, args)
     }
 
-    pub(super) fn wal_dir(&self) -> PathBuf {
-        let below = || self.data_dir.clone().unwrap_or_default().join("member/wal");
-        self.wal_dir.clone().unwrap_or_else(below)
+    pub(super) fn prefix(&self) -> &[u8] {
+        self.key_prefix.as_deref().unwrap_or_default().as_bytes()
     }
 
-    /// The path that was given in place of a directory, if it is a file.
-    pub(super) fn segment(&self) -> Option<&PathBuf> {
-        let given = self.wal_dir.as_ref().or(self.data_dir.as_ref());
-        given.filter(|path| {
-            path.is_file() || (path.extension() == Some("wal".as_ref()) && !path.exists())
-        })
+    /// Whether the listing starts at the WAL's first entry instead of its latest snapshot.
+    pub(super) fn searches_all(&self) -> bool {
+        self.start_snap.is_none() && (self.key_prefix.is_some() || self.outcomes || self.deleted)
     }
 
     pub(super) fn mode(&self) -> Mode {
@@ -138,6 +157,8 @@ impl Cli {
             Mode::Verify
         } else if self.stat {
             Mode::Stat
+        } else if self.deleted {
+            Mode::Deleted
         } else if self.json {
             Mode::Json
         } else {

@@ -1,10 +1,13 @@
 //! Which entries are shown.
+use std::collections::HashMap;
+
 use anyhow::{Result, bail};
+use varve_state::directory::replay::Change;
 
 use super::args::Cli;
 use super::request::Request;
 use super::schema::requests::INTERNAL_RAFT_REQUEST;
-use super::tree::Tree;
+use super::tree::{Tree, Value};
 
 /// The names `--entry-type` takes, as in etcd's tool.
 pub(super) const ENTRY_TYPES: [&str; 12] = [
@@ -27,7 +30,22 @@ pub(super) const ENTRY_TYPES: [&str; 12] = [
 pub(super) struct Filter {
     entry_types: Vec<String>,
     request_types: Vec<String>,
-    key_prefix: Option<Vec<u8>>,
+    keys: Option<KeyFilter>,
+}
+
+/// The namespace of the v2 store that holds the clients' keys.
+const V2_KEYS: &[u8] = b"/1";
+
+/// Follows the keys with a prefix through the entries, because an expiry does not name them.
+#[derive(Debug, Default)]
+struct KeyFilter {
+    prefix: Vec<u8>,
+    /// Whether such a key was put with each lease that is not revoked yet. Others may have keys from before the search.
+    leases: HashMap<i64, bool>,
+    /// When each such v2 key expires.
+    v2_expiries: HashMap<Vec<u8>, i64>,
+    /// Revocations of leases whose keys are unknown.
+    unknown_revocations: u64,
 }
 
 impl Filter {
@@ -64,20 +82,30 @@ impl Filter {
         Ok(Self {
             entry_types,
             request_types: request_types.to_vec(),
-            key_prefix: key_prefix.map(|prefix| prefix.as_bytes().to_vec()),
+            keys: key_prefix.map(|prefix| KeyFilter {
+                prefix: prefix.into(),
+                ..KeyFilter::default()
+            }),
         })
     }
 
-    pub(super) fn passes(&self, request: &Request<'_>) -> bool {
+    /// Takes the entries in order. `changes` are the keys that this one changed, if they are known.
+    pub(super) fn passes(&mut self, request: &Request<'_>, changes: Option<&[Change]>) -> bool {
         let name = request.type_name();
-        self.entry_types
-            .iter()
-            .any(|wanted| is_of_type(request, wanted))
+        (self.keys.as_mut()).is_none_or(|keys| keys.is_affected(request, changes))
+            && (self.entry_types.iter()).any(|wanted| is_of_type(request, wanted))
             && (self.request_types.is_empty() || self.request_types.iter().any(|t| t == name))
-            && self
-                .key_prefix
-                .as_deref()
-                .is_none_or(|prefix| touches(request, prefix))
+    }
+
+    /// What the search for keys could not decide.
+    pub(super) fn omissions(&self) -> Option<String> {
+        let count = self.keys.as_ref()?.unknown_revocations;
+        (count > 0).then(|| {
+            format!(
+                "left out revocations of leases that are older than the searched entries ({count}); they may have \
+                 deleted matching keys, which --outcomes shows where it can"
+            )
+        })
     }
 }
 
@@ -114,18 +142,73 @@ fn is_of_type(request: &Request<'_>, wanted: &str) -> bool {
     matches!(request, Request::Internal(tree) if tree.get(field).is_some())
 }
 
-/// Whether some key or range of keys in the request lies in what begins with `prefix`; a v2 path
-/// counts as a key.
-fn touches(request: &Request<'_>, prefix: &[u8]) -> bool {
-    match request {
-        Request::V2(tree) => tree.bytes("Path").starts_with(prefix),
-        Request::Internal(tree) => {
-            let mut any = false;
-            tree.walk(&mut |message| any |= message_touches(message, prefix));
-            any
+impl KeyFilter {
+    fn is_affected(&mut self, request: &Request<'_>, changes: Option<&[Change]>) -> bool {
+        let tree = match request {
+            Request::V2(tree) => return self.is_affected_in_v2(tree),
+            Request::Internal(tree) => tree,
+            _ => return false,
+        };
+        if let Some(Value::Message(v2)) = tree.get("v2") {
+            return self.is_affected_in_v2(v2);
         }
-        _ => false,
+        if let Some(Value::Message(grant)) = tree.get("lease_grant") {
+            self.leases.entry(signed(grant, "ID")).or_default();
+        }
+        if let Some(Value::Message(revoke)) = tree.get("lease_revoke") {
+            let had_keys = self.leases.remove(&signed(revoke, "ID"));
+            // A revocation may be denied, and the lease then expires later.
+            if had_keys == Some(true) && is_restricted(tree) {
+                self.leases.insert(signed(revoke, "ID"), true);
+            }
+            self.unknown_revocations += u64::from(had_keys.is_none() && changes.is_none());
+            let mut changed = changes.into_iter().flatten();
+            return had_keys == Some(true) || changed.any(|it| it.key.starts_with(&self.prefix));
+        }
+        let mut is_affected = false;
+        tree.walk(&mut |message| {
+            if message_touches(message, &self.prefix) {
+                is_affected = true;
+                if message.get("lease").is_some() && message.get("target").is_none() {
+                    self.leases.insert(signed(message, "lease"), true);
+                }
+            }
+        });
+        is_affected
     }
+
+    fn is_affected_in_v2(&mut self, request: &Tree<'_>) -> bool {
+        let (method, path) = (request.bytes("Method"), request.bytes("Path"));
+        if method == b"SYNC" {
+            let (count, now) = (self.v2_expiries.len(), signed(request, "Time"));
+            self.v2_expiries.retain(|_, expiry| *expiry > now);
+            return self.v2_expiries.len() < count;
+        }
+        let key = path.strip_prefix(V2_KEYS).unwrap_or(path);
+        // A directory's deletion or expiry removes the keys in it, and a POST adds one.
+        let below = self.prefix.strip_prefix(key).filter(|_| method != b"QGET");
+        let is_parent = below.is_some_and(|rest| rest.starts_with(b"/") || key.ends_with(b"/"));
+        if !(is_parent || key.starts_with(&self.prefix) || path.starts_with(&self.prefix)) {
+            return false;
+        }
+        match signed(request, "Expiration") {
+            0 => {}
+            expiry => drop(self.v2_expiries.insert(path.to_vec(), expiry)),
+        }
+        true
+    }
+}
+
+fn signed(message: &Tree<'_>, field: &str) -> i64 {
+    match message.get(field) {
+        Some(Value::Signed(number)) => *number,
+        _ => 0,
+    }
+}
+
+/// Whether the request is from a user other than root, as whom a member revokes expired leases.
+fn is_restricted(request: &Tree<'_>) -> bool {
+    matches!(request.get("header"), Some(Value::Message(header)) if !matches!(header.bytes("username"), b"" | b"root"))
 }
 
 fn message_touches(message: &Tree<'_>, prefix: &[u8]) -> bool {

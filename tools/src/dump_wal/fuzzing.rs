@@ -3,11 +3,12 @@ use std::path::Path;
 
 use prost::Message as _;
 use varve_proto::raftpb::Entry;
+use varve_state::directory::replay::{Logged, Outline};
 use varve_wal::{Record, RecordKind};
 
 use super::filter::{ENTRY_TYPES, Filter};
-use super::log::Placed;
 use super::request::Request;
+use super::tree::Secrets;
 use super::{json, list, raw};
 
 const KINDS: [RecordKind; 5] = [
@@ -28,6 +29,10 @@ pub(crate) fn record(kind: usize, data: &[u8]) {
         offset: 8,
         frame_bytes: 8 + data.len() as u64,
     };
+    let mut outline = Outline::default();
+    // The second record overwrites the first.
+    drop((outline.add(&record), outline.add(&record)));
+    drop(outline.runs(&(0..u64::MAX)));
     if let Ok(content) = raw::Content::of(&record) {
         drop((content.text(&record), content.json(&record).to_string()));
     }
@@ -42,29 +47,30 @@ pub(crate) fn entry(kind: i32, data: &[u8]) {
         data: Some(data.to_vec().into()),
     };
     let request = Request::of(&entry);
-    let placed = Placed {
+    let placed = Logged {
         segment: Path::new("log/segment").into(),
         offset: 8,
         entry: entry.clone(),
+        is_overwritten: false,
     };
-    let shown = json::entry(&placed, &request).to_string();
+    let shown = json::entry(&placed, &request, Secrets::All).to_string();
     assert!(
         serde_json::from_str::<serde_json::Value>(&shown).is_ok(),
         "a line that is no JSON: {shown}"
     );
     for members in [false, true] {
-        let line = list::describe(&request, members);
+        let line = list::describe(&request, members, Secrets::All);
         assert!(!line.contains('\n'), "more than one line: {line:?}");
     }
     let name = [request.type_name().to_owned()];
     let all = ENTRY_TYPES.join(",");
     let filter = Filter::new(&all, &name, None);
     assert!(
-        filter.is_err() || filter.is_ok_and(|filter| filter.passes(&request)),
+        filter.is_err() || filter.is_ok_and(|mut filter| filter.passes(&request, None)),
         "its own name is not that of {name:?}"
     );
-    let by_key = Filter::new(&all, &[], Some("a")).expect("known types");
-    let _passes: bool = by_key.passes(&request);
+    let mut by_key = Filter::new(&all, &[], Some("a")).expect("known types");
+    let _passes: bool = by_key.passes(&request, None);
     // Also as what encloses it in a record.
     drop(Entry::decode(data));
 }

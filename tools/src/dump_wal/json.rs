@@ -1,36 +1,41 @@
 //! Entries as JSON, one object a line.
 //!
 //! Byte strings are JSON strings when they are text, and `{"hex": "..."}` otherwise; ids of members are hex
-//! strings, as etcd prints them; all other numbers are numbers.
+//! strings, as etcd prints them; all other numbers are numbers, and each ID among them has a `_hex` sibling.
 use anyhow::Result;
 use serde_json::{Map, Value as Json, json};
 use varve_proto::etcdserverpb::Metadata;
 use varve_proto::raftpb::{ConfChange, HardState};
-use varve_raftnode::membership::conf_state_json;
+use varve_state::directory::replay::Logged;
 
 use super::args::Cli;
-use super::filter::Filter;
-use super::log::{Log, Placed};
+use super::listing::Listing;
 use super::request::{Request, change_name, context};
 use super::schema::Presence;
 use super::start::Start;
 use super::text::enum_name;
-use super::tree::{Tree, Value};
+use super::tree::{Secrets, Tree, Value};
 use super::{Place, file_name};
 use crate::console::Console;
+use crate::id::{Id, conf_state_json};
 
 pub(super) fn run(cli: &Cli, place: &Place, console: &mut Console<'_>) -> Result<bool> {
-    let filter = Filter::of(cli)?;
-    let start = Start::choose(cli, place)?;
-    let log = Log::read(cli, place, start.after(), console)?;
-    writeln!(console.out, "{}", head(&start, &log.metadata, &log.state))?;
-    for placed in log.below(cli.end_index) {
-        let request = Request::of(&placed.entry);
-        if filter.passes(&request) {
-            writeln!(console.out, "{}", entry(placed, &request))?;
+    let mut listing = Listing::open(cli, place, console)?;
+    let outline = &listing.log.outline;
+    writeln!(
+        console.out,
+        "{}",
+        head(&listing.start, &outline.metadata, &outline.state)
+    )?;
+    listing.each(console, |console, logged, request, effect| {
+        let secrets = effect.map_or(Secrets::Passwords, |_| Secrets::All);
+        let mut object = entry(logged, request, secrets);
+        if let Some(effect) = effect {
+            object["outcome"] = effect.json(bytes_value);
         }
-    }
-    log.report_stop(true, console)
+        Ok(writeln!(console.out, "{object}")?)
+    })?;
+    listing.finish(console)
 }
 
 /// The first line: whose log this is.
@@ -60,7 +65,7 @@ pub(super) fn head(start: &Start, metadata: &Metadata, state: &HardState) -> Jso
 }
 
 /// One entry.
-pub(super) fn entry(placed: &Placed, request: &Request<'_>) -> Json {
+pub(super) fn entry(placed: &Logged, request: &Request<'_>, secrets: Secrets) -> Json {
     let entry = &placed.entry;
     let mut object = json!({
         "kind": "entry",
@@ -73,7 +78,7 @@ pub(super) fn entry(placed: &Placed, request: &Request<'_>) -> Json {
     });
     let (name, value) = match request {
         Request::Empty => return object,
-        Request::Internal(tree) => ("request", message(tree)),
+        Request::Internal(tree) => ("request", message(&tree.without_secrets(secrets))),
         Request::V2(tree) => ("request", message(tree)),
         Request::ConfChange(change) => ("change", conf_change(change)),
         Request::ConfChangeV2(change) => {
@@ -96,11 +101,18 @@ pub(super) fn entry(placed: &Placed, request: &Request<'_>) -> Json {
 }
 
 fn conf_change(change: &ConfChange) -> Json {
+    let mut member = context(change);
+    if let Some(Json::Object(member)) = &mut member
+        && let Some(id) = member.get("id").and_then(Json::as_u64)
+    {
+        member.insert("id_hex".to_owned(), json!(Id(id)));
+    }
     json!({
         "id": change.id,
+        "id_hex": Id(change.id),
         "type": change_name(change.r#type),
         "node_id": format!("{:x}", change.node_id),
-        "member": context(change),
+        "member": member,
     })
 }
 
@@ -108,6 +120,12 @@ fn conf_change(change: &ConfChange) -> Json {
 pub(super) fn message(tree: &Tree<'_>) -> Json {
     let mut object = Map::new();
     for (field, value) in &tree.values {
+        let id = match (field.name, value) {
+            ("ID" | "NodeID" | "ClusterID", Value::Unsigned(id)) => Some(Id(*id)),
+            ("ID" | "lease", Value::Signed(id)) => Some(Id::from(*id)),
+            _ => None,
+        };
+        object.extend(id.map(|id| (format!("{}_hex", field.name), json!(id))));
         let value = match value {
             Value::Unsigned(n) if field.name.eq_ignore_ascii_case("memberid") => {
                 json!(format!("{n:x}"))

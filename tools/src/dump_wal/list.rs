@@ -3,28 +3,27 @@ use anyhow::Result;
 
 use varve_console::decode_kubernetes;
 use varve_raftnode::membership::conf_state_json;
+use varve_state::directory::replay::Outline;
 
 use super::Place;
 use super::args::Cli;
 use super::decoder::StreamDecoder;
-use super::filter::Filter;
-use super::log::Log;
+use super::listing::Listing;
 use super::request::{Request, change_name, context};
 use super::start::Start;
 use super::text::compact;
-use super::tree::{Tree, Value};
+use super::tree::{Secrets, Tree, Value};
 use crate::console::Console;
 use crate::go_text::{excerpt, go_quoted, go_time, printable};
 
 pub(super) fn run(cli: &Cli, place: &Place, console: &mut Console<'_>) -> Result<bool> {
-    let filter = Filter::of(cli)?;
-    let start = Start::choose(cli, place)?;
-    let log = Log::read(cli, place, start.after(), console)?;
-    let shown: Vec<_> = log.below(cli.end_index).collect();
-    print_head(&start, &log, console)?;
-    writeln!(console.out, "WAL entries: {}", shown.len())?;
-    if let Some(last) = shown.last() {
-        writeln!(console.out, "lastIndex={}", last.entry.index)?;
+    let mut listing = Listing::open(cli, place, console)?;
+    let runs = listing.log.outline.runs(&listing.indexes);
+    let entries: u64 = runs.iter().map(|run| run.end() - run.start() + 1).sum();
+    print_head(&listing.start, &listing.log.outline, console)?;
+    writeln!(console.out, "WAL entries: {entries}")?;
+    if let Some(last) = runs.last() {
+        writeln!(console.out, "lastIndex={}", last.end())?;
     }
     let mut decoder = cli
         .stream_decoder
@@ -36,29 +35,34 @@ pub(super) fn run(cli: &Cli, place: &Place, console: &mut Console<'_>) -> Result
     } else {
         ""
     };
-    let heading = format!("{:>4}\t{:>10}\ttype\tdata{columns}", "term", "index");
+    let (outcome, secrets) = if cli.outcomes {
+        ("\toutcome", Secrets::All)
+    } else {
+        ("", Secrets::ChangedPasswords)
+    };
+    let heading = format!(
+        "{:>4}\t{:>10}\ttype\tdata{columns}{outcome}",
+        "term", "index"
+    );
     console.heading(&heading)?;
     let mut count = 0;
-    for placed in shown {
-        let entry = &placed.entry;
-        let request = Request::of(entry);
-        if !filter.passes(&request) {
-            continue;
-        }
+    listing.each(console, |console, logged, request, effect| {
         count += 1;
-        let line = describe(&request, cli.members);
+        let (entry, line) = (&logged.entry, describe(request, cli.members, secrets));
         write!(console.out, "{:4}\t{:10}\t{line}", entry.term, entry.index)?;
-        match &mut decoder {
-            None => writeln!(console.out)?,
-            Some(decoder) => {
-                let answer = decoder.decode(entry.data.as_deref().unwrap_or_default())?;
-                writeln!(console.out, "\t{}\t{}", answer.status, answer.text)?;
-            }
+        if let Some(decoder) = &mut decoder {
+            let answer = decoder.decode(entry.data.as_deref().unwrap_or_default())?;
+            write!(console.out, "\t{}\t{}", answer.status, answer.text)?;
         }
+        if let Some(effect) = effect {
+            write!(console.out, "\t{}", effect.text())?;
+        }
+        writeln!(console.out)?;
         if cli.decode {
-            print_objects(&request, console)?;
+            print_objects(request, console)?;
         }
-    }
+        Ok(())
+    })?;
     if let Some(decoder) = decoder {
         decoder.finish()?;
     }
@@ -67,7 +71,7 @@ pub(super) fn run(cli: &Cli, place: &Place, console: &mut Console<'_>) -> Result
         "\nEntry types ({}) count is : {count}",
         cli.entry_type
     )?;
-    log.report_stop(false, console)
+    listing.finish(console)
 }
 
 /// Prints the Kubernetes objects in a request's puts, including those in transactions.
@@ -85,7 +89,7 @@ fn print_objects(request: &Request<'_>, console: &mut Console<'_>) -> Result<()>
     objects.iter().try_for_each(|object| console.object(object))
 }
 
-fn print_head(start: &Start, log: &Log, console: &mut Console<'_>) -> Result<()> {
+fn print_head(start: &Start, log: &Outline, console: &mut Console<'_>) -> Result<()> {
     match start {
         Start::Index(index) => {
             writeln!(console.out, "Start dumping log entries from index {index}.")?;
@@ -128,10 +132,10 @@ fn print_head(start: &Start, log: &Log, console: &mut Console<'_>) -> Result<()>
 }
 
 /// The type column and everything right of it.
-pub(super) fn describe(request: &Request<'_>, members: bool) -> String {
+pub(super) fn describe(request: &Request<'_>, members: bool, secrets: Secrets) -> String {
     match request {
         Request::Empty => "norm\t".to_owned(),
-        Request::Internal(tree) => format!("norm\t{}", compact(&without_password(tree))),
+        Request::Internal(tree) => format!("norm\t{}", compact(&tree.without_secrets(secrets))),
         Request::V2(tree) => format!("norm\t{}", describe_v2(tree)),
         Request::Unknown => "norm\t???".to_owned(),
         Request::ConfChange(change) => {
@@ -173,25 +177,6 @@ fn describe_v2(tree: &Tree<'_>) -> String {
             format!("method={method} path={} val={value}", excerpt(path, 64, 64))
         }
     }
-}
-
-/// etcd's tool shows no password a user was given in clear text; 3.4 logged those.
-fn without_password<'a>(tree: &Tree<'a>) -> Tree<'a> {
-    let mut tree = tree.clone();
-    for (field, value) in &mut tree.values {
-        if let (true, Value::Message(inner)) = (may_hold_password(field.name), value) {
-            for (field, value) in &mut inner.values {
-                if field.name == "password" {
-                    *value = Value::Text(b"<value removed>");
-                }
-            }
-        }
-    }
-    tree
-}
-
-fn may_hold_password(request: &str) -> bool {
-    request == "auth_user_change_password"
 }
 
 #[cfg(test)]

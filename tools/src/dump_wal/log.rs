@@ -1,38 +1,22 @@
-//! The entries of a log with their places, later ones in place of those they override.
-use std::path::Path;
-use std::sync::Arc;
-
+//! The first pass over a WAL: which entries it has, and where it stops being readable.
 use anyhow::Result;
 use prost::Message as _;
-use varve_proto::etcdserverpb::Metadata;
-use varve_proto::raftpb::{Entry, HardState};
+use varve_proto::raftpb::Entry;
 use varve_proto::walpb::Snapshot;
+use varve_state::directory::read_only::ReadOnlyFs;
+use varve_state::directory::replay::{Log, Outline, Segments};
 use varve_wal::{Record, RecordKind};
 
-use super::Place;
-use super::args::Cli;
+use super::place::Place;
 use super::steady::{Steady, Stop};
 use super::tolerant::{self, Gap, Item};
 use crate::console::Console;
 
-/// An entry and where its record stands.
-#[derive(Debug)]
-pub(super) struct Placed {
-    pub(super) entry: Entry,
-    pub(super) segment: Arc<Path>,
-    pub(super) offset: u64,
-}
-
-/// What a log says, as far as it could be read.
+/// What could not be read.
 #[derive(Debug, Default)]
-pub(super) struct Log {
-    pub(super) metadata: Metadata,
-    pub(super) state: HardState,
-    pub(super) entries: Vec<Placed>,
-    /// Entries that later ones took the place of.
-    pub(super) overridden: u64,
+pub(crate) struct Damage {
     /// Why reading ended before the end.
-    pub(super) stop: Option<Stop>,
+    stop: Option<Stop>,
     /// What `--skip-corrupt` skipped.
     gaps: Vec<Gap>,
 }
@@ -66,7 +50,7 @@ impl Run {
     /// Begins at the first entry that is read from `place`.
     pub(super) fn of(place: &Place) -> Self {
         Self {
-            is_excerpt: place.segment.is_some(),
+            is_excerpt: !place.files.is_empty(),
             ..Self::default()
         }
     }
@@ -94,126 +78,75 @@ impl Run {
     }
 }
 
-impl Log {
-    /// Reads the entries above `after`, in what is left of the log when its beginning was purged.
-    pub(super) fn read(
-        cli: &Cli,
-        place: &Place,
-        after: u64,
-        console: &Console<'_>,
-    ) -> Result<Self> {
-        if cli.skip_corrupt {
-            return Self::read_tolerantly(place, after);
-        }
-        let records = Steady::new(place, console, || place.open_after(after))?;
-        let mut run = match place.segment {
-            Some(_) => Run::of(place),
-            None => Run::after(after),
-        };
-        let mut log = Self::default();
-        for record in records {
-            let outcome = record.and_then(|record| {
-                let added = log.add(&record, after, &mut run);
-                added.map_err(|flaw| Stop::at(&record, &flaw))
-            });
-            if let Err(stop) = outcome {
-                log.stop = Some(stop);
-                break;
-            }
-        }
-        Ok(log)
-    }
-
-    fn read_tolerantly(place: &Place, after: u64) -> Result<Self> {
-        let mut log = Self::default();
-        tolerant::read(place, &mut |item| {
-            match item {
-                Item::Gap(gap) => log.gaps.push(gap),
-                Item::Record(record) if record.kind == RecordKind::Entry => {
-                    let entry = Entry::decode(record.data)?;
-                    let keep = log
-                        .entries
-                        .partition_point(|placed| placed.entry.index < entry.index);
-                    log.entries.truncate(keep);
-                    if entry.index > after {
-                        log.entries.push(Placed {
-                            entry,
-                            segment: record.segment,
-                            offset: record.offset,
-                        });
-                    }
-                }
-                Item::Record(record) => {
-                    if let Err(flaw) = log.add(&record, after, &mut Run::default()) {
-                        log.stop = Some(Stop::at(&record, &flaw));
-                    }
-                }
-            }
-            Ok(())
-        })?;
-        Ok(log)
-    }
-
-    fn add(&mut self, record: &Record, after: u64, run: &mut Run) -> Result<(), Flaw> {
-        let data = record.data.clone();
-        match record.kind {
-            RecordKind::Crc => {}
-            RecordKind::Snapshot => {
-                let snapshot = Snapshot::decode(data).map_err(|e| format!("snapshot: {e}"))?;
-                run.snapshot = run.snapshot.max(snapshot.index);
-            }
-            RecordKind::Metadata => {
-                self.metadata = Metadata::decode(data).map_err(|e| format!("metadata: {e}"))?;
-            }
-            RecordKind::State => {
-                self.state = HardState::decode(data).map_err(|e| format!("hard state: {e}"))?;
-            }
-            RecordKind::Entry => {
-                let entry = Entry::decode(data).map_err(|e| format!("entry: {e}"))?;
-                return self.entry(entry, record, after, run);
-            }
-        }
-        Ok(())
-    }
-
-    fn entry(
-        &mut self,
-        entry: Entry,
-        record: &Record,
-        after: u64,
-        run: &mut Run,
-    ) -> Result<(), Flaw> {
-        if entry.index <= after {
-            self.overridden += self.entries.len() as u64;
-            self.entries.clear();
-            *run = Run {
-                snapshot: run.snapshot,
-                is_excerpt: run.is_excerpt,
-                ..Run::after(after)
-            };
-            return Ok(());
-        }
-        let keep = run.place(entry.index, self.entries.len())?;
-        self.overridden += (self.entries.len() - keep) as u64;
-        self.entries.truncate(keep);
-        self.entries.push(Placed {
-            entry,
-            segment: Arc::clone(&record.segment),
-            offset: record.offset,
+/// Reads the segments that have the entries above `after`, or what is left of them after a purge.
+pub(crate) fn scan(place: &Place, after: u64, console: &Console<'_>) -> Result<(Log, Damage)> {
+    let mut records = Steady::new(place, console, || place.open_after(after))?;
+    // The oldest segment can overwrite entries of a purged one.
+    let mut run = Run {
+        is_excerpt: after == 0 || !place.files.is_empty(),
+        ..Run::after(if place.files.is_empty() { after } else { 0 })
+    };
+    let (mut outline, mut count) = (Outline::default(), 0);
+    let stop = records.by_ref().find_map(|record| {
+        let added = record.and_then(|record| {
+            let added = check_order(&record, after, &mut run, &mut count);
+            let added = added.and_then(|()| outline.add(&record));
+            added.map_err(|flaw| Stop::at(&record, &flaw))
         });
+        added.err()
+    });
+    let gaps = Vec::new();
+    Ok((
+        Log::new(outline, records.into_segments()),
+        Damage { stop, gaps },
+    ))
+}
+
+/// `count` is the number of entries above `after` so far.
+fn check_order(record: &Record, after: u64, run: &mut Run, count: &mut usize) -> Result<(), Flaw> {
+    let data = record.data.clone();
+    if record.kind == RecordKind::Snapshot {
+        let snapshot = Snapshot::decode(data).map_err(|e| format!("snapshot: {e}"))?;
+        run.snapshot = run.snapshot.max(snapshot.index);
+    } else if record.kind == RecordKind::Entry {
+        let entry = Entry::decode(data).map_err(|e| format!("entry: {e}"))?;
+        if entry.index > after {
+            *count = run.place(entry.index, *count)? + 1;
+        } else {
+            (*count, run.from, run.base) = (0, 0, Run::after(after).base);
+        }
+    }
+    Ok(())
+}
+
+/// Like [`scan`], and continues past corrupt records and missing segments.
+pub(super) fn scan_tolerantly(place: &Place) -> Result<(Log, Damage)> {
+    let (mut outline, mut damage, mut paths) = (Outline::default(), Damage::default(), Vec::new());
+    tolerant::read(place, &mut |item| {
+        match item {
+            Item::Gap(gap) => {
+                outline.interrupt();
+                damage.gaps.push(gap);
+            }
+            Item::Record(record) => {
+                if record.kind == RecordKind::Entry && paths.last() != Some(&record.segment) {
+                    paths.push(record.segment.clone());
+                }
+                if let Err(flaw) = outline.add(&record) {
+                    damage.stop = Some(Stop::at(&record, &flaw));
+                }
+            }
+        }
         Ok(())
-    }
+    })?;
+    let paths = paths.iter().map(|path| path.to_path_buf()).collect();
+    let segments = Segments::Salvaged(ReadOnlyFs::real(), paths);
+    Ok((Log::new(outline, segments), damage))
+}
 
-    /// Entries below `end`.
-    pub(super) fn below(&self, end: Option<u64>) -> impl Iterator<Item = &Placed> {
-        let end = end.unwrap_or(u64::MAX);
-        self.entries
-            .iter()
-            .filter(move |placed| placed.entry.index < end)
-    }
-
+impl Damage {
     /// Reports the gaps, and where and why reading ended; false for damage.
-    pub(super) fn report_stop(&self, json: bool, console: &mut Console<'_>) -> Result<bool> {
+    pub(crate) fn report(&self, json: bool, console: &mut Console<'_>) -> Result<bool> {
         let mut is_intact = true;
         for gap in &self.gaps {
             is_intact &= gap.report(json, console)?;

@@ -1,15 +1,17 @@
 //! Where the parts of a member's data are, and which segments of its log make one log.
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use prost::Message as _;
+use varve_proto::raftpb::Entry;
 use varve_proto::walpb::Snapshot;
-use varve_vfs::DynFs;
-use varve_wal::{ReadOnly, SegmentName, Wal};
+use varve_state::directory::layout::{MEMBER, SNAP, WAL};
+use varve_state::directory::locate::{Kind, locate};
+use varve_state::directory::read_only::ReadOnlyFs;
+use varve_vfs::{DynFs, RealFs};
+use varve_wal::{ReadOnly, RecordKind, SegmentName, Wal};
 
-use super::args::Cli;
 use super::steady;
-use crate::look_fs::LookFs;
 
 /// What looks like a segment but for its name.
 const EXTENSION: &str = ".wal";
@@ -19,39 +21,29 @@ const ATTEMPTS: usize = 3;
 
 /// A member's directories.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(crate) struct Place {
     /// Shows the segments up to what is missing.
     pub(super) fs: DynFs,
     pub(super) wal: PathBuf,
-    /// The only segment to read, if a file was given instead of a directory.
-    pub(super) segment: Option<PathBuf>,
+    /// The segments to read, oldest first, if files were given instead of a directory.
+    pub(super) files: Vec<PathBuf>,
+    /// The directory of the member's database, if it is known.
+    pub(super) database: Option<PathBuf>,
     /// Unknown when only the log's directory was given.
     pub(super) snap: Option<PathBuf>,
     /// Why the log cannot go on after the last segment shown.
     pub(super) missing: Option<String>,
     /// What is unusual, but not wrong.
-    pub(super) notes: Vec<String>,
+    pub(crate) notes: Vec<String>,
 }
 
 impl Place {
     /// Lists the directory. With a gap in the sequence of segments, what stands after it counts if a
     /// member could start from there: then a crash interrupted the removal of old segments. If not,
     /// segments are missing, and what stands before the gap is all that is good.
-    pub(super) fn find(cli: &Cli) -> Result<Self> {
-        let mut place = Self {
-            fs: LookFs::shared(),
-            wal: cli.wal_dir(),
-            segment: cli.segment().cloned(),
-            snap: cli.data_dir.as_ref().map(|dir| dir.join("member/snap")),
-            missing: None,
-            notes: Vec::new(),
-        };
-        if let Some(segment) = &place.segment {
-            check_is_segment(segment)?;
-            ensure!(
-                cli.start_snap.is_none(),
-                "--start-snap requires a data directory; use --start-index with a single segment"
-            );
+    pub(crate) fn find(paths: &[PathBuf], wal_dir: Option<&Path>) -> Result<Self> {
+        let mut place = Self::locate(paths, wal_dir)?;
+        if !place.files.is_empty() {
             return Ok(place);
         }
         let mut listed = place.list()?;
@@ -89,10 +81,80 @@ impl Place {
                 place.notes.push(note);
             } else {
                 place.missing = Some(steady::gap(&path(before), &path(after)));
-                place.fs = LookFs::without_segments_from(after.sequence);
+                let fs = ReadOnlyFs::new(RealFs::shared());
+                place.fs = fs.without_segments_from(after.sequence).shared();
             }
         }
         Ok(place)
+    }
+
+    /// Identifies the paths. With `wal_dir`, `paths` can only have the data directory.
+    fn locate(paths: &[PathBuf], wal_dir: Option<&Path>) -> Result<Self> {
+        ensure!(
+            wal_dir.is_none() || paths.len() < 2,
+            "expected one data directory with a WAL directory, found {} paths",
+            paths.len()
+        );
+        let mut place = Self {
+            fs: ReadOnlyFs::real(),
+            wal: PathBuf::new(),
+            files: Vec::new(),
+            database: None,
+            snap: None,
+            missing: None,
+            notes: Vec::new(),
+        };
+        let given = wal_dir.map_or_else(|| paths.to_vec(), |dir| vec![dir.to_owned()]);
+        for path in &given {
+            let is_named = file_name(path).contains(EXTENSION);
+            place.wal = wal_dir.map_or_else(|| path.join(MEMBER).join(WAL), Path::to_owned);
+            let found = match locate(path) {
+                // Listing the directory reports the error.
+                Err(_) if given.len() == 1 && !is_named => continue,
+                found => found?,
+            };
+            match found.kind {
+                Kind::WalSegment => place.files.push(path.clone()),
+                Kind::Empty | Kind::Unknown if is_named => place.files.push(path.clone()),
+                Kind::DataDir | Kind::MemberDir | Kind::WalDir | Kind::SnapDir | Kind::OtherDir
+                    if given.len() == 1 =>
+                {
+                    let has_segments = place.list().is_ok_and(|it| !it.segments.is_empty());
+                    if let Some(wal) = found.wal.filter(|_| !has_segments) {
+                        place.wal = wal;
+                    }
+                }
+                _ if given.len() > 1 => return Err(found.unexpected("a WAL segment").into()),
+                _ => return Err(found.unexpected("a WAL segment or a data directory").into()),
+            }
+            place.database = found.snap;
+        }
+        if let Some(path) = paths.first().filter(|path| !place.files.contains(path)) {
+            place.snap = match locate(path) {
+                Ok(found) if found.kind != Kind::OtherDir => found.snap,
+                _ => Some(path.join(MEMBER).join(SNAP)),
+            };
+            place.database.clone_from(&place.snap);
+        }
+        place.sort_files();
+        Ok(place)
+    }
+
+    /// Renamed segments are ordered by their first entry.
+    fn sort_files(&mut self) {
+        let name = |path: &PathBuf| SegmentName::parse(&file_name(path));
+        let first_index = |path: &PathBuf| {
+            let records = Wal::open_segment_read_only(&self.fs, path).ok()?.records();
+            let mut records = records.ok()?.map_while(Result::ok);
+            let first = records.find(|record| record.kind == RecordKind::Entry)?;
+            Some(Entry::decode(first.data).ok()?.index)
+        };
+        if self.files.iter().all(|path| name(path).is_some()) {
+            self.files.sort_by_key(name);
+        } else {
+            (self.files).sort_by_cached_key(|path| first_index(path).unwrap_or(u64::MAX));
+        }
+        self.files.dedup();
     }
 
     fn list(&self) -> Result<Listed> {
@@ -119,7 +181,7 @@ impl Place {
 
     /// The snapshots a start may use, oldest first; none when the log is damaged.
     pub(super) fn known_snapshots(&self) -> Option<Vec<Snapshot>> {
-        if self.segment.is_some() {
+        if !self.files.is_empty() {
             return None;
         }
         // What is being written may look damaged.
@@ -127,8 +189,8 @@ impl Place {
     }
 
     /// Opens what is needed for the entries above `after`, or all there is when that was purged.
-    pub(super) fn open_after(&self, after: u64) -> varve_wal::Result<ReadOnly> {
-        if self.segment.is_some() {
+    pub(super) fn open_after(&self, after: u64) -> varve_wal::Result<Vec<ReadOnly>> {
+        if !self.files.is_empty() {
             return self.open_all();
         }
         let start = Snapshot {
@@ -138,30 +200,18 @@ impl Place {
         };
         match Wal::open_read_only(&self.fs, &self.wal, &start) {
             Err(varve_wal::Error::NoSegment { .. }) => self.open_all(),
-            other => other,
+            other => Ok(vec![other?]),
         }
     }
 
     /// Opens all that is left of the log.
-    pub(super) fn open_all(&self) -> varve_wal::Result<ReadOnly> {
-        match &self.segment {
-            Some(segment) => Wal::open_segment_read_only(&self.fs, segment),
-            None => Wal::open_all_read_only(&self.fs, &self.wal),
+    pub(super) fn open_all(&self) -> varve_wal::Result<Vec<ReadOnly>> {
+        if self.files.is_empty() {
+            return Ok(vec![Wal::open_all_read_only(&self.fs, &self.wal)?]);
         }
+        let open = |path: &PathBuf| Wal::open_segment_read_only(&self.fs, path);
+        self.files.iter().map(open).collect()
     }
-}
-
-/// Accepts a file that is named like a segment or starts with a CRC record.
-fn check_is_segment(path: &Path) -> Result<()> {
-    let mut start = Vec::new();
-    let read = std::fs::File::open(path).and_then(|file| file.take(11).read_to_end(&mut start));
-    read.with_context(|| format!("failed to read {}", path.display()))?;
-    ensure!(
-        file_name(path).contains(EXTENSION) || start.get(8..) == Some(b"\x08\x04\x10"),
-        "failed to read {}: not a WAL segment; expected a .wal file or a data directory",
-        path.display()
-    );
-    Ok(())
 }
 
 /// The names in a log's directory.

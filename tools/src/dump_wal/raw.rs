@@ -4,7 +4,6 @@ use prost::Message as _;
 use serde_json::{Value as Json, json};
 use varve_proto::raftpb::{ConfState, Entry, EntryType, HardState};
 use varve_proto::walpb::Snapshot;
-use varve_raftnode::membership::conf_state_json;
 use varve_wal::{Record, RecordKind};
 
 use super::args::Cli;
@@ -17,6 +16,7 @@ use super::tree::Tree;
 use super::{Place, file_name};
 use crate::console::Console;
 use crate::go_text::octal_quoted;
+use crate::id::conf_state_json;
 
 pub(super) fn run(cli: &Cli, place: &Place, console: &mut Console<'_>) -> Result<bool> {
     if cli.skip_corrupt {

@@ -27,6 +27,9 @@ impl Start {
         if let Some(index) = cli.start_index {
             return Ok(Self::Index(index));
         }
+        if cli.searches_all() {
+            return Ok(Self::Nothing);
+        }
         let snapshotter = place
             .snap
             .as_ref()

@@ -60,7 +60,7 @@ struct Statistics {
 }
 
 pub(super) fn run(cli: &Cli, place: &Place, console: &mut Console<'_>) -> Result<bool> {
-    let filter = Filter::of(cli)?;
+    let mut filter = Filter::of(cli)?;
     // Of the whole log, unless a part was asked for.
     let start = match (cli.start_index, &cli.start_snap) {
         (None, None) => Start::Nothing,
@@ -76,7 +76,7 @@ pub(super) fn run(cli: &Cli, place: &Place, console: &mut Console<'_>) -> Result
     let mut stop = None;
     for record in records.by_ref() {
         let added = record.and_then(|record| {
-            let added = statistics.add(&record, &filter, &indexes);
+            let added = statistics.add(&record, &mut filter, &indexes);
             added.map_err(|flaw| Stop::at(&record, &flaw))
         });
         if let Err(why) = added {
@@ -99,7 +99,7 @@ impl Statistics {
     fn add(
         &mut self,
         record: &Record,
-        filter: &Filter,
+        filter: &mut Filter,
         indexes: &Range<u64>,
     ) -> Result<(), String> {
         let name = file_name(&record.segment);
@@ -149,7 +149,7 @@ impl Statistics {
         &mut self,
         entry: &Entry,
         bytes: u64,
-        filter: &Filter,
+        filter: &mut Filter,
         indexes: &Range<u64>,
     ) -> Result<(), String> {
         let keep = self.run.place(entry.index, self.entries.len())?;
@@ -157,7 +157,7 @@ impl Statistics {
         self.entries.truncate(keep);
         let request = Request::of(entry);
         let wanted = entry.index > indexes.start && entry.index < indexes.end;
-        let name = (wanted && filter.passes(&request)).then(|| request.type_name());
+        let name = (wanted && filter.passes(&request, None)).then(|| request.type_name());
         let index = entry.index;
         self.entries.push(Counted { index, name, bytes });
         Ok(())

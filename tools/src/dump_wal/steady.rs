@@ -6,13 +6,14 @@
 //!
 //! # Invariants
 //! 1. Every record is given once, in order, however often the log is read again.
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Result;
-use varve_wal::{ReadOnly, Record, Records, SegmentName};
+use varve_state::directory::replay::Segments;
+use varve_wal::{ReadOnly, Record, SegmentName, Wal};
 
-use super::{Place, file_name};
+use super::place::{Place, file_name};
 use crate::console::{Console, Progress};
 
 /// How often the end of a log may move on before we take it as it is: somebody is writing.
@@ -61,9 +62,16 @@ impl Stop {
 
 /// Iterates over the records; ends after the last one or the first [`Stop`].
 pub(super) struct Steady<'a> {
-    open: Box<dyn Fn() -> varve_wal::Result<ReadOnly> + 'a>,
+    open: Box<dyn Fn() -> varve_wal::Result<Vec<ReadOnly>> + 'a>,
     segments: Vec<(SegmentName, Box<Path>)>,
-    records: Records,
+    records: Box<dyn Iterator<Item = varve_wal::Result<Record>>>,
+    /// Every segment that has been opened, so that a purge cannot remove it before a second pass.
+    held: Vec<ReadOnly>,
+    fs: varve_vfs::DynFs,
+    /// Segments that were given as files, oldest first.
+    files: Vec<PathBuf>,
+    /// The checksum of the newest record given.
+    crc: u32,
     /// Where the newest record given stands.
     last: Option<(Arc<Path>, u64)>,
     /// Records given of that segment.
@@ -82,15 +90,19 @@ impl<'a> Steady<'a> {
     pub(super) fn new(
         place: &Place,
         console: &Console<'_>,
-        open: impl Fn() -> varve_wal::Result<ReadOnly> + 'a,
+        open: impl Fn() -> varve_wal::Result<Vec<ReadOnly>> + 'a,
     ) -> Result<Self> {
-        let reader = open()?;
-        let segments = segments(&reader);
+        let held = open()?;
+        let segments = segments(&held);
         // A segment that a purge has just removed counts nothing.
         let bytes = |path| place.fs.metadata(path).map_or(0, |meta| meta.len_bytes);
         let total_bytes = segments.iter().map(|(_, path)| bytes(path)).sum();
         Ok(Self {
-            records: reader.records()?,
+            records: Segments::Intact(held.clone()).records(),
+            held,
+            fs: place.fs.clone(),
+            files: place.files.clone(),
+            crc: 0,
             open: Box::new(open),
             segments,
             last: None,
@@ -109,10 +121,19 @@ impl<'a> Steady<'a> {
     }
 
     fn is_past_last(&self, record: &Record) -> bool {
-        // Names of segments sort as their sequences do.
-        self.last
-            .as_ref()
-            .is_none_or(|(segment, offset)| (&record.segment, record.offset) > (segment, *offset))
+        self.last.as_ref().is_none_or(|(segment, offset)| {
+            (self.rank(&record.segment), record.offset) > (self.rank(segment), *offset)
+        })
+    }
+
+    /// Orders segments. In a directory, their names sort as their sequences do.
+    fn rank<'p>(&self, segment: &'p Path) -> (Option<usize>, &'p Path) {
+        (self.files.iter().position(|file| file == segment), segment)
+    }
+
+    /// The segments that were read.
+    pub(super) fn into_segments(self) -> Segments {
+        Segments::Intact(self.held)
     }
 
     fn give(&mut self, record: Record) -> Result<Record, Stop> {
@@ -121,24 +142,28 @@ impl<'a> Steady<'a> {
             .as_ref()
             .is_none_or(|(segment, _)| *segment != record.segment);
         if new_segment {
-            if let Some(empty) = self.empty_segment_before(&record.segment) {
+            if let Some(empty) = self.empty_segment_before(Some(&record.segment)) {
                 return Err(Stop::Damage(empty));
+            }
+            if let Some((last, _)) = self.last.as_ref().filter(|_| record.crc != self.crc) {
+                return Err(Stop::Damage(gap(last, &record.segment)));
             }
             self.in_segment = 0;
         }
         self.in_segment += 1;
+        self.crc = record.crc;
         self.last = Some((Arc::clone(&record.segment), record.offset));
         self.progress.advance(record.frame_bytes);
         Ok(record)
     }
 
-    /// The word for a segment without records between the newest record and the segment `next`.
-    fn empty_segment_before(&self, next: &Path) -> Option<String> {
-        let after_last = self
-            .segments
-            .iter()
-            .skip_while(|(_, path)| self.last.as_ref().is_some_and(|(last, _)| **path <= **last));
-        let mut between = after_last.take_while(|(_, path)| **path < *next);
+    /// Describes a segment without records between the newest record and the segment `next`, or the end.
+    fn empty_segment_before(&self, next: Option<&Path>) -> Option<String> {
+        let last = self.last.as_ref().map(|(last, _)| self.rank(last));
+        let mut between = self.segments.iter().filter(|(_, path)| {
+            let rank = self.rank(path);
+            Some(rank) > last && next.is_none_or(|next| rank < self.rank(next))
+        });
         between.next().map(|(_, path)| {
             format!(
                 "{} is missing its initial checksum record at offset 0",
@@ -156,14 +181,21 @@ impl<'a> Steady<'a> {
             return Err(self.stop(&error, persists));
         }
         self.suspect = Some(text);
-        let again = (self.open)().and_then(|reader| Ok((segments(&reader), reader.records()?)));
-        match again {
-            Ok((segments, records)) => {
-                (self.segments, self.records) = (segments, records);
-                Ok(())
+        self.reopen().map_err(|_| self.stop(&error, true))
+    }
+
+    fn reopen(&mut self) -> varve_wal::Result<()> {
+        let readers = (self.open)()?;
+        let newest = segments(&self.held).pop();
+        for (_, path) in segments(&readers) {
+            if (newest.as_ref()).is_some_and(|(_, newest)| self.rank(&path) > self.rank(newest)) {
+                self.held
+                    .push(Wal::open_segment_read_only(&self.fs, &path)?);
             }
-            Err(_) => Err(self.stop(&error, true)),
         }
+        self.segments = segments(&readers);
+        self.records = Segments::Intact(readers).records();
+        Ok(())
     }
 
     fn stop(&self, error: &varve_wal::Error, persists: bool) -> Stop {
@@ -174,7 +206,7 @@ impl<'a> Steady<'a> {
         | UnexpectedEof { file, .. }
         | UnknownRecord { file, .. } = error
             && persists
-            && let Some(empty) = self.empty_segment_before(file)
+            && let Some(empty) = self.empty_segment_before(Some(file))
         {
             return Stop::Damage(empty);
         }
@@ -185,9 +217,11 @@ impl<'a> Steady<'a> {
             }
             _ => false,
         };
+        let is_followed = matches!(error, UnexpectedEof { file, .. }
+            if self.files.last().is_some_and(|last| last != file));
         match error {
             e if !persists => Stop::Growing(e.to_string()),
-            e if !e.is_repairable() => Stop::Damage(e.to_string()),
+            e if !e.is_repairable() || is_followed => Stop::Damage(e.to_string()),
             e if at_segment_head => Stop::Damage(format!(
                 "{e}; a crash cannot leave a segment header incomplete"
             )),
@@ -197,12 +231,7 @@ impl<'a> Steady<'a> {
 
     fn at_end(&mut self) -> Option<Stop> {
         self.ended = true;
-        let empty = self.segments.last().and_then(|(_, path)| {
-            let (dir, name) = (path.parent()?, path.file_name()?.to_owned());
-            let mut behind = name;
-            behind.push("~");
-            self.empty_segment_before(&dir.join(behind))
-        });
+        let empty = self.empty_segment_before(None);
         empty.or_else(|| self.missing.clone()).map(Stop::Damage)
     }
 }
@@ -228,9 +257,10 @@ impl Iterator for Steady<'_> {
     }
 }
 
-fn segments(reader: &ReadOnly) -> Vec<(SegmentName, Box<Path>)> {
-    reader
-        .segments()
+fn segments(readers: &[ReadOnly]) -> Vec<(SegmentName, Box<Path>)> {
+    readers
+        .iter()
+        .flat_map(ReadOnly::segments)
         .map(|(name, path)| (name, path.into()))
         .collect()
 }

@@ -8,11 +8,11 @@ use prost::Message as _;
 use serde_json::{Value as Json, json};
 use varve_proto::raftpb::Entry;
 use varve_proto::walpb::Snapshot;
+use varve_state::directory::read_only::ReadOnlyFs;
 use varve_wal::{Record, RecordKind, SegmentName, SegmentSalvage, Wal};
 
 use super::place::{Place, file_name};
 use crate::console::Console;
-use crate::look_fs::LookFs;
 
 /// Reads of a segment whose gaps keep moving, because a member is appending to it.
 const ATTEMPTS: usize = 10;
@@ -110,7 +110,7 @@ impl fmt::Display for Gap {
 /// The segments of a WAL directory, oldest first, from the one that holds the entry `first_index`.
 pub(super) fn segments(dir: &Path, first_index: u64) -> Result<Vec<PathBuf>> {
     let context = || format!("failed to read the WAL in {}", dir.display());
-    let names = LookFs::shared().read_dir(dir).with_context(context)?;
+    let names = ReadOnlyFs::real().read_dir(dir).with_context(context)?;
     let mut segments: Vec<_> = names
         .iter()
         .filter_map(|name| SegmentName::parse(name))
@@ -127,9 +127,9 @@ pub(super) fn segments(dir: &Path, first_index: u64) -> Result<Vec<PathBuf>> {
 
 /// Calls `visit` with every intact record and every gap, in WAL order.
 pub(super) fn read(place: &Place, visit: &mut dyn FnMut(Item) -> Result<()>) -> Result<()> {
-    match &place.segment {
-        Some(segment) => read_segments(std::slice::from_ref(segment), visit),
-        None => read_dir(&place.wal, 0, visit),
+    match &place.files[..] {
+        [] => read_dir(&place.wal, 0, visit),
+        files => read_segments(files, visit),
     }
 }
 
@@ -169,7 +169,7 @@ fn read_segments(segments: &[PathBuf], visit: &mut dyn FnMut(Item) -> Result<()>
 fn read_segment(path: &Path) -> Result<Vec<Result<Record, varve_wal::Gap>>> {
     let (mut items, mut gaps) = (Vec::new(), Vec::new());
     for _ in 0..ATTEMPTS {
-        items = SegmentSalvage::open(&LookFs::shared(), path)?.collect();
+        items = SegmentSalvage::open(&ReadOnlyFs::real(), path)?.collect();
         let found: Vec<_> = items
             .iter()
             .filter_map(|item| item.as_ref().err().cloned())
@@ -185,7 +185,7 @@ fn read_segment(path: &Path) -> Result<Vec<Result<Record, varve_wal::Gap>>> {
 /// Whether a member would treat the record at this offset as a torn write and truncate it.
 fn is_torn(path: &Path, at: u64) -> bool {
     let records =
-        Wal::open_segment_read_only(&LookFs::shared(), path).and_then(|log| log.records());
+        Wal::open_segment_read_only(&ReadOnlyFs::real(), path).and_then(|log| log.records());
     let error = records
         .ok()
         .and_then(|mut records| records.find_map(Result::err));

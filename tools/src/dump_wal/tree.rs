@@ -30,6 +30,17 @@ pub(super) enum Value<'a> {
     Message(Tree<'a>),
 }
 
+/// The credentials to leave out of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Secrets {
+    /// As etcd-dump-logs does.
+    ChangedPasswords,
+    /// etcd 3.4 logs them in plain text.
+    Passwords,
+    /// Also password hashes and tokens.
+    All,
+}
+
 /// The bytes are not a message of the schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Malformed;
@@ -54,6 +65,29 @@ impl<'a> Tree<'a> {
             Some(Value::Bytes(bytes) | Value::Text(bytes)) => bytes,
             _ => &[],
         }
+    }
+
+    /// Replaces the credentials in an `InternalRaftRequest`.
+    pub(super) fn without_secrets(&self, secrets: Secrets) -> Self {
+        let mut tree = self.clone();
+        for (request, value) in &mut tree.values {
+            let Value::Message(inner) = value else {
+                continue;
+            };
+            for (field, value) in &mut inner.values {
+                let is_secret = match (field.name, secrets) {
+                    ("password", Secrets::ChangedPasswords) => {
+                        request.name == "auth_user_change_password"
+                    }
+                    ("password", _) | ("hashedPassword" | "simple_token", Secrets::All) => true,
+                    _ => false,
+                };
+                if is_secret {
+                    *value = Value::Text(b"<value removed>");
+                }
+            }
+        }
+        tree
     }
 
     /// Calls `visit` on this message and on every one in it.

@@ -6,13 +6,13 @@ use anyhow::Result;
 use prost::Message as _;
 use varve_proto::raftpb::{Entry, HardState};
 use varve_proto::walpb::Snapshot;
+use varve_state::directory::read_only::ReadOnlyFs;
 use varve_vfs::OpenOptions;
 use varve_wal::{RecordKind, Wal};
 
 use super::request::Request;
 use super::tolerant::{self, Item};
 use super::tree::Value;
-use crate::look_fs::LookFs;
 
 /// The zeros that distinguish the end of a WAL from a few zeroed sectors.
 const TAIL_BYTES: usize = 256 << 10;
@@ -47,7 +47,7 @@ impl Unapplied {
     /// Whether the WAL is intact and has no write after `applied`. This common case does not need [`Self::read`],
     /// which loads a whole preallocated segment.
     pub(crate) fn is_empty(dir: &Path, applied: u64) -> Result<bool> {
-        let (fs, segments) = (LookFs::shared(), tolerant::segments(dir, applied)?);
+        let (fs, segments) = (ReadOnlyFs::real(), tolerant::segments(dir, applied)?);
         let [segment] = &segments[..] else {
             return Ok(false);
         };

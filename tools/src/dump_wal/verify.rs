@@ -94,7 +94,7 @@ pub(super) fn run(cli: &Cli, place: &Place, console: &mut Console<'_>) -> Result
 fn inspect(place: &Place, console: &Console<'_>) -> Result<Verdict> {
     let mut records = Steady::new(place, console, || place.open_all())?;
     let mut verdict = Verdict::default();
-    verdict.checker.is_excerpt = place.segment.is_some();
+    verdict.checker.is_excerpt = !place.files.is_empty();
     for record in records.by_ref() {
         let outcome = record.and_then(|record| {
             let added = verdict.checker.add(&record);

@@ -13,6 +13,7 @@ use super::certs::args::CertsCommand;
 use super::exit::bad_arguments;
 use super::promote::Promote;
 use super::repair_members::RepairMembers;
+use super::roll_forward::args::FromWal;
 use super::salvage::args::Salvage;
 use crate::console::Console;
 use crate::flags::values::duration;
@@ -22,6 +23,7 @@ Examples:
   varveutl snapshot status backup.db -w table
   varveutl snapshot restore backup.db --data-dir /var/lib/etcd
   varveutl snapshot restore backup.db --bump-revision 1000000000 --mark-compacted
+  varveutl restore --snapshot backup.db --data-dir /var/lib/restored /var/lib/etcd
   varveutl verify --data-dir /var/lib/etcd
   varveutl salvage /var/lib/etcd --output salvaged.db
   varveutl promote /var/lib/etcd --data-dir /var/lib/promoted
@@ -59,7 +61,7 @@ pub(crate) enum Command {
         #[command(subcommand)]
         command: SnapshotCommand,
     },
-    /// Restore a data directory from a `varve --archive` archive (point-in-time recovery)
+    /// Restore a data directory from an archive, or from a snapshot and a WAL (point-in-time recovery)
     Restore(Recovery),
     /// Create a new cluster from a stopped standby's data directory, after losing the primary site
     Promote(Promote),
@@ -97,7 +99,9 @@ pub(crate) enum Command {
     },
     /// Migrate the storage schema to another etcd version
     Migrate(Migrate),
-    /// Check the WAL and database for corruption and consistency; exit with 1 on failure
+    /// Show why a stopped member's database is unusable, and replace it if you confirm the plan
+    Repair(super::repair::Repair),
+    /// Check that the WAL and database are intact and that a member can start from them; exit with 1 if not
     Verify {
         /// Data directory
         #[arg(long, value_name = "DIR")]
@@ -182,7 +186,9 @@ impl Raise {
 #[derive(Args, Debug)]
 pub(crate) struct Recovery {
     #[command(flatten)]
-    pub(super) location: Location,
+    pub(super) location: Option<Location>,
+    #[command(flatten)]
+    pub(super) from_wal: FromWal,
     /// Data directory to create
     #[arg(long, value_name = "DIR")]
     pub(super) data_dir: PathBuf,

@@ -1,5 +1,5 @@
-//! `restore`: point-in-time recovery from an archive.
-use anyhow::Result;
+//! `restore`: point-in-time recovery from an archive, or from a snapshot and a WAL.
+use anyhow::{Context as _, Result};
 use serde_json::json;
 use varve_archive::format_time;
 use varve_state::{MemberPlace, RestoreOptions, restore_archive};
@@ -7,6 +7,7 @@ use varve_vfs::RealFs;
 
 use super::archive::{describe, with_advice};
 use super::args::Recovery;
+use super::roll_forward::{self, Destination};
 use crate::console::Console;
 
 pub(super) fn run(args: &Recovery, is_json: bool, console: &mut Console<'_>) -> Result<()> {
@@ -18,8 +19,21 @@ pub(super) fn run(args: &Recovery, is_json: bool, console: &mut Console<'_>) -> 
     let (fs, identity) = (RealFs::shared(), args.member.identity()?);
     let place = MemberPlace::new(args.data_dir.clone(), args.member.wal_dir.as_deref());
     place.check_is_empty(&fs)?;
+    let has_peers = args.member.initial_cluster.contains(',');
+    if let Some(snapshot) = &args.from_wal.snapshot {
+        let to = Destination {
+            data_dir: &args.data_dir,
+            place,
+            identity,
+            has_peers,
+            revision_bump: options.revision_bump,
+        };
+        return roll_forward::run((&args.from_wal, snapshot), target, &to, is_json, console);
+    }
 
-    let mut chain = args.location.open()?.plan(target, timeline)?;
+    let location = args.location.as_ref();
+    let location = location.context("--from or --snapshot is required")?;
+    let mut chain = location.open()?.plan(target, timeline)?;
     let history = chain.history();
     console.note(&format_args!("using history {history}"))?;
     let mut progress = console.progress(chain.total_bytes());
@@ -43,7 +57,7 @@ pub(super) fn run(args: &Recovery, is_json: bool, console: &mut Console<'_>) -> 
         position.index,
         recovered.cluster_id.unwrap_or_default(),
     ))?;
-    if args.member.initial_cluster.contains(',') {
+    if has_peers {
         console.note(&format_args!(
             "restore the other members with --timeline {} --to-index {}",
             history.name.escape_debug(),

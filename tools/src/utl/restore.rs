@@ -7,8 +7,9 @@ use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_mvcc::schema;
 use varve_state::apply::compat::check_cluster_version;
 use varve_state::apply::downgrade::Downgrade;
+use varve_state::directory::layout::{DB, MEMBER, SNAP};
 use varve_state::{Changes, CompatVersion, MemberPlace, create};
-use varve_vfs::RealFs;
+use varve_vfs::{DynFs, RealFs};
 
 use super::args::{Restore, one_file};
 use super::image;
@@ -32,17 +33,10 @@ pub(super) fn run(args: &Restore, console: &mut Console<'_>) -> Result<()> {
     let fs = RealFs::shared();
     place.check_is_empty(&fs)?;
     create(&fs, &place, &identity, changes, |database| {
-        if let Some(engine) = source.lsm()? {
-            let mut progress = console.progress(engine.sizes().in_use_bytes);
-            return image::export(&fs, &source, database, &mut progress);
-        }
-        let bytes = std::fs::metadata(&source.path)?.len();
-        let mut progress = console.progress(bytes);
-        let trusted = args.skip_hash_check;
-        image::copy_file(&fs, &source.path, database, trusted, &mut progress)
+        copy(&fs, &source, database, args.skip_hash_check, console)
     })?;
     // Only a warning, because the etcd release that saved the snapshot can use the directory.
-    if let Err(error) = check_version(&data_dir.join("member/snap/db")) {
+    if let Err(error) = check_version(&data_dir.join(MEMBER).join(SNAP).join(DB)) {
         console.warn(&format_args!("{error:#}"))?;
     }
     console.note(&format_args!(
@@ -50,6 +44,22 @@ pub(super) fn run(args: &Restore, console: &mut Console<'_>) -> Result<()> {
         source.path.display(),
         data_dir.display()
     ))
+}
+
+/// Writes `source` to `to` as a B+tree file.
+pub(super) fn copy(
+    fs: &DynFs,
+    source: &DbFile,
+    to: &Path,
+    skip_hash_check: bool,
+    console: &Console<'_>,
+) -> Result<()> {
+    if let Some(engine) = source.lsm()? {
+        let mut progress = console.progress(engine.sizes().in_use_bytes);
+        return image::export(fs, source, to, &mut progress);
+    }
+    let mut progress = console.progress(std::fs::metadata(&source.path)?.len());
+    image::copy_file(fs, &source.path, to, skip_hash_check, &mut progress)
 }
 
 /// Fails if the database is from a newer etcd release than Varve supports.

@@ -17,6 +17,7 @@ mod dump_keys;
 mod dump_snap;
 mod dump_stale;
 mod dump_wal;
+mod forensics;
 mod live;
 mod manners;
 mod member_fixture;

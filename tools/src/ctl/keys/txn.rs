@@ -109,9 +109,10 @@ fn request(line: &[u8]) -> Result<RequestOp, Failure> {
     })
 }
 
-/// Parses a line as both a comparison and a request.
+/// Parses a line as a comparison, a request and a deleted key.
 #[cfg(feature = "fuzzing")]
 pub(crate) fn fuzz(line: &[u8]) {
     drop(compare::parse(&go_runes(line)));
     drop(request(trim_space(line)));
+    super::undelete::fuzz(line);
 }

@@ -17,6 +17,7 @@ pub(crate) const GROUPS: [(&str, &[&str]); 6] = [
             "watch",
             "history",
             "undo",
+            "undelete",
             "lease",
             "compaction",
         ],

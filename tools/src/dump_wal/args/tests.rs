@@ -13,9 +13,9 @@ fn options_go_with_one_dash_or_two() {
             (Some(3), Mode::Raw),
             "{line}"
         );
-        assert_eq!(cli.wal_dir(), PathBuf::from("d/member/wal"));
+        assert_eq!(cli.paths, [PathBuf::from("d")]);
     }
-    assert_eq!(parse("x -wal-dir w").unwrap().wal_dir(), PathBuf::from("w"));
+    assert_eq!(parse("x -wal-dir w").unwrap().wal_dir, Some("w".into()));
 }
 
 #[test]
@@ -25,6 +25,9 @@ fn what_makes_no_sense_together_is_refused() {
         "x d --start-index 1 --start-snap s",
         "x d --raw --key-prefix k",
         "x d --raw --verify",
+        "x d --outcomes --deleted",
+        "x d --base backup.db",
+        "x d --allow-unproven",
         "x d --json --stream-decoder cat",
         "x --wal-dir w --start-snap s",
     ] {

@@ -1,5 +1,7 @@
 use prost::Message as _;
-use varve_proto::etcdserverpb::{DeleteRangeRequest, InternalRaftRequest, PutRequest};
+use varve_proto::etcdserverpb::{
+    DeleteRangeRequest, InternalRaftRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest,
+};
 use varve_proto::raftpb::Entry;
 
 use super::*;
@@ -38,8 +40,8 @@ fn delete(key: &str, end: &str) -> Entry {
 
 #[test]
 fn a_key_prefix_takes_keys_and_ranges_that_touch_it() {
-    let filter = Filter::new("Normal", &[], Some("b/")).unwrap();
-    let passes = |entry: &Entry| filter.passes(&Request::of(entry));
+    let mut filter = Filter::new("Normal", &[], Some("b/")).unwrap();
+    let mut passes = |entry: &Entry| filter.passes(&Request::of(entry), None);
     assert!(passes(&put("b/1")));
     assert!(!passes(&put("b")) && !passes(&put("c/b/")));
     assert!(passes(&delete("a", "c")));
@@ -53,12 +55,70 @@ fn types_choose_by_etcd_s_names_and_by_the_request_s() {
     let (put, delete) = (put("k"), delete("k", ""));
     let both = |types: &str, requests: &[&str]| {
         let requests: Vec<_> = requests.iter().map(|r| (*r).to_owned()).collect();
-        let filter = Filter::new(types, &requests, None).unwrap();
-        [&put, &delete].map(|entry| filter.passes(&Request::of(entry)))
+        let mut filter = Filter::new(types, &requests, None).unwrap();
+        [&put, &delete].map(|entry| filter.passes(&Request::of(entry), None))
     };
     assert_eq!(both("IRRPut", &[]), [true, false]);
     assert_eq!(both("IRRPut,IRRDeleteRange", &[]), [true, true]);
     assert_eq!(both("ConfigChange,Request", &[]), [false, false]);
     assert_eq!(both("Normal", &["delete_range"]), [false, true]);
     assert!(Filter::new("IRRput", &[], None).is_err(), "names are exact");
+}
+
+#[test]
+fn a_key_prefix_follows_leases() {
+    let mut filter = Filter::new("Normal", &[], Some("b/")).unwrap();
+    let mut passes = |request| filter.passes(&Request::of(&entry(&request)), None);
+    for (id, key) in [(1, "a"), (2, "b/1")] {
+        assert!(!passes(InternalRaftRequest {
+            lease_grant: Some(LeaseGrantRequest { id, ttl: 5 }),
+            ..InternalRaftRequest::default()
+        }));
+        passes(InternalRaftRequest {
+            put: Some(PutRequest {
+                key: key.into(),
+                lease: id,
+                ..PutRequest::default()
+            }),
+            ..InternalRaftRequest::default()
+        });
+    }
+    let shown = [1, 2, 3].map(|id| {
+        passes(InternalRaftRequest {
+            lease_revoke: Some(LeaseRevokeRequest { id }),
+            ..InternalRaftRequest::default()
+        })
+    });
+    assert_eq!(shown, [false, true, false]);
+    assert!(filter.omissions().unwrap().contains("(1)"));
+}
+
+#[test]
+fn a_key_prefix_follows_v2_directories_and_expiry() {
+    let mut filter = Filter::new("Normal", &[], Some("/dir/k")).unwrap();
+    for (method, path, time, is_shown) in [
+        ("PUT", "/1/dir/key", 20, true),
+        ("PUT", "/1/dir/other", 10, false),
+        ("SYNC", "", 15, false),
+        ("SYNC", "", 25, true),
+        ("SYNC", "", 30, false),
+        ("QGET", "", 0, false),
+        ("DELETE", "/1/di", 0, false),
+        ("DELETE", "/1/dir", 0, true),
+    ] {
+        let request = varve_v2store::Request {
+            id: 1,
+            method: method.into(),
+            path: path.into(),
+            expiration: time,
+            time,
+            ..varve_v2store::Request::default()
+        };
+        let entry = Entry {
+            data: Some(request.encode().into()),
+            ..Entry::default()
+        };
+        let passes = filter.passes(&Request::of(&entry), None);
+        assert_eq!(passes, is_shown, "{method} {path} {time}");
+    }
 }

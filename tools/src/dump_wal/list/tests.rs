@@ -1,12 +1,13 @@
 use bytes::Bytes;
 use proptest::prelude::*;
 use varve_proto::raftpb::Entry;
+use varve_state::directory::replay::Logged;
 
 use super::*;
-use crate::dump_wal::log::Placed;
+use crate::dump_wal::filter::Filter;
 
-fn placed(kind: i32, data: Vec<u8>) -> Placed {
-    Placed {
+fn placed(kind: i32, data: Vec<u8>) -> Logged {
+    Logged {
         entry: Entry {
             r#type: kind,
             term: 1,
@@ -15,6 +16,7 @@ fn placed(kind: i32, data: Vec<u8>) -> Placed {
         },
         segment: std::path::Path::new("segment").into(),
         offset: 0,
+        is_overwritten: false,
     }
 }
 
@@ -38,7 +40,7 @@ fn message_like() -> impl Strategy<Value = Vec<u8>> {
 fn a_method_that_is_no_word_is_quoted() {
     let shown = |data: &[u8]| {
         let placed = placed(0, data.to_vec());
-        describe(&Request::of(&placed.entry), false)
+        describe(&Request::of(&placed.entry), false, Secrets::All)
     };
     // A request of the v2 store with a method of one line break, and with none.
     assert_eq!(shown(&[18, 1, 10]), r#"norm	method="\n" path="" val="""#);
@@ -59,11 +61,11 @@ proptest! {
     ) {
         let placed = placed(kind, data);
         let request = Request::of(&placed.entry);
-        let line = describe(&request, true);
+        let line = describe(&request, true, Secrets::All);
         prop_assert!(!line.contains(['\n', '\r']), "{line:?}");
-        let json = crate::dump_wal::json::entry(&placed, &request).to_string();
+        let json = crate::dump_wal::json::entry(&placed, &request, Secrets::All).to_string();
         prop_assert!(serde_json::from_str::<serde_json::Value>(&json).is_ok());
-        let filter = Filter::new("Normal,ConfigChange", &[], Some("k")).unwrap();
-        filter.passes(&request);
+        let mut filter = Filter::new("Normal,ConfigChange", &[], Some("k")).unwrap();
+        filter.passes(&request, None);
     }
 }

@@ -1,0 +1,94 @@
+//! Gathers the inputs of a replay, for `etcd-dump-wal` and `varveutl restore`.
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Result, anyhow};
+use clap::Args;
+use varve_backend::Snapshot;
+use varve_raftnode::Fatal;
+use varve_state::directory::replay::{Error, Role, Scratch, Source, Stored};
+use varve_vfs::RealFs;
+
+use super::place::Place;
+use crate::console::Console;
+use crate::dump_db::{DbFile, Verdict};
+
+/// How long one read of a running member's database is retried.
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The command that flattens these flags must have an argument or a group with the ID `replay`.
+#[derive(Args, Debug)]
+pub(crate) struct ReplayFlags {
+    /// Continue if nothing proves that the snapshot belongs to the WAL, or that a restored entry has the
+    /// effect that it had on the member. A contradiction still fails
+    #[arg(long, requires = "replay")]
+    pub(crate) allow_unproven: bool,
+    /// Do not use the database in the WAL's data directory, for example because it is corrupt
+    #[arg(long, requires = "replay")]
+    ignore_database: bool,
+    /// Directory for temporary copies of the databases and the WAL [default: $TMPDIR]
+    #[arg(long, value_name = "DIR", requires = "replay")]
+    temp_dir: Option<PathBuf>,
+}
+
+impl Source for DbFile {
+    fn look(
+        &self,
+        read: &mut dyn FnMut(&dyn Snapshot) -> varve_backend::Result<()>,
+    ) -> Result<(), Fatal> {
+        Self::look(self, |snapshot| read(snapshot)).map_err(|error| format!("{error:#}").into())
+    }
+}
+
+impl ReplayFlags {
+    pub(crate) fn scratch(&self) -> Scratch {
+        let dir = self.temp_dir.clone().unwrap_or_else(std::env::temp_dir);
+        Scratch::new(RealFs::shared(), &dir)
+    }
+
+    /// Copies the member's database, if it has a readable one. Call this before the WAL is read, so that a running
+    /// member's WAL has every entry that the copy has applied.
+    pub(crate) fn database(
+        &self,
+        place: &Place,
+        console: &mut Console<'_>,
+    ) -> Result<Option<Stored>> {
+        let dir = place.database.as_deref().filter(|_| !self.ignore_database);
+        let Some(file) = dir.and_then(|dir| DbFile::locate(dir, READ_TIMEOUT, false).ok()) else {
+            return Ok(None);
+        };
+        match Stored::copy(&file, Role::Member, &self.scratch()) {
+            Err(Error::Input(cause)) => {
+                console.warn(&format_args!("{cause}; continuing without it"))?;
+                Ok(None)
+            }
+            copied => copied.map(Some).map_err(|error| self.explain(error)),
+        }
+    }
+
+    pub(super) fn backup(&self, path: &Path, console: &mut Console<'_>) -> Result<Stored> {
+        let file = DbFile::locate(path, READ_TIMEOUT, false)?;
+        Verdict::of(&file)?.require_restorable(console)?;
+        Stored::copy(&file, Role::Backup, &self.scratch()).map_err(|error| self.explain(error))
+    }
+
+    /// Adds the flag that gets past an error.
+    pub(crate) fn explain(&self, error: Error) -> anyhow::Error {
+        match &error {
+            Error::Unproven(_) => anyhow!("{error}; pass --allow-unproven to continue anyway"),
+            Error::Contradiction { database, .. } if *database == Role::Member.name() => anyhow!(
+                "{error}. The files are from different histories, or the database is wrong; \
+                 --ignore-database leaves it out"
+            ),
+            Error::Contradiction { .. } => anyhow!("{error}. They are from different histories"),
+            Error::Storage(cause) if cause.is_database_damage() => anyhow!(
+                "failed to replay the WAL: {error}; if the member's database is corrupt, --ignore-database leaves it out"
+            ),
+            Error::Storage(_) => anyhow!(
+                "failed to replay the WAL: {error}; temporary files are in {}, and --temp-dir selects another directory",
+                self.scratch().dir().display()
+            ),
+            _ => error.into(),
+        }
+    }
+}

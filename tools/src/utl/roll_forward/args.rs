@@ -1,0 +1,28 @@
+//! The flags that select a snapshot and a WAL.
+use std::path::PathBuf;
+
+use clap::Args;
+
+use crate::dump_wal::ReplayFlags;
+
+#[derive(Args, Debug)]
+pub(crate) struct FromWal {
+    /// Snapshot to roll forward with the WAL in SOURCE, instead of restoring from an archive
+    #[arg(id = "replay", long = "snapshot", value_name = "FILE", requires = "sources",
+        conflicts_with_all = ["from", "archive_key_file", "parallel", "to_time", "timeline"])]
+    pub(crate) snapshot: Option<PathBuf>,
+    /// With --snapshot: a member's data directory, its WAL directory, or WAL segments. They are only read
+    #[arg(value_name = "SOURCE", requires = "replay")]
+    pub(super) sources: Vec<PathBuf>,
+    /// WAL directory of the SOURCE data directory [default: member/wal in it]
+    #[arg(long, value_name = "DIR", requires = "replay")]
+    pub(super) source_wal_dir: Option<PathBuf>,
+    /// Also apply the WAL's last entries that are not known to be committed
+    #[arg(long, requires = "replay")]
+    pub(super) include_uncommitted: bool,
+    /// Skip the snapshot's checksum (required for a database copied from a data directory)
+    #[arg(long, requires = "replay")]
+    pub(super) skip_hash_check: bool,
+    #[command(flatten)]
+    pub(super) flags: ReplayFlags,
+}
