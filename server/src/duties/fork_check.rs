@@ -123,7 +123,9 @@ impl ForkCheck {
     /// Returns only if the member must stop.
     pub(crate) async fn run(&self, core: &Core) -> StartError {
         let deliver = |message: Message| {
-            if self.passes_gate(&message) {
+            // A peer that gets a removed member's proposal tells the member that forwards it to stop.
+            let is_removed = core.cluster().read().is_removed(message.from);
+            if !is_removed && self.passes_gate(&message) {
                 let _safe_to_drop = core.node().receive(message);
             }
         };

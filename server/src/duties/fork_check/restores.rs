@@ -271,6 +271,9 @@ impl RestoreCheck {
 
     /// A member with a quorum knows the current membership, whatever program the sender runs.
     async fn examine_unlisted(&self, core: &Core, id: u64) -> Relation {
+        if self.patience(core).is_zero() {
+            return Relation::Unknown;
+        }
         let is_current = core.has_leader() && core.has_quorum().await;
         let cluster = core.cluster().read();
         if is_current && cluster.member(id).is_none() && !cluster.is_removed(id) {
