@@ -21,7 +21,6 @@ mod flags;
 pub mod fuzzing;
 mod go_text;
 mod id;
-mod look_fs;
 mod table;
 mod utl;
 
