@@ -194,7 +194,8 @@ impl RowsPhase {
         let start = Instant::now();
         let limit = core.options.compaction_batch_limit.max(1);
         let mut keys = KeyRun::default();
-        let mut copies = self.copies.counter(&core.backend);
+        let is_behind = core.compactor.is_behind();
+        let mut copies = self.copies.counter(&core.backend, is_behind);
         let done = match &mut self.hashing {
             None => {
                 for row in self.dead.by_ref().take(limit) {

@@ -19,6 +19,8 @@ pub(super) struct Copies {
     bytes: u64,
     /// The size of the surviving rows since the last dead one.
     surviving: usize,
+    /// The size of the largest of them, which may share a node with the next dead row.
+    largest: usize,
     /// The backend's number of commits when the count began.
     commits: u64,
 }
@@ -27,12 +29,13 @@ pub(super) struct Copies {
 pub(super) struct Counter<'a> {
     copies: &'a mut Copies,
     engine: Arc<dyn Engine>,
-    /// Set once a deletion copies anything.
+    /// Computed when a deletion first copies anything.
     limit: Option<u64>,
 }
 
 impl Copies {
-    pub(super) fn counter(&mut self, backend: &Backend) -> Counter<'_> {
+    /// There is no limit while the compactor `is_behind`: waiting for commits would let history take more space than it saves.
+    pub(super) fn counter(&mut self, backend: &Backend, is_behind: bool) -> Counter<'_> {
         // In a large store, the backend's own commits are frequent enough.
         let commits = backend.commit_stats().commits;
         if std::mem::replace(&mut self.commits, commits) != commits {
@@ -41,7 +44,7 @@ impl Copies {
         Counter {
             copies: self,
             engine: backend.engine(),
-            limit: None,
+            limit: is_behind.then_some(u64::MAX),
         }
     }
 }
@@ -51,8 +54,10 @@ impl Counter<'_> {
         let copies = &mut *self.copies;
         if !dies {
             copies.surviving += row_bytes + ELEMENT_LEN;
+            copies.largest = copies.largest.max(row_bytes);
         } else if copies.surviving > 0 {
-            let node = self.engine.bytes_copied_by_delete(row_bytes);
+            let copied = |bytes| self.engine.bytes_copied_by_delete(bytes);
+            let node = copied(row_bytes).max(copied(std::mem::take(&mut copies.largest)));
             copies.bytes += std::mem::take(&mut copies.surviving).min(node) as u64;
             if node > 0 && self.limit.is_none() {
                 self.limit = Some(MIN_BYTES.max(self.engine.sizes().in_use_bytes / STORE_DIVISOR));

@@ -5,7 +5,7 @@ use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_mvcc::{Store, StoreOptions};
 use varve_vfs::SimFs;
 
-use crate::support::{compact_fully, open_on, put};
+use crate::support::{compact, compact_fully, open_on, put};
 
 fn open() -> Store {
     let engine = BtreeEngine::open(SimFs::new().shared(), "/db", BtreeOptions::default());
@@ -52,5 +52,33 @@ fn adjacent_deletions_need_one_commit() {
     let revision = put_all(&store, 0..3000, 300);
     let before = store.backend().commit_stats().commits;
     compact_fully(&store, revision);
+    assert_eq!(store.backend().commit_stats().commits, before + 1);
+}
+
+#[test]
+fn small_deletions_among_large_values_are_spread_too() {
+    let (store, large) = (open(), "v".repeat(4096));
+    for n in 0..800 {
+        let value = if n % 8 == 0 { "v" } else { large.as_str() };
+        put(&store, &format!("/o/{n:08}"), value);
+    }
+    let revision = put_all(&store, (0..800).step_by(8), 1);
+    let before = store.backend().commit_stats().commits;
+    compact_fully(&store, revision);
+    let commits = store.backend().commit_stats().commits - before;
+    assert!((10..=30).contains(&commits), "{commits} commits");
+}
+
+#[test]
+fn a_compaction_that_delays_the_next_one_needs_one_commit() {
+    let store = open();
+    put_all(&store, 0..1400, 1000);
+    let first = put_all(&store, (0..1400).step_by(5), 1000);
+    compact(&store, first);
+    compact(&store, put_all(&store, 0..1, 1000));
+    let before = store.backend().commit_stats().commits;
+    while !store.compaction_done(first) {
+        store.step_compaction().unwrap();
+    }
     assert_eq!(store.backend().commit_stats().commits, before + 1);
 }
