@@ -1,4 +1,4 @@
-//! Deliberate bugs, one or more for each rule of ADR 19, which prove that the simulator's checks work.
+//! Deliberate bugs, one or more for each rule of ADR 23, which prove that the simulator's checks work.
 
 /// A deliberate bug in automatic recovery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]

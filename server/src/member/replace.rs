@@ -1,4 +1,4 @@
-//! Replaces a member that lost its WAL with a learner that has a new ID (`docs/adr/0019-fault-tolerance.md`).
+//! Replaces a member that lost its WAL with a learner that has a new ID (`docs/adr/0023-recovery.md`).
 //!
 //! The learner is added under a placeholder URL, the old member is removed, and the learner gets the URLs. Each step
 //! follows from the membership alone, so any member can continue after a crash, and the cluster always lists the

@@ -150,8 +150,8 @@ fn an_older_database_is_the_last_resort_and_must_match_the_wal() {
 
 impl Stopped {
     fn files(&self, fs: &SimFs) -> Files {
-        let config = crate::stepped::open::config(&self.settings).unwrap();
-        crate::stepped::open::repair(&fs.shared(), &self.settings, &config).files
+        let config = open::config(&self.settings).unwrap();
+        open::repair(&fs.shared(), &self.settings, &config).files
     }
 }
 
@@ -194,7 +194,7 @@ fn an_explicit_repair_is_completed_after_any_crash() {
                 Remedy::Nothing,
                 "operation {op}"
             );
-            let sets = fs.read_dir(&dir.quarantine()).unwrap();
+            let sets = fs.read_dir(&dir.quarantine()).unwrap_or_default();
             let is_kept = |set: &String| {
                 fs.exists(&dir.quarantine().join(set).join("db"))
                     .unwrap_or(false)

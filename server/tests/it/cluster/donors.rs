@@ -1,7 +1,8 @@
 //! A peer whose database is wrong, and that no third member can contradict.
 use std::path::Path;
 
-use varve_backend::{Batch, Bucket, Direction, Engine as _, KeyRange};
+use varve_backend::{Batch, Bucket, Direction, Engine as _, KeyRange, Stamp};
+use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_mvcc::schema::{AUTH, AUTH_ROLES, KEY};
 
 use super::group::Group;
@@ -13,7 +14,7 @@ fn forge(database: &Path) {
 }
 
 fn drop_newest_row(database: &Path) {
-    let engine = varve_backend_btree::BtreeEngine::open_file(database).unwrap();
+    let engine = BtreeEngine::open_file(database).unwrap();
     let snapshot = engine.snapshot().unwrap();
     let rows = snapshot.scan(KEY, &KeyRange::all(), Direction::Backward);
     let mut batch = Batch::new();
@@ -75,7 +76,7 @@ fn an_unconfirmed_donor_must_have_the_newest_and_the_compacted_keys() {
 fn put_row(database: &Path, bucket: Bucket, key: &'static [u8], value: &'static [u8]) {
     let mut batch = Batch::new();
     batch.put(bucket, key.into(), value.into());
-    let engine = varve_backend_btree::BtreeEngine::open_file(database).unwrap();
+    let engine = BtreeEngine::open_file(database).unwrap();
     engine.commit(&batch).unwrap();
 }
 
@@ -96,9 +97,13 @@ fn an_unconfirmed_donor_must_not_have_missed_an_auth_change() {
 }
 
 fn assert_is_refused(mut group: Group, difference: &str) {
-    // Several corrupt rows rule out a rebuild from the WAL.
+    // Without a fingerprint, the WAL is no source.
     let member = group.seats[1].data_dir.join("member");
-    alter(&member.join("snap/db"), "before", "bEfore");
+    let (fs, mut batch) = (varve_vfs::RealFs::shared(), Batch::new());
+    batch.set_stamp(Stamp::from_array([0]));
+    BtreeEngine::open_with_checksums(fs, &member.join("snap/db"), BtreeOptions::default())
+        .and_then(|engine| engine.commit(&batch))
+        .unwrap();
     group.start(1, &[0, 1], "new");
     wait_logged(
         &group,
@@ -122,7 +127,7 @@ fn the_other_voter_must_have_the_same_roles() {
     std::fs::remove_dir_all(group.seats[1].data_dir.join("member/wal")).unwrap();
     tamper(&mut group, forge);
     let output = failed_start(&mut group, 1);
-    assert!(output.contains("has other contents"), "{output}");
+    assert!(output.contains("member's in role"), "{output}");
 }
 
 #[test]
