@@ -33,6 +33,7 @@ mod scan;
 mod size;
 mod store;
 mod summary;
+mod user;
 mod verdict;
 
 pub use args::Cli;
@@ -41,6 +42,7 @@ pub(crate) use file::{DbFile, InUse};
 pub(crate) use hash::hash_kv;
 pub(crate) use keyspace::Latest;
 pub(crate) use summary::Summary;
+pub(crate) use user::User;
 pub(crate) use verdict::Verdict;
 
 use args::Command;

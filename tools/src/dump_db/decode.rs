@@ -4,11 +4,12 @@
 use prost::Message as _;
 use serde_json::{Value as Json, json};
 use varve_mvcc::{RowKey, schema};
-use varve_proto::authpb::{Permission, Role, User, permission};
+use varve_proto::authpb::{Permission, Role, permission};
 use varve_proto::etcdserverpb::{AlarmMember, AlarmType};
 use varve_proto::leasepb::Lease;
 use varve_proto::mvccpb::KeyValue;
 
+use super::user::User;
 use crate::dump_wal::bytes_value;
 use crate::go_text::Signed;
 use crate::go_text::{go_quoted, octal_quoted};
@@ -44,7 +45,7 @@ pub(super) fn text(bucket: &[u8], key: &[u8], value: &[u8]) -> Option<String> {
             ))
         }
         Content::User(user) => {
-            let roles: Vec<_> = user.roles.iter().map(|r| go_quoted(r.as_bytes())).collect();
+            let roles: Vec<_> = user.roles.iter().map(|r| go_quoted(r)).collect();
             let option = match &user.options {
                 None => "<nil>",
                 Some(options) if options.no_password => "no_password:true ",
@@ -95,7 +96,10 @@ pub(super) fn json(bucket: &[u8], key: &[u8], value: &[u8]) -> Option<Json> {
         }
         Content::User(user) => {
             object["user"] = bytes_value(&user.name);
-            object["roles"] = json!(user.roles);
+            let role = |name: &[u8]| {
+                std::str::from_utf8(name).map_or_else(|_| bytes_value(name), Json::from)
+            };
+            object["roles"] = user.roles.iter().map(|name| role(name)).collect();
             let no_password = user.options.as_ref().is_some_and(|o| o.no_password);
             object["no_password"] = json!(no_password);
         }

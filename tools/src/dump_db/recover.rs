@@ -20,7 +20,7 @@ mod source;
 
 pub(crate) use loss::{Loss, LossKind, plural};
 pub(crate) use records::Row;
-pub(super) use records::{META_SESSION, is_valid};
+pub(super) use records::{LOADED_BUCKETS, META_SESSION, is_loadable, is_valid};
 pub(crate) use revisions::END;
 
 use revisions::Revisions;
@@ -176,9 +176,13 @@ pub(super) fn consistent_index(db: &DbFile) -> Option<u64> {
 
 fn read_records(source: &mut Source, bucket: Bucket, recovered: &mut Recovered) -> Result<()> {
     let records = recovered.records.entry(bucket).or_default();
+    let is_kept = |key: &[u8], value: &Bytes| {
+        is_loadable(bucket, key, value)
+            && (recovered.is_checksummed || is_valid(bucket, key, value))
+    };
     source.read_bucket(bucket, &mut |pair| {
         let cause = match pair {
-            Ok((key, value)) if recovered.is_checksummed || is_valid(bucket, &key, &value) => {
+            Ok((key, value)) if is_kept(&key, &value) => {
                 records.insert(key, value);
                 return Ok(());
             }

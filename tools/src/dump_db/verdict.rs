@@ -1,7 +1,7 @@
 //! Decides whether a database is a good backup. A restore and every checking command use this one verdict.
 //!
-//! It covers the pages and trees, both meta pages, the rows of the `key` bucket and a snapshot's digest. Only that
-//! digest or the page checksums in `db.sums` reveal a flipped bit inside a value.
+//! It covers the pages and trees, both meta pages, the rows that a member decodes at startup and a snapshot's digest.
+//! Only that digest or the page checksums in `db.sums` reveal a flipped bit inside a value.
 use std::time::Duration;
 
 use anyhow::{Result, bail};
@@ -149,8 +149,10 @@ impl Verdict {
             .extend(faults.map(|fault| (severity, fault.to_string())));
     }
 
-    /// Other programs use bbolt too.
+    /// Checks the buckets other than `key`.
     fn add_schema(&mut self, file: &DbFile, snapshot: &dyn Snapshot) -> varve_backend::Result<()> {
+        self.faults.extend(rows::in_records(&file.path, snapshot)?);
+        // Other programs use bbolt too.
         if !snapshot.has_bucket(schema::KEY)? && !snapshot.has_bucket(schema::META)? {
             let path = file.path.display();
             self.warnings.push(format!(

@@ -1,9 +1,11 @@
 //! Every checking command agrees with a restore, and every tool accepts the paths that people pass.
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use serde_json::Value as Json;
 use sha2::{Digest as _, Sha256};
+use varve_mvcc::schema;
 use varve_proto::raftpb::{ConfState, Snapshot, SnapshotMetadata};
 use varve_snap::Snapshotter;
 use varve_vfs::RealFs;
@@ -116,6 +118,71 @@ fn checks_and_restore_reject_the_same_snapshots() {
         fs::write(dir.join("backup"), bytes).unwrap();
         assert!(!is_good(dir, "backup", "", &case), "{case}");
     }
+}
+
+#[test]
+fn record_that_prevents_a_start_is_rejected_and_salvaged() {
+    for (bucket, kind) in [
+        (schema::LEASE, Kind::Btree),
+        (schema::AUTH_USERS, Kind::Lsm),
+        (schema::AUTH_ROLES, Kind::Btree),
+        (schema::ALARM, Kind::Lsm),
+    ] {
+        let scratch = tempfile::tempdir().unwrap();
+        let dir = scratch.path();
+        let mut member = Member::create(&dir.join("data"), kind);
+        member.put("key", "value");
+        // Protobuf has no wire type 7.
+        member.apply(|txn| txn.put_raw(bucket, vec![0x0f; 8].into(), vec![0x0f].into()));
+        member.save(&dir.join("backup"));
+        member.close();
+        assert!(!is_good(dir, "backup", "", bucket.name()), "{bucket}");
+        assert_eq!(run(dir, CHECKS[3], "data").code, Some(1), "{bucket}");
+        assert_eq!(salvage(dir, "backup", &[]).0, 2, "{bucket}");
+        assert_eq!(run(dir, CHECKS[3], "out.db").code, Some(0), "{bucket}");
+    }
+}
+
+#[test]
+fn role_name_that_is_not_utf8_is_valid() {
+    let scratch = tempfile::tempdir().unwrap();
+    let dir = scratch.path();
+    let mut member = Member::create(&dir.join("data"), Kind::Btree);
+    member.put("key", "value");
+    let user = b"\x0a\x03bob\x1a\x02r\xff".to_vec();
+    member.apply(|txn| txn.put_raw(schema::AUTH_USERS, "bob".into(), user.into()));
+    member.save(&dir.join("backup"));
+    member.close();
+    assert!(is_good(dir, "backup", "", "role name"));
+    let compared = run(dir, "etcd-dump-db diff backup", "data");
+    assert_eq!(compared.code, Some(0), "{compared:?}");
+    assert_eq!(salvage(dir, "data", &[]).1["users"], 1);
+}
+
+#[test]
+fn symbolic_link_and_unrelated_manifest_do_not_hide_a_member() {
+    let scratch = member(Kind::Btree);
+    let dir = scratch.path();
+    std::os::unix::fs::symlink("data/member", dir.join("current")).unwrap();
+    let salvaged = run(dir, "varveutl salvage -o data/out.db", "current");
+    assert!(salvaged.err.contains("inside the input"), "{salvaged:?}");
+
+    fs::create_dir(dir.join("nightly")).unwrap();
+    fs::copy(dir.join("backup"), dir.join("nightly/db")).unwrap();
+    fs::write(dir.join("nightly/manifest"), "files: db").unwrap();
+    assert!(is_good(dir, "nightly", "", "manifest"));
+}
+
+/// Root can list any directory, so only other users exercise the permission.
+#[test]
+fn data_directory_need_not_be_listable() {
+    let scratch = member(Kind::Btree);
+    let dir = scratch.path();
+    let set_mode = |mode| fs::set_permissions(dir.join("data"), fs::Permissions::from_mode(mode));
+    set_mode(0o111).unwrap();
+    let checked = run(dir, CHECKS[3], "data");
+    set_mode(0o700).unwrap();
+    assert_eq!(checked.code, Some(0), "{checked:?}");
 }
 
 #[test]

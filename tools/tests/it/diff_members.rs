@@ -107,6 +107,7 @@ fn auth_leases_membership_and_alarms_are_compared() {
 "#;
     assert_eq!((code, &*out), (Some(1), expected), "{err}");
     assert!(err.contains("entries 1 to 2 are identical"), "{err}");
+    assert!(err.contains("pass --keys-only"), "{err}");
 
     let Run { out, err, .. } = diff(dir, "--json a b");
     assert!(!out.contains("hash-") && !err.contains("hash-"));

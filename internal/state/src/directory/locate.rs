@@ -75,7 +75,11 @@ pub fn locate(path: &Path) -> io::Result<Located> {
 
 impl Located {
     fn set_member(&mut self, member: &Path) {
-        self.data_dir = is_named(member, MEMBER).then(|| parent(member));
+        // A symbolic link to `member` is not a renamed copy.
+        let mut names = [Some(member.to_owned()), member.canonicalize().ok()]
+            .into_iter()
+            .flatten();
+        self.data_dir = names.find(|it| is_named(it, MEMBER)).map(|it| parent(&it));
         self.wal = Some(member.join(WAL));
         self.snap = Some(member.join(SNAP));
     }
@@ -195,14 +199,16 @@ fn kind_by_name(name: &str) -> Option<Kind> {
 }
 
 fn kind_of_directory(dir: &Path) -> io::Result<Kind> {
+    // The user may be allowed to enter a data directory, but not to list it.
+    if dir.join(MEMBER).is_dir() {
+        return Ok(Kind::DataDir);
+    }
     let names = names_in(dir)?;
     let has_file = |name| dir.join(name).is_file();
-    Ok(if dir.join(MEMBER).is_dir() {
-        Kind::DataDir
+    Ok(if holds_snapshots(dir, &names) {
+        Kind::SnapDir
     } else if has_file(MANIFEST) {
         Kind::LsmStore
-    } else if holds_snapshots(dir, &names) {
-        Kind::SnapDir
     } else if holds_segments(&names) {
         Kind::WalDir
     } else if is_member(dir) {

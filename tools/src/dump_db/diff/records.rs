@@ -9,13 +9,13 @@ use prost::Message as _;
 use serde_json::{Map, Value as Json, json};
 use varve_backend::{Bucket, Direction, KeyRange, Snapshot};
 use varve_mvcc::schema;
-use varve_proto::authpb::User;
 use varve_raftnode::membership::Member;
 
 use crate::console::Console;
 use crate::dump_db::decode;
 use crate::dump_db::file::DbFile;
 use crate::dump_db::recover::plural;
+use crate::dump_db::user::User;
 use crate::go_text::go_quoted;
 use crate::id::{self, Id};
 
@@ -274,6 +274,11 @@ pub(super) fn run(
         plural(differing, "difference")
     ))?;
     expected.report(console)?;
+    if keys_are_equal && differing > 0 {
+        console.note(
+            &"the keys are identical; to compare only keys, as after a restore, pass --keys-only",
+        )?;
+    }
     if first_index != second_index && (differing > 0 || !keys_are_equal) {
         console.note(
             &"the Raft indexes differ, so differences are expected if one database is only behind; use --rev to \

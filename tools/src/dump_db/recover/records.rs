@@ -3,10 +3,12 @@ use bytes::Bytes;
 use prost::Message;
 use varve_backend::Bucket;
 use varve_mvcc::{RowKey, schema};
-use varve_proto::authpb::{Role, User};
+use varve_proto::authpb::Role;
 use varve_proto::etcdserverpb::AlarmMember;
 use varve_proto::leasepb::Lease;
 use varve_proto::mvccpb::KeyValue;
+
+use crate::dump_db::user::User;
 
 /// The ID that ties an embedded database to its log.
 pub(in crate::dump_db) const META_SESSION: &str = "varveSession";
@@ -50,6 +52,26 @@ impl Row {
     /// Whether this is the row without a key that `--bump-revision` writes.
     pub(crate) fn is_placeholder(&self) -> bool {
         self.kv.key.is_empty()
+    }
+}
+
+/// The buckets other than `key` whose records a member decodes at startup.
+pub(in crate::dump_db) const LOADED_BUCKETS: [Bucket; 4] = [
+    schema::LEASE,
+    schema::AUTH_USERS,
+    schema::AUTH_ROLES,
+    schema::ALARM,
+];
+
+/// Whether a member can decode this record, if it is in one of [`LOADED_BUCKETS`]. A snapshot's digest does not prove
+/// that, because the member computes it over whatever its disk returns.
+pub(in crate::dump_db) fn is_loadable(bucket: Bucket, key: &[u8], value: &[u8]) -> bool {
+    match bucket {
+        schema::LEASE => Lease::decode(value).is_ok(),
+        schema::AUTH_USERS => User::decode(value).is_ok(),
+        schema::AUTH_ROLES => Role::decode(value).is_ok(),
+        schema::ALARM => AlarmMember::decode(key).is_ok(),
+        _ => true,
     }
 }
 

@@ -1,4 +1,4 @@
-//! Checks the rows of the `key` bucket.
+//! Checks the rows that a member decodes at startup.
 use std::path::Path;
 
 use bytes::Bytes;
@@ -10,6 +10,7 @@ use varve_proto::mvccpb::KeyValue;
 
 use super::{Fault, Severity};
 use crate::dump_db::file::Reading;
+use crate::dump_db::recover::{LOADED_BUCKETS, is_loadable};
 
 /// The faults of each severity that are listed.
 const MAX_FAULTS: usize = 1000;
@@ -41,6 +42,24 @@ impl Faults {
     }
 }
 
+/// Checks leases, users, roles and alarms.
+pub(super) fn in_records(path: &Path, snapshot: &dyn Snapshot) -> Result<Vec<Fault>> {
+    let mut faults = Vec::new();
+    for bucket in LOADED_BUCKETS {
+        let mut records = snapshot.scan(bucket, &KeyRange::all(), Direction::Forward)?;
+        while let Some((key, value)) = records.next()? {
+            if faults.len() < MAX_FAULTS && !is_loadable(bucket, &key, &value) {
+                let (path, key) = (path.display(), key.escape_ascii());
+                let fault =
+                    format!("{path}: bucket {bucket}: failed to decode the record \"{key}\"");
+                faults.push((Severity::Fatal, fault));
+            }
+        }
+    }
+    Ok(faults)
+}
+
+/// Checks the `key` bucket.
 pub(super) fn in_any(path: &Path, snapshot: &dyn Snapshot) -> Result<Vec<Fault>> {
     let mut faults = Faults::default();
     let mut rows = snapshot.scan(schema::KEY, &KeyRange::all(), Direction::Forward)?;

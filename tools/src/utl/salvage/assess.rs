@@ -5,14 +5,13 @@ use std::path::Path;
 use prost::Message as _;
 use varve_backend::Bucket;
 use varve_mvcc::schema;
-use varve_proto::authpb::User;
 use varve_state::directory::evidence::{Depth, Fingerprint, LogScan, Overlap};
 use varve_state::directory::read_only::ReadOnlyFs;
 use varve_state::directory::shell;
 
 use super::input::Input;
-use crate::dump_db::Latest;
 use crate::dump_db::recover::{END, Loss, LossKind, Recovered, plural};
+use crate::dump_db::{Latest, User};
 use crate::dump_wal::Unapplied;
 
 pub(super) const AUTH_ENABLED: &[u8] = b"authEnabled";
