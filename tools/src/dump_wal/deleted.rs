@@ -29,7 +29,7 @@ pub(super) fn run(cli: &Cli, place: &Place, console: &mut Console<'_>) -> Result
             anyhow::Ok(writeln!(console.out, "{}", line(&deleted))?)
         },
     );
-    printed.map_err(|error| match error.downcast::<Error>() {
+    let left_out = printed.map_err(|error| match error.downcast::<Error>() {
         Ok(error) => cli.replay_flags.explain(error),
         Err(error) => error,
     })?;
@@ -37,6 +37,12 @@ pub(super) fn run(cli: &Cli, place: &Place, console: &mut Console<'_>) -> Result
         "deleted keys found: {count}, of which unconfirmed: {unconfirmed}. A key is missing if its last put is older \
          than the WAL and no replay covers its deletion. v2 keys are not included"
     ))?;
+    if left_out > 0 {
+        console.note(&format_args!(
+            "left out deletions of keys that an entry before --start-index had probably deleted already ({left_out}); \
+             an earlier --start-index includes those keys"
+        ))?;
+    }
     listing.finish(console)
 }
 

@@ -2,7 +2,9 @@
 //!
 //! Where an entry's changes are known, they give the value. Elsewhere, every put and deletion in a request counts as
 //! possible. Of the puts that compare a key with the same revision, only the first can have succeeded, which picks the
-//! right value for clients like Kubernetes.
+//! right value for clients like Kubernetes. By the same rule, a key belongs to the first deletion that probably succeeded.
+//! Neither guess confirms a value.
+use std::cell::Cell;
 use std::ops::Range;
 
 use aws_lc_rs::digest::{SHA256, digest};
@@ -53,28 +55,34 @@ pub struct Deleted {
     /// Whether the key exists after the last committed entry, if that is known.
     #[prost(bool, optional, tag = "8")]
     pub exists: Option<bool>,
-    /// A put that requires this or a lower modification revision must fail.
+    /// A write that requires this or a lower modification revision fails, if clients require only revisions they read.
     #[prost(int64, tag = "9")]
     stale_revision: i64,
     /// Whether the deletion may have failed.
     #[prost(bool, tag = "10")]
     may_exist: bool,
+    /// Whether the deletion was a lease's revocation, or the first write to require a revision.
+    #[prost(bool, tag = "11")]
+    is_probably_gone: bool,
 }
 
 /// Calls `visit` in key order for each key with `prefix` that an entry in `indexes` deleted, unless it has the same value
 /// again. `analysis` must have the values of `prefix`.
+///
+/// Returns how many deletions it has left out, because an entry before `indexes` had probably deleted their keys.
 pub fn deleted_keys<E: From<Error>>(
     log: &Log,
     scratch: &Scratch,
     analysis: &mut Analysis,
     (prefix, indexes): (&[u8], Range<u64>),
     mut visit: impl FnMut(Deleted) -> Result<(), E>,
-) -> Result<(), E> {
+) -> Result<u64, E> {
     let table = Table {
         backend: scratch.backend()?,
         log,
         prefix,
         indexes,
+        left_out: Cell::new(0),
     };
     table.fill(analysis)?;
     let sees_all = table.indexes.end > log.outline.last_index();
@@ -84,7 +92,10 @@ pub fn deleted_keys<E: From<Error>>(
     let mut rows = rows.map_err(Error::from)?;
     while let Some((_, row)) = rows.next().map_err(Error::from)? {
         let mut deleted = decode(row)?;
-        if let Some(state) = &last_state {
+        // The state says nothing about an uncommitted deletion.
+        if let Some(state) = &last_state
+            && deleted.delete_index <= analysis.last_index
+        {
             let current = state.get(&deleted.key).map_err(Error::from)?;
             deleted.exists = Some(current.is_some());
             if current.is_some_and(|pair| pair.value == deleted.value) {
@@ -97,7 +108,7 @@ pub fn deleted_keys<E: From<Error>>(
         deleted.is_confirmed &= !deleted.may_exist || is_gone;
         visit(deleted)?;
     }
-    Ok(())
+    Ok(table.left_out.get())
 }
 
 struct Table<'a> {
@@ -105,6 +116,7 @@ struct Table<'a> {
     log: &'a Log,
     prefix: &'a [u8],
     indexes: Range<u64>,
+    left_out: Cell<u64>,
 }
 
 impl Table<'_> {
@@ -161,6 +173,21 @@ impl Table<'_> {
         guard.end();
     }
 
+    /// Takes a deletion of a key that an earlier entry may have deleted already.
+    fn delete_if_present(&self, mut live: Deleted, index: u64, is_certain: bool) {
+        live.is_confirmed &= self.is_continuous(&live, index);
+        let is_selected = self.indexes.contains(&index);
+        let follows_unselected = live.may_exist && !self.indexes.contains(&live.delete_index);
+        if live.may_exist && live.is_probably_gone {
+            (self.left_out).update(|count| count + u64::from(is_selected && follows_unselected));
+            let earlier = live.delete_index;
+            self.delete(live, earlier, is_certain);
+        } else {
+            live.is_confirmed &= !follows_unselected;
+            self.delete(live, index, is_certain);
+        }
+    }
+
     fn change(&self, index: u64, change: Change) -> Result<(), Error> {
         let Some(value) = change.value else {
             return Ok(());
@@ -203,7 +230,7 @@ impl Table<'_> {
                 match op {
                     Op::Put(put) => self.request_put(put, guards, index, is_certain)?,
                     Op::DeleteRange(delete) => {
-                        self.request_delete(delete, guards, index, is_certain)?
+                        self.request_delete(delete, guards, index, is_certain)?;
                     }
                     _ => {}
                 }
@@ -226,15 +253,23 @@ impl Table<'_> {
             self.get(&row_key(&put.key))?,
             required_revision(guards, &put.key),
         );
-        let must_fail = live.as_ref().is_some_and(|live| match required {
-            Some(0) => !live.may_exist && self.is_continuous(live, index),
-            Some(revision) => revision <= live.stale_revision,
-            None => false,
-        });
-        if must_fail || put.ignore_value && live.is_none() {
-            return Ok(());
-        }
-        let live = live.unwrap_or_default();
+        let live = match (live, required) {
+            (None, _) if put.ignore_value => return Ok(()),
+            (Some(live), Some(0)) if !live.may_exist && self.is_continuous(&live, index) => {
+                return Ok(());
+            }
+            (Some(mut live), Some(revision)) if (1..=live.stale_revision).contains(&revision) => {
+                live.is_confirmed = false;
+                if live.may_exist {
+                    let earlier = live.delete_index;
+                    self.delete(live, earlier, false);
+                } else {
+                    self.put(&live);
+                }
+                return Ok(());
+            }
+            (live, _) => live.unwrap_or_default(),
+        };
         self.put(&Deleted {
             key: put.key.clone(),
             value: if put.ignore_value {
@@ -275,11 +310,14 @@ impl Table<'_> {
         while let Some((_, row)) = rows.next()? {
             let mut live = decode(row)?;
             if deletes(delete, &live.key) {
-                let required = required_revision(guards, &live.key);
-                // A later put with this revision fails whether or not the deletion did.
-                live.stale_revision = live.stale_revision.max(required.unwrap_or(0));
-                live.is_confirmed &= self.is_continuous(&live, index);
-                self.delete(live, index, is_certain);
+                let required = required_revision(guards, &live.key).unwrap_or(0);
+                if required > live.stale_revision {
+                    // Its client has read the key, so earlier deletions have failed.
+                    (live.stale_revision, live.is_probably_gone) = (required, true);
+                    live.is_confirmed &= !live.may_exist;
+                    live.may_exist = false;
+                }
+                self.delete_if_present(live, index, is_certain);
             }
         }
         Ok(())
@@ -293,8 +331,11 @@ impl Table<'_> {
             && let Some(row) = key.strip_prefix(&id)
         {
             if let Some(mut live) = self.get(row)?.filter(|live| live.lease == lease) {
-                live.is_confirmed &= self.is_continuous(&live, index);
-                self.delete(live, index, false);
+                if !live.is_probably_gone {
+                    live.is_confirmed &= !live.may_exist;
+                    (live.is_probably_gone, live.may_exist) = (true, false);
+                }
+                self.delete_if_present(live, index, false);
             }
         }
         Ok(())

@@ -7,9 +7,11 @@
 //!
 //! # Assumption
 //! A request that fails because it had already succeeded before the WAL's first entry looks like the one that
-//! succeeded. A WAL is assumed to start with at most [`MAX_REPEATS`] of those.
+//! succeeded. Clients repeat deletions and conditional creations at will, and any write during an alarm. Of the other
+//! writes, one of the WAL's first [`MAX_FAILURES`] is assumed to have succeeded.
 use varve_mvcc::{ReadView, Store};
 use varve_proto::etcdserverpb::alarm_request::AlarmAction;
+use varve_proto::etcdserverpb::compare::TargetUnion;
 use varve_proto::etcdserverpb::{AlarmType, InternalRaftRequest};
 use varve_proto::raftpb::{Entry, EntryType};
 use varve_proto::rpc::RpcError;
@@ -27,7 +29,7 @@ use crate::apply::v2::request_in;
 use crate::apply::{Alarms, FlatTxn, Level, Op};
 use crate::auth::{AuthStore, Identity};
 
-const MAX_REPEATS: i64 = 64;
+const MAX_FAILURES: i64 = 64;
 const ONLY_KEYS: &str = "the database's history shows only changes of keys";
 
 /// The database's newest values that the WAL's puts explain.
@@ -124,6 +126,8 @@ struct History<'a> {
     auth: AuthStore,
     /// After this entry, the auth store and the absence of alarms are as in the database.
     horizon: u64,
+    /// How many writes at the start can be failed repetitions.
+    repeats: i64,
 }
 
 /// Matches the entries from `first` to the database's index, and records the outcomes of those after `recorded`.
@@ -141,12 +145,13 @@ pub(super) fn explain(
         auth: load_auth(&store)?,
         store,
         horizon: 0,
+        repeats: 0,
     };
     let mut entries = history.spool_entries(log, first, scratch)?;
     let (start, mut bounds, matched) = history.bound_revisions(&mut entries, scratch)?;
     let compacted = stored.compacted;
     let (mut low, mut high) = (start.low, start.low.max(compacted));
-    let mut repeats = MAX_REPEATS;
+    let mut repeats = history.repeats;
     while let (Some(entry), Some(after)) = (entries.next::<Entry>()?, bounds.previous::<Bounds>()?)
     {
         let (index, write) = (entry.index, history.write_in(&entry));
@@ -205,18 +210,27 @@ fn first_possible(
 }
 
 impl History<'_> {
-    /// Returns a cursor at the end, and sets the horizon.
+    /// Returns a cursor at the end, and sets the horizon and the number of repetitions.
     fn spool_entries(&mut self, log: &Log, first: u64, scratch: &Scratch) -> Result<Cursor, Error> {
         let (mut spool, index) = (scratch.spool()?, self.stored.index);
         let (mut auth_change, mut was_enabled) = (0, self.auth.is_enabled());
         let is_ahead = self.stored.may_be_ahead_of_index();
+        let (mut writes, mut expected, mut starts_with_alarm) = (0, 0, None);
         for entry in log.between(first - 1, if is_ahead { u64::MAX } else { index }) {
             let entry = entry?;
-            if let Some(Request::Other(other)) = v3_in(&entry).map(|asked| asked.request) {
-                if other
-                    .alarm
-                    .is_some_and(|alarm| alarm.action() != AlarmAction::Get)
-                {
+            let request = v3_in(&entry).map(|asked| asked.request);
+            let txn = request.as_ref().and_then(as_txn);
+            if txn.is_some() || request.as_ref().and_then(revoked_lease).is_some() {
+                writes += 1;
+                if expected < MAX_FAILURES {
+                    expected += i64::from(txn.as_ref().is_some_and(is_expected_to_write));
+                    self.repeats = writes;
+                }
+            }
+            if let Some(Request::Other(other)) = request {
+                let action = other.alarm.map(|alarm| alarm.action());
+                if let Some(action) = action.filter(|action| *action != AlarmAction::Get) {
+                    starts_with_alarm.get_or_insert(action == AlarmAction::Deactivate);
                     self.horizon = entry.index;
                 } else if changes_auth(&other) {
                     auth_change = entry.index;
@@ -231,8 +245,12 @@ impl History<'_> {
             self.horizon = self.horizon.max(auth_change);
         }
         let alarms = Alarms::load(self.view.backend_view())?;
-        if !alarms.list(AlarmType::None).is_empty() {
+        let ends_with_alarm = !alarms.list(AlarmType::None).is_empty();
+        if ends_with_alarm {
             self.horizon = index;
+        }
+        if starts_with_alarm.unwrap_or(ends_with_alarm) {
+            self.repeats = writes;
         }
         let mut cursor = spool.into_cursor()?;
         cursor.seek_to_end();
@@ -419,6 +437,23 @@ impl History<'_> {
             raise: raise.filter(|_| is_possible(revision + 1)),
         })
     }
+}
+
+/// Whether it is a put that is unconditional or has a lease, or a write that requires a revision.
+fn is_expected_to_write(txn: &FlatTxn) -> bool {
+    let mut guards = txn.levels().iter().flat_map(|level| &level.compare);
+    let is_unconditional = guards.clone().next().is_none();
+    let requires_revision = guards.any(|guard| {
+        matches!(
+            guard.target_union,
+            Some(TargetUnion::ModRevision(1..) | TargetUnion::CreateRevision(1..))
+        )
+    });
+    txn.all_operations().any(|op| match op {
+        Op::Put(put) => requires_revision || is_unconditional || put.lease != 0,
+        Op::DeleteRange(_) => requires_revision,
+        _ => false,
+    })
 }
 
 fn changes_auth(request: &InternalRaftRequest) -> bool {

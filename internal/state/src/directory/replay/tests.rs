@@ -22,6 +22,7 @@ use super::*;
 use crate::directory::layout::unusable;
 use crate::{Identity, InitialCluster, MemberPlace};
 
+mod guesses;
 mod restores;
 
 fn put_op(key: &str, value: &str) -> PutRequest {

@@ -1,0 +1,113 @@
+//! What the files do not decide is not reported as certain.
+use varve_proto::etcdserverpb::LeaseRevokeRequest;
+
+use super::*;
+
+fn delete_all() -> InternalRaftRequest {
+    InternalRaftRequest {
+        delete_range: Some(DeleteRangeRequest {
+            key: "a".into(),
+            range_end: "z".into(),
+            prev_kv: false,
+        }),
+        ..InternalRaftRequest::default()
+    }
+}
+
+/// The keys deleted from index `start` as `key=value@index`, with `?` if unconfirmed, and the count of those left out.
+fn deleted(disk: &Disk, database: Option<&Stored>, start: u64) -> (String, u64) {
+    let (log, mut analysis) = disk.analyze(None, database).unwrap();
+    let mut found = Vec::new();
+    let visit = |it: Deleted| {
+        let (key, value) = (it.key.escape_ascii(), it.value.escape_ascii());
+        let mark = if it.is_confirmed { "" } else { "?" };
+        found.push(format!("{key}={value}@{}{mark}", it.delete_index));
+        Ok::<_, Error>(())
+    };
+    let selection = (&b""[..], start..u64::MAX);
+    let left_out = deleted_keys(&log, &disk.scratch, &mut analysis, selection, visit).unwrap();
+    (found.join(" "), left_out)
+}
+
+/// Like [`deleted`], when the first entry is purged and the others are compacted.
+fn deleted_without_base(requests: &[InternalRaftRequest], start: u64) -> (String, u64) {
+    let disk = Disk::new();
+    let mut requests = [&[put("0", "purged")], requests, &[put("0", "last")]].concat();
+    let revision = (disk.database(Role::Member, &entries(1, 1, &requests))).revision;
+    requests.push(compact(revision));
+    let all = entries(1, 1, &requests);
+    let disk = Disk::with(&all[1..]);
+    deleted(&disk, Some(&disk.database(Role::Member, &all)), start)
+}
+
+#[test]
+fn a_range_deletion_does_not_claim_keys_that_were_gone() {
+    let mut leased = put("leased", "v");
+    leased.put.as_mut().unwrap().lease = 7;
+    let requests = [
+        guarded("gone", 0, Some("v")),
+        guarded("gone", 3, None),
+        put("plain", "v"),
+        guarded("plain", 5, None),
+        guarded("updated", 0, Some("old")),
+        guarded("updated", 7, Some("new")),
+        guarded("updated", 7, None),
+        InternalRaftRequest {
+            lease_grant: Some(LeaseGrantRequest { id: 7, ttl: 9 }),
+            ..InternalRaftRequest::default()
+        },
+        leased,
+        InternalRaftRequest {
+            lease_revoke: Some(LeaseRevokeRequest { id: 7 }),
+            ..InternalRaftRequest::default()
+        },
+        delete_all(),
+    ];
+    let selected = deleted_without_base(&requests, 12);
+    assert_eq!(selected, ("updated=new@12?".to_owned(), 3));
+    let all = "gone=v@3? leased=v@11? plain=v@5 updated=new@12?";
+    assert_eq!(deleted_without_base(&requests, 1), (all.to_owned(), 0));
+}
+
+#[test]
+fn a_put_that_only_looks_stale_leaves_the_value_unconfirmed() {
+    // The deletion requires a revision that the key never had, so the put after it succeeds.
+    let requests = [
+        put("k", "old"),
+        guarded("k", 9, None),
+        guarded("k", 3, Some("new")),
+        delete_all(),
+    ];
+    let (found, _) = deleted_without_base(&requests, 1);
+    assert!(found.starts_with("k=") && found.ends_with('?'), "{found}");
+}
+
+#[test]
+fn an_uncommitted_deletion_is_listed_as_unconfirmed() {
+    let mut disk = Disk::new();
+    disk.save(&entries(1, 1, &[put("k", "v"), delete_all()]), 1);
+    assert_eq!(deleted(&disk, None, 1).0, "k=v@2?");
+}
+
+#[test]
+fn a_long_run_of_repetitions_is_not_taken_for_the_originals() {
+    let keys = || (0..100).map(|n| format!("k{n}"));
+    let creations: Vec<_> = keys().map(|key| guarded(&key, 0, Some("v"))).collect();
+    let plain: Vec<_> = keys().map(|key| put(&key, "v")).collect();
+    let no_space = InternalRaftRequest {
+        alarm: Some(AlarmRequest {
+            action: 1,
+            member_id: 1,
+            alarm: 1,
+        }),
+        ..InternalRaftRequest::default()
+    };
+    for (writes, between) in [(creations, compact(0)), (plain, no_space)] {
+        let all = entries(1, 1, &[&writes[..], &[between], &writes].concat());
+        let disk = Disk::with(&all[101..]);
+        for outcome in disk.outcomes(None, Some(&disk.database(Role::Member, &all))) {
+            let is_wrong = outcome.status() == Status::Applied && outcome.branches != [false];
+            assert!(!is_wrong, "{outcome:?}");
+        }
+    }
+}
