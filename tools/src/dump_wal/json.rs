@@ -78,8 +78,9 @@ pub(super) fn entry(placed: &Logged, request: &Request<'_>, secrets: Secrets) ->
     });
     let (name, value) = match request {
         Request::Empty => return object,
-        Request::Internal(tree) => ("request", message(&tree.without_secrets(secrets))),
-        Request::V2(tree) => ("request", message(tree)),
+        Request::Internal(tree) | Request::V2(tree) => {
+            ("request", message(&tree.without_secrets(secrets)))
+        }
         Request::ConfChange(change) => ("change", conf_change(change)),
         Request::ConfChangeV2(change) => {
             let changes = change.changes.iter();

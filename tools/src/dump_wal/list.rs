@@ -136,7 +136,7 @@ pub(super) fn describe(request: &Request<'_>, members: bool, secrets: Secrets) -
     match request {
         Request::Empty => "norm\t".to_owned(),
         Request::Internal(tree) => format!("norm\t{}", compact(&tree.without_secrets(secrets))),
-        Request::V2(tree) => format!("norm\t{}", describe_v2(tree)),
+        Request::V2(tree) => format!("norm\t{}", describe_v2(&tree.without_secrets(secrets))),
         Request::Unknown => "norm\t???".to_owned(),
         Request::ConfChange(change) => {
             let line = format!(

@@ -9,6 +9,7 @@ use super::schema::{Field, Kind, Message, Presence};
 /// A message nested deeper is shown as bytes, so that no entry can exhaust the stack. etcd takes 128
 /// transactions in each other by default, which are two messages each.
 const MAX_DEPTH: usize = 300;
+const REMOVED: &[u8] = b"<value removed>";
 
 /// A decoded message; values in the order of the schema, repeated ones in the order they came.
 #[derive(Clone, Debug)]
@@ -67,13 +68,15 @@ impl<'a> Tree<'a> {
         }
     }
 
-    /// Replaces the credentials in an `InternalRaftRequest`.
+    /// Replaces the credentials in an `InternalRaftRequest` or a v2 request.
     pub(super) fn without_secrets(&self, secrets: Secrets) -> Self {
         let mut tree = self.clone();
+        tree.remove_v2_user(secrets);
         for (request, value) in &mut tree.values {
             let Value::Message(inner) = value else {
                 continue;
             };
+            inner.remove_v2_user(secrets);
             for (field, value) in &mut inner.values {
                 let is_secret = match (field.name, secrets) {
                     ("password", Secrets::ChangedPasswords) => {
@@ -83,11 +86,20 @@ impl<'a> Tree<'a> {
                     _ => false,
                 };
                 if is_secret {
-                    *value = Value::Text(b"<value removed>");
+                    *value = Value::Text(REMOVED);
                 }
             }
         }
         tree
+    }
+
+    /// The value of a v2 user contains the password's hash.
+    fn remove_v2_user(&mut self, secrets: Secrets) {
+        if secrets == Secrets::All && self.bytes("Path").starts_with(b"/2/users/") {
+            for (_, value) in self.values.iter_mut().filter(|(it, _)| it.name == "Val") {
+                *value = Value::Text(REMOVED);
+            }
+        }
     }
 
     /// Calls `visit` on this message and on every one in it.

@@ -230,6 +230,46 @@ fn a_wal_can_be_passed_in_any_form() {
     assert!(!dir.join("none/member").exists());
 }
 
+#[test]
+fn a_zeroed_record_is_not_taken_for_the_end() {
+    let scratch = tempfile::tempdir().unwrap();
+    let dir = scratch.path();
+    let mut member = Member::create(&dir.join("data"), Kind::Btree);
+    for index in 1..=12 {
+        member.put(format!("k{index}"), "v".repeat(10));
+        if index == 3 {
+            member.save(&dir.join("backup.db"));
+        }
+    }
+    member.close();
+    let entries = entries_of(dir, &["--start-index=1", "data"]);
+    assert_eq!(entries[&9]["segment"], entries[&12]["segment"]);
+    let segment = (dir.join("data/member/wal")).join(entries[&9]["segment"].as_str().unwrap());
+    let offset = |index| usize::try_from(entries[&index]["offset"].as_u64().unwrap()).unwrap();
+    let mut bytes = std::fs::read(&segment).unwrap();
+    bytes[offset(9)..offset(10)].fill(0);
+    std::fs::write(&segment, bytes).unwrap();
+
+    let restore = [
+        "restore",
+        "--snapshot=backup.db",
+        "--ignore-database",
+        "--data-dir=restored",
+        "data",
+    ];
+    for (tool, args) in [
+        ("etcd-dump-wal", &["--key-prefix=k11", "data"][..]),
+        ("etcd-dump-wal", &["--deleted", "data"]),
+        ("varveutl", &restore),
+    ] {
+        let Run { code, err, .. } = run_in(dir, tool, args);
+        assert!(
+            code == Some(1) && err.contains("committed entries follow"),
+            "{args:?}: {err}"
+        );
+    }
+}
+
 #[cfg(target_os = "linux")]
 #[test]
 fn memory_does_not_grow_with_the_wal() {
