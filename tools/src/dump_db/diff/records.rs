@@ -10,6 +10,7 @@ use serde_json::{Map, Value as Json, json};
 use varve_backend::{Bucket, Direction, KeyRange, Snapshot};
 use varve_mvcc::schema;
 use varve_raftnode::membership::Member;
+use varve_state::directory::evidence::FIRST_TERM;
 
 use crate::console::Console;
 use crate::dump_db::decode;
@@ -29,6 +30,8 @@ const BUCKETS: [Bucket; 6] = [
 ];
 
 const RAFT_CONFIGURATION: &str = "raft_configuration";
+/// The kinds of record that a restore replaces.
+const MEMBERSHIP: [&str; 4] = ["cluster", "member", "removed_member", RAFT_CONFIGURATION];
 
 /// A record's kind, and its name as the text output shows it.
 type Name = (&'static str, String);
@@ -71,6 +74,8 @@ struct Side {
     records: BTreeMap<Name, Record>,
     applied: u64,
     auth_revision: u64,
+    /// Whether a restore has written the database, and no leader has since.
+    is_fresh_restore: bool,
     invalid: Vec<String>,
 }
 
@@ -84,6 +89,9 @@ impl Side {
             auth_revision: number(snapshot.get(schema::AUTH, b"authRevision")?).unwrap_or(1),
             ..Self::default()
         };
+        let mut keys = snapshot.scan(schema::KEY, &KeyRange::all(), Direction::Forward)?;
+        let is_in_first_term = number(meta(schema::META_TERM)?) == Some(FIRST_TERM);
+        side.is_fresh_restore = is_in_first_term && keys.next()?.is_some();
         let mut add = |kind, object| {
             side.records
                 .insert((kind, String::new()), Record::of(object))
@@ -119,6 +127,9 @@ impl Side {
                 }
             }
         }
+        // etcd 3.4 does not update the term, but a restore also sets the index to the number of members.
+        let members = side.records.keys().filter(|name| name.0 == "member");
+        side.is_fresh_restore &= side.applied <= members.count() as u64;
         Ok(side)
     }
 }
@@ -251,6 +262,12 @@ pub(super) fn run(
         first.records.remove(&name);
         second.records.remove(&name);
     }
+    let is_restore = first.is_fresh_restore != second.is_fresh_restore;
+    if is_restore {
+        for side in [&mut first, &mut second] {
+            side.records.retain(|name, _| !MEMBERSHIP.contains(&name.0));
+        }
+    }
 
     let names: BTreeSet<_> = first.records.keys().chain(second.records.keys()).collect();
     let (mut expected, mut differing) = (Expected::default(), 0);
@@ -269,8 +286,13 @@ pub(super) fn run(
     }
 
     let (first_index, second_index) = (first.applied, second.applied);
+    let parts = if is_restore {
+        "auth, leases and alarms, but not the membership that the restore has replaced,"
+    } else {
+        "auth, leases, membership and alarms"
+    };
     console.note(&format_args!(
-        "compared auth, leases, membership and alarms at Raft index {first_index} with index {second_index}: {}",
+        "compared {parts} at Raft index {first_index} with index {second_index}: {}",
         plural(differing, "difference")
     ))?;
     expected.report(console)?;
