@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::{Value as Json, json};
 use varve_proto::walpb;
 use varve_state::directory::layout::{DB, LSM, RECEIVED_DB_SUFFIX};
@@ -78,16 +78,16 @@ fn show_path(cli: &Cli, path: &Path, console: &mut Console<'_>) -> Result<bool> 
         _ => false,
     };
     if cli.verify && has_database {
-        match Report::of_database(path, console) {
-            Err(error) if error.is::<InUse>() => {
-                console.warn(&format_args!("the database was not checked: {error}"))?;
-            }
-            report => {
-                let (report, file) = report?;
-                is_good &= report.show(cli, &file, console)?;
-                count += 1;
-            }
-        }
+        let (report, file) = match Report::of_database(path, console) {
+            Err(error) if error.is::<InUse>() => bail!(
+                "failed to check the database in {}: a running member keeps changing it; verify a saved snapshot, or \
+                 pass the .snap files to check only those",
+                path.display()
+            ),
+            report => report?,
+        };
+        is_good &= report.show(cli, &file, console)?;
+        count += 1;
     }
     if count == 0 {
         let path = path.display();

@@ -2,6 +2,8 @@
 //!
 //! Standard output has only the differences that decide the exit code. What was compared, and the differences that
 //! are expected between correct members, are notes.
+use std::path::PathBuf;
+
 use anyhow::{Result, ensure};
 use varve_state::directory::locate::{Kind, Located, locate};
 
@@ -30,18 +32,17 @@ pub(super) fn run(cli: &Cli, args: &Diff, console: &mut Console<'_>) -> Result<b
             "{} is a WAL, so --keys-only, --prefix, --rev and --values-only do not apply",
             input.path.display()
         );
-        let [first, second] = inputs.each_ref().map(|input| match &input.wal {
-            _ if is_wal(input) => Ok(&input.path),
-            Some(wal) if is_directory(input) => Ok(wal),
-            _ => Err(input.unexpected("a WAL")),
+        let [first, second] = inputs.each_ref().map(|input| {
+            let given = is_wal(input).then_some(&input.path);
+            given
+                .or_else(|| wal_of(input))
+                .ok_or_else(|| input.unexpected("a WAL"))
         });
         return Ok(wal::run([first?, second?], args.json, console)? == Outcome::Equal);
     }
 
     let databases = databases(cli, args, console);
-    let wals = inputs
-        .each_ref()
-        .map(|input| input.wal.as_ref().filter(|_| is_directory(input)));
+    let wals = inputs.each_ref().map(wal_of);
     let ([Some(first), Some(second)], false) = (wals, args.is_keys_only()) else {
         return databases;
     };
@@ -64,8 +65,14 @@ pub(super) fn run(cli: &Cli, args: &Diff, console: &mut Console<'_>) -> Result<b
     Ok(wal::run([first, second], args.json, console)? != Outcome::Different && is_equal)
 }
 
-fn is_directory(input: &Located) -> bool {
-    matches!(input.kind, Kind::DataDir | Kind::MemberDir)
+/// The WAL that is compared together with an input's database.
+fn wal_of(input: &Located) -> Option<&PathBuf> {
+    match input.kind {
+        Kind::DataDir | Kind::MemberDir => input.wal.as_ref(),
+        // A member's database and segments were copied into one directory.
+        Kind::SnapDir => Some(&input.path).filter(|dir| wal::exists(dir)),
+        _ => None,
+    }
 }
 
 fn databases(cli: &Cli, args: &Diff, console: &mut Console<'_>) -> Result<bool> {

@@ -20,7 +20,7 @@ mod source;
 
 pub(crate) use loss::{Loss, LossKind, plural};
 pub(crate) use records::Row;
-pub(super) use records::{LOADED_BUCKETS, META_SESSION, is_loadable, is_valid};
+pub(super) use records::{META_SESSION, is_loadable, is_valid};
 pub(crate) use revisions::END;
 
 use revisions::Revisions;

@@ -20,6 +20,8 @@ mod rows;
 enum Severity {
     /// A restore rejects the database.
     Fatal,
+    /// Varve does not start, but etcd may. A restore rejects the database, unless `--skip-hash-check` is given.
+    Overridable,
     /// A restore succeeds with a warning.
     Suspect,
     /// Redundant data is corrupt. [`DbFile::warn_of_caveats`] gives the warning.
@@ -214,9 +216,26 @@ impl Verdict {
         self.faults.iter().map(|fault| fault.1.as_str()).collect()
     }
 
+    fn errors(&self) -> impl Iterator<Item = &str> {
+        let fatal = self.with_severity(Severity::Fatal);
+        fatal.chain(self.with_severity(Severity::Overridable))
+    }
+
     /// The first fault that prevents a restore.
     pub(crate) fn error(&self) -> Option<&str> {
-        self.with_severity(Severity::Fatal).next()
+        self.errors().next()
+    }
+
+    /// Turns the faults that etcd may tolerate into warnings, as `--skip-hash-check` does.
+    pub(crate) fn apply_override(&mut self) {
+        for (severity, fault) in &mut self.faults {
+            if *severity == Severity::Overridable {
+                *severity = Severity::Suspect;
+                fault.push_str(
+                    "; etcd may start with it, but Varve does not. To drop it, restore the output of `varveutl salvage`",
+                );
+            }
+        }
     }
 
     /// Warns if the file is intact, but may not be a backup.
@@ -233,7 +252,7 @@ impl Verdict {
     /// Fails if a restore would, with etcdutl's message, and warns of the other faults.
     pub(crate) fn require_restorable(&self, console: &mut Console<'_>) -> Result<()> {
         self.warn_of_faults(console)?;
-        let errors: Vec<_> = self.with_severity(Severity::Fatal).collect();
+        let errors: Vec<_> = self.errors().collect();
         if !errors.is_empty() {
             let (found, list) = (errors.len(), errors.join("\n"));
             bail!("snapshot file integrity check failed. {found} errors found.\n{list}");

@@ -46,7 +46,7 @@ pub(super) fn copy_file(
 }
 
 fn check_copy(fs: &DynFs, from: &Path, to: &Path, digest: Digest, skip_digest: bool) -> Result<()> {
-    let check_file = |path| check(&DbFile::locate(path, TIMEOUT, false)?, from);
+    let check_file = |path| check(&DbFile::locate(path, TIMEOUT, false)?, from, skip_digest);
     match digest {
         Digest::Good => check_file(from),
         Digest::Mismatch { stored, found } if !skip_digest => {
@@ -64,8 +64,14 @@ fn check_copy(fs: &DynFs, from: &Path, to: &Path, digest: Digest, skip_digest: b
 }
 
 /// Writes an LSM database to `to` as a B+tree file. Syncs the file, but not its directory.
-pub(super) fn export(fs: &DynFs, from: &DbFile, to: &Path, progress: &mut Progress) -> Result<()> {
-    check(from, &from.path)?;
+pub(super) fn export(
+    fs: &DynFs,
+    from: &DbFile,
+    to: &Path,
+    skip_hash_check: bool,
+    progress: &mut Progress,
+) -> Result<()> {
+    check(from, &from.path, skip_hash_check)?;
     let engine = from.lsm()?.context("only LSM databases can be exported")?;
     let (mut image, mut target) = (engine.export()?, Target::create(fs, to)?);
     let mut block = vec![0; BLOCK_BYTES];
@@ -77,8 +83,11 @@ pub(super) fn export(fs: &DynFs, from: &DbFile, to: &Path, progress: &mut Progre
 }
 
 /// Checks `database`, which is `source` or its copy.
-fn check(database: &DbFile, source: &Path) -> Result<()> {
-    let verdict = Verdict::without_digest(database)?;
+fn check(database: &DbFile, source: &Path, skip_hash_check: bool) -> Result<()> {
+    let mut verdict = Verdict::without_digest(database)?;
+    if skip_hash_check {
+        verdict.apply_override();
+    }
     if let Some(error) = verdict.error() {
         bail!(
             "{} is corrupt: {error}. Use another backup, or recover what is readable with `varveutl salvage {} \

@@ -56,7 +56,7 @@ pub(super) fn copy(
 ) -> Result<()> {
     if let Some(engine) = source.lsm()? {
         let mut progress = console.progress(engine.sizes().in_use_bytes);
-        return image::export(fs, source, to, &mut progress);
+        return image::export(fs, source, to, skip_hash_check, &mut progress);
     }
     let mut progress = console.progress(std::fs::metadata(&source.path)?.len());
     image::copy_file(fs, &source.path, to, skip_hash_check, &mut progress)

@@ -5,6 +5,8 @@ use std::path::Path;
 
 use serde_json::Value as Json;
 use sha2::{Digest as _, Sha256};
+use varve_backend::{Batch, Engine as _};
+use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_mvcc::schema;
 use varve_proto::raftpb::{ConfState, Snapshot, SnapshotMetadata};
 use varve_snap::Snapshotter;
@@ -141,6 +143,97 @@ fn record_that_prevents_a_start_is_rejected_and_salvaged() {
         assert_eq!(salvage(dir, "backup", &[]).0, 2, "{bucket}");
         assert_eq!(run(dir, CHECKS[3], "out.db").code, Some(0), "{bucket}");
     }
+}
+
+/// The snapshot `backup`, with a record whose value is invalid as protobuf, as JSON, as a number and as a revision.
+fn backup_with(bucket: varve_backend::Bucket, key: &'static str) -> tempfile::TempDir {
+    let scratch = member(Kind::Lsm);
+    let path = scratch.path().join("backup");
+    let saved = fs::read(&path).unwrap();
+    fs::write(&path, &saved[..saved.len() - 32]).unwrap();
+    let engine = BtreeEngine::open(RealFs::shared(), &path, BtreeOptions::default()).unwrap();
+    let mut batch = Batch::new();
+    batch.put(schema::CLUSTER, "clusterVersion".into(), "3.5.0".into());
+    batch.put(bucket, key.into(), vec![0x0f].into());
+    engine.commit(&batch).unwrap();
+    engine.close().unwrap();
+    drop(fs::remove_file(scratch.path().join("backup.sums")));
+    fs::write(&path, with_digest(&fs::read(&path).unwrap())).unwrap();
+    scratch
+}
+
+/// Restores `path`, and returns the restore's messages and whether a member starts on the result.
+#[track_caller]
+fn restore_and_start(dir: &Path, path: &str, flags: &str) -> (String, bool) {
+    let restore = format!("varveutl snapshot restore --data-dir=new{flags}");
+    let restored = run(dir, &restore, path);
+    assert_eq!(restored.code, Some(0), "{restored:?}");
+    let server = varve_server::Server::builder().data_dir(dir.join("new"));
+    let started = server.start().map(|server| server.shutdown().unwrap());
+    fs::remove_dir_all(dir.join("new")).unwrap();
+    (restored.err, started.is_ok())
+}
+
+#[test]
+fn record_that_etcd_may_tolerate_is_restored_only_on_request() {
+    for (bucket, key) in [
+        (schema::AUTH_ROLES, "role"),
+        (schema::AUTH, "authRevision"),
+        (schema::CLUSTER, "downgrade"),
+        (schema::META, schema::META_SCHEDULED_COMPACT),
+        (schema::META, schema::META_FINISHED_COMPACT),
+    ] {
+        let scratch = backup_with(bucket, key);
+        let dir = scratch.path();
+        assert!(!is_good(dir, "backup", "", key), "{key}");
+        let (messages, starts) = restore_and_start(dir, "backup", " --skip-hash-check");
+        assert!(
+            messages.contains("Varve does not") && !starts,
+            "{key}: {messages}"
+        );
+        assert_eq!(salvage(dir, "backup", &[]).0, 2, "{key}");
+        assert!(restore_and_start(dir, "out.db", "").1, "{key}");
+    }
+}
+
+#[test]
+fn record_that_a_restore_replaces_is_only_reported() {
+    for (bucket, key) in [
+        (schema::MEMBERS, "1f"),
+        (schema::MEMBERS_REMOVED, "not hex"),
+        (schema::META, schema::META_CONSISTENT_INDEX),
+        (schema::META, schema::META_TERM),
+    ] {
+        let scratch = backup_with(bucket, key);
+        let dir = scratch.path();
+        assert_eq!(run(dir, CHECKS[0], "backup").code, Some(0), "{key}");
+        assert_eq!(run(dir, CHECKS[3], "backup").code, Some(1), "{key}");
+        let (messages, starts) = restore_and_start(dir, "backup", "");
+        assert!(
+            messages.contains("failed to decode") && starts,
+            "{key}: {messages}"
+        );
+    }
+}
+
+#[test]
+fn diff_compares_the_wals_of_flat_directories() {
+    let scratch = tempfile::tempdir().unwrap();
+    let dir = scratch.path();
+    for name in ["a", "b"] {
+        let data = dir.join("data").join(name);
+        let server = varve_server::Server::builder().data_dir(&data);
+        let server = server.start().unwrap();
+        Operator::of(&server).put(varve_client::put("key", name));
+        server.shutdown().unwrap();
+        fs::rename(data.join("member/wal"), dir.join(name)).unwrap();
+        for file in fs::read_dir(data.join("member/snap")).unwrap() {
+            let file = file.unwrap();
+            fs::rename(file.path(), dir.join(name).join(file.file_name())).unwrap();
+        }
+    }
+    let compared = run(dir, "etcd-dump-db diff a", "b");
+    assert!(compared.out.contains("! the WALs fork"), "{compared:?}");
 }
 
 #[test]

@@ -7,6 +7,8 @@ use varve_proto::authpb::Role;
 use varve_proto::etcdserverpb::AlarmMember;
 use varve_proto::leasepb::Lease;
 use varve_proto::mvccpb::KeyValue;
+use varve_raftnode::membership::Member;
+use varve_state::apply::downgrade::Downgrade;
 
 use crate::dump_db::user::User;
 
@@ -55,22 +57,23 @@ impl Row {
     }
 }
 
-/// The buckets other than `key` whose records a member decodes at startup.
-pub(in crate::dump_db) const LOADED_BUCKETS: [Bucket; 4] = [
-    schema::LEASE,
-    schema::AUTH_USERS,
-    schema::AUTH_ROLES,
-    schema::ALARM,
-];
-
-/// Whether a member can decode this record, if it is in one of [`LOADED_BUCKETS`]. A snapshot's digest does not prove
+/// Whether a member can decode this record of a bucket other than `key` at startup. A snapshot's digest does not prove
 /// that, because the member computes it over whatever its disk returns.
 pub(in crate::dump_db) fn is_loadable(bucket: Bucket, key: &[u8], value: &[u8]) -> bool {
-    match bucket {
-        schema::LEASE => Lease::decode(value).is_ok(),
-        schema::AUTH_USERS => User::decode(value).is_ok(),
-        schema::AUTH_ROLES => Role::decode(value).is_ok(),
-        schema::ALARM => AlarmMember::decode(key).is_ok(),
+    let name = std::str::from_utf8(key).unwrap_or_default();
+    match (bucket, name) {
+        (schema::LEASE, _) => Lease::decode(value).is_ok(),
+        (schema::AUTH_USERS, _) => User::decode(value).is_ok(),
+        (schema::AUTH_ROLES, _) => Role::decode(value).is_ok(),
+        (schema::ALARM, _) => AlarmMember::decode(key).is_ok(),
+        (schema::META, schema::META_CONSISTENT_INDEX | schema::META_TERM)
+        | (schema::AUTH, "authRevision") => value.len() == 8,
+        (schema::META, schema::META_SCHEDULED_COMPACT | schema::META_FINISHED_COMPACT) => {
+            RowKey::decode(value).is_ok()
+        }
+        (schema::CLUSTER, "downgrade") => serde_json::from_slice::<Downgrade>(value).is_ok(),
+        (schema::MEMBERS, _) => serde_json::from_slice::<Member>(value).is_ok(),
+        (schema::MEMBERS_REMOVED, _) => u64::from_str_radix(name, 16).is_ok(),
         _ => true,
     }
 }

@@ -3,14 +3,14 @@ use std::path::Path;
 
 use bytes::Bytes;
 use prost::Message as _;
-use varve_backend::{Direction, KeyRange, Result, Snapshot};
+use varve_backend::{Bucket, Direction, KeyRange, Result, Snapshot};
 use varve_backend_btree::{LeafValue, PageContent};
 use varve_mvcc::{RowKey, schema};
 use varve_proto::mvccpb::KeyValue;
 
 use super::{Fault, Severity};
 use crate::dump_db::file::Reading;
-use crate::dump_db::recover::{LOADED_BUCKETS, is_loadable};
+use crate::dump_db::recover::is_loadable;
 
 /// The faults of each severity that are listed.
 const MAX_FAULTS: usize = 1000;
@@ -42,21 +42,37 @@ impl Faults {
     }
 }
 
-/// Checks leases, users, roles and alarms.
+/// Checks the buckets other than `key`.
 pub(super) fn in_records(path: &Path, snapshot: &dyn Snapshot) -> Result<Vec<Fault>> {
     let mut faults = Vec::new();
-    for bucket in LOADED_BUCKETS {
+    for bucket in schema::ALL_BUCKETS {
+        if bucket == schema::KEY {
+            continue;
+        }
+        let limit = faults.len() + MAX_FAULTS;
         let mut records = snapshot.scan(bucket, &KeyRange::all(), Direction::Forward)?;
         while let Some((key, value)) = records.next()? {
-            if faults.len() < MAX_FAULTS && !is_loadable(bucket, &key, &value) {
+            if faults.len() < limit && !is_loadable(bucket, &key, &value) {
+                let severity = severity_of_record(bucket, &key);
                 let (path, key) = (path.display(), key.escape_ascii());
                 let fault =
                     format!("{path}: bucket {bucket}: failed to decode the record \"{key}\"");
-                faults.push((Severity::Fatal, fault));
+                faults.push((severity, fault));
             }
         }
     }
     Ok(faults)
+}
+
+fn severity_of_record(bucket: Bucket, key: &[u8]) -> Severity {
+    match (bucket, std::str::from_utf8(key).unwrap_or_default()) {
+        // A restore replaces these.
+        (schema::MEMBERS | schema::MEMBERS_REMOVED, _)
+        | (schema::META, schema::META_CONSISTENT_INDEX | schema::META_TERM) => Severity::Suspect,
+        // etcd does not start with these either.
+        (schema::LEASE | schema::AUTH_USERS | schema::ALARM, _) => Severity::Fatal,
+        _ => Severity::Overridable,
+    }
 }
 
 /// Checks the `key` bucket.
