@@ -68,7 +68,7 @@ bugs! {
     an_unconfirmed_copy_that_outvotes: UncomparedAgrees, Recovery, 31, "was outvoted";
     a_promotion_that_skips_the_tail: PromotionSkipsTail, Recovery, 62, "different content";
     a_promoted_standby_taken_for_a_peer: PromotedPeerIsOwn, Recovery, 355, "not healthy";
-    a_wal_of_another_history: FingerprintIgnored, Recovery, 0, "WAL of another history";
+    a_wal_of_another_history: FingerprintIgnored, Recovery, 22, "state machine safety:";
     a_join_that_restarts_as_a_bootstrap: JoinForgotten, Recovery, 10, "has revision 1";
     an_old_member_that_joins_a_restored_cluster: OldMemberAdmitted, Recovery, 3, "state machine safety:";
     a_restart_without_a_donor: RestartWithoutDonor, Recovery, 5, "was outvoted";

@@ -107,9 +107,11 @@ impl Repair<'_> {
         if ignores_extent {
             (stored.index, stored.members) = (Some(0), None);
         }
+        let ignores_pairing =
+            RecoveryBug::FingerprintIgnored.is_enabled() && stored.corruption.is_none();
         stored
             .fingerprint
-            .take_if(|_| ignores_extent || RecoveryBug::FingerprintIgnored.is_enabled());
+            .take_if(|_| ignores_extent || ignores_pairing);
 
         let mut found = self.files.examine(database, stored, journal)?;
         let auto_repair = config.auto_repair || found.is_approved;

@@ -1,8 +1,8 @@
 //! A peer whose database is wrong, and that no third member can contradict.
 use std::path::Path;
 
-use varve_backend::{Batch, Bucket, Direction, Engine as _, KeyRange, Stamp};
-use varve_backend_btree::{BtreeEngine, BtreeOptions};
+use varve_backend::{Batch, Bucket, Direction, Engine as _, KeyRange};
+use varve_backend_btree::BtreeEngine;
 use varve_mvcc::schema::{AUTH, AUTH_ROLES, KEY};
 
 use super::group::Group;
@@ -33,8 +33,12 @@ fn tamper(group: &mut Group, change: fn(&Path)) {
     wait_logged(group, 0, "became pre-candidate");
 }
 
-/// The key `other` is on another page than the one that `stop_and_corrupt` damages.
 fn beside_wrong_donor(change: fn(&Path), compacts: bool) -> Group {
+    with_wrong_donor(change, compacts, false)
+}
+
+/// The key `other` is on another page than the one that `stop_and_corrupt` damages.
+fn with_wrong_donor(change: fn(&Path), compacts: bool, is_wal_proven: bool) -> Group {
     let mut group = cluster(2, &["--backend=btree"]);
     group.ctl(&[0], &["role", "add", "tenant"]);
     for n in 0..8 {
@@ -45,6 +49,12 @@ fn beside_wrong_donor(change: fn(&Path), compacts: bool) -> Group {
     if compacts {
         group.ctl(&[1], &["compact", "--physical", "13"]);
     }
+    if !is_wal_proven {
+        // The fingerprint is lost with the checksums, and the restart computes only those again.
+        group.seats[1].stop();
+        std::fs::remove_file(group.seats[1].data_dir.join("member/snap/db.sums")).unwrap();
+        group.restart(1);
+    }
     stop_and_corrupt(&mut group, 1);
     tamper(&mut group, change);
     group
@@ -52,7 +62,7 @@ fn beside_wrong_donor(change: fn(&Path), compacts: bool) -> Group {
 
 #[test]
 fn the_own_wal_comes_before_an_unconfirmed_donor() {
-    let mut group = beside_wrong_donor(forge, false);
+    let mut group = with_wrong_donor(forge, false, true);
     group.restart(1);
     assert_serves_the_value(&group, 1);
     assert_eq!(value(&group, 1, "other"), "genuine");
@@ -97,13 +107,7 @@ fn an_unconfirmed_donor_must_not_have_missed_an_auth_change() {
 }
 
 fn assert_is_refused(mut group: Group, difference: &str) {
-    // Without a fingerprint, the WAL is no source.
     let member = group.seats[1].data_dir.join("member");
-    let (fs, mut batch) = (varve_vfs::RealFs::shared(), Batch::new());
-    batch.set_stamp(Stamp::from_array([0]));
-    BtreeEngine::open_with_checksums(fs, &member.join("snap/db"), BtreeOptions::default())
-        .and_then(|engine| engine.commit(&batch))
-        .unwrap();
     group.start(1, &[0, 1], "new");
     wait_logged(
         &group,

@@ -69,7 +69,8 @@ impl World<'_> {
 
     /// Waits until the machines are healthy, also after a scrub. Returns false if they never are.
     pub(super) fn await_health(&mut self, machines: &[u64]) -> Result<bool, Violation> {
-        let mut settled_ticks = 0;
+        // A starting member's request to its peers can take many ticks.
+        let (mut settled_ticks, deadline) = (0, self.now() + 5 * u64::from(PATIENCE_TICKS) * TICK);
         for tick in 0..PATIENCE_TICKS {
             let is_healthy = self.is_healthy(machines);
             if is_healthy && !machines.iter().any(|id| self.slot(*id).may_be_unreadable()) {
@@ -95,7 +96,7 @@ impl World<'_> {
             } else {
                 0
             };
-            if settled_ticks > 3 * ROUND_TICKS {
+            if settled_ticks > 3 * ROUND_TICKS || self.now() > deadline {
                 break;
             }
         }

@@ -68,7 +68,7 @@ impl World<'_> {
         self.restore_health(may_need_operator)
     }
 
-    /// A member is started once with the WAL of its clone, which has the same IDs and has gone further.
+    /// A member is started once with the WAL of its clone, which has the same IDs and has come as far.
     pub(super) fn start_with_wal_of(&mut self, id: u64, clone: u64) -> Checked {
         self.restore_health(false)?;
         let applied = |world: &Self, id| {
@@ -76,17 +76,25 @@ impl World<'_> {
                 .member(id)
                 .map(|member| member.node().status().applied)
         };
-        // Its stop can add a few entries.
-        let own = applied(self, id).unwrap_or_default() + 5;
-        self.stop_cleanly(id)?;
+        // With a snapshot beyond the database's index, the WAL would be rejected without a fingerprint.
         for _ in 0..200 {
-            if applied(self, clone).is_none_or(|theirs| theirs > own) {
+            if applied(self, id) > applied(self, clone) {
+                break;
+            }
+            self.write(id)?;
+            self.run_for(TICK)?;
+        }
+        self.restore_health(false)?;
+        let own = applied(self, id);
+        self.stop(id);
+        for _ in 0..200 {
+            if applied(self, clone).is_none() || applied(self, clone) >= own {
                 break;
             }
             self.write(clone)?;
             self.run_for(TICK)?;
         }
-        if applied(self, clone) <= Some(own) || self.has_latent_damage() {
+        if applied(self, clone) < own || self.has_latent_damage() {
             return Ok(());
         }
         self.stop_cleanly(clone)?;
