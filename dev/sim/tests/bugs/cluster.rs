@@ -70,7 +70,7 @@ bugs! {
     a_promoted_standby_taken_for_a_peer: PromotedPeerIsOwn, Recovery, 355, "not healthy";
     a_wal_of_another_history: FingerprintIgnored, Recovery, 22, "state machine safety:";
     a_join_that_restarts_as_a_bootstrap: JoinForgotten, Recovery, 10, "has revision 1";
-    an_old_member_that_joins_a_restored_cluster: OldMemberAdmitted, Recovery, 3, "state machine safety:";
+    an_old_member_that_joins_a_restored_cluster: OldMemberAdmitted, Recovery, 3, "keeps running beside";
     a_restart_without_a_donor: RestartWithoutDonor, Recovery, 5, "was outvoted";
     members_restored_to_different_points: ClusterIdIgnoresPoint, Archive, 0, "state machine safety:";
     a_stale_claim_of_a_partitioned_member: UnconfirmedHeartbeat, Archive, 0, "claims an age";
