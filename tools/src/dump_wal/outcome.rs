@@ -54,6 +54,10 @@ impl Effect {
                 go_quoted(detail.as_bytes())
             ));
         }
+        if let Some(guess) = outcome.guess {
+            let (revision, changed) = (guess.revision, guess.has_changed_keys);
+            words.push(format!("guess=(revision:{revision},changed:{changed})"));
+        }
         if outcome.is_matched && outcome.status() != Status::Unknown {
             words.push("source=history".to_owned());
         }
@@ -86,6 +90,10 @@ impl Effect {
         }
         if let Some(detail) = &outcome.detail {
             object[self.detail_name()] = detail.as_str().into();
+        }
+        if let Some(guess) = outcome.guess {
+            object["guess"] =
+                json!({"revision": guess.revision, "changed": guess.has_changed_keys});
         }
         if matches!(outcome.status(), Status::Applied | Status::Rejected) {
             object["source"] = if outcome.is_matched {

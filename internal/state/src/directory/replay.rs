@@ -8,6 +8,7 @@
 //! 1. The inputs are only read. Everything else goes to unlinked temporary files, which no exit can leave behind.
 //! 2. Memory holds a database's key index, and nothing per entry.
 //! 3. No outcome is returned before every available database has been compared with the replay.
+//! 4. An outcome holds for every history that fits the files. What holds only for the likeliest one is a [`Guess`].
 mod analysis;
 mod deleted;
 mod error;
@@ -26,7 +27,7 @@ pub use analysis::{Analysis, Inputs};
 pub use deleted::{Deleted, deleted_keys};
 pub use error::Error;
 pub use log::{Log, Logged, Outline, Segments};
-pub use outcome::{Change, Outcome, Outcomes, Status};
+pub use outcome::{Change, Guess, Outcome, Outcomes, Status};
 pub use roll_forward::{RollForward, RolledForward};
 pub use scratch::Scratch;
 pub use stored::{Role, Source, Stored};

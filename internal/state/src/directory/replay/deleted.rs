@@ -48,6 +48,7 @@ pub struct Deleted {
     /// `None` if the value comes from a database.
     #[prost(uint64, optional, tag = "5")]
     pub put_index: Option<u64>,
+    /// Without a `delete_revision`, another selected entry may be the one that deleted the key.
     #[prost(uint64, tag = "6")]
     pub delete_index: u64,
     #[prost(int64, optional, tag = "7")]
@@ -92,6 +93,8 @@ pub fn deleted_keys<E: From<Error>>(
     let mut rows = rows.map_err(Error::from)?;
     while let Some((_, row)) = rows.next().map_err(Error::from)? {
         let mut deleted = decode(row)?;
+        // The key's final absence proves a deletion only if nothing can have written the key since.
+        let is_last_write = table.get(&row_key(&deleted.key))?.as_ref() == Some(&deleted);
         // The state says nothing about an uncommitted deletion.
         if let Some(state) = &last_state
             && deleted.delete_index <= analysis.last_index
@@ -104,6 +107,7 @@ pub fn deleted_keys<E: From<Error>>(
         }
         let is_gone = deleted.exists == Some(false)
             && sees_all
+            && is_last_write
             && log.outline.reach(deleted.delete_index) >= analysis.last_index;
         deleted.is_confirmed &= !deleted.may_exist || is_gone;
         visit(deleted)?;
@@ -132,7 +136,8 @@ impl Table<'_> {
             if index >= self.indexes.end {
                 continue;
             }
-            let outcome = (analysis.outcomes).of(self.log, &logged, |it| self.change(index, it))?;
+            let outcome =
+                (analysis.outcomes).with_guesses(self.log, &logged, |it| self.change(index, it))?;
             match outcome.status() {
                 _ if outcome.revision.is_some() => {}
                 Status::Overwritten | Status::Rejected => {}
@@ -203,10 +208,18 @@ impl Table<'_> {
         };
         if change.is_delete {
             let live = self.get(&row_key(&known.key))?;
+            if change.is_guess {
+                // This only supplies a value. The entry's request then counts as a possible deletion.
+                if live.is_none_or(|it| it.value != known.value || it.lease != known.lease) {
+                    (known.is_confirmed, known.put_index, known.stale_revision) = (false, None, 0);
+                    self.put(&known);
+                }
+                return Ok(());
+            }
             known.put_index = live.and_then(|it| it.put_index.filter(|_| it.value == known.value));
             known.delete_revision = Some(change.revision);
             self.delete(known, index, true);
-        } else {
+        } else if !change.is_guess {
             self.put(&known);
         }
         Ok(())
@@ -260,12 +273,7 @@ impl Table<'_> {
             }
             (Some(mut live), Some(revision)) if (1..=live.stale_revision).contains(&revision) => {
                 live.is_confirmed = false;
-                if live.may_exist {
-                    let earlier = live.delete_index;
-                    self.delete(live, earlier, false);
-                } else {
-                    self.put(&live);
-                }
+                self.put(&live);
                 return Ok(());
             }
             (live, _) => live.unwrap_or_default(),

@@ -94,7 +94,7 @@ impl<'a> Replay<'a> {
             for witness in self.witnesses {
                 compare_revision(&store.backend().view(), witness, index, revision)?;
             }
-            recorder.revision(index, store, revision)?;
+            recorder.revision(index, store, revision, false)?;
         }
         if let Some(change) = step.v2_change {
             recorder.change(index, change)?;

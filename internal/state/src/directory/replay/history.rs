@@ -5,13 +5,11 @@
 //! evaluates each request at the lowest and the highest revision that remain possible. An outcome is reported only if
 //! those are equal, and leave one possibility.
 //!
-//! # Assumption
 //! A request that fails because it had already succeeded before the WAL's first entry looks like the one that
-//! succeeded. Clients repeat deletions and conditional creations at will, and any write during an alarm. Of the other
-//! writes, one of the WAL's first [`MAX_FAILURES`] is assumed to have succeeded.
+//! succeeded. So the bounds meet only after a request that would have written again, such as an unconditional put, or the
+//! creation of a key that no longer exists. Until then, the lowest revision yields a [`Guess`].
 use varve_mvcc::{ReadView, Store};
 use varve_proto::etcdserverpb::alarm_request::AlarmAction;
-use varve_proto::etcdserverpb::compare::TargetUnion;
 use varve_proto::etcdserverpb::{AlarmType, InternalRaftRequest};
 use varve_proto::raftpb::{Entry, EntryType};
 use varve_proto::rpc::RpcError;
@@ -19,7 +17,7 @@ use varve_proto::rpc::RpcError;
 use super::error::Error;
 use super::log::Log;
 use super::offline::{load_auth, open_store};
-use super::outcome::{Outcome, Recorder, Status};
+use super::outcome::{Guess, Outcome, Recorder, Status};
 use super::request::{At, as_txn, deletes, revoked_lease, strip_put_options, strip_ranges};
 use super::scratch::{Cursor, Scratch};
 use super::stored::{Stored, revision_before, rows};
@@ -29,7 +27,7 @@ use crate::apply::v2::request_in;
 use crate::apply::{Alarms, FlatTxn, Level, Op};
 use crate::auth::{AuthStore, Identity};
 
-const MAX_FAILURES: i64 = 64;
+const MAY_REPEAT: &str = "the database's history also fits if it repeats an older request";
 const ONLY_KEYS: &str = "the database's history shows only changes of keys";
 
 /// The database's newest values that the WAL's puts explain.
@@ -126,8 +124,6 @@ struct History<'a> {
     auth: AuthStore,
     /// After this entry, the auth store and the absence of alarms are as in the database.
     horizon: u64,
-    /// How many writes at the start can be failed repetitions.
-    repeats: i64,
 }
 
 /// Matches the entries from `first` to the database's index, and records the outcomes of those after `recorded`.
@@ -145,47 +141,53 @@ pub(super) fn explain(
         auth: load_auth(&store)?,
         store,
         horizon: 0,
-        repeats: 0,
     };
     let mut entries = history.spool_entries(log, first, scratch)?;
     let (start, mut bounds, matched) = history.bound_revisions(&mut entries, scratch)?;
     let compacted = stored.compacted;
-    let (mut low, mut high) = (start.low, start.low.max(compacted));
-    let mut repeats = history.repeats;
+    let Bounds { mut low, mut high } = start;
     while let (Some(entry), Some(after)) = (entries.next::<Entry>()?, bounds.previous::<Bounds>()?)
     {
         let (index, write) = (entry.index, history.write_in(&entry));
-        let mut found = None;
-        low = low.max(after.low - 1);
-        if low >= compacted {
-            high = after.high.min(high + std::mem::take(&mut repeats));
-            let moves = |revision| history.moves(&entry, write.as_ref(), revision, after);
-            let Some((lowest, at_lowest)) = first_possible(low..=high, moves)? else {
-                return Err(history.unexplained(index));
-            };
-            let highest = first_possible((lowest + 1..=high).rev(), moves)?;
-            let (highest, at_highest) = highest.unwrap_or_else(|| (lowest, at_lowest.clone()));
-            low = lowest + i64::from(at_lowest.keep.is_none());
-            high = highest + i64::from(at_highest.raise.is_some());
-            if lowest == highest && low == high {
-                found = at_lowest.keep.or(at_lowest.raise).map(|outcome| Outcome {
+        let moves = |revision| history.moves(&entry, write.as_ref(), revision, after);
+        (low, high) = (low.max(after.low - 1), high.min(after.high));
+        // Nothing can be evaluated below the compaction revision.
+        let highest = first_possible((low.max(compacted)..=high).rev(), moves)?;
+        let lowest = match &highest {
+            _ if low < compacted => None,
+            None => return Err(history.unexplained(index)),
+            Some((top, _)) => first_possible(low..*top, moves)?.or_else(|| highest.clone()),
+        };
+        let top = highest.as_ref().map(|(revision, _)| *revision);
+        high = match highest {
+            Some((revision, moves)) => revision + i64::from(moves.raise.is_some()),
+            None => compacted.min(high + i64::from(write.is_some())),
+        };
+        let certain = (write.as_ref()).filter(|write| write.certain_operations().is_some());
+        let mut found = certain.map(|write| write.applied(vec![true]));
+        if let Some((before, moves)) = lowest {
+            low = before + i64::from(moves.keep.is_none());
+            let has_one_move = moves.keep.is_none() || moves.raise.is_none();
+            let is_proven = has_one_move && top == Some(before);
+            if is_proven {
+                found = moves.keep.or(moves.raise).map(|outcome| Outcome {
                     revision: Some(low).filter(|_| request_in(&entry).is_none()),
                     ..outcome
                 });
-                if low > lowest && index > recorded {
-                    recorder.revision(index, &history.store, low)?;
-                }
+            } else if has_one_move && write.is_some() {
+                found
+                    .get_or_insert_with(|| Outcome::unknown(MAY_REPEAT))
+                    .guess = Some(Guess {
+                    revision: low,
+                    has_changed_keys: low > before,
+                });
             }
-        } else if let Some(write) = &write {
-            // Nothing can be evaluated below the compaction revision, but this may already be above it.
-            repeats = (repeats - 1).max(0);
-            high += i64::from(history.may_write(write, high + 1)?.is_some());
+            if low > before && index > recorded {
+                recorder.revision(index, &history.store, low, !is_proven)?;
+            }
         }
         low = low.max(after.low);
-        let certain = write.filter(|write| write.certain_operations().is_some());
-        if let Some(outcome) = found.or(certain.map(|write| write.applied(vec![true])))
-            && index > recorded
-        {
+        if let Some(outcome) = found.filter(|_| index > recorded) {
             recorder.outcome(Outcome {
                 index,
                 is_matched: true,
@@ -210,27 +212,15 @@ fn first_possible(
 }
 
 impl History<'_> {
-    /// Returns a cursor at the end, and sets the horizon and the number of repetitions.
+    /// Returns a cursor at the end, and sets the horizon.
     fn spool_entries(&mut self, log: &Log, first: u64, scratch: &Scratch) -> Result<Cursor, Error> {
         let (mut spool, index) = (scratch.spool()?, self.stored.index);
         let (mut auth_change, mut was_enabled) = (0, self.auth.is_enabled());
         let is_ahead = self.stored.may_be_ahead_of_index();
-        let (mut writes, mut expected, mut starts_with_alarm) = (0, 0, None);
         for entry in log.between(first - 1, if is_ahead { u64::MAX } else { index }) {
             let entry = entry?;
-            let request = v3_in(&entry).map(|asked| asked.request);
-            let txn = request.as_ref().and_then(as_txn);
-            if txn.is_some() || request.as_ref().and_then(revoked_lease).is_some() {
-                writes += 1;
-                if expected < MAX_FAILURES {
-                    expected += i64::from(txn.as_ref().is_some_and(is_expected_to_write));
-                    self.repeats = writes;
-                }
-            }
-            if let Some(Request::Other(other)) = request {
-                let action = other.alarm.map(|alarm| alarm.action());
-                if let Some(action) = action.filter(|action| *action != AlarmAction::Get) {
-                    starts_with_alarm.get_or_insert(action == AlarmAction::Deactivate);
+            if let Some(Request::Other(other)) = v3_in(&entry).map(|asked| asked.request) {
+                if (other.alarm).is_some_and(|alarm| alarm.action() != AlarmAction::Get) {
                     self.horizon = entry.index;
                 } else if changes_auth(&other) {
                     auth_change = entry.index;
@@ -245,12 +235,8 @@ impl History<'_> {
             self.horizon = self.horizon.max(auth_change);
         }
         let alarms = Alarms::load(self.view.backend_view())?;
-        let ends_with_alarm = !alarms.list(AlarmType::None).is_empty();
-        if ends_with_alarm {
+        if !alarms.list(AlarmType::None).is_empty() {
             self.horizon = index;
-        }
-        if starts_with_alarm.unwrap_or(ends_with_alarm) {
-            self.repeats = writes;
         }
         let mut cursor = spool.into_cursor()?;
         cursor.seek_to_end();
@@ -437,23 +423,6 @@ impl History<'_> {
             raise: raise.filter(|_| is_possible(revision + 1)),
         })
     }
-}
-
-/// Whether it is a put that is unconditional or has a lease, or a write that requires a revision.
-fn is_expected_to_write(txn: &FlatTxn) -> bool {
-    let mut guards = txn.levels().iter().flat_map(|level| &level.compare);
-    let is_unconditional = guards.clone().next().is_none();
-    let requires_revision = guards.any(|guard| {
-        matches!(
-            guard.target_union,
-            Some(TargetUnion::ModRevision(1..) | TargetUnion::CreateRevision(1..))
-        )
-    });
-    txn.all_operations().any(|op| match op {
-        Op::Put(put) => requires_revision || is_unconditional || put.lease != 0,
-        Op::DeleteRange(_) => requires_revision,
-        _ => false,
-    })
 }
 
 fn changes_auth(request: &InternalRaftRequest) -> bool {

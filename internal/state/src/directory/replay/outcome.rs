@@ -40,6 +40,19 @@ pub struct Outcome {
     /// Whether it was derived from a database's history instead of a replay.
     #[prost(bool, tag = "6")]
     pub is_matched: bool,
+    /// Only an outcome without a revision can have one.
+    #[prost(message, optional, tag = "7")]
+    pub guess: Option<Guess>,
+}
+
+/// What an entry did if no failed request in the WAL repeats an older one. The files do not prove this.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Guess {
+    /// The store's revision after the entry.
+    #[prost(int64, tag = "1")]
+    pub revision: i64,
+    #[prost(bool, tag = "2")]
+    pub has_changed_keys: bool,
 }
 
 impl Outcome {
@@ -89,6 +102,9 @@ pub struct Change {
     pub(super) value: Option<Bytes>,
     #[prost(int64, tag = "6")]
     pub(super) lease: i64,
+    /// Whether it belongs to a [`Guess`].
+    #[prost(bool, tag = "7")]
+    pub(super) is_guess: bool,
 }
 
 /// An entry's changes precede its outcome.
@@ -139,6 +155,7 @@ impl Recorder {
         index: u64,
         store: &Store,
         revision: i64,
+        is_guess: bool,
     ) -> Result<(), Error> {
         if self.spool.is_none() {
             return Ok(());
@@ -158,6 +175,7 @@ impl Recorder {
                 key,
                 is_delete,
                 is_v2: false,
+                is_guess,
                 revision,
                 lease: pair.as_ref().map_or(0, |pair| pair.lease),
                 value: pair.map(|pair| pair.value),
@@ -205,6 +223,17 @@ pub struct Outcomes {
 impl Outcomes {
     /// Passes the entry's changes to `on_change`, and returns its outcome.
     pub fn of(
+        &mut self,
+        log: &Log,
+        logged: &Logged,
+        mut on_change: impl FnMut(Change) -> Result<(), Error>,
+    ) -> Result<Outcome, Error> {
+        let proven = |it: Change| if it.is_guess { Ok(()) } else { on_change(it) };
+        self.with_guesses(log, logged, proven)
+    }
+
+    /// Like [`of`](Self::of), and also passes the changes of a [`Guess`].
+    pub(super) fn with_guesses(
         &mut self,
         log: &Log,
         logged: &Logged,

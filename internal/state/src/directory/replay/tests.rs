@@ -24,6 +24,7 @@ use crate::{Identity, InitialCluster, MemberPlace};
 
 mod guesses;
 mod restores;
+mod truth;
 
 fn put_op(key: &str, value: &str) -> PutRequest {
     PutRequest {
@@ -352,8 +353,9 @@ fn matched_outcomes_equal_replayed_ones() {
                     (expected.status, &expected.branches),
                     "{what}"
                 );
-                known += 1;
             }
+            let revision = found.revision.or(found.guess.map(|it| it.revision));
+            known += u32::from(revision == expected.revision);
         }
         assert!(known > 200, "seed {seed}: {known}");
     }

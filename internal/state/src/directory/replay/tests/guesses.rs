@@ -1,9 +1,27 @@
 //! What the files do not decide is not reported as certain.
-use varve_proto::etcdserverpb::LeaseRevokeRequest;
-
 use super::*;
 
-fn delete_all() -> InternalRaftRequest {
+pub(super) fn leased(key: &str, value: &str, lease: i64) -> InternalRaftRequest {
+    let mut request = put(key, value);
+    request.put.as_mut().unwrap().lease = lease;
+    request
+}
+
+pub(super) fn grant(id: i64) -> InternalRaftRequest {
+    InternalRaftRequest {
+        lease_grant: Some(LeaseGrantRequest { id, ttl: 9 }),
+        ..InternalRaftRequest::default()
+    }
+}
+
+pub(super) fn revoke(id: i64) -> InternalRaftRequest {
+    InternalRaftRequest {
+        lease_revoke: Some(varve_proto::etcdserverpb::LeaseRevokeRequest { id }),
+        ..InternalRaftRequest::default()
+    }
+}
+
+pub(super) fn delete_all() -> InternalRaftRequest {
     InternalRaftRequest {
         delete_range: Some(DeleteRangeRequest {
             key: "a".into(),
@@ -42,8 +60,6 @@ fn deleted_without_base(requests: &[InternalRaftRequest], start: u64) -> (String
 
 #[test]
 fn a_range_deletion_does_not_claim_keys_that_were_gone() {
-    let mut leased = put("leased", "v");
-    leased.put.as_mut().unwrap().lease = 7;
     let requests = [
         guarded("gone", 0, Some("v")),
         guarded("gone", 3, None),
@@ -52,15 +68,9 @@ fn a_range_deletion_does_not_claim_keys_that_were_gone() {
         guarded("updated", 0, Some("old")),
         guarded("updated", 7, Some("new")),
         guarded("updated", 7, None),
-        InternalRaftRequest {
-            lease_grant: Some(LeaseGrantRequest { id: 7, ttl: 9 }),
-            ..InternalRaftRequest::default()
-        },
-        leased,
-        InternalRaftRequest {
-            lease_revoke: Some(LeaseRevokeRequest { id: 7 }),
-            ..InternalRaftRequest::default()
-        },
+        grant(7),
+        leased("leased", "v", 7),
+        revoke(7),
         delete_all(),
     ];
     let selected = deleted_without_base(&requests, 12);
@@ -110,4 +120,62 @@ fn a_long_run_of_repetitions_is_not_taken_for_the_originals() {
             assert!(!is_wrong, "{outcome:?}");
         }
     }
+}
+
+#[test]
+fn a_keys_absence_does_not_confirm_a_deletion_before_a_later_put() {
+    let requests = [
+        grant(7),
+        put("k", "old"),
+        guarded("k", 99, None),
+        leased("k", "new", 7),
+        leased("k", "rejected", 8),
+        revoke(7),
+    ];
+    let (found, _) = deleted_without_base(&requests, 1);
+    assert!(found.starts_with("k=") && found.ends_with('?'), "{found}");
+}
+
+#[test]
+fn updates_alone_yield_only_guesses() {
+    let updates: Vec<_> = (2..100).map(|at| guarded("k", at, Some("v"))).collect();
+    let (created, removed) = ([put("k", "v")], [guarded("k", 100, None)]);
+    // The WAL has the same requests and the database the same keys, whether the updates succeeded or are repetitions.
+    let originals = entries(1, 1, &[&created[..], &updates].concat());
+    let repeated = entries(1, 1, &[&created[..], &updates, &updates].concat());
+    for (all, first) in [(&originals, 1), (&repeated, 99)] {
+        let disk = Disk::with(&all[first..]);
+        let outcomes = disk.outcomes(None, Some(&disk.database(Role::Member, all)));
+        for (outcome, revision) in outcomes.iter().zip(3..) {
+            let guess = Guess {
+                revision,
+                has_changed_keys: true,
+            };
+            let found = (outcome.status(), outcome.revision, outcome.guess);
+            assert_eq!(found, (Status::Unknown, None, Some(guess)));
+        }
+    }
+    // A guess supplies a value that is older than the WAL.
+    let all = entries(1, 1, &[&created[..], &updates, &removed].concat());
+    let disk = Disk::with(&all[99..]);
+    let database = disk.database(Role::Member, &all);
+    assert_eq!(deleted(&disk, Some(&database), 1).0, "k=v@100?");
+}
+
+#[test]
+fn a_deletion_after_a_compacted_creation_is_certain() {
+    let requests = [
+        put("k", "purged"),
+        guarded("pod", 0, Some("v")),
+        guarded("k", 2, Some("v")),
+        compact(4),
+        guarded("k", 4, Some("v")),
+        guarded("pod", 3, None),
+        guarded("k", 5, Some("v")),
+    ];
+    let all = entries(1, 1, &requests);
+    let disk = Disk::with(&all[1..]);
+    let database = || disk.database(Role::Member, &all);
+    assert_eq!(disk.summary(Some(&database())), "? ? ? ? 6 7");
+    assert_eq!(deleted(&disk, Some(&database()), 1).0, "pod=v@6");
 }
