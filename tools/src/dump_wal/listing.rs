@@ -43,14 +43,11 @@ impl<'a> Listing<'a> {
         let backup = backup.transpose()?;
         let database = replays.then(|| flags.database(place, console));
         let database: Option<Stored> = database.transpose()?.flatten();
-        let (mut log, mut damage) = match (cli.skip_corrupt, replays) {
+        let (mut log, damage) = match (cli.skip_corrupt, replays) {
             (true, _) => log::scan_tolerantly(place)?,
             (false, true) => log::scan(place, 0, console)?,
             (false, false) => log::scan(place, start.after(), console)?,
         };
-        if replays || cli.key_prefix.is_some() {
-            damage.check_end(&log);
-        }
         for stored in backup.iter().chain(&database) {
             log.confirm(stored.index, stored.term);
         }

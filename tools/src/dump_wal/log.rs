@@ -1,13 +1,11 @@
 //! The first pass over a WAL: which entries it has, and where it stops being readable.
-use std::path::Path;
-
 use anyhow::Result;
 use prost::Message as _;
-use varve_proto::raftpb::{Entry, HardState};
+use varve_proto::raftpb::Entry;
 use varve_proto::walpb::Snapshot;
 use varve_state::directory::read_only::ReadOnlyFs;
 use varve_state::directory::replay::{Log, Outline, Segments};
-use varve_wal::{Record, RecordKind, SegmentSalvage};
+use varve_wal::{Record, RecordKind};
 
 use super::place::Place;
 use super::steady::{Steady, Stop};
@@ -21,8 +19,6 @@ pub(crate) struct Damage {
     stop: Option<Stop>,
     /// What `--skip-corrupt` skipped.
     gaps: Vec<Gap>,
-    /// The newest segment, unless `--skip-corrupt` has read it.
-    last_segment: Option<Box<Path>>,
 }
 
 /// Why records cannot be put together; the record's place is added by who knows it.
@@ -102,18 +98,8 @@ pub(crate) fn scan(place: &Place, after: u64, console: &Console<'_>) -> Result<(
     let damage = Damage {
         stop,
         gaps: Vec::new(),
-        last_segment: records.segments().last().map(|(_, path)| path.clone()),
     };
     Ok((Log::new(outline, records.into_segments()), damage))
-}
-
-/// The offset of a segment's first gap, if a record after it commits an entry after `last_index`.
-fn gap_before_commit(segment: &Path, last_index: u64) -> Option<u64> {
-    let mut items = SegmentSalvage::open(&ReadOnlyFs::real(), segment).ok()?;
-    let gap = items.find_map(Result::err)?;
-    let states = items.flatten().filter(|it| it.kind == RecordKind::State);
-    let mut states = states.filter_map(|record| HardState::decode(record.data).ok());
-    (states.any(|state| state.commit > last_index)).then_some(gap.bytes.start)
 }
 
 /// `count` is the number of entries above `after` so far.
@@ -159,22 +145,6 @@ pub(super) fn scan_tolerantly(place: &Place) -> Result<(Log, Damage)> {
 }
 
 impl Damage {
-    /// Looks for committed entries after the apparent end, because a zeroed sector reads as the end of a WAL.
-    pub(crate) fn check_end(&mut self, log: &Log) {
-        let (None | Some(Stop::Torn(_)), Some(segment)) = (&self.stop, &self.last_segment) else {
-            return;
-        };
-        let find = || gap_before_commit(segment, log.outline.last_index());
-        // A running member has filled the gap by the second read.
-        if let Some(offset) = find().filter(|offset| find() == Some(*offset)) {
-            self.stop = Some(Stop::Damage(format!(
-                "committed entries follow the unreadable record at {}:{offset}; \
-                 etcd-dump-wal --skip-corrupt reads them",
-                segment.display()
-            )));
-        }
-    }
-
     /// Reports the gaps, and where and why reading ended; false for damage.
     pub(crate) fn report(&self, json: bool, console: &mut Console<'_>) -> Result<bool> {
         let mut is_intact = true;

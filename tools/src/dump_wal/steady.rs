@@ -10,8 +10,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Result;
+use bytes::Bytes;
+use prost::Message as _;
+use varve_proto::raftpb::{Entry, HardState};
 use varve_state::directory::replay::Segments;
-use varve_wal::{ReadOnly, Record, SegmentName, Wal};
+use varve_wal::{ReadOnly, Record, RecordKind, SegmentName, SegmentSalvage, Wal};
 
 use super::place::{Place, file_name};
 use crate::console::{Console, Progress};
@@ -74,6 +77,8 @@ pub(super) struct Steady<'a> {
     crc: u32,
     /// Where the newest record given stands.
     last: Option<(Arc<Path>, u64)>,
+    /// The data of the newest entry record given.
+    entry: Option<Bytes>,
     /// Records given of that segment.
     in_segment: u64,
     /// What was wrong when the log was read last.
@@ -106,6 +111,7 @@ impl<'a> Steady<'a> {
             open: Box::new(open),
             segments,
             last: None,
+            entry: None,
             in_segment: 0,
             suspect: None,
             attempts: 0,
@@ -152,6 +158,9 @@ impl<'a> Steady<'a> {
         }
         self.in_segment += 1;
         self.crc = record.crc;
+        if record.kind == RecordKind::Entry {
+            self.entry = Some(record.data.clone());
+        }
         self.last = Some((Arc::clone(&record.segment), record.offset));
         self.progress.advance(record.frame_bytes);
         Ok(record)
@@ -225,14 +234,36 @@ impl<'a> Steady<'a> {
             e if at_segment_head => Stop::Damage(format!(
                 "{e}; a crash cannot leave a segment header incomplete"
             )),
-            e => Stop::Torn(e.to_string()),
+            e => (self.hidden_commit()).map_or_else(|| Stop::Torn(e.to_string()), Stop::Damage),
         }
     }
 
     fn at_end(&mut self) -> Option<Stop> {
         self.ended = true;
         let empty = self.empty_segment_before(None);
-        empty.or_else(|| self.missing.clone()).map(Stop::Damage)
+        let flaw = empty.or_else(|| self.missing.clone());
+        flaw.or_else(|| self.hidden_commit()).map(Stop::Damage)
+    }
+
+    /// Looks for committed entries after the apparent end, because a zeroed sector reads as the end of a WAL.
+    fn hidden_commit(&self) -> Option<String> {
+        let (name, segment) = self.segments.last()?;
+        let entry = self.entry.clone().and_then(|data| Entry::decode(data).ok());
+        let last_index = entry.map_or(name.index.saturating_sub(1), |entry| entry.index);
+        let find = || {
+            let mut items = SegmentSalvage::open(&self.fs, segment).ok()?;
+            let gap = items.find_map(Result::err)?;
+            let states = items.flatten().filter(|it| it.kind == RecordKind::State);
+            let mut states = states.filter_map(|record| HardState::decode(record.data).ok());
+            (states.any(|state| state.commit > last_index)).then_some(gap.bytes.start)
+        };
+        // A running member has filled the gap by the second read.
+        let offset = find().filter(|offset| find() == Some(*offset))?;
+        Some(format!(
+            "committed entries follow the unreadable record at {}:{offset}; \
+             etcd-dump-wal --skip-corrupt reads them",
+            segment.display()
+        ))
     }
 }
 

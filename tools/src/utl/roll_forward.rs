@@ -39,8 +39,7 @@ pub(super) fn run(
         console.note(note)?;
     }
     let database = args.flags.database(&wal, console)?;
-    let (mut log, mut damage) = scan(&wal, 0, console)?;
-    damage.check_end(&log);
+    let (mut log, damage) = scan(&wal, 0, console)?;
     ensure!(
         damage.report(false, console)? || target != Target::Latest,
         "the WAL is readable up to index {0} only; pass --to-index {0} to go without the later entries",

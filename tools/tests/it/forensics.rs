@@ -125,7 +125,10 @@ fn deleted_keys_are_put_back() {
         let mut command = Command::new(env!("CARGO_BIN_EXE_varvectl"));
         command.args(["--endpoints", &server.endpoint(), "undelete"]);
         let output = command.args(flags).arg(&file).output().unwrap();
-        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        let is_complete = text.ends_with("Restored 5 of 5 keys\n");
+        assert_eq!(output.status.success(), is_complete, "{text}");
+        text
     };
     let invalid = undelete(&[lines[4].clone(), "text".into()], &[]);
     assert!(
@@ -134,7 +137,8 @@ fn deleted_keys_are_put_back() {
     );
 
     let old = |lease| Some((binary.to_vec(), lease));
-    assert!(undelete(&lines, &[]).ends_with("Restored 2 of 5 keys\n"));
+    assert!(undelete(&[], &[]).contains("lists no keys"));
+    assert!(undelete(&lines, &[]).contains("Restored 2 of 5 keys\n"));
     assert_eq!([get(binary), get(b"k/held")], [old(0), old(-1)]);
     assert_eq!(get(b"k/again"), Some((b"new".to_vec(), 0)));
     let all = ["--overwrite", "--unconfirmed", "--detach-expired-leases"];
@@ -260,6 +264,10 @@ fn a_zeroed_record_is_not_taken_for_the_end() {
     for (tool, args) in [
         ("etcd-dump-wal", &["--key-prefix=k11", "data"][..]),
         ("etcd-dump-wal", &["--deleted", "data"]),
+        ("etcd-dump-wal", &["data"]),
+        ("etcd-dump-wal", &["--verify", "data"]),
+        ("etcd-dump-wal", &["--stat", "data"]),
+        ("etcd-dump-wal", &["--raw", "data"]),
         ("varveutl", &restore),
     ] {
         let Run { code, err, .. } = run_in(dir, tool, args);

@@ -119,7 +119,14 @@ impl Undelete {
                 Some(reason) => say(format_args!("skipped {key}: {reason}"))?,
             }
         }
-        say(format_args!("Restored {restored} of {total} keys"))
+        say(format_args!("Restored {restored} of {total} keys"))?;
+        let cause = match total - restored {
+            _ if total == 0 => "the input lists no keys".to_owned(),
+            0 => return Ok(()),
+            skipped => format!("skipped {skipped} of {total} keys"),
+        };
+        let text = format!("failed to undelete: {cause}");
+        Err(Failure::new(Exit::Error, text))
     }
 
     /// Parses all input first, so that an invalid line changes nothing.
