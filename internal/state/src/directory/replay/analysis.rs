@@ -216,7 +216,9 @@ impl Inputs<'_> {
         let indexes = (first, findings.done);
         let matched = history::explain(self.log, stored, indexes, self.scratch, recorder)?;
         findings.notes.push(match matched.values {
-            0 => format!("entries {first} to {index} contain none of the newest values in {stored}"),
+            0 => {
+                format!("entries {first} to {index} contain none of the newest values in {stored}")
+            }
             count => format!(
                 "entries {} to {index} contain the newest {count} of the values in {stored}",
                 matched.first_index
