@@ -73,7 +73,9 @@ impl RestoreCheck {
     ) -> Self {
         let read = |depth| LogScan::read(&recorder.fs, &recorder.dir.wal, depth).ok();
         let beginning = read(Depth::Beginning).unwrap_or_default();
-        let has_run = beginning.has_run || boot.term() > FIRST_TERM;
+        // Without pre-vote, a restored member raises its term by campaigning alone.
+        let has_run =
+            beginning.has_run || beginning.restored_at.is_none() && boot.term() > FIRST_TERM;
         let lineage = recorded.or_else(|| {
             derive(&beginning, 0)?;
             derive(&read(Depth::Fingerprints)?, boot.commit_index())

@@ -148,6 +148,33 @@ fn a_member_of_an_earlier_restore_gives_a_restored_one_no_quorum() {
 }
 
 #[test]
+fn a_restored_member_that_campaigned_alone_still_ignores_an_earlier_restore() {
+    let mut group = cluster(2, &[FLAGS[0], "--pre-vote=false"]);
+    let backup = save(&group);
+    for seat in [0, 1] {
+        restore(&mut group, seat, &backup);
+    }
+    group.start_all();
+    group.ctl_at_last(&[1], &["put", "account", "mistake"]);
+    group.seats[1].stop();
+    restore(&mut group, 0, &backup);
+    for _ in 0..2 {
+        group.seats[0].kill();
+        std::fs::write(group.seats[0].log(), "").unwrap();
+        group.start(0, &[0, 1], "new");
+        // The second campaign begins after the first one's term is in the WAL.
+        wait_for("two campaigns", || {
+            (group.seats[0].output().matches("became candidate").count() > 1).then_some(())
+        });
+    }
+    group.start(1, &[0, 1], "new");
+    wait_logged(&group, 0, IGNORED);
+    restore(&mut group, 1, &backup);
+    group.restart(1);
+    assert_eq!(value(&group, 0, "account"), VALUE);
+}
+
+#[test]
 fn a_restored_quorum_refuses_an_old_member_without_a_lineage() {
     let mut group = cluster(3, &FLAGS);
     let backup = save(&group);
@@ -221,6 +248,35 @@ fn the_members_that_a_restore_dropped_do_not_overwrite_its_only_voter() {
     group.restart(0);
     wait_logged(&group, 0, IGNORED);
     assert_eq!(value(&group, 0, "account"), VALUE);
+}
+
+/// The forced member was down when the others were added, so it has not removed them.
+#[test]
+fn a_forced_member_ignores_the_members_that_it_never_listed() {
+    let mut group = cluster(1, &FLAGS);
+    let copy = group.dir.path().join("copy");
+    group.seats[0].stop();
+    copy_dir(&group.seats[0].data_dir, &copy);
+    group.restart(0);
+    let add = |group: &mut Group, members: &[usize]| {
+        let seat = group.add_seat(binary());
+        let (name, url) = (group.seats[seat].name.clone(), group.seats[seat].peer_url());
+        group.ctl_at_last(&[0], &["member", "add", &name, "--peer-urls", &url]);
+        group.start(seat, members, "existing");
+        group.wait_healthy(seat);
+    };
+    add(&mut group, &ALL[..2]);
+    add(&mut group, &ALL);
+    outgrow_backup(&group);
+    wipe(&mut group, 0);
+    std::fs::rename(&copy, &group.seats[0].data_dir).unwrap();
+    group.seats[0].flags = vec!["--force-new-cluster".into()];
+    group.restart(0);
+    wait_logged(&group, 0, IGNORED);
+    assert_eq!(value(&group, 0, "account"), VALUE);
+    // A member that it adds itself is heard.
+    add(&mut group, &[0, 3]);
+    assert_eq!(value(&group, 3, "account"), VALUE);
 }
 
 /// etcd can move a directory to another history, and leaves `member/log-check` as it is.

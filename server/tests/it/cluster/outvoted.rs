@@ -9,6 +9,10 @@ const FORGED: &str = "balance=9000";
 /// Restarts a member with a wrong value under valid checksums.
 fn forge(group: &mut Group, seat: usize) {
     group.seats[seat].stop();
+    forge_stopped(group, seat);
+}
+
+fn forge_stopped(group: &mut Group, seat: usize) {
     let database = group.seats[seat].data_dir.join("member/snap/db");
     alter(&database, VALUE, FORGED);
     std::fs::remove_file(database.with_extension("sums")).unwrap();
@@ -56,4 +60,22 @@ fn a_restored_member_that_differs_from_a_quorum_keeps_running() {
     assert_alerts(&group, 2, "may have the only copy");
     assert_eq!(value(&group, 2, "account"), FORGED);
     assert_eq!(starts(&group, 2), 1);
+}
+
+#[test]
+fn a_member_does_not_restart_again_soon_after_a_repair_has_failed() {
+    let mut group = cluster(3, &["--backend=btree"]);
+    // A start that finds no source closes the finding, and leaves this in the journal.
+    let journal = group.seats[2].data_dir.join("member/repair");
+    group.seats[2].stop();
+    std::fs::write(&journal, r#"{"is_outvoted":true,"attempts":1}"#).unwrap();
+    forge_stopped(&mut group, 2);
+    assert_alerts(&group, 2, "the last restart did not repair it");
+    assert_eq!(value(&group, 2, "account"), FORGED);
+    assert_eq!(starts(&group, 2), 1);
+    // The wait ends with the process.
+    group.seats[2].stop();
+    group.start(2, &[0, 1, 2], "new");
+    wait_logged(&group, 2, "rebuilt the database");
+    assert_eq!(value(&group, 2, "account"), VALUE);
 }
