@@ -100,8 +100,7 @@ impl Verdict {
 
     fn of_tree(file: &DbFile, reading: &Reading<'_>) -> varve_backend::Result<Self> {
         let report = reading.engine.check();
-        let mut verdict = Self::default();
-        verdict.counts = Counts {
+        let counts = Counts {
             buckets: report.buckets,
             keys: report.keys,
             dead_keys: 0,
@@ -109,6 +108,10 @@ impl Verdict {
             page_bytes: reading.engine.page_size(),
             used_pages: report.used_pages,
             free_pages: report.free_pages,
+        };
+        let mut verdict = Self {
+            counts,
+            ..Self::default()
         };
         verdict.add(Severity::Fatal, &report.errors);
         verdict.add(Severity::Redundant, meta_faults(file, reading));
@@ -129,12 +132,15 @@ impl Verdict {
             bail!("{} is not an LSM database", file.path.display());
         };
         let report = engine.check();
-        let mut verdict = Self::default();
-        verdict.counts = Counts {
+        let counts = Counts {
             buckets: report.buckets,
             keys: report.pairs,
             dead_keys: report.dead_pairs,
             ..Counts::default()
+        };
+        let mut verdict = Self {
+            counts,
+            ..Self::default()
         };
         verdict.add(Severity::Fatal, &report.errors);
         if report.errors.is_empty() {

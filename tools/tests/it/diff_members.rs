@@ -204,7 +204,9 @@ fn wals(first: &[Step], second: &[Step]) -> tempfile::TempDir {
     let scratch = tempfile::tempdir().unwrap();
     for (name, steps) in [("a", first), ("b", second)] {
         let mut wal = create_wal(&scratch.path().join(name));
-        steps.iter().for_each(|step| write(&mut wal, *step));
+        for step in steps {
+            write(&mut wal, *step);
+        }
         wal.close().unwrap();
     }
     scratch
@@ -214,8 +216,9 @@ const WALS: &str = "a/member/wal b/member/wal";
 
 #[test]
 fn wals_are_compared_by_their_surviving_entries() {
+    type Case<'a> = (&'a [Step], &'a [Step], i32, &'a str, &'a str);
     let common = Committed(2, 1, 40, 100);
-    let cases: [(&[Step], &[Step], i32, &str, &str); 9] = [
+    let cases: [Case<'_>; 9] = [
         (
             &[common],
             &[common, Committed(2, 41, 50, 1)],

@@ -16,6 +16,7 @@ use crate::member_fixture::{Kind, Member, append, create_wal, files, put_entry};
 use crate::tool::{Run, run_in};
 
 mod against_etcd;
+mod crashes;
 mod workload;
 
 fn lines_of(dir: &Path, args: &[&str]) -> Vec<Json> {
@@ -37,7 +38,6 @@ fn options() -> WalOptions {
         unsafe_no_fsync: true,
         inline_pipeline: true,
         prefill: false,
-        ..WalOptions::default()
     }
 }
 
@@ -268,6 +268,7 @@ fn a_zeroed_record_is_not_taken_for_the_end() {
         ("etcd-dump-wal", &["--verify", "data"]),
         ("etcd-dump-wal", &["--stat", "data"]),
         ("etcd-dump-wal", &["--raw", "data"]),
+        ("etcd-dump-db", &["diff", "data", "data"]),
         ("varveutl", &restore),
     ] {
         let Run { code, err, .. } = run_in(dir, tool, args);

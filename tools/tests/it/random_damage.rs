@@ -110,12 +110,15 @@ fn sound_db() -> &'static [u8] {
             let value = vec![0x0a, 1, b'k', 0x10, 1, 0x18, low, 0x20, low, 0x2a, 1, b'v'];
             batch.put(Bucket::new("key"), key, value.into());
         }
-        for bucket in ["lease", "authUsers", "authRoles", "meta", "cluster"] {
-            batch.put(
-                Bucket::new(bucket),
-                "consistent_index".into(),
-                vec![0x0a; 8].into(),
-            );
+        let records: [(_, &[u8], &[u8]); 5] = [
+            ("lease", b"\0\0\0\0\0\0\0\x01", b"\x08\x01\x10\x05"),
+            ("authUsers", b"u", b"\x0a\x01u"),
+            ("authRoles", b"r", b"\x0a\x01r"),
+            ("meta", b"consistent_index", &[0x0a; 8]),
+            ("cluster", b"clusterVersion", b"3.6.0"),
+        ];
+        for (bucket, key, value) in records {
+            batch.put(Bucket::new(bucket), key.into(), value.into());
         }
         engine.commit(&batch).unwrap();
         std::fs::read(&path).unwrap()

@@ -45,7 +45,9 @@ fn lead(group: &Group, seat: usize) {
 /// Takes a backup. Then gives the log a later term and more entries than a restored one will have, with member 2 leading.
 fn outgrow_backup(group: &Group) -> PathBuf {
     let backup = save(group);
-    ALL.into_iter().for_each(|seat| lead(group, seat));
+    for seat in ALL {
+        lead(group, seat);
+    }
     write_many(group, "mistake");
     group.equal_hashes();
     backup
@@ -129,8 +131,9 @@ fn an_old_leader_that_never_stopped_stops() {
 fn a_member_of_an_earlier_restore_gives_a_restored_one_no_quorum() {
     let mut group = cluster(3, &FLAGS);
     let backup = save(&group);
-    ALL.into_iter()
-        .for_each(|seat| restore(&mut group, seat, &backup));
+    for seat in ALL {
+        restore(&mut group, seat, &backup);
+    }
     group.start_all();
     catch_up_by_snapshot(&mut group);
     with_lineage(&group, 2);
@@ -284,8 +287,9 @@ fn a_forced_member_ignores_the_members_that_it_never_listed() {
 fn a_stale_lineage_does_not_split_a_restored_cluster() {
     let mut group = cluster(3, &FLAGS);
     let backup = save(&group);
-    ALL.into_iter()
-        .for_each(|seat| restore(&mut group, seat, &backup));
+    for seat in ALL {
+        restore(&mut group, seat, &backup);
+    }
     group.start_all();
     let stop_with_stale_lineage = |group: &mut Group| {
         let mut stale = with_lineage(group, 2);

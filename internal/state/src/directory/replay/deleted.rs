@@ -21,8 +21,8 @@ use super::log::Log;
 use super::outcome::{Change, Status};
 use super::request::{as_txn, deletes, revoked_lease};
 use super::scratch::Scratch;
-use crate::apply::Op;
 use crate::apply::entry::v3_in;
+use crate::apply::{FlatTxn, Op};
 use crate::error::StartError;
 
 /// The keys that may exist.
@@ -234,7 +234,7 @@ impl Table<'_> {
             return self.revoke(lease, index);
         }
         let txn = as_txn(&asked.request);
-        for level in txn.iter().flat_map(|txn| txn.levels()) {
+        for level in txn.iter().flat_map(FlatTxn::levels) {
             let failure = level.failure.iter().filter(|_| !is_certain);
             let failure = failure.map(|op| (op, &[][..]));
             for (op, guards) in
