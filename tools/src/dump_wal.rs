@@ -15,6 +15,7 @@ mod deleted;
 mod filter;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
+mod hidden;
 mod json;
 mod list;
 mod listing;
@@ -35,6 +36,7 @@ mod unapplied;
 mod verify;
 
 pub use args::Cli;
+pub(crate) use hidden::Tail;
 pub(crate) use json::{bytes_value, hex};
 pub(crate) use log::scan;
 pub(crate) use place::Place;

@@ -145,6 +145,11 @@ pub(super) fn scan_tolerantly(place: &Place) -> Result<(Log, Damage)> {
 }
 
 impl Damage {
+    /// Whether an incomplete last write has lost committed entries. That is not reported as damage.
+    pub(crate) fn is_torn_commit(&self) -> bool {
+        matches!(self.stop, Some(Stop::TornCommit(_)))
+    }
+
     /// Reports the gaps, and where and why reading ended; false for damage.
     pub(crate) fn report(&self, json: bool, console: &mut Console<'_>) -> Result<bool> {
         let mut is_intact = true;

@@ -10,12 +10,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Result;
-use bytes::Bytes;
-use prost::Message as _;
-use varve_proto::raftpb::{Entry, HardState};
 use varve_state::directory::replay::Segments;
-use varve_wal::{ReadOnly, Record, RecordKind, SegmentName, SegmentSalvage, Wal};
+use varve_wal::{ReadOnly, Record, SegmentName, Wal};
 
+use super::hidden::Tail;
 use super::place::{Place, file_name};
 use crate::console::{Console, Progress};
 
@@ -30,6 +28,8 @@ const HEAD_RECORDS: u64 = 2;
 pub(super) enum Stop {
     /// The last record is unfinished, as after a crash.
     Torn(String),
+    /// The last write is unfinished, and commits its own entries. A crash or corruption can be the cause.
+    TornCommit(String),
     /// The last record is being written.
     Growing(String),
     Damage(String),
@@ -48,6 +48,12 @@ impl Stop {
             Self::Torn(why) => {
                 console.note(&format_args!(
                     "the WAL ends with an incomplete record: {why}"
+                ))?;
+                Ok(true)
+            }
+            Self::TornCommit(why) => {
+                console.warn(&format_args!(
+                    "the WAL's last write is incomplete, which a crash can cause: {why}"
                 ))?;
                 Ok(true)
             }
@@ -77,8 +83,7 @@ pub(super) struct Steady<'a> {
     crc: u32,
     /// Where the newest record given stands.
     last: Option<(Arc<Path>, u64)>,
-    /// The data of the newest entry record given.
-    entry: Option<Bytes>,
+    tail: Tail,
     /// Records given of that segment.
     in_segment: u64,
     /// What was wrong when the log was read last.
@@ -111,7 +116,7 @@ impl<'a> Steady<'a> {
             open: Box::new(open),
             segments,
             last: None,
-            entry: None,
+            tail: Tail::default(),
             in_segment: 0,
             suspect: None,
             attempts: 0,
@@ -158,9 +163,7 @@ impl<'a> Steady<'a> {
         }
         self.in_segment += 1;
         self.crc = record.crc;
-        if record.kind == RecordKind::Entry {
-            self.entry = Some(record.data.clone());
-        }
+        self.tail.add(&record);
         self.last = Some((Arc::clone(&record.segment), record.offset));
         self.progress.advance(record.frame_bytes);
         Ok(record)
@@ -234,36 +237,28 @@ impl<'a> Steady<'a> {
             e if at_segment_head => Stop::Damage(format!(
                 "{e}; a crash cannot leave a segment header incomplete"
             )),
-            e => (self.hidden_commit()).map_or_else(|| Stop::Torn(e.to_string()), Stop::Damage),
+            e => (self.beyond_end()).unwrap_or_else(|| Stop::Torn(e.to_string())),
         }
     }
 
     fn at_end(&mut self) -> Option<Stop> {
         self.ended = true;
         let empty = self.empty_segment_before(None);
-        let flaw = empty.or_else(|| self.missing.clone());
-        flaw.or_else(|| self.hidden_commit()).map(Stop::Damage)
+        empty.map(Stop::Damage).or_else(|| self.beyond_end())
     }
 
-    /// Looks for committed entries after the apparent end, because a zeroed sector reads as the end of a WAL.
-    fn hidden_commit(&self) -> Option<String> {
+    /// What the WAL lacks or hides, although it seems to end here.
+    fn beyond_end(&self) -> Option<Stop> {
+        if let Some(missing) = &self.missing {
+            return Some(Stop::Damage(missing.clone()));
+        }
         let (name, segment) = self.segments.last()?;
-        let entry = self.entry.clone().and_then(|data| Entry::decode(data).ok());
-        let last_index = entry.map_or(name.index.saturating_sub(1), |entry| entry.index);
-        let find = || {
-            let mut items = SegmentSalvage::open(&self.fs, segment).ok()?;
-            let gap = items.find_map(Result::err)?;
-            let states = items.flatten().filter(|it| it.kind == RecordKind::State);
-            let mut states = states.filter_map(|record| HardState::decode(record.data).ok());
-            (states.any(|state| state.commit > last_index)).then_some(gap.bytes.start)
-        };
-        // A running member has filled the gap by the second read.
-        let offset = find().filter(|offset| find() == Some(*offset))?;
-        Some(format!(
-            "committed entries follow the unreadable record at {}:{offset}; \
-             etcd-dump-wal --skip-corrupt reads them",
-            segment.display()
-        ))
+        let hidden = self.tail.hidden(&self.fs, *name, segment)?;
+        Some(if hidden.is_corruption {
+            Stop::Damage(hidden.description)
+        } else {
+            Stop::TornCommit(hidden.description)
+        })
     }
 }
 

@@ -55,7 +55,7 @@ pub(super) fn run(cli: &Cli, place: &Place, console: &mut Console<'_>) -> Result
     let flaw = match &stop {
         // A member at work is no damage.
         None | Some(Stop::Growing(_)) => None,
-        Some(Stop::Torn(flaw) | Stop::Damage(flaw)) => Some(flaw),
+        Some(Stop::Torn(flaw) | Stop::TornCommit(flaw) | Stop::Damage(flaw)) => Some(flaw),
     };
     if cli.json {
         let line = json!({

@@ -40,8 +40,9 @@ pub(super) fn run(
     }
     let database = args.flags.database(&wal, console)?;
     let (mut log, damage) = scan(&wal, 0, console)?;
+    let is_complete = damage.report(false, console)? && !damage.is_torn_commit();
     ensure!(
-        damage.report(false, console)? || target != Target::Latest,
+        is_complete || target != Target::Latest,
         "the WAL is readable up to index {0} only; pass --to-index {0} to go without the later entries",
         log.commit()
     );

@@ -8,6 +8,8 @@ use varve_state::directory::read_only::ReadOnlyFs;
 use varve_state::directory::replay::{Log, Logged, Outline, Segments};
 use varve_wal::Wal;
 
+use crate::dump_wal::Tail;
+
 /// A record that a running member is writing can look corrupt.
 const ATTEMPTS: usize = 3;
 
@@ -21,19 +23,26 @@ pub(super) struct Side {
 impl Side {
     pub(super) fn open(path: &Path) -> Result<Self> {
         let fs = ReadOnlyFs::real();
-        let segments = Segments::Intact(vec![if path.is_dir() {
+        let reader = if path.is_dir() {
             Wal::open_all_read_only(&fs, path)?
         } else {
             Wal::open_segment_read_only(&fs, path)?
-        }]);
+        };
+        let segments = Segments::Intact(vec![reader.clone()]);
+        let mut tail = Tail::default();
         let (mut outline, mut corruption) = (Outline::default(), None);
         for _ in 0..ATTEMPTS {
-            outline = Outline::default();
-            corruption = scan(&segments, &mut outline).err();
+            (outline, tail) = (Outline::default(), Tail::default());
+            corruption = scan(&segments, &mut outline, &mut tail).err();
             if corruption.is_none() {
                 break;
             }
         }
+        let corruption = corruption.or_else(|| {
+            let (name, segment) = reader.segments().last()?;
+            let hidden = tail.hidden(&fs, name, segment)?;
+            hidden.is_corruption.then(|| anyhow!(hidden.description))
+        });
         let log = Log::new(outline, segments);
         Ok(Self { log, corruption })
     }
@@ -55,13 +64,14 @@ impl Side {
     }
 }
 
-fn scan(segments: &Segments, outline: &mut Outline) -> Result<()> {
+fn scan(segments: &Segments, outline: &mut Outline, tail: &mut Tail) -> Result<()> {
     for record in segments.records() {
         let record = match record {
             // A torn tail was never acknowledged.
             Err(error) if error.is_repairable() => break,
             record => record?,
         };
+        tail.add(&record);
         outline.add(&record).map_err(|cause| {
             let (segment, offset) = (record.segment.display(), record.offset);
             anyhow!("{segment}: invalid record at offset {offset}: {cause}")
