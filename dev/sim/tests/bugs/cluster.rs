@@ -65,7 +65,7 @@ bugs! {
     a_permanent_finding: FindingIsPermanent, Recovery, 55, "intact files";
     a_voter_replaced_before_its_rejoin_fails: ReplaceBeforeCheck, Recovery, 14, "had itself replaced";
     an_empty_voter_that_keeps_its_id: AnyPeerIsPartner, Recovery, 10, "state machine safety:";
-    an_unconfirmed_copy_that_outvotes: UncomparedAgrees, Recovery, 31, "was outvoted";
+    an_unconfirmed_copy_that_outvotes: UncomparedAgrees, Recovery, 12, "was outvoted";
     a_promotion_that_skips_the_tail: PromotionSkipsTail, Recovery, 62, "different content";
     a_promoted_standby_taken_for_a_peer: PromotedPeerIsOwn, Recovery, 355, "not healthy";
     a_wal_of_another_history: FingerprintIgnored, Recovery, 22, "state machine safety:";

@@ -26,6 +26,8 @@ pub enum Episode {
     OldMembers,
     /// A voter has wrong values, beside a standby.
     Outvote,
+    /// A member copies a wrong database while the only intact member is cut off.
+    WrongDonor,
 }
 
 pub(super) fn draw(seed: u64) -> (Settings, Vec<Timed>, u64) {
@@ -50,6 +52,7 @@ pub(super) fn draw(seed: u64) -> (Settings, Vec<Timed>, u64) {
     episodes.extend(rng.chance(250).then_some(Episode::Promotion));
     episodes.extend((seed % 7 == 3).then_some(Episode::OldMembers));
     episodes.extend((seed % 14 == 5).then_some(Episode::Outvote));
+    episodes.extend((seed % 14 == 12).then_some(Episode::WrongDonor));
     let timed = |episode| Timed {
         time: 0,
         action: Action::Recovery {

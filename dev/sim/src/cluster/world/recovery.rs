@@ -57,6 +57,7 @@ impl World<'_> {
             Episode::Promotion => self.promote_standby(),
             Episode::OldMembers => self.return_old_members(),
             Episode::Outvote => self.outvote(),
+            Episode::WrongDonor => self.copy_from_wrong_donor(),
         }
     }
 

@@ -158,6 +158,31 @@ impl World<'_> {
         Ok(())
     }
 
+    /// The copy and its wrong source compare their data alone. They must not outvote the intact member when it returns.
+    pub(super) fn copy_from_wrong_donor(&mut self) -> Checked {
+        let [donor, copy, intact] = self.pick_members(self.size())[..] else {
+            return Ok(());
+        };
+        if self.has_latent_damage() {
+            return Ok(());
+        }
+        let old_disk = self.copy_disk(copy);
+        self.slot_mut(intact).is_isolated = true;
+        self.inflict(donor, Forge, &old_disk)?;
+        self.inflict(copy, DeleteDatabase, &old_disk)?;
+        self.start(donor)?;
+        self.repair_explicitly(copy)?;
+        self.start(copy)?;
+        self.run_until(600 * TICK, |world| world.slot(copy).serving().map(drop))?;
+        for id in [copy, intact] {
+            self.slot_mut(id).is_isolated = false;
+            self.run_for(30 * TICK)?;
+            self.scrub(id)?;
+            self.run_for(100 * TICK)?;
+        }
+        self.restore_health(true)
+    }
+
     fn inflict(&mut self, id: u64, kind: Damage, old_disk: &SimFs) -> Checked {
         if kind != Misread && (kind != FlipValue || self.rng.chance(500)) {
             self.stop_cleanly(id)?;
