@@ -12,6 +12,7 @@ use varve_rpc::{RpcError, Status};
 use varve_state::StartError;
 use varve_state::apply::compat::publishes_through_v2;
 use varve_state::auth::Identity;
+use varve_state::directory::evidence::FIRST_TERM;
 use varve_state::propose::{Context, Proposal};
 
 use crate::config::{CompatVersion, Config};
@@ -21,6 +22,7 @@ use crate::member::core::Core;
 const PUBLISH_PATIENCE: Duration = Duration::from_millis(500);
 /// Between two attempts that were refused.
 const PUBLISH_PAUSE: Duration = Duration::from_millis(100);
+const POLL: Duration = Duration::from_millis(10);
 
 /// Waits for a leader, then tells the cluster of this member, until it has heard.
 pub(crate) async fn join(core: &Core) -> Result<(), StartError> {
@@ -28,6 +30,7 @@ pub(crate) async fn join(core: &Core) -> Result<(), StartError> {
     let mut patience = PUBLISH_PATIENCE;
     loop {
         core.wait_leader().await.map_err(|_| stopped())?;
+        leave_restore(core).await;
         match tokio::time::timeout(patience, attributes(core)).await {
             Ok(Ok(())) => break,
             // Lost on its way to a leader that was just elected, or everything is slow.
@@ -45,6 +48,24 @@ pub(crate) async fn join(core: &Core) -> Result<(), StartError> {
         "published local member to cluster through raft"
     );
     Ok(())
+}
+
+/// Waits until the WAL of a member that was just restored has an entry or a snapshot from a leader.
+///
+/// Without one, its next start would take the peers that list it as having run for the cluster from before the restore.
+async fn leave_restore(core: &Core) {
+    let lineage = *core.lineage.lock();
+    if !lineage.is_some_and(|(lineage, had_run)| lineage.is_restored && !had_run) {
+        return;
+    }
+    let published = core.node().published();
+    while published.applied_term() <= FIRST_TERM {
+        tokio::time::sleep(POLL).await;
+    }
+    let applied = published.applied().get();
+    while published.durable().get() < applied {
+        tokio::time::sleep(POLL).await;
+    }
 }
 
 /// Publishes this member's name and client URLs.

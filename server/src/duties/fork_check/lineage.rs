@@ -83,6 +83,29 @@ impl Exchange {
     }
 }
 
+/// The last lineage that was proven to be another history's.
+///
+/// The proof against an earlier restore ends with this member's first leader, and the next one needs a committed request.
+#[derive(Debug, Default)]
+pub(super) struct Excluded(Option<u64>);
+
+impl Excluded {
+    /// Like [`Exchange::without_overlap`], but an earlier proof still counts.
+    pub(super) fn without_overlap(&mut self, exchange: &Exchange) -> Relation {
+        let theirs = exchange.theirs.lineage.id;
+        if theirs.is_some() && theirs == self.0 {
+            return Relation::Different;
+        }
+        self.note(exchange, exchange.without_overlap())
+    }
+
+    pub(super) fn note(&mut self, exchange: &Exchange, relation: Relation) -> Relation {
+        let theirs = exchange.theirs.lineage.id;
+        self.0 = theirs.filter(|_| relation == Relation::Different);
+        relation
+    }
+}
+
 /// Whether `one` was restored, and `other` cannot belong to its history.
 fn excludes(one: &Summary, other: &Summary) -> bool {
     let began_otherwise = other.lineage.id.is_some_and(|id| {

@@ -18,7 +18,7 @@ use varve_state::StartError;
 use varve_state::directory::evidence::{Depth, FIRST_TERM, LogScan, Overlap};
 use varve_state::log_check::Lineage;
 
-use super::lineage::{Exchange, Relation, derive};
+use super::lineage::{Exchange, Excluded, Relation, derive};
 use super::record::Recorder;
 use super::screen::Screen;
 use crate::duties::logs;
@@ -194,6 +194,7 @@ impl RestoreCheck {
         let election_timeout = core.config().election_timeout;
         let (mut pause, mut waiting_since, mut heard_at) =
             (election_timeout / 2, None, Instant::now());
+        let mut excluded = Excluded::default();
         let is_waiting = || self.screen(|screen| screen.is_waiting(id));
         loop {
             news.mark_unchanged();
@@ -202,7 +203,7 @@ impl RestoreCheck {
             let member = core.cluster().read().member(id).cloned();
             let (relation, rest) = match member {
                 _ if is_bypassed() => (Relation::Unknown, Duration::ZERO),
-                Some(member) => self.examine(core, &member, deliver).await,
+                Some(member) => self.examine(core, &member, &mut excluded, deliver).await,
                 None if waiting_since.is_some() => {
                     (self.examine_unlisted(core, id).await, Duration::ZERO)
                 }
@@ -290,6 +291,7 @@ impl RestoreCheck {
         &self,
         core: &Core,
         peer: &Member,
+        excluded: &mut Excluded,
         deliver: Deliver<'_>,
     ) -> (Relation, Duration) {
         let again = async {
@@ -316,7 +318,7 @@ impl RestoreCheck {
             self.settle(leader, Relation::Same, deliver);
         }
         if let Some(relation) = found {
-            self.settle(peer.id, relation, deliver);
+            self.settle(peer.id, excluded.note(&exchange, relation), deliver);
         }
         let before = self.screen(|screen| screen.relation(peer.id));
         let is_admitted = before.is_some_and(|before| before != Relation::Different);
@@ -340,12 +342,12 @@ impl RestoreCheck {
                 if exchange.prefers_theirs() {
                     self.set_lineage(core, exchange.theirs.lineage).await;
                 }
-                Relation::Same
+                excluded.note(&exchange, Relation::Same)
             }
             (_, Some(relation)) => relation,
             (None, _) => Relation::Doubtful,
             (Some(Overlap::Different), _) => Relation::Different,
-            (Some(Overlap::None), _) => match exchange.without_overlap() {
+            (Some(Overlap::None), _) => match excluded.without_overlap(&exchange) {
                 Relation::Doubtful => self.await_quorum(core, peer).await,
                 relation => relation,
             },

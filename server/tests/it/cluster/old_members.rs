@@ -178,6 +178,36 @@ fn a_restored_member_that_campaigned_alone_still_ignores_an_earlier_restore() {
 }
 
 #[test]
+fn a_restored_member_that_stops_before_it_has_caught_up_starts_again() {
+    let mut group = cluster(3, &FLAGS);
+    let backup = save(&group);
+    restore(&mut group, 2, &backup);
+    restore_quorum(&mut group, &backup);
+    write_many(&group, "later");
+    // It hears the leader on the streams that it dials, but the snapshot cannot reach it.
+    group.seats[2].flags = vec!["--listen-peer-urls=http://127.0.0.1:0".into()];
+    let failures = |group: &Group| {
+        let output = group.seats[0].output() + &group.seats[1].output();
+        output.matches("failed to send database snapshot").count()
+    };
+    // The leader holds the first process's messages, including its first proposals.
+    for _ in 0..2 {
+        std::fs::write(group.seats[2].log(), "").unwrap();
+        group.start(2, &ALL, "new");
+        wait_logged(&group, 2, "elected leader");
+        let before = failures(&group);
+        wait_for("a failed snapshot", || {
+            (failures(&group) > before).then_some(())
+        });
+        group.ctl_at_last(&[0], &["put", "account", "latest"]);
+        group.seats[2].kill();
+    }
+    group.seats[2].flags.clear();
+    group.restart(2);
+    assert_eq!(value(&group, 2, "account"), "latest");
+}
+
+#[test]
 fn a_restored_quorum_refuses_an_old_member_without_a_lineage() {
     let mut group = cluster(3, &FLAGS);
     let backup = save(&group);

@@ -104,6 +104,25 @@ fn a_member_that_was_just_restored_joins_only_a_restore_in_which_it_has_not_run(
 }
 
 #[test]
+fn an_earlier_restore_stays_different_between_the_first_leader_and_the_first_request() {
+    let old = Summary {
+        started: vec![fresh().id],
+        ..member(Some(1), true, 9999)
+    };
+    let (first, mut excluded) = (exchange(&fresh(), &old), Excluded::default());
+    assert_eq!(excluded.note(&first, first.relation().unwrap()), Different);
+    let led = member(None, true, 4);
+    for _ in 0..2 {
+        assert_eq!(excluded.without_overlap(&exchange(&led, &old)), Different);
+    }
+    // The peer has since been restored too.
+    for id in [None, Some(2)] {
+        let restored = exchange(&led, &member(id, true, 9));
+        assert_eq!(excluded.without_overlap(&restored), Unknown);
+    }
+}
+
+#[test]
 fn members_with_matching_logs_settle_on_one_lineage() {
     let prefers =
         |own, theirs| exchange(&member(own, true, 9), &member(theirs, true, 9)).prefers_theirs();
