@@ -2,7 +2,8 @@
 
 macro_rules! add_again {
     () => {
-        "add it again (etcdctl member add), move its data directory aside, and start it with --initial-cluster-state=existing"
+        "add it again (etcdctl member add), move its data directory and WAL aside, and start it with \
+         --initial-cluster-state=existing"
     };
 }
 
@@ -171,8 +172,12 @@ pub(super) const ONLY_VOTER: &str = concat!(
      instead if that has a later revision (etcd-dump-db info). Then add the others back with empty directories"
 );
 pub(super) const RESTORE_AGAIN: &str = "this member was restored, but its files are incomplete. If a volume is not mounted, mount it \
-    and start again. Otherwise, move its data directory aside and repeat the restore (varveutl snapshot restore), with the \
-    same --wal-dir as the server";
+    and start again. Otherwise, move its data directory and WAL aside and repeat the restore (varveutl snapshot restore), \
+    with the same --wal-dir as the server";
+pub(super) const RESTORED_DATABASE: &str = "this member was restored, but its database is unusable. Move its data directory and WAL \
+    aside and repeat the restore (varveutl snapshot restore), with the same --wal-dir as the server. If the restore warns of a \
+    record, or this error returns, the backup is corrupt: use another one, or recover its readable keys with varveutl salvage, \
+    and restore the result on all members";
 pub(super) const CLEAR_WAL: &str = "move the contents of the WAL directory aside, and start again. If the restore wrote no WAL to \
     member/wal, move the data directory aside too, and repeat the restore (varveutl snapshot restore)";
 pub(super) const NO_DATA: &str = concat!(if_unmounted!(), "If its data is lost, ", replace!());
@@ -212,7 +217,9 @@ pub(super) const FINISH_STAGED: &str =
 pub(super) const UNPAIRED: &str = concat!(
     if_unmounted!(),
     "Check that --data-dir and --wal-dir are the ones that it last ran with. If the database is lost, run: varveutl repair \
-     --data-dir DATA_DIR --wal-dir WAL_DIR. That shows a plan, and changes nothing without --apply"
+     --data-dir DATA_DIR --wal-dir WAL_DIR. That shows a plan, and changes nothing without --apply. If the other members \
+     have a quorum, you can also ",
+    replace!()
 );
 pub(super) const FOREIGN_LOG: &str = concat!(
     if_unmounted!(),

@@ -1,6 +1,6 @@
 //! `repair`: shows what a stopped member's files prove, and carries out a repair that needs an operator's word.
 use std::os::unix::fs::MetadataExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, ValueEnum};
@@ -107,9 +107,7 @@ pub(super) fn run(args: &Repair, console: &mut Console<'_>) -> Result<u8> {
         )?;
         return Ok(NOT_APPLIED);
     }
-    let owner = std::fs::metadata(&files.dir.wal)
-        .with_context(context)?
-        .uid();
+    let owner = member_user(&files.dir.wal).with_context(context)?;
     if rustix::process::geteuid().is_root() && owner != 0 {
         bail!(
             "{}: the member could not read files that root writes; run this command as user {owner}",
@@ -122,6 +120,15 @@ pub(super) fn run(args: &Repair, console: &mut Console<'_>) -> Result<u8> {
         .with_context(context)?;
     writeln!(console.out, "Done. Start the member")?;
     Ok(0)
+}
+
+/// The owner of the newest WAL segment. The directory can be a mount point, which belongs to root.
+fn member_user(wal: &Path) -> std::io::Result<u32> {
+    let paths = wal.read_dir()?.map(|entry| entry.map(|entry| entry.path()));
+    let mut paths = paths.collect::<std::io::Result<Vec<_>>>()?;
+    paths.retain(|path| path.extension().is_some_and(|extension| extension == "wal"));
+    let newest = paths.iter().max().map_or(wal, PathBuf::as_path);
+    Ok(newest.metadata()?.uid())
 }
 
 fn print_evidence(proposal: &Proposal, console: &mut Console<'_>) -> Result<()> {

@@ -120,7 +120,7 @@ impl DataDir {
         self.member().join(QUARANTINE)
     }
 
-    /// Left by release 0.2, and deleted at startup.
+    /// The cluster ID and the member ID that release 0.2 recorded. It is deleted once the member has started.
     pub fn identity(&self) -> PathBuf {
         self.member().join(IDENTITY)
     }

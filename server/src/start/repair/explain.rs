@@ -65,7 +65,7 @@ impl Case {
                     }
                 },
                 match (is_fresh, is_alone) {
-                    (true, _) => advice::RESTORE_AGAIN,
+                    (true, _) => advice::RESTORED_DATABASE,
                     (_, true) => advice::SOLE_DATABASE,
                     _ if is_forced => advice::FORCED_DATABASE,
                     _ if is_disputed && partner.is_some() => advice::DONOR_DIFFERS_OF_TWO,

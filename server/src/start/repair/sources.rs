@@ -1,6 +1,6 @@
 //! Prepares the replacement of a database from a peer or from the archive. The old one is not touched.
 use varve_archive::{Archive, Chain, Repository, Target};
-use varve_state::directory::evidence::{Image, Overlap};
+use varve_state::directory::evidence::{Image, Overlap, Pairing};
 use varve_state::directory::repair::{Base, Failure, difference};
 
 use super::Repair;
@@ -118,6 +118,10 @@ impl Repair<'_> {
     }
 
     fn check_donor(&self, case: &mut Case, image: &Image) -> Result<(), Failure> {
+        // An operator has given up this database, which differs from any source because it has another history.
+        if case.found.is_approved && case.found.pairing == Pairing::Foreign {
+            return Ok(());
+        }
         if let Some(what) = difference(&case.found.database, &self.image_path(image))? {
             case.contradicts_donor = true;
             return Err(format!(

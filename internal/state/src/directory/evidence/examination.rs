@@ -132,7 +132,12 @@ impl Files {
     ) -> Result<Examination, StartError> {
         let (has_wal, scan) = (self.has_wal()?, self.scan(Depth::Fingerprints)?);
         let mut applied = stored.index.unwrap_or_default();
-        let pairing = Pairing::of((&self.fs, &self.dir), &scan, (applied, stored.fingerprint))?;
+        let pairing = Pairing::of(
+            (&self.fs, &self.dir),
+            &scan,
+            (applied, stored.fingerprint),
+            stored.members.as_ref(),
+        )?;
         let is_approved = journal.is_approved && journal.is_about(&scan);
         let is_given_up = is_approved && matches!(pairing, Pairing::Behind(_) | Pairing::Foreign);
         if is_given_up {
@@ -171,7 +176,9 @@ impl Files {
             }
             Some(_) => Log::Intact,
         };
-        let is_behind = log == Log::Intact && matches!(pairing, Pairing::Behind(_));
+        // Without the data volume, a WAL that needs a `.snap` file can fail to open although it is intact.
+        let may_be_intact = log == Log::Intact || applied == 0 && scan.needs_snap_file;
+        let is_behind = may_be_intact && matches!(pairing, Pairing::Behind(_));
         let state = match stored.corruption {
             Some(_) if self.is_edited(&database) => Db::Edited,
             Some(_) => Db::Corrupt,

@@ -2,11 +2,13 @@
 use varve_archive::Position;
 use varve_backend::Engine;
 use varve_raftnode::Bootstrapped;
+use varve_raftnode::membership::Cluster;
 use varve_vfs::DynFs;
 
 use super::files::snapshot_files;
 use super::fingerprint::Fingerprint;
 use super::wal_scan::{Depth, FIRST_TERM, LogScan, Overlap};
+use crate::apply::stored_cluster::Rows;
 use crate::database::consistent_index;
 use crate::directory::layout::{DataDir, unusable};
 use crate::error::StartError;
@@ -29,7 +31,14 @@ impl Pairing {
         (fs, dir): (&DynFs, &DataDir),
         scan: &LogScan,
         (applied, fingerprint): (u64, Option<Fingerprint>),
+        members: Option<&Cluster>,
     ) -> Result<Self, StartError> {
+        if fingerprint.is_none()
+            && let Some(members) = members
+            && contradicts_identity((fs, dir), scan, members)?
+        {
+            return Ok(Self::Foreign);
+        }
         if let (Some(found), Some(wal)) = (fingerprint, &scan.metadata) {
             // An older copy of the right WAL can end with entries that a later leader replaced.
             let was_replaced = |own: Position| {
@@ -77,7 +86,10 @@ impl Pairing {
             depth = Depth::Fingerprints;
         }
         let scan = LogScan::read(fs, &dir.wal, depth).map_err(varve_raftnode::Error::from)?;
-        let what = match Self::of((fs, dir), &scan, (applied, fingerprint))? {
+        // Unreadable rows are reported when the store is opened.
+        let rows = Rows::of_snapshot(&*engine.snapshot()?).ok();
+        let members = rows.as_ref().map(|rows| &rows.cluster);
+        let what = match Self::of((fs, dir), &scan, (applied, fingerprint), members)? {
             Self::Proven | Self::Unproven => return Ok(()),
             Self::Behind(index) => format!(
                 "the database is at raft index {applied}, but the WAL continues a snapshot at {index}"
@@ -90,6 +102,25 @@ impl Pairing {
         let path = dir.snap.clone();
         Err(StartError::DatabaseBehind { path, what })
     }
+}
+
+/// Whether the IDs that Varve 0.2 recorded instead of a fingerprint are the database's, and the WAL is another cluster's.
+fn contradicts_identity(
+    (fs, dir): (&DynFs, &DataDir),
+    scan: &LogScan,
+    members: &Cluster,
+) -> Result<bool, StartError> {
+    let path = dir.identity();
+    if !scan.has_run || !fs.exists(&path).map_err(unusable(&path))? {
+        return Ok(false);
+    }
+    let recorded = serde_json::from_slice::<[u64; 2]>(&fs.read(&path).map_err(unusable(&path))?);
+    let (Ok([cluster_id, member_id]), Some(wal)) = (recorded, &scan.metadata) else {
+        return Ok(false);
+    };
+    // The file is outdated if an operator has replaced the database too.
+    let is_current = members.member(member_id).is_some() && members.member(wal.node_id).is_none();
+    Ok(is_current && cluster_id != wal.cluster_id)
 }
 
 /// [`Pairing::check`] with the database's own fingerprint.

@@ -19,6 +19,10 @@ impl Files {
     /// Call this if `found` has no [problem](super::Local::problem).
     pub fn trial_start(&self, found: &Examination) -> Result<(), StartError> {
         let Self { fs, dir, .. } = &self.dry_run()?;
+        if fs.exists(&dir.proxy()).unwrap_or(false) {
+            let path = dir.root.clone();
+            return Err(StartError::ProxyDir { path });
+        }
         let database = Database {
             fs: fs.clone(),
             ..found.database.clone()

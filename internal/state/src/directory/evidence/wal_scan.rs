@@ -56,6 +56,8 @@ pub struct LogScan {
     pub restored_at: Option<u64>,
     /// Whether it has a snapshot without voters, which etcd writes if the database already had the initial members.
     pub began_over_data: bool,
+    /// Whether its last snapshot record has no membership, as in etcd 3.4.
+    pub(super) needs_snap_file: bool,
     /// Whether it has an entry or a snapshot from an elected leader.
     pub has_run: bool,
 }
@@ -202,6 +204,7 @@ impl LogScan {
                 }
                 self.has_run |= snapshot.term > FIRST_TERM;
                 let state = snapshot.conf_state.as_ref();
+                self.needs_snap_file = snapshot.index > 0 && state.is_none();
                 self.began_over_data |=
                     snapshot.index > 0 && state.is_some_and(|state| state.voters.is_empty());
                 // A snapshot from the leader supersedes entries that were never committed.

@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::super::group::{Group, etcd_34, wait_for};
+use super::super::group::{Group, etcd_34, field, wait_for};
 use super::super::operator::{alter, copy_dir, restore, save, value};
 use super::{VALUE, assert_serves_the_value, cluster, failed_start, stop_and_corrupt};
 
@@ -205,6 +205,112 @@ fn the_wal_of_a_fork_is_rejected_by_its_fingerprint() {
     }
 }
 
+/// Replaces a stopped member's directory `member/NAME` with another cluster's, which has `writes` after its last snapshot.
+fn take_from_another_cluster(group: &Group, seat: usize, name: &str, writes: usize) {
+    let mut other = cluster(
+        1,
+        &[
+            "--backend=btree",
+            "--snapshot-count=2",
+            "--initial-cluster-token=other",
+        ],
+    );
+    other.seats[0].stop();
+    other.flags.push("--snapshot-count=1000".into());
+    other.restart(0);
+    write(&other, writes, "other");
+    other.seats[0].stop();
+    let path = |group: &Group, seat: usize| group.seats[seat].data_dir.join("member").join(name);
+    std::fs::rename(path(group, seat), group.dir.path().join(name)).unwrap();
+    copy_dir(&path(&other, 0), &path(group, seat));
+}
+
+#[test]
+fn the_ids_that_varve_0_2_recorded_reject_another_clusters_wal() {
+    let mut group = cluster(1, &["--backend=btree"]);
+    write(&group, 4, "own");
+    let status = group.ctl(&[0], &["endpoint", "status", "--write-out=json"]);
+    let ids = ["cluster_id", "member_id"].map(|name| field(&status, name).unwrap());
+    group.seats[0].stop();
+    let member = group.seats[0].data_dir.join("member");
+    std::fs::remove_file(member.join("snap/db.sums")).unwrap();
+    std::fs::write(member.join("identity"), format!("{ids:?}")).unwrap();
+    take_from_another_cluster(&group, 0, "wal", 6);
+
+    assert!(offline(&group, 0, &["verify"]).1.contains(FOREIGN));
+    let output = failed_start(&mut group, 0);
+    assert!(output.contains(FOREIGN), "{output}");
+    assert!(output.contains("data directory and WAL aside"), "{output}");
+
+    // An outdated file does not reject the right WAL.
+    std::fs::remove_dir_all(member.join("wal")).unwrap();
+    std::fs::rename(group.dir.path().join("wal"), member.join("wal")).unwrap();
+    std::fs::write(member.join("identity"), format!("[1,{}]", ids[1])).unwrap();
+    group.restart(0);
+    assert_eq!(value(&group, 0, "later"), "own");
+    assert!(!member.join("identity").exists());
+}
+
+/// No third member can confirm the peer's database.
+#[test]
+fn one_of_two_members_replaces_another_clusters_database_on_request() {
+    let mut group = cluster(2, &["--backend=btree"]);
+    write(&group, 8, "own");
+    group.seats[1].stop();
+    take_from_another_cluster(&group, 1, "snap", 1);
+    assert_repair(&group, 1, &["--from=peers", "--apply"], 0, "Done");
+    group.restart(1);
+    assert_eq!(value(&group, 1, "later"), "own");
+}
+
+/// Root owns the WAL's directory if that is a mount point.
+#[test]
+fn only_the_owner_of_the_wal_segments_repairs() {
+    use std::os::unix::fs::{MetadataExt as _, chown};
+    let mut group = cluster(1, &["--backend=btree", "--snapshot-count=2"]);
+    group.seats[0].stop();
+    let database = snap(&group, 0).join("db");
+    std::fs::remove_file(&database).unwrap();
+    let wal = group.seats[0].data_dir.join("member/wal");
+    let is_root = wal.metadata().unwrap().uid() == 0;
+    if is_root {
+        for file in wal.read_dir().unwrap() {
+            chown(file.unwrap().path(), Some(1234), None).unwrap();
+        }
+        assert_repair(&group, 0, &["--apply"], 1, "as user 1234");
+    } else {
+        assert_repair(&group, 0, &["--apply"], 0, "Done");
+    }
+    assert_eq!(database.exists(), !is_root);
+}
+
+/// The WAL of etcd 3.4 does not open without its first segment and without a `.snap` file.
+#[test]
+#[ignore = "needs etcd 3.4 (VARVE_ETCD34)"]
+fn a_purged_wal_of_etcd_3_4_is_not_corrupt_without_its_data_volume() {
+    let mut group = Group::new(vec![etcd_34().unwrap()]).unwrap();
+    let [wal, volume] = ["wal", "volume"].map(|name| group.dir.path().join(name));
+    group.flags = vec![
+        format!("--wal-dir={}", wal.display()),
+        "--snapshot-count=2".into(),
+    ];
+    group.start_all();
+    write(&group, 6, "x");
+    group.seats[0].stop();
+    // With this name, the segment follows a purged one.
+    let segment = |number: u64| wal.join(format!("{number:016x}-{number:016x}.wal"));
+    std::fs::rename(segment(0), segment(1)).unwrap();
+    let data_dir = group.seats[0].data_dir.clone();
+    std::fs::rename(&data_dir, &volume).unwrap();
+
+    group.seats[0].program = crate::harness::binary();
+    let output = failed_start(&mut group, 0);
+    assert!(output.contains(MISSING), "{output}");
+    std::fs::rename(&volume, &data_dir).unwrap();
+    group.restart(0);
+    assert_eq!(value(&group, 0, "later"), "x");
+}
+
 #[test]
 fn verify_fails_wherever_a_start_does() {
     let mut group = cluster(
@@ -261,6 +367,7 @@ fn verify_fails_wherever_a_start_does() {
         ("late", "late", "rm snap/db", false),
         ("late", "late", ": > snap/db", false),
         ("late", "late", "rm -r wal", false),
+        ("late", "late", "mkdir ../proxy", false),
         ("late", "late", "rm -r wal snap/*", false),
         (
             "late",
